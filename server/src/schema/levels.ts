@@ -16,7 +16,7 @@ export interface LevelRange {
  * The levels that this version supports. Earlier versions had other formats, with the numbers up to
  * 11.
  */
-export const levels: LevelRange = { levelMin: 12, levelMax: 16 };
+export const levels: LevelRange = { levelMin: 12, levelMax: 17 };
 /** The simulator changes `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
 
