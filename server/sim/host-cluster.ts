@@ -275,6 +275,10 @@ export class HostCluster {
         if (leader === undefined) return;
         this.wires.link(from(), leader, () => leader.host?.receiveLeader(to, message));
       },
+      readCopies: async (partition, replica, keys) => {
+        await new Promise<void>((resolve) => this.scheduler.after(500, resolve));
+        return nodeOf(partition, replica)?.host?.copiesOf(partition, keys);
+      },
       steppedDown: () => undefined,
       ...knownRoom(this.nodes, nodeOf),
     };

@@ -85,8 +85,7 @@ export class Backups {
     const chunks = await host?.stateOf(partition, snapshot);
     if (chunks === undefined || typeof chunks === 'string') return undefined;
     const spaces = new Set(host?.map.cluster.spaces().map(({ id }) => id));
-    const onFatal = (error: Error): void => this.#record.bug(error);
-    const files = await FileStore.open(new MemoryDisk(), { checksum: hostChecksum, onFatal });
+    const files = await FileStore.open(new MemoryDisk(), { checksum: hostChecksum });
     const storage = { files, snapshots: { withReserve: <T>(write: () => Promise<T>) => write() } };
     const restoring = new RestoredSpace(spaces, {}, (address) => files.read(address));
     for await (const chunk of withAddresses(chunks, new FileWriter(files, partition), storage))

@@ -153,6 +153,7 @@ export class MeshCluster extends Cluster {
         this.judge(group, message);
         return this.meshOf(from())?.sendSnapshot(group, message, chunks) ?? 'lost';
       },
+      readCopies: async (...question) => await mesh()?.readCopies(...question),
       sendLeader: (to, message) => this.meshOf(from())?.sendLeader(to, message),
       steppedDown: (partition, epoch) => this.meshOf(from())?.steppedDown(partition, epoch),
       roomChanged: (full) => mesh()?.roomChanged(full),

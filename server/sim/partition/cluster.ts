@@ -166,6 +166,8 @@ export class Cluster {
         if (leader === undefined) return;
         this.#wires.link(from(), leader, () => leader.host?.receiveLeader(to, message));
       },
+      readCopies: async (partition, replica, keys) =>
+        this.nodeOf(partition, replica)?.host?.copiesOf(partition, keys),
       steppedDown: () => undefined,
       ...knownRoom(this.nodes, (group, replica) => this.nodeOf(group, replica)),
     };

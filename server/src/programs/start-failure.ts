@@ -5,7 +5,7 @@ import { addressOf } from '../base/address.ts';
 import { DiskError } from '../base/doors.ts';
 import { FormatError } from '../base/format-error.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
-import { FileDamaged, LogDamaged, lossAdvice, SnapshotDamaged } from '../node/storage/damage.ts';
+import { LogDamaged, lossAdvice, SnapshotDamaged } from '../node/storage/damage.ts';
 import { BackupError } from './backup/backup-error.ts';
 
 export interface StartPlace {
@@ -44,7 +44,7 @@ export function explainStart(
 function isPermanent(error: unknown): boolean {
   // The clock of a machine that has just started may still be wrong.
   if (error instanceof StartError) return error.reason !== 'CERTIFICATE_EARLY';
-  const ofData = [BackupError, FileDamaged, FormatError, LogDamaged, SnapshotDamaged];
+  const ofData = [BackupError, FormatError, LogDamaged, SnapshotDamaged];
   if (ofData.some((each) => error instanceof each)) return true;
   const code = propertyOf(error instanceof DiskError ? error.cause : error, 'code');
   return permanentCodes.has(code);
@@ -143,6 +143,7 @@ const replaceNode = 'run `tuplet cluster replace` for this node, and start with 
 const startFixes: Readonly<Partial<Record<StartError['reason'], string>>> = {
   PARTITIONS_FIXED: `leave --partitions out, or ${otherFolder}`,
   DATA_INCOMPLETE: lossAdvice,
+  FILE_MISSING: 'put it back; to continue without its tuples, create an empty file with this name',
   NODE_OTHER: `start it with the --node of its data, or ${otherFolder}`,
   NOT_FOUNDED: replaceNode,
   FOUNDERS_OTHER: `use the original --founders, or ${otherFolder}`,

@@ -27,6 +27,8 @@ export interface NodeIdentity {
    * new number.
    */
   readonly isBegun: boolean;
+  /** The number that the node had before its data was damaged, if it was. */
+  readonly replaces?: NodeId;
   /** Why the cluster has expelled the node, if it has. The folder must not be used again. */
   readonly expelled?: string;
 }

@@ -9,6 +9,7 @@ import type { JoinOutcome } from '../node/connections/ask-to-join.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
 import { hasIdentity } from '../node/storage/identity.ts';
 import { hasSegments } from '../node/storage/segments.ts';
+import { removeStorage } from '../node/storage/storage.ts';
 import type { JoinRequest, JoinResponse } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import type { Gathering } from './founders.ts';
@@ -56,6 +57,7 @@ export async function join(options: JoinOptions): Promise<JoinedIdentity> {
   try {
     const known = await readNodeIdentity(disk);
     if (known?.expelled !== undefined) throw new StartError('EXPELLED', known.expelled);
+    if (known?.replaces !== undefined && !known.isBegun) await removeStorage(disk);
     const hasLog = await hasIdentity(disk);
     if (hasLog && !isJoined(known)) return grown(options, known);
     if (known?.isBegun === true && !(hasLog && (await hasSegments(disk)))) {
@@ -68,7 +70,10 @@ export async function join(options: JoinOptions): Promise<JoinedIdentity> {
     // Save the key before the first request. The cluster then recognizes a repeated request.
     if (known === undefined) await writeNodeIdentity(disk, identity);
     await options.gathering?.open();
-    const joined: JoinedIdentity = { ...identity, ...(await askAll(options, identity.key)) };
+    const joined: JoinedIdentity = {
+      ...identity,
+      ...(await askAll(options, { key: identity.key })),
+    };
     await writeNodeIdentity(disk, joined);
     return joined;
   } finally {
@@ -107,16 +112,18 @@ function isJoined(identity: NodeIdentity | undefined): identity is JoinedIdentit
   return identity?.joined !== undefined;
 }
 
-async function askAll(
+/** Asks the seeds until one admits this node, or it can found a cluster. Rejects with StartError. */
+export async function askAll(
   options: JoinOptions,
-  key: string,
+  request: Pick<JoinRequest, 'key'> & Partial<JoinRequest>,
 ): Promise<Pick<JoinedIdentity, 'joined' | 'founders'>> {
   const { seeds, describe, ask, clock, onWaiting, founder = 0, againMs = joinAgainMs } = options;
+  const { key } = request;
   const beganMs = clock.monotonicMs();
   const told = new Map<string, string>();
   for (;;) {
     for (const seed of seeds) {
-      const outcome = await ask(seed, { ...describe(key), ...levels, key, founder });
+      const outcome = await ask(seed, { ...describe(key), ...levels, founder, ...request });
       if (outcome.kind === 'joined') return { joined: outcome.answer };
       if (outcome.kind === 'refused')
         throw new StartError('JOIN_REFUSED', `${seed} rejected this node: ${outcome.message}`);

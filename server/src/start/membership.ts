@@ -41,6 +41,7 @@ import type { NodeLog } from './node-log.ts';
 import type { NodeStart } from './node-start.ts';
 import { PeerLogs } from './peer-logs.ts';
 import { raiseLevel } from './raise-level.ts';
+import { rejoinProblem } from './rejoin.ts';
 import { retire } from './retire.ts';
 import { describeSelf, type SelfDescriptionOptions } from './self-description.ts';
 
@@ -356,6 +357,7 @@ export class Membership {
       () => reconciler.close(),
       () => allocator.close(),
       endDescription,
+      ...(start.replaces === undefined ? [] : [retire(clock, start.replaces, { cluster, change })]),
       this.#raiseLevel(host),
       // All leaders must reach each other, and every node must reach all leaders.
       handOverWhile(
@@ -547,9 +549,17 @@ export class Membership {
       return Promise.resolve({
         unavailable: 'it has not published its address in the cluster map yet',
       });
+    const objection = rejoinProblem(cluster, this.messenger.reachable(), request);
+    if (objection !== undefined) return Promise.resolve(objection);
     return new Promise((resolve) => {
+      const { replaces } = request;
       const described = { name, zone, machine, peerAddress, clientAddress: '', levelMin, levelMax };
-      const command = { kind: 'add-node', key, ...described } as const;
+      const command = {
+        kind: 'add-node',
+        key,
+        ...described,
+        ...(replaces && { replaces }),
+      } as const;
       this.messenger.change(command, (outcome) => {
         if (outcome.kind === 'node') {
           resolve({

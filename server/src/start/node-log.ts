@@ -185,9 +185,12 @@ export class NodeLog {
     failed: (error) => this.#callFailed(error),
   };
 
-  /** Logs an event of the host at debug level. */
+  /** Logs an event of the host. Most have the debug level. */
   detail(event: HostEvent): void {
-    if (this.#logger.isLevelEnabled('debug')) this.#logger.debug(this.#detailText(event));
+    // Never suppressed: this line is all that remains of the data.
+    if (event.kind === 'loss')
+      this.#logger.error(`${event.message}, because no replica has an intact copy`);
+    else if (this.#logger.isLevelEnabled('debug')) this.#logger.debug(this.#detailText(event));
   }
 
   #detailText(event: HostEvent): string {
@@ -202,6 +205,9 @@ export class NodeLog {
         return `${groupsText([event.group])}: ignored a message, because the data of its sender differs from that of this node`;
       case 'unreadable':
         return `${groupsText([event.group])}: ignored the leader, because this version cannot read its entries: ${event.message}`;
+      case 'damage':
+      case 'loss':
+        return event.message;
       case 'snapshot-cut': {
         const { group, index, bytes, tookMs } = event;
         const took = `${Math.round(tookMs)} ms`;

@@ -9,6 +9,7 @@ import { StartError } from '../node/groups/recovery/start-error.ts';
 import { Gathering } from './founders.ts';
 import type { FounderKey } from './identity.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';
+import { rejoin } from './rejoin.ts';
 
 /**
  * Pause between join requests while the founders of a new cluster search for each other, in ms.
@@ -33,6 +34,8 @@ export interface NodeStart {
   readonly seeds: readonly string[];
   /** The founders, if this node collected them. Only they may start as founders. */
   readonly founders: readonly FounderKey[];
+  /** The number that this node had before its data was damaged. */
+  readonly replaces?: NodeId | undefined;
   readonly ifEmpty: 'found' | 'join' | 'refuse';
   /** Call it when the node has created its log, before it contacts other nodes. */
   readonly begun: () => Promise<void>;
@@ -81,7 +84,7 @@ export const aloneStart: NodeStart = {
 };
 
 /** The name and addresses of this node. */
-interface NodeSelf {
+export interface NodeSelf {
   /** Name of the node. Undefined derives it from the node's key. */
   readonly name: string | undefined;
   readonly zone: string;
@@ -94,7 +97,7 @@ interface NodeSelf {
 }
 
 /** What a start uses: disk, network, clock and messages for the operator. */
-interface StartDoors {
+export interface StartDoors {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
@@ -176,6 +179,20 @@ export async function joinerStart(
   );
 }
 
+/** Like `rejoin`, for a node that is started in this way. */
+export function rejoinStart(
+  way: FoundersWay | JoinWay,
+  self: NodeSelf,
+  doors: StartDoors,
+  damage: string,
+): Promise<boolean> {
+  const seeds =
+    way.kind === 'join'
+      ? way.seeds
+      : [...way.founders].filter(([id]) => id !== way.node).map(([, address]) => address);
+  return rejoin(joinOptions(seeds, self, doors), damage);
+}
+
 function joinOptions(
   seeds: readonly string[],
   { name, zone, machine, advertise, credentials }: NodeSelf,
@@ -210,6 +227,7 @@ function startOf(
     founding: { replica: node, founders: [], replicaCount: 1 },
     seeds,
     founders: [],
+    replaces: identity.replaces,
     ifEmpty: cluster === '' ? 'refuse' : 'join',
     begun: () => begun(disk, identity),
     expelled: (why) => expelled(disk, identity, why),

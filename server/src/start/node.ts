@@ -35,7 +35,6 @@ import {
 } from '../node/groups/recovery/start-error.ts';
 import { snapshotTailsMemoryBytes } from '../node/groups/snapshots/snapshotter.ts';
 import { Schedules } from '../node/schedules/schedules.ts';
-import { FileDamaged } from '../node/storage/damage.ts';
 import { checkAddresses } from '../node/system/check-addresses.ts';
 import { checkFolder } from '../node/system/check-folder.ts';
 import { hostChecksum } from '../node/system/checksum.ts';
@@ -67,8 +66,12 @@ import {
   founderStart,
   type JoinWay,
   joinerStart,
+  type NodeSelf,
+  rejoinStart,
+  type StartDoors,
 } from './node-start.ts';
 import { NodeWatch } from './node-watch.ts';
+import { damageIn } from './rejoin.ts';
 
 /**
  * How long a node waits at shutdown for its disk, in ms. A hung disk must not prevent the process
@@ -202,6 +205,8 @@ export interface NodeOptions {
   readonly routerLimits?: Partial<RouterLimits>;
   /** The limits of each client, and lower limits for tests. */
   readonly gatewayLimits?: Partial<GatewayLimits>;
+  /** Minimum pause between two checks of all files, in ms. Default: a minute. */
+  readonly scrubPauseMs?: number;
   /** How long `close` waits for the disk, in ms. Default: 10,000. */
   readonly closeMs?: number;
   /**
@@ -315,8 +320,7 @@ async function startMonitored(
   const tokenChecks = tokenChecksOf(options, (message) => log.warning(message));
   const disk = options.disk ?? (await openFolder(dataDirOf(options)));
   const startedMs = clock.monotonicMs();
-  const membership = await membershipOf(options.cluster, { ...parts, random, disk });
-  const host = await openHost(options, { ...parts, random, disk, membership });
+  const { membership, host } = await openOrRejoin(options, { ...parts, random, disk });
   log.nameOf = (node) => host.map.cluster.node(node)?.name;
   await joined(host, membership);
   const { self } = membership;
@@ -391,19 +395,47 @@ export function memoryBudgets(
   };
 }
 
+/** What a node uses to open its data. */
+interface OpeningParts {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly disk: Disk;
+  readonly logger: Logger;
+  readonly log: NodeLog;
+  readonly memory: MemoryRoom;
+  readonly monitor: Monitor;
+}
+
+/** Opens the data of the node. If it is damaged and other nodes have it, begins again as a new node. */
+async function openOrRejoin(
+  options: NodeOptions,
+  parts: OpeningParts,
+): Promise<{ readonly membership: Membership; readonly host: PartitionHost }> {
+  const { cluster } = options;
+  const { logger, monitor } = parts;
+  const self = cluster && (await selfOf(cluster, parts));
+  const doors = { ...parts, sockets: hostSockets, onWaiting: (text: string) => logger.warn(text) };
+  const open = async (): ReturnType<typeof openOrRejoin> => {
+    const membership = await membershipOf(cluster, self, doors);
+    return { membership, host: await openHost(options, { ...parts, membership }) };
+  };
+  try {
+    return await open();
+  } catch (error) {
+    const damage = damageIn(error);
+    // The processes of a server that runs alone share no replicas.
+    const isAlone = self === undefined || socketFolderOf(self.credentials) !== undefined;
+    if (damage === undefined || cluster === undefined || isAlone) throw error;
+    if (!(await rejoinStart(cluster.way, self, doors, damage))) throw error;
+    monitor.noticed({ kind: 'damage', message: damage });
+    return await open();
+  }
+}
+
 /** Opens the groups of the node. */
 async function openHost(
   options: NodeOptions,
-  parts: {
-    readonly clock: Clock;
-    readonly random: Random;
-    readonly disk: Disk;
-    readonly logger: Logger;
-    readonly log: NodeLog;
-    readonly memory: MemoryRoom;
-    readonly monitor: Monitor;
-    readonly membership: Membership;
-  },
+  parts: OpeningParts & { readonly membership: Membership },
 ): Promise<PartitionHost> {
   const { clock, random, disk, logger, log, memory, monitor, membership } = parts;
   return await PartitionHost.open({
@@ -416,6 +448,7 @@ async function openHost(
     segmentBytes: options.segmentBytes ?? logSegmentBytes,
     ...(options.partitions === undefined ? {} : { partitions: options.partitions }),
     partitionsDefault: options.partitionsDefault,
+    scrubPauseMs: options.scrubPauseMs,
     ...(options.restore === undefined ? {} : { restore: options.restore }),
     spaceLimits: historyLimits(options),
     onFatal: options.onFatal ?? ((error) => endProcess(logger, error)),
@@ -432,40 +465,30 @@ async function openHost(
 /** Connects the node to its cluster. Resolves when the cluster has admitted it. */
 async function membershipOf(
   options: ClusterOptions | undefined,
-  doors: {
-    readonly clock: Clock;
-    readonly random: Random;
-    readonly disk: Disk;
-    readonly logger: Logger;
-    readonly log: NodeLog;
-    readonly monitor: Monitor;
-  },
+  self: NodeSelf | undefined,
+  doors: OpeningParts & StartDoors,
 ): Promise<Membership> {
   const { logger } = doors;
   const onExpelled = options?.onExpelled ?? ((message) => endExpelled(logger, message));
   const { name, zone, machine, siblings, replaceAfterMs = replaceAfterMsDefault } = options ?? {};
   const common = { name, zone, machine, siblings, replaceAfterMs, onExpelled };
-  if (options === undefined)
+  if (options === undefined || self === undefined)
     return new Membership({ ...common, start: aloneStart, peers: undefined }, doors);
   const { way, listen, advertise, heartbeatMs = raftTickMs } = options;
-  const credentials = await credentialsOf(options, doors);
-  const onWaiting = (message: string): void => logger.warn(message);
-  const self = {
-    name,
-    zone: zone ?? '',
-    machine,
-    listen: addressOf(listen),
-    advertise,
-    credentials,
-  };
-  const startDoors = { ...doors, sockets: hostSockets, onWaiting };
+  const { credentials } = self;
   const start = await (way.kind === 'founders'
-    ? founderStart(way, self, startDoors)
-    : joinerStart(way, self, startDoors));
+    ? founderStart(way, self, doors)
+    : joinerStart(way, self, doors));
   return new Membership(
     { ...common, start, peers: { credentials, listen, advertise, heartbeatMs } },
     doors,
   );
+}
+
+async function selfOf(options: ClusterOptions, doors: CertificateDoors): Promise<NodeSelf> {
+  const { name, zone = '', machine, listen, advertise } = options;
+  const credentials = await credentialsOf(options, doors);
+  return { name, zone, machine, listen: addressOf(listen), advertise, credentials };
 }
 
 function credentialsOf(
@@ -721,8 +744,7 @@ function endExpelled(logger: Logger, message: string): never {
 }
 
 function endProcess(logger: Logger, error: Error): void {
-  if (error instanceof StartError || error instanceof FileDamaged)
-    endExpelled(logger, `${error.message}; the process exits`);
+  if (error instanceof StartError) endExpelled(logger, `${error.message}; the process exits`);
   logger.fatal({ error }, 'cannot write to the data folder; the process exits');
   process.exit(1);
 }

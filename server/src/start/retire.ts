@@ -1,4 +1,4 @@
-/** Makes a node leave its cluster by itself, when its server runs with fewer processes. */
+/** Removes a node without an operator: its server runs with fewer processes, or its data was damaged. */
 import type { Cancel, Clock } from '../base/doors.ts';
 import { every } from '../base/every.ts';
 import type { NodeId } from '../base/ids.ts';
@@ -18,15 +18,17 @@ export function retire(
 ): Cancel {
   let isAsking = false;
   return every(clock, retireLookMs, () => {
-    const isDraining = cluster.node(node)?.state === 'draining';
+    const state = cluster.node(node)?.state ?? 'removed';
+    if (state === 'removed') return;
+    const isLeaving = state !== 'member';
     const hasReplicas = cluster
       .placements()
       .some(({ replicas }) =>
         replicas.some((each) => each.node === node && each.role !== 'learner'),
       );
-    if (isAsking || (isDraining && hasReplicas)) return;
+    if (isAsking || (isLeaving && hasReplicas)) return;
     isAsking = true;
-    change({ kind: 'set-node', node, state: isDraining ? 'removed' : 'draining' }, () => {
+    change({ kind: 'set-node', node, state: isLeaving ? 'removed' : 'draining' }, () => {
       isAsking = false;
     });
   });

@@ -44,6 +44,8 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
     Object.entries({
       TupletNodeCutOff: 'QUORUM_LOST',
       TupletOldCopy: 'OLD_COPY',
+      TupletDataLost: 'DATA_LOST',
+      TupletDataDamaged: 'DATA_DAMAGED',
       TupletDataConflict: 'DATA_CONFLICT',
       TupletVersionMismatch: 'VERSION_MISMATCH',
       TupletDiskHung: 'DISK_HUNG',

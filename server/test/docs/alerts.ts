@@ -107,6 +107,27 @@ export const alerts: readonly Alert[] = [
     check: 'Run `tuplet cluster status`: it names the partitions.',
     fix: 'Keep the data folder of this node, and [start it with an empty one](maintain.md#replace-a-failed-disk).',
   }),
+  alarm('DATA_LOST', {
+    name: 'TupletDataLost',
+    severity: 'critical',
+    for: '0m',
+    summary: '{{ $labels.name }} has lost tuples or finished jobs in a damaged file.',
+    meaning:
+      'No replica had an intact copy, so the node has removed them. All other data is still served. The alarm lasts for a day, or until the node restarts.',
+    check: 'Search the log of the node for `no replica has an intact copy`: it names each tuple.',
+    fix: '[Write the tuples again](repair.md#find-out-what-a-single-server-has-lost), and check the disk.',
+  }),
+  alarm('DATA_DAMAGED', {
+    name: 'TupletDataDamaged',
+    severity: 'warning',
+    for: '0m',
+    summary: '{{ $labels.name }} has found a damaged file.',
+    meaning:
+      'The node repairs the file by itself. The alarm ends a minute later. If it returns, the disk is failing.',
+    check:
+      'Search the log of the node for `is damaged`, and that of the kernel (`dmesg`) for errors.',
+    fix: '[Replace the disk](maintain.md#replace-a-failed-disk) if it has errors.',
+  }),
   alarm('VERSION_MISMATCH', {
     name: 'TupletVersionMismatch',
     severity: 'warning',

@@ -136,15 +136,26 @@ export class Nodes {
 
   /** Adds a joining node. A repeated request returns the same node. */
   add(command: AddNodeCommand): NodeOutcome {
-    const { key, name, zone, machine, peerAddress, clientAddress, levelMin, levelMax } = command;
+    const { key, zone, machine, peerAddress, clientAddress, levelMin, levelMax } = command;
     const known = this.all().find((node) => node.key === key);
     if (known?.state === 'removed') return removedProblem(known);
     if (known !== undefined) return known;
-    const problem = this.#nameProblem(name, undefined);
+    const old = command.replaces === undefined ? undefined : this.#living(command.replaces);
+    if (old !== undefined && 'reason' in old) return old;
+    const { name } = old ?? command;
+    const problem = this.#nameProblem(name, old?.id);
     if (problem !== undefined) return problem;
     if (this.#lastId >= nodesMax) {
       const message = `all ${nodesMax} node numbers of this cluster have been used, and numbers are never reused`;
       return { reason: 'NODES_EXHAUSTED', field: '', message, limit: nodesMax };
+    }
+    if (old !== undefined) {
+      const suffix = `.damaged-${old.id}`;
+      this.put({
+        ...old,
+        state: 'gone',
+        name: name.slice(0, nodeTextBytesMax - suffix.length) + suffix,
+      });
     }
     const id = (this.#lastId + 1) as NodeId;
     const node: NodeRecord = {

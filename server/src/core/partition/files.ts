@@ -5,8 +5,8 @@
 import { assert } from '../../base/assert.ts';
 import { type FileAddress, placeAt } from '../../base/file-address.ts';
 
-/** Returns the contents of a record. If it throws, the state must not be used any more. */
-export type ReadRecord = (address: FileAddress) => Uint8Array;
+/** Returns the contents of a record, or undefined if its file is damaged. */
+export type ReadRecord = (address: FileAddress) => Uint8Array | undefined;
 
 /** For a state that has nothing in files. */
 export const noFiles: ReadRecord = () => {
@@ -14,12 +14,21 @@ export const noFiles: ReadRecord = () => {
 };
 
 export class PartitionFiles {
-  readonly read: ReadRecord;
   /** The needed bytes of each file. Has only files with such bytes. */
   readonly used: Map<number, number> = new Map();
+  /** How many reads have failed. Whatever was computed while this number grew is wrong. */
+  misses = 0;
+  readonly #read: ReadRecord;
 
   constructor(read: ReadRecord = noFiles) {
-    this.read = read;
+    this.#read = read;
+  }
+
+  /** See `ReadRecord`. */
+  read(address: FileAddress): Uint8Array | undefined {
+    const contents = this.#read(address);
+    if (contents === undefined) this.misses += 1;
+    return contents;
   }
 
   /** The state now needs this record, which must be durable. */

@@ -14,6 +14,9 @@ const comparedMax: number = notifyMessageBytes;
 /** Events, present tuples, or that some of the events are no longer kept. */
 export type NextRead = Exclude<HistoryOutcome, { readonly kind: 'cut' }>;
 
+/** The answer while a damaged file is repaired. The stream is woken afterwards. */
+const nothingYet: NextRead = { kind: 'events', records: [] };
+
 /**
  * Returns the encoded events after a position, like `EventHistory.records`. If there are none and the
  * stream also wants present tuples, returns the next ones: at most `tuplesMax`, and about `bytesMax`
@@ -25,6 +28,7 @@ export function readNext(
   listing: Listing | undefined,
   [countMax, bytesMax]: readonly [number, number],
 ): NextRead {
+  if (space.isTainted) return nothingYet;
   // Before its first tuple, a stream needs no events.
   const needsEvents = listing === undefined || (listing.follows && listing.after > 0);
   const records = needsEvents ? space.history.records(after, countMax, bytesMax) : [];
@@ -32,7 +36,9 @@ export function readNext(
   // A replica that lags would show the tuples as they were before.
   const isBehind = space.appliedIndex < after.revision;
   if (records.length > 0 || listing === undefined || isBehind) return { kind: 'events', records };
-  return sliceOf(space, listing, [countMax, bytesMax]);
+  const { misses } = space.files;
+  const slice = sliceOf(space, listing, [countMax, bytesMax]);
+  return space.files.misses === misses ? slice : nothingYet;
 }
 
 function sliceOf(

@@ -33,6 +33,7 @@ import { EventHistory } from './history/history.ts';
 import { NamedReaders } from './history/named-readers.ts';
 import { RequestResults } from './history/request-results.ts';
 import { crashLevel, detailBytes, failedAtLevel, Jobs, noClaim, traceLevel } from './jobs.ts';
+import { removeLost } from './lost-tuples.ts';
 import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
@@ -107,6 +108,11 @@ export class PartitionState {
   appliedIndex: LogIndex = 0 as LogIndex;
   /** The highest applied stamp. It is the partition's clock (semantics 4.24). */
   stampMs: StampMs = 0 as StampMs;
+  /**
+   * Whether the last entry was applied with the placeholder of a damaged tuple. The state can then differ
+   * from that of the other replicas, so it must not be used. Not part of snapshots.
+   */
+  isTainted = false;
   /** The last assigned ids. */
   tupleCounter = 0;
   sessionCounter = 0;
@@ -128,6 +134,7 @@ export class PartitionState {
   /** Applies the entry at `index`. It must be the next one after the last applied entry. */
   apply(index: LogIndex, entry: Entry): Outcome {
     assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
+    const { misses } = this.files;
     this.appliedIndex = index;
     if (entry.stampMs > this.stampMs) this.stampMs = entry.stampMs;
     if (entry.level < crashLevel && this.level >= crashLevel) {
@@ -148,6 +155,7 @@ export class PartitionState {
     this.sessions.endEntry(this.stampMs);
     this.requests.endEntry(this);
     this.history.endEntry(this.stampMs);
+    if (this.files.misses > misses) this.isTainted = true;
     return outcome;
   }
 
@@ -373,6 +381,7 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return { kind: 'done' };
     case 'lead':
       state.requests.ledSinceMs = state.stampMs;
+      removeLost(state, command.lost?.tuples ?? []);
       return { kind: 'done' };
     default:
       return unreachable(command);

@@ -254,12 +254,12 @@ export class RaftLog {
   }
 
   /**
-   * The newest snapshot, for a follower. Returns null if the log does not continue from it. The
-   * caller must then write a new one.
+   * The newest snapshot, for a follower. Returns null if it ends before `indexMin`, or if the log does
+   * not continue from it. The caller must then write a new one.
    */
-  snapshot(): Snapshot | null {
+  snapshot(indexMin = 0): Snapshot | null {
     const snapshot = this.#snapshot;
-    if (snapshot !== null && snapshot.index >= this.#baseIndex) return snapshot;
+    if (snapshot !== null && snapshot.index >= Math.max(this.#baseIndex, indexMin)) return snapshot;
     this.#isSnapshotWanted = true;
     return null;
   }

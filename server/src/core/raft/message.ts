@@ -122,11 +122,11 @@ export class Message {
    */
   commitTerm = 0;
   entries: readonly Entry[] = noEntries;
-  /** Whether an answer is a rejection. */
+  /** Whether an answer is a rejection. In the answer to a heartbeat, the host can tell of damage. */
   reject = false;
   /**
    * In a rejected append: the highest index at which the follower's log can still equal the
-   * leader's.
+   * leader's. In the answer to a heartbeat, the host can name an entry that it could not apply.
    */
   hint = 0;
   /** A number that the answer repeats: the round of a heartbeat, or `RaftState.life`. */

@@ -46,12 +46,7 @@ export function readGroupMethod(): AdminStreams['readGroup'] {
     } catch (error) {
       if (error instanceof ReadBroken)
         throw new RefusedError({ reason: 'NO_LEADER', message: error.message, retryMs: 100 });
-      if (error instanceof FileDamaged)
-        throw new RefusedError({
-          reason: 'INTERNAL',
-          message: `node ${view.self}: ${error.message}`,
-        });
-      if (!(error instanceof SnapshotDamaged)) throw error;
+      if (!(error instanceof SnapshotDamaged || error instanceof FileDamaged)) throw error;
       throw new RefusedError(request.snapshot === 0 ? damaged : ended);
     } finally {
       reads -= 1;
@@ -62,16 +57,15 @@ export function readGroupMethod(): AdminStreams['readGroup'] {
 /** The node does not have the snapshot of the cluster, or not any more. */
 const ended: Failure = {
   reason: 'SNAPSHOT_ENDED',
-  message: 'the node has restarted since the snapshot, or had no room for it',
+  message: 'the node has restarted since the snapshot, had no room for it, or had to repair a file',
 };
 
 /**
- * The client got an incomplete state. The node also logs a warning, and creates a new snapshot at
- * once.
+ * The client got an incomplete state. The node also logs a warning, and starts a repair.
  */
 const damaged: Failure = {
   reason: 'OVERLOADED',
-  message: 'the snapshot is damaged; the node is creating a new one, so try again',
+  message: 'a file is damaged; the node is repairing it, so try again',
   retryMs: 500,
 };
 

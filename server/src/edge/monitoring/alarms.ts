@@ -27,6 +27,8 @@ export type AlarmKind =
   | 'QUORUM_LOST'
   | 'OLD_COPY'
   | 'DATA_CONFLICT'
+  | 'DATA_LOST'
+  | 'DATA_DAMAGED'
   | 'VERSION_MISMATCH'
   | 'DISK_HUNG'
   | 'DISK_FULL'
@@ -55,6 +57,10 @@ export interface NodeCondition {
   readonly oldCopies: readonly string[];
   /** Groups of which another node has other data, although both have acknowledged it. */
   readonly contradicted: readonly GroupId[];
+  /** What was lost in the last day, because no replica had an intact copy. Undefined: nothing. */
+  readonly loss: string | undefined;
+  /** A damaged file that is being repaired. Undefined: none. */
+  readonly damage: string | undefined;
   /** Why this node, or one that it rejects, cannot work with the version of the others. */
   readonly mismatches: readonly string[];
   readonly isDiskHung: boolean;
@@ -108,6 +114,14 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
         ? undefined
         : `the data of this node differs from that of the others in ${groupsText(contradicted)}: the cluster has lost acknowledged writes`,
     fix: 'keep the data folder of this node, and start it with an empty one and another --name',
+  },
+  DATA_LOST: {
+    look: ({ loss }) => loss,
+    fix: 'write the tuples again, which the log names, and check the disk, for instance with dmesg',
+  },
+  DATA_DAMAGED: {
+    look: ({ damage }) => damage,
+    fix: 'the node repairs the file by itself; check the disk, for instance with dmesg',
   },
   VERSION_MISMATCH: {
     look: ({ mismatches }) => mismatches.join('; ') || undefined,

@@ -9,7 +9,8 @@ import { filesLevel, largeMemoryBytesMax } from '../../base/limits.ts';
 import type { SpaceHistory } from '../../core/partition/finished/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Row } from '../../core/partition/tuples/rows.ts';
-import { FileWriter, packRecord, type StoredFile } from '../storage/file-store.ts';
+import { FileDamaged } from '../storage/damage.ts';
+import { FileWriter, packRecord, type StoredFile, unpackRecord } from '../storage/file-store.ts';
 import { diskFullRetryMs } from '../storage/segments.ts';
 import { fileBlocks, fullestHistory } from './history-filer.ts';
 import type { HostOptions } from './host-options.ts';
@@ -56,7 +57,7 @@ export class Filer {
   #isStopping = false;
   #lookAtMs = 0;
   #lookedBytes = 0;
-  /** No file is written before this time, because the disk was full. */
+  /** No file is written before this time, because the disk was full or a file is damaged. */
   #writeAtMs = 0;
 
   constructor(options: HostOptions, parts: FilerParts) {
@@ -85,7 +86,9 @@ export class Filer {
     if (work === undefined) return;
     this.#running = work
       .catch((error: Error) => {
-        if (!(error instanceof DiskError && error.kind === 'full')) this.#parts.life.fail(error);
+        // A file that was deleted gets no more records. The repairer handles those that it had.
+        const isOfDisk = error instanceof DiskError && ['full', 'missing'].includes(error.kind);
+        if (!(isOfDisk || error instanceof FileDamaged)) this.#parts.life.fail(error);
         this.#writeAtMs = this.#clock.monotonicMs() + diskFullRetryMs;
       })
       .finally(() => {
@@ -99,6 +102,7 @@ export class Filer {
     const { groups, storage } = this.#parts;
     const unneeded = this.#unneeded();
     if (unneeded.length > 0) return this.#remove(unneeded);
+    if (this.#clock.monotonicMs() < this.#writeAtMs) return undefined;
     if (groups.map.map.level < filesLevel) {
       // This node's map may only be behind.
       const group = groups.partitions.find(
@@ -106,7 +110,6 @@ export class Filer {
       );
       return group === undefined || this.#isMemoryFull ? undefined : this.#bringBack(group);
     }
-    if (this.#clock.monotonicMs() < this.#writeAtMs) return undefined;
     const isFull = storage.reserveState() !== 'ok';
     const freeing = isFull ? undefined : this.#freeMemory();
     if (freeing !== undefined) return freeing;
@@ -116,7 +119,7 @@ export class Filer {
     if (isFull && groups.all.some((each) => each.unusedFileBytes + each.olderFileBytes > 0))
       return undefined;
     for (const group of groups.partitions) {
-      const sparse = this.#sparse(group, isFull);
+      const sparse = group.isDamaged ? [] : this.#sparse(group, isFull);
       if (sparse.length > 0) return this.#empty(group, isFull ? sparse.slice(0, 1) : sparse);
     }
     return undefined;
@@ -230,7 +233,7 @@ export class Filer {
         records.push(
           // A copy, because a record can share a large buffer.
           address
-            ? new Uint8Array(files.needed(address))
+            ? new Uint8Array(files.record(address))
             : packRecord(0, tuples.bytesOf(row), files.checksum),
         );
       });
@@ -249,7 +252,10 @@ export class Filer {
   #bringBack(group: PartitionGroup): Promise<void> {
     const { tuples } = group.space;
     const isWanted = (row: Row): boolean => tuples.fileOf(row) !== undefined;
-    return this.#visit(group, { isWanted, bytesMax: batchBytes }, (row) => tuples.bringBack(row));
+    const { files } = this.#parts.storage;
+    return this.#visit(group, { isWanted, bytesMax: batchBytes }, (row) =>
+      tuples.bringBack(row, unpackRecord(files.record(tuples.addressOf(row) as FileAddress))),
+    );
   }
 
   /**

@@ -46,7 +46,7 @@ export class GroupMaker {
   readonly #recovered: RecoveredState;
   readonly #payloads: Payloads;
   readonly #hooks: PartitionHooks;
-  readonly #snapshotSender: SnapshotSender | undefined;
+  readonly snapshotSender: SnapshotSender | undefined;
 
   constructor(
     options: HostOptions,
@@ -67,7 +67,7 @@ export class GroupMaker {
     this.#recovered = parts.recovered;
     this.#payloads = payloads;
     this.#hooks = parts.hooks;
-    this.#snapshotSender =
+    this.snapshotSender =
       peers === undefined
         ? undefined
         : new SnapshotSender({ clock, snapshots, files, peers, isServing, onEvent });
@@ -75,7 +75,7 @@ export class GroupMaker {
 
   /** Stops the timers for snapshots. Call it when the host has ended. */
   close(): void {
-    this.#snapshotSender?.close();
+    this.snapshotSender?.close();
   }
 
   #around(): GroupSurroundings {
@@ -142,9 +142,12 @@ export class GroupMaker {
     // Clients that read events from this replica wait for the commit index.
     if (message.kind === MessageKind.appendAnswer) message.forced = group.observers.size > 0;
     // A snapshot for this replica can leave out the large tuples that it has already applied.
-    if (message.kind === MessageKind.heartbeatAnswer && group.stateLevel >= filesLevel)
-      message.index = group.appliedIndex;
+    if (message.kind === MessageKind.heartbeatAnswer && group.stateLevel >= filesLevel) {
+      message.index = group.soundIndex;
+      message.reject = group.isDamaged;
+      message.hint = group.isTainted ? group.appliedIndex : 0;
+    }
     if (message.snapshot === null) peers?.send(group.id, message);
-    else void this.#snapshotSender?.send(group, message);
+    else void this.snapshotSender?.send(group, message);
   }
 }

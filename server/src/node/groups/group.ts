@@ -4,6 +4,7 @@ import { Fifo } from '../../base/fifo.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, StampMs, Term } from '../../base/ids.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
+import { votersOf } from '../../core/raft/configuration.ts';
 import { bestSuccessor } from '../../core/raft/membership.ts';
 import {
   type Entry,
@@ -43,8 +44,6 @@ export interface GroupCut {
   readonly stateHash: bigint;
   /** Numbers of the files that the state needs. Undefined: none. */
   readonly files?: readonly number[];
-  /** Those among them without tuples. */
-  readonly historyFiles?: ReadonlySet<number>;
   /**
    * Returns the next chunk of about `bytesMax` bytes, or undefined after the last. The caller owns
    * the chunk.
@@ -170,6 +169,8 @@ export abstract class Group<Command, Outcome = unknown> {
   olderFileBytes = 0;
   /** The index that each follower has applied, by replica, as far as it has told this one. */
   readonly appliedThere: Map<number, number> = new Map();
+  /** Whether a snapshot from the leader is about to replace a tainted state. */
+  isReplacing = false;
   /** Number of entries applied. */
   appliedCount = 0;
   /** Number of proposals that were still pending when a leadership ended. */
@@ -188,6 +189,8 @@ export abstract class Group<Command, Outcome = unknown> {
   /** The wall clocks of the replicas that voted for this one in `#votesTerm`. */
   #votesTerm = 0;
   readonly #voterClocks = new Map<number, number>();
+  /** The followers that have reported damage in their last answer to a heartbeat. */
+  readonly #damagedThere = new Map<number, 'files' | 'state'>();
   /** The last applied stamp, and when this replica applied it. */
   #lastStamp = { stampMs: 0, sinceMs: 0 };
   /** Callers of `readIndex` that are waiting. */
@@ -232,6 +235,21 @@ export abstract class Group<Command, Outcome = unknown> {
     return false;
   }
 
+  /** Whether the state is wrong, see `PartitionState.isTainted`. The group then applies nothing more. */
+  get isTainted(): boolean {
+    return false;
+  }
+
+  /** Whether the state is tainted, or one of its files needs a repair. The group then serves no calls. */
+  get isDamaged(): boolean {
+    return false;
+  }
+
+  /** The last entry that was applied correctly. */
+  get soundIndex(): number {
+    return this.appliedIndex - (this.isTainted ? 1 : 0);
+  }
+
   abstract get appliedIndex(): LogIndex;
   /** The level at which a snapshot would be written now. */
   abstract get stateLevel(): number;
@@ -267,6 +285,8 @@ export abstract class Group<Command, Outcome = unknown> {
    */
   protected abstract endLeading(term: Term, lost: Fifo<Proposal<Command, Outcome>>): void;
   protected abstract readonly leadCommand: Command;
+  /** Continues with a tainted state, because no replica has a better one. */
+  protected acceptTaint(): void {}
 
   /** The term in which this replica leads. Undefined if it does not lead. */
   get leadTerm(): Term | undefined {
@@ -277,6 +297,7 @@ export abstract class Group<Command, Outcome = unknown> {
   get epoch(): Term | undefined {
     const leadership = this.#leadership;
     if (leadership === undefined || this.appliedIndex < leadership.leadIndex) return undefined;
+    if (this.isDamaged) return undefined;
     return leadership.term;
   }
 
@@ -352,6 +373,18 @@ export abstract class Group<Command, Outcome = unknown> {
     });
   }
 
+  /** Stores what a follower has told with its answer to a heartbeat. */
+  heard({ from, index, reject, hint }: Message): void {
+    this.appliedThere.set(from, index);
+    if (reject) this.#damagedThere.set(from, hint > 0 ? 'state' : 'files');
+    else this.#damagedThere.delete(from);
+  }
+
+  /** Whether a follower cannot lead, because it has reported damage. */
+  isDamagedAt(replica: number): boolean {
+    return this.#damagedThere.has(replica);
+  }
+
   /** Stores the wall clock that a replica sent with its vote. */
   votedFor(from: number, term: number, wallMs: number): void {
     if (term < this.#votesTerm) return;
@@ -415,14 +448,50 @@ export abstract class Group<Command, Outcome = unknown> {
       this.#lastStamp = { stampMs: stateStampMs, sinceMs: nowMs };
     const { term } = replica;
     const leads = replica.leads && replica.admitsProposals;
-    if (this.#leadership !== undefined && !(leads && this.#leadership.term === term)) {
+    const { isDamaged } = this;
+    if (this.#leadership !== undefined && (isDamaged || !leads || this.#leadership.term !== term)) {
       this.#endLeadership();
     }
     if (!leads || this.#leadership !== undefined) return;
+    if (isDamaged) this.#findSoundLeader();
     // The hand-over failed, and this replica has already ended its leadership. It needs a new term
     // to lead again.
-    if (this.#ledTerm === term) replica.resign();
+    else if (this.#ledTerm === term) replica.resign();
     else this.#beginLeadership(term, nowMs);
+  }
+
+  /** Call it when the damage is repaired. If no other replica has taken over, this one leads again. */
+  repaired(): void {
+    const { replica } = this;
+    // Streams may wait for tuples that could not be read.
+    this.moved = true;
+    if (!replica.leads || !replica.admitsProposals || this.#ledTerm !== replica.term) return;
+    replica.resign();
+    replica.campaign();
+  }
+
+  /**
+   * A damaged replica can still win an election, because the group may need its log. It then lets an
+   * intact voter lead. If all voters are tainted, the one that has applied the most must continue: no
+   * replica has answered a call with a later entry.
+   */
+  #findSoundLeader(): void {
+    const { replica } = this;
+    const others = votersOf(replica.configuration).filter((id) => id !== replica.id);
+    const answering = others.filter((id) => {
+      const { round = 0, active, wasActive } = replica.tracker.find(id) ?? {};
+      return round > 0 && (active || wasActive);
+    });
+    const isBetter = (id: number): boolean =>
+      this.isTainted &&
+      (this.#damagedThere.get(id) !== 'state' ||
+        (this.appliedThere.get(id) ?? 0) > this.soundIndex);
+    const target = answering.find((id) => !this.isDamagedAt(id)) ?? answering.find(isBetter);
+    if (target !== undefined) replica.transferLeader(target);
+    else if (this.isTainted && !this.isReplacing && answering.length === others.length) {
+      // The entries that wait may add voters.
+      if (replica.log.unappliedChange(replica.lastIndex) === undefined) this.acceptTaint();
+    }
   }
 
   /**
@@ -471,7 +540,7 @@ export abstract class Group<Command, Outcome = unknown> {
 
   /** Whether there are entries to apply. */
   get hasCommitted(): boolean {
-    return this.replica.log.appliable > this.appliedIndex;
+    return this.replica.log.appliable > this.appliedIndex && !this.isTainted;
   }
 
   /**
@@ -523,7 +592,8 @@ export abstract class Group<Command, Outcome = unknown> {
     this.#appliedTerm = entry.term;
     this.appliedCount += 1;
     this.moved = true;
-    if (index === this.#leadership?.leadIndex) this.#serve(this.#leadership, nowMs);
+    if (index === this.#leadership?.leadIndex && !this.isDamaged)
+      this.#serve(this.#leadership, nowMs);
   }
 
   /**

@@ -18,7 +18,7 @@ const batchBlocks = 32;
 /** Each turn gets one block, and one more for each of these bytes that wait, so that they cannot pile up. */
 const behindBytes = 2 * 1_024 * 1_024;
 
-/** Takes the place of a record that its node cannot read, in a snapshot that leaves the node. */
+/** Version 0.8.0 sends this in place of a record of a history that it cannot read. */
 export const lostRecord: Uint8Array = Uint8Array.of(0);
 
 /** The history with the most bytes that belong in files. Undefined if none has any. */

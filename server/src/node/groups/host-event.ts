@@ -24,6 +24,16 @@ export type HostEvent =
       readonly message: string;
     }
   | {
+      /** A file is damaged. The event is repeated until it is repaired. */
+      readonly kind: 'damage';
+      readonly message: string;
+    }
+  | {
+      /** Tuples or finished jobs are lost, because no replica has an intact copy. */
+      readonly kind: 'loss';
+      readonly message: string;
+    }
+  | {
       readonly kind: 'snapshot-cut';
       readonly group: GroupId;
       readonly index: LogIndex;

@@ -19,10 +19,13 @@ import type { PartitionHooks } from './partition-group.ts';
 import { Quotas } from './quotas.ts';
 import { Bootstrap, mapStart } from './recovery/bootstrap.ts';
 import type { OpenedData } from './recovery/recovery.ts';
+import { Repairer } from './repair/repairer.ts';
+import { Scrubber } from './repair/scrubber.ts';
 import { Replicas } from './replicas.ts';
 import { Routers } from './routers.ts';
 import { SnapshotInstaller } from './snapshots/snapshot-installer.ts';
 import { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
+import type { SnapshotSender } from './snapshots/snapshot-sender.ts';
 import { Snapshotter } from './snapshots/snapshotter.ts';
 
 /** Creates and connects the parts of a host, without starting them. */
@@ -34,7 +37,11 @@ export class HostParts {
   readonly map: HostMapPort;
   readonly installer: SnapshotInstaller;
   readonly snapshotter: Snapshotter;
+  /** Undefined on a single node. */
+  readonly snapshotSender: SnapshotSender | undefined;
   readonly filer: Filer;
+  readonly repairer: Repairer;
+  readonly scrubber: Scrubber;
   readonly dispatcher: Dispatcher;
   readonly replicas: Replicas;
   readonly room: FullNode;
@@ -56,6 +63,7 @@ export class HostParts {
       onFatal: (error) => options.onFatal(error),
       onEnd: () => {
         this.loop.stop();
+        this.scrubber.cancel();
         maker.close();
       },
     });
@@ -90,7 +98,10 @@ export class HostParts {
     });
     this.installer = this.#makeInstaller();
     this.snapshotter = this.#makeSnapshotter();
+    this.snapshotSender = maker.snapshotSender;
     this.filer = new Filer(options, this);
+    this.repairer = new Repairer(options, this);
+    this.scrubber = new Scrubber(options, this);
     this.compactor = new MemoryCompactor(clock, this.groups.partitions);
     this.clusterSnapshots = new ClusterSnapshotParts(clock, this);
     this.replicas = new Replicas(this, maker);
@@ -148,11 +159,16 @@ export class HostParts {
       send: (to, message) => this.routers.send(to, message),
       sendLeader: this.dispatcher.sendLeader.bind(this.dispatcher),
       room: this.room,
+      damaged: this.storage.files.damaged,
       quotas: this.quotas,
       map,
       serving: (partition, epoch) => {
         this.routers.announce(partition, epoch);
         this.bootstrap.partitionServes();
+      },
+      lost: (tuple, space) => {
+        const message = `tuple ${tuple} of space ${map.spaceById(space)?.name ?? space} is lost`;
+        this.#options.onEvent?.({ kind: 'loss', message });
       },
       sessionEnded: (partition, session, client) =>
         this.#options.onEvent?.({ kind: 'session-ended', partition, session, client }),

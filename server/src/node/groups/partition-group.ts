@@ -3,15 +3,19 @@ import { present } from '../../base/assert.ts';
 import { Fifo } from '../../base/fifo.ts';
 import type {
   CallId,
+  GroupId,
   LogIndex,
   PartitionId,
   RouterId,
   SessionId,
+  SpaceId,
   StampMs,
   Term,
+  TupleId,
 } from '../../base/ids.ts';
 import type { Outcome } from '../../core/partition/outcome.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
+import { noRow } from '../../core/partition/tuples/rows.ts';
 import { Leader } from '../../core/partition-leader/leader.ts';
 import type { LeaderPorts, MapFacts } from '../../core/partition-leader/ports.ts';
 import { beginWork } from '../../core/partition-leader/work.ts';
@@ -44,12 +48,16 @@ export interface PartitionHooks {
   /** Sends a message to the leader of another partition, which handles it in a later turn. */
   readonly sendLeader: (to: PartitionId, message: BetweenLeaders) => void;
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom'>;
+  /** The groups with a damaged file. */
+  readonly damaged: { has(group: GroupId): boolean };
   readonly quotas?: Pick<Quotas, 'refusalOf' | 'proposes'>;
   readonly map: MapFacts;
   /** The partition starts to serve on this node, in this epoch. */
   serving(partition: PartitionId, epoch: Term): void;
   /** The partition no longer serves on this node. */
   steppedDown(partition: PartitionId, epoch: Term): void;
+  /** A tuple is removed, because no replica has an intact copy. */
+  lost?(tuple: TupleId, space: SpaceId): void;
   /** A session has ended. Called only on the leader of its home partition. */
   sessionEnded?(partition: PartitionId, session: SessionId, client: string): void;
 }
@@ -70,7 +78,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   readonly observers: Set<() => void> = new Set();
   /** The proposals of this leadership that count towards quotas. Undefined if none did. */
   proposed: Proposed | undefined;
-  protected readonly leadCommand: LeadCommand = { kind: 'lead' };
+  /** Tuples of which no voter has an intact copy. The next leadership begins by removing them. */
+  lost: readonly TupleId[] = [];
   protected readonly writeEntry: typeof writeEntry = writeEntry;
   readonly #hooks: PartitionHooks;
   readonly #pipeline: PipelineLimits;
@@ -106,6 +115,23 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   override get appliedIndex(): LogIndex {
     return this.#space.appliedIndex;
+  }
+
+  override get isTainted(): boolean {
+    return this.#space.isTainted;
+  }
+
+  override get isDamaged(): boolean {
+    return this.#space.isTainted || this.#hooks.damaged.has(this.id);
+  }
+
+  protected override acceptTaint(): void {
+    this.#space.isTainted = false;
+  }
+
+  protected override get leadCommand(): LeadCommand {
+    const tuples = this.lost.slice(0, this.#space.limits.batchTuplesMax);
+    return tuples.length === 0 ? { kind: 'lead' } : { kind: 'lead', lost: { tuples } };
   }
 
   /** The leader's state, which is not replicated. Undefined if this replica serves no calls. */
@@ -186,6 +212,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   drain(slice: Slice, countMax: number): void {
     const leader = present(this.#leader, 'only a leader gets messages');
     for (let count = 0; count < countMax && this.#hasRoom() && !slice.over(); count += 1) {
+      if (this.isDamaged) return;
       this.#nowMs = slice.nowMs;
       const between = this.fromLeaders.shift();
       if (between !== undefined) leader.receiveLeader(between);
@@ -217,6 +244,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Called at each tick. The leader's proposals and answers leave with the next turn. */
   override tick(nowMs: number): void {
     const leader = this.#leaderAt(nowMs);
+    // One entry can remove only some of the lost tuples, so the rest needs further leaderships.
+    if (leader !== undefined && this.lost.length > 0) {
+      this.repaired();
+      return;
+    }
     leader?.tick();
     // An expired offer can wake so many takes that they need more than one slice.
     if (leader?.hasSlices === true) this.touched = true;
@@ -248,16 +280,14 @@ export class PartitionGroup extends Group<Command, Outcome> {
   override cut(level: number): GroupCut {
     const index = this.#space.appliedIndex;
     const cut = this.#space.beginSnapshot(level);
-    const historyFiles = new Set(this.#space.files.used.keys());
-    for (const number of this.#space.tuples.fileNumbers) historyFiles.delete(number);
+    // The hash includes the level.
+    const stateHash = this.#hashesCuts && level === this.stateLevel ? this.#space.stateHash() : 0n;
     return {
       index,
       term: this.appliedTerm as Term,
       stateBytes: this.stateBytes,
-      // The hash includes the level.
-      stateHash: this.#hashesCuts && level === this.stateLevel ? this.#space.stateHash() : 0n,
+      stateHash: this.isDamaged ? 0n : stateHash,
       files: [...this.#space.files.used.keys()],
-      historyFiles,
       next: (bytesMax) => cut.next(bytesMax),
       isHeldTooLong: () => this.#space.tuples.slabs.isHeldTooLong,
       end: () => cut.abort(),
@@ -267,6 +297,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Replaces the state with a snapshot from the leader. */
   replaceState(space: PartitionState, past: GroupPast): void {
     this.#space = space;
+    this.lost = [];
     this.stateReplaced(past);
   }
 
@@ -281,10 +312,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
   ): void {
     this.#nowMs = nowMs;
     if (entry.command.kind === 'end') this.#tellOfEnd(entry.command.session);
+    if (entry.command.kind === 'lead' && entry.command.lost) this.#lose(entry.command.lost.tuples);
     beginWork(this.#space.limits);
     const outcome = this.#space.apply(index, entry);
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);
-    this.#leader?.applied(index, entry, outcome);
+    if (!this.isDamaged) this.#leader?.applied(index, entry, outcome);
   }
 
   /**
@@ -294,6 +326,17 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #tellOfEnd(session: SessionId): void {
     const home = this.replica.leads ? this.#space.sessions.home(session) : undefined;
     if (home?.state === 'open') this.#hooks.sessionEnded?.(this.partition, session, home.name);
+  }
+
+  /** Names the tuples that an entry is about to remove as lost. */
+  #lose(ids: readonly TupleId[]): void {
+    const { tuples } = this.#space;
+    const removed = new Set(ids);
+    this.lost = this.lost.filter((id) => !removed.has(id));
+    for (const id of ids) {
+      const row = tuples.rowOf(id);
+      if (row !== noRow) this.#hooks.lost?.(id, tuples.rows.space(row));
+    }
   }
 
   protected override pass(index: LogIndex): void {
@@ -351,14 +394,34 @@ export class PartitionGroup extends Group<Command, Outcome> {
     }
   }
 
+  /**
+   * Reads the tuples of a command from their files before it is proposed. If the entry found the damage,
+   * it would taint the state.
+   */
+  #readAhead(command: Command): void {
+    const { tuples } = this.#space;
+    for (const id of tuplesNamedBy(command)) {
+      const row = tuples.rowOf(id);
+      if (row !== noRow && tuples.fileOf(row) !== undefined) tuples.bytesOf(row);
+    }
+  }
+
+  /** After a leader has read a damaged tuple, its decisions are wrong. So none of them leaves it. */
   #ports(): LeaderPorts {
     const { send, sendLeader, map, room } = this.#hooks;
-    const { slabs } = this.#space.tuples;
+    const { tuples } = this.#space;
+    const { slabs } = tuples;
     return {
-      send,
-      sendLeader,
+      send: (to, message) => {
+        if (!this.isDamaged) send(to, message);
+      },
+      sendLeader: (to, message) => {
+        if (!this.isDamaged) sendLeader(to, message);
+      },
       map,
       propose: (command, settle) => {
+        if (tuples.filedBytes > 0) this.#readAhead(command);
+        if (this.isDamaged) return;
         const logged = this.#log(command, settle);
         if (map.quotas.size === 0) return;
         this.proposed ??= new Proposed();
@@ -373,5 +436,20 @@ export class PartitionGroup extends Group<Command, Outcome> {
       stampMs: () => this.stampMs(this.#nowMs),
       confirm: (run) => this.replica.confirm(run),
     };
+  }
+}
+
+/** The tuples that a command names, and whose contents its entry needs. */
+function tuplesNamedBy(command: Command): readonly TupleId[] {
+  switch (command.kind) {
+    case 'hand':
+    case 'expire':
+      return command.tuples;
+    case 'replace':
+    case 'cancel':
+      return [command.tuple];
+    default:
+      // Other entries need contents only for events, and for the history.
+      return [];
   }
 }

@@ -8,7 +8,14 @@ import { isCaughtUp } from '../../core/raft/caught-up.ts';
 import type { Change } from '../../core/raft/change.ts';
 import type { ProposeOutcome } from '../../core/raft/membership.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
-import type { BetweenLeaders, Full, SpaceUse, ToLeader } from '../../schema/gen/coordination.ts';
+import type {
+  BetweenLeaders,
+  Copy,
+  CopyKey,
+  Full,
+  SpaceUse,
+  ToLeader,
+} from '../../schema/gen/coordination.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
 import { HostParts } from './host-parts.ts';
@@ -16,6 +23,7 @@ import type { TurnStats } from './loop/turn-loop.ts';
 import type { MapPort } from './map-port.ts';
 import { openData } from './recovery/recovery.ts';
 import { checkData, checkOptions } from './recovery/start-checks.ts';
+import { copyOf } from './repair/copies.ts';
 import type { Replica } from './replica.ts';
 import type { RouterPort } from './routers.ts';
 import type { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
@@ -95,6 +103,7 @@ export class PartitionHost {
       host = new PartitionHost(new HostParts(options, { storage, recovered }), unlock);
       if (early !== undefined) throw early;
       await host.#parts.bootstrap.run();
+      host.#parts.scrubber.start();
       return host;
     } catch (error) {
       if (host !== undefined) host.#parts.life.abandon();
@@ -118,8 +127,10 @@ export class PartitionHost {
     if (message.kind === MessageKind.voteAnswer && !message.reject) {
       known.votedFor(message.from, message.term, message.wallMs);
     }
-    if (message.kind === MessageKind.heartbeatAnswer)
-      known.appliedThere.set(message.from, message.index);
+    if (message.kind === MessageKind.heartbeatAnswer) {
+      known.heard(message);
+      this.#parts.snapshotSender?.heard(known, message);
+    }
     if (message.entries.length > 0 && this.#isDiskBehind) return;
     const { nowMs } = this.#parts.loop;
     const isIgnored = known.ignores(message, nowMs, (error) =>
@@ -207,8 +218,8 @@ export class PartitionHost {
    * Reads the whole state of a group that this node leads, including everything acknowledged before
    * this call. Yields the chunks of a snapshot; each is valid until the next one is requested.
    *
-   * Throws SnapshotDamaged if the file is damaged. The host then writes a new snapshot, so the
-   * caller can retry. Throws FileDamaged if a file with large tuples is.
+   * Throws SnapshotDamaged or FileDamaged if a file is damaged. The host then repairs it, so the
+   * caller can retry.
    *
    * With `snapshot`, reads a partition from this snapshot of the cluster instead.
    *
@@ -267,8 +278,9 @@ export class PartitionHost {
 
   /** Whether this node leads the group and the other replica could take over without a pause. */
   isCaughtUp(group: GroupId, replica: number): boolean {
-    const known = this.#parts.groups.find(group)?.replica;
-    return known?.leads === true && isCaughtUp(known.status(), replica);
+    const known = this.#parts.groups.find(group);
+    if (known?.replica.leads !== true || known.isDamagedAt(replica)) return false;
+    return isCaughtUp(known.replica.status(), replica);
   }
 
   /**
@@ -350,6 +362,12 @@ export class PartitionHost {
   /** See `FileStore.load`. */
   loadRecords(addresses: readonly FileAddress[]): Promise<readonly (Uint8Array | string)[]> {
     return this.#parts.storage.files.load(addresses);
+  }
+
+  /** This replica's copies, for the repair of another one. Undefined if the node has no replica. */
+  copiesOf(partition: PartitionId, keys: readonly CopyKey[]): readonly Copy[] | undefined {
+    const space = this.#parts.groups.partition(partition)?.space;
+    return space && keys.map((key) => copyOf(space, this.#parts.storage.files, key));
   }
 
   /** Size of the files with large tuples, in bytes. */
@@ -469,6 +487,7 @@ export class PartitionHost {
     this.#parts.clusterSnapshots.endAll();
     await this.#parts.bootstrap.restored;
     await this.#parts.loop.drain();
+    await this.#parts.scrubber.stop();
     await this.#parts.filer.stop();
     await this.#parts.snapshotter.stop();
     await this.#parts.installer.stop();

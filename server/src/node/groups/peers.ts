@@ -1,6 +1,12 @@
 import type { GroupId, PartitionId, Term } from '../../base/ids.ts';
 import type { Message } from '../../core/raft/message.ts';
-import type { BetweenLeaders, Full, SpaceUse } from '../../schema/gen/coordination.ts';
+import type {
+  BetweenLeaders,
+  Copy,
+  CopyKey,
+  Full,
+  SpaceUse,
+} from '../../schema/gen/coordination.ts';
 
 /** Sends messages from this node's groups to other nodes. Every message can be lost. */
 export interface Peers {
@@ -17,6 +23,12 @@ export interface Peers {
     message: Message,
     chunks: AsyncIterable<Uint8Array>,
   ): Promise<'lost' | undefined>;
+  /** Asks another replica for its copies. Resolves with undefined if it does not answer. */
+  readCopies(
+    partition: PartitionId,
+    replica: number,
+    keys: readonly CopyKey[],
+  ): Promise<readonly Copy[] | undefined>;
   /** Sends a message to the current leader of a partition. */
   sendLeader(to: PartitionId, message: BetweenLeaders): void;
   /** This node no longer leads the partition, which may have no leader now. */

@@ -1,7 +1,13 @@
 import { present } from '../../base/assert.ts';
 import type { GroupId, LogIndex, Term } from '../../base/ids.ts';
 import type { Configuration } from '../../core/raft/configuration.ts';
-import { type Entry, entryBytes, type Message, type Snapshot } from '../../core/raft/message.ts';
+import {
+  type Entry,
+  EntryKind,
+  entryBytes,
+  type Message,
+  type Snapshot,
+} from '../../core/raft/message.ts';
 import { type RaftOptions, raftDefaults } from '../../core/raft/options.ts';
 import { ProgressState } from '../../core/raft/progress.ts';
 import { RaftNode, type StepOutcome, type Write } from '../../core/raft/raft-node.ts';
@@ -186,6 +192,16 @@ export class Replica extends RaftNode {
     this.#keptBytes = 0;
     this.#writtenCommit = write.hardState.commit;
     this.written(write);
+  }
+
+  /** The state machine has loaded a snapshot, instead of applying the committed entries up to it. */
+  skipTo(snapshot: Snapshot): void {
+    for (let index = this.log.applied + 1; index <= snapshot.index; index += 1) {
+      const entry = this.log.entry(index);
+      if (entry.kind === EntryKind.change) this.applyChange(entry);
+    }
+    this.applied(snapshot.index);
+    this.snapshotCut(snapshot);
   }
 
   /** The state machine has applied all entries up to `index`. */

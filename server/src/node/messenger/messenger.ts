@@ -10,6 +10,8 @@ import {
   type Announcement,
   type BetweenLeaders,
   type CoordinationItem,
+  type Copy,
+  type CopyKey,
   type FromLeader,
   type Full,
   type NodeHealth,
@@ -330,6 +332,21 @@ export class Messenger implements Peers {
     // The receiver may still reject a snapshot that has arrived, so the host must wait for its
     // answer.
     return end === 'arrived' ? undefined : 'lost';
+  }
+
+  async readCopies(
+    partition: PartitionId,
+    replica: number,
+    keys: readonly CopyKey[],
+  ): Promise<readonly Copy[] | undefined> {
+    const to = this.#options.nodeOf(partition, replica);
+    const parts = this.#parts;
+    const question = { kind: 'read-copies', partition, keys } as const;
+    if (to === undefined || parts === undefined) return undefined;
+    if (levelProblem(writeQuestion, question, parts.host.map.cluster.level)) return undefined;
+    return await new Promise((resolve) =>
+      parts.questions.ask<'read-copies'>(to, question, (found) => resolve(found?.copies)),
+    );
   }
 
   sendLeader(to: PartitionId, message: BetweenLeaders): void {

@@ -35,6 +35,7 @@ export type AnsweringHost = HistoryHost &
     | 'dataLevel'
     | 'clusterSnapshots'
     | 'stateOf'
+    | 'copiesOf'
   >;
 
 /** What a status contains apart from the groups and the node's health. */
@@ -70,6 +71,10 @@ export function answersOf(options: AnswersOptions): AnswerTable {
       else answer({ kind: 'change-map', outcome: { kind: 'refused', problem } });
     },
     'read-group-part': (question, answer) => reads.answer(question, answer),
+    'read-copies': ({ partition, keys }, answer) => {
+      const copies = host.copiesOf(partition, keys);
+      answer(copies && { kind: 'read-copies', copies });
+    },
     'read-index': ({ group }, answer) =>
       // If this node cannot confirm that it leads, the answer waits until it can, or until it is
       // deposed.

@@ -22,6 +22,8 @@ interface SegmentContent {
   readonly number: number;
   /** Highest index of each group's valid entries in this segment. 0 if there are none. */
   readonly highest: Float64Array;
+  /** The offset after its last durable frame. */
+  end: number;
 }
 
 /**
@@ -65,7 +67,18 @@ export class LogContents {
 
   /** From now on, frames are written to this segment. */
   enter(number: number): void {
-    this.#segments.push({ number, highest: new Float64Array(groupMax + 1) });
+    this.#segments.push({ number, highest: new Float64Array(groupMax + 1), end: 0 });
+  }
+
+  /** A frame that ends at this offset of a segment is on disk. */
+  setEnd(segment: number, end: number): void {
+    const found = this.#segments.findLast(({ number }) => number === segment);
+    if (found !== undefined) found.end = end;
+  }
+
+  /** The offset after the last durable frame of a segment. 0 if it has none. */
+  endOf(segment: number): number {
+    return this.#segments.find(({ number }) => number === segment)?.end ?? 0;
   }
 
   dropOldest(): void {

@@ -33,19 +33,11 @@ export class LogDamaged extends Error {
   }
 }
 
-/** Thrown if a file with large tuples is missing or damaged. */
+/** Thrown if a file with large tuples or finished jobs is missing or damaged. */
 export class FileDamaged extends Error {
   override readonly name = 'FileDamaged';
-  /** The message without the advice. */
-  readonly summary: string;
-  readonly what: string;
-  readonly file: string;
-  constructor(what: string, place: DamagePlace) {
-    const summary = `a file with tuples is damaged: ${what} (${place.file}, offset ${place.offset})`;
-    super(`${summary}; ${lossAdvice}`);
-    this.what = what;
-    this.file = place.file;
-    this.summary = summary;
+  constructor(what: string, { file, offset }: DamagePlace) {
+    super(`a file is damaged: ${what} (${file}, offset ${offset})`);
   }
 }
 

@@ -36,14 +36,15 @@ const readAheadBytes = 256 * 1_024;
 /** For how many files this is done at the same time. */
 const readAheadFiles = 32;
 
-const filesFolder = 'files';
+/** The folder of these files. */
+export const filesFolder = 'files';
 const headBytes = 13;
 const laneAt = 4;
 const sizeAt = 8;
 const encodingAt = 12;
 const brotli = 1;
 
-/** The files that a snapshot needs: their numbers, and their minimum sizes in bytes. 0: it can be missing. */
+/** The files that a snapshot needs: their numbers, and their minimum sizes in bytes. */
 export type NamedFiles = ReadonlyMap<number, number>;
 
 /** Returns a record. Each lane of a group has its own files. Tuples use lane 0. */
@@ -84,39 +85,34 @@ export interface StoredFile {
   readonly group: GroupId;
   /** Its durable size. */
   bytes: number;
+  /** Set if a snapshot names the file, but the start did not find it. */
+  readonly isMissing?: boolean;
 }
 
 export interface FileStoreOptions {
   readonly checksum: Checksum;
   /** Replaces `fileBytesDefault` in tests. */
   readonly fileBytes?: number;
-  /** Called if `read` finds damage. */
-  readonly onFatal: (error: Error) => void;
-  /** Called if a record is damaged that the node can work without. */
-  readonly onWarning?: ((message: string) => void) | undefined;
 }
 
 /** The files of all groups of a node. */
 export class FileStore {
   /** All files by number. */
   readonly all: Map<number, StoredFile> = new Map();
+  /** The damage that was found and is not repaired yet, by group and file. Has no empty maps. */
+  readonly damaged: Map<GroupId, Map<number, FileDamaged>> = new Map();
   readonly fileBytes: number;
   readonly checksum: Checksum;
   readonly #disk: Disk;
-  readonly #onFatal: (error: Error) => void;
-  readonly #onWarning: FileStoreOptions['onWarning'];
   readonly #holds = new Set<{ readonly files: Pick<NamedFiles, 'has'> }>();
   /** The last read of each recently used file. */
   readonly #reads = new Map<number, { readonly offset: number; readonly bytes: Uint8Array }>();
   #lastNumber = 0;
-  #hasFolder = false;
 
   private constructor(disk: Disk, options: FileStoreOptions) {
     this.#disk = disk;
     this.checksum = options.checksum;
     this.fileBytes = options.fileBytes ?? fileBytesDefault;
-    this.#onFatal = options.onFatal;
-    this.#onWarning = options.onWarning;
   }
 
   /** Lists the files, without reading or changing them. Rejects with DiskError. */
@@ -134,28 +130,23 @@ export class FileStore {
     return store;
   }
 
-  /** These files with their present sizes, for a snapshot. It can be loaded without the `spare` ones. */
-  named(numbers: Iterable<number>, spare: ReadonlySet<number> = new Set()): NamedFiles {
-    const bytesOf = (number: number): number =>
-      spare.has(number) ? 0 : (this.all.get(number)?.bytes ?? 0);
-    return new Map([...numbers].map((number) => [number, bytesOf(number)]));
+  /** These files with their present sizes, for a snapshot. */
+  named(numbers: Iterable<number>): NamedFiles {
+    return new Map([...numbers].map((number) => [number, this.all.get(number)?.bytes ?? 0]));
   }
 
-  /** No new file gets the number of one of these, even if it is lost. */
-  skip(files: NamedFiles | undefined): void {
-    for (const number of files?.keys() ?? []) this.#lastNumber = Math.max(this.#lastNumber, number);
-  }
-
-  /** Which file of a group's snapshot is missing or too short. Undefined if none is. */
-  problemOf(group: GroupId, files: NamedFiles): string | undefined {
+  /** Call it at the start with the files of each snapshot. Notes those that are missing or too short. */
+  expect(group: GroupId, files: NamedFiles): void {
     for (const [number, needed] of files) {
-      if (needed === 0) continue;
       const found = this.all.get(number);
-      const name = fileName({ group, number });
-      if (found?.group !== group) return `its file ${name} is missing`;
-      if (found.bytes < needed) return `its file ${name} has ${found.bytes} of ${needed} bytes`;
+      if (found !== undefined && found.bytes >= needed) continue;
+      // No new file must get the number of a lost one.
+      this.#lastNumber = Math.max(this.#lastNumber, number);
+      const file = found ?? { number, group, bytes: 0, isMissing: true };
+      this.all.set(number, file);
+      const what = file.isMissing ? 'it is missing' : `it has ${file.bytes} of ${needed} bytes`;
+      this.#note(number, new FileDamaged(what, { file: fileName(file), offset: file.bytes }));
     }
-    return undefined;
   }
 
   /** Keeps files from being removed, until the returned function is called. */
@@ -170,8 +161,8 @@ export class FileStore {
     return false;
   }
 
-  /** Returns a record as it is on disk. Blocks the process meanwhile. Throws FileDamaged. */
-  record(address: FileAddress): Uint8Array {
+  /** Returns a record as it is on disk, or why it cannot be read. Blocks the process meanwhile. */
+  peek(address: FileAddress): Uint8Array | FileDamaged {
     const { file, offset, length } = placeAt(address);
     const ahead = this.#readAhead(address);
     if (ahead !== undefined && this.#isAt(ahead, address)) return ahead;
@@ -182,7 +173,7 @@ export class FileStore {
       this.#reads.set(file, { offset, bytes });
       return this.#checked(bytes, address);
     } catch (error) {
-      throw unreadable(error, name, offset);
+      return unreadable(error, name, offset);
     }
   }
 
@@ -205,29 +196,24 @@ export class FileStore {
     }
   }
 
-  /** Like `record`, but damage also ends the node. */
-  needed(address: FileAddress): Uint8Array {
-    try {
-      return this.record(address);
-    } catch (error) {
-      if (error instanceof FileDamaged) this.#onFatal(error);
-      throw error;
-    }
+  /** Like `peek`, but adds damage to `damaged`. */
+  check(address: FileAddress): Uint8Array | FileDamaged {
+    const record = this.peek(address);
+    if (record instanceof FileDamaged) this.#note(placeAt(address).file, record);
+    return record;
   }
 
-  /** Like `record`, for a history. Undefined if the record is damaged. */
-  spare(address: FileAddress): Uint8Array | undefined {
-    try {
-      return this.record(address);
-    } catch (error) {
-      this.#warn(error);
-      return undefined;
-    }
+  /** Like `check`, but throws FileDamaged. */
+  record(address: FileAddress): Uint8Array {
+    const record = this.check(address);
+    if (record instanceof FileDamaged) throw record;
+    return record;
   }
 
-  /** The contents of a record that the state of a partition needs now. Fails like `needed`. */
-  read(address: FileAddress): Uint8Array {
-    return unpackRecord(this.needed(address));
+  /** Like `check`, but returns the contents of the record, or undefined. */
+  read(address: FileAddress): Uint8Array | undefined {
+    const record = this.check(address);
+    return record instanceof FileDamaged ? undefined : unpackRecord(record);
   }
 
   /**
@@ -240,6 +226,10 @@ export class FileStore {
     const end = Math.max(...places.map(({ offset, length }) => offset + length));
     const [first] = addresses as [FileAddress];
     const name = this.#nameAt(first);
+    const noted = (damage: FileDamaged): string => {
+      this.#note(placeAt(first).file, damage);
+      return damage.message;
+    };
     let bytes: Uint8Array;
     try {
       const file = await this.#disk.open(name);
@@ -247,33 +237,34 @@ export class FileStore {
     } catch (error) {
       // The file may have been removed meanwhile, because its jobs were too old.
       const isRemoved = this.#nameAt(first) !== name;
-      const text = isRemoved ? `${name} was removed` : this.#warn(unreadable(error, name, start));
+      const text = isRemoved ? `${name} was removed` : noted(unreadable(error, name, start));
       return addresses.map(() => text);
     }
     return places.map(({ offset, length }, at) => {
-      const record = bytes.subarray(offset - start, offset - start + length);
-      try {
-        return unpackRecord(this.#checked(record, addresses[at] as FileAddress));
-      } catch (error) {
-        return this.#warn(error);
-      }
+      const found = bytes.subarray(offset - start, offset - start + length);
+      const record = this.#checked(found, addresses[at] as FileAddress);
+      return record instanceof FileDamaged ? noted(record) : unpackRecord(record);
     });
   }
 
-  #warn(error: unknown): string {
-    if (!(error instanceof FileDamaged)) throw error;
-    const text = `${error.file} is damaged: ${error.what}`;
-    this.#onWarning?.(`cannot read finished jobs of a history, because ${text}`);
-    return text;
+  #note(number: number, damage: FileDamaged): void {
+    const group = this.all.get(number)?.group;
+    if (group === undefined) return;
+    const files = this.damaged.get(group) ?? new Map<number, FileDamaged>();
+    if (!files.has(number)) this.damaged.set(group, files.set(number, damage));
+  }
+
+  /** Removes files of a group from `damaged`, because nothing needs their damaged records any more. */
+  repaired(group: GroupId, numbers: Iterable<number>): void {
+    const files = this.damaged.get(group);
+    for (const number of numbers) files?.delete(number);
+    if (files?.size === 0) this.damaged.delete(group);
   }
 
   /** Creates an empty file. Rejects with DiskError. */
   async create(group: GroupId): Promise<StoredFile> {
-    if (!this.#hasFolder) {
-      await this.#disk.makeFolder(filesFolder);
-      await this.#disk.syncFolder('');
-      this.#hasFolder = true;
-    }
+    await this.#disk.makeFolder(filesFolder);
+    await this.#disk.syncFolder('');
     this.#lastNumber += 1;
     const created = { number: this.#lastNumber, group, bytes: 0 };
     await (await this.#disk.create(fileName(created))).close();
@@ -316,10 +307,11 @@ export class FileStore {
     return isIntact(record, this.checksum) && word(record, 0) === placeAt(address).checksum;
   }
 
-  #checked(record: Uint8Array, address: FileAddress): Uint8Array {
+  #checked(record: Uint8Array, address: FileAddress): Uint8Array | FileDamaged {
     if (this.#isAt(record, address)) return record;
-    const { offset } = placeAt(address);
-    throw new FileDamaged('a checksum is wrong', { file: this.#nameAt(address), offset });
+    const { offset, length } = placeAt(address);
+    const what = record.length < length ? 'it is too short' : 'a checksum is wrong';
+    return new FileDamaged(what, { file: this.#nameAt(address), offset });
   }
 }
 
@@ -327,8 +319,6 @@ export class FileStore {
 export class FileWriter {
   /** The files that are held. */
   readonly files: Set<number> = new Set();
-  /** Those of histories among them. */
-  readonly spare: Set<number> = new Set();
   /** Ends the writer, and holds its files no longer. */
   readonly close: Cancel;
   readonly #store: FileStore;
@@ -367,7 +357,6 @@ export class FileWriter {
   /** Holds only the unfinished files that pass `isKept`. Others get no more records. */
   keepOnly(isKept: (file: StoredFile) => boolean): void {
     this.files.clear();
-    this.spare.clear();
     for (const [lane, file] of this.#open) {
       if (isKept(file)) this.files.add(file.number);
       else this.#open.delete(lane);
@@ -376,14 +365,13 @@ export class FileWriter {
 
   async #fileOf(lane: number): Promise<StoredFile> {
     const file = this.#open.get(lane) ?? (await this.#store.create(this.#group));
-    if (lane > 0) this.spare.add(file.number);
     this.files.add(file.number);
     return file;
   }
 }
 
 /** Name of a file in the data folder. */
-function fileName({ group, number }: Pick<StoredFile, 'group' | 'number'>): string {
+export function fileName({ group, number }: Pick<StoredFile, 'group' | 'number'>): string {
   return `${filesFolder}/${String(group).padStart(3, '0')}-${digitsOf(number)}`;
 }
 
@@ -391,7 +379,7 @@ function digitsOf(number: number): string {
   return String(number).padStart(10, '0');
 }
 
-function unreadable(error: unknown, file: string, offset: number): unknown {
-  if (!(error instanceof DiskError)) return error;
+function unreadable(error: unknown, file: string, offset: number): FileDamaged {
+  if (!(error instanceof DiskError)) throw error;
   return new FileDamaged(`it cannot be read: ${error.message}`, { file, offset });
 }

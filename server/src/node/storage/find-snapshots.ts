@@ -33,7 +33,7 @@ interface FoundSnapshots {
 /**
  * Reads the newest snapshot of each group completely, or the previous one if the newest is damaged.
  * `reading` is called before each snapshot, and receives its chunks. Rejects with FormatError or
- * DiskError. With `files`, a snapshot is also damaged if one of its files is missing or too short.
+ * DiskError. `files` learns which files the snapshots need.
  */
 export async function findSnapshots(
   disk: Disk,
@@ -45,15 +45,12 @@ export async function findSnapshots(
   const usable = new Map<GroupId, SnapshotSummary[]>();
   const memory = new Uint8Array(snapshotReadBytes);
   for (const [group, found] of await readOrigins(disk, checksum, damaged)) {
-    for (const each of found) files?.skip(each.files);
+    for (const each of found) files?.expect(group, each.files ?? new Map());
     // Replica numbers only grow. Snapshots of earlier replicas must not be restored.
     const replica = Math.max(...found.map((each) => each.replica));
     const candidates = found.filter((each) => each.replica === replica);
-    for (const [position, { mark, files: named }] of candidates.entries()) {
+    for (const [position, { mark }] of candidates.entries()) {
       try {
-        const problem = named && files?.problemOf(group, named);
-        if (problem !== undefined)
-          throw new SnapshotDamaged(problem, { file: snapshotName(mark), offset: 0 });
         const see = reading(mark);
         const read = (reader: SnapshotReader): Promise<SnapshotSummary> => reader.read(mark, see);
         const newest = await withSnapshot(disk, checksum, mark, read, memory);

@@ -83,6 +83,12 @@ export function sealFrame(
   return crc;
 }
 
+/** The size that the frame at an offset claims to have, in bytes. 0 if its header is incomplete. */
+export function frameBytesAt(view: DataView, offset: number): number {
+  if (offset + frameHeaderBytes > view.byteLength) return 0;
+  return frameHeaderBytes + view.getUint32(offset + 8, true);
+}
+
 /**
  * Returns the frame at an offset of a segment, or undefined if there is no complete and intact one.
  */

@@ -97,11 +97,16 @@ export async function openIdentity(
   if (await hasSegments(disk))
     throw new LogDamaged('it has segments but no identity', { file: logFolder, offset: 0 });
   const identity = { salt: random.uint32(), watermark: unused };
-  await writeIdentity(disk, checksum, identity.salt);
+  await writeIdentity(disk, checksum, identity.salt, unused);
   return identity;
 }
 
-async function writeIdentity(disk: Disk, checksum: Checksum, salt: number): Promise<void> {
+async function writeIdentity(
+  disk: Disk,
+  checksum: Checksum,
+  salt: number,
+  watermark: Watermark,
+): Promise<void> {
   await disk.makeFolder(logFolder);
   await disk.syncFolder('');
   const bytes = new Uint8Array(watermarkOffset + watermarkPageBytes);
@@ -110,7 +115,7 @@ async function writeIdentity(disk: Disk, checksum: Checksum, salt: number): Prom
   view.setUint32(4, formatVersion, true);
   view.setUint32(8, salt, true);
   view.setUint32(identityBytes - 4, checksum(bytes.subarray(0, identityBytes - 4), 0), true);
-  bytes.set(encodeWatermark(unused, checksum, salt), watermarkOffset);
+  bytes.set(encodeWatermark(watermark, checksum, salt), watermarkOffset);
   await removeIfThere(disk, newIdentityName);
   const file: DiskFile = await disk.create(newIdentityName);
   await file.write(0, bytes);
@@ -125,7 +130,9 @@ async function writeIdentity(disk: Disk, checksum: Checksum, salt: number): Prom
  * must still be able to continue its log.
  */
 export class WatermarkFile {
-  readonly #file: DiskFile;
+  #file: DiskFile;
+  /** The last one that was written. */
+  #watermark = unused;
   readonly #checksum: Checksum;
   readonly #salt: number;
   /** The newest write. Each write waits for the previous one. */
@@ -148,11 +155,41 @@ export class WatermarkFile {
    */
   write(watermark: Watermark): Promise<void> {
     const bytes = encodeWatermark(watermark, this.#checksum, this.#salt);
+    this.#watermark = watermark;
     this.#writing = this.#writing.then(async () => {
       await this.#file.write(watermarkOffset, bytes);
       await this.#file.sync();
     });
     return this.#writing;
+  }
+
+  /**
+   * Reads the file, and writes it again if it is damaged or missing. Resolves with that damage. Rejects
+   * with DiskError.
+   */
+  async scrub(disk: Disk): Promise<LogDamaged | undefined> {
+    const damage = await this.#damageOn(disk);
+    if (damage === undefined) return undefined;
+    const watermark = this.#watermark;
+    this.#writing = this.#writing.then(async () => {
+      await writeIdentity(disk, this.#checksum, this.#salt, watermark);
+      await this.#file.close();
+      this.#file = await disk.open(identityName);
+    });
+    await this.#writing;
+    return damage;
+  }
+
+  async #damageOn(disk: Disk): Promise<LogDamaged | undefined> {
+    try {
+      const found = await readIdentity(disk, this.#checksum);
+      if (found?.watermark !== undefined) return undefined;
+      const what = found ? 'its watermark cannot be read' : 'its identity is missing';
+      return new LogDamaged(what, { file: identityName, offset: 0 });
+    } catch (error) {
+      if (error instanceof LogDamaged) return error;
+      throw error;
+    }
   }
 
   /** Waits for the last write. Errors go to the caller of `write`. */

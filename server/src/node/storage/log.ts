@@ -9,7 +9,9 @@ import type { Durations } from '../../base/durations.ts';
 import type { GroupId, LogIndex } from '../../base/ids.ts';
 import { frameBytesMax, groupMax, logPayloadBytesMax } from '../../base/limits.ts';
 import type { Entry } from '../../core/raft/message.ts';
+import { checkSegment } from './check-segment.ts';
 import type { Holder, LogContents } from './contents.ts';
+import type { LogDamaged } from './damage.ts';
 import type {
   Checksum,
   LogWrite,
@@ -95,6 +97,7 @@ export class WriteAheadLog {
    * start.
    */
   lastDurableMs = 0;
+  readonly #disk: Disk;
   readonly #clock: Clock;
   readonly #options: LogOptions;
   readonly #salt: number;
@@ -116,6 +119,8 @@ export class WriteAheadLog {
   #closedBytes = 0;
   #writing: PendingFrame | undefined;
   #buffers: PendingFrame[] = [];
+  /** The segments up to this number must be removed as soon as possible. */
+  #retiredUpTo = 0;
   #state: 'open' | 'closing' | 'ended' = 'open';
   /** Runs while the watermark does not include the newest complete frame. */
   #watermarkTimer: (() => void) | undefined;
@@ -129,6 +134,7 @@ export class WriteAheadLog {
     found: Recovery,
     watermark: WatermarkFile,
   ) {
+    this.#disk = disk;
     this.#clock = clock;
     this.#options = options;
     this.#salt = salt;
@@ -250,7 +256,7 @@ export class WriteAheadLog {
     // Queued frames may already need segments that still count as spares.
     const opened = this.#contents.newest - (this.#segment?.number ?? 0);
     const used = this.#offset + (this.#queue.at(-1)?.length ?? 0);
-    const spares = this.#pool.spareCount - opened;
+    const spares = this.#pool.spares.length - opened;
     return this.#segmentBytes - used + spares * this.#options.segmentBytes;
   }
 
@@ -285,6 +291,44 @@ export class WriteAheadLog {
   /** The newest snapshot mark of a group. Its index is 0 if there is none. */
   markOf(group: GroupId): SnapshotMark {
     return this.#contents.of(group).mark;
+  }
+
+  /** Whether the oldest segment must be removed, however short the log is. See `holders`. */
+  get hasRetired(): boolean {
+    return (this.#contents.oldest ?? Number.POSITIVE_INFINITY) <= this.#retiredUpTo;
+  }
+
+  /**
+   * Continues in a segment after this one, and removes all up to it when no group needs them. Does
+   * nothing on a full disk, because the log needs its spare segments for takes.
+   */
+  retire(segment: number): void {
+    if (this.#state !== 'open' || this.reserveState() !== 'ok') return;
+    this.#retiredUpTo = Math.max(this.#retiredUpTo, segment);
+    while (this.#contents.newest <= segment) this.#frameFor(0, true);
+    this.#pump();
+    this.#reclaim();
+  }
+
+  /**
+   * Reads the whole log, and yields the size of each read in bytes, or damage. The groups still have their
+   * state in memory, so a damaged segment is retired: snapshots take its place.
+   */
+  async *scrub(): AsyncGenerator<number | LogDamaged> {
+    const ofIdentity = await this.#watermark.scrub(this.#disk);
+    if (ofIdentity !== undefined) yield ofIdentity;
+    const last = this.#pool.spares.at(-1)?.number ?? this.#segment?.number ?? 0;
+    for (let number = this.#contents.oldest ?? 1; number <= last; number += 1) {
+      const end = this.#contents.endOf(number);
+      const open = [this.#segment, ...this.#pool.spares].find((each) => each?.number === number);
+      const bytes = Math.max(end, open?.bytes ?? 0);
+      const expected = { number, end, bytes, seed: seedOf(this.#salt, number) };
+      const damage = yield* checkSegment(this.#disk, this.#options.checksum, expected);
+      // The segment may have been removed meanwhile.
+      if (damage === undefined || number < (this.#contents.oldest ?? 0)) continue;
+      this.retire(number);
+      yield damage;
+    }
   }
 
   /** Waits until all records and the watermark are on disk, then closes the files. */
@@ -349,9 +393,9 @@ export class WriteAheadLog {
    * the next one, if necessary in a new segment. If records are larger than a segment (in tests),
    * the file grows.
    */
-  #frameFor(bytes: number): PendingFrame {
+  #frameFor(bytes: number, opensSegment = false): PendingFrame {
     const last = this.#queue[this.#queue.length - 1];
-    if (last?.reserve(bytes) === true) return last;
+    if (!opensSegment && last?.reserve(bytes) === true) return last;
     if (last !== undefined) {
       const { length } = last.close();
       this.#offset = last.offset + length;
@@ -359,7 +403,7 @@ export class WriteAheadLog {
     }
     const frame = this.#buffers.pop() ?? new PendingFrame();
     const room = this.#segmentBytes - this.#offset;
-    if (room >= frameHeaderBytes + bytes + 8) {
+    if (!opensSegment && room >= frameHeaderBytes + bytes + 8) {
       frame.reset(this.#offset, Math.min(frameBytesMax, room), false);
     } else this.#openSegment(frame);
     frame.limit = Math.max(frame.limit, aligned(frame.length + bytes));
@@ -421,6 +465,7 @@ export class WriteAheadLog {
     // Add the new segment to the watermark. Otherwise a restart could not distinguish a lost
     // segment from one that was never used.
     if (frame.opensSegment) await this.#writeWatermark(this.#sequence);
+    this.#contents.setEnd(number, frame.offset + bytes.length);
     this.#wrote(frame);
   }
 
@@ -447,7 +492,7 @@ export class WriteAheadLog {
     const to = present(this.#segment, 'the log must have a segment').number;
     for (const [group, index] of frame.voids) this.#contents.void(group, index, { to });
     for (const [group, index] of frame.floors) this.#contents.setFloor(group, index);
-    if (frame.floors.length + frame.voids.length > 0) this.#reclaim();
+    if (frame.floors.length + frame.voids.length > 0 || this.hasRetired) this.#reclaim();
     for (const durable of frame.durable) durable();
     const isUsual = frame.bytes.length <= 2 * frameBytesMax;
     if (isUsual && this.#buffers.length < 2) this.#buffers.push(frame);

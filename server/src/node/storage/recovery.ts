@@ -262,6 +262,7 @@ class Walk {
     const place = placeIn(image, offset, frame.sequence);
     if (offset === 0) this.replay.enter(image.number);
     this.replay.take(image.bytes.slice(frame.bodyFrom, frame.bodyTo), place);
+    this.replay.contents.setEnd(image.number, frame.end);
     this.#sequence = frame.sequence;
     this.#previous = frame.crc;
     this.#lastFrom = offset;

@@ -118,8 +118,9 @@ export class SegmentPool {
     return this.#full ? 'reserve' : 'ok';
   }
 
-  get spareCount(): number {
-    return this.#spares.length;
+  /** The prepared segments, in order. */
+  get spares(): readonly Segment[] {
+    return this.#spares;
   }
 
   /** Starts to prepare segments in the background. */
@@ -188,7 +189,7 @@ export class SegmentPool {
 
   async #removeFirst(): Promise<void> {
     const number = present(this.#removals.shift(), 'there must be a segment to remove');
-    await this.#options.disk.remove(segmentName(number));
+    await removeIfThere(this.#options.disk, segmentName(number));
     // Sync before the next removal. Otherwise a power failure could leave a gap between segments.
     await this.#options.disk.syncFolder(logFolder);
     this.#retryNow();

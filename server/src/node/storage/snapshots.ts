@@ -1,5 +1,5 @@
 /** Keeps the two newest snapshots of each group on disk, and verifies them at the start. */
-import type { Clock, Disk } from '../../base/doors.ts';
+import { type Clock, type Disk, DiskError } from '../../base/doors.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { SnapshotDamaged } from './damage.ts';
@@ -20,6 +20,9 @@ export { snapshotName } from './snapshot-name.ts';
  * Number of snapshots per group: the newest, and the previous one in case the newest is damaged.
  */
 const snapshotsKept = 2;
+
+/** One of the two snapshots of a group. */
+export type Age = 'newest' | 'older';
 
 const reserveName = `${snapshotFolder}/reserve`;
 /** More space is reserved than needed now, so that the reserve rarely has to grow. */
@@ -159,8 +162,11 @@ export class SnapshotStore {
    * valid until the next one is requested. Newer snapshots can be written in the meantime. Rejects
    * with SnapshotDamaged or DiskError.
    */
-  async *chunksOf(group: GroupId): AsyncGenerator<Uint8Array, void, undefined> {
-    const file = await this.open(group);
+  async *chunksOf(
+    group: GroupId,
+    age: Age = 'newest',
+  ): AsyncGenerator<Uint8Array, void, undefined> {
+    const file = await this.open(group, age);
     if (file === undefined) return;
     try {
       yield* file.chunks();
@@ -171,24 +177,32 @@ export class SnapshotStore {
 
   /**
    * Opens a group's newest snapshot, so that it can be read after newer ones have replaced it.
-   * Undefined if there is none.
+   * Undefined if there is none. Rejects with SnapshotDamaged if its file is missing.
    */
-  async open(group: GroupId): Promise<OpenSnapshot | undefined> {
-    const newest = this.newest(group);
-    if (newest === undefined) return undefined;
-    const name = snapshotName(newest.mark);
-    const release = newest.files?.size ? this.#files?.hold(newest.files) : undefined;
+  async open(group: GroupId, age: Age = 'newest'): Promise<OpenSnapshot | undefined> {
+    const summary = this.#summary(group, age);
+    if (summary === undefined) return undefined;
+    const name = snapshotName(summary.mark);
+    const release = summary.files?.size ? this.#files?.hold(summary.files) : undefined;
+    const note = (damage: SnapshotDamaged): void => void this.#damages.set(summary, damage);
     const file = await this.#disk.open(name).catch((error: unknown) => {
       release?.();
-      throw error;
+      if (!(error instanceof DiskError && error.kind === 'missing')) throw error;
+      const damage = new SnapshotDamaged('it is missing', { file: name, offset: 0 });
+      note(damage);
+      throw damage;
     });
     const read = (): AsyncGenerator<Uint8Array> =>
-      new SnapshotReader(file, name, this.#checksum).chunks(newest.mark);
-    return new OpenSnapshot(file, read, (damage) => this.#damages.set(newest, damage), release);
+      new SnapshotReader(file, name, this.#checksum).chunks(summary.mark);
+    return new OpenSnapshot(file, read, note, release);
+  }
+
+  #summary(group: GroupId, age: Age): SnapshotSummary | undefined {
+    return this.#usable.get(group)?.[age === 'newest' ? 0 : 1];
   }
 
   /** The newer one of its group's snapshots that needs a file. Undefined if none does. */
-  naming({ group, number }: StoredFile): 'newest' | 'older' | undefined {
+  naming({ group, number }: StoredFile): Age | undefined {
     const at = this.#usable.get(group)?.findIndex(({ files }) => files?.has(number)) ?? -1;
     if (at < 0) return undefined;
     return at === 0 ? 'newest' : 'older';
@@ -206,13 +220,18 @@ export class SnapshotStore {
     }
   }
 
-  /**
-   * The damage that `chunksOf` has found in a group's newest snapshot. The group then needs a new
-   * one.
-   */
-  damageOf(group: GroupId): SnapshotDamaged | undefined {
+  /** The damage that `chunksOf` has found in a snapshot. The group must then replace or remove it. */
+  damageOf(group: GroupId, age: Age = 'newest'): SnapshotDamaged | undefined {
+    const summary = this.#summary(group, age);
+    return summary && this.#damages.get(summary);
+  }
+
+  /** Lets a group's newest snapshot count as damaged if it needs one of these files. */
+  condemn(group: GroupId, files: readonly number[]): void {
     const newest = this.newest(group);
-    return newest === undefined ? undefined : this.#damages.get(newest);
+    if (newest === undefined || !files.some((number) => newest.files?.has(number))) return;
+    const place = { file: snapshotName(newest.mark), offset: 0 };
+    this.#damages.set(newest, new SnapshotDamaged('it needs a damaged file', place));
   }
 
   /** Reads a group's newest snapshot completely. Rejects with SnapshotDamaged. */

@@ -7,7 +7,7 @@ import type { Clock, Disk } from '../../base/doors.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { LogDamaged } from './damage.ts';
 import type { RecoveredGroup, ReplicaRecord } from './entry.ts';
-import { FileStore } from './file-store.ts';
+import { FileStore, filesFolder } from './file-store.ts';
 import { hasIdentity, openIdentity } from './identity.ts';
 import { type LogOptions, WriteAheadLog } from './log.ts';
 import { logFolder } from './segments.ts';
@@ -37,6 +37,15 @@ export interface OpenedStorage {
   readonly recovered: readonly RecoveredGroup[];
   /** Warnings for the operator. */
   readonly warnings: readonly string[];
+}
+
+/** Removes the log, the snapshots and their files. Call it again if it was interrupted. */
+export async function removeStorage(disk: Disk): Promise<void> {
+  for (const folder of [filesFolder, snapshotFolder, logFolder]) {
+    const names = await disk.list(folder);
+    for (const name of names) await disk.remove(`${folder}/${name}`);
+    if (names.length > 0) await disk.syncFolder(folder);
+  }
 }
 
 export class Storage {

@@ -90,6 +90,8 @@ export interface ClusterReader {
   restart?(): Promise<void>;
   /** Called with a message for the operator if the cluster cannot be read at one instant. */
   readonly onWarning?: ((message: string) => void) | undefined;
+  /** Called if finished jobs are missing. Can throw. */
+  readonly onLoss?: ((what: string) => void) | undefined;
   readonly signal: AbortSignal;
 }
 
@@ -238,9 +240,9 @@ export async function readPartition(
   });
   const { bytes, sha256 } = await readBytes(group, chunks, reader, (chunk) => parser.add(chunk));
   parser.finish();
-  if (lostJobs > 0 && reader.add !== undefined)
-    reader.onWarning?.(
-      `the history of partition ${group} lacks ${lostJobs} finished jobs, because a file of its leader is damaged; to read another replica, use \`tuplet cluster transfer\` first`,
+  if (lostJobs > 0)
+    reader.onLoss?.(
+      `the history of partition ${group} lacks ${lostJobs} finished jobs, because their file is damaged`,
     );
   const start = present(head, 'a snapshot must begin with a header');
   return { group, bytes, sha256, tuples, bySpace, outbox: sent, received, ...start };

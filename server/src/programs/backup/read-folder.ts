@@ -1,21 +1,19 @@
 /** Reads the contents of a cluster from the data folder of one of its servers, without a server. */
 
 import { statSync } from 'node:fs';
-import { encodeTuple } from '@tuplet/proto';
 import { type Disk, DiskError } from '../../base/doors.ts';
-import type { FileAddress } from '../../base/file-address.ts';
 import { FormatError } from '../../base/format-error.ts';
-import type { GroupId, LogIndex, PartitionId } from '../../base/ids.ts';
+import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
 import { removeTuple } from '../../core/partition/tuple-changes.ts';
-import type { Row } from '../../core/partition/tuples/rows.ts';
 import { loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
+import { filedIn } from '../../node/groups/repair/copies.ts';
 import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
-import { FileStore } from '../../node/storage/file-store.ts';
+import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
 import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';
 import { hostChecksum } from '../../node/system/checksum.ts';
 import { HostDisk } from '../../node/system/disk.ts';
@@ -32,8 +30,6 @@ import {
 
 /** Errors that concern the data folder. Those of the reader can concern other files. */
 const folderErrors = [DiskError, FileDamaged, FormatError, NothingToSurvey, SnapshotDamaged];
-/** Takes the place of a tuple whose file is damaged, while the log is applied. */
-const damagedTuple = encodeTuple(['tuplet/damaged']);
 
 /**
  * Reads the map and all partitions. Changes nothing in the folder. `onLoss` is called with what is
@@ -64,7 +60,7 @@ async function readGroups(
   reader: ClusterReader,
 ): Promise<ClusterRead> {
   const { kept, damage } = await surveyAll(disks);
-  const options = { checksum: hostChecksum, onFatal: () => undefined, onWarning: onLoss };
+  const options = { checksum: hostChecksum };
   const stores = await Promise.all(disks.map((disk) => FileStore.open(disk, options)));
   /** Each process has its own files. A missing group needs none. */
   const filesOf = (group: GroupId): FileStore =>
@@ -72,15 +68,7 @@ async function readGroups(
   const load = async (group: GroupId): Promise<RecoveredState> => {
     const found = kept.get(group);
     if (found === undefined) return new RecoveredState();
-    const readOrMark = (address: FileAddress): Uint8Array => {
-      try {
-        return filesOf(group).read(address);
-      } catch (error) {
-        if (!(error instanceof FileDamaged)) throw error;
-        return damagedTuple;
-      }
-    };
-    return await loadLastCopy(found.disk, hostChecksum, found, readOrMark);
+    return await loadLastCopy(found.disk, hostChecksum, found, (at) => filesOf(group).read(at));
   };
   const map = (await load(mapGroup)).map.state();
   const { partitions, epoch, nextSpaceId } = map;
@@ -104,10 +92,8 @@ async function readGroups(
     const files = filesOf(partition);
     const loss = removeDamaged(space, files);
     if (loss !== undefined) onLoss(loss);
-    const chunks = withRecords(chunksOf(space, level, reader.signal), files, (at) =>
-      files.record(at),
-    );
-    const read = await readPartition(partition, chunks, reader);
+    const chunks = withRecords(chunksOf(space, level, reader.signal), files);
+    const read = await readPartition(partition, chunks, { ...reader, onLoss });
     await reader.end?.(read, partitions);
     groups.push(read);
     for (const [id, tuples] of read.bySpace) if (id >= nextSpaceId) homeless += tuples;
@@ -158,23 +144,25 @@ function inDataFolders<Result>(
   return inDataFolder(folder, (disk) => inDataFolders(others, (disks) => run([disk, ...disks])));
 }
 
-/** Removes the tuples that cannot be read from their files. Returns a text about them, if there are any. */
+/** Removes what cannot be read from the files. Returns a text about the tuples, if there are any. */
 function removeDamaged(space: PartitionState, files: FileStore): string | undefined {
-  const { tuples } = space;
   let count = 0;
   let first: FileDamaged | undefined;
-  for (let row = 0 as Row; row < tuples.rows.rowCount; row = (row + 1) as Row) {
-    const address = tuples.rows.isFree(row) ? undefined : tuples.addressOf(row);
-    try {
-      if (address !== undefined) files.record(address);
-    } catch (error) {
-      if (!(error instanceof FileDamaged)) throw error;
-      first ??= error;
+  for (const filed of filedIn(space)) {
+    const records = filed?.addresses.map((address) => files.peek(address)) ?? [];
+    const damage = records.find((record) => record instanceof FileDamaged);
+    if (filed === undefined || damage === undefined) continue;
+    const [contents] = records;
+    // Of a block, only the filter may be damaged.
+    if (contents instanceof Uint8Array) filed.restore(unpackRecord(contents));
+    else if (filed.abandon !== undefined) filed.abandon();
+    else {
+      first ??= damage;
       count += 1;
-      removeTuple(space, row);
+      removeTuple(space, space.tuples.rowOf(filed.key.id as TupleId));
     }
   }
-  return first && `partition ${space.partition} has lost ${count} of its tuples: ${first.summary}`;
+  return first && `partition ${space.partition} has lost ${count} of its tuples: ${first.message}`;
 }
 
 /** Locks a data folder while `run` uses it. Rejects if the folder is missing or in use. */

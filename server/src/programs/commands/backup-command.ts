@@ -19,10 +19,7 @@ export function addBackup(program: Command): void {
   clientCommand(program, 'backup', 'copy a cluster into an empty folder')
     .argument('<folder>', 'created if missing; must be empty')
     .option('--from-folder <data>', 'read this data folder of a stopped node instead of a server')
-    .option(
-      '--accept-loss',
-      'with --from-folder: go on without missing partitions and damaged data',
-    )
+    .option('--accept-loss', 'save the rest if partitions are missing or data is damaged')
     .addHelpText(
       'after',
       `
@@ -38,16 +35,14 @@ ${examples(
 )}`,
     )
     .action(async (folder: string, options: BackupOptions, command: Command) => {
-      const { fromFolder, acceptLoss } = options;
-      if (acceptLoss === true && fromFolder === undefined)
-        command.error('error: --accept-loss only applies to --from-folder');
+      const { fromFolder } = options;
       if (fromFolder === undefined) await backUpCluster(folder, options, command);
       else await backUpFolder(resolve(fromFolder), folder, options);
     });
 }
 
 const backUpCluster = withClient(
-  async ({ client, signal, progress, format, show }, folder: string) => {
+  async ({ client, signal, progress, format, show }, folder: string, given: BackupOptions) => {
     // Loaded here, so that the other commands start faster.
     const { writeBackup } = await import('../backup/write-backup.ts');
     const { readCluster } = await import('../backup/read-cluster.ts');
@@ -58,25 +53,24 @@ const backUpCluster = withClient(
       onWarning: say,
       onGroup: groupTeller(format),
     };
-    const manifest = await writeBackup((reader) => readCluster(client, reader), options);
+    const onLoss = lossHandler(
+      given,
+      'the cluster',
+      'start the nodes that are down and try again in a minute',
+    );
+    const manifest = await writeBackup(
+      (reader) => readCluster(client, { ...reader, onLoss }),
+      options,
+    );
     show(manifest, showContents(manifest));
   },
 );
 
-async function backUpFolder(
-  data: string,
-  folder: string,
-  { acceptLoss, output }: BackupOptions,
-): Promise<void> {
+async function backUpFolder(data: string, folder: string, options: BackupOptions): Promise<void> {
+  const { output } = options;
   const interrupt = new AbortController();
   whenInterrupted(() => interrupt.abort());
-  const onLoss = (what: string): void => {
-    if (acceptLoss !== true)
-      throw new BackupError(
-        `${data} is incomplete: ${what}; check the folders of other nodes, or save the rest with --accept-loss`,
-      );
-    say(`the backup is incomplete: ${what}`);
-  };
+  const onLoss = lossHandler(options, data, 'check the folders of other nodes');
   try {
     const { writeBackup } = await import('../backup/write-backup.ts');
     const { readFolder } = await import('../backup/read-folder.ts');
@@ -96,6 +90,21 @@ Changes that only other nodes had are missing.`);
     say(`tuplet: ${text}`);
     process.exitCode = code;
   }
+}
+
+/** Returns a function that ends the backup because data is missing, unless the operator has accepted that. */
+function lossHandler(
+  { acceptLoss }: BackupOptions,
+  source: string,
+  advice: string,
+): (what: string) => void {
+  return (what) => {
+    if (acceptLoss !== true)
+      throw new BackupError(
+        `${source} is incomplete: ${what}; ${advice}, or save the rest with --accept-loss`,
+      );
+    say(`the backup is incomplete: ${what}`);
+  };
 }
 
 function groupTeller(format: Format): WriteBackupOptions['onGroup'] {

@@ -3088,7 +3088,8 @@ export type Question =
   | BeginSnapshot
   | KeepSnapshot
   | FindFinished
-  | ReadGroupPart;
+  | ReadGroupPart
+  | ReadCopies;
 
 export function writeQuestion(writer: Writer, message: Question): void {
   let mark: number;
@@ -3133,6 +3134,11 @@ export function writeQuestion(writer: Writer, message: Question): void {
       mark = openField(writer, 14);
       writeReadGroupPart(writer, message);
       break;
+    case 'read-copies':
+      needLevel(writer, 17, 'read-copies');
+      mark = openField(writer, 20);
+      writeReadCopies(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -3167,6 +3173,9 @@ function readQuestionField(reader: Reader, tag: number): Question {
       break;
     case 114:
       message = readReadGroupPart(reader);
+      break;
+    case 162:
+      message = readReadCopies(reader);
       break;
     default:
       throw unknownField();
@@ -3219,7 +3228,8 @@ export type QuestionAnswer =
   | NoAnswer
   | SnapshotKept
   | FinishedFound
-  | GroupPartRead;
+  | GroupPartRead
+  | CopiesRead;
 
 export function writeQuestionAnswer(writer: Writer, message: QuestionAnswer): void {
   let mark: number;
@@ -3264,6 +3274,11 @@ export function writeQuestionAnswer(writer: Writer, message: QuestionAnswer): vo
       mark = openField(writer, 14);
       writeGroupPartRead(writer, message);
       break;
+    case 'read-copies':
+      needLevel(writer, 17, 'read-copies');
+      mark = openField(writer, 20);
+      writeCopiesRead(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -3298,6 +3313,9 @@ function readQuestionAnswerField(reader: Reader, tag: number): QuestionAnswer {
       break;
     case 114:
       message = readGroupPartRead(reader);
+      break;
+    case 162:
+      message = readCopiesRead(reader);
       break;
     default:
       throw unknownField();
@@ -3451,6 +3469,156 @@ export function writeSnapshotKept(_writer: Writer, _message: SnapshotKept): void
 
 export function readSnapshotKept(_reader: Reader): SnapshotKept {
   return { kind: 'keep-snapshot' };
+}
+
+/** Asks a replica for its copies of tuples and finished jobs, to repair the files of another one. */
+export interface ReadCopies {
+  readonly kind: 'read-copies';
+  /** The partition. */
+  readonly partition: PartitionId;
+  /** What to read. */
+  readonly keys: readonly CopyKey[];
+}
+
+export function writeReadCopies(writer: Writer, message: ReadCopies): void {
+  writeNumber(writer, 1, message.partition);
+  for (const each of message.keys) {
+    const mark = openField(writer, 2);
+    writeCopyKey(writer, each);
+    writer.close(mark);
+  }
+}
+
+export function readReadCopies(reader: Reader): ReadCopies {
+  let partition = 0;
+  const keys: CopyKey[] = [];
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag, tag === 18);
+    switch (tag) {
+      case 8:
+        partition = reader.uint32();
+        break;
+      case 18: {
+        const end = enter(reader);
+        checkRoom(keys, manyMax, 'ReadCopies.keys');
+        keys.push(readCopyKey(reader));
+        leave(reader, end);
+        break;
+      }
+      default:
+        throw unknownField();
+    }
+  }
+  return {
+    kind: 'read-copies',
+    partition: bounded(partition, 1, groupMax, 'ReadCopies.partition') as PartitionId,
+    keys,
+  };
+}
+
+/** Names a tuple or a block of finished jobs. All replicas use the same keys. */
+export interface CopyKey {
+  /** The space whose history has the block. 0 for a tuple. */
+  readonly space: number;
+  /** The id of the tuple, or the number of the block's first job. */
+  readonly id: number;
+}
+
+export function writeCopyKey(writer: Writer, message: CopyKey): void {
+  writeNumber(writer, 1, message.space);
+  writeNumber(writer, 2, message.id);
+}
+
+export function readCopyKey(reader: Reader): CopyKey {
+  let space = 0;
+  let id = 0;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 8:
+        space = reader.uint32();
+        break;
+      case 16:
+        id = reader.uint64();
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return { space, id };
+}
+
+/** The copies of a replica. */
+export interface CopiesRead {
+  readonly kind: 'read-copies';
+  /** One for each key, in the same order. */
+  readonly copies: readonly Copy[];
+}
+
+export function writeCopiesRead(writer: Writer, message: CopiesRead): void {
+  for (const each of message.copies) {
+    const mark = openField(writer, 1);
+    writeCopy(writer, each);
+    writer.close(mark);
+  }
+}
+
+export function readCopiesRead(reader: Reader): CopiesRead {
+  const copies: Copy[] = [];
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag, tag === 10);
+    switch (tag) {
+      case 10: {
+        const end = enter(reader);
+        checkRoom(copies, manyMax, 'CopiesRead.copies');
+        copies.push(readCopy(reader));
+        leave(reader, end);
+        break;
+      }
+      default:
+        throw unknownField();
+    }
+  }
+  return { kind: 'read-copies', copies };
+}
+
+/** A replica's copy of a tuple or block. */
+export interface Copy {
+  /** The contents. Empty if the replica does not have them. */
+  readonly contents: Uint8Array;
+  /** Copies with the same version have the same contents. 0: the contents can change without a new one. */
+  readonly version: number;
+  /** True if the replica should have the contents, but its file is damaged. */
+  readonly isDamaged: boolean;
+}
+
+export function writeCopy(writer: Writer, message: Copy): void {
+  writeBytes(writer, 1, message.contents);
+  writeNumber(writer, 2, message.version);
+  writeFlag(writer, 3, message.isDamaged);
+}
+
+export function readCopy(reader: Reader): Copy {
+  let contents: Uint8Array | undefined;
+  let version = 0;
+  let isDamaged = false;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 10:
+        contents = reader.lengthDelimited();
+        break;
+      case 16:
+        version = reader.uint64();
+        break;
+      case 24:
+        isDamaged = readFlag(reader);
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return { contents: required(contents, 'Copy.contents'), version, isDamaged };
 }
 
 /** Asks for the next part of a group's state, for a client that cannot reach the receiver. */

@@ -1994,15 +1994,65 @@ export function readDropSpaceCommand(reader: Reader): DropSpaceCommand {
   return { kind: 'drop-space', space: atLeast(space, 1, 'DropSpaceCommand.space') as SpaceId };
 }
 
-/** The first entry of a leadership (protocol L1). It carries only the stamp. */
+/** The first entry of a leadership (protocol L1). */
 export interface LeadCommand {
   readonly kind: 'lead';
+  /** Tuples to remove, because their files are damaged on all voters. Absent: none. */
+  readonly lost?: LostTuples | undefined;
 }
 
-export function writeLeadCommand(_writer: Writer, _message: LeadCommand): void {}
+export function writeLeadCommand(writer: Writer, message: LeadCommand): void {
+  if (message.lost !== undefined) {
+    needLevel(writer, 17, 'LeadCommand.lost');
+    if (message.lost !== undefined) {
+      const mark = openField(writer, 1);
+      writeLostTuples(writer, message.lost);
+      writer.close(mark);
+    }
+  }
+}
 
-export function readLeadCommand(_reader: Reader): LeadCommand {
-  return { kind: 'lead' };
+export function readLeadCommand(reader: Reader): LeadCommand {
+  let lost: LostTuples | undefined;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 10: {
+        const end = enter(reader);
+        lost = readLostTuples(reader);
+        leave(reader, end);
+        break;
+      }
+      default:
+        throw unknownField();
+    }
+  }
+  return { kind: 'lead', lost };
+}
+
+/** Tuples of which no replica has an intact copy. */
+export interface LostTuples {
+  /** Their ids. */
+  readonly tuples: readonly TupleId[];
+}
+
+export function writeLostTuples(writer: Writer, message: LostTuples): void {
+  writePacked(writer, 1, message.tuples);
+}
+
+export function readLostTuples(reader: Reader): LostTuples {
+  let tuples: readonly TupleId[] = [];
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 10:
+        tuples = readPacked(reader, 'LostTuples.tuples', 1, limits.batchTuplesMax) as TupleId[];
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return { tuples: distinct(tuples, 'LostTuples.tuples') };
 }
 
 /**

@@ -794,6 +794,8 @@ export interface AddNodeCommand {
   readonly levelMax: number;
   /** See NodeDescription. */
   readonly machine?: string | undefined;
+  /** A node whose data is damaged. It counts as gone, and the new node gets its name. Absent: none. */
+  readonly replaces?: NodeId | undefined;
 }
 
 export function writeAddNodeCommand(writer: Writer, message: AddNodeCommand): void {
@@ -807,6 +809,10 @@ export function writeAddNodeCommand(writer: Writer, message: AddNodeCommand): vo
   if (writer.level >= 16) {
     if (message.machine !== undefined) writeString(writer, 8, message.machine);
   }
+  if (message.replaces !== undefined) {
+    needLevel(writer, 17, 'AddNodeCommand.replaces');
+    if (message.replaces !== undefined) writePresentNumber(writer, 9, message.replaces);
+  }
 }
 
 export function readAddNodeCommand(reader: Reader): AddNodeCommand {
@@ -818,6 +824,7 @@ export function readAddNodeCommand(reader: Reader): AddNodeCommand {
   let levelMin = 0;
   let levelMax = 0;
   let machine: string | undefined;
+  let replaces: NodeId | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -845,6 +852,9 @@ export function readAddNodeCommand(reader: Reader): AddNodeCommand {
       case 66:
         machine = sized(reader.string(), 0, nodeTextBytesMax, 'AddNodeCommand.machine');
         break;
+      case 72:
+        replaces = atLeast(reader.uint32(), 1, 'AddNodeCommand.replaces') as NodeId;
+        break;
       default:
         throw unknownField();
     }
@@ -859,6 +869,7 @@ export function readAddNodeCommand(reader: Reader): AddNodeCommand {
     levelMin,
     levelMax,
     machine,
+    replaces,
   };
   checkNodeKey(message);
   return message;

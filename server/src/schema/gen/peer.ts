@@ -289,6 +289,8 @@ export interface JoinRequest {
   readonly levelMin: number;
   /** The machine that the node runs on. Absent: unknown. */
   readonly machine?: string | undefined;
+  /** The number that this node had until its data was damaged. Absent: it is a new node. */
+  readonly replaces?: NodeId | undefined;
 }
 
 export function writeJoinRequest(writer: Writer, message: JoinRequest): void {
@@ -300,6 +302,7 @@ export function writeJoinRequest(writer: Writer, message: JoinRequest): void {
   writeNumber(writer, 6, message.founder);
   writeNumber(writer, 7, message.levelMin);
   if (message.machine !== undefined) writeString(writer, 8, message.machine);
+  if (message.replaces !== undefined) writePresentNumber(writer, 9, message.replaces);
 }
 
 export function readJoinRequest(reader: Reader): JoinRequest {
@@ -311,6 +314,7 @@ export function readJoinRequest(reader: Reader): JoinRequest {
   let founder = 0;
   let levelMin = 0;
   let machine: string | undefined;
+  let replaces: NodeId | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -338,6 +342,9 @@ export function readJoinRequest(reader: Reader): JoinRequest {
       case 66:
         machine = sized(reader.string(), 0, nodeTextBytesMax, 'JoinRequest.machine');
         break;
+      case 72:
+        replaces = atLeast(reader.uint64(), 1, 'JoinRequest.replaces') as NodeId;
+        break;
       default:
         reader.skip(tag);
     }
@@ -351,6 +358,7 @@ export function readJoinRequest(reader: Reader): JoinRequest {
     founder,
     levelMin,
     machine,
+    replaces,
   };
 }
 

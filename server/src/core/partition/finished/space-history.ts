@@ -33,7 +33,7 @@ export type BlockPlace =
   | { readonly kind: 'memory'; readonly jobs: Uint8Array }
   | {
       readonly kind: 'files';
-      /** Undefined if the node that has sent the block could not read it. */
+      /** Undefined if its file was damaged, and no other replica has sent a copy. */
       readonly jobs: FileAddress | undefined;
       readonly filter: FileAddress | undefined;
     };

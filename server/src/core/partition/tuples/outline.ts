@@ -11,6 +11,7 @@ import {
   type CompiledPattern,
   compareBytes,
   contentStart,
+  encodeTuple,
   FieldOffsets,
   isSchedule,
   lengthAt,
@@ -127,6 +128,22 @@ export function isComplete(outline: Uint8Array, start: number): boolean {
   if ((outline[start] as number) < StoredTag.STRING) return true;
   const content = contentStart(outline, start);
   return content === start + 2 || outline[content - 1] !== 0;
+}
+
+const damagedField = encodeTuple(['tuplet/damaged']);
+
+/**
+ * Returns a tuple that takes the place of one whose file is damaged. It has the complete fields of the
+ * outline, and the text `tuplet/damaged` for each other field.
+ */
+export function placeholderOf(outline: Uint8Array): Uint8Array {
+  const fields = new FieldOffsets().scan(outline);
+  const parts: number[] = [];
+  for (let field = 0, from = 0; field < fields.arity; from = fields.end(field), field += 1) {
+    const isKnown = isComplete(outline, fields.start(field));
+    parts.push(...(isKnown ? outline.subarray(from, fields.end(field)) : damagedField));
+  }
+  return Uint8Array.from(parts);
 }
 
 /** Whether a template matches. Undefined if only the whole tuple can tell. */

@@ -20,7 +20,7 @@ import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { PartitionFiles } from '../files.ts';
 import { AgeList } from './age-list.ts';
 import { Deadlines } from './deadlines.ts';
-import { isComplete, matchOutline, outlineOf } from './outline.ts';
+import { isComplete, matchOutline, outlineOf, placeholderOf } from './outline.ts';
 import { RowIndex } from './row-index.ts';
 import { noRow, type Row, RowContent, type TupleColumns, TupleRows } from './rows.ts';
 import { rowsByAge } from './rows-by-age.ts';
@@ -165,7 +165,10 @@ export class TupleStore {
     return idIn(this.#partition, this.rows.counter(row)) as TupleId;
   }
 
-  /** Returns a view of a row's encoded tuple. Reads it from its file if necessary. */
+  /**
+   * Returns a view of a row's encoded tuple. Reads it from its file if necessary. If that is damaged,
+   * this and all other methods use a placeholder, and `PartitionFiles.misses` grows.
+   */
   bytesOf(row: Row): Uint8Array {
     if (this.rows.stubBytes(row) > 0) return this.#copyOf(row);
     return this.slabs.view(this.rows.place(row), this.rows.size(row));
@@ -223,18 +226,21 @@ export class TupleStore {
     return this.#fileCounts.keys();
   }
 
+  /** The outline of a tuple, wherever it is. Valid until the next call. */
+  outline(row: Row): Uint8Array {
+    return this.rows.stubBytes(row) > 0 ? this.bytesWith(row, []) : outlineOf(this.bytesOf(row));
+  }
+
   /** The tuple is now durable at this address. Keeps only its outline in memory. */
   moveOut(row: Row, address: FileAddress): void {
-    const isFiled = this.rows.stubBytes(row) > 0;
-    const outline = isFiled ? this.bytesWith(row, []) : outlineOf(this.bytesOf(row));
-    const stub = stubOf(address, outline);
+    const stub = stubOf(address, this.outline(row));
     this.#dropBytes(row);
     this.#setStub(row, stub);
   }
 
-  /** Moves a tuple from its file into memory. */
-  bringBack(row: Row): void {
-    const bytes = this.#copyOf(row);
+  /** Moves a tuple from its file into memory. `bytes` are the contents of its record. */
+  bringBack(row: Row, bytes: Uint8Array): void {
+    assert(bytes.length === this.rows.size(row), 'the copy of a tuple must have its size');
     this.#dropBytes(row);
     this.rows.setStub(row, this.slabs.add(bytes), 0);
     this.#countLarge(bytes.length);
@@ -591,8 +597,11 @@ export class TupleStore {
   #copyOf(row: Row): Uint8Array {
     const held = this.#heldCopies.get(row);
     if (held !== undefined) return held;
-    if (this.#lastCopy?.row !== row)
-      this.#lastCopy = { row, bytes: this.#files.read(this.#stubOf(row)) };
+    if (this.#lastCopy?.row !== row) {
+      const read = this.#files.read(this.#stubOf(row));
+      if (read === undefined) return placeholderOf(this.outline(row));
+      this.#lastCopy = { row, bytes: read };
+    }
     const { bytes } = this.#lastCopy;
     if (this.rows.isHeld(row) && this.#heldCopiesBytes + bytes.length <= heldCopiesBytesMax) {
       this.#heldCopies.set(row, bytes);

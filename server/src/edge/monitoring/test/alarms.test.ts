@@ -8,6 +8,8 @@ const healthy: NodeCondition = {
   oldCopies: [],
   contradicted: [],
   mismatches: [],
+  loss: undefined,
+  damage: undefined,
   isDiskHung: false,
   full: undefined,
   disk: freeSpaceOf(100e9, 50e9),
@@ -27,6 +29,8 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
 const causes: Readonly<Record<AlarmKind, Partial<NodeCondition>>> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
+  DATA_LOST: { loss: 'tuple 17 of space shop is lost' },
+  DATA_DAMAGED: { damage: 'a file is damaged' },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
   VERSION_MISMATCH: { mismatches: ['node-2 supports level 12'] },
   DISK_HUNG: { isDiskHung: true },

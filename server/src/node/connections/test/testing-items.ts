@@ -697,6 +697,11 @@ export const questions: Makers<Question> = {
       ...Object.values<(prng: Prng) => MapCommand>(placementCommands),
     ])(prng),
   }),
+  'read-copies': (prng) => ({
+    kind: 'read-copies',
+    partition: partition(prng),
+    keys: some(prng, (its) => ({ space: its.below(1_000), id: wide(its) })),
+  }),
   'read-index': (prng) => ({ kind: 'read-index', group: prng.between(0, 256) as GroupId }),
   'transfer-leadership': (prng) => ({
     kind: 'transfer-leadership',
@@ -752,6 +757,14 @@ export const questionAnswers: Makers<QuestionAnswer> = {
   'change-map': (prng) => ({
     kind: 'change-map',
     outcome: prng.pick(Object.values<(prng: Prng) => MapOutcome>(mapOutcomes))(prng),
+  }),
+  'read-copies': (prng) => ({
+    kind: 'read-copies',
+    copies: some(prng, (its) => ({
+      contents: storedTuple(its).bytes,
+      version: orZero(its),
+      isDamaged: flag(its),
+    })),
   }),
   'read-index': (prng) => ({ kind: 'read-index', index: wide<LogIndex>(prng) }),
   'read-history': (prng) => ({

@@ -4,7 +4,6 @@ import { Fifo } from '../../../base/fifo.ts';
 import { raftTickMs, tickMs, turnSliceMs } from '../../../base/limits.ts';
 import { noReplica } from '../../../core/raft/message.ts';
 import { Role } from '../../../core/raft/state.ts';
-import { FileDamaged } from '../../storage/damage.ts';
 import { CommitTeller } from '../commit-teller.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
@@ -67,6 +66,7 @@ type LoopParts = Pick<
   | 'snapshotter'
   | 'installer'
   | 'filer'
+  | 'repairer'
   | 'compactor'
 >;
 
@@ -88,15 +88,6 @@ const applier: Worker<AnyGroup> = {
   wants: (group) => group.hasCommitted,
   work: (group, slice) => group.applyCommitted(slice, groupShareMax),
 };
-
-/** A damaged file interrupts a turn. The host has already ended then, and sends no more answers. */
-function untilDamage(run: () => void): void {
-  try {
-    run();
-  } catch (error) {
-    if (!(error instanceof FileDamaged)) throw error;
-  }
-}
 
 /**
  * Runs the turns of a node, in which groups handle messages, write to the log and apply entries,
@@ -196,7 +187,7 @@ export class TurnLoop {
     }
     if (this.#scheduled || this.#stopped) return;
     this.#scheduled = true;
-    this.#clock.soon(() => untilDamage(() => this.#turn()));
+    this.#clock.soon(() => this.#turn());
   }
 
   /** Schedules a turn for all groups. Call it when a group was added or removed. */
@@ -293,6 +284,7 @@ export class TurnLoop {
     if (this.#done - this.#doneAtTick >= tickWorkMax) this.#tickIn(0, nowMs);
     // A few large entries can fill the disk before the next tick.
     if (this.#drained === undefined) {
+      this.#parts.repairer.tick(nowMs);
       this.#parts.filer.tick(nowMs, this.stats.bytes);
       this.#parts.snapshotter.tick(nowMs, this.stats.bytes);
     }
@@ -444,7 +436,7 @@ export class TurnLoop {
     if (nowMs + waitMs >= this.#tickAtMs) return;
     this.#tickAtMs = nowMs + waitMs;
     this.#cancelTick?.();
-    this.#cancelTick = this.#clock.after(waitMs, () => untilDamage(() => this.#tick()));
+    this.#cancelTick = this.#clock.after(waitMs, () => this.#tick());
   }
 
   #tick(): void {

@@ -27,6 +27,7 @@ import { type Entry, noBytes, type Snapshot } from '../../../core/raft/message.t
 import { type Entry as CommandEntry, readEntry } from '../../../schema/gen/log.ts';
 import { type MapEntry, readClusterMapState, readMapEntry } from '../../../schema/gen/map.ts';
 import type { RecoveredGroup } from '../../storage/entry.ts';
+import { type FileStore, fileName } from '../../storage/file-store.ts';
 import { withSnapshot } from '../../storage/find-snapshots.ts';
 import type { SnapshotSummary } from '../../storage/snapshot-file.ts';
 import { snapshotName } from '../../storage/snapshots.ts';
@@ -135,6 +136,7 @@ export async function openData(
       });
     }
     checkComplete(state);
+    checkOnlyCopies(state, storage.files);
     return { storage, recovered: state };
   } catch (error) {
     await storage.close();
@@ -222,7 +224,8 @@ class LoadingSpace implements LoadingGroup {
 
   finish(state: RecoveredState, { mark, stateHash }: SnapshotSummary): void {
     const space = this.#loader.finish();
-    if (stateHash !== 0n) checkHash(mark.group, stateHash, space.stateHash());
+    const loaded = stateHash === 0n ? 0n : space.stateHash();
+    if (space.files.misses === 0) checkHash(mark.group, stateHash, loaded);
     state.spaces.set(mark.group as PartitionId, space);
   }
 }
@@ -262,6 +265,7 @@ async function replay(options: {
     // If the replica is alone in its group, its whole log is committed, even beyond the saved
     // commit index.
     if (entry.index > hardState.commit && !isAlone(configuration, replica)) break;
+    if (state.spaces.get(id as PartitionId)?.isTainted) break;
     try {
       if (entry.kind === 1) configuration = configurationAfter(configuration, entry);
       if (isNothing(entry)) apply(entry.index, undefined);
@@ -359,5 +363,20 @@ function checkComplete({ map, replicas, spaces }: RecoveredState): void {
       ? `the data folder has partition ${partition}, but the cluster map has only ${map.partitions}`
       : `the data folder has partition ${partition}, but no cluster map`;
     throw new StartError('DATA_INCOMPLETE', message);
+  }
+}
+
+/**
+ * Throws if a file is missing that has the only copies of tuples. An operator may only have forgotten to
+ * move it, and the node would remove these tuples for good.
+ */
+function checkOnlyCopies({ replicas, spaces }: RecoveredState, files: FileStore): void {
+  for (const [partition, { tuples }] of spaces) {
+    const start = replicas.get(partition);
+    if (start === undefined || !isAlone(start.configuration, start.id)) continue;
+    for (const number of tuples.fileNumbers) {
+      const file = files.all.get(number);
+      if (file?.isMissing) throw new StartError('FILE_MISSING', `${fileName(file)} is missing`);
+    }
   }
 }

@@ -117,7 +117,7 @@ async function restoreWith(
   const configuration = configurationOf(founders);
   const index = space.appliedIndex;
   const mark: SnapshotMark = { group: partition, index, term: foundingTerm };
-  const files = storage.files.named(space.files.used.keys(), records.spare);
+  const files = storage.files.named(space.files.used.keys());
   const origin = { replica, context: encodeConfiguration(configuration), files };
   const bytes = await writeSnapshot(space, mark, { origin, around });
   if (bytes === undefined) return undefined;

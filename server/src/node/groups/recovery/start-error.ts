@@ -25,6 +25,7 @@ export class StartError extends Error {
     | 'EXPELLED'
     | 'JOIN_REFUSED'
     | 'DATA_LOST'
+    | 'FILE_MISSING'
     | 'PROCESS_MISSING'
     | 'FLOCK_MISSING'
     | 'FOLDER_OTHER'

@@ -87,7 +87,7 @@ export class SnapshotInstaller {
   /** See `PartitionHost.receiveSnapshot`. */
   async receive(group: MapGroup | PartitionGroup, message: Message, stream: Chunks): Promise<void> {
     const records = new FileWriter(this.#storage.files, group.id);
-    const isUseful = (message.snapshot?.index ?? 0) > group.appliedIndex;
+    const isUseful = (message.snapshot?.index ?? 0) > group.soundIndex;
     const chunks: Uint8Array[] = [];
     // A loop that ends early must not close the stream, because its rest may have to be read.
     const rest = (async function* () {
@@ -112,7 +112,7 @@ export class SnapshotInstaller {
         return;
       }
       await rest.return();
-      if (error instanceof DiskError) this.#fail(error);
+      if (error instanceof DiskError && error.kind !== 'missing') this.#fail(error);
       throw error;
     }
     this.#offer(group, message, { chunks, records });
@@ -136,7 +136,7 @@ export class SnapshotInstaller {
       return;
     }
     // The snapshot is too old to be useful, so do not save it.
-    if (snapshot.index <= group.appliedIndex) {
+    if (snapshot.index <= group.soundIndex) {
       received.records.close();
       group.replica.step(message);
       this.#wake(group);
@@ -200,11 +200,29 @@ export class SnapshotInstaller {
       records.close();
       return;
     }
-    this.#staged.set(group.id, { snapshot, writer, records, state, isInstalling: false });
-    group.replica.step(message);
+    const staged = { snapshot, writer, records, state, isInstalling: false };
+    this.#staged.set(group.id, staged);
+    const { replica } = group;
+    replica.step(message);
     this.#wake(group);
+    if (replica.log.incoming === snapshot) return;
+    const isInLog = replica.log.term(snapshot.index) === snapshot.term;
+    if (group.isTainted && isInLog && snapshot.index <= replica.log.appliable)
+      await this.#replaceTainted(group, staged);
     // The snapshot is obsolete: there is a later term, or newer entries have arrived.
-    if (group.replica.log.incoming !== snapshot) await this.#giveUp(group.id);
+    else await this.#giveUp(group.id);
+  }
+
+  /** Installs a snapshot whose entries the log already has. Only the state is replaced. */
+  async #replaceTainted(group: MapGroup | PartitionGroup, staged: Staged): Promise<void> {
+    const { snapshot, writer } = staged;
+    // Otherwise the group might continue with its own state, because all replicas are tainted.
+    group.isReplacing = true;
+    await this.#quiet(group.id);
+    const { bytes } = await writer.publish();
+    await this.#storage.log.save({ group: group.id, mark: markOf(group.id, snapshot) });
+    group.isReplacing = false;
+    await this.#use(group, staged, bytes, () => group.replica.skipTo(snapshot));
   }
 
   /**
@@ -256,7 +274,7 @@ export class SnapshotInstaller {
     { chunks, records }: Received,
   ): Promise<SnapshotWriter | undefined> {
     const context = encodeConfiguration(snapshot.configuration);
-    const files = this.#storage.files.named(records.files, records.spare);
+    const files = this.#storage.files.named(records.files);
     const origin = { replica: group.replica.id, context, files };
     const bytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0);
     let writer: SnapshotWriter | undefined;
@@ -277,9 +295,10 @@ export class SnapshotInstaller {
 
   async #complete(
     group: MapGroup | PartitionGroup,
-    { writer, records, state, snapshot }: Staged,
+    staged: Staged,
     { write, writtenCommit }: Installation,
   ): Promise<void> {
+    const { writer, snapshot } = staged;
     const { log } = this.#storage;
     await this.#quiet(group.id);
     // Save the term before the snapshot, because after a crash the log must not end in a later term
@@ -289,6 +308,16 @@ export class SnapshotInstaller {
     const { bytes } = await writer.publish();
     const mark = markOf(group.id, snapshot);
     await log.save({ group: group.id, mark, entries, hardState });
+    await this.#use(group, staged, bytes, () => group.replica.installed());
+  }
+
+  /** Replaces the group's state by a snapshot whose file, of `bytes`, and mark are on disk. */
+  async #use(
+    group: MapGroup | PartitionGroup,
+    { records, state, snapshot }: Staged,
+    bytes: number,
+    tellRaft: () => void,
+  ): Promise<void> {
     const snapshotBytes = state instanceof PartitionState ? state.stateBytes : bytes;
     const past = {
       ...noPast,
@@ -303,7 +332,7 @@ export class SnapshotInstaller {
       assert(state instanceof PartitionState, 'the state of a partition must be a space');
       group.replaceState(state, past);
     }
-    group.replica.installed();
+    tellRaft();
     records.close();
     this.#staged.delete(group.id);
     this.count += 1;

@@ -31,20 +31,17 @@ export function wholeChunks(
   files: FileStore,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const chunks = snapshot.chunks();
-  return snapshot.hasFiles
-    ? withRecords(chunks, files, (address) => files.record(address))
-    : chunks;
+  return snapshot.hasFiles ? withRecords(chunks, files) : chunks;
 }
 
 /**
  * Replaces addresses by their records. If the receiver has applied the log up to `appliedThere`, leaves
- * out the tuples that have not changed since, and the finished jobs up to there. `recordAt` reads
- * tuples. Each chunk is valid until the next one is requested.
+ * out the tuples that have not changed since, and the finished jobs up to there. Each chunk is
+ * valid until the next one is requested. Throws FileDamaged.
  */
 export async function* withRecords(
   chunks: Chunks,
-  files: Pick<FileStore, 'spare'>,
-  recordAt: (address: FileAddress) => Uint8Array,
+  files: Pick<FileStore, 'record'>,
   appliedThere = 0,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const others = new Writer(chunkBytes);
@@ -53,9 +50,9 @@ export async function* withRecords(
   const found: { readonly at: number; readonly read: () => Uint8Array }[] = [];
   const blocks = new SavedBlocks();
   const readerOf = (address: FileAddress, field: number, reader: Reader): (() => Uint8Array) => {
-    if (field === ItemField.history)
-      return blocks.isAt(appliedThere) ? () => nothing : () => files.spare(address) ?? lostRecord;
-    return isUnchanged(reader, appliedThere) ? () => nothing : () => recordAt(address);
+    const isThere =
+      field === ItemField.history ? blocks.isAt(appliedThere) : isUnchanged(reader, appliedThere);
+    return isThere ? () => nothing : () => files.record(address);
   };
   let address: FileAddress | undefined;
   const items = new ItemStream((field, reader) => {
@@ -97,7 +94,7 @@ function isUnchanged(reader: Reader, since: number): boolean {
 /**
  * Writes the records to files, and replaces them by their addresses. Tuples that the sender has left out
  * come from `own`. `writer` then holds all files that the snapshot needs. The caller owns the chunks.
- * Throws DecodeError, DiskError or FileDamaged.
+ * Throws DecodeError or DiskError.
  */
 export async function* withAddresses(
   chunks: Chunks,
@@ -139,7 +136,6 @@ export async function* withAddresses(
     if (record !== undefined) add(record);
     if (address === undefined) return;
     writer.files.add(placeAt(address).file);
-    writer.spare.add(placeAt(address).file);
     writeRawItem(out, ItemField.address, address);
   };
   const items = new ItemStream((field, reader) => {

@@ -1,6 +1,6 @@
 import type { Cancel, Clock } from '../../../base/doors.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import type { Message } from '../../../core/raft/message.ts';
+import { Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FileStore } from '../../storage/file-store.ts';
 import type { SnapshotStore } from '../../storage/snapshots.ts';
 import type { AnyGroup } from '../groups.ts';
@@ -29,7 +29,7 @@ const snapshotFullWaits = 5;
 export class SnapshotSender {
   readonly #clock: Clock;
   readonly #snapshots: Pick<SnapshotStore, 'newest' | 'chunksOf'>;
-  readonly #files: Pick<FileStore, 'needed' | 'spare'>;
+  readonly #files: Pick<FileStore, 'record'>;
   readonly #peers: Pick<Peers, 'sendSnapshot' | 'roomAt'>;
   readonly #isServing: () => boolean;
   readonly #onEvent: HostOptions['onEvent'];
@@ -40,11 +40,13 @@ export class SnapshotSender {
    * moved since, it may lack one of them, so the next transfer is complete.
    */
   readonly #tried = new Map<string, number>();
+  /** For each running transfer to a tainted follower: the entry that it could not apply. */
+  readonly #repaired = new Map<string, number>();
 
   constructor(options: {
     clock: Clock;
     snapshots: Pick<SnapshotStore, 'newest' | 'chunksOf'>;
-    files: Pick<FileStore, 'needed' | 'spare'>;
+    files: Pick<FileStore, 'record'>;
     peers: Pick<Peers, 'sendSnapshot' | 'roomAt'>;
     /** Whether the host runs its groups. */
     isServing: () => boolean;
@@ -63,6 +65,24 @@ export class SnapshotSender {
     for (const forget of this.#sending.values()) forget();
   }
 
+  /**
+   * Call it with each answer to a heartbeat. If that follower has a tainted state, sends it a snapshot
+   * that includes the entry which it could not apply. Raft does not know of this, because the log of the
+   * follower is complete.
+   */
+  heard(group: AnyGroup, { from, term, hint: taintedAt }: Message): void {
+    const { replica } = group;
+    const key = `${group.id}/${from}`;
+    const isWanted = taintedAt > 0 && replica.leads && term === replica.term;
+    if (!isWanted || group.soundIndex < taintedAt || this.#repaired.get(key) === taintedAt) return;
+    const snapshot = replica.log.snapshot(taintedAt);
+    if (snapshot === null) return;
+    const message = new Message(MessageKind.snapshot, replica.id, from, term);
+    message.snapshot = snapshot;
+    void this.send(group, message);
+    this.#repaired.set(key, taintedAt);
+  }
+
   /** Sends the group's newest snapshot with the message that belongs to it. */
   async send(group: AnyGroup, message: Message): Promise<void> {
     const key = `${group.id}/${message.to}`;
@@ -70,7 +90,9 @@ export class SnapshotSender {
     let cancelLate: Cancel = () => undefined;
     const forget = (): void => {
       cancelLate();
-      if (this.#sending.get(key) === forget) this.#sending.delete(key);
+      if (this.#sending.get(key) !== forget) return;
+      this.#sending.delete(key);
+      this.#repaired.delete(key);
     };
     const lost = (): void => {
       forget();
@@ -128,9 +150,7 @@ export class SnapshotSender {
     if (newest?.mark.index !== snapshot?.index)
       throw new Error('a newer snapshot has replaced this one');
     const stored = this.#snapshots.chunksOf(group);
-    const chunks = newest?.files?.size
-      ? withRecords(stored, this.#files, (address) => this.#files.needed(address), appliedThere)
-      : stored;
+    const chunks = newest?.files?.size ? withRecords(stored, this.#files, appliedThere) : stored;
     for await (const chunk of chunks) {
       read(chunk.length);
       yield chunk;

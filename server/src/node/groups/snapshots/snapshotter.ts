@@ -204,7 +204,8 @@ export class Snapshotter {
   async next(group: AnyGroup): Promise<OpenSnapshot | undefined> {
     while (this.hasBegun(group.id))
       await new Promise<void>((resolve) => this.#clock.after(tickMs, resolve));
-    return this.#stopping || group.isRemoved ? undefined : await this.begin(group);
+    const canBegin = !(this.#stopping || group.isRemoved || group.isTainted);
+    return canBegin ? await this.begin(group) : undefined;
   }
 
   /**
@@ -283,6 +284,8 @@ export class Snapshotter {
     for (const group of groups) {
       const damage = this.#storage.snapshots.damageOf(group.id);
       if (damage !== undefined) return () => this.#replace(group, damage);
+      const older = this.#storage.snapshots.damageOf(group.id, 'older');
+      if (older !== undefined) return () => this.#dropOlder(group, older);
     }
     const awaited = groups.find(
       (each) => each.replica.log.isSnapshotWanted || this.#isAboveLevel(each),
@@ -313,10 +316,11 @@ export class Snapshotter {
   }
 
   /**
-   * Whether the group can write a snapshot now. It cannot while it installs one from its leader.
+   * Whether the group can write a snapshot now. It cannot while it installs one from its leader, or
+   * needs one.
    */
-  #isReady({ id, replica }: AnyGroup): boolean {
-    return replica.installation === undefined && !this.#tooLarge.has(id);
+  #isReady({ id, replica, isTainted }: AnyGroup): boolean {
+    return replica.installation === undefined && !isTainted && !this.#tooLarge.has(id);
   }
 
   /**
@@ -469,10 +473,11 @@ export class Snapshotter {
   }
 
   /**
-   * Whether the log is much longer than its groups need. `bytes` is the size of the payloads that
+   * Whether the log has retired segments, or is much longer than its groups need. `bytes` is the size of the payloads that
    * they need.
    */
   #isLogLong(bytes: number, share = 1): boolean {
+    if (this.#storage.log.hasRetired) return true;
     const wanted = logSegmentsWanted + (logBytesShare * bytes) / this.#segmentBytes;
     return this.#storage.log.segmentCount() > wanted * share;
   }
@@ -495,7 +500,8 @@ export class Snapshotter {
       group.olderFileBytes = 0;
     } catch (error) {
       if (!(error instanceof SnapshotDamaged)) throw error;
-      await this.#replace(group, error);
+      // Meanwhile, an entry may have tainted the state.
+      if (!group.isTainted) await this.#replace(group, error);
     }
   }
 
@@ -504,8 +510,14 @@ export class Snapshotter {
     await this.#cut(group);
   }
 
-  #tellDamage({ message }: SnapshotDamaged): void {
-    this.#onWarning(`${message}; writing a new snapshot`);
+  async #dropOlder(group: AnyGroup, damage: SnapshotDamaged): Promise<void> {
+    this.#tellDamage(damage, 'removing it, because there is a newer one');
+    await this.#confirm(group);
+  }
+
+  #tellDamage({ message }: SnapshotDamaged, repair = 'writing a new snapshot'): void {
+    this.#onWarning(`${message}; ${repair}`);
+    this.#onEvent?.({ kind: 'damage', message });
   }
 
   /** Writes a snapshot at the level of the cluster, unless the data still needs a higher one. */
@@ -530,7 +542,7 @@ export class Snapshotter {
     const cut = group.cut(level);
     // From now on, collects the level of the entries after this snapshot.
     group.dataLevel = level;
-    const files = this.#storage.files.named(cut.files ?? [], cut.historyFiles);
+    const files = this.#storage.files.named(cut.files ?? []);
     const release = this.#storage.files.hold(files);
     const then = { dataLevel, installedCount, configuration, tailBytes, files, release };
     return { group, cut, level, beganMs, ...then, isReplaced: false, hadRoom: false, opened };
@@ -631,7 +643,8 @@ export class Snapshotter {
       if (this.#at !== undefined) this.#tooLarge.add(this.#at);
       return;
     }
-    if (error instanceof LevelTooLow) this.#postpone(error.message);
+    if (error instanceof LevelTooLow || error instanceof SnapshotDamaged)
+      this.#postpone(error.message);
     else this.#onFatal(error instanceof Error ? error : new Error(String(error)));
   }
 

@@ -1,82 +1,21 @@
-/** Large tuples in files, on simulated disks. Sizes are about a thousandth of the real ones. */
-import { createHash } from 'node:crypto';
-import { decodeTuple, decodeValue, matching, type Value } from '@tuplet/proto';
+/** Large tuples in files, on simulated disks. */
+import { decodeValue, matching } from '@tuplet/proto';
 import test from 'ava';
-import type { SimDisk } from '../../../../sim/disk.ts';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
-import { defaultSpace, HostWorld, type TestRouter } from '../../../../sim/host-world.ts';
+import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
-import type { CallId, PartitionId, TupleId } from '../../../base/ids.ts';
-import type { FromLeader } from '../../../schema/gen/coordination.ts';
-import type { HostOptions } from '../host-options.ts';
-import type { PartitionHost } from '../partition-host.ts';
-
-const p1 = 1 as PartitionId;
-const tupleBytes = 2_000;
-const filing = { largeMemoryBytes: 0, fileBytes: 32_000 };
-const small: Partial<HostOptions> = {
-  ...filing,
-  partitions: 1,
-  snapshotTailBytes: 20_000,
-  spaceLimits: { historyBytesMax: 5_000 },
-  hashesCuts: true,
-};
-
-/** Its content cannot be compressed. */
-function job(number: number): Value[] {
-  const hash = createHash('shake256', { outputLength: tupleBytes }).update(String(number));
-  return ['job', number, new Uint8Array(hash.digest())];
-}
-
-interface Answering {
-  answer(router: TestRouter, call: CallId): Promise<FromLeader>;
-}
-
-/** Writes jobs until one is rejected. Returns their ids. */
-async function write(world: Answering, router: TestRouter, count: number): Promise<TupleId[]> {
-  const ids: TupleId[] = [];
-  while (ids.length < count) {
-    const answer = await world.answer(router, router.write(p1, job(ids.length)));
-    if (answer.kind !== 'result' || answer.result.kind !== 'written') break;
-    ids.push(...answer.result.tuples.map(({ id }) => id));
-  }
-  return ids;
-}
-
-async function remove(
-  world: Answering,
-  router: TestRouter,
-  ids: readonly TupleId[],
-): Promise<void> {
-  for (const tuple of ids)
-    await world.answer(router, router.mutate(p1, { kind: 'cancel', space: defaultSpace, tuple }));
-}
-
-/** The numbers of the jobs, oldest first. Throws if one has a wrong content. */
-function jobsIn(host: PartitionHost): number[] {
-  const { tuples } = host.spaceOf(p1);
-  const numbers: number[] = [];
-  for (let row = tuples.oldest(defaultSpace); row >= 0; row = tuples.rows.next(row)) {
-    const [, number, content] = decodeTuple(tuples.bytesOf(row)) as [string, number, Uint8Array];
-    if (Buffer.compare(content, job(number)[2] as Uint8Array) !== 0)
-      throw new Error(`job ${number}`);
-    numbers.push(number);
-  }
-  return numbers;
-}
-
-function filesOn(disk: SimDisk): string[] {
-  return disk.files().filter((name) => name.startsWith('files/'));
-}
-
-/** A node with jobs in files, and a snapshot that names them. */
-async function backlog(count: number, world = new HostWorld()) {
-  const host = await world.start(small);
-  const router = world.router(host);
-  const ids = await write(world, router, count);
-  await world.time.run(3_000);
-  return { world, host, router, ids };
-}
+import {
+  backlog,
+  filesOn,
+  filing,
+  job,
+  jobsIn,
+  p1,
+  remove,
+  small,
+  tupleBytes,
+  write,
+} from './testing-files.ts';
 
 test('large tuples leave the memory, and a start does not read them [4.30]', async (t) => {
   const world = new HostWorld();
@@ -181,25 +120,6 @@ test('a power cut at any change of a file loses no tuple [4.1]', async (t) => {
     );
     await world.close(host);
   }
-});
-
-test('a start names a missing file [4.31]', async (t) => {
-  const { world } = await backlog(100);
-  world.crash();
-  const [name = ''] = filesOn(world.disk);
-  world.disk.loseFile(name);
-  await t.throwsAsync(world.start(small), { message: new RegExp(`its file ${name} is missing`) });
-});
-
-test('a damaged tuple ends the node before it answers [4.31]', async (t) => {
-  const { world, router, ids } = await backlog(100);
-  const [name = ''] = filesOn(world.disk);
-  world.disk.flipBit(name, 100, 0);
-  const tuple = ids[0] as TupleId;
-  const call = router.mutate(p1, { kind: 'cancel', space: defaultSpace, tuple });
-  await world.time.run(1_000);
-  t.deepEqual(router.kinds(call), []);
-  t.regex(world.fatal[0]?.message ?? '', new RegExp(`is damaged: .*\\(${name}, offset 0\\)`));
 });
 
 test('a follower that catches up gets only the tuples that it lacks [4.30]', async (t) => {

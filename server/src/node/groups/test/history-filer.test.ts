@@ -8,7 +8,7 @@ import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { FileStore, FileWriter } from '../../storage/file-store.ts';
 import { hostChecksum as checksum } from '../../system/checksum.ts';
 import { MemoryDisk } from '../../system/memory-disk.ts';
-import { fileBlocks } from '../history-filer.ts';
+import { fileBlocks, lostRecord } from '../history-filer.ts';
 import { withAddresses, withRecords } from '../snapshots/snapshot-records.ts';
 
 const limits = { doneBlockBytes: 1 };
@@ -16,9 +16,7 @@ const group = 1 as GroupId;
 
 /** A replica that has finished so many jobs. Each is a block, and the first `filed` are in a file. */
 async function replicaOf(jobs: number, filed: number) {
-  const [disk, warnings] = [new MemoryDisk(), [] as string[]];
-  const onWarning = (text: string): void => void warnings.push(text);
-  const files = await FileStore.open(disk, { checksum, onFatal: () => undefined, onWarning });
+  const files = await FileStore.open(new MemoryDisk(), { checksum });
   const driver = new Driver();
   const { partition } = driver.space;
   const state = new PartitionState({ partition, limits, read: (address) => files.read(address) });
@@ -34,7 +32,7 @@ async function replicaOf(jobs: number, filed: number) {
     const append: FileWriter['append'] = (records) => writer.append(records);
     if (job <= filed) await fileBlocks(historyIn(state), append, checksum, async () => true);
   }
-  return { disk, files, state, warnings };
+  return { files, state };
 }
 
 type Replica = Awaited<ReturnType<typeof replicaOf>>;
@@ -46,7 +44,7 @@ function historyIn({ finished }: PartitionState): SpaceHistory {
 /** Returns the state that a snapshot of `from` gives `to`. */
 async function sent(from: Replica, to: Replica, appliedThere = 0): Promise<PartitionState> {
   const chunk = from.state.beginSnapshot().next(2 ** 20) as Uint8Array;
-  const chunks = withRecords([chunk], from.files, (at) => from.files.needed(at), appliedThere);
+  const chunks = withRecords([chunk], from.files, appliedThere);
   const snapshots = { withReserve: <T>(write: () => Promise<T>) => write() };
   const storage = { files: to.files, snapshots };
   const loader = new SnapshotLoader(limits, (address) => to.files.read(address));
@@ -59,10 +57,10 @@ test('a follower gets only the blocks that it lacks, wherever it has the others 
   const [leader, follower] = [await replicaOf(5, 4), await replicaOf(3, 2)];
   const hash = leader.state.stateHash();
   let reads = 0;
-  const spare = leader.files.spare.bind(leader.files);
-  leader.files.spare = (address) => {
+  const record = leader.files.record.bind(leader.files);
+  leader.files.record = (address) => {
     reads += 1;
-    return spare(address);
+    return record(address);
   };
   t.is((await sent(leader, follower, follower.state.appliedIndex)).stateHash(), hash);
   t.is(reads, 2, 'the fourth block and its filter');
@@ -71,12 +69,10 @@ test('a follower gets only the blocks that it lacks, wherever it has the others 
   });
 });
 
-test('a block that the leader cannot read is lost only for a follower without a copy [13.7]', async (t) => {
+test('a block that a leader of 0.8.0 cannot read is lost only for a follower without a copy [13.7]', async (t) => {
   const leader = await replicaOf(3, 3);
-  const [name] = await leader.disk.list('files');
-  await leader.disk.remove(`files/${name}`);
+  leader.files.record = () => lostRecord;
   const state = await sent(leader, await replicaOf(2, 1));
   const isLost = historyIn(state).blocks.map(({ place }) => place.jobs === undefined);
   t.deepEqual(isLost, [false, false, true]);
-  t.regex(leader.warnings[0] ?? '', new RegExp(`finished jobs.*${name} is damaged`));
 });

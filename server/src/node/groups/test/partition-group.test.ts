@@ -51,6 +51,7 @@ class Fixture {
     hooks: {
       send: (_to, message) => this.sent.push(message),
       sendLeader: () => undefined,
+      damaged: new Set(),
       room: { fullFor: () => this.full, mayGetRoom: () => false },
       map: {
         ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },
@@ -239,6 +240,7 @@ test('a leader does not search while other replicas may have applied more (I5)',
     const hooks = {
       send: (_to: unknown, message: FromLeader) => void sent.push(message),
       sendLeader: () => undefined,
+      damaged: new Set(),
       room: { fullFor: () => undefined, mayGetRoom: () => false },
       map: {
         ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },

@@ -17,6 +17,7 @@ const nobody = {
   send: () => undefined,
   flush: () => undefined,
   sendSnapshot: async () => undefined,
+  readCopies: async () => undefined,
   sendLeader: () => undefined,
   steppedDown: () => undefined,
   roomChanged: () => undefined,

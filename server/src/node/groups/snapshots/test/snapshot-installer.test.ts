@@ -81,6 +81,7 @@ class Receiver extends HostWorld {
       send: (group, message) => void this.sent.push({ group, message }),
       flush: () => undefined,
       sendSnapshot: async () => undefined,
+      readCopies: async () => undefined,
       sendLeader: () => undefined,
       steppedDown: () => undefined,
       roomChanged: () => undefined,

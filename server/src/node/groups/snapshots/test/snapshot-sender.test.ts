@@ -26,7 +26,7 @@ class Bench {
       newest: () => ({ mark: { index: this.newest } }) as SnapshotSummary,
       chunksOf: () => this.#read(),
     },
-    files: { needed: (address) => address, spare: () => undefined },
+    files: { record: (address) => address },
     peers: {
       sendSnapshot: (_group, _message, chunks) =>
         new Promise((end) => this.sendings.push({ chunks, end })),

@@ -67,6 +67,7 @@ class FollowerWorld extends HostWorld {
         send: () => undefined,
         flush: () => undefined,
         sendSnapshot: async () => undefined,
+        readCopies: async () => undefined,
         sendLeader: () => undefined,
         steppedDown: () => undefined,
         roomChanged: () => undefined,

@@ -1,0 +1,42 @@
+/** Removes tuples whose files are damaged on all replicas, without reading them (semantics 4.31). */
+import type { Sequence, TupleId } from '../../base/ids.ts';
+import { claimReceived, forgetTake } from './claims.ts';
+import type { PartitionState } from './partition-state.ts';
+import { handedBytes } from './sessions.ts';
+import { removeTuple } from './tuple-changes.ts';
+import { placeholderOf } from './tuples/outline.ts';
+import { noRow, type Row } from './tuples/rows.ts';
+
+/** Events and histories show each tuple as cancelled, with its small fields. */
+export function removeLost(state: PartitionState, ids: readonly TupleId[]): void {
+  const { tuples, stampMs } = state;
+  const { rows } = tuples;
+  for (const id of ids) {
+    const row = tuples.rowOf(id);
+    if (row === noRow) continue;
+    if (rows.state(row) === 'handed') {
+      // A tuple that belongs to no take is about to return. A later entry removes it.
+      if (!leaveTake(state, row)) continue;
+      tuples.setState(row, 'ready', stampMs);
+    } else if (rows.isClaimed(row)) {
+      forgetTake(state, row);
+      claimReceived(state, row);
+    }
+    const bytes = placeholderOf(tuples.outline(row));
+    tuples.replace(row, { revision: rows.revision(row), bytes, leaseEndMs: stampMs });
+    // Its worker has the contents, and can still complete the job. If it does not, the tuple expires.
+    if (rows.isClaimed(row)) continue;
+    state.history.add('cancelled', state, row);
+    state.finished.add(row, 'cancelled', 'its file was damaged, and no replica had a copy');
+    removeTuple(state, row);
+  }
+}
+
+/** Removes a tuple from the result of the take that got it. Returns false if there is none. */
+function leaveTake({ sessions, tuples }: PartitionState, row: Row): boolean {
+  const bytes = handedBytes(tuples.rows.size(row));
+  for (const { id, operations } of sessions.allKnown())
+    for (const sequence of operations.keys() as Sequence[])
+      if (sessions.receive(id, sequence, row, bytes)) return true;
+  return false;
+}
