@@ -25,7 +25,6 @@ export const faultNames = [
   'disk error',
   'file shortened',
   'file lost',
-  'bit flipped in a file with tuples',
   'node paused',
   'wall clock jumped',
   'message delayed',

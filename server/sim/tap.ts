@@ -255,6 +255,7 @@ export class Tap {
     partition: PartitionId,
     { last, atStart }: { readonly last: EventPlace; readonly atStart: boolean },
   ): EventPlace {
+    if (host.spaceOf(partition).isTainted) return last;
     const known = this.#knownOf(partition);
     const {
       history,

@@ -57,7 +57,6 @@ export class World {
   /** Restores a lost file after the node did not start without it. */
   #putBack: Cancel | undefined;
   #restarts = 0;
-  #flipBack: (() => void) | undefined;
 
   constructor(seed: number, options: RunOptions = {}) {
     this.settings = settingsOf(seed, options.profile);
@@ -147,7 +146,6 @@ export class World {
     if (this.#disk.counts.tornWrites > torn) this.#record.count('crash with torn writes');
     if (this.settings.wallJumps && this.#random.chance(1, 3)) this.#jumpWall();
     if (how === 'power' && this.#random.chance(1, 8)) this.#loseFile();
-    else if (how === 'power') this.#flipBit();
     this.#after(downMs, () => this.#boot());
   }
 
@@ -290,9 +288,6 @@ export class World {
       onBug: (error) => this.#record.bug(error),
       onFatal: (error) => {
         this.#record.note(`fatal ${error.message}`);
-        if (error.name === 'FileDamaged' && this.#flipBack === undefined) this.#record.bug(error);
-        // The start fails with the same error.
-        if (error.name === 'FileDamaged') return;
         this.crash('process', this.#random.between(5, 500));
       },
       onWarning: (message) => {
@@ -304,8 +299,9 @@ export class World {
 
   /** Shortens or removes a file. The node must then refuse to start, or have lost nothing. */
   #loseFile(): void {
-    const files = this.#disk.files().filter((name) => !name.endsWith('/reserve'));
-    if (files.length === 0 || (this.#putBack ?? this.#flipBack) !== undefined) return;
+    // A single node continues without the tuples of a damaged file.
+    const files = this.#disk.files().filter((name) => !/^files\/|\/reserve$/.test(name));
+    if (files.length === 0 || this.#putBack !== undefined) return;
     const file = this.#random.pick(files);
     const isCut = this.#random.chance(1, 2);
     const size = this.#disk.contents(file)?.length ?? 0;
@@ -314,22 +310,6 @@ export class World {
       : this.#disk.loseFile(file);
     this.#record.note(`${isCut ? 'cut' : 'lost'} ${file}`);
     this.#record.count(isCut ? 'file shortened' : 'file lost');
-  }
-
-  /** Damages a file with tuples until the next start has ended. That must name the file, or not need it. */
-  #flipBit(): void {
-    const files = this.#disk.files().filter((name) => name.startsWith('files/'));
-    if (files.length === 0 || this.#flipBack !== undefined || this.#putBack !== undefined) return;
-    const file = this.#random.pick(files);
-    const size = this.#disk.contents(file)?.length ?? 0;
-    if (size === 0 || this.#random.chance(1, 2)) return;
-    const place = [file, this.#random.below(size), this.#random.below(8)] as const;
-    this.#disk.flipBit(...place);
-    this.#flipBack = () => {
-      if (this.#disk.contents(file) !== undefined) this.#disk.flipBit(...place);
-      this.#flipBack = undefined;
-    };
-    this.#record.count('bit flipped in a file with tuples');
   }
 
   #boot(): void {
@@ -349,7 +329,6 @@ export class World {
       this.#booting = false;
       if (!(await booting)) return;
       this.#putBack = undefined;
-      this.#flipBack?.();
       if (snapshots) this.#record.count('a start from a snapshot');
       this.#record.note('serving');
     } catch (error) {
@@ -358,8 +337,7 @@ export class World {
       if (name === 'LogDamaged' && this.#putBack !== undefined) {
         this.#putBack();
         this.#putBack = undefined;
-      } else if (name === 'FileDamaged' && this.#flipBack !== undefined) this.#flipBack();
-      else if (name !== 'DiskError') {
+      } else if (name !== 'DiskError') {
         this.#record.bug(error);
         return;
       }

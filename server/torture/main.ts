@@ -6,6 +6,7 @@ import { copyFileSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
+import { runDamages } from './damage.ts';
 import { buildNextVersion } from './next-version.ts';
 import { failuresOf, failureText, RoundTotals, roundLine } from './report.ts';
 import { runRound, serverScript } from './round.ts';
@@ -26,6 +27,7 @@ Examples:
   $ npm run torture -- --rounds 1 --seed 7 --keep
   $ npm run torture -- --rounds 5 --nodes 3     # nodes are also paused, isolated, lost and drained
   $ npm run torture -- --outages --seconds 120  # no living client may get a tuple twice
+  $ npm run torture -- --damage 200             # three nodes repair their files by themselves
   $ npm run test:upgrade                        # the same as --upgrade --nodes 3 --clients 3
   $ npm run test:upgrade -- --from ../tuplet-0.3.0    # from a built checkout of that version`;
 
@@ -40,6 +42,7 @@ interface Options {
   readonly outages?: boolean;
   readonly upgrade?: boolean;
   readonly from?: string;
+  readonly damage?: number;
 }
 
 function atLeast(least: number): (text: string) => number {
@@ -50,8 +53,19 @@ function atLeast(least: number): (text: string) => number {
   };
 }
 
+async function tortureFiles(count: number, { seed, keep }: Options, base: string): Promise<void> {
+  const problems = await runDamages(count, seed, base);
+  process.stdout.write(
+    `${problems.slice(0, 20).join('\n') || 'nothing is lost, and all folders are whole'}\n`,
+  );
+  if (problems.length === 0 && keep !== true) rmSync(base, { recursive: true, force: true });
+  else process.stdout.write(`kept: ${base}\n`);
+  process.exitCode = problems.length === 0 ? 0 : 1;
+}
+
 async function torture(options: Options): Promise<void> {
   const base = mkdtempSync(join(tmpdir(), 'tuplet-torture-'));
+  if (options.damage !== undefined) return await tortureFiles(options.damage, options, base);
   const { rounds, seconds, clients, nodes, seed, outages: hasOutages = false } = options;
   const script = options.from && resolve(options.from, 'server/dist/torture/server.js');
   if (script !== undefined && !existsSync(script))
@@ -106,6 +120,11 @@ await new Command('torture')
     'instead of all faults: kill all servers at once, and restart them after 5 to 60 s',
   )
   .option('--upgrade', 'instead of all faults: upgrade to an artificial next version, and go back')
+  .option(
+    '--damage <count>',
+    'instead of rounds: flip bits in files, cut and delete them',
+    atLeast(1),
+  )
   .option('--from <folder>', 'a built checkout of an older version: upgrade from it to this build')
   .option('--keep', 'also keep data and histories of successful rounds')
   .addHelpText('after', examples)

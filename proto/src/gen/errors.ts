@@ -281,7 +281,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: false,
-    text: 'No reachable replica can read a file of the history. The message names the file and the time of its jobs.',
+    text: 'No reachable replica can read a file of the history. The message names the time of its jobs, and the log of the node names the file.',
     action:
       'Search before or after that time. Check the disk of the node, or start a node that has another replica.',
   },

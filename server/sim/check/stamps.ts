@@ -71,6 +71,7 @@ const clockFaults = new Set([
   'slow sync',
   'disk full',
   'disk error',
+  'file damaged',
 ]);
 
 /** Whether the partitions' clocks followed real time: no restart, jump or pause of the node. */

@@ -18,6 +18,7 @@ const faults = [
   'slow sync',
   'disk full',
   'disk error',
+  'file damaged',
   'wall clock jumped',
   'client killed',
   'client paused',

@@ -24,7 +24,6 @@ export function inflict(world: ClusterWorld): void {
 }
 
 function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
-  const { random, record } = world;
   switch (kind) {
     case 'crash':
       crashOne(world, world.cluster.pickAlive());
@@ -48,10 +47,10 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
       split(world);
       return;
     case 'cut one way':
-      cutOneWay(world, random.between(100, 5 * electionMs));
+      cutOneWay(world, world.random.between(100, 5 * electionMs));
       return;
     case 'late end of a session':
-      world.crowd.pauseBank(random);
+      world.crowd.pauseBank(world.random);
       cutOneWay(world, 2 * world.settings.base.leaseMs);
       return;
     case 'isolate leader':
@@ -64,11 +63,10 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
       breakLink(world);
       return;
     case 'transfer':
-      if (transfer(world)) record.count('a leadership was transferred');
+      if (transfer(world)) world.record.count('a leadership was transferred');
       return;
     case 'transfer under a split':
-      split(world);
-      if (transfer(world)) record.count('a transfer under a split');
+      transferUnderSplit(world);
       return;
     case 'change':
       world.membership.change();
@@ -79,6 +77,9 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
     case 'hang-disk':
       hangDisk(world);
       return;
+    case 'damage-file':
+      damageFile(world);
+      return;
     case 'space':
       world.changeSpaces();
       return;
@@ -86,8 +87,7 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
       fullDisk(world);
       return;
     case 'disk-error':
-      record.fault('disk error', 8_000);
-      world.cluster.pickAlive()?.disk.failNext(random.pick(['write', 'sync']), 'io');
+      failDisk(world);
       return;
     case 'kill-gateway':
       killGateway(world);
@@ -141,6 +141,36 @@ function strikeClient(world: ClusterWorld, kind: ClientFault): void {
     default:
       unreachable(kind);
   }
+}
+
+function transferUnderSplit(world: ClusterWorld): void {
+  split(world);
+  if (transfer(world)) world.record.count('a transfer under a split');
+}
+
+function failDisk({ random, record, cluster }: ClusterWorld): void {
+  record.fault('disk error', 8_000);
+  cluster.pickAlive()?.disk.failNext(random.pick(['write', 'sync']), 'io');
+}
+
+/**
+ * Flips a bit in a file with tuples or finished jobs, or removes the file. Only the first two nodes have such
+ * disks, so that a third replica is intact.
+ */
+function damageFile({ random, record, cluster }: ClusterWorld): void {
+  const { disk, host } = random.pick(cluster.nodes.slice(0, 2));
+  const names = disk
+    .files()
+    .filter((name) => name.startsWith('files/') && disk.contents(name)?.length);
+  if (names.length === 0) return;
+  const name = random.pick(names);
+  const replica = host?.replicaOf(Number(/\d+/.exec(name)) as PartitionId);
+  if (replica === undefined || replica.configuration.voters.length < 3) return;
+  // At lower levels, replicas cannot ask each other for copies.
+  if ((host?.map.cluster.level ?? 0) < 17) return;
+  if (random.chance(1, 4)) disk.loseFile(name);
+  else disk.flipBit(name, random.below(disk.contents(name)?.length ?? 0), 0);
+  record.fault('file damaged', 8_000);
 }
 
 function crashOne(world: ClusterWorld, node: ClusterNode | undefined): void {

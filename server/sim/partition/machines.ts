@@ -161,7 +161,6 @@ export class Machines {
       batchTuplesMax: base.batchTuplesMax,
       peers: this.#cluster.peersOf(() => node),
       onFatal: (failed, error) => {
-        if (error.name === 'FileDamaged') this.#record.bug(error);
         this.#record.note(`fatal ${failed.id} ${error.message}`);
         this.crash(failed, 'process', this.#random.between(5, 500));
       },

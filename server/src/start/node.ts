@@ -205,7 +205,7 @@ export interface NodeOptions {
   readonly routerLimits?: Partial<RouterLimits>;
   /** The limits of each client, and lower limits for tests. */
   readonly gatewayLimits?: Partial<GatewayLimits>;
-  /** Minimum pause between two checks of all files, in ms. Default: a minute. */
+  /** Pause between two checks of all files, in ms. Default: at least a minute. */
   readonly scrubPauseMs?: number;
   /** How long `close` waits for the disk, in ms. Default: 10,000. */
   readonly closeMs?: number;

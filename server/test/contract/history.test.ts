@@ -244,7 +244,7 @@ async function damage(disk: MemoryDisk, name: string, offset: number): Promise<v
   await file.write(offset, Uint8Array.of(byte ^ 1));
 }
 
-test('a search names a damaged or missing file, and the node continues [13.6, 13.7]', async (t) => {
+test('a search says which jobs a damaged or missing file had, and the node continues [13.6, 13.7]', async (t) => {
   const { node, client, shop } = await startShop(t);
   await finish(shop, 0, 500, 500);
   const [name = ''] = await filesWhen(node, (count) => count === 1);
@@ -273,7 +273,7 @@ test('a search names a damaged or missing file, and the node continues [13.6, 13
   await finish(later, 500, 501);
   const after = await searched(later);
   t.true(after.count > 1 && after.count < count, 'both blocks of the file are missing');
-  t.true(after.error?.message.includes(name.slice(-10)));
+  t.is(after.error?.reason, 'HISTORY_DAMAGED');
 });
 
 test('workers are named only to users that can observe [13.4]', async (t) => {

@@ -79,19 +79,26 @@ test('backups, exports and rescues contain the tuples in files [4.30] [4.31]', a
   const lines = readFileSync(join(folder, 'lines'), 'utf8');
   t.true(mails.every((_, number) => lines.includes(bodyOf(number))));
 
+  await server.stop();
   const [name = ''] = readdirSync(join(server.folder, 'files'));
   const path = join(server.folder, 'files', name);
   writeFileSync(path, readFileSync(path).fill(7, 20, 24));
-  const failed = await runCommand(['backup', join(folder, 'failed'), '-s', url]);
-  t.regex(failed.said.join(), new RegExp(`damaged: .*files/${name}`));
-  await server.stop();
   const rescue = ['backup', join(folder, 'rescue'), '--from-folder', server.folder];
   t.regex((await runCommand(rescue)).said.join(), /partition 1 has lost 1 of its tuples/);
   t.is((await runCommand([...rescue, '--accept-loss'])).code, 0);
 
+  // The server finds the damage during this backup, and continues without the tuple.
+  await server.restart();
+  const incomplete = ['backup', join(folder, 'incomplete'), '-s', url];
+  const failed = await runCommand(incomplete);
+  t.is(failed.code, 1);
+  t.regex(failed.said.join(), /tuple \d+ of space default is lost.*--accept-loss/);
+  t.is((await runCommand([...incomplete, '--accept-loss'])).code, 0);
+
   for (const [backup, expected] of [
     ['backup', mails],
     ['rescue', mails.slice(1)],
+    ['incomplete', mails.slice(1)],
   ] as const) {
     const restored = await serve(t, ['--restore', join(folder, backup)]);
     await using client = await connect(restored.url);

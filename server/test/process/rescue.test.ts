@@ -66,5 +66,4 @@ test('a folder without data is not accepted as a data folder', async (t) => {
     t.regex(said[0] ?? '', /^tuplet: data folder .*: (it contains no|the folder does not exist)/);
   }
   t.false(existsSync(join(folder, 'none')));
-  t.is((await runCommand(['backup', backup, '--accept-loss'])).code, 2);
 });

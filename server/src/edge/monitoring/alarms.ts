@@ -57,10 +57,6 @@ export interface NodeCondition {
   readonly oldCopies: readonly string[];
   /** Groups of which another node has other data, although both have acknowledged it. */
   readonly contradicted: readonly GroupId[];
-  /** What was lost in the last day, because no replica had an intact copy. Undefined: nothing. */
-  readonly loss: string | undefined;
-  /** A damaged file that is being repaired. Undefined: none. */
-  readonly damage: string | undefined;
   /** Why this node, or one that it rejects, cannot work with the version of the others. */
   readonly mismatches: readonly string[];
   readonly isDiskHung: boolean;
@@ -82,8 +78,10 @@ export interface NodeCondition {
 }
 
 interface AlarmRow {
-  /** Returns what is wrong, or undefined if the alarm is off. */
-  readonly look: (node: NodeCondition) => string | undefined;
+  /** Replaces `alarmQuietMs`. */
+  readonly quietMs?: number;
+  /** Returns what is wrong, or undefined if the alarm is off. Undefined: only `raise` starts it. */
+  readonly look?: (node: NodeCondition) => string | undefined;
   /** What the operator can do. */
   readonly fix: string;
   /**
@@ -116,11 +114,11 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     fix: 'keep the data folder of this node, and start it with an empty one and another --name',
   },
   DATA_LOST: {
-    look: ({ loss }) => loss,
+    // Nothing can end its cause, but an operator must see it.
+    quietMs: 24 * 3_600_000,
     fix: 'write the tuples again, which the log names, and check the disk, for instance with dmesg',
   },
   DATA_DAMAGED: {
-    look: ({ damage }) => damage,
     fix: 'the node repairs the file by itself; check the disk, for instance with dmesg',
   },
   VERSION_MISMATCH: {
@@ -234,17 +232,24 @@ export class Alarms {
   look(node: NodeCondition, nowMs: number): void {
     const had = new Set(alarmKinds.filter((kind) => this.has(kind)));
     for (const kind of alarmKinds) {
-      const { look, stopsService } = rows[kind];
-      const message = look(node);
+      const { look, stopsService, quietMs = alarmQuietMs } = rows[kind];
+      const message = look?.(node);
       const before = this.#active.get(kind);
       if (message !== undefined) {
         const stops = stopsService?.(node) === true;
         this.#active.set(kind, { message, stopsService: stops, seenMs: nowMs });
-      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= alarmQuietMs)
+      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= quietMs)
         this.#active.delete(kind);
     }
     for (const kind of alarmKinds)
       if (had.has(kind) !== this.has(kind)) this.#onChange(kind, this.#alarm(kind));
+  }
+
+  /** Starts an alarm whose cause is an event, or lets it last longer. */
+  raise(kind: AlarmKind, message: string, nowMs: number): void {
+    const had = this.has(kind);
+    this.#active.set(kind, { message, stopsService: false, seenMs: nowMs });
+    if (!had) this.#onChange(kind, this.#alarm(kind));
   }
 
   has(kind: AlarmKind): boolean {

@@ -44,8 +44,6 @@ const readyLookMs = 500;
 const memoryAlarmLooks = 10;
 /** The delay of the event loop is averaged over so many checks. */
 const loopLooks = 10;
-/** How long the alarm for lost data lasts, in ms. Nothing can end its cause, but an operator must see it. */
-const lossAlarmMs = 24 * 3_600_000;
 /** Minimum number of syncs for an average. */
 const slowSyncsMin = 5;
 
@@ -114,9 +112,6 @@ export class Monitor {
   /** Groups whose data differs on another node, since the alarms were last checked. */
   readonly #contradicted = new Set<GroupId>();
   readonly #mismatches = new Set<string>();
-  /** The last damage since the alarms were checked. */
-  #damage: string | undefined;
-  #loss: { readonly message: string; readonly atMs: number } | undefined;
 
   private constructor(options: MonitorOptions) {
     this.#options = options;
@@ -166,10 +161,10 @@ export class Monitor {
 
   /** Records an event of a replica. */
   noticed(event: HostEvent): void {
+    const nowMs = this.#options.clock.monotonicMs();
     if (event.kind === 'contradiction') this.#contradicted.add(event.group);
-    if (event.kind === 'damage') this.#damage = event.message;
-    if (event.kind === 'loss')
-      this.#loss = { message: event.message, atMs: this.#options.clock.monotonicMs() };
+    if (event.kind === 'damage') this.#options.alarms.raise('DATA_DAMAGED', event.message, nowMs);
+    if (event.kind === 'loss') this.#options.alarms.raise('DATA_LOST', event.message, nowMs);
     if (event.kind === 'unreadable')
       this.mismatched(`a newer version has written entries that this one cannot read`);
     if (event.kind === 'slow-sync') this.#slow.delayed('a sync of the log', event.tookMs);
@@ -328,9 +323,6 @@ export class Monitor {
     this.#contradicted.clear();
     const mismatches = [...this.#mismatches];
     this.#mismatches.clear();
-    const damage = this.#damage;
-    this.#damage = undefined;
-    const lostSinceMs = this.#options.clock.monotonicMs() - (this.#loss?.atMs ?? 0);
     const { share } = this.#options.memory.usage();
     this.#memoryShares = [...this.#memoryShares, share].slice(-memoryAlarmLooks);
     const { count, sum } = this.syncs;
@@ -345,8 +337,6 @@ export class Monitor {
       clockStepMs: watch.clockStepMs,
       oldCopies: oldCopies(),
       contradicted,
-      loss: lostSinceMs < lossAlarmMs ? this.#loss?.message : undefined,
-      damage,
       mismatches,
       isDiskHung: host.isDiskHung,
       full: host.full,

@@ -56,7 +56,7 @@ export interface HostOptions {
   readonly largeMemoryBytes?: number;
   /** Size of such a file in bytes. In production: 32 MiB. */
   readonly fileBytes?: number;
-  /** Minimum pause between two checks of all files, in ms. In production: a minute. */
+  /** Pause between two checks of all files, in ms. In production: at least a minute. */
   readonly scrubPauseMs?: number | undefined;
   /**
    * Whether snapshots contain a hash of the state, which the next start verifies. Only for tests

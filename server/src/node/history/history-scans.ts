@@ -211,7 +211,7 @@ class Scan {
 
   /** Resolves with the contents of a record, or with why it cannot be read. */
   async #load(address: FileAddress | undefined): Promise<Uint8Array | string> {
-    if (address === undefined) return 'they were in a damaged file when this replica was copied';
+    if (address === undefined) return 'their file was damaged, and was removed';
     const [contents = ''] = await this.#host.loadRecords([address]);
     return contents;
   }

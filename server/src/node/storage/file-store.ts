@@ -108,6 +108,7 @@ export class FileStore {
   /** The last read of each recently used file. */
   readonly #reads = new Map<number, { readonly offset: number; readonly bytes: Uint8Array }>();
   #lastNumber = 0;
+  #hasFolder = false;
 
   private constructor(disk: Disk, options: FileStoreOptions) {
     this.#disk = disk;
@@ -263,11 +264,16 @@ export class FileStore {
 
   /** Creates an empty file. Rejects with DiskError. */
   async create(group: GroupId): Promise<StoredFile> {
-    await this.#disk.makeFolder(filesFolder);
-    await this.#disk.syncFolder('');
+    if (!this.#hasFolder) {
+      await this.#disk.makeFolder(filesFolder);
+      await this.#disk.syncFolder('');
+    }
     this.#lastNumber += 1;
     const created = { number: this.#lastNumber, group, bytes: 0 };
+    // If this fails, the folder may have been deleted.
+    this.#hasFolder = false;
     await (await this.#disk.create(fileName(created))).close();
+    this.#hasFolder = true;
     this.all.set(created.number, created);
     return created;
   }

@@ -90,7 +90,7 @@ export interface ClusterReader {
   restart?(): Promise<void>;
   /** Called with a message for the operator if the cluster cannot be read at one instant. */
   readonly onWarning?: ((message: string) => void) | undefined;
-  /** Called if finished jobs are missing. Can throw. */
+  /** Called if tuples or finished jobs are missing. Can throw. */
   readonly onLoss?: ((what: string) => void) | undefined;
   readonly signal: AbortSignal;
 }
@@ -134,6 +134,10 @@ async function readGroups(
     groups.push(read);
     await reader.end?.(read, partitions);
   }
+  // Nodes remove tuples without an intact copy, also those that this command has found damaged.
+  const { nodes } = await client.admin.describeCluster();
+  const loss = nodes.flatMap(({ alarms }) => alarms).find(({ kind }) => kind === 'DATA_LOST');
+  if (loss !== undefined) reader.onLoss?.(`${loss.message} (alarm DATA_LOST)`);
   const { read, map } = await readMap(client, reader);
   await reader.end?.(read, partitions);
   return { map, groups: [read, ...groups] };

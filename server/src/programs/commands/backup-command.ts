@@ -56,7 +56,7 @@ const backUpCluster = withClient(
     const onLoss = lossHandler(
       given,
       'the cluster',
-      'start the nodes that are down and try again in a minute',
+      'keep your earlier backups, start the nodes that are down',
     );
     const manifest = await writeBackup(
       (reader) => readCluster(client, { ...reader, onLoss }),

@@ -53,7 +53,9 @@ Clusters (--insecure is for tests only; for production see docs/guides/secure.md
 Always start a node with the same command.`;
 
 /** Parts of a node that tests replace to simulate failures. */
-type ServeDoors = (dataDir: string) => Promise<Pick<NodeOptions, 'disk' | 'clock'>>;
+type ServeDoors = (
+  dataDir: string,
+) => Promise<Pick<NodeOptions, 'disk' | 'clock' | 'segmentBytes' | 'scrubPauseMs'>>;
 
 /** Parses the number of partitions of a new cluster. */
 export const parsePartitions: (text: string) => number = parseCount(1, 256);

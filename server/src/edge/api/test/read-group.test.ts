@@ -26,5 +26,5 @@ test('a reader that finds a damaged snapshot has to retry', async (t) => {
   }).readGroup(stream as unknown as ServerWritableStream<Buffer, Buffer>);
   const { reason = 'INTERNAL', message } = failureOf(await ended);
   t.true(errorRow(reason).retryable, reason);
-  t.regex(message, /is damaged; the node is creating a new one/);
+  t.regex(message, /is damaged; the node is repairing it/);
 });

@@ -1,6 +1,6 @@
 import test from 'ava';
 import type { GroupId } from '../../../base/ids.ts';
-import { type AlarmKind, Alarms, alarmKinds, type NodeCondition } from '../alarms.ts';
+import { type AlarmKind, Alarms, type NodeCondition } from '../alarms.ts';
 import { freeSpaceOf } from '../disk-space.ts';
 
 const healthy: NodeCondition = {
@@ -8,8 +8,6 @@ const healthy: NodeCondition = {
   oldCopies: [],
   contradicted: [],
   mismatches: [],
-  loss: undefined,
-  damage: undefined,
   isDiskHung: false,
   full: undefined,
   disk: freeSpaceOf(100e9, 50e9),
@@ -26,11 +24,12 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
   return { certificates: [{ message, hasExpired, stopsClients }] };
 }
 
-const causes: Readonly<Record<AlarmKind, Partial<NodeCondition>>> = {
+/** The alarms that only an event starts. */
+type Raised = 'DATA_LOST' | 'DATA_DAMAGED';
+
+const causes: Readonly<Record<Exclude<AlarmKind, Raised>, Partial<NodeCondition>>> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
-  DATA_LOST: { loss: 'tuple 17 of space shop is lost' },
-  DATA_DAMAGED: { damage: 'a file is damaged' },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
   VERSION_MISMATCH: { mismatches: ['node-2 supports level 12'] },
   DISK_HUNG: { isDiskHung: true },
@@ -51,8 +50,8 @@ test('each condition raises its own alarm once, until it is over', (t) => {
   alarms.look(healthy, 0);
   t.deepEqual(heard, []);
   let nowMs = 0;
-  for (const kind of alarmKinds) {
-    const ill = { ...healthy, ...causes[kind] };
+  for (const [kind, cause] of Object.entries(causes)) {
+    const ill = { ...healthy, ...cause };
     alarms.look(ill, nowMs);
     alarms.look(ill, nowMs);
     t.deepEqual(
@@ -63,6 +62,19 @@ test('each condition raises its own alarm once, until it is over', (t) => {
     alarms.look(healthy, nowMs);
     t.regex(heard.splice(0).join('; '), new RegExp(`^${kind} [^;]+; ${kind} over$`));
   }
+});
+
+test('damage raises an alarm for a minute, and a loss for a day', (t) => {
+  const alarms = new Alarms(() => undefined);
+  alarms.raise('DATA_DAMAGED', 'a file is damaged', 0);
+  alarms.raise('DATA_LOST', 'tuple 17 of space shop is lost', 0);
+  const kindsAt = (nowMs: number): readonly string[] => {
+    alarms.look(healthy, nowMs);
+    return alarms.all().map(({ kind }) => kind);
+  };
+  t.deepEqual(kindsAt(59_000), ['DATA_LOST', 'DATA_DAMAGED']);
+  t.deepEqual(kindsAt(23 * 3_600_000), ['DATA_LOST']);
+  t.deepEqual(kindsAt(24 * 3_600_000), []);
 });
 
 test('an alarm whose cause comes and goes starts only once', (t) => {

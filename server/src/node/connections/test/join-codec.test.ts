@@ -31,6 +31,7 @@ const request: JoinRequest = {
   machine: 'm',
   peerAddress: 'd:7448',
   founder: 3,
+  replaces: 2 as NodeId,
   ...levels,
 };
 const answer: JoinResponse = {

@@ -58,8 +58,9 @@ export class Scrubber {
   }
 
   async #run(): Promise<void> {
-    const { scrubPauseMs = restMsMin } = this.#options;
-    for (let tookMs = 0; await this.#pause(Math.max(scrubPauseMs, restFactor * tookMs)); ) {
+    let tookMs = 0;
+    const { scrubPauseMs } = this.#options;
+    while (await this.#pause(scrubPauseMs ?? Math.max(restMsMin, restFactor * tookMs))) {
       const beganMs = this.#clock.monotonicMs();
       let bytes = 0;
       for await (const read of this.#tour()) {

@@ -1,8 +1,8 @@
 /** Shared by the tests of large tuples in files. Sizes are about a thousandth of the real ones. */
-import { createHash } from 'node:crypto';
 import { decodeTuple, type Value } from '@tuplet/proto';
 import type { SimDisk } from '../../../../sim/disk.ts';
 import { defaultSpace, HostWorld, type TestRouter } from '../../../../sim/host-world.ts';
+import { Prng } from '../../../../test/prng.ts';
 import type { CallId, PartitionId, TupleId } from '../../../base/ids.ts';
 import type { FromLeader } from '../../../schema/gen/coordination.ts';
 import type { HostOptions } from '../host-options.ts';
@@ -24,8 +24,8 @@ export const small: Partial<HostOptions> = {
 
 /** Its content cannot be compressed. */
 export function job(number: number): Value[] {
-  const hash = createHash('shake256', { outputLength: tupleBytes }).update(String(number));
-  return ['job', number, new Uint8Array(hash.digest())];
+  const random = new Prng(number, 'job');
+  return ['job', number, Uint8Array.from({ length: tupleBytes }, () => random.below(256))];
 }
 
 interface Answering {

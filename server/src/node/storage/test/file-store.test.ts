@@ -27,12 +27,12 @@ test('a record is never decompressed beyond the size that it names, or the limit
 
 test('each changed bit, a bad sector, a cut and the loss of a file are named [4.31]', async (t) => {
   const { disk, time } = new DiskWorld();
-  const options = { checksum: hostChecksum, onFatal: () => undefined };
+  const options = { checksum: hostChecksum };
   const store = await time.until(FileStore.open(disk, options));
   const records = [text, noise].map((each) => packRecord(0, each, hostChecksum));
   const addresses = await time.until(new FileWriter(store, 3 as GroupId).append(records));
   disk.crash();
-  const readAll = () => addresses.map((address) => store.read(address));
+  const readAll = () => addresses.map((address) => unpackRecord(store.record(address)));
   t.deepEqual(readAll(), [text, noise]);
   const name = 'files/003-0000000001';
   const named = { instanceOf: FileDamaged, message: /\(files\/003-0000000001, offset \d+\)/ };

@@ -80,9 +80,12 @@ test('a single node loses only the damaged tuple, names it, and never hands it o
   await world.time.run(100);
   t.deepEqual(router.kinds(first), [], 'a router resends the take to the new leadership');
   const answer = await world.answer(router, router.take(p1, operation, 'job'));
-  const tuples =
-    answer.kind === 'result' && answer.result.kind === 'handed' && answer.result.tuples;
-  t.deepEqual(tuples && tuples.map(({ bytes }) => decodeTuple(bytes)), [job(1)]);
+  const result = answer.kind === 'result' ? answer.result : undefined;
+  const tuples = result?.kind === 'handed' ? result.tuples : [];
+  t.deepEqual(
+    tuples.map(({ bytes }) => decodeTuple(bytes)),
+    [job(1)],
+  );
   t.deepEqual(losses, [`tuple ${ids[0]} of space default is lost`]);
   t.deepEqual(jobsIn(await restart()), numbers(1, 100));
   t.deepEqual(world.fatal, []);
