@@ -263,7 +263,7 @@ test('a search says which jobs a damaged or missing file had, and the node conti
   };
   const { count, error } = await searched(shop);
   t.is(error?.reason, 'HISTORY_DAMAGED');
-  t.regex(error?.message ?? '', new RegExp(` ${500 - count} jobs that ended from 2026.*${name}`));
+  t.regex(error?.message ?? '', new RegExp(` ${500 - count} jobs that ended from 2026.*damaged`));
   // Lets the node write a snapshot, so that it cannot repair the file from its log.
   for await (const _ of client.admin.readGroup(Number(name.slice(6, 9))));
   await client.close();

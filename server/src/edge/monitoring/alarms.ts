@@ -57,6 +57,8 @@ export interface NodeCondition {
   readonly oldCopies: readonly string[];
   /** Groups of which another node has other data, although both have acknowledged it. */
   readonly contradicted: readonly GroupId[];
+  /** Partitions that wait for a snapshot, because an entry has needed a damaged tuple. */
+  readonly tainted: readonly GroupId[];
   /** Why this node, or one that it rejects, cannot work with the version of the others. */
   readonly mismatches: readonly string[];
   readonly isDiskHung: boolean;
@@ -119,6 +121,10 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     fix: 'write the tuples again, which the log names, and check the disk, for instance with dmesg',
   },
   DATA_DAMAGED: {
+    look: ({ tainted }) =>
+      tainted.length === 0
+        ? undefined
+        : `a file is damaged: waiting for a snapshot of ${groupsText(tainted)} from its leader`,
     fix: 'the node repairs the file by itself; check the disk, for instance with dmesg',
   },
   VERSION_MISMATCH: {

@@ -337,6 +337,9 @@ export class Monitor {
       clockStepMs: watch.clockStepMs,
       oldCopies: oldCopies(),
       contradicted,
+      tainted: host
+        .partitions()
+        .flatMap(({ partition, space }) => (space.isTainted ? [partition] : [])),
       mismatches,
       isDiskHung: host.isDiskHung,
       full: host.full,

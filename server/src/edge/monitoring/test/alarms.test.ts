@@ -7,6 +7,7 @@ const healthy: NodeCondition = {
   leaderless: [],
   oldCopies: [],
   contradicted: [],
+  tainted: [],
   mismatches: [],
   isDiskHung: false,
   full: undefined,
@@ -24,13 +25,11 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
   return { certificates: [{ message, hasExpired, stopsClients }] };
 }
 
-/** The alarms that only an event starts. */
-type Raised = 'DATA_LOST' | 'DATA_DAMAGED';
-
-const causes: Readonly<Record<Exclude<AlarmKind, Raised>, Partial<NodeCondition>>> = {
+const causes: Readonly<Record<Exclude<AlarmKind, 'DATA_LOST'>, Partial<NodeCondition>>> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
+  DATA_DAMAGED: { tainted: [1 as GroupId] },
   VERSION_MISMATCH: { mismatches: ['node-2 supports level 12'] },
   DISK_HUNG: { isDiskHung: true },
   DISK_FULL: { full: 'disk' },
