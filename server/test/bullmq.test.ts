@@ -444,3 +444,26 @@ test('jobs without room for their details do not stop the queue', async (t) => {
   t.is(done.id, id);
   t.is(await space.count([...start, 'wait', 'wait', m.rest], { states: ['dead'] }), 1);
 });
+
+for (const [what, announce] of Object.entries({
+  'a scheduler that is upserted twice': (queue: Queue) =>
+    queue.upsertJobScheduler('report', { every: 3_600_000, startDate: Date.now() + 500 }),
+  'a delayed job that is added twice': (queue: Queue) =>
+    queue.add('report', {}, { jobId: 'reminder', delay: 500 }),
+}))
+  test(`${what} runs once, and does not stop its queue`, async (t) => {
+    const queue = newQueue(t, what);
+    await announce(queue);
+    await announce(queue);
+    // The worker must find both alarms at once.
+    const space = client.space('bullmq');
+    const alarms = ['bullmq/alarm', `bull:${what}`, m.string, m.number] as const;
+    const dueAt = Math.max(...(await space.readMany(alarms, { min: 2 })).map(([, , , at]) => at));
+    while (Date.now() < dueAt) await space.count(alarms);
+    await queue.add('plain', {});
+    const names: string[] = [];
+    const worker = newWorker(t, what, async ({ name }) => void names.push(name));
+    // An error of the worker rejects this.
+    while (names.length < 2) await once(worker, 'completed');
+    t.deepEqual(names.sort(), ['plain', 'report']);
+  });

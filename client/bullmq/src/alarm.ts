@@ -11,6 +11,8 @@ import { briefly, releaseAll, Step } from './step.ts';
 const tag = 'bullmq/alarm';
 /** How much earlier than its job an alarm appears, in ms. Servers can be late by as much. */
 const earlyMs = 100;
+/** When an alarm appears again if another step has its job, in ms. */
+const againMs = 100;
 /** Maximum number of delayed jobs that are promoted at once. */
 const dueMax = 500;
 /** Maximum number of alarms that a waiting worker compares to find the next one. */
@@ -45,15 +47,21 @@ export async function ring(space: Space, queue: string): Promise<void> {
         const [, , id, at] = alarm.tuple as [string, string, string, number];
         const step = new Step(space, alarm);
         // The job may have a later time now, and another alarm.
-        const tuple = await step.takeIfExists(withId(queue, id, 'delayed', t.atMost(at)));
+        const template = withId(queue, id, 'delayed', t.atMost(at));
+        // Never wait here: a job can have several alarms, and their steps would wait for each other.
+        const tuple = await step.take(template, 0);
         if (tuple !== undefined) await writeJob(step, due(jobOf(tuple)));
+        else if ((await space.read(template)) !== undefined) {
+          await alarm.release({ retryInMs: againMs });
+          return undefined;
+        }
         return step;
       }),
     );
     // At the same time, so that they keep their order.
     await Promise.all(
       steps.map((step, at) =>
-        step.commit().catch(async (error) => {
+        step?.commit().catch(async (error) => {
           if (!isTooLarge(error)) throw error;
           // The job stays delayed, and `promoteLate` reports it. Its alarm would stop the queue.
           await step.undo();
