@@ -34,7 +34,7 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
   // reaches the port could fill the log.
   process.env['GRPC_VERBOSITY'] ??= 'NONE';
   const [{ startNode }, { openBackup }] = await loadNode();
-  const { listen, restore, advertise, listenHttp, partitions } = options;
+  const { listen, restore, advertise, listenHttp, partitions, replicas } = options;
   const backup = restore === undefined ? undefined : await openBackup(resolve(restore));
   return await startNode({
     ...(parts.node.disk === undefined && { dataDir: resolve(options.data) }),
@@ -51,6 +51,7 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
       advertise,
       listenHttp,
       partitions,
+      replicas,
       historyBytesMax: options.eventBytes ?? options.historyBytes,
       historyMs: options.eventAge ?? options.historyAge,
       largeMemoryBytes: options.largeMemoryBytes,

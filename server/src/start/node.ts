@@ -153,6 +153,8 @@ export interface NodeOptions {
   readonly access?: AccessOptions;
   /** Number of partitions, 1 to 256. Fixed when the cluster is created. Default: 16. */
   readonly partitions?: number;
+  /** The value of `--replicas`, if it was given. The node warns if its cluster keeps another one. */
+  readonly replicas?: number;
   /** Replaces the default of `partitions`. An existing cluster can have another number. */
   readonly partitionsDefault?: number;
   /** Backup to restore into a new cluster. All founders must use the same one. */
@@ -352,6 +354,7 @@ async function startMonitored(
     // Clients of a single node already know its address.
     if (options.cluster !== undefined) advertise(membership, options, { gateway, logger });
     tellStart(options, { host, gateway, logger, log });
+    warnOfIgnored(options, host, logger);
     const watch = new NodeWatch({
       clock,
       log,
@@ -662,6 +665,26 @@ function tellStart(
     historyBytes: historyMs === 0 ? 0 : host.historyBytesMax,
   });
   if (warning !== undefined) logger.warn(warning);
+}
+
+/**
+ * Warns of options that only apply to a new cluster, if this one has other values. The node starts in any
+ * case, because it has already joined, or has run with these options before.
+ */
+function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Logger): void {
+  const { partitions, replicaCount } = map.cluster;
+  const { replicas = replicaCount, cluster: { way } = {} } = options;
+  // See `describeSelf`.
+  const isApplied =
+    way?.kind === 'founders' && way.founders.size === 1 && map.cluster.nodes().length === 1;
+  if (replicas !== replicaCount && !isApplied)
+    logger.warn(
+      `ignored --replicas ${replicas}: the cluster keeps ${replicaCount}, which cannot be changed once it has several nodes; set --replicas ${replicaCount}, or run \`tuplet backup\` and start a new cluster with --restore and --replicas ${replicas}`,
+    );
+  if ((options.partitions ?? partitions) !== partitions)
+    logger.warn(
+      `ignored --partitions ${options.partitions}: the cluster has ${partitions}, which cannot be changed; set --partitions ${partitions} or leave it out, otherwise the next start fails`,
+    );
 }
 
 function adminOf(parts: {

@@ -256,14 +256,18 @@ function addDowngrade(cluster: Command): void {
     'downgrade',
     'lower the level of the cluster, so that its nodes can go back to an older version, or keep it low',
   )
-    .requiredOption('--to <level>', 'a level that the older version supports', parseCount(1))
+    .requiredOption(
+      '--to <level>',
+      'the highest level that the older version supports',
+      parseCount(1),
+    )
     .addHelpText(
       'after',
       `
 Waits until all nodes have written their data at the lower level. Then install the older version on one
 node after the other. The level stays until you run \`tuplet cluster upgrade\`. \`tuplet cluster status\` shows the level of the cluster, and \`--version\` the levels that
-a version supports.
-${examples('cluster downgrade --to 12')}`,
+a version supports. To stay at the current level, pass that level. Each lower one turns off features.
+${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
     )
     .action(
       withClient(async (session, { to }: { readonly to: number }) => {

@@ -1,7 +1,7 @@
 /** `tuplet cluster up`: starts a whole cluster on this machine with one command. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdirSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
@@ -105,8 +105,7 @@ async function up(options: UpOptions): Promise<void> {
   );
   const ports = numbers.map((number) => options.port + number - 1);
   await checkPorts([...ports, ...ports.map((port) => port + peerPortsAbove)]);
-  const isNew = !existsSync(join(folder, 'node-1', 'log'));
-  const children = numbers.map((number) => startNode(number, { ...options, nodes, folder, isNew }));
+  const children = numbers.map((number) => startNode(number, { ...options, nodes, folder }));
   /** Aborts when the first node ends. */
   const incomplete = new AbortController();
   let isStopping = false;
@@ -190,12 +189,10 @@ interface NodePlace extends UpOptions {
   readonly nodes: number;
   /** The folder for the data of all nodes. */
   readonly folder: string;
-  /** Whether the cluster has no data yet. */
-  readonly isNew: boolean;
 }
 
 function startNode(number: number, place: NodePlace): ChildProcess {
-  const { nodes, port, partitions, replicas, logLevel, folder, isNew } = place;
+  const { nodes, port, partitions, replicas, logLevel, folder } = place;
   const peer = (each: number): string => `127.0.0.1:${port + peerPortsAbove + each - 1}`;
   const founders = Array.from({ length: nodes }, (_, at) => `${at + 1}=${peer(at + 1)}`);
   // All nodes share the memory of this machine.
@@ -204,8 +201,8 @@ function startNode(number: number, place: NodePlace): ChildProcess {
     ...['--data', join(folder, `node-${number}`), '--log-level', logLevel],
     ...['--listen', `127.0.0.1:${port + number - 1}`, '--memory-bytes', String(memoryBytes)],
     ...['--node', String(number), '--founders', founders.join(','), '--insecure'],
-    ...(isNew && partitions !== undefined ? ['--partitions', String(partitions)] : []),
-    ...(isNew && replicas !== undefined ? ['--replicas', String(replicas)] : []),
+    ...(partitions !== undefined ? ['--partitions', String(partitions)] : []),
+    ...(replicas !== undefined ? ['--replicas', String(replicas)] : []),
   ];
   const child = spawn(process.execPath, [process.argv[1] ?? '', 'serve', ...args], {
     // The IPC channel closes when this process is killed. The node then stops.

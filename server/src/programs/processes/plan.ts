@@ -116,7 +116,13 @@ export function optionsOf(
   );
   if (process === 1) return { options: flags, cluster, partitionsDefault };
   // Only process 1 founds a cluster.
-  const { restore: _restore, partitions: _partitions, advertise, ...others } = flags;
+  const {
+    restore: _restore,
+    partitions: _partitions,
+    replicas: _replicas,
+    advertise,
+    ...others
+  } = flags;
   const { way } = plan.cluster ?? {};
   // A node that has joined only needs these addresses if all servers have moved.
   const named = way?.kind === 'founders' ? [...way.founders.values()] : (way?.seeds ?? []);
