@@ -1,4 +1,6 @@
 import { pause } from './grpc/pause.ts';
+import type { CallOptions } from './options.ts';
+import { timeLeft } from './time-left.ts';
 
 /**
  * The pause between two attempts, in ms. It doubles each time, from the first value up to the
@@ -17,29 +19,33 @@ interface Removals extends AsyncIterator<unknown>, AsyncDisposable {
  * receipt is confirmed, and no event reports that.
  */
 export async function writeOnceAbsent<Result>(
-  attempt: () => Promise<Result | undefined>,
+  attempt: (options: CallOptions) => Promise<Result | undefined>,
   watch: () => Removals,
   waitMs: number,
+  options: CallOptions | undefined,
 ): Promise<Result | undefined> {
   const endMs = performance.now() + waitMs;
-  const written = await attempt();
+  const left = timeLeft(options);
+  const written = await attempt(left());
   if (written !== undefined) return written;
   const removals = watch();
   try {
-    await removals.ready;
     let pauseMs: number = pauses.firstMs;
-    let removed: Promise<void> | undefined;
+    const wake = (): void => {
+      removed = undefined;
+      pauseMs = pauses.firstMs;
+    };
+    // Not awaited, because the stream has no timeout. It misses the removals before it is ready.
+    let removed: Promise<void> | undefined = removals.ready.then(wake);
+    removed.catch(() => undefined);
     for (;;) {
-      const result = await attempt();
+      const result = await attempt(left());
       const leftMs = endMs - performance.now();
       if (result !== undefined || leftMs <= 0) return result;
-      removed ??= removals.next().then(() => {
-        removed = undefined;
-        pauseMs = pauses.firstMs;
-      });
+      const ms = Math.min(pauseMs, leftMs, left().timeoutMs ?? leftMs);
+      removed ??= removals.next().then(wake);
       const waiting = new AbortController();
-      await Promise.race([removed, pause(Math.min(pauseMs, leftMs), waiting.signal)]);
-      waiting.abort();
+      await Promise.race([removed, pause(ms, waiting.signal)]).finally(() => waiting.abort());
       pauseMs = Math.min(pauseMs * 2, pauses.maxMs);
     }
   } finally {

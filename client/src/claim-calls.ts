@@ -7,6 +7,7 @@ import { callKinds } from './engine/calls.ts';
 import { type Body, type Decoded, nothingHanded } from './engine/operation.ts';
 import type { TupletError } from './error.ts';
 import {
+  type CallOptions,
   type ClaimOptions,
   callChecks,
   checkOptions,
@@ -100,9 +101,9 @@ export class ClaimCalls {
     this.claim(Claim.prototype.take, template, options, undefined, { anchor });
 
   /** Whether there is a match. It may have been returned just now. */
-  readonly exists = async (template: unknown): Promise<boolean> => {
+  readonly exists = async (template: unknown, options: CallOptions): Promise<boolean> => {
     const states = ['ready', 'claimed', 'delayed', 'queued'] as const;
-    return (await this.#calls.count(Claim.prototype.take, template, { states })) > 0;
+    return (await this.#calls.count(Claim.prototype.take, template, { ...options, states })) > 0;
   };
 
   readonly #replace: ClaimParts['replace'] = (claim, tuple, options) => {

@@ -93,7 +93,7 @@ export interface ClaimParts {
     options: WaitOptions,
   ) => Promise<Claim<unknown[]> | undefined>;
   /** Whether there is a matching tuple, which other claims may have. */
-  readonly exists: (template: unknown) => Promise<boolean>;
+  readonly exists: (template: unknown, options: CallOptions) => Promise<boolean>;
   /** Replaces the content of the claimed tuple. */
   readonly replace: (
     claim: Anchor,

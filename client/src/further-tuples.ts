@@ -5,6 +5,7 @@ import {
   encodeTuple,
   FieldOffsets,
   isProblem,
+  limits,
   matchTuple,
 } from '@tuplet/proto';
 import { valuesOf } from './answers.ts';
@@ -12,8 +13,17 @@ import { checked } from './body.ts';
 import { failed, type Method } from './caller.ts';
 import { changeFailed, changeRuns, claimLost, hasAlready, noneJoined } from './engine/reasons.ts';
 import { TupletError } from './error.ts';
-import { busyMsMax, refuseOption, shown, type WaitOptions } from './options.ts';
+import {
+  busyMsMax,
+  type CallOptions,
+  checkOptions,
+  refuseOption,
+  shown,
+  type WaitOptions,
+  waitChecks,
+} from './options.ts';
 import { PreparedTemplate, type Template } from './template.ts';
+import { timeLeft, waitFor } from './time-left.ts';
 import type { WritableTuple } from './typed.ts';
 import { toStoredFields } from './value.ts';
 
@@ -54,7 +64,7 @@ interface Owner<Joined> extends Claimed {
   /** Claims a further tuple. Resolves with undefined if there is none in time. */
   join(template: unknown, options: WaitOptions): Promise<Joined | undefined>;
   /** Whether there is a matching tuple, which other claims may have. */
-  exists(template: unknown): Promise<boolean>;
+  exists(template: unknown, options: CallOptions): Promise<boolean>;
 }
 
 export class FurtherTuples<Joined extends Claimed> {
@@ -82,10 +92,8 @@ export class FurtherTuples<Joined extends Claimed> {
     options?: WaitOptions,
   ): Promise<unknown> {
     return this.#run(async () => {
-      const found = await this.#find(method, template, options);
-      // A program could overlook that nothing has changed.
-      if (found === undefined)
-        return failed(await this.busy(template, options?.waitMs ?? busyMsMax), method);
+      // A program could overlook that nothing has changed, so this rejects without a tuple.
+      const found = (await this.#find(method, template, options, true)) as Found;
       const prepared = new PreparedTemplate(template as Template);
       let { tuple, kept } = found;
       for (;;) {
@@ -110,7 +118,7 @@ export class FurtherTuples<Joined extends Claimed> {
   /** See `Claim.take`. */
   take(method: Method, template: unknown, options?: WaitOptions): Promise<unknown> {
     return this.#run(async () => {
-      const found = await this.#find(method, template, options);
+      const found = await this.#find(method, template, options, options?.waitMs === undefined);
       if (found !== undefined) this.#kept.delete(found.id);
       return found?.tuple;
     });
@@ -190,20 +198,29 @@ export class FurtherTuples<Joined extends Claimed> {
     return entry.promise;
   }
 
-  /** Returns a tuple that this work has updated, or claims another one for it. */
+  /**
+   * Returns a tuple that this work has updated, or claims another one for it. `isNeeded`: rejects if there
+   * is none.
+   */
   async #find(
     method: Method,
     template: unknown,
-    options: WaitOptions = {},
+    options: WaitOptions | undefined,
+    isNeeded: boolean,
   ): Promise<Found | undefined> {
     const before = this.#joining;
     const finding = (async () => {
-      await before;
+      checkOptions(options, waitChecks);
+      const { waitMs = busyMsMax, ...callOptions } = options ?? {};
+      const left = timeLeft(callOptions);
+      await waitFor(before, left);
       const { isSettled, isLost } = this.#owner;
       if (isSettled || isLost) throw claimLost();
-      return this.#updated(template) ?? (await this.#join(template, options));
+      const found = this.#updated(template) ?? (await this.#join(template, { ...left(), waitMs }));
+      if (found === undefined && isNeeded) throw await this.busy(template, waitMs, left());
+      return found;
     })();
-    this.#joining = finding.catch(() => undefined);
+    this.#joining = finding.catch(() => undefined).then(() => before);
     try {
       return await finding;
     } catch (error) {
@@ -222,11 +239,8 @@ export class FurtherTuples<Joined extends Claimed> {
   }
 
   async #join(template: unknown, options: WaitOptions): Promise<Found | undefined> {
-    const joined = await this.#owner.join(template, { waitMs: busyMsMax, ...options });
-    if (joined === undefined) {
-      if (options.waitMs !== undefined) return undefined;
-      throw await this.busy(template, busyMsMax);
-    }
+    const joined = await this.#owner.join(template, options);
+    if (joined === undefined) return undefined;
     const { id, tuple } = joined;
     const old = encoded(tuple);
     const kept = { old, bytes: old };
@@ -237,16 +251,16 @@ export class FurtherTuples<Joined extends Claimed> {
   }
 
   /** Why a tuple could not join for `waitMs`. */
-  async busy(template: unknown, waitMs: number): Promise<TupletError> {
+  async busy(template: unknown, waitMs: number, options: CallOptions): Promise<TupletError> {
     const own = [this.#owner, ...this.joined];
     if (own.some(({ tuple }) => isMatch(template, encoded(tuple)))) return hasAlready();
-    return noneJoined(shown(template), await this.#owner.exists(template), waitMs);
+    return noneJoined(shown(template), await this.#owner.exists(template, options), waitMs);
   }
 }
 
-/** Encodes a tuple. Throws if it cannot be written. */
+/** Encodes a tuple. Throws if no space can store it. The server checks the limit of its space. */
 export function encoded(tuple: unknown): Uint8Array {
-  return checked(() => encodeTuple(toStoredFields(tuple as WritableTuple)));
+  return checked(() => encodeTuple(toStoredFields(tuple as WritableTuple), limits));
 }
 
 function isMatch(template: unknown, tuple: Uint8Array): boolean {

@@ -20,6 +20,7 @@ import {
 } from './options.ts';
 import type { Space } from './space.ts';
 import { t } from './template.ts';
+import { timeLeft } from './time-left.ts';
 import type { WritableTuple } from './typed.ts';
 
 /** When a schedule runs: a cron expression, or an interval in ms. */
@@ -80,32 +81,33 @@ export async function schedule(
     refuseOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
   checkTuples('tuple', [tuple]);
   const { timeZone = 'UTC', paused, ...calls } = options;
+  const left = timeLeft(calls);
   const form = [interval ?? when, timeZone, tuple] as const;
   for (;;) {
     const versions = (await space.readMany([tag, name, t.int, t.rest], {
-      ...calls,
+      ...left(),
       states,
     })) as Row[];
     // Older servers would store a schedule and never run it. They reject the option `failed`.
     if (!versions.some((each) => each[6] instanceof Timestamp))
-      await space.count([tag, name, t.rest], { ...calls, states: ['dead'], failed: true });
+      await space.count([tag, name, t.rest], { ...left(), states: ['dead'], failed: true });
     const version = Math.max(0, ...versions.map(([, , each]) => each));
     const known = versions.find(([, , each]) => each === version);
     const isPaused = paused ?? known?.[6] === false;
     const same = [tag, name, version, ...form, isPaused ? false : t.not(false)] as const;
-    const isKnown = (await space.count(same, { ...calls, states: live })) > 0;
+    const isKnown = (await space.count(same, { ...left(), states: live })) > 0;
     const next = isKnown ? version : version + 1;
     if (!isKnown) {
       const absent = [tag, name, t.atLeast(next), t.rest] as const;
       const delayMs = isPaused ? durationMsMax : 0;
       const row = [tag, name, next, ...form, isPaused ? false : null] as const;
       // Another client has changed the schedule at the same time.
-      if ((await space.writeIfAbsent(row, absent, { ...calls, delayMs })) === undefined) continue;
+      if ((await space.writeIfAbsent(row, absent, { ...left(), delayMs })) === undefined) continue;
     }
-    const started = isPaused ? undefined : await start(space, name, next, calls);
+    const started = isPaused ? undefined : await start(space, name, next, left(false));
     // Without this, the old versions would disappear at their next run.
     await Promise.all(
-      versions.filter((each) => each[2] < next).map((old) => space.cancel(old, calls)),
+      versions.filter((each) => each[2] < next).map((old) => space.cancel(old, left(false))),
     );
     return started;
   }
@@ -168,11 +170,15 @@ export async function unschedule(
   options?: CallOptions,
 ): Promise<boolean> {
   checkOptions(options, callChecks);
+  const left = timeLeft(options);
   for (let isFound = false; ; isFound = true) {
-    const versions = await space.readMany([tag, name, t.int, t.rest], { ...options, states });
+    const versions = await space.readMany([tag, name, t.int, t.rest], {
+      ...left(!isFound),
+      states,
+    });
     if (versions.length === 0) return isFound;
     // The newest one last, because an older one would run again without it.
     for (const row of (versions as unknown as Row[]).toSorted((a, b) => a[2] - b[2]))
-      if (!(await space.cancel(row, options))) await pause(busyMs, options?.signal);
+      if (!(await space.cancel(row, left(!isFound)))) await pause(busyMs, options?.signal);
   }
 }

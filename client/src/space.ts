@@ -17,7 +17,7 @@ import {
   type Written,
 } from './answers.ts';
 import { BodyWriter } from './body.ts';
-import { changeBusy } from './busy.ts';
+import { changeWhenFree } from './busy.ts';
 import { type ReadAnswer, WriteManyCall } from './call.ts';
 import { callerOf, failed, type Method, refused, thrown } from './caller.ts';
 import type { Claim } from './claim.ts';
@@ -253,15 +253,17 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
         .template(5, template)
         .duration(6, options?.delayMs)
         .body(waitMs > 0);
-      const attempt = (): Promise<Written | undefined> =>
-        this.#calls.send('writeIfAbsent', method, body, readWriteAnswer, options);
-      if (waitMs === 0) return attempt();
+      const attempt = (left: CallOptions | undefined): Promise<Written | undefined> =>
+        this.#calls.send('writeIfAbsent', method, body, readWriteAnswer, left);
+      if (waitMs === 0) return attempt(options);
       const signal = options?.signal;
       const kinds = { kinds: removalKinds, ...(signal === undefined ? {} : { signal }) };
       const caller = callerOf(method);
       const removals = (): Subscription<unknown> =>
         new Subscription(this.#host.notifyHost, this.name, template, kinds, caller);
-      return writeOnceAbsent(attempt, removals, waitMs);
+      return writeOnceAbsent(attempt, removals, waitMs, options).catch((error) =>
+        refused(error, method),
+      );
     } catch (error) {
       return refused(error, method);
     }
@@ -571,12 +573,11 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     const read: ReadAnswer<Result> = (bytes, start, end) =>
       readReplaced(bytes, start, end, this.#calls.converter(template)) as Result;
     const { replace } = methods;
-    const change = (): Promise<Result> =>
-      this.#calls.plain('replace', replace, encode, read, options, replaceChecks);
+    const change = (left: CallOptions | undefined): Promise<Result> =>
+      this.#calls.plain('replace', replace, encode, read, left, replaceChecks);
     const isVersioned = isVersion(target) || metaOf(target as readonly unknown[]) !== undefined;
-    const found = change();
-    if (isVersioned) return found;
-    return found.then((done) => done ?? changeBusy(change, this.#calls, replace, target, options));
+    if (isVersioned) return change(options);
+    return changeWhenFree(change, this.#calls, replace, target, options);
   }
 
   /**
@@ -601,11 +602,9 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       const read = (bytes: Uint8Array, start: number, end: number): Result =>
         readIncremented(bytes, start, end, converter) as Result;
       const { increment } = methods;
-      const change = (): Promise<Result> =>
-        this.#calls.send('increment', increment, body, read, options);
-      return change().then(
-        (done) => done ?? changeBusy(change, this.#calls, increment, template, options),
-      );
+      const change = (left: CallOptions | undefined): Promise<Result> =>
+        this.#calls.send('increment', increment, body, read, left);
+      return changeWhenFree(change, this.#calls, increment, template, options);
     } catch (error) {
       return refused(error, methods.increment);
     }

@@ -6,9 +6,18 @@ import { metaOf } from './answers.ts';
 import { BodyWriter } from './body.ts';
 import { type Claim, furtherOf } from './claim.ts';
 import { noneJoined } from './engine/reasons.ts';
+import { TupletError } from './error.ts';
 import { encoded } from './further-tuples.ts';
-import { busyMsMax, type ClaimOptions, refuseOption, shown, type WaitOptions } from './options.ts';
+import {
+  busyMsMax,
+  type CallOptions,
+  type ClaimOptions,
+  refuseOption,
+  shown,
+  type WaitOptions,
+} from './options.ts';
 import { PreparedTemplate, type Template } from './template.ts';
+import { timeLeft } from './time-left.ts';
 import { ignoreTraceOf } from './traces.ts';
 import type { Found, ResultFor, TemplateFor } from './typed.ts';
 
@@ -41,7 +50,7 @@ type Changed<Tuple, Templates extends readonly unknown[]> = readonly [
 export async function transact<Result>(
   calls: {
     readonly claim: (template: unknown, options: ClaimOptions) => Promise<Claim | undefined>;
-    readonly exists: (template: unknown) => Promise<boolean>;
+    readonly exists: (template: unknown, options: CallOptions) => Promise<boolean>;
   },
   templates: readonly unknown[],
   change: (tuples: readonly unknown[]) => readonly Result[] | Promise<readonly Result[]>,
@@ -49,12 +58,13 @@ export async function transact<Result>(
 ): Promise<readonly Result[]> {
   if (!Array.isArray(templates) || templates.length < 1 || templates.length > templatesMax)
     refuseOption('templates', templates, `a list of 1 to ${templatesMax} templates`);
-  const { waitMs = busyMsMax, signal } = options;
+  const { waitMs = busyMsMax, ...callOptions } = options;
+  const left = timeLeft(callOptions);
   const endMs = performance.now() + waitMs;
   const [first = 0, ...others] = lockingOrder(templates);
-  const claim = await calls.claim(templates[first], { ...options, waitMs, maxFailures: 0 });
+  const claim = await calls.claim(templates[first], { ...left(), waitMs, maxFailures: 0 });
   if (claim === undefined)
-    throw noneJoined(shown(templates[first]), await calls.exists(templates[first]), waitMs);
+    throw noneJoined(shown(templates[first]), await calls.exists(templates[first], left()), waitMs);
   ignoreTraceOf(claim);
   const further = furtherOf(claim);
   try {
@@ -63,9 +73,9 @@ export async function transact<Result>(
     tuples[first] = claim.tuple;
     ids[first] = claim.id;
     for (const at of others) {
-      const left = { ...options, waitMs: Math.max(0, endMs - performance.now()) };
-      const tuple = (await claim.take(templates[at] as never, left)) as unknown[] | undefined;
-      if (tuple === undefined) throw await further.busy(templates[at], waitMs);
+      const waiting = { ...left(), waitMs: Math.max(0, endMs - performance.now()) };
+      const tuple = (await claim.take(templates[at] as never, waiting)) as unknown[] | undefined;
+      if (tuple === undefined) throw await further.busy(templates[at], waitMs, left());
       tuples[at] = tuple;
       ids[at] = metaOf(tuple)?.id ?? 0;
     }
@@ -81,11 +91,14 @@ export async function transact<Result>(
       further.keep(ids[at] as number, bytes, tuples[at] as unknown[], result, expected);
     }
     const added = results.slice(tuples.length);
-    await claim.complete(added as never, signal === undefined ? {} : { signal });
+    await claim.complete(added as never, left());
     return results;
   } catch (error) {
     // Fails if the claim is lost. Then the tuples return in any case.
-    if (!claim.isSettled) await claim.release().catch(() => undefined);
+    const released = claim.isSettled ? undefined : claim.release().catch(() => undefined);
+    // Without a server, the release would outlast the timeout or the signal of the call.
+    const { reason } = TupletError.from(error);
+    if (reason !== 'DEADLINE' && reason !== 'CANCELLED') await released;
     throw error;
   }
 }

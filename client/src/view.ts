@@ -1,4 +1,5 @@
 /** `Space.view`: a local copy of all matching tuples that follows the changes of the space. */
+import { isDeepStrictEqual } from 'node:util';
 import { metaOf, type TupleMeta } from './answers.ts';
 import { clientClosed } from './engine/reasons.ts';
 import type { EventKind, Subscription, SyncKind, TupleEvent } from './notify.ts';
@@ -52,8 +53,6 @@ type Event<Tuple> = TupleEvent<Tuple, EventKind | SyncKind>;
 
 /** After these events, the tuple is not in the space. */
 const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
-/** These events do not change the content of the tuple. */
-const moves: ReadonlySet<string> = new Set(['claimed', 'returned', 'failed']);
 
 /** Resolves with a view of these events when it is complete. */
 export async function followedView<Tuple, Key>(
@@ -142,18 +141,17 @@ class FollowedView<Tuple, Key> implements View<Tuple, Key> {
     this.#old.delete(id);
     const isVisible = state === 'ready' || state === 'claimed';
     const isThere = isVisible && !removals.has(kind) && !('matches' in event && !event.matches);
-    this.#set(id, isThere ? (tuple as Tuple) : undefined, moves.has(kind));
+    this.#set(id, isThere ? (tuple as Tuple) : undefined);
   }
 
-  /** Stores the tuple with this id, or removes it. `isSame`: its content has not changed. */
-  #set(id: number, tuple: Tuple | undefined, isSame = false): void {
+  /** Stores the tuple with this id, or removes it. */
+  #set(id: number, tuple: Tuple | undefined): void {
     const old = this.#byId.get(id);
-    // After a restart, most tuples have not changed.
-    if (metaIn(old)?.revision === metaIn(tuple)?.revision) return;
     if (old !== undefined) this.#remove(old);
     if (tuple !== undefined) this.#add(tuple);
-    const isChange = !isSame || old === undefined || tuple === undefined;
-    if (this.#isReady && isChange) this.#onChange?.(tuple, old);
+    // The revision does not tell: a claim changes it but not the content, and `claim.save` does the opposite.
+    if (this.#isReady && this.#onChange !== undefined && !isDeepStrictEqual(tuple, old))
+      this.#onChange(tuple, old);
   }
 
   #add(tuple: Tuple): void {

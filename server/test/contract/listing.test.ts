@@ -1,5 +1,5 @@
 /** Semantics §8 against a real node: notifications that begin with all tuples, and lists of tuples. */
-import { connect, t as m, metaOf, type Space } from '@tuplet/client';
+import { connect, t as m, metaOf, type Space, type View } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import { EventKind, TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
@@ -242,4 +242,38 @@ test('before its upgrade, a cluster says why it cannot begin with all tuples [10
   const error = await t.throwsAsync(space.readEach(['job', m.int]).next());
   t.like(error, { reason: 'NEEDS_UPGRADE' });
   t.regex(error?.message ?? '', /^readEach: .*tuplet cluster upgrade/);
+});
+
+/** Resolves when a view of jobs has seen all earlier changes. */
+async function caughtUp(space: Space, view: View<unknown, unknown>): Promise<void> {
+  // It has the same partition as the other jobs, and its take limit lets it become ready.
+  await space.write(['job', 'marker', 0]);
+  while (view.get(0) === undefined) await new Promise(setImmediate);
+}
+
+test('a view has the progress that a worker has saved [8.2]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['job', 'page 1', 1]);
+  const changes: unknown[] = [];
+  await using view = await space.view(['job', m.string, m.int], {
+    key: ([, , id]) => id,
+    onChange: (tuple) => changes.push(tuple?.[1]),
+  });
+  const claim = await space.claim(['job', m.string, 1]);
+  for (const page of ['page 2', 'page 3']) await claim.save(['job', page, 1]);
+  await caughtUp(space, view);
+  t.deepEqual(view.get(1), ['job', 'page 3', 1]);
+  t.deepEqual(changes, ['page 2', 'page 3', 'marker']);
+});
+
+test('a view loses a tuple that is queued again for a more urgent one [7.9]', async (t) => {
+  const { client, space } = await startHouse(t);
+  const takeLimits = [{ tag: 'job', fields: [2], atOnce: 1 }];
+  await client.admin.setSpaceQuotas('jobs', { takeLimits });
+  for (const urgency of ['normal', 'urgent']) await space.write(['job', urgency, 1]);
+  await using view = await space.view(['job', m.string, m.int], { key: ([, , id]) => id });
+  await space.claim(m.prefer(['job', 'urgent', 1], ['job', m.string, 1]));
+  await caughtUp(space, view);
+  t.deepEqual(await space.readMany(['job', m.string, 1]), [['job', 'urgent', 1]]);
+  t.deepEqual(view.getAll(1), [['job', 'urgent', 1]]);
 });

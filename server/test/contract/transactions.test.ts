@@ -1,5 +1,6 @@
 /** Changes of several tuples in one step (semantics §5). */
-import { type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
+import { once } from 'node:events';
+import { type CallOptions, type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { any, template, tuple } from '../router/bench.ts';
@@ -460,4 +461,53 @@ test('updates of one tuple at the same time count all, and `undo` takes them bac
     t.is((await space.read(account))?.[2], isUndone ? 100 : 97);
     t.is(await space.count(['account', 'account-2', m.int]), isUndone ? 1 : 0);
   }
+});
+
+test('transactions and further tuples can be as large as their space allows [1.19]', async (t) => {
+  const { client, space: small } = await startHouse(t);
+  await client.admin.createSpace('docs', { tupleBytesMax: 1_500_000 });
+  const space = client.space('docs');
+  const large = new Uint8Array(1_100_000);
+  await space.writeMany([['doc', 0], ['job']]);
+  await space.transact([['doc', 0]], () => [['doc', large]]);
+  const claim = await space.claim(['job']);
+  await claim.update(['doc', m.bytes], () => ['doc', large, 1]);
+  await claim.complete([['job', large]]);
+  const next = await space.claim(['job', m.bytes]);
+  await next.take(['doc', m.bytes, 1]);
+  await next.complete();
+  t.is(await space.count(), 0);
+  await small.write(['doc', 0]);
+  const tooLarge = small.transact([['doc', 0]], () => [['doc', large]]);
+  t.like(await t.throwsAsync(tooLarge), { reason: 'TUPLE_TOO_LARGE' });
+});
+
+test('calls that wait for a busy tuple end at their timeout, and when their signal aborts', async (t) => {
+  const { space } = await startHouse(t);
+  const stock = ['stock', m.int] as const;
+  await space.writeMany([['stock', 5], ['job'], ['free']]);
+  await space.claim(stock);
+  const job = await space.claim(['job']);
+  // The next call of this job waits behind this one.
+  job.take(stock, { waitMs: Number.POSITIVE_INFINITY }).catch(() => undefined);
+  const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
+    increment: (options) => space.increment(stock, 1, 1, options),
+    replace: (options) => space.replace(stock, ['stock', 9], options),
+    writeIfAbsent: (options) =>
+      space.writeIfAbsent(['stock', 1], stock, { ...options, waitMs: 5_000 }),
+    transact: (options) => space.transact([stock], () => [null], options),
+    update: (options) => job.update(stock, (tuple) => tuple, options),
+  };
+  for (const [operation, call] of Object.entries(calls)) {
+    t.like(await t.throwsAsync(call({ timeoutMs: 50 })), { operation, reason: 'DEADLINE' });
+    const aborted = call({ signal: AbortSignal.timeout(50) });
+    t.like(await t.throwsAsync(aborted), { operation, reason: 'CANCELLED' });
+  }
+  const slow = async (): Promise<[null]> => {
+    await once(AbortSignal.timeout(60), 'abort');
+    return [null];
+  };
+  const late = space.transact([['free']], slow, { timeoutMs: 50 });
+  t.like(await t.throwsAsync(late), { reason: 'DEADLINE' });
+  t.deepEqual(await space.take(['free']), ['free']);
 });

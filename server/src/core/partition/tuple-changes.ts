@@ -31,6 +31,9 @@ import { failuresCounted, noRow, type Row } from './tuples/rows.ts';
 /** How many reasons for failures a tuple keeps. Older ones are dropped. */
 const reasonsMax = 5;
 
+/** From this level on, a ready tuple that is queued again has an event. */
+const requeuedEventLevel = 17;
+
 /** The latest time that a column can store. No real clock reaches it. */
 const timeMsMax = 2 ** 48 - 1;
 const never = Number.POSITIVE_INFINITY;
@@ -163,7 +166,11 @@ export function admitPreferred(
     return rows.limitGroup(row) > 0 && rows.limitGroup(row) === rows.limitGroup(other);
   };
   if (queued.length !== ready.length || !ready.every(canSwap)) return false;
-  for (const row of ready) tuples.setState(row, 'queued');
+  for (const row of ready) {
+    tuples.setState(row, 'queued');
+    // Reads no longer find the tuple, so views must learn of it.
+    if (state.level >= requeuedEventLevel) state.history.add('returned', state, row);
+  }
   for (const row of queued) tuples.setState(row, 'ready', stampMs);
   return true;
 }

@@ -1,5 +1,5 @@
 /** Names the tuples that keep a cluster from going back to an older version, and the way out. */
-import { decodeTuple, type Value } from '@tuplet/proto';
+import { decodeTuple, limits, type Value } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { filesLevel, readersLevel } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
@@ -44,7 +44,7 @@ export function filedDataIn(
   let row = 0 as Row;
   while (tuples.fileOf(row) === undefined) row = (row + 1) as Row;
   const name = nameOf(tuples.rows.space(row));
-  const template = `${templateOf(decodeTuple(tuples.bytesOf(row)).slice(0, 1))},...`;
+  const template = `${templateOf(decodeTuple(tuples.bytesOf(row), limits).slice(0, 1))},...`;
   const [needed, free] = [bytes, Math.max(0, freeBytes)].map((each) => Math.ceil(each / 1e6));
   const example = `a node has ${needed} MB of large tuples in files, but only ${free} MB of memory for them: let workers take them, raise --memory-bytes, or delete tuples such as ${template} in space ${name} with \`tuplet cancel --space ${name} '${template}'\``;
   return { tuples: 0, example };
@@ -72,7 +72,7 @@ function exampleOf(
 ): string {
   const { bytes, state } = tuples.stored(row);
   const name = nameOf(tuples.rows.space(row));
-  const template = templateOf(decodeTuple(bytes));
+  const template = templateOf(decodeTuple(bytes, limits));
   const command = (verb: string): string => `\`tuplet ${verb} --space ${name} '${template}'\``;
   const tuple = `tuple ${template} in space ${name}`;
   if (jobs.get(row)?.stop !== undefined)
