@@ -60,16 +60,18 @@ import {
 import {
   descriptionOf,
   differenceOf,
-  quotaChecks,
+  keptBy,
+  type QuotaChange,
+  quotaChangeChecks,
   quotasMessage,
   type SpaceDescription,
-  type SpaceQuotas,
   type SpaceSettings,
   settingsChecks,
   storedRule,
   warnOfQuotas,
 } from './space-settings.ts';
 import { type Template, templateBytes } from './template.ts';
+import { timeLeft } from './time-left.ts';
 import { invalidArgument } from './value.ts';
 
 const service = '/tuplet.v1.AdminService/';
@@ -251,6 +253,7 @@ export class Admin {
         requestId,
       });
     };
+    const left = timeLeft(options);
     try {
       const answer = await this.#change('createSpace', request, options);
       return oneSpace(CreateSpaceResponse, answer);
@@ -260,7 +263,7 @@ export class Admin {
         TupletError.from(error).reason !== 'SPACE_EXISTS'
       )
         throw error;
-      const space = await this.describeSpace(name, options);
+      const space = await this.describeSpace(name, left());
       const difference = differenceOf(settings, space);
       if (difference === undefined) {
         warnOfQuotas(settings, space);
@@ -292,15 +295,23 @@ export class Admin {
   }
 
   /**
-   * Sets the quotas of a space. They apply within about a second. Quotas that you leave out are
-   * removed, except `keepDone` and `maxDoneBytes`.
+   * Changes the quotas that you pass, and keeps all others. They apply within about a second. 0 removes
+   * a quota.
+   *
+   * Take limits and fair rules change only for the tags that you name. To remove one, set its `atOnce` or
+   * `by` to 0. An empty list removes all, and `replaceLists` removes those that you do not name.
+   *
+   * ```ts
+   * await client.admin.setSpaceQuotas('jobs', { maxTuples: 0, takeLimits: [{ tag: 'mail', atOnce: 5 }] });
+   * ```
    */
-  async setSpaceQuotas(name: string, quotas: SpaceQuotas, options?: CallOptions): Promise<void> {
+  async setSpaceQuotas(name: string, quotas: QuotaChange, options?: CallOptions): Promise<void> {
     const request = (): Uint8Array => {
-      checkOptions(quotas, quotaChecks, 'quotas');
+      checkOptions(quotas, quotaChangeChecks, 'quotas');
       return SetSpaceQuotasRequest.encode({
         name: checkedName(name),
         quotas: quotasMessage(quotas),
+        kept: keptBy(quotas),
       });
     };
     await this.#change('setSpaceQuotas', request, options);
@@ -469,14 +480,15 @@ export class Admin {
    * another client changes them at the same time, `change` is called again.
    */
   async changeAccess(change: (access: Access) => Access, options?: CallOptions): Promise<void> {
-    for (let left = accessTriesMax; ; left -= 1) {
-      const { access, revision } = await this.describeAccess(options);
+    const left = timeLeft(options);
+    for (let tries = accessTriesMax; ; tries -= 1) {
+      const { access, revision } = await this.describeAccess(left());
       const next = change(access);
       try {
-        await this.setAccess(next, revision, options);
+        await this.setAccess(next, revision, left());
         return;
       } catch (error) {
-        if (left === 0 || TupletError.from(error).reason !== 'REVISION_CHANGED') throw error;
+        if (tries === 0 || TupletError.from(error).reason !== 'REVISION_CHANGED') throw error;
       }
       // This node may not have the newest roles and users yet.
       await pause(accessPauseMs, options?.signal);

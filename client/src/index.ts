@@ -101,6 +101,7 @@ export type { FileSource, SecurityOptions, TlsOptions } from './security.ts';
 export type { Space } from './space.ts';
 export type {
   FairRule,
+  QuotaChange,
   RoutingRule,
   SpaceDescription,
   SpaceQuotas,

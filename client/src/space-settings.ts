@@ -18,6 +18,7 @@ import {
   tagsOfRule,
 } from '@tuplet/proto';
 import type {
+  KeptQuotas,
   SpaceQuotasInit as QuotasMessage,
   SpaceDescription as SpaceMessage,
   TakeLimit as TakeLimitMessage,
@@ -104,7 +105,7 @@ const takeLimitChecks: Checks<TakeLimit> = {
 };
 
 function checkTakes(name: string, count: number): void {
-  checkedCount(name, count, [1, 2 ** 32 - 1]);
+  checkedCount(name, count, [0, 2 ** 32 - 1]);
 }
 
 /**
@@ -121,14 +122,14 @@ export interface FairRule {
 
 const fairChecks: Checks<FairRule> = {
   tag: unchecked,
-  by: (name, by) => checkedCount(name, by, [1, limits.arityMax - 1]),
+  by: (name, by) => checkedCount(name, by, [0, limits.arityMax - 1]),
 };
 
 function fairRulesOf({ fair = [] }: SpaceQuotas): readonly FairRule[] {
   return [fair].flat();
 }
 
-/** Limits of a space that can change. */
+/** Limits of a space that can change. The defaults apply to a new space. */
 export interface SpaceQuotas {
   /** Maximum number of tuples. Further writes reject with SPACE_FULL. Default 0: no limit. */
   readonly maxTuples?: number;
@@ -146,12 +147,12 @@ export interface SpaceQuotas {
   readonly maxReaderBytes?: number;
   /**
    * How long finished jobs stay in the history of the space: a text such as `'30d'`, or ms. 0 removes the
-   * history with all its jobs. Default: a new space has none, and `setSpaceQuotas` does not change it.
+   * history with all its jobs. Default: no history.
    */
   readonly keepDone?: string | number;
   /**
    * Size limit of the history in each partition, from 1 MiB to 16 GiB. Beyond it, the oldest jobs are
-   * removed early. Default: 256 MiB, and `setSpaceQuotas` does not change it.
+   * removed early. Default: 256 MiB.
    */
   readonly maxDoneBytes?: number;
   /** Limits for takes, for up to 64 tags, one for each tag. Default: none. */
@@ -159,7 +160,7 @@ export interface SpaceQuotas {
   /** One fair rule, or up to 64 for different tags. Default: takes get the oldest tuples. */
   readonly fair?: FairRule | readonly FairRule[];
 }
-export const quotaChecks: Checks<SpaceQuotas> = {
+const quotaChecks: Checks<SpaceQuotas> = {
   maxTuples: checkSize,
   maxBytes: checkSize,
   maxWriteRate: checkSize,
@@ -189,6 +190,13 @@ export const quotaChecks: Checks<SpaceQuotas> = {
     }
   },
 };
+
+/** A change of quotas: see `Admin.setSpaceQuotas`. */
+export interface QuotaChange extends SpaceQuotas {
+  /** True if `takeLimits` and `fair` replace the whole list, not only their tags. Default: false. */
+  readonly replaceLists?: boolean;
+}
+export const quotaChangeChecks: Checks<QuotaChange> = { ...quotaChecks, replaceLists: checkFlag };
 
 /** Options of `createSpace`. */
 export interface SpaceSettings extends SpaceQuotas {
@@ -355,6 +363,19 @@ export function quotasMessage(quotas: SpaceQuotas): QuotasMessage | undefined {
   const isEmpty = Object.values(sizes).every((size) => size === 0) && keepDone === null;
   if (isEmpty && takeLimits.length + fair.length === 0) return undefined;
   return { ...sizes, keepDone, takeLimits, fair };
+}
+
+/** The quotas that a change leaves out, and the lists that it changes by tag. */
+export function keptBy(change: QuotaChange): KeptQuotas {
+  const isMerged = (list: readonly unknown[]): boolean => list.length > 0 && !change.replaceLists;
+  return {
+    tuplesMax: change.maxTuples === undefined,
+    bytesMax: change.maxBytes === undefined,
+    writeRateMax: change.maxWriteRate === undefined,
+    readerBytesMax: change.maxReaderBytes === undefined,
+    takeLimits: change.takeLimits === undefined || isMerged(change.takeLimits),
+    fair: change.fair === undefined || isMerged(fairRulesOf(change)),
+  };
 }
 
 function taggedOf({ tag, moreTags }: Pick<TakeLimitMessage, 'tag' | 'moreTags'>): Tagged {

@@ -1129,13 +1129,16 @@ export const DescribeSpaceResponse: Codec<DescribeSpaceResponse, DescribeSpaceRe
 export interface SetSpaceQuotasRequest {
   /** The space's name. */
   readonly name: string;
-  /** All quotas of the space. Earlier ones no longer apply, except those of the history. */
+  /** The new quotas. They replace all earlier ones, except those of the history and those in `kept`. */
   readonly quotas: SpaceQuotas | null;
+  /** Set this to change only some quotas, without undoing the changes of other clients. */
+  readonly kept: KeptQuotas | null;
 }
 /** Input for encoding SetSpaceQuotasRequest. Missing fields get their defaults. */
 export interface SetSpaceQuotasRequestInit {
   readonly name?: string | undefined;
   readonly quotas?: SpaceQuotasInit | null | undefined;
+  readonly kept?: KeptQuotasInit | null | undefined;
 }
 function writeSetSpaceQuotasRequest(writer: Writer, message: SetSpaceQuotasRequestInit): void {
   const name = message.name;
@@ -1152,10 +1155,20 @@ function writeSetSpaceQuotasRequest(writer: Writer, message: SetSpaceQuotasReque
       writer.close(mark);
     }
   }
+  const kept = message.kept;
+  if (kept !== undefined && kept !== null) {
+    writer.byte(26);
+    {
+      const mark = writer.open();
+      writeKeptQuotas(writer, kept);
+      writer.close(mark);
+    }
+  }
 }
 function readSetSpaceQuotasRequest(reader: Reader): SetSpaceQuotasRequest {
   let name: string = '';
   let quotas: SpaceQuotas | null = null;
+  let kept: KeptQuotas | null = null;
   while (reader.position < reader.end) {
     const tag = reader.tag();
     switch (tag) {
@@ -1165,17 +1178,120 @@ function readSetSpaceQuotasRequest(reader: Reader): SetSpaceQuotasRequest {
       case 18:
         quotas = nested(reader, readSpaceQuotas);
         break;
+      case 26:
+        kept = nested(reader, readKeptQuotas);
+        break;
       default:
         reader.unknown(tag);
     }
   }
-  return { name, quotas };
+  return { name, quotas, kept };
 }
 /** Encodes and decodes `tuplet.v1.SetSpaceQuotasRequest`. */
 export const SetSpaceQuotasRequest: Codec<SetSpaceQuotasRequest, SetSpaceQuotasRequestInit> = codec(
   'tuplet.v1.SetSpaceQuotasRequest',
   writeSetSpaceQuotasRequest,
   readSetSpaceQuotasRequest,
+);
+
+/** The quotas that a change keeps. */
+export interface KeptQuotas {
+  /** The number of tuples stays. */
+  readonly tuplesMax: boolean;
+  /** The size of the tuples stays. */
+  readonly bytesMax: boolean;
+  /** The write rate stays. */
+  readonly writeRateMax: boolean;
+  /**
+   * A take limit replaces only those that have one of its tags. Without `at_once` and `max`, it removes
+   * them.
+   */
+  readonly takeLimits: boolean;
+  /** A fair rule replaces only the rule of its tag. Without `by`, it removes that rule. */
+  readonly fair: boolean;
+  /** The limit for named readers stays. */
+  readonly readerBytesMax: boolean;
+}
+/** Input for encoding KeptQuotas. Missing fields get their defaults. */
+export interface KeptQuotasInit {
+  readonly tuplesMax?: boolean | undefined;
+  readonly bytesMax?: boolean | undefined;
+  readonly writeRateMax?: boolean | undefined;
+  readonly takeLimits?: boolean | undefined;
+  readonly fair?: boolean | undefined;
+  readonly readerBytesMax?: boolean | undefined;
+}
+function writeKeptQuotas(writer: Writer, message: KeptQuotasInit): void {
+  const tuplesMax = message.tuplesMax;
+  if (tuplesMax === true) {
+    writer.byte(8);
+    writer.byte(tuplesMax ? 1 : 0);
+  }
+  const bytesMax = message.bytesMax;
+  if (bytesMax === true) {
+    writer.byte(16);
+    writer.byte(bytesMax ? 1 : 0);
+  }
+  const writeRateMax = message.writeRateMax;
+  if (writeRateMax === true) {
+    writer.byte(24);
+    writer.byte(writeRateMax ? 1 : 0);
+  }
+  const takeLimits = message.takeLimits;
+  if (takeLimits === true) {
+    writer.byte(32);
+    writer.byte(takeLimits ? 1 : 0);
+  }
+  const fair = message.fair;
+  if (fair === true) {
+    writer.byte(40);
+    writer.byte(fair ? 1 : 0);
+  }
+  const readerBytesMax = message.readerBytesMax;
+  if (readerBytesMax === true) {
+    writer.byte(48);
+    writer.byte(readerBytesMax ? 1 : 0);
+  }
+}
+function readKeptQuotas(reader: Reader): KeptQuotas {
+  let tuplesMax: boolean = false;
+  let bytesMax: boolean = false;
+  let writeRateMax: boolean = false;
+  let takeLimits: boolean = false;
+  let fair: boolean = false;
+  let readerBytesMax: boolean = false;
+  while (reader.position < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+      case 8:
+        tuplesMax = reader.bool();
+        break;
+      case 16:
+        bytesMax = reader.bool();
+        break;
+      case 24:
+        writeRateMax = reader.bool();
+        break;
+      case 32:
+        takeLimits = reader.bool();
+        break;
+      case 40:
+        fair = reader.bool();
+        break;
+      case 48:
+        readerBytesMax = reader.bool();
+        break;
+      default:
+        reader.unknown(tag);
+    }
+  }
+  return { tuplesMax, bytesMax, writeRateMax, takeLimits, fair, readerBytesMax };
+}
+/** Encodes and decodes `tuplet.v1.KeptQuotas`. */
+export const KeptQuotas: Codec<KeptQuotas, KeptQuotasInit> = codec(
+  'tuplet.v1.KeptQuotas',
+  writeKeptQuotas,
+  readKeptQuotas,
 );
 
 /** Answer of SetSpaceQuotas. */

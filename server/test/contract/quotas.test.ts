@@ -59,7 +59,7 @@ test('if only some of many tuples are written, writeMany rejects and tells which
   t.regex(error.message, new RegExp(`writeMany: wrote ${written} of 3 tuples .* is full`));
   const failed = jobs.filter((_, at) => error.outcomes?.[at]?.kind !== 'written');
   t.is(failed.length, 3 - written);
-  await client.admin.setSpaceQuotas('jobs', {});
+  await client.admin.setSpaceQuotas('jobs', { maxTuples: 0 });
   t.is((await space.writeMany(failed)).length, failed.length);
   t.is(await space.count(), 3);
 });
@@ -180,3 +180,38 @@ test('quotas survive a restart, and invalid ones are rejected with value and lim
   const missing = client.admin.setSpaceQuotas('none', { maxTuples: 1 });
   t.like(await t.throwsAsync(missing), { reason: 'SPACE_NOT_FOUND' });
 });
+
+test('simultaneous changes of different quotas and tags all apply [10.10]', async (t) => {
+  const { client } = await limited(t, { maxWriteRate: 9, takeLimits: [{ tag: 'fax', atOnce: 1 }] });
+  const changes = [
+    { maxTuples: 5 },
+    { maxBytes: 1_000 },
+    { maxReaderBytes: 2 ** 16 },
+    { takeLimits: [{ tag: 'mail', atOnce: 2 }] },
+    { takeLimits: [{ tag: 'fax', atOnce: 0 }] },
+    { fair: { tag: 'report', by: 1 } },
+  ];
+  await Promise.all(changes.map((change) => client.admin.setSpaceQuotas('jobs', change)));
+  t.like(await client.admin.describeSpace('jobs'), {
+    maxTuples: 5,
+    maxBytes: 1_000,
+    maxWriteRate: 9,
+    maxReaderBytes: 2 ** 16,
+    takeLimits: [{ tag: 'mail', atOnce: 2 }],
+    fair: [{ tag: 'report', by: 1 }],
+  });
+});
+
+for (const level of [16, 17])
+  test(`at level ${level}, a change keeps the take limits of other tags, unless it replaces the list`, async (t) => {
+    const mail = [{ tag: 'mail', atOnce: 1 }];
+    const fax = [{ tag: 'fax', atOnce: 1 }];
+    const { client } = await limited(t, { maxTuples: 5, takeLimits: mail });
+    const { admin } = client;
+    await admin.setLevel(level);
+    await admin.setSpaceQuotas('jobs', { takeLimits: fax });
+    t.deepEqual((await admin.describeSpace('jobs')).takeLimits, [...mail, ...fax]);
+    await admin.setSpaceQuotas('jobs', { takeLimits: fax, replaceLists: true });
+    const { maxTuples, takeLimits } = await admin.describeSpace('jobs');
+    t.deepEqual([maxTuples, takeLimits], [5, fax]);
+  });

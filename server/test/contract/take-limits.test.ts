@@ -143,7 +143,7 @@ test('a limit that cannot be kept is rejected with the fix [7.8]', async (t) => 
   await rejects({ tag: 'mail', fields: [1], atOnce: 1 }, /in order.*use another tag/);
   await rejects({ tag: 'fax' }, /atOnce, or with max and perMs/);
   await rejects({ tag: 'fax', max: 5 }, /atOnce, or with max and perMs/);
-  await rejects({ tag: 'fax', atOnce: 0 }, /atOnce/);
+  await rejects({ tag: 'fax', atOnce: -1 }, /atOnce/);
   await rejects({ tag: 'fax', fields: [0], atOnce: 1 }, /outside 1 to 63/);
   await t.throwsAsync(
     admin.createSpace('new', {
@@ -222,7 +222,7 @@ test('invalid fair rules are rejected with the reason [7.11]', async (t) => {
   const rule = { tag: 'job', by: 1 };
   await t.throwsAsync(set({ tag: 'job' }), { message: /such as { tag: 'job', by: 1 }/ });
   await t.throwsAsync(set(true), { message: /such as { tag: 'job', by: 1 }/ });
-  await t.throwsAsync(set({ ...rule, by: 0 }), { message: /1 to 63/ });
+  await t.throwsAsync(set({ ...rule, by: 64 }), { message: /to 63/ });
   await t.throwsAsync(set([rule, rule]), { message: /already has a fair rule/ });
   await t.throwsAsync(set({ ...rule, tag: 'x'.repeat(2_000) }), { message: /the tag has/ });
   const takeLimits = [{ tag: 'job', atOnce: 3 }];

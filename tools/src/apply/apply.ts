@@ -5,7 +5,7 @@ import { say } from '../terminal.ts';
 import { limitFromJson, ruleFromJson } from '../value-json.ts';
 import { accessWith, type Change, changesOf, problemsIn, type ServerChecks } from './changes.ts';
 import type { Item } from './cluster-file.ts';
-import { type Content, contentOf, fileOf, yamlOf } from './content.ts';
+import { contentOf, fileOf, yamlOf } from './content.ts';
 
 /** Prints the spaces, roles and users of the cluster as a file. */
 export async function showCluster({ client: { admin }, show }: Session): Promise<void> {
@@ -38,7 +38,7 @@ export async function apply(
   if (changes.length === 0) return conclude('nothing to change');
   if (isDry) return conclude('dry run: nothing was changed');
   try {
-    await make(session, changes, content, done);
+    await make(session, changes, done);
   } catch (error) {
     const named = (isDone: boolean): string =>
       changes
@@ -58,38 +58,20 @@ Correct the cause, and run the command again.`);
 async function make(
   { client: { admin }, signal, progress }: Session,
   changes: readonly Change[],
-  content: Content,
   done: Set<Change>,
 ): Promise<void> {
   for (const change of changes) {
     const { item, isNew } = change;
     if (item.kind !== 'space') continue;
     const { rules, takeLimits, fair, ...settings } = item.settings;
+    const lists = { takeLimits: takeLimits?.map(limitFromJson), fair: fair?.map(limitFromJson) };
     if (isNew) {
-      const lists = {
-        rules: rules?.map(ruleFromJson),
-        takeLimits: takeLimits?.map(limitFromJson),
-        fair: fair?.map(limitFromJson),
-      };
-      const all = { ...settings, ...defined(lists) };
+      const all = { ...settings, ...defined({ ...lists, rules: rules?.map(ruleFromJson) }) };
       await admin.createSpace(item.name, all, { signal });
     } else {
-      const { maxTuples, maxBytes, maxWriteRate, maxReaderBytes, ...all } = {
-        ...content.space.get(item.name),
-        ...item.settings,
-      };
-      const quotas = defined({
-        maxTuples,
-        maxBytes,
-        maxWriteRate,
-        maxReaderBytes,
-        // What the file does not name stays as it is, and older servers do not know these.
-        keepDone: item.settings.keepDone,
-        maxDoneBytes: item.settings.maxDoneBytes,
-        takeLimits: all.takeLimits?.map(limitFromJson),
-        fair: all.fair?.map(limitFromJson),
-      });
-      await admin.setSpaceQuotas(item.name, quotas, { signal });
+      const { like, together, maxFailures, tupleBytesMax, ...quotas } = settings;
+      const change = { ...quotas, ...defined(lists), replaceLists: true };
+      await admin.setSpaceQuotas(item.name, change, { signal });
     }
     done.add(change);
     progress();

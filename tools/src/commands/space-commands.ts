@@ -183,12 +183,12 @@ function addCreate(space: Command): void {
       withClient(async ({ client, show }, name: string, options: CreateOptions) => {
         const { like, rule = [], ordered = [], together, maxFailures, tupleBytesMax } = options;
         const all = [...rule, ...ordered];
-        const takeLimits = options.takeLimit && limitsWith([], options.takeLimit);
+        const takeLimits = options.takeLimit?.filter(isSet);
         const created = await client.admin.createSpace(name, {
           ...defined({ like, together, maxFailures, tupleBytesMax }),
           ...(all.length > 0 ? { rules: all } : {}),
           ...quotasIn(options),
-          ...defined({ takeLimits, fair: options.fair && limitsWith<FairRule>([], options.fair) }),
+          ...defined({ takeLimits, fair: options.fair?.filter(isSet) }),
         });
         show(jsonOf(created), `created ${created.name} (id ${created.id})`);
       }),
@@ -223,43 +223,16 @@ function addSet(space: Command): void {
           throw new UsageError(
             'add --max-tuples, --max-bytes, --max-write-rate, --max-reader-bytes, --keep-done, --max-done-bytes, --take-limit or --fair',
           );
-        // This makes the node catch up. Outdated quotas would undo the changes of others.
-        await client.admin.describeAccess();
-        const before = await client.admin.describeSpace(name);
-        const { takeLimits = [], ...quotas } = quotasIn({
-          ...before,
-          ...defined({ ...changes, takeLimits: undefined }),
-        });
-        await client.admin.setSpaceQuotas(name, {
-          ...quotas,
-          takeLimits: limitsWith(takeLimits, changes.takeLimits),
-          fair: limitsWith<FairRule>(before.fair, options.fair),
-        });
+        await client.admin.setSpaceQuotas(name, { ...changes, ...defined({ fair: options.fair }) });
         const changed = await client.admin.describeSpace(name);
         show(jsonOf(changed), textOf(changed));
       }),
     );
 }
 
-/** Replaces the take limits or fair rules that have one of the same tags. Those with the number 0 are removed. */
-function limitsWith<Limit extends TakeLimit & { readonly by?: number }>(
-  limits: readonly Limit[],
-  changes: readonly Limit[] = [],
-): readonly Limit[] {
-  const isSet = ({ atOnce = 0, max = 0, by = 0 }: Limit): boolean => atOnce + max + by > 0;
-  let all = limits;
-  for (const change of changes) {
-    const tags = tagTexts(change);
-    const replaced = all.filter((each) => tagTexts(each).some((tag) => tags.includes(tag)));
-    const left = replaced.flatMap(tagTexts).filter((tag) => !tags.includes(tag));
-    if (left.length > 0 && isSet(change))
-      throw new UsageError(
-        `${left.join(' and ')} would lose the shared limit; name all its tags, or remove it first with --take-limit ${tags[0]}=0`,
-      );
-    const at = replaced[0] === undefined ? all.length : all.indexOf(replaced[0]);
-    all = all.filter((each) => !replaced.includes(each)).toSpliced(at, 0, change);
-  }
-  return all.filter(isSet);
+/** Whether a take limit or fair rule has a number other than 0. */
+function isSet({ atOnce = 0, max = 0, by = 0 }: TakeLimit & { readonly by?: number }): boolean {
+  return atOnce + max + by > 0;
 }
 
 function tagTexts({ tag = null, tags = [tag] }: TakeLimit): readonly string[] {

@@ -25,6 +25,7 @@ import { levels, levelsText, supports } from '../../schema/levels.ts';
 import { placeFounding } from './founding-places.ts';
 import { foundingLearners, machinesLevel, sharedMachineProblem } from './machines.ts';
 import { MapResults } from './map-results.ts';
+import { mergeQuotas } from './merge-quotas.ts';
 import { isPresent, type NodeOutcome, Nodes, nodeProblem } from './nodes.ts';
 import { partitionIds } from './partition-ids.ts';
 import { mapGroup, Placements } from './placements.ts';
@@ -397,10 +398,13 @@ export class ClusterMap {
     return { kind: 'done' };
   }
 
-  #setQuotas({ name, quotas: change }: SetQuotasCommand): MapOutcome {
+  #setQuotas(command: SetQuotasCommand): MapOutcome {
+    const { name } = command;
     const space = this.#byName.get(name);
     if (space === undefined) return noSpace(name);
-    const quotas = withHistoryOf(space.settings.quotas, change);
+    const merged = mergeQuotas(space.settings.quotas, command);
+    if (merged !== undefined && 'reason' in merged) return { kind: 'refused', problem: merged };
+    const quotas = withHistoryOf(space.settings.quotas, merged);
     const changed = { ...space, settings: { ...space.settings, quotas } };
     const growth = rulesBytes(changed) - rulesBytes(space);
     const problem =

@@ -116,7 +116,7 @@ export function takeLimitsProblem(
 }
 
 /** The tags of a rule or limit, in a form that can be compared. */
-function keysOf(tagged: RoutingRule | TakeLimit): readonly string[] {
+export function keysOf(tagged: Pick<TakeLimit, 'tag' | 'moreTags'>): readonly string[] {
   return tagsOfRule(tagged).map((tag) => String(keyOf(tag)));
 }
 

@@ -577,8 +577,10 @@ export interface SetQuotasCommand {
   readonly kind: 'set-quotas';
   /** Its name. */
   readonly name: string;
-  /** All its quotas. Absent: none. */
+  /** Its new quotas. Absent: none. */
   readonly quotas?: SpaceQuotas | undefined;
+  /** Absent: only the limits of the history are kept. */
+  readonly kept?: KeptQuotas | undefined;
 }
 
 export function writeSetQuotasCommand(writer: Writer, message: SetQuotasCommand): void {
@@ -588,11 +590,20 @@ export function writeSetQuotasCommand(writer: Writer, message: SetQuotasCommand)
     writeSpaceQuotas(writer, message.quotas);
     writer.close(mark);
   }
+  if (message.kept !== undefined) {
+    needLevel(writer, 17, 'SetQuotasCommand.kept');
+    if (message.kept !== undefined) {
+      const mark = openField(writer, 3);
+      writeKeptQuotas(writer, message.kept);
+      writer.close(mark);
+    }
+  }
 }
 
 export function readSetQuotasCommand(reader: Reader): SetQuotasCommand {
   let name = '';
   let quotas: SpaceQuotas | undefined;
+  let kept: KeptQuotas | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -605,6 +616,12 @@ export function readSetQuotasCommand(reader: Reader): SetQuotasCommand {
         leave(reader, end);
         break;
       }
+      case 26: {
+        const end = enter(reader);
+        kept = readKeptQuotas(reader);
+        leave(reader, end);
+        break;
+      }
       default:
         throw unknownField();
     }
@@ -613,7 +630,71 @@ export function readSetQuotasCommand(reader: Reader): SetQuotasCommand {
     kind: 'set-quotas',
     name: sized(name, 0, nameBytesMax, 'SetQuotasCommand.name'),
     quotas,
+    kept,
   };
+}
+
+/** The quotas that a SetQuotasCommand keeps. */
+export interface KeptQuotas {
+  /** The number of tuples stays. */
+  readonly tuplesMax: boolean;
+  /** The size of the tuples stays. */
+  readonly bytesMax: boolean;
+  /** The write rate stays. */
+  readonly writeRateMax: boolean;
+  /**
+   * A take limit replaces only those that have one of its tags. Without `at_once` and `max`, it removes
+   * them.
+   */
+  readonly takeLimits: boolean;
+  /** A fair rule replaces only the rule of its tag. Without `by`, it removes that rule. */
+  readonly fair: boolean;
+  /** The limit for named readers stays. */
+  readonly readerBytesMax: boolean;
+}
+
+export function writeKeptQuotas(writer: Writer, message: KeptQuotas): void {
+  writeFlag(writer, 1, message.tuplesMax);
+  writeFlag(writer, 2, message.bytesMax);
+  writeFlag(writer, 3, message.writeRateMax);
+  writeFlag(writer, 4, message.takeLimits);
+  writeFlag(writer, 5, message.fair);
+  writeFlag(writer, 6, message.readerBytesMax);
+}
+
+export function readKeptQuotas(reader: Reader): KeptQuotas {
+  let tuplesMax = false;
+  let bytesMax = false;
+  let writeRateMax = false;
+  let takeLimits = false;
+  let fair = false;
+  let readerBytesMax = false;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 8:
+        tuplesMax = readFlag(reader);
+        break;
+      case 16:
+        bytesMax = readFlag(reader);
+        break;
+      case 24:
+        writeRateMax = readFlag(reader);
+        break;
+      case 32:
+        takeLimits = readFlag(reader);
+        break;
+      case 40:
+        fair = readFlag(reader);
+        break;
+      case 48:
+        readerBytesMax = readFlag(reader);
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return { tuplesMax, bytesMax, writeRateMax, takeLimits, fair, readerBytesMax };
 }
 
 /** Every partition has deleted the tuples of a dropped space. */

@@ -11,13 +11,19 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
+import { keptQuotasLevel, mergeQuotas } from '../../../core/cluster/merge-quotas.ts';
 import { failuresMaxOf, withHistoryOf } from '../../../core/cluster/space-checks.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../../node/client-calls/failure.ts';
 import type { Answer } from '../../../node/client-calls/request.ts';
 import type { Router } from '../../../node/client-calls/router.ts';
 import type { SpaceDirectory } from '../../../node/client-calls/routing.ts';
 import type { MapPort } from '../../../node/groups/map-port.ts';
-import type { SpaceQuotas, SpaceRecord, SpaceSettings } from '../../../schema/gen/map.ts';
+import type {
+  SetQuotasCommand,
+  SpaceQuotas,
+  SpaceRecord,
+  SpaceSettings,
+} from '../../../schema/gen/map.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { durationMs, RefusedError, receivedBytes, requestIdOf } from '../decode.ts';
@@ -26,7 +32,7 @@ import { failureOf, grpcStatusOf, isRefusal } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import type { StreamName } from './admin-streams.ts';
 import { type ClusterPorts, clusterMethods } from './cluster-admin.ts';
-import { changeMap } from './map-failure.ts';
+import { catchUp, changeMap, problemFailure } from './map-failure.ts';
 
 interface PartitionState {
   readonly partition: number;
@@ -142,12 +148,9 @@ const spaceMethods: AdminMethods<
     changed(`created space ${name}`);
     return { space: descriptionOf(space), mapEpoch: epoch };
   },
-  setSpaceQuotas: async ({ name, quotas }, ports, { changed }) => {
-    await changeMap(
-      ports,
-      { kind: 'set-quotas', name, quotas: quotasOf(quotas, 'quotas') },
-      'done',
-    );
+  setSpaceQuotas: async ({ name, quotas, kept }, ports, { changed }) => {
+    const change = { quotas: quotasOf(quotas, 'quotas'), kept: kept ?? undefined };
+    await changeMap(ports, await atLevel({ kind: 'set-quotas', name, ...change }, ports), 'done');
     changed(`set the quotas of space ${name}`);
     // The caller may read the quotas through this node right away.
     await new Promise(ports.spaces.lookAtMap);
@@ -204,6 +207,20 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
     return { searches };
   },
 };
+
+/**
+ * Below `keptQuotasLevel`, the map cannot merge a change of quotas, so this node does it. As in older
+ * versions, one of two simultaneous changes can then be lost.
+ */
+async function atLevel(command: SetQuotasCommand, ports: AdminPorts): Promise<SetQuotasCommand> {
+  const { map, spaces, cluster } = ports;
+  if (command.kept === undefined || cluster.map.level >= keptQuotasLevel) return command;
+  await catchUp(spaces);
+  if (cluster.map.level >= keptQuotasLevel) return command;
+  const quotas = mergeQuotas(map.space(command.name)?.settings.quotas, command);
+  if (quotas !== undefined && 'reason' in quotas) throw new RefusedError(problemFailure(quotas));
+  return { ...command, quotas, kept: undefined };
+}
 
 /** The map recognizes a repeated request by its id. */
 function identityOf(requestId: Uint8Array): { readonly requestId?: string } {
