@@ -1,10 +1,12 @@
 import type { Socket } from 'node:net';
+import { setImmediate } from 'node:timers';
 import {
   type ChannelCredentials,
   type ChannelOptions,
   experimental,
   Client as GrpcClient,
 } from '@grpc/grpc-js';
+import { deferCallEnds } from '@tuplet/proto';
 import { channelOptions } from './channel.ts';
 
 type ResolverParts = Parameters<typeof experimental.createResolver>;
@@ -85,6 +87,7 @@ export class DialedClient extends GrpcClient {
       [socketsOption]: sockets,
     });
     this.#sockets = sockets;
+    deferCallEnds(this.getChannel(), setImmediate);
     // Called when the client connects. By then, this object exists.
     const create = credentials._createSecureConnector;
     credentials._createSecureConnector = (...options) => {

@@ -1,6 +1,7 @@
 /** The connecting side of a connection between two nodes. */
 
 import { Channel, type ChannelOptions, type StatusObject, status } from '@grpc/grpc-js';
+import { deferCallEnds } from '@tuplet/proto';
 import { addressOf } from '../../base/address.ts';
 import { keepalive } from '../../base/limits.ts';
 import type { Hello, Welcome } from '../../schema/gen/peer.ts';
@@ -228,7 +229,9 @@ export function openChannel(
   };
   const folder = socketFolderOf(credentials);
   const target = folder === undefined ? address : `unix:${folder}/${addressOf(address).port}`;
-  return new Channel(target, its, channelOptions);
+  const channel = new Channel(target, its, channelOptions);
+  deferCallEnds(channel, setImmediate);
+  return channel;
 }
 
 /**
