@@ -230,6 +230,7 @@ export function openChannel(
   const folder = socketFolderOf(credentials);
   const target = folder === undefined ? address : `unix:${folder}/${addressOf(address).port}`;
   const channel = new Channel(target, its, channelOptions);
+  // biome-ignore lint/style/noRestrictedGlobals: a real socket needs the real event loop, whatever the clock is
   deferCallEnds(channel, setImmediate);
   return channel;
 }
