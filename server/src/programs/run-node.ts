@@ -5,7 +5,8 @@ import { exitCodes } from '@tuplet/tools/exit';
 import type { Logger } from 'pino';
 import type { NodeOptions, RunningNode } from '../start/node.ts';
 import type { ServeOptions } from './serve-options.ts';
-import type { RecentLog } from './server-log.ts';
+import { logFormatDefault, type RecentLog } from './server-log.ts';
+import { startWatchdog } from './watchdog.ts';
 
 interface NodeParts {
   readonly logger: Logger;
@@ -36,7 +37,7 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
   const [{ startNode }, { openBackup }] = await loadNode();
   const { listen, restore, advertise, listenHttp, partitions } = options;
   const backup = restore === undefined ? undefined : await openBackup(resolve(restore));
-  return await startNode({
+  const node = await startNode({
     ...(parts.node.disk === undefined && { dataDir: resolve(options.data) }),
     listen,
     logger: parts.logger,
@@ -58,6 +59,11 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
     }),
     ...parts.node,
   });
+  // Not earlier: if loading much data took too long, the node could never start.
+  startWatchdog(options.logFormat ?? logFormatDefault(), (error) =>
+    parts.logger.warn({ error }, 'the watchdog has failed: this node will not end if it hangs'),
+  );
+  return node;
 }
 
 /**

@@ -12,15 +12,19 @@ const logBufferBytesMax = 64 * 1_024;
 
 export type LogFormat = 'json' | 'text';
 
+/** Text in a terminal, otherwise JSON. */
+export function logFormatDefault(): LogFormat {
+  return isatty(2) ? 'text' : 'json';
+}
+
 /** Opens the log. If a line cannot be written, the server continues without it. */
 export async function openLog({
   level,
-  format = isatty(2) ? 'text' : 'json',
+  format = logFormatDefault(),
   name,
   recent,
 }: {
   readonly level: string;
-  /** Default: text in a terminal, otherwise JSON. */
   readonly format?: LogFormat | undefined;
   /** Name of the node, if already known. */
   readonly name?: string | undefined;
