@@ -17,6 +17,8 @@ const movedMsMax = 300_000;
 /** Number of faults by name; durations of moves in milliseconds. */
 export interface NodeFaultCounts {
   nodeStops: number;
+  /** Pauses that break links, while the other nodes lack CPU. */
+  starvations: number;
   splits: number;
   slowDisks: number;
   fullDisks: number;
@@ -29,6 +31,7 @@ export interface NodeFaultCounts {
 export function noNodeFaults(): NodeFaultCounts {
   return {
     nodeStops: 0,
+    starvations: 0,
     splits: 0,
     slowDisks: 0,
     fullDisks: 0,
@@ -72,8 +75,12 @@ export class NodeFaults {
 
   /** SIGSTOP, for shorter and longer than an election, and than a session's lease. */
   async #stopNodes(): Promise<void> {
-    const { wait, random, fault } = this.#options;
+    const { wait, random, fault, alone } = this.#options;
     while (await wait(1_500, 5_000, 150)) {
+      if (random.chance(1, 3)) {
+        await alone(() => this.#starve());
+        continue;
+      }
       const node = this.#pick();
       const forMs = random.between(50, random.pick([500, 2_500, 5_500]));
       if (!node.signal('SIGSTOP')) continue;
@@ -82,6 +89,30 @@ export class NodeFaults {
       await pause(forMs);
       node.signal('SIGCONT');
     }
+  }
+
+  /**
+   * Pauses a node for so long that its links are closed while messages are under way. Meanwhile and
+   * shortly afterwards, all nodes run only in short slices, as on an overloaded machine.
+   */
+  async #starve(): Promise<void> {
+    const { random, fault, servers } = this.#options;
+    const paused = this.#pick();
+    const forMs = random.between(5_000, 9_000);
+    const untilMs = performance.now() + forMs + 500;
+    this.counts.starvations += 1;
+    fault('node paused', nowNs(), forMs + 1_000 + electionMs);
+    const starve = async (node: ServerProcess): Promise<void> => {
+      let stopMs = node === paused ? forMs : 0;
+      while (performance.now() < untilMs) {
+        node.signal('SIGSTOP');
+        await pause(stopMs);
+        node.signal('SIGCONT');
+        await pause(random.below(100));
+        stopMs = random.below(300);
+      }
+    };
+    await Promise.all(servers.nodes.map(starve));
   }
 
   /**

@@ -35,7 +35,7 @@ export function roundLine(report: RoundReport, rounds: number, elapsedMs: number
   const workers = `workers: ${number(counts.jobs)} jobs, ${faults.workerKills} killed, ${faults.workerStops} stopped`;
   const nodes =
     settings.nodes > 2
-      ? `; nodes: ${faults.nodeStops} stopped, ${faults.splits} splits, ${faults.slowDisks + faults.fullDisks} disks, ${faults.clockJumps} clocks, ${faults.nodesReplaced + faults.nodesDrained} replaced`
+      ? `; nodes: ${faults.nodeStops} stopped, ${faults.starvations} starved, ${faults.splits} splits, ${faults.slowDisks + faults.fullDisks} disks, ${faults.clockJumps} clocks, ${faults.nodesReplaced + faults.nodesDrained} replaced`
       : '';
   const bad = violations.length === 0 ? '' : `, ${violations.length} VIOLATIONS`;
   return (
@@ -80,6 +80,7 @@ export class RoundTotals {
       ['milliseconds per recovery', Math.round(faults.recoveryMs / Math.max(1, faults.recovered))],
       ['partitions with a snapshot at the end', this.snapshots],
       ['nodes paused', faults.nodeStops],
+      ['long pauses among starved nodes', faults.starvations],
       ['network splits', faults.splits],
       ['slow disks', faults.slowDisks],
       ['full disks', faults.fullDisks],
