@@ -83,3 +83,17 @@ test('sleep counts as elapsed time, but a wall clock that is set does not', (t) 
   for (const name of ['monotonicMs', 'wallMs', 'uptimeMs'] as const) times[name] += 10;
   t.is(clock.nowMs(), 65_010);
 });
+
+test('a pause of the process while it reads its clocks does not count as sleep', (t) => {
+  let [nowMs, pauseMs] = [0, 0];
+  const wallMs = (): number => {
+    nowMs += pauseMs;
+    pauseMs = 0;
+    return nowMs;
+  };
+  const now = (): number => nowMs;
+  const clock = nodeClock(now, wallMs, now);
+  pauseMs = 5_000;
+  clock.nowMs();
+  t.is(clock.nowMs(), 5_000);
+});

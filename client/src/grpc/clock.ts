@@ -40,7 +40,8 @@ export function nodeClock(
       const driftMs = wallMs() - nowMs - offsetMs;
       if (Math.abs(driftMs) > jumpMs) {
         offsetMs += driftMs;
-        const asleepMs = uptimeMs() - nowMs - aheadMs;
+        // In this order, so that a pause of the process between the two does not count as sleep.
+        const asleepMs = uptimeMs() - monotonicMs() - aheadMs;
         if (asleepMs > sleptMs + jumpMs) sleptMs = asleepMs;
       }
       return nowMs + sleptMs;

@@ -1,4 +1,5 @@
 import { groupsText } from '@tuplet/proto';
+import { clockOffsetMs } from '../base/clock-offset.ts';
 import type { Cancel, Clock } from '../base/doors.ts';
 import { every } from '../base/every.ts';
 import type { GroupId, NodeId, SpaceId } from '../base/ids.ts';
@@ -87,7 +88,7 @@ export class NodeWatch {
     this.#options = options;
     const { clock } = options;
     this.#lookedMs = clock.monotonicMs();
-    this.#wallAheadMs = clock.wallMs() - this.#lookedMs;
+    this.#wallAheadMs = wallAheadMs(clock);
     this.#takeMap(() => undefined);
     this.#cancel = every(clock, watchLookMs, () => this.#look());
   }
@@ -129,7 +130,7 @@ export class NodeWatch {
         `this process did not run for ${time}: it was suspended, or the machine is overloaded`,
       );
     }
-    const aheadMs = clock.wallMs() - nowMs;
+    const aheadMs = wallAheadMs(clock);
     const stepMs = aheadMs - this.#wallAheadMs;
     this.#wallAheadMs = aheadMs;
     if (Math.abs(stepMs) < clockStepMs) return;
@@ -288,6 +289,13 @@ export class NodeWatch {
       .filter((node) => !isReachable(node));
     return missing.length * 2 >= voters.length ? missing : undefined;
   }
+}
+
+function wallAheadMs(clock: Clock): number {
+  return clockOffsetMs(
+    () => clock.monotonicMs(),
+    () => clock.wallMs(),
+  );
 }
 
 function ascending(one: number, other: number): number {

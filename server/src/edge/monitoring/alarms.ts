@@ -22,6 +22,8 @@ const slowSyncMs = 100;
  * Without enough CPU, a sync waits for it up to three times: to begin, to end and to be noticed.
  */
 const slowSyncFactor = 4;
+/** A node lacks CPU if its event loop is usually this late, in ms. */
+const starvedLoopMs = 50;
 
 export type AlarmKind =
   | 'QUORUM_LOST'
@@ -33,6 +35,7 @@ export type AlarmKind =
   | 'MEMORY_FULL'
   | 'DISK_NEARLY_FULL'
   | 'MEMORY_NEARLY_FULL'
+  | 'CPU_STARVED'
   | 'SLOW_FSYNC'
   | 'CLOCK_JUMP'
   | 'LINK_CUT'
@@ -66,8 +69,10 @@ export interface NodeCondition {
   readonly memoryShare: number;
   /** Average duration of the last log syncs, in ms. 0 if there were too few. */
   readonly syncMs: number;
-  /** How late the event loop was on average in the last seconds, in ms. */
+  /** How late the event loop was during these syncs, in ms. */
   readonly loopMs: number;
+  /** How late the event loop usually was in the last seconds, in ms. */
+  readonly usualLoopMs: number;
   /** How far the system clock was changed recently, in ms. 0 if it was not. */
   readonly clockStepMs: number;
   /** Names of the running nodes that this node cannot reach. */
@@ -144,6 +149,14 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
         : `the memory is nearly full: ${Math.round(100 * memoryShare)} % of the limit is used`,
     fix: 'start more workers if tuples pile up, raise --memory-bytes, or add a node',
     hiddenBy: 'MEMORY_FULL',
+  },
+  // The message is the same on all nodes, so that the status of the cluster shows it once.
+  CPU_STARVED: {
+    look: ({ usualLoopMs }) =>
+      usualLoopMs < starvedLoopMs
+        ? undefined
+        : `not enough CPU: the event loop is usually more than ${starvedLoopMs} ms late`,
+    fix: 'find out what uses the CPU, for instance with top; raise the CPU limit of the container, or add a node',
   },
   SLOW_FSYNC: {
     look: ({ syncMs, loopMs }) =>

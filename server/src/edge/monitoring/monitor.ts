@@ -20,6 +20,7 @@ import type { CallMeters } from '../api/call-meters.ts';
 import type { Gateway } from '../api/gateway.ts';
 import type { AlarmKind, Alarms, CertificateNotice, NodeCondition } from './alarms.ts';
 import { CutLinks } from './cut-links.ts';
+import { Delays } from './delays.ts';
 import { DiskSpace } from './disk-space.ts';
 import { Meters } from './meters.ts';
 import { type Metric, metricsText } from './metric.ts';
@@ -42,10 +43,6 @@ const readyLookMs = 500;
  * soon.
  */
 const memoryAlarmLooks = 10;
-/** The delay of the event loop is averaged over so many checks. */
-const loopLooks = 10;
-/** Minimum number of syncs for an average. */
-const slowSyncsMin = 5;
 
 interface MonitorOptions {
   readonly clock: Clock;
@@ -102,11 +99,7 @@ export class Monitor {
   readonly #cancels: Cancel[] = [];
   /** Used shares of the memory limit in the last checks. */
   #memoryShares: readonly number[] = [];
-  /** The log syncs up to the last average: their number, and their total duration in seconds. */
-  #averaged = { count: 0, sum: 0 };
-  #syncMs = 0;
-  /** How late the event loop was in the last checks, in ms. */
-  #loopsMs: readonly number[] = [];
+  readonly #delays = new Delays();
   /** Certificates that have expired or expire soon, by the port that uses them. */
   readonly #certificates = new Map<string, readonly CertificateNotice[]>();
   /** Groups whose data differs on another node, since the alarms were last checked. */
@@ -292,9 +285,9 @@ export class Monitor {
       const nowMs = clock.monotonicMs();
       const lateMs = Math.max(0, nowMs - lookedMs - alarmLookMs);
       this.#meters.lags.add(lateMs);
-      this.#loopsMs = [...this.#loopsMs, lateMs].slice(-loopLooks);
+      this.#slow.paused(lateMs);
       lookedMs = nowMs;
-      alarms.look(this.#condition(node, cutLinks.look(nowMs)), nowMs);
+      alarms.look(this.#condition(node, cutLinks.look(nowMs), lateMs), nowMs);
     };
     this.#cancels.push(every(clock, alarmLookMs, lookAtAlarms));
     this.#totals = new SpaceTotals(spaceSources(node));
@@ -315,19 +308,17 @@ export class Monitor {
     await this.#port?.close();
   }
 
-  #condition({ host, watch, oldCopies }: ServingNode, cutLinks: readonly string[]): NodeCondition {
+  #condition(
+    { host, watch, oldCopies }: ServingNode,
+    cutLinks: readonly string[],
+    lateMs: number,
+  ): NodeCondition {
     const contradicted = [...this.#contradicted];
     this.#contradicted.clear();
     const mismatches = [...this.#mismatches];
     this.#mismatches.clear();
     const { share } = this.#options.memory.usage();
     this.#memoryShares = [...this.#memoryShares, share].slice(-memoryAlarmLooks);
-    const { count, sum } = this.syncs;
-    const added = count - this.#averaged.count;
-    if (added >= slowSyncsMin) {
-      this.#syncMs = (1_000 * (sum - this.#averaged.sum)) / added;
-      this.#averaged = { count, sum };
-    }
     const isKnown = this.#memoryShares.length === memoryAlarmLooks;
     return {
       leaderless: watch.leaderless,
@@ -339,8 +330,7 @@ export class Monitor {
       full: host.full,
       disk: this.#disk.space,
       memoryShare: isKnown ? Math.min(...this.#memoryShares) : 0,
-      syncMs: this.#syncMs,
-      loopMs: this.#loopsMs.reduce((sum, each) => sum + each, 0) / this.#loopsMs.length,
+      ...this.#delays.look(lateMs, this.syncs),
       cutLinks,
       certificates: [...this.#certificates.values()].flat(),
     };

@@ -25,6 +25,8 @@ export class SlowCalls {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #tell: (text: string) => void;
   #causes: readonly Cause[] = [];
+  /** The last time that the process could not run. */
+  #pause = { tookMs: 0, toMs: Number.NEGATIVE_INFINITY };
   #toldMs = Number.NEGATIVE_INFINITY;
   #untold = 0;
 
@@ -41,6 +43,11 @@ export class SlowCalls {
     this.#causes = [...this.#causes, cause].slice(-causesMax);
   }
 
+  /** Records that the event loop has just been late. */
+  paused(tookMs: number): void {
+    if (tookMs >= slowCauseMs) this.#pause = { tookMs, toMs: this.#clock.monotonicMs() };
+  }
+
   /** Records a call that has ended. */
   ended(kind: string, tookMs: number): void {
     const nowMs = this.#clock.monotonicMs();
@@ -52,10 +59,14 @@ export class SlowCalls {
     this.#toldMs = nowMs;
     this.#untold = 0;
     const call = `slow call: ${kind} took ${Math.round(tookMs)} ms${others}`;
-    this.#tell(`${call}; ${this.#explain(nowMs - tookMs)}`);
+    this.#tell(`${call}; ${this.#explain(nowMs - tookMs, tookMs)}`);
   }
 
-  #explain(sinceMs: number): string {
+  #explain(sinceMs: number, tookMs: number): string {
+    // Disk and network also seem slow while the process cannot read their answers.
+    const pause = this.#pause;
+    if (pause.toMs >= sinceMs && 2 * pause.tookMs >= tookMs)
+      return `meanwhile this process was paused, busy or without CPU for ${Math.round(pause.tookMs)} ms`;
     const found = this.#causes.filter(({ toMs }) => toMs >= sinceMs);
     // Name the longest delays.
     const longest = found.sort((a, b) => b.toMs - b.fromMs - (a.toMs - a.fromMs)).slice(0, 3);

@@ -1,5 +1,6 @@
 /** The system clock, which also counts the time when the machine sleeps. */
 import { uptime } from 'node:os';
+import { clockOffsetMs } from '../../base/clock-offset.ts';
 import type { Cancel, Clock } from '../../base/doors.ts';
 
 /** How often the node checks whether the machine was suspended, in ms. */
@@ -16,14 +17,14 @@ const sleepMsMin = 2_000;
  * clock and end them all at once.
  */
 export function countingSleep(nowMs: () => number, uptimeMs: () => number): () => number {
-  const aheadMs = uptimeMs() - nowMs();
+  const aheadMs = clockOffsetMs(nowMs, uptimeMs);
   let lookedMs = nowMs();
   let sleptMs = 0;
   return () => {
     const now = nowMs();
     if (now - lookedMs >= sleepLookMs) {
       lookedMs = now;
-      const gainedMs = uptimeMs() - now - aheadMs;
+      const gainedMs = clockOffsetMs(nowMs, uptimeMs) - aheadMs;
       if (gainedMs >= sleptMs + sleepMsMin) sleptMs = gainedMs;
     }
     return now + sleptMs;
@@ -40,11 +41,11 @@ const jumpLastsMs = 60_000;
  * clock can be hours wrong for some seconds. Tokens would expire, for example.
  */
 export function withoutJumps(monotonicMs: () => number, systemMs: () => number): () => number {
-  let aheadMs = systemMs() - monotonicMs();
+  let aheadMs = clockOffsetMs(monotonicMs, systemMs);
   let jump = { ms: 0, sinceMs: 0 };
   return () => {
+    const offMs = clockOffsetMs(monotonicMs, systemMs) - aheadMs;
     const nowMs = monotonicMs();
-    const offMs = systemMs() - nowMs - aheadMs;
     if (Math.abs(offMs - jump.ms) >= jumpMsMin) jump = { ms: offMs, sinceMs: nowMs };
     if (Math.abs(offMs) < jumpMsMin || nowMs - jump.sinceMs >= jumpLastsMs) {
       aheadMs += offMs;

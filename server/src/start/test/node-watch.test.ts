@@ -15,6 +15,8 @@ class Bench {
   monotonicMs = 0;
   heartbeatMs = 100;
   wallMs = 1_000_000;
+  /** The process is paused for this long before it next reads the wall clock. */
+  pauseMs = 0;
   readonly watch: NodeWatch;
   #run: () => void = () => undefined;
 
@@ -39,7 +41,12 @@ class Bench {
     this.watch = new NodeWatch({
       clock: {
         monotonicMs: () => this.monotonicMs,
-        wallMs: () => this.wallMs,
+        wallMs: () => {
+          this.monotonicMs += this.pauseMs;
+          this.wallMs += this.pauseMs;
+          this.pauseMs = 0;
+          return this.wallMs;
+        },
         after: (_delayMs, run) => {
           this.#run = run;
           return () => undefined;
@@ -155,6 +162,15 @@ test('the length of a process pause and the size of a clock jump are logged', (t
   ]);
   bench.wallMs -= 3_600_000;
   t.deepEqual(bench.pass(2), ['the system clock was set back by 3600.0 s']);
+});
+
+test('a pause between reading the two clocks is not reported as a clock that was set', (t) => {
+  const bench = new Bench(1);
+  bench.pauseMs = 3_000;
+  t.deepEqual(bench.pass(3), [
+    'this process did not run for 3.0 s: it was suspended, or the machine is overloaded',
+  ]);
+  t.is(bench.watch.clockStepMs, 0);
 });
 
 test('changes of nodes and spaces are logged, but not the initial state', (t) => {

@@ -1,6 +1,7 @@
 import test from 'ava';
 import type { GroupId } from '../../../base/ids.ts';
 import { type AlarmKind, Alarms, alarmKinds, type NodeCondition } from '../alarms.ts';
+import { Delays } from '../delays.ts';
 import { freeSpaceOf } from '../disk-space.ts';
 
 const healthy: NodeCondition = {
@@ -14,6 +15,7 @@ const healthy: NodeCondition = {
   memoryShare: 0.5,
   syncMs: 2,
   loopMs: 1,
+  usualLoopMs: 1,
   clockStepMs: 0,
   cutLinks: [],
   certificates: [],
@@ -34,6 +36,7 @@ const causes: Readonly<Record<AlarmKind, Partial<NodeCondition>>> = {
   MEMORY_FULL: { full: 'memory' },
   DISK_NEARLY_FULL: { disk: freeSpaceOf(100e9, 9e9) },
   MEMORY_NEARLY_FULL: { memoryShare: 0.9 },
+  CPU_STARVED: { usualLoopMs: 80 },
   SLOW_FSYNC: { syncMs: 150 },
   CLOCK_JUMP: { clockStepMs: -5_000 },
   LINK_CUT: { cutLinks: ['node-3'] },
@@ -78,6 +81,36 @@ test('a lack of CPU, which also delays syncs, does not count as a slow disk', (t
   t.deepEqual(alarms.all(), []);
   alarms.look({ ...healthy, syncMs: 300, loopMs: 20 }, 0);
   t.true(alarms.has('SLOW_FSYNC'));
+});
+
+/** The alarms that start in these seconds. Each has the delay of the event loop, and its syncs in ms. */
+function alarmsIn(...seconds: (readonly [number, readonly number[]])[]): readonly string[] {
+  const started: string[] = [];
+  const alarms = new Alarms((kind) => started.push(kind));
+  const delays = new Delays();
+  const syncs = { count: 0, sum: 0 };
+  for (const [lateMs, syncsMs] of seconds) {
+    syncs.count += syncsMs.length;
+    for (const ms of syncsMs) syncs.sum += ms / 1_000;
+    alarms.look({ ...healthy, ...delays.look(lateMs, syncs) }, 0);
+  }
+  return started;
+}
+
+const times = <Item>(count: number, item: Item): Item[] => new Array(count).fill(item);
+
+test('a pause of the process raises no alarm, also if the node is idle afterwards', (t) => {
+  const fast = times(5, [0, times(5, 2)] as const);
+  const idle = times(20, [0, []] as const);
+  t.deepEqual(alarmsIn(...fast, [5_000, [6_000, 2, 2, 2, 2]], ...idle), []);
+  t.deepEqual(alarmsIn(...fast, [0, [900, 2, 2, 2, 2]], ...fast), [], 'between two checks');
+});
+
+test('slow syncs are blamed on the CPU if the event loop is late, and otherwise on the disk', (t) => {
+  const idle = times(20, [0, []] as const);
+  const syncsMs = times(5, 200);
+  t.deepEqual(alarmsIn(...idle, ...times(10, [90, syncsMs] as const), ...idle), ['CPU_STARVED']);
+  t.deepEqual(alarmsIn(...idle, ...times(3, [5, syncsMs] as const)), ['SLOW_FSYNC']);
 });
 
 test('a disk or memory that is full raises one alarm, also if it was nearly full before', (t) => {

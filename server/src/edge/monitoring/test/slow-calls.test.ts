@@ -22,3 +22,14 @@ test('a slow call is reported with the slowest work at the same time, longest fi
     'slow call: take took 350 ms, and 1000 others since the last report; the cause was not the disk of this node, the network or an election: look at the CPU load, and at the alarms of the other nodes',
   ]);
 });
+
+test('a call that was slow because the process did not run is not blamed on the disk', (t) => {
+  const said: string[] = [];
+  const slow = new SlowCalls({ monotonicMs: () => 10_000 }, (text) => said.push(text));
+  slow.paused(5_800);
+  slow.delayed('a sync of the log', 6_808);
+  slow.ended('write', 6_887);
+  t.deepEqual(said, [
+    'slow call: write took 6887 ms; meanwhile this process was paused, busy or without CPU for 5800 ms',
+  ]);
+});

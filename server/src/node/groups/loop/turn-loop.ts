@@ -149,6 +149,8 @@ export class TurnLoop {
   /** Number of answers and entries at the last tick. */
   #doneAtTick = 0;
   #raftTicks = 0;
+  /** When the last long pause of the process ended. */
+  #resumedMs = 0;
   #isDiskSilent = false;
   #isDiskHung = false;
   #cancelTick: Cancel | undefined;
@@ -449,9 +451,9 @@ export class TurnLoop {
 
   #tick(): void {
     if (this.#stopped) return;
-    this.#tickAtMs = 0;
     const nowMs = this.#clock.monotonicMs();
-    this.#lookAtDisk(nowMs);
+    this.#lookAtDisk(nowMs, nowMs - this.#tickAtMs);
+    this.#tickAtMs = 0;
     if (this.#isDiskHung) for (const group of this.#groups) group.giveUpLeadership(nowMs);
     else {
       this.#tickReplicas(nowMs);
@@ -482,14 +484,16 @@ export class TurnLoop {
    * followers elect another leader.
    *
    * A busy disk still completes writes and does not count as hung. Two checks in a row are needed:
-   * after a pause of the process, the answers of the disk are still unread.
+   * after a pause of the process, the answers of the disk are still unread. After a long pause, the
+   * disk gets its time again, because the process could not begin the next step of the write.
    */
-  #lookAtDisk(nowMs: number): void {
+  #lookAtDisk(nowMs: number, lateMs: number): void {
+    const hungMs = diskHungTicks * this.#heartbeatMs();
+    if (lateMs >= hungMs / 2 && !this.#isDiskHung) this.#resumedMs = nowMs;
     const sinceMs = this.#writingSinceMs.first();
     const isSilent =
       sinceMs !== undefined &&
-      nowMs - Math.max(sinceMs, this.#parts.storage.log.lastDurableMs) >=
-        diskHungTicks * this.#heartbeatMs();
+      nowMs - Math.max(sinceMs, this.#parts.storage.log.lastDurableMs, this.#resumedMs) >= hungMs;
     const isHung = isSilent && this.#isDiskSilent;
     this.#isDiskSilent = isSilent;
     if (isHung === this.#isDiskHung) return;

@@ -144,6 +144,23 @@ test('while a sync hangs, no write that depends on it is answered or visible (§
   await world.close(host);
 });
 
+test('a disk does not count as hung because the process was paused during a write', async (t) => {
+  const world = new HostWorld();
+  const host = await world.start({ partitions: 1 });
+  const router = world.router(host);
+  await world.time.run(100);
+  world.disk.hang();
+  router.write(p1, ['a']);
+  await world.time.run(10);
+  world.pause(6_000);
+  await world.time.run(500);
+  t.false(host.isDiskHung);
+  await world.time.run(1_000);
+  t.true(host.isDiskHung);
+  world.disk.answer();
+  await world.close(host);
+});
+
 test('everything that all groups propose in a turn is written with one frame and one sync', async (t) => {
   const world = new HostWorld();
   const host = await world.start({ partitions: 16 });

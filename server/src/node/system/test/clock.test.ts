@@ -52,3 +52,21 @@ test('a system clock that is wrong for some seconds changes nothing, one that st
   now += 60_000;
   t.is(errorMs(), 3_600_000);
 });
+
+test('a pause of the process at any reading of a clock moves neither clock', (t) => {
+  for (let pausedAt = 1; pausedAt <= 30; pausedAt += 1) {
+    let [now, readings] = [0, 0];
+    const read = (): number => {
+      readings += 1;
+      if (readings === pausedAt) now += 5_000;
+      return now;
+    };
+    const monotonicMs = countingSleep(read, read);
+    const wallMs = withoutJumps(monotonicMs, read);
+    for (let second = 0; second < 30; second += 1) {
+      now += 1_000;
+      wallMs();
+    }
+    t.deepEqual([monotonicMs(), wallMs()], [now, now], `paused at reading ${pausedAt}`);
+  }
+});
