@@ -105,7 +105,10 @@ test('a job behind others learns its place, unless only other jobs are taken', a
 test('`tuplet job` tells the story of a job that waits, has failed, or is done', async (t) => {
   const { client, space: jobs } = await startHouse(t);
   const { id } = await jobs.write(['pay', 17]);
-  const story = async (): Promise<string> => (await storyOf(client, jobs, id))?.text ?? '';
+  const story = async (): Promise<string> => {
+    const found = await storyOf(client, jobs, id);
+    return typeof found === 'object' ? found.text : '';
+  };
   t.regex(await story(), /^pay,17\nready, written .*\nNo worker waits for pay/);
   const claim = await jobs.claim(['pay', m.int]);
   await claim.step('charge', () => 'ch_1');

@@ -65,7 +65,8 @@ export function stopObstacle(
     replicas.some(({ node }) => nodes.includes(node)),
   );
   const leaderless = here.filter(({ leader }) => leader === undefined);
-  if (leaderless.length > 0) return `${have(leaderless)} no leader`;
+  if (leaderless.length > 0)
+    return unanswered(cluster, leaderless) ?? `${have(leaderless)} no leader`;
   const broken = here.filter((group) => !survives(cluster, group, nodes));
   if (broken.length === 0) return undefined;
   return `${textOf(broken)} would lose ${broken.length === 1 ? 'its' : 'their'} majority`;
@@ -107,6 +108,21 @@ function cutOff({ nodes, answeringNode }: ClusterDescription): readonly Problem[
   return [{ kind: 'CUT_OFF', message, fix }];
 }
 
+/**
+ * Names the connected nodes that may lead these groups, but whose status came too late. Undefined if
+ * there are none, so that the groups really have no leader.
+ */
+export function unanswered(
+  { nodes }: Pick<ClusterDescription, 'nodes'>,
+  groups: readonly ClusterGroup[],
+): string | undefined {
+  const voters = groups.flatMap(({ replicas }) => replicas.filter(isVoter).map(({ node }) => node));
+  const late = nodes.filter(
+    ({ node, reachable, uptimeMs }) => reachable && uptimeMs === undefined && voters.includes(node),
+  );
+  return late.length === 0 ? undefined : `${namesOf({ nodes }, late)} did not answer in time`;
+}
+
 function leaderless({ nodes, groups }: ClusterDescription): readonly Problem[] {
   const found = groups.filter(({ leader }) => leader === undefined);
   if (found.length === 0) return [];
@@ -118,6 +134,13 @@ function leaderless({ nodes, groups }: ClusterDescription): readonly Problem[] {
     return missing.length * 2 < voters.length ? [] : missing;
   });
   const away = nodes.filter(({ node }) => votersAway.includes(node));
+  const late = away.length === 0 ? unanswered({ nodes }, found) : undefined;
+  if (late !== undefined) {
+    const message = `cannot tell the leader of ${textOf(found)}: ${late}`;
+    return [
+      { kind: 'NO_LEADER', message, fix: 'try again; if it lasts, check the CPU load there' },
+    ];
+  }
   const message = `${have(found)} no leader: calls wait, then fail`;
   const fix =
     away.length === 0

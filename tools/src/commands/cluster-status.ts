@@ -30,6 +30,7 @@ import {
   partitionsOn,
   problemsOf,
   stopObstacle,
+  unanswered,
 } from './cluster-health.ts';
 
 type Advice = Pick<Problem, 'message' | 'fix'>;
@@ -87,11 +88,12 @@ export function verdictOf(cluster: ClusterDescription, others: readonly Advice[]
  * Says which partitions are missing in counts over all partitions. Undefined: none. `what`: what is
  * counted, such as `tuples`.
  */
-export function notCounted({ groups }: ClusterDescription, what: string): string | undefined {
-  const missing = groups.filter(({ group, leader }) => group !== 0 && leader === undefined);
+export function notCounted(cluster: ClusterDescription, what: string): string | undefined {
+  const missing = cluster.groups.filter(({ group, leader }) => group !== 0 && leader === undefined);
   if (missing.length === 0) return undefined;
   const where = groupsText(missing.map(({ group }) => group));
-  return `the ${what} in ${where} are not counted: no leader; see \`tuplet cluster status\``;
+  const why = unanswered(cluster, missing) ?? 'no leader';
+  return `the ${what} in ${where} are not counted: ${why}; see \`tuplet cluster status\``;
 }
 
 /** Says what `notCounted` returns. Returns the exit code. */
@@ -163,16 +165,23 @@ export function hintsOf(cluster: ClusterDescription): readonly string[] {
 /** `problemsOf` already reports these alarms. */
 const reported = ['QUORUM_LOST', 'DISK_FULL', 'MEMORY_FULL'];
 
-/** The alarms of all nodes, such as a disk that is nearly full. Each kind appears once for a machine. */
+/**
+ * The alarms of all nodes, such as a disk that is nearly full. Each kind appears once for a machine,
+ * and machines with the same message share it.
+ */
 export function alarmsOf({ nodes }: ClusterDescription): readonly Advice[] {
-  return byMachine(presentNodes({ nodes })).flatMap((unit) =>
-    summaryOf(unit)
-      .alarms.filter(({ kind }) => !reported.includes(kind))
-      .map(({ kind, message, fix }) => {
-        const having = unit.nodes.filter((node) => hasAlarm(node, kind));
-        return { message: `${namesOf({ nodes }, having)}: ${message}`, fix };
-      }),
-  );
+  const byMessage = new Map<string, { readonly fix: string; readonly having: ClusterNode[] }>();
+  for (const unit of byMachine(presentNodes({ nodes })))
+    for (const { kind, message, fix } of summaryOf(unit).alarms) {
+      if (reported.includes(kind)) continue;
+      const alarm = byMessage.get(message) ?? { fix, having: [] };
+      alarm.having.push(...unit.nodes.filter((node) => hasAlarm(node, kind)));
+      byMessage.set(message, alarm);
+    }
+  return [...byMessage].map(([message, { fix, having }]) => ({
+    message: `${namesOf({ nodes }, having)}: ${message}`,
+    fix,
+  }));
 }
 
 /** Says how to complete an upgrade. */

@@ -14,7 +14,7 @@ import { exitCodes } from '../exit.ts';
 import { type Cause, causeOfWait } from '../jobs/causes.ts';
 import { clientsOf, readById, writtenMsOf } from '../jobs/find.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
-import { type AnyEvent, atMsOf, recentEvents } from '../jobs/recent.ts';
+import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { instant, shortened, type Tuple, table, tupleJson } from '../output.ts';
 import { clientCommand, examples, withClient } from '../session.ts';
@@ -34,6 +34,12 @@ ${examples('job 17592186044417', 'job --space mail 17592186044417 -o json')}`,
     .action(
       withClient(async ({ client, space, show }, id: number) => {
         const story = await storyOf(client, space, id);
+        if (story === 'unknown') {
+          say(
+            `tuplet: job ${id} is not in space ${space.name} now, and the search for its end timed out; check the id and --space, or try again`,
+          );
+          return exitCodes.unavailable;
+        }
         if (story !== undefined) show(story.json, story.text);
         else say(`tuplet: no job ${id} in space ${space.name}; check the id and --space`);
         return story === undefined ? exitCodes.nothing : exitCodes.ok;
@@ -41,19 +47,26 @@ ${examples('job 17592186044417', 'job --space mail 17592186044417 -o json')}`,
     );
 }
 
-/** Returns what `tuplet job` prints. Undefined if the job is gone, and so are its events. */
+/**
+ * Returns what `tuplet job` prints. Undefined if the job is gone, and so are its events. `unknown` if
+ * it is gone, and the search for its events timed out.
+ */
 export async function storyOf(
   client: Client,
   space: Space,
   id: number,
-): Promise<{ readonly json: object; readonly text: string } | undefined> {
+): Promise<{ readonly json: object; readonly text: string } | 'unknown' | undefined> {
   const live = await readById(space, id);
   const finished = live === undefined ? await finishedJob(client, space, id) : undefined;
   if (finished !== undefined)
     return { json: finishedJson(finished), text: finishedStory(finished) };
   const template = live === undefined ? [t.rest] : [live[0] as Writable, t.rest];
   const test = ({ tuple }: AnyEvent): boolean => metaOf(tuple)?.id === id;
-  const { events } = await recentEvents(space, template, { test }).catch(ifDenied({ events: [] }));
+  const { events, isAll } = await recentEvents(space, template, { test }).catch(
+    ifDenied({ events: [], isAll: true }),
+  );
+  const hasEnd = endKinds.some((kind) => kind === events.at(-1)?.kind);
+  if (live === undefined && !hasEnd && !isAll) return 'unknown';
   const tuple = live ?? events.at(-1)?.tuple;
   if (tuple === undefined) return undefined;
   const status = live === undefined ? endText(events) : await statusOf(client, space, live);

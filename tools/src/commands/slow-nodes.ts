@@ -65,7 +65,8 @@ export function slowProblems(
     const its = slow.filter((each) => each.node === node);
     const order = [...Object.keys(causes), ...its.map(({ kind }) => kind)];
     const [first] = its.toSorted((a, b) => order.indexOf(a.kind) - order.indexOf(b.kind));
-    if (first === undefined || alarms.some(({ kind }) => kind === 'SLOW_FSYNC')) return [];
+    const hasAlarm = alarms.some(({ kind }) => kind === 'SLOW_FSYNC' || kind === 'CPU_STARVED');
+    if (first === undefined || hasAlarm) return [];
     const { name: what, fix } = causes[first.kind] ?? { name: `a ${first.kind}`, fix: others };
     const [ms, usualMs] = [first.ms, first.usualMs].map(durationText);
     return [{ message: `${name} is slow: ${what} takes ${ms}, on the others ${usualMs}`, fix }];

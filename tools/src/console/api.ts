@@ -221,6 +221,12 @@ export interface Everywhere<Found> {
   readonly skipped: readonly string[];
 }
 
+/** The finished jobs that a search in all spaces has found. */
+export interface EndedJobs extends Everywhere<ShownJob> {
+  /** The spaces in which the search stopped before its end, because of its time limit or many matches. */
+  readonly unfinished: readonly string[];
+}
+
 /** What the field for a template completes. */
 export interface Known {
   /** The tags of the space, each with the matchers of the other fields, such as `['job', '?int']`. */
@@ -262,7 +268,7 @@ export interface ConsoleCalls {
     }>
   >;
   /** Like `search`, but for jobs that are gone. Those with a field equal to `q` come first, then the newest. */
-  ended(args: Pick<Search, 'space' | 'q'>): Promise<Everywhere<ShownJob>>;
+  ended(args: Pick<Search, 'space' | 'q'>): Promise<EndedJobs>;
   /** The failed jobs of each space, by cause. `todayMs`: when the day began in the browser. */
   failures(args: Pick<Search, 'space' | 'since' | 'from'> & { readonly todayMs: number }): Promise<
     Everywhere<{

@@ -1,5 +1,5 @@
 /** Answers the pages that look in all spaces: the search, finished jobs, and failures. */
-import { type Client, metaOf, t, type Writable } from '@tuplet/client';
+import { type Client, metaOf, TupletError, t, type Writable } from '@tuplet/client';
 import { ifDenied } from '../commands/job-command.ts';
 import type { RatedLoad } from '../commands/top-command.ts';
 import { failureGroups } from '../jobs/failures.ts';
@@ -23,6 +23,14 @@ const shownMax = 20;
 const groupedMax = 20_000;
 /** Ids have at least this value, because they contain their partition. */
 const firstId = 2 ** 44;
+
+/** The finished jobs that match in a space. */
+interface Ended {
+  readonly jobs: readonly ShownJob[];
+  /** False if the search stopped before its end. */
+  readonly isAll: boolean;
+}
+const noJobs: Ended = { jobs: [], isAll: true };
 
 export function everywhereCalls(
   client: Client,
@@ -59,7 +67,7 @@ export function everywhereCalls(
         const space = client.space(name);
         const template = templateIn(await searches.templateOf(name, q));
         const options = { states: tupleStates, max: shownMax + 1 };
-        const byId = isId(q) ? await readById(space, Number(q)).catch(() => undefined) : undefined;
+        const byId = isId(q) ? await readById(space, Number(q)).catch(ifRejected) : undefined;
         const matches = await readSomeWith(space, template, options);
         const tuples = [...(byId ? [byId] : []), ...matches.tuples];
         const shown = await shownTuples(client, tuples.slice(0, shownMax), listedLength);
@@ -71,27 +79,26 @@ export function everywhereCalls(
       const kept = (await client.admin.listSpaces())
         .filter(({ keepDone }) => keepDone !== undefined)
         .map(({ name }) => name);
+      const unfinished: string[] = [];
       const { found, skipped } = await inEach(
         here,
         (load) => (kept.includes(load.name) ? Number.MAX_SAFE_INTEGER : activity(load)),
         async (name) => {
-          const [lately, earlier] = await Promise.all([
-            // The history needs only the right to read, events the right to notify.
-            endedIn(client, searches, name, q).catch(
-              kept.includes(name) ? ifDenied([]) : undefined,
-            ),
-            kept.includes(name) ? keptIn(client, name, q) : [],
-          ]);
-          // The events also find parts of texts, and the history knows more outcomes.
-          return [
-            ...earlier,
-            ...lately.filter(({ id }) => !earlier.some((each) => each.id === id)),
-          ];
+          const { jobs, isAll } = await endedAndKeptIn(
+            client,
+            searches,
+            name,
+            q,
+            kept.includes(name),
+          );
+          if (!isAll) unfinished.push(name);
+          return jobs;
         },
       );
       return {
         found: bestOf(found, q, 5 * shownMax),
         skipped,
+        unfinished,
       };
     },
     failures: ({ space: here, since, from, todayMs }) =>
@@ -128,8 +135,33 @@ function tuplesIn(load: RatedLoad): number {
   return tupleStates.reduce((sum, state) => sum + load[state], 0);
 }
 
+/** A cluster of an older level cannot read by id. Any other failure leaves the answer open. */
+function ifRejected(error: unknown): undefined {
+  const { code } = TupletError.from(error);
+  if (code === 'FAILED_PRECONDITION' || code === 'INVALID_ARGUMENT') return undefined;
+  throw error;
+}
+
 function isId(text: string): boolean {
   return /^\d+$/.test(text) && Number(text) >= firstId && Number.isSafeInteger(Number(text));
+}
+
+/** The finished jobs of a space, from its events and its history. */
+async function endedAndKeptIn(
+  client: Client,
+  searches: SearchResolver,
+  name: string,
+  q: string,
+  hasHistory: boolean,
+): Promise<Ended> {
+  const [lately, earlier] = await Promise.all([
+    // The history needs only the right to read, events the right to notify.
+    endedIn(client, searches, name, q).catch(hasHistory ? ifDenied(noJobs) : undefined),
+    hasHistory ? keptIn(client, name, q) : noJobs,
+  ]);
+  // The events also find parts of texts, and the history knows more outcomes.
+  const others = lately.jobs.filter(({ id }) => !earlier.jobs.some((each) => each.id === id));
+  return { jobs: [...earlier.jobs, ...others], isAll: lately.isAll && earlier.isAll };
 }
 
 /** The jobs of a space that have ended in the last minutes. */
@@ -138,7 +170,7 @@ async function endedIn(
   searches: SearchResolver,
   name: string,
   q: string,
-): Promise<readonly ShownJob[]> {
+): Promise<Ended> {
   const space = client.space(name);
   const matching = async () =>
     recentEvents(space, templateIn(await searches.templateOf(name, q)), {
@@ -155,7 +187,7 @@ async function endedIn(
   const containing = isTemplate(q)
     ? undefined
     : await recentEvents(space, [t.rest], { kinds: endKinds, test });
-  const { events } = containing?.isAll ? containing : await matching();
+  const { events, isAll } = containing?.isAll ? containing : await matching();
   const jobs = events.map((event) => ({
     space: name,
     id: metaOf(event.tuple)?.id ?? 0,
@@ -167,16 +199,14 @@ async function endedIn(
     reason: '',
     moments: [],
   }));
-  return bestOf(jobs, q, shownMax);
+  // A template finds less than the search for a word.
+  return { jobs: bestOf(jobs, q, shownMax), isAll: containing?.isAll ?? isAll };
 }
 
 /** The jobs in the history of a space. Dead ones are left out, because they are still in the space. */
-async function keptIn(client: Client, space: string, q: string): Promise<readonly ShownJob[]> {
+async function keptIn(client: Client, space: string, q: string): Promise<Ended> {
   const wanted = isId(q) ? { text: '', id: Number(q) } : { text: q };
-  const { jobs = [] } = (await finished(client.space(space), { space, ...wanted })) ?? {};
-  return bestOf(
-    jobs.filter(({ outcome }) => outcome !== 'dead'),
-    q,
-    shownMax,
-  );
+  const { jobs = [], cursor } = (await finished(client.space(space), { space, ...wanted })) ?? {};
+  const gone = jobs.filter(({ outcome }) => outcome !== 'dead');
+  return { jobs: bestOf(gone, q, shownMax), isAll: cursor === undefined };
 }

@@ -5,9 +5,11 @@ import {
   type Template,
   type TupleEvent,
   TupletError,
+  t,
 } from '@tuplet/client';
 import { defined } from '../defined.ts';
 import type { Tuple } from '../output.ts';
+import { pause } from '../pause.ts';
 
 export type AnyEvent = TupleEvent<Tuple, EventKind>;
 
@@ -31,24 +33,24 @@ export async function recentEvents(
   }: { readonly kinds?: readonly EventKind[]; readonly test: (event: AnyEvent) => boolean },
 ): Promise<{ readonly events: readonly AnyEvent[]; readonly isAll: boolean }> {
   const stop = new AbortController();
-  const stream = space.notify(template, {
-    from: 'oldest',
-    signal: stop.signal,
-    ...defined({ kinds }),
-  });
-  const beganMs = Date.now();
+  const { signal } = stop;
+  const stream = space.notify(template, { from: 'oldest', signal, ...defined({ kinds }) });
   const events: AnyEvent[] = [];
-  let isAll = true;
-  let [seen, hasNews] = ['', true];
-  const timer = setInterval(() => {
-    // The position also moves while no event matches.
-    const { position = '' } = stream;
-    const isSilent = position !== '' && position === seen && !hasNews;
-    [seen, hasNews] = [position, false];
-    if (!isSilent && Date.now() - beganMs < readMsMax) return;
-    isAll = isSilent;
+  let isAll = false;
+  let hasNews = false;
+  const awaitSilence = async (): Promise<void> => {
+    while (!isAll) {
+      // The position also moves while no event matches.
+      const { position } = stream;
+      hasNews = false;
+      const isAwake = await answers(space, signal);
+      if (!(await pause(silenceMs, signal))) return;
+      isAll = isAwake && position !== undefined && position === stream.position && !hasNews;
+    }
     stop.abort();
-  }, silenceMs);
+  };
+  const silence = awaitSilence();
+  const timer = setTimeout(() => stop.abort(), readMsMax);
   try {
     for await (const event of stream as AsyncIterable<AnyEvent>) {
       hasNews = true;
@@ -57,12 +59,21 @@ export async function recentEvents(
     }
   } catch (error) {
     const isOvertaken = error instanceof TupletError && error.reason === 'CURSOR_COMPACTED';
-    if (isOvertaken) isAll = false;
-    else if (!stop.signal.aborted) throw error;
+    if (!isOvertaken && !signal.aborted) throw error;
   } finally {
-    clearInterval(timer);
+    clearTimeout(timer);
+    stop.abort();
+    await silence;
   }
   return { events: events.sort((one, other) => atMsOf(one) - atMsOf(other)), isAll };
+}
+
+/** Whether the server answers a call, if only with a rejection. The silence of a slow server proves nothing. */
+function answers(space: Space, signal: AbortSignal): Promise<boolean> {
+  return space.readMany([t.rest], { max: 1, signal }).then(
+    () => true,
+    (error: unknown) => TupletError.from(error).reason === 'PERMISSION_DENIED',
+  );
 }
 
 export function atMsOf({ at }: AnyEvent): number {

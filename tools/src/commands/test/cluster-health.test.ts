@@ -2,7 +2,7 @@ import type { ClusterDescription, ClusterNode, ClusterReplica, ReplicaRole } fro
 import test from 'ava';
 import { numbersOf, unitCalled } from '../../machines.ts';
 import { problemsOf, stopObstacle } from '../cluster-health.ts';
-import { clusterJson, showCluster } from '../cluster-status.ts';
+import { clusterJson, notCounted, showCluster } from '../cluster-status.ts';
 import { sampleJson, showSample } from '../top-command.ts';
 
 type Change = { -readonly [K in keyof ClusterDescription]: ClusterDescription[K] };
@@ -57,6 +57,24 @@ test('alarms are listed with their fix, but do not make a cluster unhealthy', (t
     '  -> use a faster disk',
   ]);
   t.regex(lines.join('\n'), /node-2 .* 1\.0\.0 +1m +25% +60% +h2:7447/);
+});
+
+test('an alarm that several nodes have is listed once', (t) => {
+  const alarms = [{ kind: 'CPU_STARVED', message: 'not enough CPU', fix: 'add a node' }];
+  const lines = showCluster(cluster({ 1: { alarms }, 3: { alarms } }), { all: false }).split('\n');
+  t.deepEqual(lines.slice(0, 2), ['healthy, but 1 alarm:', '- node-1, node-3: not enough CPU']);
+});
+
+test('if a leader answers too late, the status does not claim that there is none', (t) => {
+  const described = cluster({ 1: { uptimeMs: undefined } });
+  described.groups = described.groups.map((group) =>
+    group.group === 4 ? { ...group, leader: undefined } : group,
+  );
+  t.deepEqual(
+    problemsOf(described).map(({ message }) => message),
+    ['cannot tell the leader of partition 4: node-1 did not answer in time'],
+  );
+  t.regex(notCounted(described, 'tuples') ?? '', /not counted: node-1 did not answer in time/);
 });
 
 const lost = { reachable: false } as const;

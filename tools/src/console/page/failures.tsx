@@ -41,7 +41,11 @@ export function Failures({
       {error !== undefined && <pre class="error">{error}</pre>}
       {answer === undefined && error === undefined && <Loading>Grouping</Loading>}
       {answer?.found.length === 0 && (
-        <p class="empty">No job is dead or waits for another attempt.</p>
+        <p class="empty">
+          {answer.skipped.length > 0
+            ? 'No failure in the spaces that were searched.'
+            : 'No job is dead or waits for another attempt.'}
+        </p>
       )}
       {answer?.found.map(({ space: name, groups, isAll }) => (
         <section key={name}>

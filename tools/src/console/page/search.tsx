@@ -1,7 +1,6 @@
 /** The search in all spaces: its field on every page, and the page with jobs that wait or have ended. */
 import type { JSX } from 'preact';
-import type { Sample } from '../api.ts';
-import type { ShownJob } from '../finished.ts';
+import type { EndedJobs, Sample } from '../api.ts';
 import { FinishedTable } from './history.tsx';
 import { Loading, Skipped, useCall } from './parts.tsx';
 import { go, linkTo } from './place.ts';
@@ -56,7 +55,11 @@ export function SearchPage({
       {error !== undefined && <pre class="error">{error}</pre>}
       {answer === undefined && error === undefined && <Loading>Searching</Loading>}
       {answer?.found.length === 0 && (
-        <p class="empty">No waiting, running or failed job matches.</p>
+        <p class="empty">
+          {answer.skipped.length > 0
+            ? 'No match in the spaces that were searched.'
+            : 'No waiting, running or failed job matches.'}
+        </p>
       )}
       {answer?.found.map(({ space: name, shown, isAll }) => (
         <section key={name}>
@@ -73,8 +76,7 @@ export function SearchPage({
       {answer !== undefined && <h2>Finished</h2>}
       {ended.error !== undefined && <pre class="error">{ended.error}</pre>}
       {answer && !ended.answer && !ended.error && <Loading>Searching finished jobs</Loading>}
-      {ended.answer?.found.length === 0 && <p class="empty">No finished job matches.</p>}
-      {ended.answer !== undefined && <Ended jobs={ended.answer.found} />}
+      {ended.answer !== undefined && <Ended q={q} answer={ended.answer} />}
     </>
   );
 }
@@ -82,10 +84,28 @@ export function SearchPage({
 /** Number of finished jobs of one space at which the server stops. */
 const endedMax = 20;
 
-function Ended({ jobs }: { readonly jobs: readonly ShownJob[] }): JSX.Element {
+function Ended({
+  q,
+  answer: { found: jobs, skipped, unfinished },
+}: {
+  readonly q: string;
+  readonly answer: EndedJobs;
+}): JSX.Element {
+  const isAll = skipped.length + unfinished.length === 0;
   return (
     <>
-      {jobs.length > 0 && <FinishedTable jobs={jobs} isEverywhere />}
+      {jobs.length > 0 ? (
+        <FinishedTable jobs={jobs} isEverywhere />
+      ) : (
+        <p class="empty">{isAll ? 'No finished job matches.' : 'No match so far.'}</p>
+      )}
+      {unfinished.map((name) => (
+        <p key={name} class="hint">
+          The search in <bdi>{name}</bdi> stopped before its end.{' '}
+          <a href={linkTo('history', name, { q })}>Search its history</a>, or try again.
+        </p>
+      ))}
+      <Skipped spaces={skipped} />
       {jobs.length >= endedMax && (
         <p class="hint">
           There can be more. To find others, type a template, such as <code>order,17,...</code>
