@@ -144,7 +144,8 @@ export class Monitor {
   /** Records how long a call took. Not for calls that waited for a match. */
   callEnded(kind: Request['kind'], tookMs: number): void {
     this.#calls.add(kind, tookMs);
-    if (tookMs >= this.#options.slowMs()) this.#slow.ended(kind, tookMs);
+    const { slowMs, alarms } = this.#options;
+    if (tookMs >= slowMs()) this.#slow.ended(kind, tookMs, alarms.has('CPU_STARVED'));
   }
 
   /** Records why the versions of two nodes do not fit together. */

@@ -48,8 +48,8 @@ export class SlowCalls {
     if (tookMs >= slowCauseMs) this.#pause = { tookMs, toMs: this.#clock.monotonicMs() };
   }
 
-  /** Records a call that has ended. */
-  ended(kind: string, tookMs: number): void {
+  /** Records a call that has ended. `isStarved`: the node lacks CPU, which slows down everything. */
+  ended(kind: string, tookMs: number, isStarved = false): void {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#toldMs < slowTellMs) {
       this.#untold += 1;
@@ -59,7 +59,8 @@ export class SlowCalls {
     this.#toldMs = nowMs;
     this.#untold = 0;
     const call = `slow call: ${kind} took ${Math.round(tookMs)} ms${others}`;
-    this.#tell(`${call}; ${this.#explain(nowMs - tookMs, tookMs)}`);
+    const why = isStarved ? 'this node lacks CPU' : this.#explain(nowMs - tookMs, tookMs);
+    this.#tell(`${call}; ${why}`);
   }
 
   #explain(sinceMs: number, tookMs: number): string {

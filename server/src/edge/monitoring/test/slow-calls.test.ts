@@ -33,3 +33,11 @@ test('a call that was slow because the process did not run is not blamed on the 
     'slow call: write took 6887 ms; meanwhile this process was paused, busy or without CPU for 5800 ms',
   ]);
 });
+
+test('while a node lacks CPU, its slow calls are not blamed on the disk', (t) => {
+  const said: string[] = [];
+  const slow = new SlowCalls({ monotonicMs: () => 10_000 }, (text) => said.push(text));
+  slow.delayed('a sync of the log', 412);
+  slow.ended('write', 424, true);
+  t.deepEqual(said, ['slow call: write took 424 ms; this node lacks CPU']);
+});
