@@ -417,7 +417,9 @@ test('one signal can serve many calls without a leak warning of Node.js', async 
   t.is(getEventListeners(signal, 'abort').length, 1);
   stop.abort();
   for (const { status } of await Promise.allSettled(calls.flat())) t.is(status, 'rejected');
-  t.deepEqual(warnings, []);
+  // Tests that run at the same time can cause warnings of the SDK.
+  const leaks = warnings.filter(({ name }) => name !== 'TupletWarning');
+  t.deepEqual(leaks, []);
 });
 
 test('a finished call removes its listener from the signal', async (t) => {
