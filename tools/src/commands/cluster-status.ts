@@ -160,14 +160,14 @@ export function hintsOf(cluster: ClusterDescription): readonly string[] {
   ];
 }
 
-/** `problemsOf` already reports these alarms. */
-const reported = ['QUORUM_LOST', 'DISK_FULL', 'MEMORY_FULL'];
-
 /** The alarms of all nodes, such as a disk that is nearly full. Each kind appears once for a machine. */
 export function alarmsOf({ nodes }: ClusterDescription): readonly Advice[] {
+  // `problemsOf` reports these. A full node only while it rejects writes: its alarm lasts longer.
+  const isReported = (unit: Unit, kind: string): boolean =>
+    kind === 'QUORUM_LOST' || unit.nodes.some(({ writesRefused }) => writesRefused === kind);
   return byMachine(presentNodes({ nodes })).flatMap((unit) =>
     summaryOf(unit)
-      .alarms.filter(({ kind }) => !reported.includes(kind))
+      .alarms.filter(({ kind }) => !isReported(unit, kind))
       .map(({ kind, message, fix }) => {
         const having = unit.nodes.filter((node) => hasAlarm(node, kind));
         return { message: `${namesOf({ nodes }, having)}: ${message}`, fix };

@@ -59,6 +59,16 @@ test('alarms are listed with their fix, but do not make a cluster unhealthy', (t
   t.regex(lines.join('\n'), /node-2 .* 1\.0\.0 +1m +25% +60% +h2:7447/);
 });
 
+test('the alarm of a full node is shown once, also while it accepts writes for a moment', (t) => {
+  const alarms = [{ kind: 'MEMORY_FULL', message: 'the memory is full', fix: 'take tuples' }];
+  const listed = (writesRefused: string): readonly string[] =>
+    showCluster(cluster({ 2: { alarms, writesRefused } }), { all: false })
+      .split('\n')
+      .filter((line) => line.startsWith('- '));
+  t.deepEqual(listed(''), ['- node-2: the memory is full']);
+  t.deepEqual(listed('MEMORY_FULL'), ['- node-2 rejects writes: the memory is full']);
+});
+
 const lost = { reachable: false } as const;
 const silent = { active: false } as const;
 
