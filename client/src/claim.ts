@@ -53,8 +53,10 @@ const reasonCharactersMax = 500;
 const noReasons: readonly string[] = [];
 /** The server accepts names of steps with up to so many characters. */
 const stepNameMax = 200;
-/** Pause before the result of a step is sent again, in ms. */
+/** Pause before a result is sent again, in ms. */
 const retryMs = 1_000;
+/** With these reasons, the server rejects the results of a handler until there is room. */
+export const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
 /**
  * Only a claim that lasts longer than this many ms is watched, because that needs a call. Long
  * enough for most handlers, and short enough to stop the others soon.
@@ -151,6 +153,8 @@ export let stopOf: (claim: Claim<unknown, unknown>) => 'none' | 'requested' | 's
 export let isCancelled: (claim: Claim<unknown, unknown>) => boolean;
 /** Whether a step of the claim waits, runs, or can still store its result. */
 export let hasOpenStep: (claim: Claim<unknown, unknown>) => boolean;
+/** Whether a result of the claim was rejected, and is sent again until there is room. */
+export let waitsForRoom: (claim: Claim<unknown, unknown>) => boolean;
 /** The further tuples of a claim. */
 export let furtherOf: (claim: Claim) => FurtherTuples<Claim>;
 
@@ -219,6 +223,8 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   #stopReason: string | undefined;
   /** Whether the program has used `signal`, or has seen that `stopRequested` is true. */
   #canSeeStop = false;
+  /** Number of calls whose data waits for room. */
+  #waitingResults = 0;
 
   static {
     oversee = (claim, overseer) => {
@@ -243,6 +249,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     };
     isCancelled = (claim) => #cancelled in claim && claim.#isLost && claim.#cancelled !== undefined;
     hasOpenStep = (claim) => !claim.#isSettled && !claim.#isLost && (claim.#steps?.open ?? 0) > 0;
+    waitsForRoom = (claim) => #waitingResults in claim && claim.#waitingResults > 0;
     furtherOf = (claim) => claim.#furtherTuples;
   }
 
@@ -559,7 +566,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   async save(tuple: Result, options?: CallOptions): Promise<void> {
     try {
       if (this.#isSettled || this.#isLost) throw claimLost();
-      await this.#parts.replace(this, tuple as WritableTuple, options);
+      await this.#whenRoom(() => this.#parts.replace(this, tuple as WritableTuple, options));
     } catch (error) {
       const failure = await this.#failure(error);
       const isMoved = failure.reason === 'ROUTE_CHANGES' || failure.reason === 'GROUP_CHANGES';
@@ -785,7 +792,40 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     results = 0,
   ): Promise<void> {
     checkOptions(options, checks);
-    return this.#parts.settler.settle({ id: this.id, item: checked(encode), results }, options);
+    const settlement = { id: this.id, item: checked(encode), results };
+    return this.#whenRoom(() => this.#parts.settler.settle(settlement, options));
+  }
+
+  /**
+   * Semantics 10.4: in a worker, repeats a call until there is room for its data, or until the worker
+   * stops. Otherwise the handler would run again. The claim's timeout pauses meanwhile.
+   */
+  async #whenRoom(call: () => Promise<unknown>): Promise<void> {
+    const { stopping, timeoutMs } = this.#parts;
+    let isWaiting = false;
+    try {
+      for (;;) {
+        try {
+          await call();
+          return;
+        } catch (error) {
+          const { reason, message } = TupletError.from(error);
+          if (!fullReasons.has(reason) || stopping?.aborted !== false || this.#isLost) throw error;
+          if (!isWaiting) {
+            isWaiting = true;
+            this.#waitingResults += 1;
+            const text = `the results of tuple ${this.id} wait for room: ${message}`;
+            process.emitWarning(text, { type: 'TupletWarning' });
+          }
+        }
+        const leftMs = Math.max(0, Math.ceil(this.#endMs - performance.now()));
+        // If this fails because the claim has ended, the next round notices.
+        if (timeoutMs !== undefined) await this.extend(leftMs + retryMs).catch(() => {});
+        await pause(retryMs, stopping);
+      }
+    } finally {
+      if (isWaiting) this.#waitingResults -= 1;
+    }
   }
 
   #endAt(endMs: number): void {

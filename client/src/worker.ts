@@ -4,7 +4,7 @@
  */
 import { Batch, type BatchHandler, Collector, type Ending } from './batch.ts';
 import { blamedOn, type Caller, callersOf } from './caller.ts';
-import { Claim, isCancelled, stopOf, watchForStop } from './claim.ts';
+import { Claim, fullReasons, isCancelled, stopOf, waitsForRoom, watchForStop } from './claim.ts';
 import { Queue } from './engine/queue.ts';
 import { handlerHangs, tooManyHang } from './engine/reasons.ts';
 import { messageOf, TupletError } from './error.ts';
@@ -191,13 +191,11 @@ const lostLookMs = 1_000;
  */
 const stopReasons: ReadonlySet<string> = new Set(['CANCELLED', 'CLIENT_CLOSED']);
 
-/** With these reasons, the server rejects the results of a handler until there is room. */
-const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
 /** The methods that store what a handler has done. */
 const storing: ReadonlySet<string | undefined> = new Set(
   [Claim.prototype.complete, Claim.prototype.step, Claim.prototype.save].map(({ name }) => name),
 );
-/** How long a tuple is delayed if there was no room for its results, in ms. */
+/** How long a tuple is delayed if its worker has stopped before there was room for its results, in ms. */
 const fullRetryMs = 5_000;
 /** Longest pause before a job is tried again that could not take its tuples, in ms. */
 const busyRetryMs = 1_000;
@@ -274,6 +272,8 @@ export class ClaimingWorker<
   #occupied = 0;
   /** Counts how often slots were freed before the results of their handlers were written. */
   #freed = 0;
+  /** Whether the results of those slots wait for room. No tuples are requested for them then. */
+  #lacksRoom = false;
 
   /** Use `Space.worker`. */
   constructor(
@@ -371,11 +371,20 @@ export class ClaimingWorker<
     }
   }
 
-  /** A partition is not available. Other tuples must not wait for it. */
+  /**
+   * Results are not written yet, and other tuples must not wait for that. If a partition is not
+   * available, they start. If there is no room, they return: their results would only pile up here.
+   */
   readonly #freeSlots = (): void => {
     this.#patience = undefined;
-    this.#freed += 1;
-    this.#occupied = 0;
+    this.#lacksRoom = [...this.#settling].some(waitsForRoom);
+    if (this.#lacksRoom)
+      for (let work = this.#waiting.shift(); work !== undefined; work = this.#waiting.shift())
+        for (const claim of claimsOf(work)) void this.#release(claim);
+    else {
+      this.#freed += 1;
+      this.#occupied = 0;
+    }
     this.#next();
   };
 
@@ -403,7 +412,8 @@ export class ClaimingWorker<
   // Requests
 
   get #free(): number {
-    return this.#concurrency - this.#running.size - this.#waiting.size - this.#requested;
+    const used = this.#running.size + this.#waiting.size + this.#requested;
+    return Math.max(0, this.#concurrency - used - (this.#lacksRoom ? this.#occupied : 0));
   }
 
   /** Wait for other slots that become free at the same time, and request tuples for all of them. */
@@ -462,6 +472,7 @@ export class ClaimingWorker<
     for (const [claim] of endings) this.#settling.add(claim);
     for (const each of endings.map(([claim, ending]) => this.#settle(claim, ending))) await each;
     if (freed === this.#freed) this.#occupied -= 1;
+    this.#lacksRoom = false;
     this.#next();
   }
 

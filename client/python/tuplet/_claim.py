@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import builtins
 import inspect
+import logging
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar, overload
@@ -18,6 +20,11 @@ if TYPE_CHECKING:
     from ._space import Space
 
 T = TypeVar("T")
+
+log = logging.getLogger("tuplet")
+# With these errors, the results of a handler have no room. They are sent again after a pause.
+FULL = {"SPACE_FULL", "DISK_FULL", "MEMORY_FULL"}
+_FULL_PAUSE_SECONDS = 1
 
 
 class Failure(Exception):
@@ -157,7 +164,7 @@ class Claim:
             value = None if result is None else value_of(result)
             self._check()
             step = {"name": name} if value is None else {"name": name, "result": value}
-            await self._wait(self._space._store_step(self._stored, step))
+            await self._wait(self._when_room(lambda: self._space._store_step(self._stored, step)))
         except BaseException as error:
             self._begun.discard(name)
             self._failed[name] = error
@@ -174,7 +181,21 @@ class Claim:
         new content. The first field, and those of a routing rule or take limit, must stay the same.
         """
         self._check()
-        await self._wait(self._space._replace(self._stored, fields))
+        await self._wait(self._when_room(lambda: self._space._replace(self._stored, fields)))
+
+    async def _when_room(self, call: Callable[[], Awaitable[None]]) -> None:
+        """Repeats a call until there is room for its data, or until the worker stops."""
+        has_warned = False
+        while True:
+            try:
+                return await call()
+            except TupletError as error:
+                if error.reason not in FULL or self._is_stopping() or self.lost:
+                    raise
+                if not has_warned:
+                    log.warning("the results of tuple %d wait for room: %s", self.id, error)
+                has_warned = True
+            await asyncio.sleep(_FULL_PAUSE_SECONDS)
 
     def _span_of(self, step: str | None = None) -> AbstractContextManager[None]:
         """The span of a step, or of the handler."""

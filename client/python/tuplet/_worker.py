@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Union
 
 from . import _traces
-from ._claim import Claim, Failure, SyncClaim, failure_of
+from ._claim import FULL, Claim, Failure, SyncClaim, failure_of
 from ._contract import TupletError
 from ._values import duration_of, tuple_of
 
@@ -26,8 +26,7 @@ log = logging.getLogger("tuplet")
 _WATCH_AFTER_SECONDS = 0.1
 # A worker whose event loop is blocked for longer loses its claims.
 _STALL_SECONDS = 60
-# With these errors, the results of a handler have no room. The work is repeated after a pause.
-_FULL = {"SPACE_FULL", "DISK_FULL", "MEMORY_FULL"}
+# If a worker stops before there is room for its results, the work is repeated after this pause.
 _FULL_RETRY_SECONDS = 5
 
 
@@ -168,9 +167,10 @@ class Worker:
             try:
                 items = [{"tuple": tuple_of(each)} for each in results or ()]
                 trace = _traces.carried(claim._attempt) if items and claim._attempt else None
-                return await settle(complete={"results": items, "trace": trace})
+                completion = {"results": items, "trace": trace}
+                return await claim._when_room(lambda: settle(complete=completion))
             except Exception as refused:
-                if isinstance(refused, TupletError) and refused.reason in _FULL:
+                if isinstance(refused, TupletError) and refused.reason in FULL:
                     log.warning("the work on %r is repeated: %s", claim.tuple, refused)
                     return await settle(release={"retry_in": duration_of(_FULL_RETRY_SECONDS)})
                 if isinstance(refused, TupletError) and refused.code != "INVALID_ARGUMENT":

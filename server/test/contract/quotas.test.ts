@@ -99,6 +99,31 @@ test('neither results nor replacements can exceed twice the quota of bytes [10.1
   await claim.complete([['done', large]]);
 });
 
+test('a worker keeps results that have no room, begins no further job, and runs none twice [10.4]', async (t) => {
+  const { space } = await limited(t, { maxBytes: 2_000 });
+  const large = 'x'.repeat(1_900);
+  for (let job = 1; job <= 5; job += 1) await space.write(['job', job]);
+  const runs: number[] = [];
+  const failures: unknown[] = [];
+  const worker = space.worker(
+    ['job', m.int],
+    ([, job]) => {
+      runs.push(job);
+      return [['done', large]];
+    },
+    { onFailure: (error) => void failures.push(error) },
+  );
+  t.teardown(() => worker.stop());
+  const count = (state: 'ready' | 'claimed'): Promise<number> =>
+    space.count(['job', m.int], { states: [state] });
+  // The worker claims the fourth job in advance, and returns it when the third has to wait.
+  while (runs.length < 3 || (await count('claimed')) < 2) await count('ready');
+  while ((await count('ready')) < 2 && runs.length === 3);
+  t.deepEqual(runs, [1, 2, 3]);
+  for (let job = 1; job <= 5; job += 1) await space.take(['done', m.string]);
+  t.deepEqual([runs.sort(), failures], [[1, 2, 3, 4, 5], []]);
+});
+
 test('a quota of bytes counts no tuples that were taken [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 1_100 });
   for (let round = 0; round < 20; round += 1) {

@@ -272,6 +272,8 @@ export class SimGroup {
         send: (to, message) => world.fromLeader(this.partition, to, message),
         sendLeader: (to, message) => world.betweenLeaders(to, message),
         full: () => undefined,
+        usedReserveBytes: () => 0,
+        doneBytesMax: () => Number.POSITIVE_INFINITY,
         mayGetRoom: () => false,
         overQuota: () => undefined,
         map: {

@@ -10,7 +10,7 @@ import { codeBlocks } from '../code-blocks.ts';
 import { Example, startRealTimeNode } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { checkShop } from './shop.ts';
-import { checkRestarts, checkWorker, startServer } from './squares.ts';
+import { checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
 
 const project = join(repositoryRoot, 'client', 'java');
 const programs = join(repositoryRoot, 'server', 'test', 'languages', 'java');
@@ -202,3 +202,11 @@ test('Java programs with TLS and a token continue when their server has restarte
   await built;
   await checkRestarts(t, (url, jobs) => java('client', 'SquareWorker', url, jobs));
 });
+
+test.serial(
+  'a Java worker keeps results that have no room, and runs no job twice [10.4]',
+  async (t) => {
+    await built;
+    await checkFullSpace(t, (url) => java('client', 'SquareWorker', url, 'work'));
+  },
+);

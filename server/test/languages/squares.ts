@@ -54,6 +54,23 @@ export async function checkWorker(
   t.is(worker.lines.filter((line) => line === 'squaring 1').length, 1);
 }
 
+/** Lets a worker square numbers in a space that has no room for the results at first. */
+export async function checkFullSpace(
+  t: ExecutionContext,
+  commandFor: (url: string) => readonly string[],
+): Promise<void> {
+  const url = await startServer(t);
+  await using client = await connect(url);
+  const space = client.space('default');
+  for (let n = 2; n <= 10; n += 1) await space.write(['square', n]);
+  await client.admin.setSpaceQuotas('default', { maxBytes: 20 });
+  const worker = await Example.run(t, commandFor(url));
+  await worker.printed(/wait for room/);
+  await client.admin.setSpaceQuotas('default', { maxBytes: 0 });
+  await space.takeMany(['squared', m.int, m.int], { min: 9 });
+  t.is(worker.lines.filter((line) => line === 'squaring 2').length, 1);
+}
+
 /** Kills a server with TLS and a token twice, while a program writes jobs and works on them. */
 export async function checkRestarts(
   t: ExecutionContext,

@@ -25,7 +25,7 @@ import { Example } from '../example.ts';
 import { commandOf } from '../released/command.ts';
 import { repositoryRoot } from '../repository.ts';
 import { type Exported, recordSpans, treeOf } from '../spans.ts';
-import { checkRestarts, checkWorker, startServer } from './squares.ts';
+import { checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
 
 const execute = promisify(execFile);
 const scripts = join(repositoryRoot, 'server', 'test', 'languages');
@@ -156,6 +156,11 @@ for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
     await checkWorker(t, (url) => [python, join(scripts, 'worker.py'), url], signal);
   });
 }
+
+test('a Python worker keeps results that have no room, and runs no job twice [10.4]', async (t) => {
+  await packageReady;
+  await checkFullSpace(t, (url) => [python, join(scripts, 'worker.py'), url]);
+});
 
 test('a paused Python program does not receive a tuple that another one has taken meanwhile', async (t) => {
   await packageReady;

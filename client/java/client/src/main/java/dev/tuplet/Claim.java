@@ -22,6 +22,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 import java.util.function.UnaryOperator;
 
 /**
@@ -37,6 +38,12 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** With these errors, the servers say that the tuple is no longer ours. */
   static final Set<String> ENDED = Set.of("CLAIM_LOST", "TUPLE_CANCELLED", "TUPLE_STOPPED");
+
+  /** With these errors, the results of a handler have no room. */
+  static final Set<String> FULL = Set.of("SPACE_FULL", "DISK_FULL", "MEMORY_FULL");
+
+  /** Pause before such results are sent again. */
+  private static final long FULL_PAUSE_MS = 1_000;
 
   /** Most claims end before this. The others are watched and extended. */
   private static final long WATCH_AFTER_MS = 100;
@@ -67,6 +74,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** A handler that closed its claim would repeat its work forever. */
   volatile boolean isInHandler;
+
+  /** Whether results without room are sent again: while the worker of this claim runs. */
+  volatile BooleanSupplier waitsForRoom = () -> false;
 
   final StoredTuple stored;
   final Changes changes;
@@ -182,7 +192,8 @@ public final class Claim<T extends Record> implements AutoCloseable {
       var done = dev.tuplet.v1.Step.newBuilder().setName(name);
       if (!result.hasNullValue()) done.setResult(result);
       // Also after a stop of the job: then a later worker can undo the step.
-      Sender.join(settle(SettleRequest.newBuilder().setStep(done), Sender.TIMEOUT_MAX));
+      var request = SettleRequest.newBuilder().setStep(done);
+      whenRoom(() -> Sender.join(settle(request, Sender.TIMEOUT_MAX)));
       failedSteps.remove(name);
       // The first attempt gets the same value as a retry.
       return Values.convert(Values.decode(result), type);
@@ -216,14 +227,12 @@ public final class Claim<T extends Record> implements AutoCloseable {
    */
   public void save(T tuple) {
     check();
-    space.call(
-        Call.newBuilder()
-            .setReplace(
-                ReplaceRequest.newBuilder()
-                    .setSpace(space.ref)
-                    .setOperation(Space.newId())
-                    .setClaim(versionOf(stored))
-                    .setTuple(Values.encodeTuple(tuple))));
+    var request =
+        ReplaceRequest.newBuilder()
+            .setSpace(space.ref)
+            .setClaim(versionOf(stored))
+            .setTuple(Values.encodeTuple(tuple));
+    whenRoom(() -> space.call(Call.newBuilder().setReplace(request.setOperation(Space.newId()))));
   }
 
   /**
@@ -255,7 +264,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Removes the tuple and writes up to 100 results, all or nothing. */
   public void complete(List<? extends Record> results) {
-    Sender.join(completing(results));
+    whenRoom(() -> Sender.join(completing(results)));
   }
 
   /** Puts the tuple back, and counts an error. A {@link Failure} sets how it is retried. */
@@ -317,6 +326,28 @@ public final class Claim<T extends Record> implements AutoCloseable {
         .setTupleId(tuple.getTupleId())
         .setRevision(tuple.getRevision())
         .build();
+  }
+
+  /** Repeats a call until there is room for its data. Otherwise the handler would run again. */
+  private void whenRoom(Runnable call) {
+    for (boolean isFirst = true; ; isFirst = false) {
+      try {
+        call.run();
+        return;
+      } catch (TupletException error) {
+        if (!FULL.contains(error.reason()) || !waitsForRoom.getAsBoolean()) throw error;
+        if (isFirst)
+          Sender.LOG.log(
+              Level.WARNING,
+              "the results of tuple " + id() + " wait for room: " + error.getMessage());
+        try {
+          Thread.sleep(FULL_PAUSE_MS);
+        } catch (InterruptedException interrupt) {
+          Thread.currentThread().interrupt();
+          throw error;
+        }
+      }
+    }
   }
 
   private void check() {

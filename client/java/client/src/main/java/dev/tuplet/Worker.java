@@ -25,11 +25,7 @@ import java.util.concurrent.atomic.AtomicReference;
  * }</pre>
  */
 public final class Worker implements AutoCloseable {
-  /**
-   * With these errors, the results of a handler have no room. The work is repeated after a pause.
-   */
-  private static final Set<String> FULL = Set.of("SPACE_FULL", "DISK_FULL", "MEMORY_FULL");
-
+  /** The work is repeated after this, if the worker stops before there is room for its results. */
   private static final Duration FULL_PAUSE = Duration.ofSeconds(5);
 
   private final Set<CompletableFuture<?>> waiting = ConcurrentHashMap.newKeySet();
@@ -103,6 +99,7 @@ public final class Worker implements AutoCloseable {
         waiting.add(claiming);
         if (isStopping) claiming.cancel(false);
         try (var claim = Sender.join(claiming).orElseThrow()) {
+          claim.waitsForRoom = this::isRunning;
           handle(claim, handler);
         } finally {
           waiting.remove(claiming);
@@ -172,7 +169,7 @@ public final class Worker implements AutoCloseable {
       claim.complete(results);
       return null;
     } catch (TupletException refused) {
-      if (FULL.contains(refused.reason())) {
+      if (Claim.FULL.contains(refused.reason())) {
         Sender.LOG.log(
             Level.WARNING, "the work on " + shown(claim) + " is repeated: " + refused.getMessage());
         claim.release(FULL_PAUSE);
