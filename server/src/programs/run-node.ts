@@ -3,6 +3,8 @@ import { resolve } from 'node:path';
 import { defined } from '@tuplet/tools/defined';
 import { exitCodes } from '@tuplet/tools/exit';
 import type { Logger } from 'pino';
+import { releaseFreedMemory } from '../node/system/freed-memory.ts';
+import { memoryBytesDefault } from '../node/system/memory-room.ts';
 import type { NodeOptions, RunningNode } from '../start/node.ts';
 import type { ServeOptions } from './serve-options.ts';
 import type { RecentLog } from './server-log.ts';
@@ -33,10 +35,13 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
   // Otherwise, grpc-js prints headers that it cannot read, also those with a token. Any program that
   // reaches the port could fill the log.
   process.env['GRPC_VERBOSITY'] ??= 'NONE';
+  let node: RunningNode | undefined;
+  const { memoryBytes = memoryBytesDefault() } = options;
+  releaseFreedMemory(memoryBytes, () => node?.dataBytes ?? 0, parts.node.othersMemoryBytes);
   const [{ startNode }, { openBackup }] = await loadNode();
   const { listen, restore, advertise, listenHttp, partitions } = options;
   const backup = restore === undefined ? undefined : await openBackup(resolve(restore));
-  return await startNode({
+  node = await startNode({
     ...(parts.node.disk === undefined && { dataDir: resolve(options.data) }),
     listen,
     logger: parts.logger,
@@ -58,6 +63,7 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
     }),
     ...parts.node,
   });
+  return node;
 }
 
 /**

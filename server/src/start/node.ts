@@ -9,6 +9,7 @@ import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../b
 import {
   connectionsMax,
   largeMemoryBytesMax,
+  limits,
   logSegmentBytes,
   raftTickMs,
   type SpaceLimits,
@@ -167,7 +168,7 @@ export interface NodeOptions {
   readonly segmentBytes?: number;
   /**
    * Size of the events that each partition keeps for `notify`, in bytes (semantics 8.8). 0 keeps
-   * none. Default: 8 MiB.
+   * none. Default: 8 MiB, or 1/128 of `memoryBytesMax` if that is less.
    */
   readonly historyBytesMax?: number;
   /**
@@ -278,6 +279,7 @@ export async function startNode(options: NodeOptions): Promise<RunningNode> {
     options.memoryBytesMax ?? memoryBytesDefault(),
     memoryTaken,
     options.othersMemoryBytes,
+    1 + (options.cluster?.siblings?.length ?? 0),
   );
   const monitor = await Monitor.open({
     clock,
@@ -626,12 +628,13 @@ function advertise(
   messenger.advertise(address);
 }
 
-/** The limits of events for `notify` that the options contain. */
-function historyLimits({ historyBytesMax, historyMs }: NodeOptions): Partial<SpaceLimits> {
-  return {
-    ...(historyBytesMax === undefined ? {} : { historyBytesMax }),
-    ...(historyMs === undefined ? {} : { historyMs }),
-  };
+/** The limits of events for `notify`. */
+function historyLimits(options: NodeOptions): Partial<SpaceLimits> {
+  const { memoryBytesMax = memoryBytesDefault(), historyMs } = options;
+  // Takes add events. So those of 16 partitions must not keep a small node full: they get an eighth.
+  const fittingBytes = Math.floor(memoryBytesMax / 8 / 16);
+  const { historyBytesMax = Math.min(limits.historyBytesMax, fittingBytes) } = options;
+  return { historyBytesMax, ...(historyMs === undefined ? {} : { historyMs }) };
 }
 
 /**

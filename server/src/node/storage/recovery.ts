@@ -261,7 +261,7 @@ class Walk {
   #take(frame: FoundFrame, image: SegmentImage, offset: number): void {
     const place = placeIn(image, offset, frame.sequence);
     if (offset === 0) this.replay.enter(image.number);
-    this.replay.take(image.bytes.slice(frame.bodyFrom, frame.bodyTo), place);
+    this.replay.take(image.bytes.subarray(frame.bodyFrom, frame.bodyTo), place);
     this.#sequence = frame.sequence;
     this.#previous = frame.crc;
     this.#lastFrom = offset;

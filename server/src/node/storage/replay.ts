@@ -1,12 +1,15 @@
 /** Applies the records of a log in order, and returns the state of each group. */
 import { unreachable } from '../../base/assert.ts';
 import type { GroupId, LogIndex, Term } from '../../base/ids.ts';
-import type { Entry, HardState } from '../../core/raft/message.ts';
+import { Entry, type HardState } from '../../core/raft/message.ts';
 import { LogContents } from './contents.ts';
 import { type DamagePlace, LogDamaged } from './damage.ts';
 import { indexZero, type RecoveredGroup, type ReplicaRecord, type SnapshotBase } from './entry.ts';
 import { type GroupSummary, type LogRecord, readRecords } from './frame.ts';
 import { logFolder } from './segments.ts';
+
+/** Small payloads share buffers of this size, in bytes, because each buffer has a large overhead. */
+const copiesBytes = 65_536;
 
 export class Replay {
   readonly contents: LogContents = new LogContents();
@@ -14,6 +17,8 @@ export class Replay {
   /** The entries of each group, without gaps. */
   readonly #entries = new Map<GroupId, Entry[]>();
   #headDue = false;
+  /** The unused part of the newest shared buffer. */
+  #spare = new Uint8Array(0);
 
   /**
    * Ignores entries that the snapshots in `bases` contain, or without `bases`, those below the
@@ -29,7 +34,7 @@ export class Replay {
     this.#headDue = true;
   }
 
-  /** Applies the body of a frame. Its memory must not be reused. Throws LogDamaged. */
+  /** Applies the body of a frame. Its memory can be reused afterwards. Throws LogDamaged. */
   take(body: Uint8Array, place: DamagePlace): void {
     const see = (record: LogRecord): void => {
       const wrong = this.#see(record);
@@ -167,8 +172,20 @@ export class Replay {
     if (first !== undefined && entry.index < first.index + entries.length) {
       entries.length = Math.max(0, entry.index - first.index);
     }
-    if (entry.index > this.#base(group).index) entries.push(entry);
+    // Snapshots contain most entries of a log. Copies of those would be garbage beside the full state.
+    if (entry.index > this.#base(group).index)
+      entries.push(new Entry(entry.term, entry.index, entry.kind, this.#copy(entry.payload)));
     return undefined;
+  }
+
+  #copy(payload: Uint8Array): Uint8Array {
+    const { length } = payload;
+    if (length > copiesBytes / 8) return payload.slice();
+    if (length > this.#spare.length) this.#spare = new Uint8Array(copiesBytes);
+    const copy = this.#spare.subarray(0, length);
+    this.#spare = this.#spare.subarray(length);
+    copy.set(payload);
+    return copy;
   }
 
   /**

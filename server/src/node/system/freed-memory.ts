@@ -1,7 +1,7 @@
-/** Returns the memory of removed tuples and events to the system. */
+/** Returns unused memory to the system, and keeps garbage within the memory limit. */
 import { createRequire } from 'node:module';
 import { performance } from 'node:perf_hooks';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 /** An idle node returns memory to the system if at least this many bytes are free. */
@@ -29,6 +29,18 @@ const freedBytesMinBusy = 512 * 1_024 * 1_024;
  * that takes too long. In bytes.
  */
 const collectedHeapBytesMax = 256 * 1_024 * 1_024;
+
+/** How often a node compares its resident memory with its limit, in ms. */
+const limitLookMs = 50;
+/**
+ * Garbage is collected above this share of the limit. So that happens before the node rejects writes
+ * because of it.
+ */
+const nearLimitShare = 0.9;
+/** There, garbage can use this share of the limit. V8 alone lets 64 MB of dead buffers pile up. */
+const garbageShare = 1 / 16;
+/** V8's young generation stops growing at this share of the limit. It can reach 128 MiB otherwise. */
+const youngShare = 1 / 16;
 
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
@@ -63,12 +75,28 @@ export class FreedMemory {
   look(dataBytes: number): void {
     const isIdle = this.#process.busyShare() <= idleShareMax;
     this.#idleLooks = isIdle ? this.#idleLooks + 1 : 0;
-    const otherBytes = this.#process.residentBytes() - dataBytes;
-    this.#otherBytes = Math.min(this.#otherBytes, otherBytes);
-    const freedBytes = otherBytes - this.#otherBytes;
-    if (freedBytes >= this.#freedBytesMin()) this.#releases = releasesInRow;
+    if (this.#freedBytes(dataBytes) >= this.#freedBytesMin()) this.#releases = releasesInRow;
     else if (!isIdle || this.#releases === 0) return;
     this.#releases -= 1;
+    this.#release(dataBytes);
+  }
+
+  /**
+   * Call this every `limitLookMs`. Releases memory near the limit, however busy the process is.
+   * `othersBytes` is what the other processes of the server use of the same limit.
+   */
+  keepWithin(bytesMax: number, dataBytes: number, othersBytes = 0): void {
+    if (this.#process.residentBytes() + othersBytes < nearLimitShare * bytesMax) return;
+    if (this.#freedBytes(dataBytes) >= garbageShare * bytesMax) this.#release(dataBytes);
+  }
+
+  #freedBytes(dataBytes: number): number {
+    const otherBytes = this.#process.residentBytes() - dataBytes;
+    this.#otherBytes = Math.min(this.#otherBytes, otherBytes);
+    return otherBytes - this.#otherBytes;
+  }
+
+  #release(dataBytes: number): void {
     this.#process.release();
     this.#otherBytes = this.#process.residentBytes() - dataBytes;
   }
@@ -79,10 +107,34 @@ export class FreedMemory {
   }
 }
 
-/** Releases unused memory of the process regularly, until it ends. */
-export function releaseFreedMemory(node: { readonly dataBytes: number }): void {
+/** Releases unused memory of the process regularly, until it ends. Call it before data is loaded. */
+export function releaseFreedMemory(
+  bytesMax: number,
+  dataBytes: () => number,
+  othersBytes?: () => number,
+): void {
   const memory = new FreedMemory(thisProcess());
-  setInterval(() => memory.look(node.dataBytes), freedMemoryLookMs).unref();
+  const limitYoung = youngLimiter(youngShare * bytesMax);
+  limitYoung();
+  setInterval(() => memory.look(dataBytes()), freedMemoryLookMs).unref();
+  setInterval(() => {
+    limitYoung();
+    memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
+  }, limitLookMs).unref();
+}
+
+/**
+ * Returns a function that lets the young generation grow only while it is smaller than `bytesMax`.
+ * V8 reads `--max-semi-space-size` only when the process starts, but this factor each time.
+ */
+function youngLimiter(bytesMax: number): () => void {
+  let factor = 2;
+  return () => {
+    const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+    const wanted = (young?.space_size ?? 0) < bytesMax ? 2 : 1;
+    if (wanted !== factor) setFlagsFromString(`--semi-space-growth-factor=${wanted}`);
+    factor = wanted;
+  };
 }
 
 function thisProcess(): ProcessMemory {

@@ -7,9 +7,16 @@ import type { Clock } from '../../base/doors.ts';
  * How often a node measures its memory use, in ms. In between, it can write only a small part of
  * its memory.
  */
-const memoryLookMs = 250;
+const memoryLookMs = 50;
 /** Usable share of the available memory. The rest is for requests, snapshots and garbage. */
 const share = 0.75;
+/**
+ * Resident memory of a process that V8 does not report, in bytes: 50 MB of code, 20 MB for threads, and
+ * 30 MB of gaps between buffers.
+ */
+const runtimeBytes = 100_000_000;
+/** Heap and buffers can always use this much, in bytes. With less, an empty node would be full. */
+const usableBytesMin = 100_000_000;
 
 /** Default memory limit in bytes: three quarters of the memory of the container or machine. */
 export function memoryBytesDefault(): number {
@@ -32,22 +39,26 @@ export interface Taken {
 export class MemoryRoom {
   readonly #clock: Clock;
   readonly #bytesMax: number;
+  readonly #runtimeBytes: number;
   readonly #taken: () => Taken;
   readonly #othersBytes: () => number;
   #lookedMs = Number.NEGATIVE_INFINITY;
   #isFull = false;
 
-  /** `othersBytes` returns what the other processes of the server use of the same limit. */
+  /** `othersBytes` returns the sum of `Taken.bytes` of the other `processes` of the server. */
   constructor(
     clock: Clock,
     bytesMax: number,
     taken: () => Taken = memoryTaken,
     othersBytes: () => number = () => 0,
+    processes = 1,
   ) {
     this.#clock = clock;
     this.#bytesMax = bytesMax;
+    const spareBytes = Math.floor(bytesMax / processes) - usableBytesMin;
+    this.#runtimeBytes = Math.min(runtimeBytes, Math.max(0, spareBytes));
     this.#taken = taken;
-    this.#othersBytes = othersBytes;
+    this.#othersBytes = () => othersBytes() + (processes - 1) * this.#runtimeBytes;
   }
 
   /**
@@ -57,7 +68,7 @@ export class MemoryRoom {
   get bytesMax(): number {
     const othersBytes = this.#othersBytes();
     if (othersBytes === 0) return this.#bytesMax;
-    const { bytes } = this.#taken();
+    const { bytes } = this.usage();
     return Math.floor(this.#bytesMax * (bytes / (bytes + othersBytes)));
   }
 
@@ -75,17 +86,21 @@ export class MemoryRoom {
 
   /** Used bytes, and the share of the limit that is used: of memory or of the heap. */
   usage(): { readonly bytes: number; readonly share: number } {
-    const { bytes, heapShare } = this.#taken();
+    const taken = this.#taken();
+    const bytes = taken.bytes + this.#runtimeBytes;
     const allBytes = bytes + this.#othersBytes();
-    return { bytes, share: Math.max(allBytes / this.#bytesMax, heapShare / share) };
+    return { bytes, share: Math.max(allBytes / this.#bytesMax, taken.heapShare / share) };
   }
 }
 
 /**
- * Ignores the memory use reported by the system, because Node.js reuses the memory of removed
- * tuples instead of returning it.
+ * Counts all pages of the heap, also their free parts, and all buffers. The resident size would also
+ * count memory that malloc keeps for reuse: where that cannot be returned, a node would stay full forever.
  */
 export function memoryTaken(): Taken {
-  const { used_heap_size: heap, heap_size_limit: heapMax, external_memory } = getHeapStatistics();
-  return { bytes: heap + external_memory, heapShare: heap / heapMax };
+  const heap = getHeapStatistics();
+  return {
+    bytes: heap.total_physical_size + heap.external_memory,
+    heapShare: heap.used_heap_size / heap.heap_size_limit,
+  };
 }

@@ -9,7 +9,6 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { Logger } from 'pino';
 import { defaultListen } from '../../base/address.ts';
 import { restoredBefore } from '../../node/groups/recovery/start-error.ts';
-import { releaseFreedMemory } from '../../node/system/freed-memory.ts';
 import { openServiceManager } from '../../node/system/service-manager.ts';
 import type { ClusterOptions, NodeOptions, RunningNode } from '../../start/node.ts';
 import { addClientPortOptions, clientPortFrom } from '../client-port-options.ts';
@@ -110,7 +109,7 @@ export function addServe(program: Command, doors?: ServeDoors): void {
     )
     .option(
       '--event-bytes <size>',
-      'total size of the events that each partition keeps, so that notify can resume after an interruption; 0 keeps none; use the same value on all nodes (default: 8MiB)',
+      'total size of the events that each partition keeps, so that notify can resume after an interruption; 0 keeps none; use the same value on all nodes (default: 8MiB, or 1/128 of --memory-bytes if that is less)',
       parseSize(0),
     )
     .option(
@@ -122,7 +121,7 @@ export function addServe(program: Command, doors?: ServeDoors): void {
     .addOption(new Option('--history-age <duration>').argParser(parseDuration).hideHelp())
     .option(
       '--memory-bytes <size>',
-      'reject writes while the server uses more memory than this, such as 8GB (default: 3/4 of the machine or container)',
+      'resident memory of the server, above which it rejects writes, such as 8GB (default: 3/4 of the machine or container)',
       parseMemory,
     )
     .option(
@@ -336,7 +335,6 @@ async function runOne(
     configuration: () => configuration.text(),
     node: { ...(await doors?.(resolve(options.data))), ...clients, ...defined({ cluster }) },
   });
-  releaseFreedMemory(node);
   server.onServing(node);
 }
 

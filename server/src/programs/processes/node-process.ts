@@ -4,7 +4,6 @@ import { exitCodes } from '@tuplet/tools/exit';
 import { machinesLevel } from '../../core/cluster/machines.ts';
 import type { Pages } from '../../edge/monitoring/operator-port.ts';
 import { StartError } from '../../node/groups/recovery/start-error.ts';
-import { releaseFreedMemory } from '../../node/system/freed-memory.ts';
 import { memoryTaken } from '../../node/system/memory-room.ts';
 import type { RunningNode } from '../../start/node.ts';
 import { clientPortFrom } from '../client-port-options.ts';
@@ -92,7 +91,6 @@ export async function runNodeProcess(): Promise<void> {
     fail(code, text, error instanceof StartError && error.reason === 'JOIN_REFUSED');
     return;
   }
-  releaseFreedMemory(node);
   if (start.isLeaving) node.retire();
   // An earlier start with fewer processes may have begun to remove this one.
   else if (start.process > 1 && node.record?.state === 'draining')

@@ -150,3 +150,16 @@ test('a new segment size applies to spare segments, and those in use are kept', 
   t.is(world.disk.contents('log/000000000001')?.length, 128 * 1024);
   t.is(world.disk.contents('log/000000000002')?.length, 64 * 1024);
 });
+
+test('a start keeps no memory for the entries that snapshots contain', async (t) => {
+  const world = new DiskWorld();
+  const { log } = await world.open();
+  const large = entryOf(1, 1, 1, new Uint8Array(100_000));
+  await world.append(log, large, entryOf(1, 2, 1, Uint8Array.of(7)));
+  await world.mark(log, markOf(1, 1));
+  world.crash();
+  const { recovered } = await world.open();
+  const payloads = recovered.flatMap(({ entries }) => entries.map(({ payload }) => payload));
+  t.deepEqual(payloads, [Uint8Array.of(7)]);
+  t.true(payloads.every(({ buffer }) => buffer.byteLength < 100_000));
+});

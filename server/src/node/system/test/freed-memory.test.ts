@@ -62,3 +62,18 @@ test('a busy process returns only large amounts of memory', (t) => {
   memory.look(0);
   t.is(process.releases, 1);
 });
+
+test('near its limit, a busy process returns small amounts too', (t) => {
+  const process = processOf({ busy: 1 });
+  const memory = new FreedMemory(process);
+  process.freeBytes = 100_000_000;
+  memory.keepWithin(300_000_000, 0);
+  t.is(process.releases, 0, 'the limit is far away');
+  process.usedBytes += 180_000_000;
+  process.freeBytes = 20_000_000;
+  memory.keepWithin(300_000_000, 180_000_000);
+  t.is(process.releases, 1);
+  process.usedBytes += 40_000_000;
+  memory.keepWithin(300_000_000, 220_000_000);
+  t.is(process.releases, 1, 'data is in use');
+});

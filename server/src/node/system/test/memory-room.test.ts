@@ -44,3 +44,13 @@ test('the processes of a server share one limit, and one of them can use most of
   clock.advance(250);
   t.true(room.isFull);
 });
+
+test('the limit includes the memory that V8 does not report, for each process', (t) => {
+  const isFull = (bytesMax: number, bytes: number, processes = 1): boolean => {
+    const [taken, others] = [() => ({ bytes, heapShare: 0 }), () => (processes - 1) * bytes];
+    return new MemoryRoom(new HandClock(), bytesMax, taken, others, processes).isFull;
+  };
+  t.deepEqual([isFull(300e6, 199e6), isFull(300e6, 201e6)], [false, true]);
+  t.deepEqual([isFull(600e6, 199e6, 2), isFull(600e6, 201e6, 2)], [false, true]);
+  t.false(isFull(200e6, 99e6, 2), 'the smallest limit leaves room for data');
+});
