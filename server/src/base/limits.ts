@@ -175,6 +175,11 @@ export const limits = {
   // Limits that only the leader checks.
 
   /**
+   * How much workers can add to a node after its memory or disk has become full, in bytes (semantics
+   * 10.4). Two of the largest results fit, and the disk's reserve is many times larger.
+   */
+  workReserveBytes: 8_388_608,
+  /**
    * Maximum number of waiting takes and reads in a partition. A node often has 100,000, and all of
    * them can wait in the same partition. The same limit applies separately to calls whose results
    * wait for other partitions.
@@ -239,6 +244,8 @@ assert(
  * so resending such calls can need more. They then wait until there is room (`LeaderNews`).
  */
 export const openBytesMax: number = 128 * mebibyte;
+/** Approximate memory of a tuple without its content, in bytes. */
+export const tupleOverheadBytes = 140;
 /** Maximum number of results of a completed claim (semantics 5.6). */
 export const resultsMax = 100;
 /**

@@ -14,6 +14,7 @@ const takeLimitsLevel = 13;
 export class LimitUpdates {
   readonly #context: LeaderContext;
   #seen: MapFacts['quotas'] | undefined;
+  #seenDoneBytesMax = Number.POSITIVE_INFINITY;
   #inFlight = 0;
 
   constructor(context: LeaderContext) {
@@ -24,10 +25,13 @@ export class LimitUpdates {
   refresh(): void {
     const { ports, space: view } = this.#context;
     const { quotas, level, stampMs: mapStampMs } = ports.map;
+    const doneBytesMax = ports.doneBytesMax();
+    const isSeen = quotas === this.#seen && doneBytesMax === this.#seenDoneBytesMax;
     // Only the applied limits can be compared.
-    if (quotas === this.#seen || this.#inFlight > 0 || level < takeLimitsLevel) return;
+    if (isSeen || this.#inFlight > 0 || level < takeLimitsLevel) return;
     this.#seen = quotas;
-    this.#refreshHistories();
+    this.#seenDoneBytesMax = doneBytesMax;
+    this.#refreshHistories(doneBytesMax);
     for (const space of new Set([...quotas.keys(), ...view.takeLimits.spaces()])) {
       const known = view.takeLimits.of(space);
       const takeLimits = quotas.get(space)?.takeLimits ?? [];
@@ -42,13 +46,14 @@ export class LimitUpdates {
     }
   }
 
-  #refreshHistories(): void {
+  /** `fittingBytes` lowers the limits of all histories while the disk is full (semantics 13.3). */
+  #refreshHistories(fittingBytes: number): void {
     const { ports, space: view } = this.#context;
     const { quotas, stampMs: mapStampMs } = ports.map;
     for (const space of new Set([...quotas.keys(), ...view.finished.spaces.keys()])) {
       const known = view.finished.spaces.get(space)?.terms;
-      const { keepDoneMs: keepMs = 0, doneBytesMax: bytesMax = doneBytesDefault } =
-        quotas.get(space) ?? {};
+      const { keepDoneMs: keepMs = 0, doneBytesMax = doneBytesDefault } = quotas.get(space) ?? {};
+      const bytesMax = Math.min(doneBytesMax, fittingBytes);
       if (known === undefined ? keepMs === 0 : known.mapStampMs > mapStampMs) continue;
       if (known?.keepMs === keepMs && known.bytesMax === bytesMax) continue;
       this.#inFlight += 1;

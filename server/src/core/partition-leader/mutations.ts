@@ -15,10 +15,10 @@ import type { SettledResult } from '../../schema/gen/results.ts';
 import { isUnstarted } from '../partition/absence.ts';
 import { earlierOf } from '../partition/apply.ts';
 import type { Outcome } from '../partition/outcome.ts';
-import { noRow } from '../partition/tuples/rows.ts';
+import { noRow, type Row } from '../partition/tuples/rows.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { Parcels } from './parcels.ts';
-import { refusalOfChange, tooManyDeliveries } from './refusals.ts';
+import { refusalOfChange, refusalOfGrowth, tooManyDeliveries } from './refusals.ts';
 import { Replaces } from './replaces.ts';
 import { retryPauseMs } from './retry-pause.ts';
 import { Search } from './search/search.ts';
@@ -128,11 +128,11 @@ export class Mutations {
   }
 
   /**
-   * Rejects a change that would exceed a quota of its space, and returns true. `replacedBytes` is
-   * the size of the tuples that it replaces.
+   * Rejects a change for which the node or its space has no room, and returns true. `replaced` are
+   * the tuples that it changes.
    */
-  refusesGrowth(sent: SentChange, replacedBytes: number): boolean {
-    const why = this.#context.ports.overQuota(sent.message.change, replacedBytes);
+  refusesGrowth(sent: SentChange, replaced: readonly Row[]): boolean {
+    const why = refusalOfGrowth(this.#context, sent.message.change, replaced);
     if (why !== undefined) this.refuse(sent, why);
     return why !== undefined;
   }
@@ -231,7 +231,7 @@ export class Mutations {
     const isPresent = this.#isPresent(change);
     if (isPresent === undefined) this.searchFirst(sent, this.#context.allMatcher, space, template);
     else if (isPresent) this.logUnchanged(sent);
-    else if (!this.refusesGrowth(sent, 0)) {
+    else if (!this.refusesGrowth(sent, [])) {
       const changing = this.#changing(tuple.slot);
       const since = this.#context.space.tupleCounter;
       this.#write(sent, space, [tuple], { absence: { template, since, changing } });

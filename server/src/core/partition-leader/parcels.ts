@@ -76,10 +76,7 @@ export class Parcels {
       return;
     }
     // There is no room. The sender keeps the parcels and resends them.
-    if (
-      !ports.hasRoom() ||
-      (ports.full() !== undefined && fresh.some((parcel) => this.#addsTuples(parcel)))
-    )
+    if (!ports.hasRoom() || (this.#isFull && fresh.some((parcel) => this.#addsTuples(parcel))))
       return;
     this.#writing.set(from, (fresh.at(-1) as Parcel).number);
     const tuples = fresh.flatMap((parcel) => parcel.tuples);
@@ -133,6 +130,15 @@ export class Parcels {
     if (number <= this.#delivery(partition).written) return true;
     const oldest = this.#context.space.outbox.to(partition)[0]?.number;
     return oldest === undefined || number < oldest;
+  }
+
+  /**
+   * Results that another partition has accepted get twice the reserve. Otherwise workers that fill the
+   * reserve could keep out the results of those that empty it.
+   */
+  get #isFull(): boolean {
+    const { ports, limits } = this.#context;
+    return ports.full() !== undefined && ports.usedReserveBytes() >= 2 * limits.workReserveBytes;
   }
 
   /** Whether a parcel writes more tuples than it removes. */

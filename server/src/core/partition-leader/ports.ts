@@ -40,6 +40,13 @@ export interface LeaderPorts {
   sendLeader(to: PartitionId, message: BetweenLeaders): void;
   /** What is full, if anything. Calls that free space, such as takes, still work. */
   full(): Full | undefined;
+  /**
+   * While something is full: how much of `limits.workReserveBytes` is used, in bytes. Infinity if
+   * the rest of the log is needed for takes.
+   */
+  usedReserveBytes(): number;
+  /** The size to which histories must shrink because they keep the disk full, in bytes, or Infinity. */
+  doneBytesMax(): number;
   /** Whether the partition may have room again soon, so that callers should retry. */
   mayGetRoom(): boolean;
   /**

@@ -1,5 +1,6 @@
 /** Rejects calls when a session, a partition or the memory has reached its limits. */
 import type { SpaceId } from '../../base/ids.ts';
+import { tupleOverheadBytes } from '../../base/limits.ts';
 import type { Change, Full, Mutate, Take } from '../../schema/gen/coordination.ts';
 import type {
   ClaimKey,
@@ -59,6 +60,42 @@ export function lackOfRoom({ ports }: LeaderContext): RequestRefusal | undefined
   return ports.mayGetRoom() ? mayGetRoom : noRoom[full];
 }
 
+/** Semantics 10.4: returns why a change does not fit into a full node, or undefined. */
+function lackOfRoomFor(
+  context: LeaderContext,
+  change: Change,
+  replaced: readonly Row[],
+): RequestRefusal | undefined {
+  const { ports, space, limits } = context;
+  const full = ports.full();
+  if (full === undefined) return undefined;
+  let growth = addedBytes(change);
+  if (growth === 0) return undefined;
+  const { rows } = space.tuples;
+  // A file is only removed after all its tuples, so a full disk gains nothing from one of them.
+  for (const row of replaced)
+    growth -= tupleOverheadBytes + ((full === 'disk' && rows.stubBytes(row)) || rows.size(row));
+  const usedBytes = ports.usedReserveBytes() + space.outbox.bytes;
+  const leftBytes = settledOf(change).length > 0 ? limits.workReserveBytes - usedBytes : 0;
+  const fits = Number.isFinite(usedBytes) && growth <= Math.max(0, leftBytes);
+  return fits ? undefined : lackOfRoom(context);
+}
+
+/** Memory for the tuples and steps that a change writes, in bytes. Infinity for new work. */
+function addedBytes(change: Change): number {
+  if (change.kind === 'increment') return 0;
+  if (change.kind === 'replace') return tupleOverheadBytes + change.bytes.length;
+  if (change.kind !== 'settle') return Number.POSITIVE_INFINITY;
+  let bytes = 0;
+  for (const { settlement } of change.claims) {
+    if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
+    if (settlement.kind !== 'complete') continue;
+    for (const { tuples } of [settlement, ...settlement.parcels])
+      for (const tuple of tuples) bytes += tupleOverheadBytes + tuple.bytes.length;
+  }
+  return bytes;
+}
+
 /**
  * Whether a space was dropped, according to this node's map or the partition's log. Either one can
  * be outdated.
@@ -81,18 +118,29 @@ export function refusalOfChange(
     if (isDropped(context, change.space)) return spaceDropped;
     const joined = settledOf(change).find((claimed) => hasJoined(space, claimed));
     if (joined !== undefined) return endsOnlyWithOther(joined);
-    const full = lackOfRoom(context);
-    if (full !== undefined && (change.kind !== 'settle' || change.claims.some(hasResults)))
-      return full;
   }
   // The others may find nothing to do. Then they need no room.
   const mustFit = change.kind === 'write' || change.kind === 'settle';
-  if (mustFit && ports.map.quotas.has(change.space)) {
-    const replacedBytes = change.kind === 'settle' ? completedBytes(space, change.claims) : 0;
-    const overQuota = ports.overQuota(change, replacedBytes);
-    if (overQuota !== undefined) return overQuota;
+  if (mustFit && (ports.full() !== undefined || ports.map.quotas.has(change.space))) {
+    const replaced = change.kind === 'settle' ? completedRows(space, change.claims) : [];
+    const refusal = refusalOfGrowth(context, change, replaced);
+    if (refusal !== undefined) return refusal;
   }
   return operation?.kind === 'session' ? sessionBusy(context, operation) : undefined;
+}
+
+/**
+ * Returns why the node or the space has no room for a change, or undefined. `replaced` are the
+ * tuples that it removes or changes.
+ */
+export function refusalOfGrowth(
+  context: LeaderContext,
+  change: Change,
+  replaced: readonly Row[],
+): RequestRefusal | undefined {
+  const { ports, space } = context;
+  const replacedBytes = replaced.reduce((sum, row) => sum + space.tuples.rows.size(row), 0);
+  return lackOfRoomFor(context, change, replaced) ?? ports.overQuota(change, replacedBytes);
 }
 
 /** The claims that a change settles, or whose tuples it replaces. */
@@ -111,8 +159,8 @@ function endsOnlyWithOther({ tuple }: ClaimKey): RequestRefusal {
   return { reason: 'REQUEST_INVALID', message };
 }
 
-/** Size of the tuples that completed claims remove, in bytes. A request can name a claim repeatedly. */
-function completedBytes(space: PartitionState, claims: readonly SettledClaim[]): number {
+/** The tuples of this partition that completed claims remove. A request can name a claim repeatedly. */
+function completedRows(space: PartitionState, claims: readonly SettledClaim[]): readonly Row[] {
   const removed = new Set<Row>();
   for (const { tuple, revision, settlement, joined, returned } of claims) {
     if (settlement.kind !== 'complete') continue;
@@ -121,16 +169,7 @@ function completedBytes(space: PartitionState, claims: readonly SettledClaim[]):
       if (!kept.has(claimed.tuple) && space.isClaimed(claimed))
         removed.add(space.tuples.rowOf(claimed.tuple));
   }
-  let bytes = 0;
-  for (const row of removed) bytes += space.tuples.rows.size(row);
-  return bytes;
-}
-
-/** Whether the end of a claim writes data, so that it must wait while the node is full. */
-function hasResults({ settlement }: SettledClaim): boolean {
-  if (settlement.kind === 'step') return settlement.result !== undefined;
-  if (settlement.kind !== 'complete') return false;
-  return settlement.tuples.length + settlement.parcels.length > 0;
+  return [...removed];
 }
 
 /** Returns why a take cannot get tuples here, or undefined. */

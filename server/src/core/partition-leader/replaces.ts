@@ -81,7 +81,7 @@ export class Replaces {
 
   #log(sent: SentChange, change: ContentChange, row: Row): void {
     const { locks, space } = this.#context;
-    if (this.#mutations.refusesGrowth(sent, space.tuples.rows.size(row))) return;
+    if (this.#mutations.refusesGrowth(sent, [row])) return;
     const tuple = space.tuples.idOf(row);
     const slot = space.tuples.rows.slot(row);
     const { operation } = sent.message;

@@ -1,5 +1,7 @@
 import type { GroupId } from '../../base/ids.ts';
+import { tupleOverheadBytes } from '../../base/limits.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
+import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { isCaughtUp } from '../../core/raft/caught-up.ts';
 import { votersOf } from '../../core/raft/configuration.ts';
 import { entriesBytes, type Message } from '../../core/raft/message.ts';
@@ -39,6 +41,21 @@ const smallGapShare = 1 / 64;
 const ignoreMs = 1_000;
 /** How often a full follower checks again whether it can ignore entries, in ms. */
 const ignoreAgainMs = 30_000;
+/** If fewer log segments are free on a full disk, they are kept for takes and snapshot marks. */
+const takesLogSegments = 0.75;
+/** How often histories are halved while they keep the disk full, in ms. Snapshots free it in between. */
+const halveHistoriesMs = 5_000;
+/** A history can keep this share of a log segment. Removing less would hardly free the disk. */
+const historyShareMin = 1 / 16;
+
+/** A time in which at least one group rejects writes. */
+interface Shortage {
+  /** Memory of the tuples and steps at its start, and now, in bytes. */
+  readonly startBytes: number;
+  bytes: number;
+  doneBytesMax: number;
+  halveAtMs: number;
+}
 
 interface FullNodeOptions {
   /** What is full on this node now. Undefined if nothing is. */
@@ -49,6 +66,8 @@ interface FullNodeOptions {
   readonly segmentBytes: number;
   /** The groups with a replica on this node. */
   readonly groups: () => readonly AnyGroup[];
+  /** The states of the partitions among them. */
+  readonly states: () => readonly PartitionState[];
   readonly peers: Peers | undefined;
   /** Gets warnings for the log. */
   readonly onWarning: (message: string) => void;
@@ -56,13 +75,14 @@ interface FullNodeOptions {
 
 /**
  * Decides what a node does when its disk or memory is full: reject writes but accept takes, hand
- * over leaderships, or ignore entries. A full node hands its leaderships over to nodes with room. If
- * most replicas of a group are full, its leader rejects writes, so that the remaining space is
- * available for takes.
+ * over leaderships, shorten histories, or ignore entries. A full node hands its leaderships over to
+ * nodes with room. If most replicas of a group are full, its leader rejects writes, so that the
+ * remaining space is available for takes and workers.
  */
 export class FullNode {
   readonly #options: FullNodeOptions;
   #full: Full | undefined;
+  #shortage: Shortage | undefined;
   #nextLookMs = 0;
   /** For each group that must reject writes: since when. */
   readonly #shortSinceMs = new Map<GroupId, number>();
@@ -83,6 +103,20 @@ export class FullNode {
     return this.#full;
   }
 
+  /** See `LeaderPorts`. Entries in flight do not count, so workers can exceed the reserve by those. */
+  get usedReserveBytes(): number {
+    const { logRoomBytes, segmentBytes } = this.#options;
+    if (this.#full === 'disk' && logRoomBytes() < takesLogSegments * segmentBytes)
+      return Number.POSITIVE_INFINITY;
+    const { startBytes = 0, bytes = 0 } = this.#shortage ?? {};
+    return bytes - startBytes;
+  }
+
+  /** The size limit of histories in partitions that reject writes because of the disk, in bytes. */
+  get doneBytesMax(): number {
+    return this.#shortage?.doneBytesMax ?? Number.POSITIVE_INFINITY;
+  }
+
   /** Updates the state. Called at the start of each turn, before new work. */
   look(nowMs: number): void {
     const { fullNow, peers, onWarning } = this.#options;
@@ -95,6 +129,7 @@ export class FullNode {
       this.#nextLookMs = nowMs;
       peers?.roomChanged(full);
     }
+    this.#measure(nowMs);
     if (peers === undefined || nowMs < this.#nextLookMs) return;
     this.#nextLookMs = nowMs + roomHandOverMs;
     for (const group of this.#options.groups()) {
@@ -102,6 +137,51 @@ export class FullNode {
       if (this.fullFor(group) === undefined) this.#shortSinceMs.delete(group.id);
       else if (!this.#shortSinceMs.has(group.id)) this.#shortSinceMs.set(group.id, nowMs);
     }
+  }
+
+  /** Begins, updates or ends the shortage. */
+  #measure(nowMs: number): void {
+    const { peers, groups, states } = this.#options;
+    const isAnyFull = this.#full !== undefined || peers?.hasFull() === true;
+    const causes = isAnyFull ? groups().flatMap((group) => this.fullFor(group) ?? []) : undefined;
+    if (causes === undefined || causes.length === 0) {
+      this.#shortage = undefined;
+      return;
+    }
+    let bytes = 0;
+    for (const { tuples, jobs } of states())
+      bytes += tuples.slabs.liveBytes + tuples.count * tupleOverheadBytes + jobs.bytes;
+    const halveAtMs = nowMs + halveHistoriesMs;
+    const doneBytesMax = Number.POSITIVE_INFINITY;
+    this.#shortage ??= { startBytes: bytes, bytes, doneBytesMax, halveAtMs };
+    this.#shortage.bytes = bytes;
+    if (!causes.includes('disk')) this.#shortage.halveAtMs = halveAtMs;
+    if (nowMs < this.#shortage.halveAtMs) return;
+    this.#shortage.halveAtMs = halveAtMs;
+    this.#halveHistories(this.#shortage);
+  }
+
+  /**
+   * Semantics 13.3: a take moves its tuple into the history, so takes alone cannot free the disk. While
+   * the tuples are larger than the histories, they are the cause, and the histories stay.
+   */
+  #halveHistories(shortage: Shortage): void {
+    const { states, segmentBytes, onWarning } = this.#options;
+    let excess = 0;
+    let largest = 0;
+    for (const { tuples, finished } of states()) {
+      excess -= tuples.slabs.liveBytes + tuples.filedBytes;
+      for (const { bytes } of finished.spaces.values()) {
+        excess += bytes;
+        largest = Math.max(largest, bytes);
+      }
+    }
+    const half = Math.floor(largest / 2);
+    if (excess <= 0 || half < historyShareMin * segmentBytes) return;
+    shortage.doneBytesMax = Math.min(shortage.doneBytesMax, half);
+    onWarning(
+      'histories keep the disk full: removing their oldest jobs in partitions that reject writes; enlarge the disk, or lower --max-done-bytes',
+    );
   }
 
   /**

@@ -65,6 +65,7 @@ export class HostParts {
       logRoomBytes: () => storage.log.roomBytes(),
       segmentBytes,
       groups: () => this.groups.all,
+      states: () => this.groups.partitions.map(({ space }) => space),
       peers,
       onWarning: (message) => options.onWarning?.(message),
     });

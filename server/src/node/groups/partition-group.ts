@@ -43,7 +43,7 @@ export interface PartitionHooks {
   readonly send: (to: RouterId, message: FromLeader) => void;
   /** Sends a message to the leader of another partition, which handles it in a later turn. */
   readonly sendLeader: (to: PartitionId, message: BetweenLeaders) => void;
-  readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom'>;
+  readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom' | 'usedReserveBytes' | 'doneBytesMax'>;
   readonly quotas?: Pick<Quotas, 'refusalOf' | 'proposes'>;
   readonly map: MapFacts;
   /** The partition starts to serve on this node, in this epoch. */
@@ -367,6 +367,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
       // A partition can also have more tuples than it can address.
       full: () => (slabs.hasRoom ? room.fullFor(this) : 'memory'),
       mayGetRoom: () => slabs.hasRoom && room.mayGetRoom(this, this.#nowMs),
+      usedReserveBytes: () =>
+        slabs.hasRoom ? room.usedReserveBytes : this.#space.limits.workReserveBytes,
+      doneBytesMax: () =>
+        room.fullFor(this) === 'disk' ? room.doneBytesMax : Number.POSITIVE_INFINITY,
       overQuota: (change, replacedBytes) => this.#hooks.quotas?.refusalOf(change, replacedBytes),
       hasRoom: this.#hasRoom.bind(this),
       nowMs: () => this.#nowMs,

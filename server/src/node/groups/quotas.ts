@@ -1,8 +1,8 @@
-import type { PartitionId, SpaceId } from '../../base/ids.ts';
+import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { TupleUse } from '../../core/partition/tuples/tuple-store.ts';
 import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
-import type { Command, NewTuple, RequestRefusal } from '../../schema/gen/log.ts';
+import type { Command, NewTuple, RequestRefusal, SettledClaim } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
 import type { Peers } from './peers.ts';
 
@@ -78,7 +78,8 @@ export class Quotas {
     const full = this.#fullness(record, quotas, growth, isWrite ? 1 : workShare);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
-    if (change.kind === 'settle' || writeRateMax === 0) return undefined;
+    const isSave = change.kind === 'replace' && change.target.kind === 'claim';
+    if (change.kind === 'settle' || isSave || writeRateMax === 0) return undefined;
     if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
     const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
     return { reason: 'WRITE_RATE', message };
@@ -274,12 +275,12 @@ function growthOf(
       return { tuples: 0, bytes: 0, writes: 1 };
     case 'settle': {
       const sum = { ...nothing };
-      for (const { tuple, settlement, returned } of change.claims) {
+      for (const claim of change.claims) {
+        const { settlement } = claim;
         if (settlement.kind !== 'complete') continue;
         const results = [settlement, ...settlement.parcels].flatMap(({ tuples }) => tuples);
-        const isKept = returned?.claims.some((each) => each.tuple === tuple) === true;
         // Each claim counts for itself: another one in the same request may have ended already.
-        sum.tuples += Math.max(0, results.length - (isKept ? 0 : 1));
+        sum.tuples += Math.max(0, results.length - countRemoved(claim));
         sum.bytes += sizeOf(results);
         sum.writes += results.length;
       }
@@ -289,6 +290,17 @@ function growthOf(
     default:
       return undefined;
   }
+}
+
+/**
+ * Number of tuples that a completed claim removes. Those of other partitions do not count, because a
+ * client could invent their claims.
+ */
+function countRemoved({ tuple, joined, returned }: SettledClaim): number {
+  const ended = [tuple, ...(joined?.claims.map((each) => each.tuple) ?? [])];
+  const here = new Set(ended.filter((each) => partitionOf(each) === partitionOf(tuple)));
+  for (const each of returned?.claims ?? []) here.delete(each.tuple);
+  return here.size;
 }
 
 /** The space in which a command writes tuples. */

@@ -8,7 +8,8 @@ import type {
   SpaceId,
   TupleId,
 } from '../../../base/ids.ts';
-import type { ToLeader } from '../../../schema/gen/coordination.ts';
+import { limits } from '../../../base/limits.ts';
+import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { ClaimKey, ClaimTerms, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import {
@@ -31,6 +32,8 @@ import {
   withSession,
   write,
 } from './testing-bed.ts';
+
+type ReplaceChange = Extract<Change, { readonly kind: 'replace' }>;
 
 const job = template('job', any);
 const terms: ClaimTerms = { timeoutMs: undefined, failuresMax: 3, detached: false };
@@ -429,6 +432,53 @@ test('SESSION_BUSY: a session with too many claims gets no more, but can settle 
   t.not(claimed(group).id, tuple.id);
 });
 
+test('on a full node, results and steps fit into a reserve, and those that add nothing always fit [10.4]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  const text = 'x'.repeat(300);
+  put(group, ...[1, 2, 3].map(() => newTuple('job', text)));
+  const next = (sequence: number): StoredTuple => {
+    claim(group, session, sequence);
+    return claimed(group);
+  };
+  const larger = complete(newTuple('mail', text + text));
+  group.full = 'memory';
+  const first = next(1);
+  const step = { kind: 'step', name: 'charge', result: new Uint8Array(1_000) } as const;
+  t.is(settle(group, first, step), undefined);
+  t.is(settle(group, first, larger), undefined);
+  group.usedReserveBytes = limits.workReserveBytes;
+  const second = next(2);
+  t.is(settle(group, second, larger), 'silent');
+  t.is(settle(group, second, complete(...[1, 2, 3, 4].map((n) => newTuple('mail', n)))), 'silent');
+  t.like(group.take('refused'), [{ reason: 'MEMORY_FULL' }, { reason: 'MEMORY_FULL' }]);
+  t.is(settle(group, second, complete(newTuple('out', text))), undefined);
+  // The rest of the log is for takes.
+  group.usedReserveBytes = Number.POSITIVE_INFINITY;
+  const third = next(3);
+  t.is(settle(group, third, complete(newTuple('mail', 1))), 'silent');
+  t.is(settle(group, third, complete()), undefined);
+});
+
+test('on a full node, a save can grow a tuple, and other replacements cannot [10.4]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 'ab'), newTuple('job', 'cd'));
+  claim(group, session, 1);
+  const { id: tuple, revision } = claimed(group);
+  group.full = 'disk';
+  const replace = (target: ReplaceChange['target'], text: string): unknown => {
+    const { bytes, slot } = newTuple('job', text);
+    const change = { kind: 'replace', space: testSpace, target, bytes, slot, leaseMs: undefined };
+    group.receive(2, mutate(group, undefined, change as ReplaceChange));
+    group.settle();
+    return group.take('refused')[0]?.reason ?? group.take('result')[0]?.result.kind;
+  };
+  t.is(replace({ kind: 'claim', tuple, revision }, 'longer'), 'replaced');
+  t.is(replace({ kind: 'template', template: job }, 'longer'), 'DISK_FULL');
+  t.is(replace({ kind: 'template', template: job }, 'ef'), 'replaced');
+});
+
 test('without room, the result of a step is rejected, and its claim can still end [5.20]', (t) => {
   const group = newGroup();
   const session = withSession(group);
@@ -437,6 +487,7 @@ test('without room, the result of a step is rejected, and its claim can still en
   const tuple = claimed(group);
   const step = { kind: 'step', name: 'charge' } as const;
   group.full = 'memory';
+  group.usedReserveBytes = limits.workReserveBytes;
   t.is(settle(group, tuple, { ...step, result: new Uint8Array(1_000) }), 'silent');
   t.like(group.take('refused'), [{ reason: 'MEMORY_FULL' }]);
   t.is(settle(group, tuple, { ...step, result: undefined }), undefined);
@@ -464,17 +515,18 @@ test('a tuple can have about 1,000 small steps, because each new one costs time 
   group.space.verify();
 });
 
-test('a full receiver writes results once it has room [9.1]', (t) => {
+test('a full receiver writes results while less than twice its reserve is used [9.1]', (t) => {
   const [here, there] = [newGroup(1), newGroup(2)];
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
   const parcels = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
   there.full = 'disk';
+  there.usedReserveBytes = 2 * limits.workReserveBytes;
   settle(here, claimed(here), { kind: 'complete', tuples: [], parcels });
   deliverBetween(here, there);
   t.is(there.space.tuples.counts(testSpace).ready, 0);
-  there.full = undefined;
+  there.usedReserveBytes = limits.workReserveBytes;
   pass(here, 300);
   deliverBetween(here, there);
   t.is(there.space.tuples.counts(testSpace).ready, 1);

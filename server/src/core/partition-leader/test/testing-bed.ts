@@ -76,6 +76,7 @@ export class TestingPartition {
   readonly confirmations: (() => void)[] = [];
   holdsConfirmations = false;
   full: Full | undefined;
+  usedReserveBytes = 0;
   mayGetRoom = false;
   overQuota: RequestRefusal | undefined;
   /** The size of the tuples that the last change with a quota has replaced. */
@@ -223,6 +224,8 @@ export class TestingPartition {
       send: (to, message) => this.said.push({ to, message }),
       sendLeader: (to, message) => this.between.push({ to, message }),
       full: () => this.full,
+      usedReserveBytes: () => this.usedReserveBytes,
+      doneBytesMax: () => Number.POSITIVE_INFINITY,
       mayGetRoom: () => this.mayGetRoom,
       overQuota: (_, replacedBytes) => {
         this.replacedBytes = replacedBytes;

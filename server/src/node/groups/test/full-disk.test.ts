@@ -2,9 +2,12 @@
  * A disk fills up, is drained, and accepts writes again. All sizes are a hundredth of the real
  * ones.
  */
+import { doneBytesDefault } from '@tuplet/proto';
 import test from 'ava';
 import { defaultSpace, HostWorld, type TestRouter } from '../../../../sim/host-world.ts';
-import type { PartitionId, TupleId } from '../../../base/ids.ts';
+import { Prng } from '../../../../test/prng.ts';
+import type { PartitionId, SpaceId, TupleId } from '../../../base/ids.ts';
+import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { HostOptions } from '../host-options.ts';
 
 const partitions = 16;
@@ -100,3 +103,40 @@ for (const bytes of [1_000, 9_000]) {
     await world.close(host);
   });
 }
+
+test('a history loses its oldest jobs if it keeps the disk full, but not while tuples do [13.3]', async (t) => {
+  const world = new HostWorld(1, { capacityBytes });
+  const spaceLimits = { ...small.spaceLimits, doneBlockBytes: 8_192 };
+  const host = await world.start({ ...small, partitions: 1, spaceLimits, fileBytes: 320 * 1024 });
+  const quotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0, keepDoneMs: 86_400_000 };
+  await world.createSpace(host, 'kept', { quotas: quotas as SpaceQuotas });
+  const space = (defaultSpace + 1) as SpaceId;
+  const partition = 1 as PartitionId;
+  const router = world.router(host);
+  const random = new Prng(1);
+  const write = async (): Promise<TupleId | undefined> => {
+    const content = Uint8Array.from({ length: 9_000 }, () => random.uint32());
+    const answer = await world.answer(router, router.write(partition, ['job', content], { space }));
+    await world.time.run(10);
+    const result = answer.kind === 'result' ? answer.result : undefined;
+    return result?.kind === 'written' ? result.tuples[0]?.id : undefined;
+  };
+  const finish = (tuple: TupleId): Promise<unknown> =>
+    world.answer(router, router.mutate(partition, { kind: 'cancel', space, tuple }));
+  const history = () => host.spaceOf(partition)?.finished.spaces.get(space);
+  const tuples: TupleId[] = [];
+  for (let tuple = await write(); tuple !== undefined; tuple = await write()) tuples.push(tuple);
+  for (const tuple of tuples.splice(0, 20)) await finish(tuple);
+  // Another program uses all space that becomes free.
+  world.disk.capacityBytes = 0;
+  await world.time.run(3 * againMs);
+  t.is(host.stats().disk, 'reserve');
+  t.is(history()?.count, 20);
+  world.disk.capacityBytes = capacityBytes - 1_000_000;
+  for (const tuple of tuples) await finish(tuple);
+  await world.time.run(6 * againMs);
+  t.not(await write(), undefined);
+  t.true((history()?.cutMs ?? 0) > 0 && (history()?.count ?? 0) > 0);
+  t.is(history()?.terms.bytesMax, doneBytesDefault, 'the history can grow again');
+  await world.close(host);
+});

@@ -4,6 +4,7 @@ import { HostCluster } from '../../../../sim/host-cluster.ts';
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
 import type { GroupId, PartitionId } from '../../../base/ids.ts';
 import { mapGroup } from '../../../core/cluster/placements.ts';
+import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { configurationOf } from '../../../core/raft/configuration.ts';
 import {
   Entry,
@@ -13,6 +14,7 @@ import {
   MessageKind,
   noBytes,
 } from '../../../core/raft/message.ts';
+import type { Full } from '../../../schema/gen/coordination.ts';
 import { FullNode } from '../full-node.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { Peers } from '../peers.ts';
@@ -195,6 +197,7 @@ function fullFollower(rooms: Record<number, ReturnType<Peers['roomAt']>>, logRoo
     logRoomBytes: () => logRoomBytes,
     segmentBytes: 10_000,
     groups: () => [],
+    states: () => [],
     peers,
     onWarning: () => undefined,
   });
@@ -267,4 +270,33 @@ test('a full follower that its group needs uses its last log space to catch up i
   t.is(applied(full), applied(leader) - 1, 'the full node lacks one entry');
   other.crash(false);
   t.is(await open(), 'session-opened');
+});
+
+test('the reserve for workers counts what was added since the node became full [10.4]', (t) => {
+  const slabs = { liveBytes: 5_000 };
+  const state = { tuples: { slabs, count: 0 }, jobs: { bytes: 0 } } as unknown as PartitionState;
+  let full: Full | undefined = 'disk';
+  let logRoomBytes = 10_000;
+  const room = new FullNode({
+    fullNow: () => full,
+    logRoomBytes: () => logRoomBytes,
+    segmentBytes: 10_000,
+    groups: () => [{} as AnyGroup],
+    states: () => [state],
+    peers: undefined,
+    onWarning: () => undefined,
+  });
+  const usedAfter = (bytes: number, now: Full | undefined): number => {
+    slabs.liveBytes += bytes;
+    full = now;
+    room.look(0);
+    return room.usedReserveBytes;
+  };
+  t.is(usedAfter(0, 'memory'), 0);
+  t.is(usedAfter(700, 'memory'), 700);
+  t.is(usedAfter(-200, 'disk'), 500);
+  usedAfter(900, undefined);
+  t.is(usedAfter(0, 'disk'), 0);
+  logRoomBytes = 1_000;
+  t.is(usedAfter(0, 'disk'), Number.POSITIVE_INFINITY);
 });

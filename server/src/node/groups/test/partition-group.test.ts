@@ -25,6 +25,13 @@ const clock: Clock = {
   soon: () => undefined,
 };
 
+const room = {
+  fullFor: () => undefined,
+  mayGetRoom: () => false,
+  usedReserveBytes: 0,
+  doneBytesMax: Number.POSITIVE_INFINITY,
+};
+
 /** One partition with its log, and a disk that writes when the test says so. */
 class Fixture {
   readonly sent: FromLeader[] = [];
@@ -51,7 +58,7 @@ class Fixture {
     hooks: {
       send: (_to, message) => this.sent.push(message),
       sendLeader: () => undefined,
-      room: { fullFor: () => this.full, mayGetRoom: () => false },
+      room: { ...room, fullFor: () => this.full },
       map: {
         ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },
         ...{ quotas: new Map(), stampMs: 0 as StampMs },
@@ -239,7 +246,7 @@ test('a leader does not search while other replicas may have applied more (I5)',
     const hooks = {
       send: (_to: unknown, message: FromLeader) => void sent.push(message),
       sendLeader: () => undefined,
-      room: { fullFor: () => undefined, mayGetRoom: () => false },
+      room,
       map: {
         ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },
         ...{ quotas: new Map(), stampMs: 0 as StampMs },

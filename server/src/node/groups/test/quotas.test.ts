@@ -3,8 +3,8 @@ import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { defaultSpace } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
-import type { PartitionId } from '../../../base/ids.ts';
-import type { MapOutcome } from '../../../schema/gen/coordination.ts';
+import { idIn, type PartitionId } from '../../../base/ids.ts';
+import type { Change, MapOutcome } from '../../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import { Quotas, type QuotasOptions } from '../quotas.ts';
 
@@ -89,6 +89,7 @@ test('each completed claim needs room for its own results, and none is too fast 
   const quotas = new Quotas(options as unknown as QuotasOptions);
   const refusalOf = (...results: readonly number[]): string | undefined => {
     const claims = results.map((count) => ({
+      tuple: 7,
       settlement: { kind: 'complete', tuples: Array(count).fill({ bytes: [0] }), parcels: [] },
     }));
     const change = { kind: 'settle', space: defaultSpace, claims };
@@ -120,4 +121,26 @@ test('completed work that keeps its tuple needs room for each result [10.10]', (
   };
   t.is(refusalOf(), undefined);
   t.is(refusalOf({ claims: [{ tuple: 7, revision: 1 }] }), 'SPACE_FULL');
+});
+
+test('a transaction that adds no tuple, and a save, fit into a space that is full and too fast [10.10]', (t) => {
+  const cluster = {
+    quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2, writeRateMax: 1 }]]),
+    spaceById: () => ({ id: defaultSpace, name: 'default' }),
+  };
+  const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
+  const quotas = new Quotas(options as unknown as QuotasOptions);
+  quotas.heard(p1, [{ space: defaultSpace, tuples: 4, bytes: 0, writes: 100 }]);
+  const refusalOf = (change: object): string | undefined =>
+    quotas.refusalOf({ space: defaultSpace, ...change } as Change, 9)?.reason;
+  const transaction = (...joined: readonly number[]): object => {
+    const settlement = { kind: 'complete', tuples: Array(2).fill({ bytes: [0] }), parcels: [] };
+    const claims = joined.map((tuple) => ({ tuple, revision: 1 }));
+    return { kind: 'settle', claims: [{ tuple: idIn(p1, 1), settlement, joined: { claims } }] };
+  };
+  t.is(refusalOf(transaction(idIn(p1, 2))), undefined);
+  t.is(refusalOf(transaction(idIn(p1, 1))), 'SPACE_FULL', 'a claim counts once');
+  t.is(refusalOf(transaction(idIn(p2, 2))), 'SPACE_FULL', 'that claim may not exist');
+  t.is(refusalOf({ kind: 'replace', target: { kind: 'claim' }, bytes: [0] }), undefined);
+  t.is(refusalOf({ kind: 'replace', target: { kind: 'version' }, bytes: [0] }), 'WRITE_RATE');
 });
