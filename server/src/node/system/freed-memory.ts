@@ -39,6 +39,10 @@ const limitLookMs = 50;
 const nearLimitShare = 0.9;
 /** There, garbage can use this share of the limit. V8 alone lets 64 MB of dead buffers pile up. */
 const garbageShare = 1 / 16;
+/** But at least this many bytes, or a small node would spend its time on collections. */
+const garbageBytesMin = 16 * 1_024 * 1_024;
+/** Like `collectedHeapBytesMax`, for a node that may be busy. */
+const quickHeapBytesMax = 96 * 1_024 * 1_024;
 /** V8's young generation stops growing at this share of the limit. It can reach 128 MiB otherwise. */
 const youngShare = 1 / 16;
 
@@ -51,7 +55,8 @@ interface ProcessMemory {
   residentBytes(): number;
   /** CPU time since the last call, as a share of the time that has passed. */
   busyShare(): number;
-  release(): void;
+  /** `isQuick`: does not compact the heap, so that calls wait less. */
+  release(isQuick: boolean): void;
 }
 
 /**
@@ -78,7 +83,7 @@ export class FreedMemory {
     if (this.#freedBytes(dataBytes) >= this.#freedBytesMin()) this.#releases = releasesInRow;
     else if (!isIdle || this.#releases === 0) return;
     this.#releases -= 1;
-    this.#release(dataBytes);
+    this.#release(dataBytes, false);
   }
 
   /**
@@ -87,7 +92,8 @@ export class FreedMemory {
    */
   keepWithin(bytesMax: number, dataBytes: number, othersBytes = 0): void {
     if (this.#process.residentBytes() + othersBytes < nearLimitShare * bytesMax) return;
-    if (this.#freedBytes(dataBytes) >= garbageShare * bytesMax) this.#release(dataBytes);
+    const garbageBytes = Math.max(garbageBytesMin, garbageShare * bytesMax);
+    if (this.#freedBytes(dataBytes) >= garbageBytes) this.#release(dataBytes, true);
   }
 
   #freedBytes(dataBytes: number): number {
@@ -96,8 +102,8 @@ export class FreedMemory {
     return otherBytes - this.#otherBytes;
   }
 
-  #release(dataBytes: number): void {
-    this.#process.release();
+  #release(dataBytes: number, isQuick: boolean): void {
+    this.#process.release(isQuick);
     this.#otherBytes = this.#process.residentBytes() - dataBytes;
   }
 
@@ -140,7 +146,7 @@ function youngLimiter(bytesMax: number): () => void {
 function thisProcess(): ProcessMemory {
   let lastMs = performance.now();
   let lastCpu = process.cpuUsage();
-  let tools: { readonly collect: () => void; readonly trim: () => void } | undefined;
+  let tools: { readonly collect: Collect; readonly trim: () => void } | undefined;
   return {
     residentBytes: () => process.memoryUsage.rss(),
     busyShare: () => {
@@ -152,21 +158,24 @@ function thisProcess(): ProcessMemory {
       lastCpu = process.cpuUsage();
       return share;
     },
-    release: () => {
+    release: (isQuick) => {
       tools ??= { collect: garbageCollector(), trim: heapTrimmer() };
-      if (getHeapStatistics().used_heap_size <= collectedHeapBytesMax) tools.collect();
+      const heapBytesMax = isQuick ? quickHeapBytesMax : collectedHeapBytesMax;
+      if (getHeapStatistics().used_heap_size <= heapBytesMax) tools.collect(!isQuick);
       tools.trim();
     },
   };
 }
 
-/** V8's `gc`, which only exists in contexts created after the flag is set. Compacts the heap, too. */
-function garbageCollector(): () => void {
+type Collect = (compacts: boolean) => void;
+
+/** V8's `gc`, which only exists in contexts created after the flag is set. */
+function garbageCollector(): Collect {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
-  return () => {
+  return (compacts) => {
     // Without this, V8 keeps most pages of which only a small part is still in use.
-    setFlagsFromString('--compact-on-every-full-gc');
+    if (compacts) setFlagsFromString('--compact-on-every-full-gc');
     collect();
     setFlagsFromString('--no-compact-on-every-full-gc');
   };
