@@ -139,6 +139,9 @@ export function refusalOfGrowth(
   replaced: readonly Row[],
 ): RequestRefusal | undefined {
   const { ports, space } = context;
+  // The results of lost claims are not written, and their worker must not wait for room.
+  const isLost = change.kind === 'settle' && !change.claims.some((each) => space.isClaimed(each));
+  if (isLost && Number.isFinite(ports.usedReserveBytes())) return undefined;
   const replacedBytes = replaced.reduce((sum, row) => sum + space.tuples.rows.size(row), 0);
   return lackOfRoomFor(context, change, replaced) ?? ports.overQuota(change, replacedBytes);
 }

@@ -453,6 +453,7 @@ test('on a full node, results and steps fit into a reserve, and those that add n
   t.is(settle(group, second, complete(...[1, 2, 3, 4].map((n) => newTuple('mail', n)))), 'silent');
   t.like(group.take('refused'), [{ reason: 'MEMORY_FULL' }, { reason: 'MEMORY_FULL' }]);
   t.is(settle(group, second, complete(newTuple('out', text))), undefined);
+  t.is(settle(group, second, larger), 'CLAIM_LOST');
   // The rest of the log is for takes.
   group.usedReserveBytes = Number.POSITIVE_INFINITY;
   const third = next(3);
