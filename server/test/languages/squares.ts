@@ -64,7 +64,8 @@ export async function checkFullSpace(
   const space = client.space('default');
   for (let n = 2; n <= 10; n += 1) await space.write(['square', n]);
   await client.admin.setSpaceQuotas('default', { maxBytes: 20 });
-  const worker = await Example.run(t, commandFor(url));
+  // The warning goes to stderr.
+  const worker = await Example.run(t, ['sh', '-c', 'exec "$@" 2>&1', 'sh', ...commandFor(url)]);
   await worker.printed(/wait for room/);
   await client.admin.setSpaceQuotas('default', { maxBytes: 0 });
   await space.takeMany(['squared', m.int, m.int], { min: 9 });

@@ -36,7 +36,7 @@ const limitLookMs = 50;
  * Garbage is collected above this share of the limit. So that happens before the node rejects writes
  * because of it.
  */
-const nearLimitShare = 0.9;
+const nearLimitShare = 0.8;
 /** There, garbage can use this share of the limit. V8 alone lets 64 MB of dead buffers pile up. */
 const garbageShare = 1 / 16;
 /** But at least this many bytes, or a small node would spend its time on collections. */
