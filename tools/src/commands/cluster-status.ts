@@ -162,8 +162,10 @@ export function hintsOf(cluster: ClusterDescription): readonly string[] {
   ];
 }
 
-/** `problemsOf` already reports these alarms. */
-const reported = ['QUORUM_LOST', 'DISK_FULL', 'MEMORY_FULL'];
+/** Whether `problemsOf` reports an alarm. That of a full node lasts longer than it rejects writes. */
+function isReported({ nodes }: Unit, kind: string): boolean {
+  return kind === 'QUORUM_LOST' || nodes.some(({ writesRefused }) => writesRefused === kind);
+}
 
 /**
  * The alarms of all nodes, such as a disk that is nearly full. Each kind appears once for a machine,
@@ -173,7 +175,7 @@ export function alarmsOf({ nodes }: ClusterDescription): readonly Advice[] {
   const byMessage = new Map<string, { readonly fix: string; readonly having: ClusterNode[] }>();
   for (const unit of byMachine(presentNodes({ nodes })))
     for (const { kind, message, fix } of summaryOf(unit).alarms) {
-      if (reported.includes(kind)) continue;
+      if (isReported(unit, kind)) continue;
       const alarm = byMessage.get(message) ?? { fix, having: [] };
       alarm.having.push(...unit.nodes.filter((node) => hasAlarm(node, kind)));
       byMessage.set(message, alarm);

@@ -1,7 +1,7 @@
-/** Returns the memory of removed tuples and events to the system. */
+/** Returns unused memory to the system, and keeps garbage within the memory limit. */
 import { createRequire } from 'node:module';
 import { performance } from 'node:perf_hooks';
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 
 /** An idle node returns memory to the system if at least this many bytes are free. */
@@ -30,6 +30,22 @@ const freedBytesMinBusy = 512 * 1_024 * 1_024;
  */
 const collectedHeapBytesMax = 256 * 1_024 * 1_024;
 
+/** How often a node compares its resident memory with its limit, in ms. */
+const limitLookMs = 50;
+/**
+ * Garbage is collected above this share of the limit. So that happens before the node rejects writes
+ * because of it.
+ */
+const nearLimitShare = 0.8;
+/** There, garbage can use this share of the limit. V8 alone lets 64 MB of dead buffers pile up. */
+const garbageShare = 1 / 16;
+/** But at least this many bytes, or a small node would spend its time on collections. */
+const garbageBytesMin = 16 * 1_024 * 1_024;
+/** Like `collectedHeapBytesMax`, for a node that may be busy. */
+const quickHeapBytesMax = 96 * 1_024 * 1_024;
+/** V8's young generation stops growing at this share of the limit. It can reach 128 MiB otherwise. */
+const youngShare = 1 / 16;
+
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
 
@@ -39,7 +55,8 @@ interface ProcessMemory {
   residentBytes(): number;
   /** CPU time since the last call, as a share of the time that has passed. */
   busyShare(): number;
-  release(): void;
+  /** `isQuick`: does not compact the heap, so that calls wait less. */
+  release(isQuick: boolean): void;
 }
 
 /**
@@ -63,13 +80,30 @@ export class FreedMemory {
   look(dataBytes: number): void {
     const isIdle = this.#process.busyShare() <= idleShareMax;
     this.#idleLooks = isIdle ? this.#idleLooks + 1 : 0;
-    const otherBytes = this.#process.residentBytes() - dataBytes;
-    this.#otherBytes = Math.min(this.#otherBytes, otherBytes);
-    const freedBytes = otherBytes - this.#otherBytes;
-    if (freedBytes >= this.#freedBytesMin()) this.#releases = releasesInRow;
+    if (this.#freedBytes(dataBytes) >= this.#freedBytesMin()) this.#releases = releasesInRow;
     else if (!isIdle || this.#releases === 0) return;
     this.#releases -= 1;
-    this.#process.release();
+    this.#release(dataBytes, false);
+  }
+
+  /**
+   * Call this every `limitLookMs`. Releases memory near the limit, however busy the process is.
+   * `othersBytes` is what the other processes of the server use of the same limit.
+   */
+  keepWithin(bytesMax: number, dataBytes: number, othersBytes = 0): void {
+    if (this.#process.residentBytes() + othersBytes < nearLimitShare * bytesMax) return;
+    const garbageBytes = Math.max(garbageBytesMin, garbageShare * bytesMax);
+    if (this.#freedBytes(dataBytes) >= garbageBytes) this.#release(dataBytes, true);
+  }
+
+  #freedBytes(dataBytes: number): number {
+    const otherBytes = this.#process.residentBytes() - dataBytes;
+    this.#otherBytes = Math.min(this.#otherBytes, otherBytes);
+    return otherBytes - this.#otherBytes;
+  }
+
+  #release(dataBytes: number, isQuick: boolean): void {
+    this.#process.release(isQuick);
     this.#otherBytes = this.#process.residentBytes() - dataBytes;
   }
 
@@ -79,16 +113,40 @@ export class FreedMemory {
   }
 }
 
-/** Releases unused memory of the process regularly, until it ends. */
-export function releaseFreedMemory(node: { readonly dataBytes: number }): void {
+/** Releases unused memory of the process regularly, until it ends. Call it before data is loaded. */
+export function releaseFreedMemory(
+  bytesMax: number,
+  dataBytes: () => number,
+  othersBytes?: () => number,
+): void {
   const memory = new FreedMemory(thisProcess());
-  setInterval(() => memory.look(node.dataBytes), freedMemoryLookMs).unref();
+  const limitYoung = youngLimiter(youngShare * bytesMax);
+  limitYoung();
+  setInterval(() => memory.look(dataBytes()), freedMemoryLookMs).unref();
+  setInterval(() => {
+    limitYoung();
+    memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
+  }, limitLookMs).unref();
+}
+
+/**
+ * Returns a function that lets the young generation grow only while it is smaller than `bytesMax`.
+ * V8 reads `--max-semi-space-size` only when the process starts, but this factor each time.
+ */
+function youngLimiter(bytesMax: number): () => void {
+  let factor = 2;
+  return () => {
+    const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+    const wanted = (young?.space_size ?? 0) < bytesMax ? 2 : 1;
+    if (wanted !== factor) setFlagsFromString(`--semi-space-growth-factor=${wanted}`);
+    factor = wanted;
+  };
 }
 
 function thisProcess(): ProcessMemory {
   let lastMs = performance.now();
   let lastCpu = process.cpuUsage();
-  let tools: { readonly collect: () => void; readonly trim: () => void } | undefined;
+  let tools: { readonly collect: Collect; readonly trim: () => void } | undefined;
   return {
     residentBytes: () => process.memoryUsage.rss(),
     busyShare: () => {
@@ -100,21 +158,24 @@ function thisProcess(): ProcessMemory {
       lastCpu = process.cpuUsage();
       return share;
     },
-    release: () => {
+    release: (isQuick) => {
       tools ??= { collect: garbageCollector(), trim: heapTrimmer() };
-      if (getHeapStatistics().used_heap_size <= collectedHeapBytesMax) tools.collect();
+      const heapBytesMax = isQuick ? quickHeapBytesMax : collectedHeapBytesMax;
+      if (getHeapStatistics().used_heap_size <= heapBytesMax) tools.collect(!isQuick);
       tools.trim();
     },
   };
 }
 
-/** V8's `gc`, which only exists in contexts created after the flag is set. Compacts the heap, too. */
-function garbageCollector(): () => void {
+type Collect = (compacts: boolean) => void;
+
+/** V8's `gc`, which only exists in contexts created after the flag is set. */
+function garbageCollector(): Collect {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
-  return () => {
+  return (compacts) => {
     // Without this, V8 keeps most pages of which only a small part is still in use.
-    setFlagsFromString('--compact-on-every-full-gc');
+    if (compacts) setFlagsFromString('--compact-on-every-full-gc');
     collect();
     setFlagsFromString('--no-compact-on-every-full-gc');
   };

@@ -77,6 +77,16 @@ test('if a leader answers too late, the status does not claim that there is none
   t.regex(notCounted(described, 'tuples') ?? '', /not counted: node-1 did not answer in time/);
 });
 
+test('the alarm of a full node is shown once, also while it accepts writes for a moment', (t) => {
+  const alarms = [{ kind: 'MEMORY_FULL', message: 'the memory is full', fix: 'take tuples' }];
+  const listed = (writesRefused: string): readonly string[] =>
+    showCluster(cluster({ 2: { alarms, writesRefused } }), { all: false })
+      .split('\n')
+      .filter((line) => line.startsWith('- '));
+  t.deepEqual(listed(''), ['- node-2: the memory is full']);
+  t.deepEqual(listed('MEMORY_FULL'), ['- node-2 rejects writes: the memory is full']);
+});
+
 const lost = { reachable: false } as const;
 const silent = { active: false } as const;
 
