@@ -3,10 +3,10 @@
  * (semantics 3.11). The messages of these errors are part of the log format.
  */
 import {
-  decodeTuple,
   decodeValue,
   type ErrorReason,
   encodeTuple,
+  FieldOffsets,
   Float,
   floatOf,
   intOf,
@@ -21,29 +21,32 @@ type Increment = { readonly bytes: Uint8Array } | RequestRefusal;
 
 const intMin = -(2n ** 63n);
 const intMax = 2n ** 63n - 1n;
-/** `withField` checks the size, because the message of the error must not depend on the encoder. */
-const anySize = { tupleBytesMax: Number.POSITIVE_INFINITY };
+/** Maximum encoded size of an int or float value, in bytes. */
+export const numberBytesMax = 16;
+const offsets = new FieldOffsets();
 
 /**
  * Adds `delta`, an encoded value, to a field (semantics 3.11). To an int, only an int can be added.
  * The sum is exact and must fit into 64 bits. To a float, an int or a float can be added.
  */
 export function incremented(tuple: Uint8Array, field: number, delta: Uint8Array): Increment {
-  const fields = [...decodeTuple(tuple, anySize)];
-  const old = fields[field];
-  if (old === undefined) {
+  const { arity } = offsets.scan(tuple);
+  if (field >= arity) {
     return refused(
       'FIELD_NOT_NUMERIC',
-      `the tuple has ${fields.length} fields, but none at position ${field}`,
+      `the tuple has ${arity} fields, but none at position ${field}`,
     );
   }
+  // Only this field is decoded. A megabyte of small values in others would take more than 100 ms.
+  const encoded = tuple.subarray(offsets.start(field), offsets.end(field));
+  const old = encoded.length > numberBytesMax ? null : decodeValue(encoded);
   const by = decodeValue(delta);
   const from = numberOf(old);
   const step = numberOf(by);
   if (from === undefined)
     return refused('FIELD_NOT_NUMERIC', `field ${field} must be an int or a float`);
   if (step === undefined) return refused('FIELD_NOT_NUMERIC', 'delta must be an int or a float');
-  if (isFloat(old)) return withField(fields, field, floatOf(Number(from) + Number(step)));
+  if (isFloat(old)) return withField(tuple, field, floatOf(Number(from) + Number(step)));
   if (isFloat(by)) {
     return refused('FIELD_NOT_NUMERIC', `field ${field} is an int, but the delta is a float`);
   }
@@ -51,12 +54,18 @@ export function incremented(tuple: Uint8Array, field: number, delta: Uint8Array)
   if (sum < intMin || sum > intMax) {
     return refused('INCREMENT_OVERFLOW', `the result in field ${field} would exceed a 64-bit int`);
   }
-  return withField(fields, field, intOf(sum));
+  return withField(tuple, field, intOf(sum));
 }
 
-function withField(fields: Value[], field: number, value: Value): Increment {
-  fields[field] = value;
-  const bytes = encodeTuple(fields, anySize);
+/** An encoded tuple is the sequence of its encoded fields. `offsets` must have those of this one. */
+function withField(tuple: Uint8Array, field: number, value: Value): Increment {
+  const before = tuple.subarray(0, field === 0 ? 0 : offsets.end(field - 1));
+  const changed = encodeTuple([value]);
+  const after = tuple.subarray(offsets.end(field));
+  const bytes = new Uint8Array(before.length + changed.length + after.length);
+  bytes.set(before);
+  bytes.set(changed, before.length);
+  bytes.set(after, before.length + changed.length);
   // The encoded int can grow by up to nine bytes. Above the general limit, readers would reject the tuple,
   // whatever its space allows.
   const { tupleBytesMax } = limits;

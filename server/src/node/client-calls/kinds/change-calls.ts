@@ -13,6 +13,7 @@ import {
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { type CallId, type PartitionId, partitionOf, type TupleId } from '../../../base/ids.ts';
+import { numberBytesMax } from '../../../core/partition/increment.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { NewTuple, Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
@@ -35,8 +36,6 @@ import { MutationCall } from './mutation.ts';
 import { SplitWriteCall } from './split-write.ts';
 
 const { messageBytesMax } = limits;
-/** Maximum encoded size of an int or float value, in bytes. */
-const numberBytesMax = 16;
 const offsets = new FieldOffsets();
 
 type ChangeRequest =
