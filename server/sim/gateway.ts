@@ -84,7 +84,13 @@ export class SimGateway {
       exchange.start();
       return stream.events;
     });
+    const unsent = new UnsentBytes({
+      perConnectionMax: Infinity,
+      perUserMax: Infinity,
+      max: Infinity,
+    });
     const notify = notifyHandler({
+      unsent,
       spaces: router.spaces,
       histories,
       clock,
@@ -101,7 +107,6 @@ export class SimGateway {
     const notifies = listen('/notify', (call) =>
       notify(call as unknown as Parameters<typeof notify>[0]),
     );
-    const unsent = new UnsentBytes({ perConnectionMax: Infinity, max: Infinity });
     const ports = { router, failed: onBug, unsent };
     const calls = openUnaryDoor(ports, listen, options.givings);
     this.#unlisten = [exchanges, notifies, ...calls];

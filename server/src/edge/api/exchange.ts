@@ -22,6 +22,12 @@ import {
   replyOverheadBytes,
   tupleBytesOf,
 } from './limits/reply-budget.ts';
+import {
+  type Receiver,
+  receiverOf,
+  replyDropped,
+  type UnsentBytes,
+} from './limits/unsent-bytes.ts';
 import { failureOf, grpcErrorOf, isRefusal, statusOf } from './status.ts';
 import type { TopologyFeed } from './topology.ts';
 
@@ -44,6 +50,8 @@ export interface ExchangePorts {
   readonly router: Router;
   /** Undefined if clients have no limits. */
   readonly clients?: ClientLimits;
+  /** Counts the replies that wait for users. Undefined if users have no limit. */
+  readonly unsent?: UnsentBytes;
   /** Sends cluster topology to the streams that ask for it. */
   readonly topology: Pick<TopologyFeed, 'message' | 'follow'>;
   readonly clock: Clock;
@@ -197,6 +205,15 @@ export class Exchange {
     return this.#replyBytes;
   }
 
+  /** Undefined unless the client is a user with limits. The stream knows this before its first message. */
+  get #unsent(): UnsentBytes | undefined {
+    return this.#stream.caller?.owner === undefined ? undefined : this.#ports.unsent;
+  }
+
+  get #receiver(): Receiver {
+    return receiverOf(this.#stream.caller, this.#peer);
+  }
+
   #guard(run: () => void): void {
     if (this.#gone) return;
     try {
@@ -243,12 +260,18 @@ export class Exchange {
    * Whether a call can start now. If not, and no event will change that, schedules another attempt.
    */
   #mayBegin(call: RouterCall): boolean {
-    if (this.#replyBytes > this.#ports.limits.replyBytesPause) return false;
+    if (this.#mustRead) return false;
     if (repliesTuples(call) && !this.#budget.hasRoom)
       this.#lookLater(parkMs, () => this.#budget.park(this.#ports.clock.monotonicMs()));
     else if (this.#pressure.holds) this.#lookLater(holdLookMs);
     else return true;
     return false;
+  }
+
+  /** Whether the client must read replies before more calls start. */
+  get #mustRead(): boolean {
+    if (this.#replyBytes > this.#ports.limits.replyBytesPause) return true;
+    return this.#replyBytes > 0 && this.#unsent?.isFull(this.#receiver) === true;
   }
 
   /** Starts queued calls in order while their replies fit into memory. */
@@ -355,6 +378,12 @@ export class Exchange {
 
   #answered(callId: number, kind: RouterCall['kind'], answer: Success, tupleBytes: number): void {
     const delivery = answer.kind === 'found' ? answer.delivery : undefined;
+    const refusal = this.#unsent?.refusal(this.#receiver, tupleBytes);
+    if (refusal !== undefined) {
+      delivery?.lost();
+      this.#reply(callId, statusReply(replyDropped(refusal)));
+      return;
+    }
     // The connection is slow, so the reply stays in memory and needs its own copy of the tuples.
     const isBehind = this.#writing.length >= writesMax;
     let response: contract.ReplyResponseInit;
@@ -382,12 +411,17 @@ export class Exchange {
     }
     const bytes = replyOverheadBytes + tupleBytes;
     this.#replies.push({ callId, response, bytes, delivery });
-    this.#replyBytes += bytes;
+    this.#countReplies(bytes);
     if (this.#replyBytes > this.#ports.limits.replyBytesMax) {
       this.#fail(slowConsumer);
       return;
     }
     this.#flushLater();
+  }
+
+  #countReplies(bytes: number): void {
+    this.#replyBytes += bytes;
+    this.#unsent?.add(this.#receiver, bytes);
   }
 
   #flushLater(): void {
@@ -442,7 +476,7 @@ export class Exchange {
     const at = this.#writing.indexOf(batch);
     if (at < 0) return;
     this.#writing.splice(at, 1);
-    this.#replyBytes -= batch.bytes;
+    this.#countReplies(-batch.bytes);
     for (const delivery of batch.deliveries) {
       if (taken) delivery.delivered();
       else delivery.lost();
@@ -453,7 +487,7 @@ export class Exchange {
   /** Stops reading while calls are queued or too many replies wait. */
   #pauseOrResume(): void {
     if (this.#halfClosed || this.#gone) return;
-    const waits = this.#queue.size > 0 || this.#replyBytes > this.#ports.limits.replyBytesPause;
+    const waits = this.#queue.size > 0 || this.#mustRead;
     if (waits) this.#stream.pause();
     else if (this.#stream.isPaused()) this.#stream.resume();
   }
@@ -494,7 +528,7 @@ export class Exchange {
     this.#replies = [];
     for (const { deliveries } of this.#writing) for (const each of deliveries) each.lost();
     this.#writing.length = 0;
-    this.#replyBytes = 0;
+    this.#countReplies(-this.#replyBytes);
   }
 }
 

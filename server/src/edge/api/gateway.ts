@@ -74,6 +74,11 @@ const unaryReplyBytesMax = 64 * 1_024 * 1_024;
  */
 const unaryReplyBytesTotalMax = 1_024 * 1_024 * 1_024;
 /**
+ * Maximum size of the replies and events that wait for one user on all connections, in bytes. Above this,
+ * replies with tuples are rejected, and notify streams pause.
+ */
+const userReplyBytesMax = 32 * 1_024 * 1_024;
+/**
  * Maximum size of the replies in a message of an Exchange, in bytes. A larger reply is sent alone.
  */
 const replyMessageBytes = 1_024 * 1_024;
@@ -84,6 +89,8 @@ export interface GatewayLimits extends ExchangeLimits, ClientBounds {
   readonly connectionsMax: number;
   /** Maximum size of unary replies with tuples that wait for a slow connection, in bytes. */
   readonly unaryReplyBytesMax: number;
+  /** Maximum size of the replies and events that wait for a user, in bytes. */
+  readonly userReplyBytesMax: number;
 }
 
 export interface GatewayOptions {
@@ -160,7 +167,12 @@ export class Gateway {
           `${full}; close idle clients, share one client in each process, or add nodes`,
         ),
     });
-    const shared = { router, clients, topology, streams, meters };
+    const unsent = new UnsentBytes({
+      perConnectionMax: bounds.unaryReplyBytesMax,
+      perUserMax: bounds.userReplyBytesMax,
+      max: unaryReplyBytesTotalMax,
+    });
+    const shared = { router, clients, topology, streams, meters, unsent };
     // Streams use the real clock, so that connections make progress even if a test stops the node's
     // clock.
     const exchange = { ...shared, clock: hostClock, failed, limits: bounds, soon: afterTurn };
@@ -193,10 +205,6 @@ export class Gateway {
       ...keepalive,
     });
     limitResets(this.#server);
-    const unsent = new UnsentBytes({
-      perConnectionMax: bounds.unaryReplyBytesMax,
-      max: unaryReplyBytesTotalMax,
-    });
     this.#addAll(options, { clients, unsent });
     this.#health = new HealthImplementation({});
     this.#isHealthy(options.hasLostQuorum?.() !== true);
@@ -345,6 +353,7 @@ export class Gateway {
       notify: {
         spaces: router.spaces,
         histories: options.histories,
+        unsent: limits.unsent,
         clock,
         failed,
         streams: this.#notifications,
@@ -410,4 +419,5 @@ const defaultLimits: GatewayLimits = {
   replyBytesMax,
   replyMessageBytes,
   unaryReplyBytesMax,
+  userReplyBytesMax,
 };

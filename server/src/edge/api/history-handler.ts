@@ -10,7 +10,7 @@ import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
 import { RefusedError, receivedBytes, refuse, spaceOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
 import { callerOf } from './gate.ts';
-import type { UnsentBytes } from './limits/unsent-bytes.ts';
+import { receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
 
 /** How many pages a node searches at the same time, and how many of them for one user or host. */
@@ -73,7 +73,7 @@ export function historyHandler(ports: HistoryPorts): (stream: Stream) => void {
       completeSince: instant(page.sinceMs),
       isCut: page.isCut,
     });
-    const unread = ports.unsent.refusal(peer, reply.length);
+    const unread = ports.unsent.refusal(receiverOf(caller, peer), reply.length);
     if (unread !== undefined) throw new RefusedError(unread);
     return reply;
   };
@@ -97,12 +97,13 @@ const busy: Failure = {
 
 function send(stream: Stream, peer: string, reply: Uint8Array, unsent: UnsentBytes): void {
   if (stream.cancelled) return;
+  const receiver = receiverOf(callerOf(stream.metadata), peer);
   let isCounted = true;
   const sent = (): void => {
-    if (isCounted) unsent.remove(peer, reply.length);
+    if (isCounted) unsent.remove(receiver, reply.length);
     isCounted = false;
   };
-  unsent.add(peer, reply.length);
+  unsent.add(receiver, reply.length);
   stream.on('cancelled', sent).on('close', sent);
   stream.write(Buffer.from(reply.buffer, reply.byteOffset, reply.length), sent);
   stream.end();

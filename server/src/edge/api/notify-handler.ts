@@ -20,16 +20,20 @@ import { receivedBytes, spaceOf, statesOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
 import { callerOf } from './gate.ts';
 import { Slices } from './limits/slices.ts';
+import { type Receiver, receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import type { SendAway } from './lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
 
 /** Minimum pause before a stream checks again whether a heartbeat is due, in ms. */
 const heartbeatLookMs = 100;
+/** How often a stream checks whether its user has room for events again, in ms. */
+const fullLookMs = 100;
 
 /** What notify streams use of their gateway. */
 export interface NotifyPorts {
   readonly spaces: SpaceDirectory;
   readonly histories: Histories;
+  readonly unsent: UnsentBytes;
   readonly clock: Clock;
   /** The open streams. They are ended if the node loses quorum. */
   readonly streams: Set<SendAway>;
@@ -62,7 +66,10 @@ class Subscription implements SendAway {
   readonly #ports: NotifyPorts;
   readonly #slices: Slices;
   readonly #stream: Stream;
+  readonly #receiver: Receiver;
   #source: NotifyStream | undefined;
+  /** Size of the present message with all its parts, in bytes. It counts towards the user's limit. */
+  #messageBytes = 0;
   /** The unsent parts of a message that had to be split because it was too large. */
   #unsent: Buffer[] = [];
   /** Whether the stream ends after these. */
@@ -77,6 +84,7 @@ class Subscription implements SendAway {
     this.#ports = ports;
     this.#slices = slices;
     this.#stream = stream;
+    this.#receiver = receiverOf(callerOf(stream.metadata), stream.getPeer());
   }
 
   sendAway(): boolean {
@@ -150,9 +158,15 @@ class Subscription implements SendAway {
       this.#write(rest);
       return;
     }
+    this.#hold(0);
     if (this.#isLast) {
       this.#end();
       this.#stream.end();
+      return;
+    }
+    // The events stay in the history, where all streams share them.
+    if (this.#ports.unsent.isFull(this.#receiver)) {
+      this.#wakeIn(fullLookMs);
       return;
     }
     const message = this.#source.next();
@@ -165,10 +179,18 @@ class Subscription implements SendAway {
       this.#fail(grpcErrorOf(message));
       return;
     }
-    const [first, ...more] = encodeMessage(message);
+    const parts = encodeMessage(message);
+    this.#hold(parts.reduce((bytes, { length }) => bytes + length, 0));
+    const [first, ...more] = parts;
     this.#unsent = more;
     this.#isLast = message.synced === 'end';
     this.#write(present(first, 'a message must have content'));
+  }
+
+  #hold(messageBytes: number): void {
+    if (this.#receiver.user === undefined) return;
+    this.#ports.unsent.add(this.#receiver, messageBytes - this.#messageBytes);
+    this.#messageBytes = messageBytes;
   }
 
   #write(bytes: Buffer): void {
@@ -183,7 +205,12 @@ class Subscription implements SendAway {
     if (this.#timer !== undefined || this.#source === undefined) return;
     const delayMs = this.#source.cursorDueMs - this.#ports.clock.monotonicMs();
     // If the heartbeat is overdue, a part of a revision has not arrived yet. Do not retry at once.
-    this.#timer = this.#ports.clock.after(Math.max(heartbeatLookMs, delayMs), () => {
+    this.#wakeIn(Math.max(heartbeatLookMs, delayMs));
+  }
+
+  #wakeIn(delayMs: number): void {
+    this.#timer?.();
+    this.#timer = this.#ports.clock.after(delayMs, () => {
       this.#timer = undefined;
       // Heartbeats of thousands of streams may be due together, so read in a later turn.
       this.#wake();
@@ -215,6 +242,7 @@ class Subscription implements SendAway {
   #end(): void {
     if (this.#gone) return;
     this.#gone = true;
+    this.#hold(0);
     this.#ports.streams.delete(this);
     this.#timer?.();
     this.#unwatch?.();

@@ -8,7 +8,7 @@ import type { RouterCall } from './decode.ts';
 import { replyOf } from './encode.ts';
 import { callerOf, clientNameIn, clientText, permittedRequestOf } from './gate.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
-import type { UnsentBytes } from './limits/unsent-bytes.ts';
+import { receiverOf, replyDropped, type UnsentBytes } from './limits/unsent-bytes.ts';
 import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
 
 /** A waiting call ends this long before its gRPC deadline, in ms (semantics 3.21). */
@@ -59,20 +59,21 @@ export function unaryHandler(
         return;
       }
       const { unsent } = ports;
-      const peer = call.getPeer();
-      // A tuple without a receipt returns to the space. After any other change, an error would hide
-      // that it has happened.
+      const receiver = receiverOf(callerOf(call.metadata), call.getPeer());
+      // A tuple without a receipt returns to the space. After any other change, an error hides that it
+      // has happened, so only the limit of a user justifies one.
+      const isUndone = reads || delivery !== undefined;
       const refusal =
-        reads || delivery !== undefined ? unsent.refusal(peer, outcome.length) : undefined;
+        isUndone || unsent.isFull(receiver) ? unsent.refusal(receiver, outcome.length) : undefined;
       if (refusal !== undefined) {
         delivery?.lost();
-        call.emit('error', grpcErrorOf(refusal));
+        call.emit('error', grpcErrorOf(isUndone ? refusal : replyDropped(refusal)));
         return;
       }
-      unsent.add(peer, outcome.length);
+      unsent.add(receiver, outcome.length);
       settle = (isTaken) => {
         settle = undefined;
-        unsent.remove(peer, outcome.length);
+        unsent.remove(receiver, outcome.length);
         if (isTaken) delivery?.delivered();
         else delivery?.lost();
       };

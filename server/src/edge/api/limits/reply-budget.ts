@@ -1,5 +1,6 @@
 /** Limits how many calls a stream runs at a time, so that their replies fit into memory. */
 import { NumberMap } from '@tuplet/proto';
+import { contentBytes } from '../../../core/partition/jobs.ts';
 import type { Answer } from '../../../node/client-calls/request.ts';
 import type { RouterCall } from '../decode.ts';
 
@@ -94,7 +95,7 @@ export function tupleBytesOf(answer: Answer): number {
   switch (answer.kind) {
     case 'found': {
       let bytes = 0;
-      for (const tuple of answer.tuples) bytes += tuple.bytes.length + replyOverheadBytes;
+      for (const tuple of answer.tuples) bytes += contentBytes(tuple) + replyOverheadBytes;
       return bytes;
     }
     case 'replaced': {

@@ -10,7 +10,7 @@ import type { Caller } from '../../access/caller.ts';
 import { RefusedError, receivedBytes, spaceOf } from '../decode.ts';
 import { callerOf } from '../gate.ts';
 import type { Slices } from '../limits/slices.ts';
-import type { UnsentBytes } from '../limits/unsent-bytes.ts';
+import { type Receiver, receiverOf, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import type { SendAway } from '../lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRefusal } from '../status.ts';
 import { type ReaderClient, readerMethods } from './reader-methods.ts';
@@ -57,14 +57,14 @@ class OpenReaderCall implements SendAway {
   readonly #asked = new Set<CallId>();
   readonly #timers = new Set<Cancel>();
   #unsentBytes = 0;
-  readonly #peer: string;
+  readonly #receiver: Receiver;
   #isOver = false;
 
   constructor(ports: ReaderPorts, stream: Stream) {
     this.#ports = ports;
     this.#stream = stream;
     this.#caller = callerOf(stream.metadata);
-    this.#peer = stream.getPeer();
+    this.#receiver = receiverOf(this.#caller, stream.getPeer());
     stream.on('cancelled', () => this.#close());
     stream.on('close', () => this.#close());
   }
@@ -160,14 +160,14 @@ class OpenReaderCall implements SendAway {
   /** Counts bytes as an unsent reply until `#sent`. Throws RefusedError if there are too many. */
   #reserve(bytes: number): void {
     const { unsent } = this.#ports;
-    const refusal = unsent.refusal(this.#peer, bytes);
+    const refusal = unsent.refusal(this.#receiver, bytes);
     if (refusal !== undefined) throw new RefusedError(refusal);
-    unsent.add(this.#peer, bytes);
+    unsent.add(this.#receiver, bytes);
     this.#unsentBytes = bytes;
   }
 
   #sent(): void {
-    if (this.#unsentBytes > 0) this.#ports.unsent.remove(this.#peer, this.#unsentBytes);
+    if (this.#unsentBytes > 0) this.#ports.unsent.remove(this.#receiver, this.#unsentBytes);
     this.#unsentBytes = 0;
   }
 

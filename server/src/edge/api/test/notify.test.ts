@@ -10,6 +10,7 @@ import { readNext } from '../../../core/partition/listing.ts';
 import { Driver, home, tuple as newTuple } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
 import type { HistoryReader } from '../../../node/notify/histories.ts';
+import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { notifyHandler } from '../notify-handler.ts';
 
 const { methods } = contract.TupleSpaceService;
@@ -220,6 +221,7 @@ function follow(t: ExecutionContext, read: HistoryReader['read']) {
     read,
   };
   const handler = notifyHandler({
+    unsent: new UnsentBytes({ perConnectionMax: 1, perUserMax: 1, max: 1 }),
     spaces: new RouterBench({ partitions: 1 }).router.spaces,
     histories: {
       clusterId: '0',

@@ -30,7 +30,7 @@ test('fetches that are answered together are spread over turns, and only as many
   const ports = {
     router: { spaces, call, abandonAll: () => undefined },
     slices: new Slices({ monotonicMs, soon: (run) => void turns.push(run) }),
-    unsent: new UnsentBytes({ perConnectionMax: 3 * record.length, max: 1e6 }),
+    unsent: new UnsentBytes({ perConnectionMax: 3 * record.length, perUserMax: 1e6, max: 1e6 }),
     streams: new Set(),
     failed: (error: unknown) => t.fail(String(error)),
   };
