@@ -101,8 +101,16 @@ export class Settler {
         else resolve();
       }
     } catch (error) {
+      const { definite, retryable, reason } = TupletError.from(error);
+      // Only the server knows how large the claimed tuples are (semantics 5.12).
+      if (reason === 'REQUEST_TOO_LARGE' && batch.length > 1) {
+        const half = Math.ceil(batch.length / 2);
+        await Promise.all(
+          [batch.slice(0, half), batch.slice(half)].map((its) => this.#settleAll(its)),
+        );
+        return;
+      }
       // If one item is invalid, the server rejects the whole request. Then send each item alone.
-      const { definite, retryable } = TupletError.from(error);
       const isRejected = definite && !retryable && batch.length > 1;
       for (const { item, resolve, reject } of batch) {
         if (isRejected) this.#settleOne(item, undefined).then(resolve, reject);

@@ -290,7 +290,7 @@ export interface SpaceQuotas {
   readonly fair: readonly FairRule[];
   /**
    * Bytes of events that each partition keeps for the named readers of the space, from 64 KiB to
-   * 1 GiB. 0: the default of 32 MiB.
+   * 1 GiB. 0: 32 MiB, or less in a space with `bytes_max` (semantics 12.6).
    */
   readonly readerBytesMax: number;
   /**
@@ -8008,6 +8008,7 @@ export interface SettleManyRequest {
   /**
    * 1 to 1,000 claims whose tuples are in the same partition. In total, they can have 1,000 results, and
    * 1,000 claims in `joined` and `returned`. If one is invalid, the server rejects the whole request.
+   * It also does so if several claims have tuples of more than 4 MiB together (semantics 5.12).
    */
   readonly items: readonly SettleItem[];
 }

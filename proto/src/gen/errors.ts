@@ -609,7 +609,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: true,
-    text: 'The session has reached a limit in one partition: 4,096 operations since its lowest open sequence number, 64 MiB of results and unacknowledged tuples, or 16,384 claims. Each unacknowledged tuple counts 512 bytes in addition to its content.',
+    text: 'The session has reached a limit in one partition: 4,096 operations since its lowest open sequence number, 64 MiB of results and unacknowledged tuples, or 16,384 claims. Each unacknowledged tuple counts 512 bytes in addition to its content. Or the space has used up its budget for the results of sessions.',
     action: 'Acknowledge received tuples, settle claims and wait for answers, then send again.',
   },
   SESSION_EXPIRED: {
@@ -676,7 +676,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: false,
-    text: 'The space has reached its quota of tuples or bytes. Writes are rejected; takes continue.',
+    text: 'The space has reached its quota of tuples or bytes, or has no room for further steps. Writes are rejected; takes continue.',
     action: 'Take tuples, or raise the quota: `tuplet space set`.',
   },
   SPACE_LIKE_NOT_FOUND: {

@@ -175,6 +175,11 @@ export const limits = {
   // Limits that only the leader checks.
 
   /**
+   * Maximum size of the stored tuples that the claims or receipts of one entry name, and of those that
+   * waiting reads get in one turn, in bytes (semantics 5.12).
+   */
+  touchedBytesMax: 4_194_304,
+  /**
    * Maximum number of waiting takes and reads in a partition. A node often has 100,000, and all of
    * them can wait in the same partition. The same limit applies separately to calls whose results
    * wait for other partitions.
@@ -317,6 +322,12 @@ export const readerTemplateBytesMax: number = 4 * kibibyte;
  * another limit. Enough for about 80,000 small events.
  */
 export const readerBytesDefault: number = 32 * mebibyte;
+
+/**
+ * From this level on, the budget of a space also limits the events of its named readers, and the steps of
+ * tuples count towards the size of an entry that returns them.
+ */
+export const budgetLevel = 17;
 
 /** The lowest level at which a space can have a history. */
 export const keepDoneLevel = 16;

@@ -273,6 +273,7 @@ export class SimGroup {
         sendLeader: (to, message) => world.betweenLeaders(to, message),
         full: () => undefined,
         mayGetRoom: () => false,
+        heldFor: () => 0,
         overQuota: () => undefined,
         map: {
           level: levels.levelMax,

@@ -28,21 +28,35 @@ import { rowBytes, work } from './work.ts';
 const fairTemplatesMax = 16;
 /** The same for all rules together. Each change of a tuple is passed to all of them. */
 const fairTemplatesTotalMax = 256;
+/** Maximum number of customers with their own queue, for all templates of a space in a partition. */
+const fairCustomersMax = 32_768;
+/** Each template can have this many, even if others have used up the limit. */
+const fairCustomersMin = 256;
+/** Approximate memory of a customer's queue, in bytes. */
+const customerBytes = 400;
 /** If there are too many templates, one that no take has used for this long makes room, in ms. */
 const fairUnusedMs = 10_000;
-/** How many new tuples a take sorts by customer before it chooses. This takes about 4 ms. */
+/**
+ * How many new tuples a take sorts by customer before it chooses. This takes about 4 ms. The templates of a
+ * rule share it, because each of them must sort all tuples.
+ */
 const fairTakeRows = 8_192;
 
 /** The rules of the cluster map with their encoded tags. */
 const compiled = new WeakMap<readonly FairRule[], readonly FairTag[]>();
 const noRules: readonly FairTag[] = [];
 
+interface RankedLine {
+  readonly line: FairLine;
+  /** The position of its alternative, or -1 for the whole template. */
+  readonly rank: number;
+}
+
 /** Keeps a `FairLine` for each template that takes use. */
 export class FairSharing implements RowObserver {
   readonly #context: LeaderContext;
   readonly #finder: Finder;
-  /** Each with the position of its alternative, or -1 for the whole template. */
-  #lines: readonly { readonly line: FairLine; readonly rank: number }[] = [];
+  #lines: readonly RankedLine[] = [];
 
   constructor(context: LeaderContext, finder: Finder) {
     this.#context = context;
@@ -71,7 +85,9 @@ export class FairSharing implements RowObserver {
       const rule = rules.find((each) => hasTag(content, each));
       if (rule !== undefined && !lines.has(rule)) {
         const line = this.#lineFor(rule, query, template, found.length);
-        line?.catchUp(Math.min(end, matching.bytes + fairTakeRows * rowBytes));
+        const rows = fairTakeRows / this.#linesOf(rule).length;
+        if (line !== undefined)
+          this.#catchUp(line, Math.min(end, matching.bytes + rows * rowBytes));
         lines.set(rule, line);
       }
       let row = lines.get(rule)?.next(isFree, end) ?? noRow;
@@ -100,9 +116,16 @@ export class FairSharing implements RowObserver {
     if (row !== noRow) this.#giveBack(row);
   }
 
+  /** The lines of a rule agree on the customer, so that it need not be hashed for each. */
   #begin(row: Row): void {
     const space = this.#context.space.tuples.rows.space(row);
-    for (const { line } of this.#lines) if (line.rule.space === space) line.begin(row);
+    let rule: FairTag | undefined;
+    let customer: number | undefined;
+    for (const { line } of this.#lines) {
+      if (line.rule.space !== space) continue;
+      customer = line.begin(row, line.rule === rule ? customer : undefined);
+      rule = line.rule;
+    }
   }
 
   #giveBack(row: Row): void {
@@ -129,7 +152,17 @@ export class FairSharing implements RowObserver {
   /** Sorts a slice of new tuples by customer. */
   goOn(): void {
     const end = matching.bytes + this.#context.limits.searchSliceRows * rowBytes;
-    for (const { line } of this.#lines) line.catchUp(end);
+    for (const { line } of this.#lines) this.#catchUp(line, end);
+  }
+
+  /** The templates of a space share one limit for customers, which its budget can lower. */
+  #catchUp(line: FairLine, end: number): void {
+    if (!line.isBehind || matching.bytes >= end) return;
+    const { space } = line.rule;
+    let left = Math.min(fairCustomersMax, this.#context.budgets.shareBytes(space) / customerBytes);
+    for (const { line: other } of this.#lines)
+      if (other !== line && other.rule.space === space) left -= other.customers;
+    line.catchUp(end, Math.max(fairCustomersMin, left));
   }
 
   /** Call it at each tick. Drops the lines of rules that have changed, and stale ones. */
@@ -177,8 +210,12 @@ export class FairSharing implements RowObserver {
     return this.#finder.oldest({ ...query, min: count + 1, max: count + 1 })?.isEnough === true;
   }
 
+  #linesOf(rule: FairTag): readonly RankedLine[] {
+    return this.#lines.filter(({ line }) => line.rule === rule);
+  }
+
   #makeRoom(rule: FairTag): boolean {
-    const own = this.#lines.filter(({ line }) => line.rule === rule);
+    const own = this.#linesOf(rule);
     if (own.length < fairTemplatesMax && this.#lines.length < fairTemplatesTotalMax) return true;
     const rivals = own.length < fairTemplatesMax ? this.#lines : own;
     const [oldest] = rivals.toSorted((one, other) => one.line.usedMs - other.line.usedMs);

@@ -1,4 +1,5 @@
 import type { TupleId } from '../../base/ids.ts';
+import { batches } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** Proposes the log entries that no call asks for, at most one of each kind at a time. */
@@ -31,7 +32,8 @@ export class Housekeeping {
     if (nextMs === Number.POSITIVE_INFINITY) return;
     const stampMs = ports.stampMs();
     if (nextMs > stampMs) return;
-    const tuples = space.expiredRows(stampMs);
+    // The limit of `expiredRows` leaves out steps, which a history copies.
+    const [tuples] = batches(space, space.expiredRows(stampMs), (tuple) => [tuple]);
     if (tuples.length === 0 && forgetMs > stampMs) return;
     this.#expire(tuples);
   }

@@ -3,6 +3,7 @@ import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import type { AskClaims, ClaimsEnded, JoinedClaim } from '../../schema/gen/coordination.ts';
 import type { ClaimKey, SettledClaim } from '../../schema/gen/log.ts';
 import type { Row } from '../partition/tuples/rows.ts';
+import { batches, endedBy } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** How often a leader looks for joined claims that it should ask about, in ms. */
@@ -130,8 +131,10 @@ export class JoinedClaims {
       else others.push(ended);
     }
     for (const [space, ended] of bySpace) {
-      const command = { kind: 'settle', operation: undefined, space, claims: ended } as const;
-      this.#context.propose(command, () => undefined);
+      for (const batch of batches(view, ended, endedBy)) {
+        const command = { kind: 'settle', operation: undefined, space, claims: batch } as const;
+        this.#context.propose(command, () => undefined);
+      }
     }
   }
 }

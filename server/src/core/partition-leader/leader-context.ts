@@ -5,6 +5,7 @@ import type { SpaceLimits } from '../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Command, RequestRefusal } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
+import { Budgets } from './budgets.ts';
 import { LimitUpdates } from './limit-updates.ts';
 import { Locks } from './locks.ts';
 import { messageBytes } from './message-bytes.ts';
@@ -40,6 +41,7 @@ export class LeaderContext {
   /** The searches of reads, takes and changes that need more than one turn. */
   readonly searches: Searches;
   readonly takeLimits: LimitUpdates = new LimitUpdates(this);
+  readonly budgets: Budgets = new Budgets(this);
   /** Tuples that have become ready or unlocked. Waiting takes may get them. */
   readonly freed: TupleId[] = [];
   /** Calls that no longer need to wait. They are decided again when the pipeline has room. */

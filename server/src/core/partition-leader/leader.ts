@@ -5,7 +5,7 @@
  */
 
 import { unreachable } from '../../base/assert.ts';
-import type { LogIndex, RouterId, SessionId, SpaceId } from '../../base/ids.ts';
+import type { LogIndex, RouterId, Sequence, SessionId, SpaceId } from '../../base/ids.ts';
 import type {
   Acknowledge,
   BetweenLeaders,
@@ -16,6 +16,7 @@ import type { Command } from '../../schema/gen/log.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { type RowObserver, totalOf } from '../partition/tuples/tuple-store.ts';
+import { batches } from './batches.ts';
 import { ClaimWatches } from './claim-watches.ts';
 import { Housekeeping } from './housekeeping.ts';
 import { JoinedClaims } from './joined-claims.ts';
@@ -231,6 +232,11 @@ export class Leader implements RowObserver {
     return this.#takes.offers > 0;
   }
 
+  /** Size of the large results that entries in flight will store for a space, in bytes. */
+  reservedFor(space: SpaceId): number {
+    return this.#context.budgets.reservedFor(space);
+  }
+
   stats(): LeaderStats {
     const ready = this.#context.matcher.stats();
     const all = this.#context.allMatcher.stats();
@@ -377,7 +383,15 @@ export class Leader implements RowObserver {
   /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */
   #acknowledge(from: RouterId, message: Acknowledge): void {
     const { call, session, floor, receipts, returned, canWait } = message;
-    const command: Command = { kind: 'receipt', session, floor, receipts, returned };
+    const parts = batches(this.#context.space, receipts, ({ tuple }) => [tuple]);
+    const last = parts.pop() ?? [];
+    const command: Command = { kind: 'receipt', session, floor, receipts: last, returned };
+    // Only the last entry raises the floor. Otherwise the tuples of later ones would return to the space.
+    for (const part of parts)
+      this.#context.propose(
+        { ...command, floor: 1 as Sequence, receipts: part, returned: [] },
+        () => undefined,
+      );
     const done = (): void => {
       this.#takes.dropReturned(session, returned);
       this.#context.answer(from, call, { kind: 'done' });

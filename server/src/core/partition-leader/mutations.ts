@@ -16,6 +16,7 @@ import { isUnstarted } from '../partition/absence.ts';
 import { earlierOf } from '../partition/apply.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow } from '../partition/tuples/rows.ts';
+import { tooMuchToSettle } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { Parcels } from './parcels.ts';
 import { refusalOfChange, tooManyDeliveries } from './refusals.ts';
@@ -60,7 +61,8 @@ export class Mutations {
    */
   begin(sent: SentChange): void {
     const { change } = sent.message;
-    const refusal = refusalOfChange(this.#context, sent.message);
+    const { budgets } = this.#context;
+    const refusal = refusalOfChange(this.#context, sent.message) ?? budgets.refusal(sent.message);
     if (refusal !== undefined) {
       this.refuse(sent, refusal);
       return;
@@ -78,7 +80,14 @@ export class Mutations {
         this.#replaces.begin(sent, change);
         return;
       case 'settle': {
-        const claims = change.claims.map((claim) => this.#withPause(claim));
+        const tooMuch = tooMuchToSettle(this.#context.space, change.claims);
+        if (tooMuch !== undefined) {
+          this.logUnchanged(sent, tooMuch);
+          return;
+        }
+        const claims = change.claims.map((claim) =>
+          budgets.withRoom(change.space, this.#withPause(claim)),
+        );
         const results = claims.flatMap(({ settlement }) =>
           settlement.kind === 'complete' ? settlement.tuples : [],
         );
@@ -105,8 +114,8 @@ export class Mutations {
 
   /** Logs that a change found nothing to do, or why it was rejected. */
   logUnchanged(sent: SentChange, refusal?: RequestRefusal): void {
-    const { operation } = sent.message;
-    this.log(sent, { kind: 'unchanged', operation, refusal });
+    const { operation, change } = sent.message;
+    this.log(sent, { kind: 'unchanged', operation, refusal, space: change.space });
   }
 
   /** Answers a change whose entry was applied. If the entry had no effect, tries again. */

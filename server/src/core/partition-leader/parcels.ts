@@ -2,6 +2,7 @@ import type { PartitionId } from '../../base/ids.ts';
 import type { Deliver, Delivered } from '../../schema/gen/coordination.ts';
 import type { Parcel } from '../../schema/gen/log.ts';
 import type { ParcelPlace } from '../../schema/gen/results.ts';
+import { batches } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
 import { askAgainMs } from './sessions.ts';
 import type { Takes } from './takes.ts';
@@ -70,7 +71,11 @@ export class Parcels {
     const { space, ports } = this.#context;
     const received = space.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
-    const fresh = parcels.filter(({ number }) => number > writing);
+    const unwritten = parcels.filter(({ number }) => number > writing);
+    // The sender does not know the size of the tuples whose claims end here. It sends the rest again.
+    const [fresh] = batches(space, unwritten, ({ completed, returned }) =>
+      [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple),
+    );
     if (fresh.length === 0) {
       if (writing === received) this.#confirm(from);
       return;

@@ -47,6 +47,8 @@ export interface LeaderPorts {
    * `replacedBytes` is the size of the tuples that it replaces.
    */
   overQuota(change: Change, replacedBytes: number): RequestRefusal | undefined;
+  /** The memory of this node that counts towards the budget of a space, in bytes. */
+  heldFor(space: SpaceId): number;
   readonly map: MapFacts;
   /**
    * Whether the partition can propose more entries. Calls that continue after a wait check this.

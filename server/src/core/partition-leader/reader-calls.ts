@@ -1,6 +1,11 @@
 import { unreachable } from '../../base/assert.ts';
 import type { RouterId, SpaceId } from '../../base/ids.ts';
-import { notifyMessageBytes, readerBytesDefault, readersLevel } from '../../base/limits.ts';
+import {
+  budgetLevel,
+  notifyMessageBytes,
+  readerBytesDefault,
+  readersLevel,
+} from '../../base/limits.ts';
 import type {
   AskReader,
   FetchEvents,
@@ -55,6 +60,7 @@ export class ReaderCalls {
   /** `NamedReaders.changes` at the last look at waiting calls. */
   #seenChanges = 0;
   #seenQuotas: MapFacts['quotas'] | undefined;
+  #seenLevel = 0;
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -116,7 +122,8 @@ export class ReaderCalls {
     }
     if (view.readers.spaces.size === 0) return;
     const { quotas, level, stampMs } = ports.map;
-    if (quotas === this.#seenQuotas || level < readersLevel) return;
+    if ((quotas === this.#seenQuotas && level === this.#seenLevel) || level < readersLevel) return;
+    this.#seenLevel = level;
     this.#seenQuotas = quotas;
     for (const [space, { bytesMax, mapStampMs }] of view.readers.spaces)
       if (bytesMax !== this.#bytesMax(space) && mapStampMs <= stampMs)
@@ -235,7 +242,9 @@ export class ReaderCalls {
   }
 
   #bytesMax(space: SpaceId): number {
-    return this.#context.ports.map.quotas.get(space)?.readerBytesMax ?? readerBytesDefault;
+    const { budgets, ports } = this.#context;
+    const share = ports.map.level < budgetLevel ? readerBytesDefault : budgets.shareBytes(space);
+    return ports.map.quotas.get(space)?.readerBytesMax ?? Math.min(readerBytesDefault, share);
   }
 
   /** Answers once it is certain that no newer leader knows more. */

@@ -1,8 +1,9 @@
-import { FieldOffsets } from '@tuplet/proto';
+import { FieldOffsets, matching } from '@tuplet/proto';
 import type { CallId, RouterId, TupleId } from '../../base/ids.ts';
 import { answerTupleBytesMax } from '../../base/limits.ts';
 import type { Answer, Count, Query, Read } from '../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
+import { contentBytes } from '../partition/jobs.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -50,6 +51,8 @@ export class Reads implements RowObserver {
    */
   readonly #awake = new Set<WaitingRead>();
   readonly #offsets = new FieldOffsets();
+  /** Size of all tuples that reads have got, in bytes. Each answer is copied and encoded. */
+  #answeredBytes = 0;
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -128,6 +131,11 @@ export class Reads implements RowObserver {
   changed(row: Row): void {
     const { space } = this.#context;
     const { rows } = space.tuples;
+    // The end of a session changes all its claimed tuples in one entry.
+    if (rows.stubBytes(row) > 0) {
+      if (!this.#waiting.wantsTuple(rows.space(row))) return;
+      matching.bytes += rows.size(row);
+    }
     const bytes = space.tuples.bytesOf(row);
     let stored: StoredTuple | undefined;
     for (const waiting of this.#waiting.all(rows.space(row), bytes, this.#offsets.scan(bytes))) {
@@ -146,8 +154,9 @@ export class Reads implements RowObserver {
   /** Answers woken reads, as many as fit into a slice. One tuple can wake 100,000 reads. */
   settle(): void {
     let left = this.#context.limits.searchSliceRows;
+    const endBytes = this.#answeredBytes + this.#context.limits.touchedBytesMax;
     for (const waiting of this.#awake) {
-      if (left === 0) return;
+      if (left === 0 || this.#answeredBytes >= endBytes) return;
       left -= 1;
       this.#wake(waiting);
     }
@@ -193,6 +202,7 @@ export class Reads implements RowObserver {
       return;
     }
     this.#remove(waiting);
+    for (const tuple of tuples) this.#answeredBytes += contentBytes(tuple);
     // Some matches are missing, so the answer would look complete.
     if (isTooLarge) this.#confirmed(router, call, tooLarge);
     else this.#confirmed(router, call, isEnough ? { kind: 'found', tuples } : { kind: 'nothing' });

@@ -80,14 +80,25 @@ export class Replaces {
   }
 
   #log(sent: SentChange, change: ContentChange, row: Row): void {
-    const { locks, space } = this.#context;
-    if (this.#mutations.refusesGrowth(sent, space.tuples.rows.size(row))) return;
+    const { budgets, locks, space } = this.#context;
+    const { operation } = sent.message;
+    const oldBytes = space.tuples.rows.size(row);
+    if (this.#mutations.refusesGrowth(sent, oldBytes)) return;
+    // A session keeps the old and the new tuple as the result, however small the request is.
+    const newBytes = change.kind === 'replace' ? change.bytes.length : oldBytes;
+    const resultBytes = operation?.kind === 'session' ? oldBytes + newBytes : 0;
+    const refusal = budgets.refusal(sent.message, resultBytes);
+    if (refusal !== undefined) {
+      this.#mutations.refuse(sent, refusal);
+      return;
+    }
+    budgets.reserve(change.space, resultBytes);
     const tuple = space.tuples.idOf(row);
     const slot = space.tuples.rows.slot(row);
-    const { operation } = sent.message;
     this.#takes.countWrite(slot, 1);
     locks.enterChange(tuple, change.kind === 'replace' ? change.bytes : undefined);
     this.#context.propose({ kind: 'replace', operation, tuple, change }, (outcome) => {
+      budgets.reserve(change.space, -resultBytes);
       this.#takes.countWrite(slot, -1);
       locks.leaveChange(tuple);
       this.#mutations.settle(sent, outcome);

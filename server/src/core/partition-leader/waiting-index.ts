@@ -154,6 +154,8 @@ export class WaitingIndex<W extends Waiting> {
   readonly #skipped: (waiting: W) => void;
   /** By space, and then by the names of the fixed fields. */
   readonly #spaces = new Map<SpaceId, Map<string, Shape>>();
+  /** The last piece of work in which all calls of a space were skipped. */
+  readonly #skippedEnds = new WeakMap<Map<string, Shape>, number>();
   #count = 0;
 
   /**
@@ -235,6 +237,20 @@ export class WaitingIndex<W extends Waiting> {
       for (let place = line.head; place !== undefined; place = place.next)
         if (this.#matches(place.waiting as W, tuple, offsets)) found.add(place.waiting as W);
     return [...found];
+  }
+
+  /**
+   * Whether it is worth reading a tuple of this space from its file. If too much was compared, it is not,
+   * and all calls in the space search instead.
+   */
+  wantsTuple(space: SpaceId): boolean {
+    const shapes = this.#spaces.get(space);
+    if (shapes === undefined) return false;
+    if (matching.bytes < work.comparedEnd) return true;
+    if (this.#skippedEnds.get(shapes) === work.comparedEnd) return false;
+    this.#skippedEnds.set(shapes, work.comparedEnd);
+    for (const { lines } of shapes.values()) for (const line of lines.values()) this.#skip(line);
+    return false;
   }
 
   /** The lines of all calls that may match. */

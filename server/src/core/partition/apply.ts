@@ -63,7 +63,7 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   if (command.absence !== undefined) {
     const isFound = isPresent(state, space, command.absence);
     if (isFound === undefined) return { kind: 'miss' };
-    if (isFound) return finish(state, operation, { kind: 'unchanged', refusal: undefined });
+    if (isFound) return finish(state, command, { kind: 'unchanged', refusal: undefined });
   }
   const replaced = command.debounce ? debouncedRow(state, space, command.debounce) : noRow;
   if (replaced === undefined) return { kind: 'miss' };
@@ -74,7 +74,7 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   }
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) tuples.push(writeTuple(state, space, tuple));
-  const outcome = finish(state, operation, { kind: 'written', tuples });
+  const outcome = finish(state, command, { kind: 'written', tuples });
   if (command.handOvers.length === 0) return outcome;
   // Each hand-over is checked separately, like an E1 entry. If it is rejected, its tuple stays ready.
   const handOvers = command.handOvers.map(({ tuple, to, claim: terms }): OperationOutcome => {
@@ -132,11 +132,11 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   const early = begin(state, operation);
   if (early !== undefined) return early;
   const { tuples, stampMs } = state;
+  const changed = { operation, space: change.space };
   const row = tuples.rowOf(command.tuple);
   const contents = newContents(state, row, change);
   if (contents === undefined) return { kind: 'miss' };
-  if ('reason' in contents)
-    return finish(state, operation, { kind: 'unchanged', refusal: contents });
+  if ('reason' in contents) return finish(state, changed, { kind: 'unchanged', refusal: contents });
   const { bytes, leaseMs } = contents;
   const old = tuples.kept(row);
   const isClaimed = tuples.rows.isClaimed(row);
@@ -150,7 +150,7 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(stampMs, leaseMs);
   tuples.replace(row, { revision, bytes, leaseEndMs });
   state.history.add('replaced', state, row, old);
-  return finish(state, operation, { kind: 'replaced', old, new: tuples.kept(row) });
+  return finish(state, changed, { kind: 'replaced', old, new: tuples.kept(row) });
 }
 
 /**
@@ -166,7 +166,7 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.stampMs;
   if (command.stop !== undefined) {
     if (exists) stopJob(state, row, command.stop);
-    return finish(state, command.operation, { kind: 'cancelled', found: exists });
+    return finish(state, command, { kind: 'cancelled', found: exists });
   }
   const found =
     exists &&
@@ -178,7 +178,7 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
     state.finished.add(row, 'cancelled', command.reason);
     removeTuple(state, row);
   }
-  return finish(state, command.operation, { kind: 'cancelled', found });
+  return finish(state, command, { kind: 'cancelled', found });
 }
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */
@@ -191,7 +191,7 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.stampMs;
   if (found) state.tuples.renew(row, endOf(state.stampMs, command.leaseMs));
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
-  return finish(state, command.operation, { kind: 'renewed', found, leaseEndMs });
+  return finish(state, command, { kind: 'renewed', found, leaseEndMs });
 }
 
 /** E6 `SETTLE`. */
@@ -200,9 +200,8 @@ export function applySettle(state: PartitionState, command: SettleCommand): Outc
   if (early !== undefined) return early;
   if (state.dropped.has(command.space)) return { kind: 'miss' };
   const refusal = stepsRefusal(state, command.claims);
-  if (refusal !== undefined)
-    return finish(state, command.operation, { kind: 'unchanged', refusal });
-  return finish(state, command.operation, settle(state, command));
+  if (refusal !== undefined) return finish(state, command, { kind: 'unchanged', refusal });
+  return finish(state, command, settle(state, command));
 }
 
 /** Changes nothing, but stores the answer, so that a repeated message gets the same one. */
@@ -210,7 +209,7 @@ export function applyUnchanged(state: PartitionState, command: UnchangedCommand)
   const { operation, refusal } = command;
   const earlier = begin(state, operation);
   if (earlier !== undefined) return earlier;
-  return finish(state, operation, { kind: 'unchanged', refusal });
+  return finish(state, command, { kind: 'unchanged', refusal });
 }
 
 /**
@@ -400,11 +399,11 @@ function begin(
 /** Stores the result of a change and returns it. */
 function finish(
   state: PartitionState,
-  operation: Operation | undefined,
+  { operation, space }: Pick<UnchangedCommand, 'operation' | 'space'>,
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const record = { handed: noRows, change: result, bytes: resultBytes(result) };
+    const record = { handed: noRows, change: result, bytes: resultBytes(result), space };
     state.sessions.add(operation, record);
   } else if (operation !== undefined) state.requests.add(operation, state, result);
   return { kind: 'result', result };

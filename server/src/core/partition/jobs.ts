@@ -217,6 +217,8 @@ export class Jobs {
   readonly #steps = new NumberMap<number>();
   /** The size of all traces in each space, in bytes. */
   readonly #traces = new NumberMap<number>();
+  /** The memory of all steps, reasons, attempts and traces in each space, in bytes. */
+  readonly #details = new NumberMap<number>();
   readonly #claims = new NumberMap<Set<Row>>();
   readonly #claimed = new Set<Row>();
   readonly #joined = new Set<Row>();
@@ -238,6 +240,11 @@ export class Jobs {
     return this.#steps.get(space) ?? 0;
   }
 
+  /** The size of a tuple's steps, in bytes. */
+  stepBytesOf(row: Row): number {
+    return bytesOfSteps((this.get(row) ?? noClaim).steps);
+  }
+
   /** Whether a further tuple can have a trace. */
   get hasRoomForTrace(): boolean {
     return this.#traceCount < tracesMax;
@@ -246,6 +253,11 @@ export class Jobs {
   /** The size of all traces in a space, in bytes. */
   traceBytesIn(space: SpaceId): number {
     return this.#traces.get(space) ?? 0;
+  }
+
+  /** Approximate memory of the steps, reasons, attempts and traces in a space, in bytes. */
+  heldFor(space: SpaceId): number {
+    return this.#details.get(space) ?? 0;
   }
 
   /** Approximate memory, in bytes. */
@@ -306,7 +318,7 @@ export class Jobs {
       (schedule ?? stop ?? trace) === undefined;
     if (claimedAtMs === 0 && isEmpty && !isLost) return;
     this.#jobs.set(row, job);
-    this.#bytes += bytesOf(job);
+    this.#countBytes(row, job, 1);
     if (steps.length > 0) this.#count(this.#steps, row, bytesOfSteps(steps));
     if (trace !== undefined) this.#countTrace(row, trace, 1);
     if (claimedAtMs > 0) this.#claimed.add(row);
@@ -319,7 +331,7 @@ export class Jobs {
     const job = this.#jobs.get(row);
     if (job === undefined) return;
     this.#jobs.delete(row);
-    this.#bytes -= bytesOf(job);
+    this.#countBytes(row, job, -1);
     if (job.steps.length > 0) this.#count(this.#steps, row, -bytesOfSteps(job.steps));
     if (job.trace !== undefined) this.#countTrace(row, job.trace, -1);
     this.#claimed.delete(row);
@@ -331,6 +343,12 @@ export class Jobs {
 
   #keyOf(row: Row, schedule: string): string {
     return `${this.#rows.space(row)}/${schedule}`;
+  }
+
+  #countBytes(row: Row, job: Job, by: 1 | -1): void {
+    const bytes = bytesOf(job);
+    this.#bytes += by * bytes;
+    if (bytes > jobBytes) this.#count(this.#details, row, by * (bytes - jobBytes));
   }
 
   #countTrace(row: Row, trace: string, by: 1 | -1): void {

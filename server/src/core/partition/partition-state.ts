@@ -196,6 +196,11 @@ export class PartitionState {
     return { tuples, bytes: bytes + this.jobs.stepBytesIn(space) + this.jobs.traceBytesIn(space) };
   }
 
+  /** Approximate memory that counts towards the budget of a space, in bytes (semantics 10.12). */
+  heldFor(space: SpaceId): number {
+    return this.sessions.heldFor(space) + this.jobs.heldFor(space);
+  }
+
   /**
    * Since when the oldest ready tuple can be taken. Infinity if none is ready. Checks only the
    * first tuples in the list: takes prefer them, so the others have hardly waited longer.

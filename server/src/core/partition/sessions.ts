@@ -5,7 +5,7 @@
 
 import { NumberMap } from '@tuplet/proto';
 import { assert, unreachable } from '../../base/assert.ts';
-import type { PartitionId, Sequence, SessionId, StampMs } from '../../base/ids.ts';
+import type { PartitionId, Sequence, SessionId, SpaceId, StampMs } from '../../base/ids.ts';
 import type { SpaceLimits } from '../../base/limits.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { HandedResult, Refusal, Result } from '../../schema/gen/results.ts';
@@ -17,6 +17,10 @@ import type { Row } from './tuples/rows.ts';
  * and small tuples take as long as large ones.
  */
 const handedTupleBytes = 512;
+/** Size of each tuple in the result of a write, in bytes. */
+export const writtenTupleBytes = 32;
+/** Approximate memory of the objects of a stored result, in bytes. */
+const recordBytes = 256;
 /**
  * If a session's floor rises by at most this many numbers, the partition looks up each one instead
  * of scanning all operations of the session. 64 lookups cost no more than the sorting after a scan.
@@ -39,6 +43,8 @@ interface OperationRecord {
   readonly change: ChangeResult | undefined;
   /** Size of the result, plus `handedBytes` for each tuple that was handed over. */
   readonly bytes: number;
+  /** The space whose budget `change` counts towards, if known. Snapshots do not contain it. */
+  readonly space?: SpaceId | undefined;
 }
 
 /**
@@ -101,7 +107,7 @@ const noLists: readonly (readonly Row[])[] = [];
 export function resultBytes(result: ChangeResult): number {
   switch (result.kind) {
     case 'written':
-      return result.tuples.length * 32;
+      return result.tuples.length * writtenTupleBytes;
     case 'replaced':
       return result.old.bytes.length + result.new.bytes.length + 64;
     case 'cancelled':
@@ -125,6 +131,8 @@ export class Sessions {
   readonly #home = new Map<SessionId, HomeSession>();
   // Invariant: sorted by stamp. A session is never both known and ended.
   readonly #ended = new Map<SessionId, StampMs>();
+  /** Memory of the results in each space, in bytes. */
+  readonly #held = new NumberMap<number>();
   readonly #partition: PartitionId;
   readonly #markMs: number;
   readonly #operationsMax: number;
@@ -192,6 +200,19 @@ export class Sessions {
     return bytes;
   }
 
+  /** Approximate memory of the results of all sessions in a space, in bytes. */
+  heldFor(space: SpaceId): number {
+    return this.#held.get(space) ?? 0;
+  }
+
+  /** The same for one session. Scans its operations. */
+  heldBy(session: SessionId, space: SpaceId): number {
+    let bytes = 0;
+    for (const record of this.known(session)?.operations.values() ?? [])
+      if (record.space === space) bytes += recordBytes + record.bytes;
+    return bytes;
+  }
+
   /**
    * Whether the operation is allowed (protocol E1). The session's floor must already be up to date.
    */
@@ -239,6 +260,7 @@ export class Sessions {
     this.beforeChange?.(known);
     known.operations.set(sequence, record);
     known.bytes += record.bytes;
+    this.#hold(record, 1);
   }
 
   /**
@@ -295,8 +317,10 @@ export class Sessions {
     const known = this.known(session);
     if (known !== undefined) {
       this.beforeChange?.(known);
-      for (const { handed } of known.operations.values())
-        if (handed.length > 0) returned.push(handed);
+      for (const record of known.operations.values()) {
+        this.#hold(record, -1);
+        if (record.handed.length > 0) returned.push(record.handed);
+      }
       this.#known.delete(session);
       this.#recent = undefined;
     }
@@ -385,6 +409,14 @@ export class Sessions {
     if (record === undefined) return noRows;
     known.bytes -= record.bytes;
     known.operations.delete(sequence);
+    this.#hold(record, -1);
     return record.handed;
+  }
+
+  #hold({ space, bytes }: OperationRecord, by: 1 | -1): void {
+    if (space === undefined) return;
+    const held = this.heldFor(space) + by * (recordBytes + bytes);
+    if (held === 0) this.#held.delete(space);
+    else this.#held.set(space, held);
   }
 }

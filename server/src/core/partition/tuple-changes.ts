@@ -12,6 +12,7 @@ import {
   type StampMs,
   type TupleId,
 } from '../../base/ids.ts';
+import { budgetLevel } from '../../base/limits.ts';
 import type { FailClaim, HandCommand, NewTuple } from '../../schema/gen/log.ts';
 import type { TupleState, WrittenTuple } from '../../schema/gen/results.ts';
 import { dueAt, reasonFor } from './history/event-codec.ts';
@@ -202,7 +203,9 @@ export function returnTuples(state: PartitionState, held: readonly (readonly Row
 /** Returns waiting tuples to the space, as many as one entry can. */
 export function giveBack(state: PartitionState): void {
   const { tuples, jobs, returns, appliedIndex } = state;
-  const sizeOf = (row: Row): number => tuples.rows.size(row);
+  // If a tuple dies or expires, the history copies its steps.
+  const sizeOf = (row: Row): number =>
+    tuples.rows.size(row) + (state.level < budgetLevel ? 0 : jobs.stepBytesOf(row));
   const next = (): Row => returns.next(appliedIndex, sizeOf);
   for (let row = next(); row !== noRow; row = next()) {
     if (jobs.get(row)?.isLost === true)

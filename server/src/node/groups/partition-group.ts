@@ -44,7 +44,7 @@ export interface PartitionHooks {
   /** Sends a message to the leader of another partition, which handles it in a later turn. */
   readonly sendLeader: (to: PartitionId, message: BetweenLeaders) => void;
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom'>;
-  readonly quotas?: Pick<Quotas, 'refusalOf' | 'proposes'>;
+  readonly quotas?: Pick<Quotas, 'refusalOf' | 'proposes' | 'heldFor'>;
   readonly map: MapFacts;
   /** The partition starts to serve on this node, in this epoch. */
   serving(partition: PartitionId, epoch: Term): void;
@@ -368,6 +368,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       full: () => (slabs.hasRoom ? room.fullFor(this) : 'memory'),
       mayGetRoom: () => slabs.hasRoom && room.mayGetRoom(this, this.#nowMs),
       overQuota: (change, replacedBytes) => this.#hooks.quotas?.refusalOf(change, replacedBytes),
+      heldFor: (space) => this.#hooks.quotas?.heldFor(space) ?? 0,
       hasRoom: this.#hasRoom.bind(this),
       nowMs: () => this.#nowMs,
       stampMs: () => this.stampMs(this.#nowMs),

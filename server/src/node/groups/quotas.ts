@@ -31,9 +31,11 @@ interface QuotaGroup {
   readonly epoch: number | undefined;
   readonly space: {
     keptIn(space: SpaceId): TupleUse;
+    heldFor(space: SpaceId): number;
     readonly tuples: { handedIn(space: SpaceId): TupleUse };
   };
   readonly proposed: Proposed | undefined;
+  readonly leader: { reservedFor(space: SpaceId): number } | undefined;
 }
 
 export interface QuotasOptions {
@@ -82,6 +84,14 @@ export class Quotas {
     if (this.#leftOf(id, writeRateMax).count >= 1) return undefined;
     const message = `space ${name} has reached its quota of ${writeRateMax} writes per second; write more slowly, or raise the quota with \`tuplet space set ${name} --max-write-rate NUMBER\``;
     return { reason: 'WRITE_RATE', message };
+  }
+
+  /** The memory of all replicas on this node that counts towards the budget of a space, in bytes. */
+  heldFor(id: SpaceId): number {
+    let bytes = 0;
+    for (const { space, leader } of this.#options.groups())
+      bytes += space.heldFor(id) + (leader?.reservedFor(id) ?? 0);
+    return bytes;
   }
 
   /** Call it when a local leader proposes an entry, if any space has quotas. */
@@ -210,7 +220,8 @@ export class Proposed {
 
   /** Call it when an entry of this leadership was applied. */
   applied(command: Command): void {
-    const sum = 'space' in command ? this.#spaces.get(command.space) : undefined;
+    const space = 'space' in command ? command.space : undefined;
+    const sum = space === undefined ? undefined : this.#spaces.get(space);
     const growth = sum === undefined ? undefined : growthOf(command);
     if (sum === undefined || growth === undefined) return;
     // The space may have had no quota when the entry was proposed.

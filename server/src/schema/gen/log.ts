@@ -1685,6 +1685,8 @@ export interface UnchangedCommand {
   readonly operation: Operation | undefined;
   /** Why it was rejected. Absent: it found nothing to do. */
   readonly refusal: RequestRefusal | undefined;
+  /** The space whose budget the result counts towards. */
+  readonly space?: SpaceId | undefined;
 }
 
 export function writeUnchangedCommand(writer: Writer, message: UnchangedCommand): void {
@@ -1698,11 +1700,15 @@ export function writeUnchangedCommand(writer: Writer, message: UnchangedCommand)
     writeRequestRefusal(writer, message.refusal);
     writer.close(mark);
   }
+  if (writer.level >= 17) {
+    if (message.space !== undefined) writePresentNumber(writer, 3, message.space);
+  }
 }
 
 export function readUnchangedCommand(reader: Reader): UnchangedCommand {
   let operation: Operation | undefined;
   let refusal: RequestRefusal | undefined;
+  let space: SpaceId | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -1718,11 +1724,14 @@ export function readUnchangedCommand(reader: Reader): UnchangedCommand {
         leave(reader, end);
         break;
       }
+      case 24:
+        space = atLeast(reader.uint32(), 1, 'UnchangedCommand.space') as SpaceId;
+        break;
       default:
         throw unknownField();
     }
   }
-  return { kind: 'unchanged', operation, refusal };
+  return { kind: 'unchanged', operation, refusal, space };
 }
 
 /** Why a request was rejected for good, as reported to its caller. */

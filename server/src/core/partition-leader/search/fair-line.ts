@@ -24,11 +24,6 @@ import { totalOf } from '../../partition/tuples/tuple-store.ts';
 import { rowBytes } from '../work.ts';
 import type { RowFilter } from './walk.ts';
 
-/**
- * Maximum number of customers with their own queue, for one template. Further ones share a queue. Each
- * needs about 250 bytes.
- */
-const fairCustomersMax = 32_768;
 /** A line is built again if it lists twice as many tuples as its space has, and this many more. */
 const staleMax = 1_024;
 /** The key of the queue that customers share if there are too many. */
@@ -150,6 +145,11 @@ export class FairLine {
     return !this.#isTooCostly && (this.#unread !== noRow || this.#unsorted.size > 0);
   }
 
+  /** Number of customers with their own queue. */
+  get customers(): number {
+    return this.#queues.size;
+  }
+
   /** Whether most listed tuples are gone, because takes with other templates got them. */
   get isStale(): boolean {
     const total = totalOf(this.#state.tuples.counts(this.rule.space));
@@ -188,20 +188,24 @@ export class FairLine {
     this.#end(this.#lastRemoved);
   }
 
-  /** Counts a tuple as work in progress, until it changes or is unlocked. */
-  begin(row: Row, knownCustomer?: number): void {
+  /** Counts a tuple as work in progress, until it changes or is unlocked. Returns its customer. */
+  begin(row: Row, knownCustomer?: number): number | undefined {
     const { tuples } = this.#state;
     const counter = tuples.rows.counter(row);
-    if (this.#inProgress.has(counter)) return;
+    if (this.#inProgress.has(counter)) return this.#inProgress.get(counter);
     const customer =
       knownCustomer ?? customerOf(tuples.bytesWith(row, [0, this.rule.by]), this.rule);
-    if (customer === undefined) return;
+    if (customer === undefined) return undefined;
     this.#inProgress.set(counter, customer);
     this.#count(customer, 1);
+    return customer;
   }
 
-  /** Sorts tuples into the queues until `matching.bytes` has reached `end`. */
-  catchUp(end: number): void {
+  /**
+   * Sorts tuples into the queues until `matching.bytes` has reached `end`. Beyond `customersMax`, new
+   * customers share a queue.
+   */
+  catchUp(end: number, customersMax: number): void {
     const { tuples } = this.#state;
     while (this.isBehind && matching.bytes < end) {
       matching.bytes += rowBytes;
@@ -210,7 +214,7 @@ export class FairLine {
       if (row === noRow) continue;
       if (counter === undefined) this.#unread = tuples.rows.next(row);
       if (tuples.rows.isHeld(row)) this.begin(row);
-      else if (tuples.rows.isReady(row)) this.#add(row);
+      else if (tuples.rows.isReady(row)) this.#add(row, customersMax);
     }
   }
 
@@ -266,10 +270,10 @@ export class FairLine {
     return undefined;
   }
 
-  #add(row: Row): void {
+  #add(row: Row, customersMax: number): void {
     const own = this.#customerOfMatch(row);
     if (own === undefined) return;
-    const customer = this.#queues.size < fairCustomersMax || this.#queues.has(own) ? own : others;
+    const customer = this.#queues.size < customersMax || this.#queues.has(own) ? own : others;
     let queue = this.#queues.get(customer);
     if (queue === undefined) {
       queue = new CustomerQueue(customer);

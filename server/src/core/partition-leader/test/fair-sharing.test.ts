@@ -262,6 +262,24 @@ test('takes of single jobs, and many other templates, do not end the fair sharin
   t.is(bed.run(1), 'c');
 });
 
+test('the templates of a space share one limit for customers with their own turn [7.12]', (t) => {
+  const bed = new Bed();
+  const { map } = bed.group;
+  // The share of the budget has room for 327 customers.
+  map.partitions = 128;
+  map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 1, fair: [{ tag: 'job', by: 1 }] }]]);
+  for (let customer = 0; customer < 300; customer += 1) bed.add(customer, 3);
+  bed.add('a', 3);
+  bed.add('b');
+  const customersOf = (wanted: Template): string[] => {
+    bed.ask(wanted, 302);
+    return bed.got().map((tuple) => String(customerOf(tuple)));
+  };
+  const others = template('job', any, { kind: 'range', lower: { value: 0 } });
+  t.is(new Set(customersOf(jobs)).size, 302);
+  t.true(new Set(customersOf(others)).size < 290);
+});
+
 test('in random histories, no take waits beside a match, and no customer with less work is passed over [7.11]', (t) => {
   for (let seed = 1; seed <= 30; seed += 1) {
     const random = new Prng(seed);

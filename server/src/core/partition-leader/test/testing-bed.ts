@@ -80,6 +80,8 @@ export class TestingPartition {
   overQuota: RequestRefusal | undefined;
   /** The size of the tuples that the last change with a quota has replaced. */
   replacedBytes = 0;
+  /** What other partitions of the node hold for each space, in bytes. */
+  heldElsewhere = 0;
   readonly map: MapFacts & {
     quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
     level: number;
@@ -228,6 +230,8 @@ export class TestingPartition {
         this.replacedBytes = replacedBytes;
         return this.overQuota;
       },
+      heldFor: (space) =>
+        this.heldElsewhere + this.space.heldFor(space) + (this.leader?.reservedFor(space) ?? 0),
       map: this.map,
       hasRoom: () => this.pending.length < this.inFlightMax,
       nowMs: () => this.nowMs,

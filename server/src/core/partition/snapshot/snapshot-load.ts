@@ -219,7 +219,10 @@ export class SnapshotLoader {
     let bytes = change === undefined ? 0 : resultBytes(change);
     for (const row of handed) bytes += handedBytes(state.tuples.rows.size(row));
     if (known.operations.has(sequence)) throw malformed('an operation appears twice');
-    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes });
+    // Only these results can be large. Their tuple tells which budget they count towards.
+    const row = change?.kind === 'replaced' ? state.tuples.rowOf(change.new.id) : noRow;
+    const space = row === noRow ? undefined : state.tuples.rows.space(row);
+    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, space });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
     this.#counts.operations += 1;
   }

@@ -1,0 +1,101 @@
+/**
+ * Limits the memory that a node holds for a space besides its tuples (semantics 10.12). Only leaders
+ * decide with these numbers, so replicas need not agree on them. See decision 0008.
+ */
+import type { SpaceId } from '../../base/ids.ts';
+import type { Change, Mutate } from '../../schema/gen/coordination.ts';
+import type { RequestRefusal, SettledClaim } from '../../schema/gen/log.ts';
+import { writtenTupleBytes } from '../partition/sessions.ts';
+import type { LeaderContext } from './leader-context.ts';
+
+/**
+ * The budget of a space is its quota of bytes, but at least this many bytes. Idle clients leave their last
+ * results behind, and those of several must fit even if the tuples are large.
+ */
+const budgetBytesMin = 16 * 1_024 * 1_024;
+/** Steps and the reasons of failures can use this multiple of the budget, so that work can be finished. */
+const workShare = 2;
+/** The oldest open operation of a session can always store a result of this size, in bytes. */
+const smallResultBytes = 1_024;
+/** How many characters of a failure's reason remain if a space has no room for it. */
+const shortReasonLength = 16;
+
+/** The budgets of the spaces that have a quota of bytes. Other spaces have no limit. */
+export class Budgets {
+  readonly #context: LeaderContext;
+  /** Size of the results that entries in flight will store, in bytes, by space. */
+  readonly #reserved = new Map<SpaceId, number>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  /** Each partition's share of the budget, in bytes. Infinity if there is no limit. */
+  shareBytes(space: SpaceId): number {
+    return Math.floor(this.#budgetBytes(space) / this.#context.ports.map.partitions);
+  }
+
+  reservedFor(space: SpaceId): number {
+    return this.#reserved.get(space) ?? 0;
+  }
+
+  /** Counts a large result until its entry is applied. Then call it with the negative size. */
+  reserve(space: SpaceId, bytes: number): void {
+    const sum = this.reservedFor(space) + bytes;
+    if (sum === 0) this.#reserved.delete(space);
+    else this.#reserved.set(space, sum);
+  }
+
+  /**
+   * Returns why a change does not fit into the budget of its space, or undefined. `tupleBytes` is the
+   * size of the tuples in its result, if known.
+   */
+  refusal({ operation, change }: Mutate, tupleBytes = 0): RequestRefusal | undefined {
+    const { space: state, ports } = this.#context;
+    const { space } = change;
+    const budget = this.#budgetBytes(space);
+    const held = budget === Number.POSITIVE_INFINITY ? 0 : ports.heldFor(space);
+    if (held < budget) return undefined;
+    const full = `the node holds ${held} bytes of results, steps and failures for the space, limit`;
+    const fix = 'or raise the quota with `tuplet space set NAME --max-bytes NUMBER`';
+    if (held >= workShare * budget && change.kind === 'settle' && change.claims.some(isStep)) {
+      const message = `${full} ${workShare * budget}; finish or remove jobs that have steps, ${fix}`;
+      return { reason: 'SPACE_FULL', message };
+    }
+    if (operation?.kind !== 'session') return undefined;
+    // A session cannot free its results before its oldest operation is answered. So they must not keep
+    // that one out, and neither must those in other partitions, which learn of its floor only later.
+    const isOldest = operation.sequence === operation.floor;
+    if (isOldest && tupleBytes + this.#resultBytes(change) <= smallResultBytes) return undefined;
+    const own = isOldest ? state.sessions.heldBy(operation.session, space) : 0;
+    const here = state.heldFor(space) + this.reservedFor(space);
+    if (held - own < budget || here - own < this.shareBytes(space)) return undefined;
+    const message = `${full} ${budget}; send fewer changes at a time, close idle clients, ${fix}`;
+    return { reason: 'SESSION_BUSY', message };
+  }
+
+  /** A claim must always be able to fail. If its space has no room, the reason is cut off instead. */
+  withRoom(space: SpaceId, claim: SettledClaim): SettledClaim {
+    const { settlement } = claim;
+    if (settlement.kind !== 'fail' || settlement.reason.length <= shortReasonLength) return claim;
+    if (this.#context.ports.heldFor(space) < workShare * this.#budgetBytes(space)) return claim;
+    const reason = `${[...settlement.reason].slice(0, shortReasonLength).join('')}...`;
+    return { ...claim, settlement: { ...settlement, reason } };
+  }
+
+  #budgetBytes(space: SpaceId): number {
+    const bytesMax = this.#context.ports.map.quotas.get(space)?.bytesMax ?? 0;
+    return bytesMax === 0 ? Number.POSITIVE_INFINITY : Math.max(budgetBytesMin, bytesMax);
+  }
+
+  /** Approximate size of the lists in the result of a change, in bytes. */
+  #resultBytes(change: Change): number {
+    if (change.kind === 'write') return change.tuples.length * writtenTupleBytes;
+    if (change.kind !== 'settle') return 0;
+    return 8 * change.claims.filter((claim) => !this.#context.space.isClaimed(claim)).length;
+  }
+}
+
+function isStep({ settlement }: SettledClaim): boolean {
+  return settlement.kind === 'step';
+}

@@ -1,0 +1,136 @@
+import test from 'ava';
+import { addressOf } from '../../../base/file-address.ts';
+import type { PartitionId, SessionId } from '../../../base/ids.ts';
+import type { ClaimKey, ClaimTerms, Settlement } from '../../../schema/gen/log.ts';
+import {
+  any,
+  applyDirectly,
+  handed,
+  mutate,
+  newGroup,
+  newTuple,
+  operation,
+  put,
+  query,
+  read,
+  type TestingPartition,
+  take,
+  template,
+  testSpace,
+  withSession,
+} from './testing-bed.ts';
+
+const jobs = template('job', any);
+const job = newTuple('job', new Uint8Array(10_000));
+const terms: ClaimTerms = { timeoutMs: undefined, failuresMax: 3, detached: false };
+/** Room for three jobs. */
+const limits = { touchedBytesMax: 35_000, batchBytesMax: 35_000, comparedBytesMax: 35_000 };
+
+/** A session has taken or claimed ten jobs. */
+function held(
+  claim?: ClaimTerms,
+  tuple = job,
+): { group: TestingPartition; session: SessionId; keys: ClaimKey[] } {
+  const group = newGroup(1, limits);
+  const session = withSession(group);
+  put(group, ...Array.from({ length: 10 }, () => tuple));
+  const more = { query: query(jobs, { max: 10, claim }) };
+  group.receive(1, take(group, operation(session, 1), jobs, more));
+  group.settle();
+  const tuples = group.take('result').flatMap(handed);
+  return { group, session, keys: tuples.map(({ id, revision }) => ({ tuple: id, revision })) };
+}
+
+function settle(
+  group: TestingPartition,
+  keys: readonly ClaimKey[],
+  settlement: Settlement,
+): string {
+  const claims = keys.map((key) => ({ ...key, settlement }));
+  group.receive(1, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
+  group.settle();
+  const result = group.take('result')[0]?.result;
+  return result?.kind === 'unchanged' ? `${result.refusal?.reason}` : `${result?.kind}`;
+}
+
+test('one request cannot end claims whose tuples are too large together [5.12]', (t) => {
+  const { group, keys } = held(terms);
+  const complete = { kind: 'complete', tuples: [], parcels: [] } as const;
+  t.is(settle(group, keys, complete), 'REQUEST_TOO_LARGE');
+  t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
+  t.is(settle(group, keys, { kind: 'extend', timeoutMs: 1_000 }), 'settled');
+  t.is(settle(group, keys.slice(0, 3), complete), 'settled');
+  t.is(group.space.tuples.count, 7);
+});
+
+test('receipts for large tuples use several entries, and no tuple returns', (t) => {
+  const { group, session, keys } = held();
+  const { sequence, floor } = operation(session, 1, { floor: 2 });
+  const receipts = keys.map(({ tuple }) => ({ sequence, tuple }));
+  const asked = { call: 2, session, floor, receipts, returned: [], canWait: false };
+  group.receive(1, { kind: 'acknowledge', ...asked });
+  t.is(group.proposed.length, 4);
+  group.settle();
+  t.deepEqual(group.kinds(), ['done']);
+  t.is(group.space.tuples.count, 0);
+});
+
+test('joined claims of large tuples end in several entries', (t) => {
+  const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
+  const { group, keys } = held({ ...terms, anchor });
+  const from = 2 as PartitionId;
+  const parcels = keys.map((key, at) => ({
+    number: at + 1,
+    space: testSpace,
+    tuples: [],
+    completed: { claims: [anchor, key] },
+  }));
+  group.receiveLeader({ kind: 'deliver', from, parcels });
+  group.settle();
+  t.is(group.space.tuples.count, 7);
+  t.like(group.between, [{ message: { kind: 'delivered', number: 3 } }]);
+  group.receiveLeader({ kind: 'claims-ended', from, number: 0, claims: keys });
+  t.is(group.proposed.length, 3);
+  group.settle();
+  t.is(group.space.tuples.counts().ready, 7);
+});
+
+for (const cause of ['their claims time out', 'their session ends'])
+  test(`the steps of small tuples count towards the size of an entry if ${cause}`, (t) => {
+    const { group, session, keys } = held({ ...terms, timeoutMs: 50 }, newTuple('job', 1));
+    settle(group, keys, { kind: 'step', name: 'load', result: job.bytes });
+    const ready: number[] = [];
+    group.onApplied = () => ready.push(group.space.tuples.counts().ready);
+    if (cause === 'their session ends') applyDirectly(group, { kind: 'end', session });
+    else group.pass(50);
+    group.settle();
+    t.deepEqual(ready, [3, 6, 9, 10]);
+  });
+
+test('the end of a session does not read all its tuples from files for a waiting read', (t) => {
+  const { group, session, keys } = held(terms);
+  const { tuples, files } = group.space;
+  const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
+  for (const { tuple } of keys) tuples.moveOut(tuples.rowOf(tuple), address);
+  group.receive(1, read(5, jobs, { query: query(jobs, { min: 10, max: 10 }) }));
+  let reads = 0;
+  const counted = (): Uint8Array => {
+    reads += 1;
+    return job.bytes;
+  };
+  Object.assign(files, { read: counted });
+  const totals: number[] = [];
+  group.onApplied = () => totals.push(reads);
+  applyDirectly(group, { kind: 'end', session });
+  t.true((totals[0] ?? 0) < 10, `${totals[0]} reads`);
+  t.is(group.take('found')[0]?.tuples.length, 10);
+});
+
+test('a large tuple answers waiting reads in several turns', (t) => {
+  const group = newGroup(1, limits);
+  for (let call = 1; call <= 10; call += 1) group.receive(1, read(call, jobs));
+  put(group, job);
+  t.is(group.take('found').length, 4);
+  while (group.leader?.hasSlices) group.leader.flush();
+  t.is(group.take('found').length, 6);
+});
