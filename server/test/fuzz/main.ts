@@ -11,11 +11,14 @@ import { ServerCluster } from '../cluster/server-cluster.ts';
 import { BareClient } from '../gateway/client.ts';
 import { Prng } from '../prng.ts';
 import { repositoryRoot } from '../repository.ts';
+import { runHostileUser } from './hostile-user.ts';
 import { loopReport } from './loop-watch.ts';
 import { sendHardTimes, sends } from './requests.ts';
 
 /** The event loop of a node must not need more CPU time without a pause, in ms. */
 const stillMsMax = 200;
+/** How much a user with a quota of 2 MB may make a node grow, in MB. */
+const growthMbMax = 100;
 const callers = 24;
 /** How long a node can take for a write at the end, in ms. */
 const answerMsMax = 60_000;
@@ -23,6 +26,7 @@ const answerMsMax = 60_000;
 interface Options {
   readonly minutes: string;
   readonly seed: string;
+  readonly hostile?: boolean;
 }
 
 /** What a node has said. */
@@ -61,8 +65,6 @@ class Fuzz {
   }
 
   async start(): Promise<ServerCluster> {
-    const watch = pathToFileURL(join(repositoryRoot, 'server/dist/test/fuzz/loop-watch.js'));
-    process.env['NODE_OPTIONS'] = `--import=${watch}`;
     const cluster = await ServerCluster.start(3, {
       // Every large tuple moves to a file.
       arguments: ['--large-memory-bytes', '0'],
@@ -119,6 +121,24 @@ class Fuzz {
   }
 }
 
+async function runHostile({ minutes, seed }: Options): Promise<void> {
+  const watched = new Watched();
+  const { growthMb, errors } = await runHostileUser(
+    Number(seed),
+    Number(minutes) * 60_000,
+    (text) => {
+      const ms = watched.hear(text);
+      // The first seconds of a node, in which it loads its code, do not count.
+      if (watched.reports > 2) watched.longestMs = Math.max(watched.longestMs, ms);
+    },
+  );
+  const hasFailed = growthMb > growthMbMax || watched.longestMs > stillMsMax || errors.length > 0;
+  process.stdout.write(
+    `hostile user with seed ${seed}: the node grew by ${growthMb} MB; its event loop needed up to ${watched.longestMs} ms of CPU time without a pause; the other user saw ${errors[0] ?? 'no error'}${hasFailed ? '; FAILED' : ''}\n`,
+  );
+  process.exitCode = hasFailed ? 1 : 0;
+}
+
 async function run({ minutes, seed }: Options): Promise<void> {
   const fuzz = new Fuzz();
   const cluster = await fuzz.start();
@@ -142,10 +162,14 @@ async function run({ minutes, seed }: Options): Promise<void> {
   process.exitCode = findings.length === 0 ? 0 : 1;
 }
 
+const watch = pathToFileURL(join(repositoryRoot, 'server/dist/test/fuzz/loop-watch.js'));
+process.env['NODE_OPTIONS'] = `--import=${watch}`;
+
 await new Command('fuzz')
   .description('sends random requests to three nodes, which must neither end nor stand still')
   .option('--minutes <number>', 'how long to send them', '1')
   .option('--seed <number>', 'repeats the requests of a run', String(Date.now() % 1_000_000))
-  .action(run)
+  .option('--hostile', 'instead, attack one node as a user with a quota of 2 MB')
+  .action((options: Options) => (options.hostile === true ? runHostile(options) : run(options)))
   .parseAsync();
 process.exit();
