@@ -275,6 +275,7 @@ export class SimGroup {
         usedReserveBytes: () => 0,
         doneBytesMax: () => Number.POSITIVE_INFINITY,
         mayGetRoom: () => false,
+        heldFor: () => 0,
         overQuota: () => undefined,
         map: {
           level: levels.levelMax,
