@@ -51,7 +51,8 @@ export interface TestNode extends AsyncDisposable {
 /** Starts a test node. */
 export async function startTestNode(options: TestNodeOptions = {}): Promise<TestNode> {
   const { disk = new MemoryDisk(), ...rest } = options;
-  const clock = new HandClock();
+  const clock = new HandClock(clocks.get(disk)?.wallMs() ?? wallMsAtStart);
+  clocks.set(disk, clock);
   const node = await startNode({
     partitions: 16,
     ...rest,
@@ -89,6 +90,8 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   };
 }
 
+/** The clock of the last node on each disk. After a restart, the time continues from it. */
+const clocks = new WeakMap<MemoryDisk, Clock>();
 /** How far the clock moves between two renewals of the clients' sessions. */
 const renewalMs = sessionLeaseMsMax / 3;
 /** Size of a log segment in bytes: holds two of the largest entries and is quick to prepare. */
@@ -106,13 +109,18 @@ class HandClock implements Clock {
   readonly #deadlines: DeadlineHeap = new DeadlineHeap();
   #nowMs = 0;
   #nextTimer = 1;
+  readonly #startMs: number;
+
+  constructor(startMs: number) {
+    this.#startMs = startMs;
+  }
 
   monotonicMs(): number {
     return this.#nowMs;
   }
 
   wallMs(): number {
-    return wallMsAtStart + this.#nowMs;
+    return this.#startMs + this.#nowMs;
   }
 
   after(delayMs: number, run: () => void): Cancel {

@@ -318,6 +318,16 @@ export const readerTemplateBytesMax: number = 4 * kibibyte;
  */
 export const readerBytesDefault: number = 32 * mebibyte;
 
+/** The lowest level at which the clock of a partition can be set (semantics 4.30). */
+export const setClockLevel = 17;
+/**
+ * A new leader counts at most this much time since the last stamp as an outage, in ms: a long weekend.
+ * More is probably a wrong date, which would end leases and remove histories.
+ */
+export const outageMsMax: number = 4 * 24 * 3_600_000;
+/** An idle partition logs its clock this often, so that it does not look like an outage, in ms. */
+export const idleStampMs = 3_600_000;
+
 /** The lowest level at which a space can have a history. */
 export const keepDoneLevel = 16;
 /** Maximum size of the text that names the client of a claim, in bytes. */

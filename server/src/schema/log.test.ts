@@ -185,6 +185,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     ...{ kind: fc.constant('limit' as const), space, mapStampMs: as<StampMs>(wide) },
     takeLimits: fc.array(takeLimit, { maxLength: 3 }),
   }),
+  'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<StampMs>(wide) }),
   'keep-done': fc.record({
     ...{ kind: fc.constant('keep-done' as const), space, mapStampMs: as<StampMs>(wide) },
     ...{ keepMs: fc.nat(), bytesMax: wide },

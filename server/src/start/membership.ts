@@ -210,7 +210,7 @@ export class Membership {
   }
 
   /** The functions that the monitor uses. */
-  monitored(): Omit<ServingNode, 'host' | 'router' | 'gateway' | 'watch'> {
+  monitored(): Omit<ServingNode, 'host' | 'router' | 'gateway' | 'watch' | 'clocks'> {
     const { messenger } = this;
     return {
       self: this.self,

@@ -49,8 +49,6 @@ interface WatchOptions {
   readonly isReachable: (node: NodeId) => boolean;
   /** Length of a Raft tick, in ms. */
   readonly heartbeatMs: () => number;
-  /** Called when the system clock was set forward. */
-  readonly onClockForward?: () => void;
 }
 
 /** A group without a leader. */
@@ -136,7 +134,6 @@ export class NodeWatch {
     this.#clockStep = { stepMs, atMs: nowMs };
     const way = stepMs > 0 ? 'forward' : 'back';
     log.tell('warn', `the system clock was set ${way} by ${secondsText(Math.abs(stepMs))}`);
-    if (stepMs > 0) this.#options.onClockForward?.();
   }
 
   #lookAtHeartbeat(): void {

@@ -59,6 +59,7 @@ import {
   clientTlsOf,
   tokenChecksOf,
 } from './client-security.ts';
+import { ClockWatch } from './clock-watch.ts';
 import { Membership, type PeerPort } from './membership.ts';
 import { NodeLog } from './node-log.ts';
 import {
@@ -356,14 +357,22 @@ async function startMonitored(
       clock,
       log,
       cluster: host.map.cluster,
-      onClockForward: schedules.clockSet,
       replicaOf: (group) => host.replicaOf(group),
       isReachable: (node) => membership.messenger.reachable().has(node),
       heartbeatMs: () => membership.heartbeatMs,
     });
-    monitor.serves({ host, router, gateway, watch, ...membership.monitored() });
+    const monitored = membership.monitored();
+    const clocks = new ClockWatch({
+      clock,
+      log,
+      host,
+      cluster: host.map.cluster,
+      statusOf: monitored.statusOf,
+      onSet: schedules.clockSet,
+    });
+    monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
     const parts = { host, router, droppedSpaces, schedules, gateway, membership, watch, logger };
-    return runningNode({ ...parts, clock, closeMs, monitor });
+    return runningNode({ ...parts, clocks, clock, closeMs, monitor });
   } catch (error) {
     access?.close();
     gateway?.leave();
@@ -509,6 +518,7 @@ function runningNode(parts: {
   readonly gateway: Gateway;
   readonly membership: Membership;
   readonly watch: NodeWatch;
+  readonly clocks: ClockWatch;
   readonly logger: Logger;
   readonly clock: Clock;
   readonly closeMs: number;
@@ -519,6 +529,7 @@ function runningNode(parts: {
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     watch.close();
+    parts.clocks.close();
     monitor.leave();
     gateway.leave();
     droppedSpaces.close();

@@ -234,27 +234,6 @@ test('a schedule continues while the wall clock jumps and returns [4.24, 11.1]',
   }
 });
 
-test('a schedule follows the clock of a single node that has started with a wrong time [11.1]', async (t) => {
-  const startMs = hostClock.monotonicMs();
-  let wallMs = Date.UTC(2026, 0, 1, 8);
-  const clock = { ...hostClock, wallMs: () => wallMs + hostClock.monotonicMs() - startMs };
-  const node = await startNode({
-    ...{ disk: new MemoryDisk(), clock, listen: '127.0.0.1:0', partitions: 1 },
-  });
-  t.teardown(() => node.close());
-  const client = await connect(`tuplet://${node.address}`);
-  t.teardown(() => client.close());
-  const space = client.space('default');
-  await space.write(['leased'], { leaseMs: 3_600_000 });
-  t.is(String(await space.schedule('it', '0 9 * * *', report)), '2026-01-01T09:00:00Z');
-  wallMs = Date.UTC(2026, 0, 5, 8);
-  // It has missed runs, and makes up for one.
-  await space.take(report);
-  t.like(await space.schedules(), [{ next: { seconds: Date.UTC(2026, 0, 5, 9) / 1_000 } }]);
-  t.is(await space.takeIfExists(report), undefined);
-  t.is(await space.count(['leased']), 1, 'leases do not jump');
-});
-
 test('a take of any tuple does not get a schedule [11.8]', async (t) => {
   const { node, space } = await startHouse(t);
   const taken = [space.take([m.rest]), space.take([m.any, m.rest]), space.take([m.any, m.rest])];

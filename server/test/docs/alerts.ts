@@ -181,10 +181,10 @@ export const alerts: readonly Alert[] = [
     name: 'TupletClockJump',
     severity: 'warning',
     for: '0m',
-    summary: 'The system clock of {{ $labels.name }} was set.',
-    meaning: 'Leases follow real time, so nothing expires too early. Times in logs are wrong.',
+    summary: 'The system clock of {{ $labels.name }} was set, or differs from that of the cluster.',
+    meaning: 'Leases follow real time, but dates in logs and of new tuples can be wrong.',
     check: 'Run `timedatectl` or `chronyc tracking` on the machine.',
-    fix: 'Repair the time synchronization of the machine.',
+    fix: 'Repair the time synchronization of the machine. The partitions then [follow it](maintain.md#correct-a-wrong-clock).',
   }),
   alarm('LINK_CUT', {
     name: 'TupletLinkCut',

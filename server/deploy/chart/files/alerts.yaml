@@ -176,8 +176,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The system clock of {{ $labels.name }} was set."
-          description: "Leases follow real time, so nothing expires too early. Times in logs are wrong."
+          summary: "The system clock of {{ $labels.name }} was set, or differs from that of the cluster."
+          description: "Leases follow real time, but dates in logs and of new tuples can be wrong."
           runbook: docs/guides/alerts.md#tupletclockjump
       - alert: TupletLinkCut
         expr: |-

@@ -1,4 +1,5 @@
 import type { TupleId } from '../../base/ids.ts';
+import { idleStampMs } from '../../base/limits.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** Proposes the log entries that no call asks for, at most one of each kind at a time. */
@@ -14,8 +15,8 @@ export class Housekeeping {
   /**
    * E5: removes tuples whose lease has expired, and makes tuples ready whose delay or claim is over
    * (semantics 4.25, 5.5, 7.1). Every log entry also removes old events and results. An idle
-   * partition therefore gets an EXPIRE entry without tuples (8.8), and also if the level of the
-   * cluster was lowered: the partition's next snapshot is written at the level of its last entry.
+   * partition therefore gets an EXPIRE entry without tuples (8.8), at least every `idleStampMs`, and also if
+   * the level of the cluster was lowered: the partition's next snapshot is written at the level of its last entry.
    */
   tick(): void {
     if (this.#isExpiring) return;
@@ -24,11 +25,8 @@ export class Housekeeping {
       this.#expire([]);
       return;
     }
-    const forgetMs = space.nextForgetMs();
+    const forgetMs = Math.min(space.nextForgetMs(), space.stampMs + idleStampMs);
     const nextMs = Math.min(space.tuples.deadlines.nextMs, forgetMs);
-    // An empty partition has neither. This saves time, because the check runs for every partition
-    // at every tick.
-    if (nextMs === Number.POSITIVE_INFINITY) return;
     const stampMs = ports.stampMs();
     if (nextMs > stampMs) return;
     const tuples = space.expiredRows(stampMs);

@@ -38,6 +38,7 @@ import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
 import { Returns } from './returns.ts';
 import { allPartitions, handedBytes, Sessions } from './sessions.ts';
+import { setClock } from './set-clock.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
 import { stateHashOf } from './snapshot/state-hash.ts';
 import { TakeLimits } from './take-limits.ts';
@@ -105,7 +106,7 @@ export class PartitionState {
   snapshotLevel = 0;
   /** Index of the last applied entry. 0 if there is none. */
   appliedIndex: LogIndex = 0 as LogIndex;
-  /** The highest applied stamp. It is the partition's clock (semantics 4.24). */
+  /** The partition's clock at the last applied entry (semantics 4.24). */
   stampMs: StampMs = 0 as StampMs;
   /** The last assigned ids. */
   tupleCounter = 0;
@@ -370,6 +371,9 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return { kind: 'done' };
     case 'keep-done':
       state.finished.set(command);
+      return { kind: 'done' };
+    case 'set-clock':
+      setClock(state, command.toMs);
       return { kind: 'done' };
     case 'lead':
       state.requests.ledSinceMs = state.stampMs;

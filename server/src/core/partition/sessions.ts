@@ -313,6 +313,13 @@ export class Sessions {
     this.#ended.set(session, stampMs);
   }
 
+  /** Call it when the partition's clock is set. `moved` converts a time to the new clock. */
+  moveTimes(moved: (timeMs: number) => number): void {
+    for (const [session, endedMs] of this.#ended)
+      this.#ended.set(session, moved(endedMs) as StampMs);
+    this.#oldestEndMs = moved(this.#oldestEndMs);
+  }
+
   /** Opens a session at its home. */
   open(session: HomeSession): void {
     assert(!this.#home.has(session.id), 'a session id must not be reused');

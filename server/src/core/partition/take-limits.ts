@@ -347,6 +347,18 @@ export class TakeLimits {
     return true;
   }
 
+  /** Call it before the partition's clock is set. `moved` converts a time to the new clock. */
+  moveTimes(moved: (timeMs: number) => number): void {
+    for (const key of this.#groups.keys()) {
+      const group = present(this.#groups.get(key), 'a key has a group');
+      group.takes = this.#counting(group).map(({ endMs, count }) => ({
+        endMs: moved(endMs),
+        count,
+      }));
+      this.#unused.set(key, endOfTakes(group));
+    }
+  }
+
   /** Removes all limits. */
   clear(): void {
     this.#spaces.clear();

@@ -70,6 +70,8 @@ export interface NodeCondition {
   readonly loopMs: number;
   /** How far the system clock was changed recently, in ms. 0 if it was not. */
   readonly clockStepMs: number;
+  /** How the clocks of partitions differ from the system clock. Undefined if they agree. */
+  readonly clockMismatch: string | undefined;
   /** Names of the running nodes that this node cannot reach. */
   readonly cutLinks: readonly string[];
   readonly certificates: readonly CertificateNotice[];
@@ -154,11 +156,11 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     hiddenBy: 'DISK_HUNG',
   },
   CLOCK_JUMP: {
-    look: ({ clockStepMs }) =>
-      clockStepMs === 0
-        ? undefined
+    look: ({ clockStepMs, clockMismatch }) =>
+      clockMismatch !== undefined || clockStepMs === 0
+        ? clockMismatch
         : `the system clock was set ${clockStepMs > 0 ? 'forward' : 'back'} by ${(Math.abs(clockStepMs) / 1_000).toFixed(1)} s`,
-    fix: 'check NTP on this machine',
+    fix: 'check the date and NTP on this machine; partitions follow the system clocks after 5 minutes, if most nodes agree',
   },
   LINK_CUT: {
     look: ({ cutLinks }) =>

@@ -83,6 +83,7 @@ export interface ServingNode {
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
   readonly statusOf: (node: NodeId, answer: (status: NodeStatus | undefined) => void) => void;
   readonly watch: Pick<NodeCondition, 'leaderless' | 'clockStepMs'>;
+  readonly clocks: { readonly mismatch: string | undefined };
 }
 
 export class Monitor {
@@ -315,7 +316,10 @@ export class Monitor {
     await this.#port?.close();
   }
 
-  #condition({ host, watch, oldCopies }: ServingNode, cutLinks: readonly string[]): NodeCondition {
+  #condition(
+    { host, watch, clocks, oldCopies }: ServingNode,
+    cutLinks: readonly string[],
+  ): NodeCondition {
     const contradicted = [...this.#contradicted];
     this.#contradicted.clear();
     const mismatches = [...this.#mismatches];
@@ -332,6 +336,7 @@ export class Monitor {
     return {
       leaderless: watch.leaderless,
       clockStepMs: watch.clockStepMs,
+      clockMismatch: clocks.mismatch,
       oldCopies: oldCopies(),
       contradicted,
       mismatches,

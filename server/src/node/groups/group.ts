@@ -3,6 +3,7 @@ import { assert, present } from '../../base/assert.ts';
 import { Fifo } from '../../base/fifo.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, StampMs, Term } from '../../base/ids.ts';
+import { outageMsMax, setClockLevel } from '../../base/limits.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
 import { bestSuccessor } from '../../core/raft/membership.ts';
 import {
@@ -132,6 +133,8 @@ interface Leadership {
    * (L1).
    */
   leadIndex: LogIndex;
+  /** Index of the last entry that sets the clock, or 0. Until it is applied, there are two clocks. */
+  setClockIndex: number;
 }
 
 /**
@@ -268,6 +271,9 @@ export abstract class Group<Command, Outcome = unknown> {
   protected abstract endLeading(term: Term, lost: Fifo<Proposal<Command, Outcome>>): void;
   protected abstract readonly leadCommand: Command;
 
+  /** The time to which a command sets the clock, if any. Absent if the group never sets its clock. */
+  protected clockSetBy?(command: Command): StampMs | undefined;
+
   /** The term in which this replica leads. Undefined if it does not lead. */
   get leadTerm(): Term | undefined {
     return this.#leadership?.term;
@@ -285,9 +291,10 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.#lastStamp.sinceMs;
   }
 
-  /** Whether the group accepts new work: it serves calls and is not handing over its leadership. */
+  /** Whether the group accepts new work: it serves calls, and is not handing over its leadership or setting its clock. */
   get takesWork(): boolean {
-    return this.epoch !== undefined && this.#handOver === undefined;
+    if (this.epoch === undefined || this.#handOver !== undefined) return false;
+    return this.appliedIndex >= this.#leading().setClockIndex;
   }
 
   /** Term of the last applied entry. 0 if there is none. */
@@ -331,6 +338,13 @@ export abstract class Group<Command, Outcome = unknown> {
     this.#proposals.push(isWhole ? proposal : { ...proposal, ...this.decode(payload.slice()) });
     this.inFlightBytes += payload.length;
     return index;
+  }
+
+  /** Proposes a command that sets the clock by `byMs`. Later entries have stamps of the new clock. */
+  protected proposeClock(command: Command, byMs: number, nowMs: number): void {
+    const leadership = this.#leading();
+    leadership.setClockIndex = this.propose(command, nowMs);
+    leadership.stamps.move(byMs);
   }
 
   /**
@@ -523,16 +537,7 @@ export abstract class Group<Command, Outcome = unknown> {
     this.#appliedTerm = entry.term;
     this.appliedCount += 1;
     this.moved = true;
-    if (index === this.#leadership?.leadIndex) this.#serve(this.#leadership, nowMs);
-  }
-
-  /**
-   * Starts to serve calls. All entries of earlier leaders are applied now, so stamps continue from
-   * the last one.
-   */
-  #serve(leadership: Leadership, nowMs: number): void {
-    leadership.stamps.raise(this.stateStampMs, nowMs);
-    this.beginServing();
+    if (index === this.#leadership?.leadIndex) this.beginServing();
   }
 
   /** Returns the command of an entry. A leader uses its own proposal instead of decoding the entry. */
@@ -550,16 +555,34 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   #beginLeadership(term: Term, nowMs: number): void {
-    const wallMs = this.#votedWallMs(term);
-    const { stampMs, sinceMs } = this.#lastStamp;
-    const lastStampMs = (stampMs + Math.floor(nowMs - sinceMs)) as StampMs;
+    const { stampMs: lastStampMs, level } = this.#logEnd(nowMs);
+    const votedMs = this.#votedWallMs(term);
+    // If this was an outage after all, `ClockWatch` sets the clock later (semantics 4.30).
+    const canSet = this.clockSetBy !== undefined && level >= setClockLevel;
+    const wallMs = canSet && votedMs - lastStampMs > outageMsMax ? lastStampMs : votedMs;
     const stamps = new StampClock({ lastStampMs, wallMs, nowMs });
     const leadIndex = Number.MAX_SAFE_INTEGER as LogIndex;
-    const leadership: Leadership = { term, stamps, leadIndex };
+    const leadership: Leadership = { term, stamps, leadIndex, setClockIndex: 0 };
     this.#leadership = leadership;
     this.#ledTerm = term;
     leadership.leadIndex = this.propose(this.leadCommand, nowMs);
     this.touched = true;
+  }
+
+  /** The clock and the level after all entries of the log, of which some are not applied yet. */
+  #logEnd(nowMs: number): { readonly stampMs: StampMs; readonly level: number } {
+    let stampMs = this.#lastStamp.stampMs + Math.floor(nowMs - this.#lastStamp.sinceMs);
+    let level = this.stateLevel;
+    const { log } = this.replica;
+    const first = Math.max(log.firstIndex, this.appliedIndex + 1);
+    for (const pending of log.entriesFrom(first, Number.POSITIVE_INFINITY)) {
+      this.#read(pending);
+      const entry = pending.read as GroupEntry<Command> | undefined;
+      if (entry === undefined) continue;
+      stampMs = this.clockSetBy?.(entry.command) ?? Math.max(stampMs, entry.stampMs);
+      level = entry.level;
+    }
+    return { stampMs: stampMs as StampMs, level };
   }
 
   #endLeadership(): void {

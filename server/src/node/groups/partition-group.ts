@@ -222,6 +222,17 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (leader?.hasSlices === true) this.touched = true;
   }
 
+  /** Sets the partition's clock (semantics 4.30). Does nothing unless the group takes work. */
+  setClock(byMs: number, nowMs: number): void {
+    if (!this.takesWork) return;
+    const toMs = (this.stampMs(nowMs) + byMs) as StampMs;
+    this.proposeClock({ kind: 'set-clock', toMs }, byMs, nowMs);
+  }
+
+  protected override clockSetBy(command: Command): StampMs | undefined {
+    return command.kind === 'set-clock' ? command.toMs : undefined;
+  }
+
   /** The leader, which continues at this time. Undefined if it accepts no work. */
   #leaderAt(nowMs: number): Leader | undefined {
     if (!this.takesWork) return undefined;

@@ -347,6 +347,21 @@ export class PartitionHost {
     }));
   }
 
+  /** The clocks of the partitions that this node leads, at a monotonic time. */
+  clocks(nowMs: number): readonly { readonly partition: PartitionId; readonly clockMs: StampMs }[] {
+    return this.#parts.groups.partitions
+      .filter((group) => group.epoch !== undefined)
+      .map((group) => ({ partition: group.partition, clockMs: group.stampMs(nowMs) }));
+  }
+
+  /** Moves the clock of a partition that this node leads. Its timers keep their remaining time. */
+  setClock(partition: PartitionId, byMs: number): void {
+    const { groups, life, loop } = this.#parts;
+    const group = groups.partitions.find((each) => each.partition === partition);
+    if (life.isServing) group?.setClock(byMs, loop.nowMs);
+    loop.wake(group);
+  }
+
   /** See `FileStore.load`. */
   loadRecords(addresses: readonly FileAddress[]): Promise<readonly (Uint8Array | string)[]> {
     return this.#parts.storage.files.load(addresses);

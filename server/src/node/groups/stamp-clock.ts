@@ -7,7 +7,7 @@ import type { StampMs } from '../../base/ids.ts';
  */
 export class StampClock {
   #baseMs: number;
-  #startMs: number;
+  readonly #startMs: number;
   #lastMs: number;
 
   /** `nowMs` is monotonic time, `wallMs` is Unix time. */
@@ -24,10 +24,9 @@ export class StampClock {
     return this.#lastMs as StampMs;
   }
 
-  /** Continues from a later stamp that another leader has used. */
-  raise(lastStampMs: StampMs, nowMs: number): void {
-    if (this.stampMs(nowMs) >= lastStampMs) return;
-    this.#baseMs = lastStampMs;
-    this.#startMs = nowMs;
+  /** Moves the clock forward, or back if `byMs` is negative. */
+  move(byMs: number): void {
+    this.#baseMs += byMs;
+    this.#lastMs += byMs;
   }
 }

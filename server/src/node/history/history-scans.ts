@@ -144,11 +144,13 @@ class Scan {
     let sliceEndMs = clock.monotonicMs() + sliceMs;
     for (let isFirst = true; ; isFirst = false) {
       const block = this.#history.blockBefore(this.#before);
-      if (block === undefined || block.lastMs < sinceMs) return { ...nothing, jobs: this.#jobs };
+      if (block === undefined) return { ...nothing, jobs: this.#jobs };
       // Later jobs must not appear on later pages.
       this.#before = Math.min(this.#before, block.first + block.count);
       if (!isFirst && clock.monotonicMs() >= endMs) return this.#paused(block.lastMs);
-      const stopped = block.firstMs < untilMs ? await this.#search(block) : undefined;
+      // Older blocks can have later times, if the clock was set back.
+      const isInRange = block.lastMs >= sinceMs && block.firstMs < untilMs;
+      const stopped = isInRange ? await this.#search(block) : undefined;
       if (stopped !== undefined) return stopped;
       this.#before = block.first;
       if (clock.monotonicMs() < sliceEndMs) continue;

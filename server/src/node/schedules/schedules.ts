@@ -78,18 +78,13 @@ export class Schedules {
   }
 
   /**
-   * Call it when the system clock was set forward. The partitions keep their clocks, but a single node may
-   * have started with a wrong time. So its cron schedules continue at once as new versions, which find their
-   * next run by the new time.
+   * Call it when clocks of partitions were set. Delays keep their remaining time, which is wrong for cron
+   * schedules. So they continue at once as new versions, which find their next run by the new time.
    */
   readonly clockSet = (): void => {
-    if (!this.#leads || !this.#isSingle) return;
+    if (this.#isClosed) return;
     for (const { name } of this.#map.cluster.spaces()) void this.#replan({ name });
   };
-
-  get #isSingle(): boolean {
-    return this.#map.cluster.nodes().length === 1;
-  }
 
   async #replan(space: SpaceRef): Promise<void> {
     const found = await this.#call({
@@ -201,7 +196,7 @@ export class Schedules {
 
   /** If a call fails here, the claim times out, and the run is repeated. */
   async #run(space: SpaceRef, schedule: StoredTuple, nowMs: number): Promise<void> {
-    const due = dueOf(schedule.bytes, nowMs, this.#isSingle ? this.#clock.wallMs() : nowMs);
+    const due = dueOf(schedule.bytes, nowMs);
     const outcome = 'problem' in due ? failed(due.problem) : await this.#outcome(space, due);
     if (outcome === undefined) return;
     const answer = await this.#settle(space, schedule, outcome);
@@ -251,7 +246,7 @@ export class Schedules {
 interface Due {
   /** False if a client has just written it. */
   readonly isStarted: boolean;
-  /** Whether it only has to find its next run, because the system clock was set. */
+  /** Whether it only has to find its next run, because the clock was set. */
   readonly isEarly: boolean;
   /** Matches newer versions of the schedule, once they have started or are paused. */
   readonly newer: Uint8Array;
@@ -269,20 +264,15 @@ function failed(reason: string): SettleItem['outcome'] {
 
 /**
  * Decodes a schedule and finds its next run. Any client can write one, so everything in it can be wrong.
- * `claimedMs` is the partition's clock. Cron expressions follow `wallMs` if that is later.
+ * `nowMs` is the partition's clock.
  */
-function dueOf(
-  bytes: Uint8Array,
-  claimedMs: number,
-  wallMs: number,
-): Due | { readonly problem: string } {
+function dueOf(bytes: Uint8Array, nowMs: number): Due | { readonly problem: string } {
   try {
     const { name, version, when, timeZone, tuple, planned } = scheduleOf(bytes);
     const isCron = typeof when === 'string';
-    const nowMs = isCron ? Math.max(claimedMs, Math.floor(wallMs)) : claimedMs;
     const isStarted = planned instanceof Timestamp;
     const isEarly = isStarted && isCron && planned.toMilliseconds() > nowMs;
-    const plannedMs = isStarted && !isEarly ? Math.floor(planned.toMilliseconds()) : nowMs;
+    const plannedMs = isStarted ? Math.min(Math.floor(planned.toMilliseconds()), nowMs) : nowMs;
     const nextMs = nextRunMs(when, timeZone, plannedMs, nowMs);
     const next = [tag, name, version, when, timeZone, tuple, Timestamp.fromMilliseconds(nextMs)];
     const notNull: MatcherSpec = { kind: 'negation', matcher: actual(null) };

@@ -76,7 +76,8 @@ export type Command =
   | DeliveredCommand
   | LimitCommand
   | ReaderCommand
-  | KeepDoneCommand;
+  | KeepDoneCommand
+  | SetClockCommand;
 
 export function writeCommand(writer: Writer, message: Command): void {
   let mark: number;
@@ -172,6 +173,11 @@ export function writeCommand(writer: Writer, message: Command): void {
       mark = openField(writer, 24);
       writeKeepDoneCommand(writer, message);
       break;
+    case 'set-clock':
+      needLevel(writer, 17, 'set-clock');
+      mark = openField(writer, 25);
+      writeSetClockCommand(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -246,6 +252,9 @@ function readCommandField(reader: Reader, tag: number): Command {
     case 194:
       message = readKeepDoneCommand(reader);
       break;
+    case 202:
+      message = readSetClockCommand(reader);
+      break;
     default:
       throw unknownField();
   }
@@ -257,7 +266,7 @@ function readCommandField(reader: Reader, tag: number): Command {
 export interface Entry {
   /** The cluster's level when the entry was written. */
   readonly level: number;
-  /** The partition's clock, in milliseconds since 1970. Never lower than in the previous entry. */
+  /** The partition's clock, in milliseconds since 1970. Only SetClockCommand sets it back. */
   readonly stampMs: StampMs;
   /** What the entry does. */
   readonly command: Command;
@@ -2003,6 +2012,32 @@ export function writeLeadCommand(_writer: Writer, _message: LeadCommand): void {
 
 export function readLeadCommand(_reader: Reader): LeadCommand {
   return { kind: 'lead' };
+}
+
+/** Sets the partition's clock (semantics 4.30). The stamp of this entry is still by the old clock. */
+export interface SetClockCommand {
+  readonly kind: 'set-clock';
+  /** The same instant by the new clock. */
+  readonly toMs: StampMs;
+}
+
+export function writeSetClockCommand(writer: Writer, message: SetClockCommand): void {
+  writeNumber(writer, 1, message.toMs);
+}
+
+export function readSetClockCommand(reader: Reader): SetClockCommand {
+  let toMs = 0;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 8:
+        toMs = reader.uint64();
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return { kind: 'set-clock', toMs: toMs as StampMs };
 }
 
 /**

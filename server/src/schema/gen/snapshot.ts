@@ -1364,6 +1364,8 @@ export interface SavedBlock {
    * before this item, or lost if there is none. A filter then follows.
    */
   readonly jobs: Uint8Array | undefined;
+  /** If the partition's clock was set since the last job ended: that instant by the new clock. */
+  readonly agesFromMs?: number | undefined;
 }
 
 export function writeSavedBlock(writer: Writer, message: SavedBlock): void {
@@ -1374,6 +1376,10 @@ export function writeSavedBlock(writer: Writer, message: SavedBlock): void {
   writeNumber(writer, 5, message.size);
   writeNumber(writer, 6, message.closedAt);
   if (message.jobs !== undefined) writeBytes(writer, 7, message.jobs);
+  if (message.agesFromMs !== undefined) {
+    needLevel(writer, 17, 'SavedBlock.ages_from_ms');
+    if (message.agesFromMs !== undefined) writePresentNumber(writer, 8, message.agesFromMs);
+  }
 }
 
 export function readSavedBlock(reader: Reader): SavedBlock {
@@ -1384,6 +1390,7 @@ export function readSavedBlock(reader: Reader): SavedBlock {
   let size = 0;
   let closedAt = 0;
   let jobs: Uint8Array | undefined;
+  let agesFromMs: number | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -1408,6 +1415,9 @@ export function readSavedBlock(reader: Reader): SavedBlock {
       case 58:
         jobs = sized(reader.lengthDelimited(), 1, Number.MAX_SAFE_INTEGER, 'SavedBlock.jobs');
         break;
+      case 64:
+        agesFromMs = reader.uint64();
+        break;
       default:
         throw unknownField();
     }
@@ -1421,6 +1431,7 @@ export function readSavedBlock(reader: Reader): SavedBlock {
     size,
     closedAt,
     jobs,
+    agesFromMs,
   };
 }
 

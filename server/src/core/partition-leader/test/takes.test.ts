@@ -1,7 +1,7 @@
 import { decodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import type { CallId, Term } from '../../../base/ids.ts';
-import { limits } from '../../../base/limits.ts';
+import { idleStampMs, limits } from '../../../base/limits.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import {
   any,
@@ -732,6 +732,15 @@ test('an idle partition removes its old events with a single entry [8.8]', (t) =
   t.is(group.space.history.count, 0);
   group.pass(3 * limits.historyMs);
   t.deepEqual(group.proposed, []);
+});
+
+test('an idle partition logs its clock, so that a restart does not take it for an outage [4.30]', (t) => {
+  const group = newGroup();
+  put(group, newTuple('job', 1));
+  group.pass(limits.historyMs);
+  group.settle();
+  group.pass(idleStampMs);
+  t.deepEqual(group.proposed, [{ kind: 'expire', tuples: [] }]);
 });
 
 test('a cancel by id removes an offered tuple, and accepting its offer is a MISS', (t) => {

@@ -97,6 +97,14 @@ export class FinishedJobs {
     if (this.#dueMs <= this.#state.stampMs) this.#trim();
   }
 
+  /** Call it when the partition's clock is set. See `SpaceHistory.moveTimes`. */
+  moveTimes(moved: (timeMs: number) => number, afterMs: number): void {
+    for (const history of this.#spaces.values()) {
+      history.moveTimes(moved, afterMs);
+      this.#dueMs = Math.min(this.#dueMs, history.dueMs);
+    }
+  }
+
   /** Records the end of a job. Call it while the tuple still exists. */
   add(row: Row, outcome: JobOutcome, reason = ''): void {
     if (this.#spaces.size === 0) return;
@@ -152,8 +160,8 @@ export class FinishedJobs {
 
   #loadBlock(saved: SavedBlock, place: Block['place']): void {
     const history = required(this.#loading);
-    const { first, count, firstMs, lastMs, size, closedAt } = saved;
-    if (!history.load({ first, count, firstMs, lastMs, size, closedAt, place }))
+    const { first, count, firstMs, lastMs, size, closedAt, agesFromMs } = saved;
+    if (!history.load({ first, count, firstMs, lastMs, size, closedAt, agesFromMs, place }))
       throw malformed('a block of a history does not fit');
     if (closedAt > 0) return;
     this.#spaces.set(history.terms.space, history);

@@ -26,6 +26,8 @@ interface JobRange {
   readonly size: number;
   /** The log entry that has closed the block. 0 while it is open. */
   readonly closedAt: number;
+  /** `lastMs` by the partition's present clock, if that was set since. */
+  readonly agesFromMs?: number | undefined;
 }
 
 /** Where a block is. Replicas differ in this. */
@@ -118,7 +120,8 @@ export class SpaceHistory {
 
   /** When `trim` has something to do. Infinity if there are no jobs. */
   get dueMs(): number {
-    const oldestMs = this.#blocks[0]?.lastMs ?? Number.POSITIVE_INFINITY;
+    const [oldest] = this.#blocks;
+    const oldestMs = oldest === undefined ? Number.POSITIVE_INFINITY : endMs(oldest);
     return Math.min(this.#closeMs, oldestMs + this.terms.keepMs);
   }
 
@@ -159,7 +162,7 @@ export class SpaceHistory {
     const { keepMs, bytesMax } = this.terms;
     let count = 0;
     for (const block of this.#blocks) {
-      const isOld = block.lastMs + keepMs <= stampMs;
+      const isOld = endMs(block) + keepMs <= stampMs;
       // One job that is larger than the limit must not remove itself.
       const isNewest = count === this.#blocks.length - 1;
       if (!isOld && (this.#closedBytes <= bytesMax || isNewest)) break;
@@ -169,6 +172,17 @@ export class SpaceHistory {
       count += 1;
     }
     if (count > 0) this.#blocks.splice(0, count);
+  }
+
+  /**
+   * Keeps the age of the jobs that ended after `afterMs` while the partition's clock is set. `moved`
+   * converts a time to the new clock. The jobs keep their dates.
+   */
+  moveTimes(moved: (timeMs: number) => number, afterMs: number): void {
+    if (this.#open.count > 0) this.#close();
+    for (const [at, block] of this.#blocks.entries())
+      if (endMs(block) > afterMs) this.#blocks[at] = { ...block, agesFromMs: moved(endMs(block)) };
+    if (this.sinceMs > afterMs) this.sinceMs = Math.min(this.sinceMs, moved(this.sinceMs));
   }
 
   /** Releases all blocks. Discard the history afterwards. */
@@ -186,7 +200,7 @@ export class SpaceHistory {
 
   /** Loading: adds a block. Returns false if it does not continue the last one. */
   load(block: Block): boolean {
-    const { place, size, closedAt, ...range } = block;
+    const { place, size, closedAt, agesFromMs: _, ...range } = block;
     const last = this.#blocks.at(-1);
     if (last !== undefined && last.first + last.count !== block.first) return false;
     if (place.kind === 'memory' && place.jobs.length !== size) return false;
@@ -246,6 +260,11 @@ export class SpaceHistory {
     }
     return low;
   }
+}
+
+/** When the last job of a block ended, by the partition's present clock. */
+function endMs({ lastMs, agesFromMs }: Block): number {
+  return agesFromMs ?? lastMs;
 }
 
 /** Blocks are part of the state, so their format must not depend on the version of the server. */

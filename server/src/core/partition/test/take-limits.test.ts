@@ -52,6 +52,20 @@ class Shop extends Driver {
   }
 }
 
+test('takes count for the rest of their period after the clock was set [7.9, 4.30]', (t) => {
+  for (const byMs of [-500_000, 500_000]) {
+    const shop = new Shop({ max: 2, perMs: 1_000 });
+    shop.add(4);
+    t.is(shop.takeAll(), 2);
+    shop.do({ kind: 'set-clock', toMs: (shop.stampMs + byMs) as StampMs });
+    shop.stampMs += byMs;
+    shop.tick(999);
+    t.is(shop.takeAll(), 0);
+    shop.tick(1);
+    t.is(shop.takeAll(), 2);
+  }
+});
+
 test('no period has more takes than its limit, and hardly fewer [7.9]', (t) => {
   const shop = new Shop({ max: 70, perMs: 1_000 });
   shop.add(300);

@@ -298,6 +298,8 @@ export class SpaceModel {
       case 'reader':
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':
+      // The model never sets the clock.
+      case 'set-clock':
         return { kind: 'done' };
       case 'give-back':
         this.#giveBack([]);

@@ -15,6 +15,7 @@ const healthy: NodeCondition = {
   syncMs: 2,
   loopMs: 1,
   clockStepMs: 0,
+  clockMismatch: undefined,
   cutLinks: [],
   certificates: [],
 };

@@ -231,8 +231,8 @@ test('a rejection never names an older leadership than the one that was asked', 
   t.is(sent.pop()?.epoch, group.replica.term);
 });
 
-test('a leader does not search while other replicas may have applied more (I5)', (t) => {
-  const sent: FromLeader[] = [];
+/** Three replicas of a partition. Their answers go to `sent`. */
+function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
   const make: MakeGroup<PartitionGroup> = (replica, around, passed, past) => {
     const space = new PartitionState({ partition });
     for (let index = 1; index <= passed; index += 1) space.pass(index as LogIndex);
@@ -252,7 +252,31 @@ test('a leader does not search while other replicas may have applied more (I5)',
     const parts = { replica, around, space, past, hooks, pipeline, inboxTotal };
     return new PartitionGroup({ ...parts, hashesCuts: false });
   };
-  const members = new Members<PartitionGroup>(3, make);
+  return new Members<PartitionGroup>(3, make);
+}
+
+test('a new leader continues with a clock that was set back, even if it has not applied that yet [4.30]', (t) => {
+  const members = threeReplicas();
+  for (const member of members.all) member.wallMs = 9_000_000;
+  const { group } = members.lead(1);
+  members.tick(1);
+  for (const member of members.all) member.wallMs = 1_000;
+  members.of(2).isApplyHeld = true;
+  group.setClock(1_000 - group.stampMs(members.nowMs), members.nowMs);
+  t.false(group.takesWork, 'its state still has the old clock');
+  members.exchange();
+  t.true(group.takesWork);
+  members.cut.add(1);
+  const next = members.lead(2).group;
+  members.of(2).isApplyHeld = false;
+  members.tick(1);
+  t.true(next.takesWork);
+  t.true(next.space.stampMs < 60_000);
+});
+
+test('a leader does not search while other replicas may have applied more (I5)', (t) => {
+  const sent: FromLeader[] = [];
+  const members = threeReplicas(sent);
   const leader = members.lead(1);
   const { group, slice } = leader;
   const write = {

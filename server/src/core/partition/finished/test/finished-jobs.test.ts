@@ -61,6 +61,22 @@ test('a job stays for its time, and at most an eighth longer, also in an idle pa
   t.is(driver.space.finished.dueMs, Number.POSITIVE_INFINITY);
 });
 
+test('jobs keep their age when the clock is set, also in a snapshot [13.3, 4.30]', (t) => {
+  for (const byMs of [-100 * hourMs, 100 * hourMs]) {
+    const driver = new Driver();
+    driver.stampMs = 200 * hourMs;
+    keep(driver, 8 * hourMs);
+    finish(driver, 3);
+    driver.do({ kind: 'set-clock', toMs: (driver.stampMs + byMs) as StampMs });
+    driver.stampMs += byMs;
+    driver.space = loadSpace(chunksOf(driver.space.beginSnapshot()));
+    driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
+    t.is(historyOf(driver).count, 3);
+    driver.do({ kind: 'expire', tuples: [] }, 1);
+    t.is(historyOf(driver).count, 0);
+  }
+});
+
 test('the size limit removes the oldest jobs, and says so until they would be too old [13.3]', (t) => {
   const driver = new Driver(limits);
   keep(driver, hourMs, 5_000);

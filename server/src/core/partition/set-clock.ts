@@ -1,0 +1,37 @@
+/** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.30). */
+import type { StampMs } from '../../base/ids.ts';
+import type { PartitionState } from './partition-state.ts';
+import { endOf } from './tuple-changes.ts';
+import type { Row } from './tuples/rows.ts';
+
+/** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
+export function setClock(state: PartitionState, nowMs: StampMs): void {
+  const { tuples, stampMs: oldMs } = state;
+  const { rows } = tuples;
+  const byMs = nowMs - oldMs;
+  // In a row, the time 0 means "never".
+  const moved = (timeMs: number): number =>
+    timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as StampMs, byMs));
+  for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row) {
+    if (rows.isFree(row)) continue;
+    // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
+    const isOlder = byMs < 0 && rows.writtenAtMs(row) <= nowMs;
+    const [leaseEndMs, dueMs] = [rows.leaseEndMs(row), rows.dueMs(row)];
+    tuples.setDeadlines(
+      row,
+      isOlder && leaseEndMs > oldMs ? leaseEndMs : moved(leaseEndMs),
+      isOlder && hasFirstDelay(state, row) ? dueMs : moved(dueMs),
+    );
+  }
+  state.takeLimits.moveTimes(moved);
+  state.sessions.moveTimes(moved);
+  state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);
+
+  state.requests.ledSinceMs = nowMs;
+  state.stampMs = nowMs;
+}
+
+function hasFirstDelay({ tuples: { rows }, jobs }: PartitionState, row: Row): boolean {
+  const isNew = rows.deliveries(row) === 0 && jobs.get(row)?.stop === undefined;
+  return isNew && rows.state(row) === 'delayed';
+}

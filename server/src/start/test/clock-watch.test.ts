@@ -1,0 +1,69 @@
+import test from 'ava';
+import { HandClock } from '../../../test/router/bench.ts';
+import type { NodeId, PartitionId, StampMs } from '../../base/ids.ts';
+import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import { levels } from '../../schema/levels.ts';
+import { ClockWatch } from '../clock-watch.ts';
+
+const hourMs = 3_600_000;
+const followAfterMs = 5 * 60_000;
+
+/** Node 1 leads a partition. The clocks of the nodes are so many hours ahead of it. Undefined: down. */
+function leader(hours: readonly (number | undefined)[], level = levels.levelMax) {
+  const clock = new HandClock();
+  clock.suspendedMs = (hours[0] ?? 0) * hourMs;
+  let setMs = 0;
+  const nodes = hours.map((_, at) => ({ id: (at + 1) as NodeId, state: 'member' }));
+  const watch = new ClockWatch({
+    clock,
+    log: { tell: () => undefined },
+    cluster: { level, nodes: () => nodes } as unknown as ClusterMap,
+    host: {
+      clocks: (nowMs) => [{ partition: 1 as PartitionId, clockMs: (nowMs + setMs) as StampMs }],
+      setClock: (_, byMs) => {
+        setMs += byMs;
+      },
+    },
+    statusOf: (node, answer) => {
+      const its = hours[node - 1];
+      answer(its === undefined ? undefined : { wallMs: clock.monotonicMs() + its * hourMs });
+    },
+    onSet: () => undefined,
+  });
+  /** Returns by how many hours the partition's clock was set until then. */
+  const after = (ms: number): number => {
+    for (let left = ms; left > 0; left -= 1_000) clock.advance(1_000);
+    return setMs / hourMs;
+  };
+  return { watch, after };
+}
+
+test('a partition follows the clocks of most nodes, once they have differed for long enough [4.30]', (t) => {
+  const { watch, after } = leader([2, undefined, 2]);
+  t.is(after(followAfterMs - 2_000), 0);
+  t.regex(
+    watch.mismatch ?? '',
+    /shows 1970-01-01T02:04:58Z, but .* partition 1 shows .*T00:04:58Z$/,
+  );
+  t.is(after(4_000), 2);
+  t.is(watch.mismatch, undefined);
+});
+
+test('the wrong clock of a minority raises an alarm, and sets no partition [4.30]', (t) => {
+  for (const hours of [
+    [2, 0, 0],
+    [2, undefined, undefined],
+    [2, 5, 0],
+    [2, 2, 0, 0],
+  ]) {
+    const { watch, after } = leader(hours);
+    t.is(after(3 * followAfterMs), 0);
+    t.not(watch.mismatch, undefined);
+  }
+});
+
+test('before the cluster is upgraded, the alarm names that as the fix', (t) => {
+  const { watch, after } = leader([2], 16);
+  t.is(after(2 * followAfterMs), 0);
+  t.regex(watch.mismatch ?? '', /tuplet cluster upgrade/);
+});

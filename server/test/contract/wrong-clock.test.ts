@@ -1,0 +1,174 @@
+/** A server that starts with a wrong system clock, or whose clock is set while it runs. */
+import { type Client, connect, metaOf, type Space } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { hostClock } from '../../src/node/system/clock.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
+import { type RunningNode, startNode } from '../../src/start/node.ts';
+
+const followAfterMs = 5 * 60_000;
+const hourMs = 3_600_000;
+const dayMs = 24 * hourMs;
+const beganMs = Date.UTC(2026, 0, 1, 8);
+
+/** A single server, life after life. The test can skip real time. */
+class Server {
+  /** How far the system clock is ahead. */
+  wrongMs = 0;
+  readonly #disk = new MemoryDisk();
+  #skippedMs = -hostClock.monotonicMs();
+  #life: { readonly node: RunningNode; readonly client: Client } | undefined;
+
+  constructor(t: ExecutionContext) {
+    t.teardown(() => this.#stop());
+  }
+
+  /** The true time. */
+  get nowMs(): number {
+    return beganMs + hostClock.monotonicMs() + this.#skippedMs;
+  }
+
+  get #client(): Client {
+    return this.#life?.client as Client;
+  }
+
+  get shop(): Space {
+    return this.#client.space('shop');
+  }
+
+  async start(wrongMs: number): Promise<void> {
+    const isFirst = this.#life === undefined;
+    await this.#stop();
+    this.wrongMs = wrongMs;
+    const clock = {
+      ...hostClock,
+      monotonicMs: () => this.nowMs - beganMs,
+      wallMs: () => this.nowMs + this.wrongMs,
+    };
+    const node = await startNode({ disk: this.#disk, clock, listen: '127.0.0.1:0', partitions: 1 });
+    const client = await connect(`tuplet://${node.address}`, { sessionLeaseMs: hourMs });
+    this.#life = { node, client };
+    if (isFirst) await client.admin.createSpace('shop', { keepDone: '30d' });
+  }
+
+  async #stop(): Promise<void> {
+    await this.#life?.client.close();
+    await this.#life?.node.close();
+  }
+
+  skip(ms: number): void {
+    this.#skippedMs += ms;
+  }
+
+  /** Waits for the alarm about the clocks. */
+  async alarm(): Promise<string> {
+    for (;;) {
+      const { nodes } = await this.#client.admin.describeCluster();
+      const found = nodes[0]?.alarms.find(({ message }) => message.includes('partition'));
+      if (found !== undefined) return found.message;
+    }
+  }
+
+  /** Waits until the partition follows the system clock. */
+  async follow(): Promise<void> {
+    await this.alarm();
+    this.skip(followAfterMs);
+    while (Math.abs((await this.aheadMs()) - this.wrongMs) > 60_000);
+  }
+
+  /** How far the date of a new tuple is ahead of the true time. */
+  async aheadMs(): Promise<number> {
+    await this.#client.space('default').write(['now']);
+    const tuple = await this.#client.space('default').take(['now']);
+    return (metaOf(tuple)?.writtenAt?.toMilliseconds() ?? 0) - this.nowMs;
+  }
+
+  /** Writes a tuple with a lease and one with a delay, both of 3 hours, and finishes a job. */
+  async fill(): Promise<void> {
+    await this.shop.write(['leased'], { leaseMs: 3 * hourMs });
+    await this.shop.write(['delayed'], { delayMs: 3 * hourMs });
+    await this.shop.write(['done']);
+    await (await this.shop.claim(['done'])).complete();
+  }
+
+  /** What is left of `fill`. */
+  async left(): Promise<{ leased: number; ready: number; done: number }> {
+    // Each entry moves the partition's clock, and the second one follows what has become due.
+    for (const _ of [1, 2]) await this.aheadMs();
+    let done = 0;
+    for await (const _ of this.shop.history(['done'])) done += 1;
+    const [leased, ready] = [await this.shop.count(['leased']), await this.shop.count(['delayed'])];
+    return { leased, ready, done };
+  }
+
+  /** Checks that the lease and the delay of `fill` end between 2.5 and 3.5 hours after it. */
+  async endsOnTime(t: ExecutionContext, filledMs: number): Promise<void> {
+    this.skip(filledMs + 2.5 * hourMs - this.nowMs);
+    t.deepEqual(await this.left(), whole);
+    this.skip(hourMs);
+    await this.shop.read(['delayed'], { waitMs: 30_000 });
+    t.deepEqual(await this.left(), { leased: 0, ready: 1, done: 1 });
+  }
+}
+
+const whole = { leased: 1, ready: 0, done: 1 };
+
+for (const [name, wrongMs] of [
+  ['400 days ahead', 400 * dayMs],
+  ['2 hours ahead', 2 * hourMs],
+  ['2 hours behind', -2 * hourMs],
+  ['400 days behind', -400 * dayMs],
+] as const) {
+  test(`a start with a clock ${name} loses nothing, and the time is right again afterwards [4.30]`, async (t) => {
+    const server = new Server(t);
+    await server.start(0);
+    const filledMs = server.nowMs;
+    await server.fill();
+    await server.start(wrongMs);
+    t.deepEqual(await server.left(), whole);
+    await server.start(0);
+    // Only this one looks like an outage.
+    if (wrongMs === 2 * hourMs) await server.follow();
+    t.true(Math.abs(await server.aheadMs()) < 60_000);
+    await server.endsOnTime(t, filledMs);
+  });
+
+  if (wrongMs === -2 * hourMs) continue;
+  test(`after a first start with a clock ${name}, dates, timers and schedules become right [4.30, 11.1]`, async (t) => {
+    const server = new Server(t);
+    await server.start(wrongMs);
+    const filledMs = server.nowMs;
+    await server.fill();
+    await server.shop.schedule('daily', '0 9 * * *', ['report']);
+    await server.start(0);
+    t.regex(
+      await server.alarm(),
+      /^the system clock shows 2026-01-01T08:00:\d\dZ, but the clock of/,
+    );
+    await server.follow();
+    while (String((await server.shop.schedules())[0]?.next) !== '2026-01-01T09:00:00Z');
+    await server.endsOnTime(t, filledMs);
+    await server.shop.take(['report']);
+  });
+}
+
+test('a wrong clock that the server has followed loses nothing when it is corrected [4.30]', async (t) => {
+  const server = new Server(t);
+  await server.start(0);
+  const filledMs = server.nowMs;
+  await server.fill();
+  for (const wrongMs of [400 * dayMs, -400 * dayMs, 0]) {
+    server.wrongMs = wrongMs;
+    await server.follow();
+    t.deepEqual(await server.left(), whole);
+  }
+  await server.endsOnTime(t, filledMs);
+});
+
+test('an outage of two days counts for leases and delays [4.30]', async (t) => {
+  const server = new Server(t);
+  await server.start(0);
+  await server.fill();
+  await server.start(2 * dayMs);
+  await server.shop.read(['delayed'], { waitMs: 30_000 });
+  t.deepEqual(await server.left(), { leased: 0, ready: 1, done: 1 });
+});
