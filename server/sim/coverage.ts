@@ -3,6 +3,8 @@
  * of seeds. A checker that finds nothing because nothing happened proves nothing.
  */
 
+import { shopPaths } from './shop/settings.ts';
+
 /** Counts by name. */
 export type Counts = Map<string, number>;
 
@@ -109,7 +111,7 @@ export function floorFor(seeds: number): number {
 /** The coverage that the world with one node must reach. */
 export const nodeCoverage: Coverage = {
   faults: faultNames,
-  paths: [...pathNames, ...callerPaths, ...jobPaths],
+  paths: [...pathNames, ...callerPaths, ...jobPaths, ...shopPaths],
   floorFor,
   operationsLeast: 500,
 };

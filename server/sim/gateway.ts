@@ -6,6 +6,7 @@ import { UnsentBytes } from '../src/edge/api/limits/unsent-bytes.ts';
 import { type SendAway, watchQuorum } from '../src/edge/api/lost-quorum.ts';
 import { notifyHandler } from '../src/edge/api/notify-handler.ts';
 import { TopologyFeed } from '../src/edge/api/topology.ts';
+import type { Answer, Request } from '../src/node/client-calls/request.ts';
 import { type Partitions, Router } from '../src/node/client-calls/router.ts';
 import type { Histories } from '../src/node/notify/histories.ts';
 import type { SimNetwork } from './network.ts';
@@ -108,6 +109,15 @@ export class SimGateway {
     const waiting = (): SendAway[] => [...this.#exchanges, ...this.#notifications];
     if (options.hasLostQuorum !== undefined)
       watchQuorum(clock, options.hasLostQuorum, waiting, () => undefined);
+  }
+
+  /** Passes a call to the router, without a connection. There is no answer if the gateway is killed. */
+  call(request: Request, answer: (answer: Answer) => void): void {
+    this.#process.after(1, () =>
+      this.#router.call(request, (found) => {
+        if (this.#process.alive) answer(found);
+      }),
+    );
   }
 
   /** Accepts no more calls. The running ones are answered, or cut off after `drainMs`. */

@@ -73,6 +73,10 @@ export class SimNode {
     return this.#host;
   }
 
+  get gateways(): readonly SimGateway[] {
+    return [...this.#gateways.values()];
+  }
+
   get process(): SimProcess {
     return this.#process;
   }

@@ -9,11 +9,12 @@ import type { PartitionId, SessionId, SpaceId } from '../src/base/ids.ts';
 import { limits } from '../src/base/limits.ts';
 import type { ClusterMap } from '../src/core/cluster/cluster-map.ts';
 import { matchesIn } from '../src/core/partition/finished/block-search.ts';
+import type { SpaceHistory } from '../src/core/partition/finished/space-history.ts';
 import { comparePlaces, type SpaceEvent } from '../src/core/partition/history/history.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { readEvents } from '../src/core/partition/test/testing-events.ts';
 import type { PartitionHost } from '../src/node/groups/partition-host.ts';
-import type { EventPlace, StoredTuple } from '../src/schema/gen/results.ts';
+import type { EventPlace, FinishedJob, StoredTuple } from '../src/schema/gen/results.ts';
 import type { EventJson, EventKindJson, Violation } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';
 import type { Seen } from './run-record.ts';
@@ -90,6 +91,7 @@ export class Tap {
   isBlind = false;
   readonly #recorder: Recorder;
   readonly #streams: Map<string, number> = new Map();
+  readonly #followed = new Map<string, (partition: PartitionId, event: SpaceEvent) => void>();
   readonly #known: Map<PartitionId, Known> = new Map();
   readonly #names: Map<SpaceId, string> = new Map();
   readonly #listener: TapListener;
@@ -113,6 +115,11 @@ export class Tap {
   observe(space: string): void {
     const asked = { space, template: null, kinds: [], observer: true };
     this.#streams.set(space, this.#recorder.invoke('observer', 'notify', asked));
+  }
+
+  /** Passes each event of a space to `listener` once, instead of recording it in the history. */
+  follow(space: string, listener: (partition: PartitionId, event: SpaceEvent) => void): void {
+    this.#followed.set(space, listener);
   }
 
   /** Follows a node that has just started to serve. */
@@ -153,16 +160,17 @@ export class Tap {
   }
 
   /** A history must have each end that the events show, once and in order (semantics 13.2). */
-  #compareFinished({ partition, finished, files }: PartitionState): void {
-    for (const [space, { blocks, open, sinceMs }] of finished.spaces) {
-      const kept = [...blocks, open]
-        .flatMap(({ first, place: { kind, jobs } }) => {
-          const bytes = kind === 'memory' ? jobs : files.read(present(jobs, 'no block is lost'));
-          return [...matchesIn(bytes as Uint8Array, first, 2 ** 32, () => true)].reverse();
-        })
+  #compareFinished(state: PartitionState): void {
+    const { partition } = state;
+    for (const [space, history] of state.finished.spaces) {
+      const { sinceMs } = history;
+      const kept = finishedJobsIn(state, history)
         // The event of a take comes before its receipt.
-        .filter(({ job }) => job.outcome !== 'taken' && job.endedAtMs > sinceMs)
-        .map(({ job }) => `${job.tuple.id} ${job.outcome} ${job.endedAtMs}`);
+        .filter(({ outcome, endedAtMs }) => outcome !== 'taken' && endedAtMs > sinceMs)
+        .map(
+          ({ tuple, outcome, endedAtMs }) =>
+            `${tuple.id} ${outcome === 'stopped' ? 'completed' : outcome} ${endedAtMs}`,
+        );
       const seen = this.#knownOf(partition)
         .ends.filter((event) => event.space === space && event.stampMs > sinceMs)
         .map(({ tuple, kind, stampMs }) => `${tuple.id} ${kind} ${stampMs}`);
@@ -176,7 +184,7 @@ export class Tap {
     if (ready === undefined) return;
     const space = seen.spaceOf(partition);
     let count = 0;
-    for (const name of this.#streams.keys()) {
+    for (const name of [...this.#streams.keys(), ...this.#followed.keys()]) {
       const id = seen.map.space(name)?.id;
       if (id === undefined) continue;
       for (let row = space.tuples.oldestReady(id); row >= 0; row = space.tuples.nextReady(row)) {
@@ -301,6 +309,7 @@ export class Tap {
     const { id, state } = event.tuple;
     if (state === 'ready' && !removes.has(event.kind)) known.ready?.set(id, formOf(event.tuple));
     else known.ready?.delete(id);
+    this.#followed.get(space)?.(partition, event);
     const stream = this.#streams.get(space);
     if (stream === undefined) return;
     this.#recorder.event(stream, 'observer', json);
@@ -326,6 +335,19 @@ export class Tap {
   #say(message: string): void {
     this.violations.push({ checker: 'replay', message, operations: [] });
   }
+}
+
+/** All jobs of a history, the oldest first. */
+export function finishedJobsIn(
+  { files }: PartitionState,
+  { blocks, open }: SpaceHistory,
+): FinishedJob[] {
+  return [...blocks, open].flatMap(({ first, place: { kind, jobs } }) => {
+    const bytes = kind === 'memory' ? jobs : files.read(present(jobs, 'no block is lost'));
+    return [...matchesIn(bytes as Uint8Array, first, 2 ** 32, () => true)]
+      .reverse()
+      .map(({ job }) => job);
+  });
 }
 
 /** A tuple's form: equal for tuples of the same revision and number of deliveries. */

@@ -11,6 +11,8 @@ import { gatewayAddresses, SimNode } from './node.ts';
 import { type RunListeners, RunRecord, type RunReport } from './run-record.ts';
 import { type ClockSkew, Scheduler, type SimProcess } from './scheduler.ts';
 import { type Profile, type Settings, settingsOf } from './settings.ts';
+import { hasShop } from './shop/settings.ts';
+import { Shop } from './shop/shop.ts';
 import { Tap } from './tap.ts';
 import { givingsOf, PathWatch } from './watch.ts';
 import { allSpaces } from './workload.ts';
@@ -51,6 +53,7 @@ export class World {
   readonly #node: SimNode;
   readonly #nodeSkew: ClockSkew = { driftPpm: 0, wallOriginMs: 1_700_000_000_000 };
   readonly #crowd: Crowd;
+  readonly #shop: Shop;
   #working = true;
   #booting = false;
   #crashArmed: { readonly at: 'reply' | 'sync'; readonly downMs: number } | undefined;
@@ -90,6 +93,14 @@ export class World {
       restarts: () => this.#restarts,
       closed: (session, sequence) => this.#watch.closed(session, sequence),
     });
+    this.#shop = new Shop({
+      seed,
+      scheduler: this.#scheduler,
+      record: this.#record,
+      tap: this.#tap,
+      gateways: () => this.#node.gateways,
+      mapHost: () => this.#node.host,
+    });
   }
 
   /** Runs everything. */
@@ -120,6 +131,7 @@ export class World {
     this.#crowd.addCaller();
     this.#crowd.addWorkers();
     this.#crowd.addFollowers();
+    if (hasShop(seed)) this.#shop.open();
     this.#scheduleFault();
     this.#scheduler.afterEvent = () => this.#verifyOne();
     const untilUs = this.settings.workMs * 1000;
@@ -127,6 +139,7 @@ export class World {
       this.#record.recorder.operations - this.#crowd.othersAsked >= this.settings.operations;
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
+    this.#shop.judge(this.#node.seen());
     this.#record.judge({ seen: this.#node.seen(), tap: this.#tap, watch: this.#watch });
     // A longer history could fill this disk by itself.
     if (this.settings.historyBytesMax <= refillHistoryBytesMax) await this.#refillDisk();
@@ -446,6 +459,7 @@ export class World {
   async #settle(): Promise<void> {
     this.#working = false;
     this.#crowd.stop();
+    this.#shop.close();
     this.#crashArmed = undefined;
     this.#record.note('settle');
     this.#freeDisk();

@@ -8,10 +8,7 @@ import type { Prng } from '../../test/prng.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
 import type { RunRecord } from '../run-record.ts';
 
-/** The levels of the old and of the new version. */
-const oldLevel: number = levels.levelMin;
-const newLevel = oldLevel + 1;
-const newestLevel = levels.levelMax;
+const { levelMin, levelMax: newestLevel } = levels;
 /** A level that no version supports. */
 const unknownLevel = 99;
 
@@ -34,6 +31,9 @@ export class Versions {
   /** The nodes with the new version. */
   readonly #upgraded = new Set<ClusterNode>();
   readonly #isNewest: boolean;
+  /** The highest levels of the old and of the new version. */
+  readonly #oldLevel: number;
+  readonly #newLevel: number;
 
   constructor(options: {
     readonly record: RunRecord;
@@ -54,42 +54,42 @@ export class Versions {
     this.#change = options.change;
     this.#boot = options.boot;
     this.#isNewest = options.isNewest;
+    // Half of the upgrades end at the newest level.
+    const isLast = options.isNewest || this.#random.chance(1, 2);
+    this.#newLevel = isLast ? newestLevel : this.#random.between(levelMin + 1, newestLevel);
+    this.#oldLevel = this.#random.between(levelMin, this.#newLevel - 1);
     const isNew = this.#random.chance(1, 2) || options.isNewest;
     // The cluster is founded at this level. Often, all nodes already have the new version.
-    support(isNew ? this.#newLevel : oldLevel);
+    support(isNew ? this.#newLevel : this.#oldLevel);
     if (isNew || this.#random.chance(1, 3))
       for (const node of options.all) this.#upgraded.add(node);
   }
 
-  get #newLevel(): number {
-    return this.#isNewest ? newestLevel : newLevel;
-  }
-
   /** The levels that a node supports. */
   of(node: ClusterNode): LevelRange {
-    return { levelMin: oldLevel, levelMax: this.#upgraded.has(node) ? this.#newLevel : oldLevel };
+    return { levelMin, levelMax: this.#upgraded.has(node) ? this.#newLevel : this.#oldLevel };
   }
 
   /** Makes a random change, and publishes the versions of all nodes. */
   step(map: ClusterMap): void {
     if (this.#isNewest) return;
-    support(newLevel);
+    support(this.#newLevel);
     this.publish(map);
     const nodes = this.#nodes().filter((node) => node.host !== undefined);
     const old = nodes.filter((node) => !this.#upgraded.has(node));
     const able = nodes.filter((node) => this.#upgraded.has(node) && this.#canGoBack(node));
-    if (levelOf(map) === newLevel && old.length === 0) this.#setLevel(oldLevel);
+    if (levelOf(map) === this.#newLevel && old.length === 0) this.#setLevel(this.#oldLevel);
     else if (able.length > 0 && this.#random.chance(1, 6))
       this.#restart(this.#random.pick(able), false);
     else if (old.length > 0) this.#restart(this.#random.pick(old), true);
-    else this.#setLevel(newLevel);
+    else this.#setLevel(this.#newLevel);
   }
 
   /** Upgrades nodes that would otherwise lag forever. */
   finish(map: ClusterMap): void {
     this.publish(map);
     const old = this.#nodes().find((node) => node.host !== undefined && !this.#upgraded.has(node));
-    if (levelOf(map) === newLevel && old !== undefined) this.#restart(old, true);
+    if (levelOf(map) === this.#newLevel && old !== undefined) this.#restart(old, true);
   }
 
   /** Nodes repeat this until the map has it. */
@@ -108,7 +108,7 @@ export class Versions {
   read(node: ClusterNode, message: Message): Message {
     if (this.#upgraded.has(node)) return message;
     const isNew = ({ kind, payload }: Entry): boolean =>
-      kind === EntryKind.normal && payload.length > 0 && payload[1] === newLevel;
+      kind === EntryKind.normal && payload.length > 0 && payload[1] === this.#newLevel;
     if (!message.entries.some(isNew)) return message;
     this.#record.count('a node could not read an entry');
     const entries = message.entries.map((entry) => {
@@ -122,9 +122,9 @@ export class Versions {
 
   #canGoBack({ host }: ClusterNode): boolean {
     const isLow = this.#nodes().every(
-      (each) => each.host === undefined || levelOf(each.host.map.cluster) === oldLevel,
+      (each) => each.host === undefined || levelOf(each.host.map.cluster) === this.#oldLevel,
     );
-    return isLow && host !== undefined && host.dataLevel <= oldLevel;
+    return isLow && host !== undefined && host.dataLevel <= this.#oldLevel;
   }
 
   #restart(node: ClusterNode, isNew: boolean): void {
@@ -137,9 +137,11 @@ export class Versions {
   }
 
   #setLevel(level: number): void {
-    if (level < newLevel) this.#record.recorder.fault('level lowered');
+    if (level < this.#newLevel) this.#record.recorder.fault('level lowered');
     this.#change({ kind: 'set-level', level, held: false }, () =>
-      this.#record.count(level === newLevel ? 'the level was raised' : 'the level was lowered'),
+      this.#record.count(
+        level === this.#newLevel ? 'the level was raised' : 'the level was lowered',
+      ),
     );
   }
 }

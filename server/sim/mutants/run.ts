@@ -14,6 +14,7 @@ import { clusterMutants } from './cluster-table.ts';
 import { partitionMutants } from './partition-table.ts';
 import { raftMutants } from './raft-table.ts';
 import { killsIn, rowStart, tableOf } from './report.ts';
+import { shopMutants } from './shop-table.ts';
 import { type Mutant, mutants } from './table.ts';
 
 /** What killed the mutants before. Most seeds still do, which saves the search. */
@@ -222,7 +223,14 @@ async function main(): Promise<number> {
       table?: string;
     }>();
   const wanted = values.only.split('|');
-  const all = [...mutants, ...claimMutants, ...raftMutants, ...partitionMutants, ...clusterMutants];
+  const all = [
+    ...mutants,
+    ...claimMutants,
+    ...shopMutants,
+    ...raftMutants,
+    ...partitionMutants,
+    ...clusterMutants,
+  ];
   const waiting = all
     .filter(
       ({ name, world = 'node' }) =>

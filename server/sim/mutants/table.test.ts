@@ -5,6 +5,7 @@ import { claimMutants } from './claims-table.ts';
 import { clusterMutants } from './cluster-table.ts';
 import { partitionMutants } from './partition-table.ts';
 import { raftMutants } from './raft-table.ts';
+import { shopMutants } from './shop-table.ts';
 import { mutants } from './table.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
@@ -14,6 +15,7 @@ test('the code that each mutant replaces occurs exactly once in the build', (t) 
   for (const { name, edits } of [
     ...mutants,
     ...claimMutants,
+    ...shopMutants,
     ...raftMutants,
     ...partitionMutants,
     ...clusterMutants,

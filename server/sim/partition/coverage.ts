@@ -1,5 +1,6 @@
 /** Events that the runs of clusters must reach. */
 import { type Coverage, callerPaths, jobPaths } from '../coverage.ts';
+import { shopPaths } from '../shop/settings.ts';
 
 const faults = [
   'node crashed',
@@ -60,6 +61,7 @@ const paths = [
   'a full disk rejected a write',
   ...callerPaths,
   ...jobPaths,
+  ...shopPaths,
 ] as const;
 
 /** Each at least 100 times in 2,000 seeds, and proportionally from 200 seeds on. */

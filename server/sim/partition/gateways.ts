@@ -42,6 +42,10 @@ export class Gateways {
     this.#watch = place.watch;
   }
 
+  get all(): readonly SimGateway[] {
+    return [...this.#open.values()];
+  }
+
   /** Opens a node's gateway once the node's own map has the spaces. */
   open(node: ClusterNode): void {
     const { host } = node;

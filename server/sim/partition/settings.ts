@@ -4,6 +4,7 @@ import type { RaftOptions } from '../../src/core/raft/options.ts';
 import { Prng } from '../../test/prng.ts';
 import type { NetworkOptions } from '../network.ts';
 import { type Settings, settingsOf } from '../settings.ts';
+import { hasShop } from '../shop/settings.ts';
 import { usualWeights } from '../workload.ts';
 import type { WireOptions } from './wires.ts';
 
@@ -70,6 +71,8 @@ export interface ClusterSettings {
   readonly raft: Partial<RaftOptions>;
   /** Average time between two snapshots of the cluster; 0: none, because they delay answers. */
   readonly backupEveryMs: number;
+  /** Whether the clients of `../shop` run, too. */
+  readonly hasShop: boolean;
   readonly faultEveryMs: number;
   readonly faults: Readonly<Record<ClusterFaultKind, number>>;
 }
@@ -78,9 +81,17 @@ export interface ClusterSettings {
  * The focus of a run, for mutants that other runs seldom find. `moves`: replicas come and go while
  * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transfers`: so
  * do transfers between accounts of several partitions. `backups`: one snapshot of the cluster after the
- * other, over slow links. `machines`: as `moves`, with several nodes on a machine.
+ * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
+ * clients, while leaders fail and replicas move.
  */
-export const clusterProfiles = ['moves', 'reads', 'transfers', 'backups', 'machines'] as const;
+export const clusterProfiles = [
+  'moves',
+  'reads',
+  'transfers',
+  'backups',
+  'machines',
+  'shop',
+] as const;
 /** The name of a profile. */
 export type ClusterProfile = (typeof clusterProfiles)[number];
 
@@ -97,6 +108,12 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
     // With lost messages, groups of two replicas can be without a leader for too long.
     const wires = { ...settings.wires, lostOneIn: 0 };
     return { ...settings, base: slow, wires, faultEveryMs: 300, faults: moves };
+  }
+  if (profile === 'shop') {
+    const alone = { ...base, clients: 0, banks: 0, workMs: 20_000, thinkMsMax: 2_000 };
+    const size = { nodes: 4, founders: 3, replicaCount: 3, partitions: 2 };
+    const mixed = { ...faults, crash: 6, transfer: 6, change: 10 };
+    return { ...settings, ...size, base: alone, hasShop: true, faultEveryMs: 1_500, faults: mixed };
   }
   if (profile === 'transfers') {
     const few = { ...base, workMs: 20_000, clients: 1, lanes: 3, banks: 6, leaseMs: 2_500 };
@@ -147,6 +164,7 @@ function onMachines(settings: ClusterSettings): ClusterSettings {
     founders: founders.length,
     nodes: founders.length + later.length,
     machines: [...founders, ...later],
+    hasShop: true,
     replicaCount: random.pick([1, 3, 3, 3]),
     faults: { ...settings.faults, 'stop machine': random.between(3, 8) },
   };
@@ -202,6 +220,7 @@ function mixedSettingsOf(seed: number): ClusterSettings {
       checkQuorum: random.chance(1, 2),
     },
     backupEveryMs: 0,
+    hasShop: hasShop(seed),
     faultEveryMs: random.pick([300, 700, 1_500]),
     faults: {
       crash: often(2, 6),
@@ -244,6 +263,8 @@ export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterS
   const founders = random.pick([1, 2, 3, 3, 3, 3, 4, 5]);
   const mixed: ClusterSettings = {
     ...settings,
+    // The shop needs the newest level, which only clusters with named machines keep.
+    hasShop: false,
     founders,
     nodes: founders + random.pick([1, 2, 3]),
     partitions: random.between(1, 4),
@@ -262,6 +283,7 @@ export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterS
       space: random.between(3, 9),
     },
   };
+  if (profile === 'shop') return onMachines(focused(mixed, profile));
   if (profile !== undefined) return focused(mixed, profile);
   return random.chance(1, 4) ? onMachines(mixed) : mixed;
 }

@@ -13,6 +13,7 @@ import { filingOf, noFiling } from '../filing.ts';
 import { SimNetwork } from '../network.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';
+import { Shop } from '../shop/shop.ts';
 import { Tap } from '../tap.ts';
 import { PathWatch } from '../watch.ts';
 import { allSpaces, spaceSettingsOf, spacesWithoutLimits } from '../workload.ts';
@@ -70,6 +71,7 @@ export class ClusterWorld {
   readonly record: RunRecord;
   readonly crowd: Crowd;
   readonly #onlookers: Onlookers;
+  readonly #shop: Shop;
   readonly network: SimNetwork;
   readonly random: Prng;
   readonly #scheduler: Scheduler;
@@ -159,6 +161,7 @@ export class ClusterWorld {
       restarts: () => this.machines.restarts,
     });
     this.#onlookers = new Onlookers(place);
+    this.#shop = this.#newShop(seed);
   }
 
   /** Runs everything. */
@@ -212,6 +215,17 @@ export class ClusterWorld {
         nowNs: () => this.#scheduler.nowUs * 1000,
       }),
     };
+  }
+
+  #newShop(seed: number): Shop {
+    return new Shop({
+      seed,
+      scheduler: this.#scheduler,
+      record: this.record,
+      tap: this.#tap,
+      gateways: () => this.#gateways.all,
+      mapHost: () => this.cluster.leaderOf(0 as GroupId)?.host,
+    });
   }
 
   #changed(random: Prng): Changes {
@@ -293,6 +307,7 @@ export class ClusterWorld {
     for (let each = 0; each < base.clients; each++) this.crowd.addClient();
     for (let each = 0; each < callers; each++) this.crowd.addCaller();
     this.crowd.addWorkers();
+    if (this.settings.hasShop) this.#shop.open();
     const isStill =
       this.#isMeshed ||
       (this.settings.nodes === this.settings.founders && this.settings.faults.change === 0);
@@ -306,6 +321,7 @@ export class ClusterWorld {
     const enough = (): boolean => asked() >= base.operations || this.record.hasFailed;
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
+    if (!this.record.hasFailed) this.#shop.judge(this.#seen());
     this.record.judge({ seen: this.#seen(), tap: this.#tap, watch: this.#watch });
   }
 
@@ -391,6 +407,7 @@ export class ClusterWorld {
   async #settle(): Promise<void> {
     this.#working = false;
     this.crowd.stop();
+    this.#shop.close();
     this.#onlookers.stop();
     this.machines.calm();
     this.wires.calm();

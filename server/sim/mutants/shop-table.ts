@@ -1,0 +1,91 @@
+/** Deliberate bugs of stops, debouncing, shared limits, fair sharing, named readers and traces. See table.ts. */
+import type { Mutant } from './table.ts';
+
+const partition = 'server/dist/src/core/partition';
+const leader = 'server/dist/src/core/partition-leader';
+
+/** Runs in the partition world, whose leaders change and send snapshots. */
+function one(name: string, file: string, find: string, replace: string): Mutant {
+  return { name, world: 'partition', profile: 'shop', edits: [{ file, find, replace }] };
+}
+
+export const shopMutants: readonly Mutant[] = [
+  one(
+    'any take gets a stopped job',
+    `${partition}/stops.js`,
+    'terms?.endsStopped === true',
+    'true',
+  ),
+  one(
+    'a stop does not end a delay',
+    `${partition}/stops.js`,
+    "rows.state(row) !== 'delayed'",
+    'true',
+  ),
+  one(
+    'a stop of a claimed job is lost',
+    `${partition}/stops.js`,
+    'job.stop !== undefined',
+    'job.stop !== undefined || rows.isClaimed(row)',
+  ),
+  one(
+    'a write replaces a job that has had an attempt',
+    `${partition}/absence.js`,
+    ' || rows.deliveries(row) > 0',
+    '',
+  ),
+  one(
+    'a write replaces a stopped job',
+    `${partition}/absence.js`,
+    'return jobs.get(row)?.stop === undefined;',
+    'return true;',
+  ),
+  one(
+    'a write does not replace a job that was written after its search',
+    `${partition}/absence.js`,
+    'return newMatch(state, space, others, isWaiting);',
+    'return noRow;',
+  ),
+  one(
+    'tags that share a limit count separately',
+    `${partition}/take-limits.js`,
+    'if (limit.tags.length > 1) {',
+    'if (false) {',
+  ),
+  one(
+    'a change of limits forgets the recent takes',
+    `${partition}/take-limits.js`,
+    'if (group.limit.max === Number.POSITIVE_INFINITY)',
+    'if (true)',
+  ),
+  one(
+    'a take ignores the fair rule',
+    `${leader}/fair-sharing.js`,
+    'if (rules.length === 0)',
+    'if (true)',
+  ),
+  one(
+    'a named reader finishes one event too many',
+    `${partition}/history/named-readers.js`,
+    'advance(kept, reader, change.through)',
+    'advance(kept, reader, change.through + 1)',
+  ),
+  one(
+    'a snapshot lacks the newest event of named readers',
+    `${partition}/history/named-readers.js`,
+    'events: [...kept.events.values()] }',
+    'events: [...kept.events.values()].slice(0, -1) }',
+  ),
+  one(
+    'a history has a stopped job as completed',
+    `${partition}/finished/finished-jobs.js`,
+    'stop?.isEnding === true',
+    'false',
+  ),
+  one(
+    'a failure removes the trace of a job',
+    `${partition}/tuple-changes.js`,
+    'crashes, reasons, failedAtMs, attempts }',
+    'crashes, reasons, failedAtMs, attempts, trace: undefined }',
+  ),
+];

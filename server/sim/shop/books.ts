@@ -1,0 +1,73 @@
+/** What the clients of the shop asked and got, and what the partitions committed. The checkers read it. */
+import { decodeTuple, limits } from '@tuplet/proto';
+import type { PartitionId, TupleId } from '../../src/base/ids.ts';
+import type { SpaceEvent } from '../../src/core/partition/history/history.ts';
+import type { StoredTuple } from '../../src/schema/gen/results.ts';
+
+/** A committed event. */
+export interface ShopEvent extends SpaceEvent {
+  readonly tag: string;
+  readonly key: number;
+  /** When the observer saw it, on the clock of `Books.now`. */
+  readonly seenAt: number;
+}
+
+export interface Written {
+  readonly askedAt: number;
+  readonly bytes: Uint8Array;
+  readonly trace: string | undefined;
+}
+
+export interface Claimed {
+  readonly askedAt: number;
+  readonly endsStopped: boolean;
+  readonly tuple: StoredTuple;
+}
+
+/** One named reader in one partition, from its creation on. */
+export interface ReaderLife {
+  readonly partition: PartitionId;
+  readonly name: string;
+  readonly id: number;
+  readonly kinds: readonly SpaceEvent['kind'][];
+  readonly createdAt: number;
+  readonly batches: (readonly { readonly number: number; readonly event: SpaceEvent }[])[];
+  /** The highest number that a client has tried to finish, and the highest that was confirmed. */
+  finishAsked: number;
+  finished: number;
+  /** Whether a client has tried to remove it. */
+  isRemoved: boolean;
+}
+
+export class Books {
+  readonly events: Map<PartitionId, ShopEvent[]> = new Map();
+  /** By the unique text of the tuple, whatever the outcome was. */
+  readonly writes: Map<string, Written> = new Map();
+  readonly claims: Claimed[] = [];
+  /** Jobs that a client has tried to stop, and when the first stop was confirmed: Infinity if none was. */
+  readonly stops: Map<TupleId, number> = new Map();
+  readonly readers: ReaderLife[] = [];
+  #now = 0;
+
+  /** A number that grows with each call, so that it orders calls, answers and events. */
+  now(): number {
+    this.#now += 1;
+    return this.#now;
+  }
+
+  committed(partition: PartitionId, event: SpaceEvent): void {
+    const events = this.events.get(partition) ?? [];
+    this.events.set(partition, events);
+    events.push({ ...event, ...fieldsOf(event.tuple), seenAt: this.now() });
+  }
+
+  /** When a stop of the job was confirmed. Infinity if none was. */
+  stoppedAt(id: TupleId): number {
+    return this.stops.get(id) ?? Number.POSITIVE_INFINITY;
+  }
+}
+
+export function fieldsOf({ bytes }: StoredTuple): { tag: string; key: number; unique: string } {
+  const [tag, key, unique] = decodeTuple(bytes, limits);
+  return { tag: String(tag), key: Number(key), unique: String(unique) };
+}

@@ -1,0 +1,238 @@
+/** The rules for the shop. They also count the paths that a run has reached. DESIGN.md lists them. */
+import { partitionOf, type SpaceId, type TupleId } from '../../src/base/ids.ts';
+import { decodeEvent } from '../../src/core/partition/history/event-codec.ts';
+import type { SpaceEvent } from '../../src/core/partition/history/history.ts';
+import type { PartitionState } from '../../src/core/partition/partition-state.ts';
+import type { Row } from '../../src/core/partition/tuples/rows.ts';
+import type { RunRecord } from '../run-record.ts';
+import { finishedJobsIn } from '../tap.ts';
+import { type Books, type Claimed, fieldsOf, type ReaderLife, type ShopEvent } from './books.ts';
+import { atOnceMax, messageRate, permitTag, type ShopOptions } from './settings.ts';
+
+/** A run at rest. */
+export interface ShopAtRest {
+  readonly books: Books;
+  readonly options: ShopOptions;
+  readonly record: Pick<RunRecord, 'say' | 'count'>;
+  readonly states: readonly PartitionState[];
+  readonly space: SpaceId;
+  /** False if events were removed before the observer read them. */
+  readonly hasAllEvents: boolean;
+}
+
+export function checkShop(shop: ShopAtRest): void {
+  for (const claimed of shop.books.claims) {
+    checkContent(shop, claimed);
+    checkStop(shop, claimed);
+    if (shop.hasAllEvents) checkFairness(shop, claimed);
+  }
+  for (const state of shop.states) {
+    checkWaiting(shop, state);
+    checkOutcomes(shop, state);
+    if (!shop.hasAllEvents) continue;
+    const events = shop.books.events.get(state.partition) ?? [];
+    checkDebouncing(shop, events);
+    checkLimits(shop, events);
+    countStops(shop, events);
+    for (const life of shop.books.readers)
+      if (life.partition === state.partition) checkReader(shop, life, state, events);
+  }
+}
+
+/** A claim returns the bytes and the trace that were written, also from a file (semantics 5.30). */
+function checkContent({ books, record }: ShopAtRest, { tuple }: Claimed): void {
+  const written = books.writes.get(fieldsOf(tuple).unique);
+  if (written === undefined || Buffer.compare(written.bytes, tuple.bytes) !== 0)
+    record.say('content', `tuple ${tuple.id} was claimed with bytes that no client has written`);
+  else if (written.trace !== tuple.trace)
+    record.say('content', `tuple ${tuple.id} has the trace ${tuple.trace}, not ${written.trace}`);
+}
+
+/** Semantics 5.26 and 5.27. */
+function checkStop({ books, record }: ShopAtRest, { askedAt, endsStopped, tuple }: Claimed): void {
+  const say = (text: string): void => record.say('stops', `job ${tuple.id} ${text}`);
+  if (tuple.job?.stopReason === undefined) {
+    if (books.stoppedAt(tuple.id) < askedAt) say('was stopped, but a later claim was not told');
+  } else if (!books.stops.has(tuple.id)) say('is stopped, but no client has asked for that');
+  else if (!endsStopped) say('is stopped, but went to a claim that cannot end it');
+  else record.count('a claim ended a stopped job');
+}
+
+/** A stopped job waits for no delay, except after a claim that has tried to end it (semantics 5.26). */
+function checkWaiting(
+  { books, record, space }: ShopAtRest,
+  { tuples, jobs }: PartitionState,
+): void {
+  for (let row: Row = tuples.oldest(space); row >= 0; row = tuples.rows.next(row)) {
+    if (tuples.rows.stubBytes(row) > 0) record.count('a job was in a file');
+    if (jobs.get(row)?.stop?.isEnding === true) continue;
+    const id = tuples.idOf(row);
+    if (tuples.rows.state(row) === 'delayed' && Number.isFinite(books.stoppedAt(id)))
+      record.say('stops', `job ${id} was stopped, but is still delayed`);
+  }
+}
+
+function countStops({ books, record }: ShopAtRest, events: readonly ShopEvent[]): void {
+  for (const [id, stoppedAt] of books.stops) {
+    if (!Number.isFinite(stoppedAt)) continue;
+    const own = events.filter(({ tuple }) => tuple.id === id);
+    const [before, last] = own.filter(({ seenAt }) => seenAt < stoppedAt).slice(-2);
+    if (last?.kind === 'claimed') record.count('a job was stopped during its claim');
+    if (last?.kind === 'ready' && (before?.tuple.job?.dueMs ?? 0) > last.stampMs)
+      record.count('a delayed job was stopped');
+    if (own.some(({ kind }, at) => kind === 'dead' && own[at - 1]?.tuple.state === 'ready'))
+      record.count('a stopped job died in another take');
+  }
+}
+
+/** A completed job counts as stopped exactly if its claim was told of the stop (semantics 13.2). */
+function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionState): void {
+  const history = state.finished.spaces.get(space);
+  if (history === undefined) return;
+  if (history.cutMs > 0) record.count('a history was cut by its size');
+  if (history.blocks.some(({ place }) => place.kind === 'files'))
+    record.count('a block of a history was in a file');
+  for (const { outcome, tuple } of finishedJobsIn(state, history)) {
+    if (outcome !== 'completed' && outcome !== 'stopped') continue;
+    const claim = books.claims.find((each) => isSameVersion(each.tuple, tuple));
+    const expected = claim?.tuple.job?.stopReason === undefined ? 'completed' : 'stopped';
+    if (outcome === 'stopped') record.count('a history had a stopped job');
+    if (outcome !== expected)
+      record.say('outcomes', `the history has job ${tuple.id} as ${outcome}, not as ${expected}`);
+  }
+}
+
+/** Semantics 3.35. Only debounced writes cancel tuples here. */
+function checkDebouncing({ books, record }: ShopAtRest, all: readonly ShopEvent[]): void {
+  const events = all.filter(({ tag }) => tag === 'digest');
+  /** The digests that exist, and whether a client has had them. */
+  const there = new Map<TupleId, { readonly key: number; isStarted: boolean }>();
+  for (const [at, { kind, tuple, key, place }] of events.entries()) {
+    const say = (text: string): void => record.say('debouncing', `job ${tuple.id} ${text}`);
+    const known = there.get(tuple.id) ?? { key, isStarted: false };
+    there.set(tuple.id, known);
+    // A stopped job can die without a claim.
+    known.isStarted ||= kind === 'claimed' || kind === 'dead';
+    if (kind === 'completed' || kind === 'cancelled') there.delete(tuple.id);
+    if (kind === 'cancelled') {
+      record.count('a write replaced a waiting job');
+      const by = events.find(
+        (each) => each.kind === 'written' && each.place.revision === place.revision,
+      );
+      const askedAt = by && books.writes.get(fieldsOf(by.tuple).unique)?.askedAt;
+      if (by?.key !== key) say('was removed without a write of its key');
+      else if (known.isStarted) say('was replaced after its claim');
+      else if (books.stoppedAt(tuple.id) < (askedAt ?? 0)) say('was replaced after its stop');
+    }
+    if (events[at + 1]?.place.revision === place.revision) continue;
+    const same = [...there].filter(([, each]) => each.key === key);
+    if (kind === 'written' && same.length > 1) record.count('a write left a started job alone');
+    const waiting = same.filter(([id, { isStarted }]) => !isStarted && !books.stops.has(id));
+    if (waiting.length > 1) say(`is one of ${waiting.length} that wait with the key ${key}`);
+  }
+}
+
+/** Semantics 7.8, 7.9 and 7.13. */
+function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent[]): void {
+  const groups = new Map<string, { readonly held: Set<TupleId>; readonly takes: number[] }>();
+  for (const { kind, tag, key, tuple, stampMs } of events) {
+    const isMessage = tag === 'mail' || tag === 'text';
+    if (!isMessage && tag !== permitTag && (!options.limitsAll || tag === 'task')) continue;
+    const name = `${isMessage ? 'mail and text' : tag} ${key}`;
+    const group = groups.get(name) ?? { held: new Set(), takes: [] };
+    groups.set(name, group);
+    if (kind === 'written' && tuple.state === 'queued') {
+      if (isMessage) record.count('a job waited for a limit that tags share');
+      if (tag === permitTag) record.count('a step waited for its limit');
+    }
+    if (kind !== 'claimed') {
+      group.held.delete(tuple.id);
+      continue;
+    }
+    group.held.add(tuple.id);
+    group.takes.push(stampMs);
+    const recent = group.takes.filter((takenMs) => takenMs + messageRate.perMs > stampMs);
+    if (group.held.size > atOnceMax)
+      record.say(
+        'shared limits',
+        `clients have ${group.held.size} tuples of ${name} at ${stampMs}`,
+      );
+    if (isMessage && recent.length > messageRate.max)
+      record.say('shared limits', `${name} was taken ${recent.length} times until ${stampMs}`);
+  }
+}
+
+/**
+ * Semantics 7.11. The leader has chosen at some time between the call and its entry. No customer may have had
+ * a ready order and fewer claims during all of that time.
+ */
+function checkFairness({ books, record }: ShopAtRest, { askedAt, tuple }: Claimed): void {
+  const { tag, key } = fieldsOf(tuple);
+  if (tag !== 'order') return;
+  const orders = (books.events.get(partitionOf(tuple.id)) ?? []).filter(
+    (event) => event.tag === tag && event.place.revision < tuple.revision,
+  );
+  const during = orders.filter(({ seenAt }) => seenAt > askedAt);
+  const atCall = new Map(
+    orders.filter(({ seenAt }) => seenAt < askedAt).map((each) => [each.tuple.id, each]),
+  );
+  const unchanged = [...atCall.values()].filter(
+    ({ tuple: { id } }) => !during.some((each) => each.tuple.id === id),
+  );
+  const claimsIn = (events: Iterable<ShopEvent>, customer: number): number =>
+    [...events].filter((each) => each.kind === 'claimed' && each.key === customer).length;
+  const least = claimsIn(unchanged, key);
+  const ready = unchanged.filter((each) => each.tuple.state === 'ready' && !isRemoval(each));
+  if (ready.some((each) => each.tuple.id < tuple.id))
+    record.count('a fair rule passed over an older job');
+  const passed = ready.find((each) => claimsIn([...atCall.values(), ...during], each.key) < least);
+  if (passed === undefined) return;
+  const text = `customer ${key} got order ${tuple.id}, although customer ${passed.key} had fewer`;
+  record.say('fair sharing', `${text} and order ${passed.tuple.id} was ready`);
+}
+
+/** Semantics 12.1, 12.2, 12.4 and 12.6. */
+function checkReader(
+  { record, options, space }: ShopAtRest,
+  life: ReaderLife,
+  state: PartitionState,
+  events: readonly ShopEvent[],
+): void {
+  const say = (text: string): void => record.say('readers', `reader ${life.name} ${text}`);
+  const reader = state.readers.get(space, life.name);
+  if (reader === undefined && !life.isRemoved) say('is gone');
+  if (reader?.overflowed === true && !options.isTight) say('has overflowed below its limit');
+  const kept = Array.from({ length: reader?.count ?? 0 }, (_, at) => reader?.at(at) ?? []).flat();
+  if ((kept[0]?.number ?? Number.POSITIVE_INFINITY) <= life.finished) say('has finished events');
+  const fetched = life.batches.flat();
+  if (fetched.length > 0) record.count('a named reader got events');
+  const done = new Map(fetched.map(({ number, event }) => [number, event]));
+  if (done.size < fetched.length) record.count('a named reader got events again');
+  const isWhole = reader !== undefined && !reader.overflowed;
+  // What it has finished and what it still has must be all events, from one before its creation on.
+  const got = [
+    ...[...done]
+      .filter(([number]) => number <= life.finishAsked && number < (kept[0]?.number ?? Infinity))
+      .map(([, event]) => event),
+    ...kept.map((each) => decodeEvent(each.record)),
+  ].map(textOf);
+  const wanted = events.filter(({ kind }) => life.kinds.includes(kind));
+  const early = wanted.filter(({ seenAt }) => seenAt < life.createdAt).map(textOf);
+  const from = early.includes(got[0] ?? '') ? early.indexOf(got[0] ?? '') : early.length;
+  const expected = wanted.slice(from, isWhole ? undefined : from + got.length).map(textOf);
+  const at = [...expected, ''].findIndex((text, index) => text !== (got[index] ?? ''));
+  if (at >= 0) say(`has the event "${got[at]}" in the place of "${expected[at]}"`);
+}
+
+function textOf({ place, kind, tuple }: SpaceEvent): string {
+  return `${place.revision}.${place.position} ${kind} ${tuple.id} ${fieldsOf(tuple).unique}`;
+}
+
+/** Such an event shows the state that the tuple had. */
+function isRemoval({ kind }: SpaceEvent): boolean {
+  return kind === 'completed' || kind === 'cancelled' || kind === 'expired';
+}
+
+function isSameVersion(one: Claimed['tuple'], other: Claimed['tuple']): boolean {
+  return one.id === other.id && one.revision === other.revision;
+}

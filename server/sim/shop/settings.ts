@@ -1,0 +1,91 @@
+/** The space `shop` of a run: its rules and limits, as the seed chooses them. */
+import type { SpaceQuotas, SpaceSettings } from '../../src/schema/gen/map.ts';
+import { Prng } from '../../test/prng.ts';
+
+export const shopName = 'shop';
+
+/**
+ * Each tuple is `[tag, key, unique text]`. Orders are shared fairly by key, digests are debounced by key,
+ * mails and texts share a take limit for each key, and tasks are ordered by key.
+ */
+export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
+/** As the SDK does for the limit of a step: a worker writes such a tuple, claims one and removes it. */
+export const permitTag = 'permit';
+export const keysCount = 3;
+
+/** Take limits change during a run. No limit allows more tuples at once than this. */
+export const atOnceMax = 2;
+/** The rate of mails and texts. */
+export const messageRate = { max: 4, perMs: 600 } as const;
+
+/** Half of the runs have a shop. */
+export function hasShop(seed: number): boolean {
+  return new Prng(seed, 'has-shop').chance(1, 2);
+}
+
+export interface ShopOptions {
+  readonly hasHistory: boolean;
+  /** Whether the limits of the history and of named readers are so small that runs reach them. */
+  readonly isTight: boolean;
+  /** Whether orders and digests have a take limit, too. */
+  readonly limitsAll: boolean;
+}
+
+export function shopOptionsOf(random: Prng): ShopOptions {
+  return {
+    hasHistory: random.chance(3, 4),
+    isTight: random.chance(1, 2),
+    limitsAll: random.chance(1, 3),
+  };
+}
+
+/** Draws new quotas. The checkers hold for all of them. */
+export function quotasOf(
+  { hasHistory, isTight, limitsAll }: ShopOptions,
+  random: Prng,
+): SpaceQuotas {
+  const atOnce = () => ({ atOnce: random.between(1, atOnceMax), max: 0, perMs: 0 });
+  const further = limitsAll ? ['order', 'digest'] : [];
+  return {
+    ...{ tuplesMax: 0, bytesMax: 0, writeRateMax: 0 },
+    takeLimits: [
+      { tag: 'mail', moreTags: ['text'], fields: [1], ...atOnce(), ...messageRate },
+      { tag: permitTag, fields: [], ...atOnce() },
+      ...further.map((tag) => ({ tag, fields: [1], ...atOnce() })),
+    ],
+    fair: [{ tag: 'order', by: 1 }],
+    ...(hasHistory && { keepDoneMs: 30 * 86_400_000 }),
+    ...(isTight && { readerBytesMax: random.pick([1_500, 6_000]) }),
+    ...(isTight && hasHistory && { doneBytesMax: random.pick([500, 2_000]) }),
+  };
+}
+
+export function shopSettingsOf(quotas: SpaceQuotas): SpaceSettings {
+  const rules = [
+    { tag: 'mail', moreTags: ['text'], spread: 4, fields: [1] },
+    { tag: 'task', spread: 4, fields: [1], ordered: true },
+  ];
+  return { rules, like: undefined, tupleBytesMax: 65_536, failuresMax: 3, quotas };
+}
+
+/** What runs with a shop must reach. */
+export const shopPaths = [
+  'a claim ended a stopped job',
+  'a stopped job died in another take',
+  'a job was stopped during its claim',
+  'a delayed job was stopped',
+  'a write replaced a waiting job',
+  'a write left a started job alone',
+  'a job waited for a limit that tags share',
+  'a step waited for its limit',
+  'the limits of a space changed',
+  'a fair rule passed over an older job',
+  'a named reader got events',
+  'a named reader got events again',
+  'a named reader overflowed',
+  'a named reader was removed',
+  'a job was in a file',
+  'a history had a stopped job',
+  'a history was cut by its size',
+  'a block of a history was in a file',
+] as const;

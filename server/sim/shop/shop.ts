@@ -1,0 +1,311 @@
+/**
+ * Clients that mix stops, debouncing, shared limits, limits of steps, fair sharing, traces and named readers
+ * in one space. They call the routers of random gateways, beside the other clients of a run.
+ */
+import { encodeTemplate, encodeTuple, type Value } from '@tuplet/proto';
+import { type PartitionId, partitionOf, type TupleId } from '../../src/base/ids.ts';
+import { decodeEvent, historyKinds } from '../../src/core/partition/history/event-codec.ts';
+import type { HistoryKind } from '../../src/core/partition/history/history.ts';
+import type { Answer, Request, SettleItem } from '../../src/node/client-calls/request.ts';
+import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
+import type { ReaderQuestion } from '../../src/schema/gen/coordination.ts';
+import type { StoredTuple } from '../../src/schema/gen/results.ts';
+import { Prng } from '../../test/prng.ts';
+import type { SimGateway } from '../gateway.ts';
+import type { RunRecord, Seen } from '../run-record.ts';
+import type { Scheduler } from '../scheduler.ts';
+import type { Tap } from '../tap.ts';
+import { Books, fieldsOf, type ReaderLife } from './books.ts';
+import { checkShop } from './checkers.ts';
+import {
+  jobTags,
+  keysCount,
+  permitTag,
+  quotasOf,
+  type ShopOptions,
+  shopName,
+  shopOptionsOf,
+  shopSettingsOf,
+} from './settings.ts';
+
+/** A call without an answer after this time has an unknown outcome, in ms. */
+const answerMs = 3_000;
+/** Longer than any run, so only a stop ends such a delay. In ms. */
+const longDelayMs = 10 * 3_600_000;
+const space = { name: shopName };
+const allKinds = Object.keys(historyKinds) as HistoryKind[];
+
+/** What the shop needs from its world. */
+export interface ShopPlace {
+  readonly seed: number;
+  readonly scheduler: Scheduler;
+  readonly record: RunRecord;
+  readonly tap: Tap;
+  readonly gateways: () => readonly SimGateway[];
+  /** The host that leads the cluster map, if any. */
+  readonly mapHost: () => PartitionHost | undefined;
+}
+
+export class Shop {
+  readonly #place: ShopPlace;
+  readonly #random: Prng;
+  readonly #options: ShopOptions;
+  readonly #books = new Books();
+  /** Recent jobs, of which some are stopped. */
+  readonly #recent: TupleId[] = [];
+  #isOpen = true;
+  #uniques = 0;
+
+  constructor(place: ShopPlace) {
+    this.#place = place;
+    this.#random = new Prng(place.seed, 'shop');
+    this.#options = shopOptionsOf(this.#random);
+    place.tap.follow(shopName, (partition, event) => this.#books.committed(partition, event));
+  }
+
+  /** Starts the clients. Errors are reported as unhandled rejections. */
+  open(): void {
+    void this.#run();
+  }
+
+  /** Starts no further calls. */
+  close(): void {
+    this.#isOpen = false;
+  }
+
+  /** Runs the checkers. Call it at rest. */
+  judge(seen: Seen | undefined): void {
+    const { record, tap } = this.#place;
+    const id = seen?.map.space(shopName)?.id;
+    if (seen === undefined || id === undefined) return;
+    const states = seen.partitions.map((partition) => seen.spaceOf(partition));
+    const [books, options] = [this.#books, this.#options];
+    checkShop({ books, options, record, states, space: id, hasAllEvents: !tap.isBlind });
+  }
+
+  async #run(): Promise<void> {
+    while (this.#isOpen && !this.#create()) await this.#pause(100);
+    const repeat = async (pauseMsMax: number, step: () => unknown): Promise<void> => {
+      for (await this.#pause(pauseMsMax); this.#isOpen; await this.#pause(pauseMsMax)) await step();
+    };
+    const reader = (name: string): Promise<void> => {
+      let life: ReaderLife | undefined;
+      return repeat(300, async () => {
+        life = await (life === undefined ? this.#createReader(name) : this.#read(life));
+      });
+    };
+    await Promise.all([
+      ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
+      ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
+      repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),
+      repeat(4_000, () => this.#changeQuotas()),
+      ...['billing', 'audit'].map(reader),
+    ]);
+  }
+
+  /** Returns whether the space exists. */
+  #create(): boolean {
+    const map = this.#place.mapHost()?.map;
+    if (map === undefined) return false;
+    if (map.cluster.space(shopName) !== undefined) {
+      this.#place.tap.learn(map.cluster);
+      return true;
+    }
+    const settings = shopSettingsOf(quotasOf(this.#options, this.#random));
+    map.change({ kind: 'create-space', name: shopName, settings }, () => undefined);
+    return false;
+  }
+
+  #changeQuotas(): void {
+    const quotas = quotasOf(this.#options, this.#random);
+    this.#place
+      .mapHost()
+      ?.map.change({ kind: 'set-quotas', name: shopName, quotas }, ({ kind }) => {
+        if (kind !== 'refused') this.#place.record.count('the limits of a space changed');
+      });
+  }
+
+  async #write(): Promise<void> {
+    const random = this.#random;
+    const tag = random.pick([...jobTags, 'order', 'order', 'digest']);
+    // One customer has most orders.
+    const key = tag === 'order' && random.chance(1, 2) ? 0 : random.below(keysCount);
+    // A long delay would stop an ordered group.
+    const delayMs = random.pick([0, 0, 0, 200, tag === 'task' ? 50 : longDelayMs]);
+    const tuple = { ...this.#newTuple(tag, key), delayMs: delayMs || undefined };
+    const replaces = tag === 'digest' ? templateOf(tag, key) : undefined;
+    const answer = await this.#call({
+      kind: 'write',
+      space,
+      operation: undefined,
+      tuple,
+      replaces,
+    });
+    if (answer?.kind !== 'written' || answer.tuple === undefined) return;
+    this.#recent.push(answer.tuple.id);
+  }
+
+  #newTuple(tag: string, key: number) {
+    this.#uniques += 1;
+    const unique = `${this.#uniques}${'.'.repeat(this.#random.pick([0, 40, 200]))}`;
+    const bytes = encodeTuple([tag, key, unique]);
+    const id = String(this.#uniques);
+    const isTraced = this.#random.chance(1, 3);
+    const trace = isTraced ? `00-${id.padStart(32, '0')}-${id.padStart(16, '0')}-01` : undefined;
+    this.#books.writes.set(unique, { askedAt: this.#books.now(), bytes, trace });
+    return { bytes, trace, leaseMs: undefined };
+  }
+
+  async #stop(tuple: TupleId | undefined): Promise<void> {
+    if (tuple === undefined) return;
+    const books = this.#books;
+    books.stops.set(tuple, books.stoppedAt(tuple));
+    const request = { kind: 'cancel', space, operation: undefined, tuple, stop: 'enough' } as const;
+    const answer = await this.#call(request);
+    if (answer?.kind !== 'removed' || !answer.found) return;
+    books.stops.set(tuple, Math.min(books.stoppedAt(tuple), books.now()));
+  }
+
+  async #work(): Promise<void> {
+    const random = this.#random;
+    const tag = random.pick([...jobTags, 'order', 'order']);
+    // The checker of fair sharing needs takes that choose at once, and get what they have chosen.
+    const isFair = tag === 'order';
+    const waitMs = isFair ? 0 : random.pick([0, 200]);
+    const job = await this.#claim(tag, waitMs, isFair || random.chance(1, 2));
+    if (job === undefined) return;
+    await this.#pause(random.pick([20, 400]));
+    if (random.chance(1, 8)) await this.#stop(job.id);
+    if (random.chance(1, 2)) await this.#limitedStep(job);
+    // Then the claim times out.
+    if (random.chance(1, 7)) return;
+    const outcome = random.pick<SettleItem['outcome']>([
+      ...[1, 2, 3, 4].map(() => ({ kind: 'complete', results: [] }) as const),
+      { kind: 'fail', reason: 'no', retryMs: random.pick([0, 300]), isFinal: false },
+      { kind: 'release', retryMs: random.pick([0, tag === 'task' ? 50 : longDelayMs]) },
+    ]);
+    await this.#settle(job, outcome);
+  }
+
+  /** Semantics 5.28. */
+  async #limitedStep(job: StoredTuple): Promise<void> {
+    const tuple = { ...this.#newTuple(permitTag, 0), leaseMs: 2_000 };
+    await this.#call({ kind: 'write', space, operation: undefined, tuple });
+    const permit = await this.#claim(permitTag, 500, false);
+    if (permit === undefined) return;
+    await this.#pause(300);
+    await this.#settle(permit, { kind: 'complete', results: [] });
+    await this.#settle(job, { kind: 'step', name: 'charge', result: undefined });
+  }
+
+  async #claim(
+    tag: string,
+    waitMs: number,
+    endsStopped: boolean,
+  ): Promise<StoredTuple | undefined> {
+    const askedAt = this.#books.now();
+    const claim = { timeoutMs: 1_500, failuresMax: undefined, detached: true, endsStopped };
+    const take = { template: templateOf(tag), max: 1, min: 1, waitMs, claim };
+    const answer = await this.#call({ kind: 'take', space, operation: undefined, ...take });
+    const tuple = answer?.kind === 'found' ? answer.tuples[0] : undefined;
+    if (tuple !== undefined) this.#books.claims.push({ askedAt, endsStopped, tuple });
+    return tuple;
+  }
+
+  async #settle(
+    { id: tuple, revision }: StoredTuple,
+    outcome: SettleItem['outcome'],
+  ): Promise<void> {
+    const items = [{ tuple, revision, outcome }];
+    await this.#call({ kind: 'settle', space, operation: undefined, items, many: false });
+  }
+
+  /** Creates a reader in a partition that has jobs. */
+  async #createReader(prefix: string): Promise<ReaderLife | undefined> {
+    const job = this.#recent.at(-1);
+    if (job === undefined) return undefined;
+    this.#uniques += 1;
+    const [partition, name] = [partitionOf(job), `${prefix}-${this.#uniques}`];
+    const kinds = this.#random.pick([allKinds, ['written', 'cancelled', 'dead'] as const]);
+    const bits = kinds.reduce((sum, kind) => sum | (1 << historyKinds[kind]), 0);
+    const terms = { name, id: 0, owner: undefined, template: undefined, kinds: bits };
+    const answer = await this.#ask(partition, { kind: 'create', terms, slots: undefined });
+    const id = answer?.readers[0]?.terms.id;
+    if (id === undefined) return undefined;
+    const nothing = { batches: [], finishAsked: 0, finished: 0, isRemoved: false };
+    const life = { partition, name, id, kinds, createdAt: this.#books.now(), ...nothing };
+    this.#books.readers.push(life);
+    return life;
+  }
+
+  /** Fetches a batch, and usually finishes a part of it. Returns undefined if the reader has ended. */
+  async #read(life: ReaderLife): Promise<ReaderLife | undefined> {
+    const [random, { record }] = [this.#random, this.#place];
+    const { partition, name, id } = life;
+    const named = { name, id, consumer: 'only' };
+    const max = random.between(1, 12);
+    const answer = await this.#ask(partition, { kind: 'fetch', ...named, max });
+    if (answer === undefined) return life;
+    if (answer.readers[0]?.overflowed === true) {
+      record.count('a named reader overflowed');
+      return undefined;
+    }
+    const batch = answer.events.map(({ number, record }) => ({
+      number,
+      event: decodeEvent(record),
+    }));
+    if (batch.length > 0) life.batches.push(batch);
+    if (batch.length > 0 && random.chance(4, 5)) {
+      const through = random.pick([...batch.slice(-1), random.pick(batch)]).number;
+      life.finishAsked = Math.max(life.finishAsked, through);
+      const done = await this.#ask(partition, {
+        kind: 'finish',
+        ...named,
+        through,
+        continues: true,
+      });
+      if (done !== undefined) life.finished = Math.max(life.finished, through);
+    }
+    if (!random.chance(1, 30)) return life;
+    life.isRemoved = true;
+    if (await this.#ask(partition, { kind: 'delete', name, id }))
+      record.count('a named reader was removed');
+    return undefined;
+  }
+
+  async #ask(partition: PartitionId, question: ReaderQuestion) {
+    const request = { space, partition, user: undefined, question, waitMs: 0 };
+    const answer = await this.#call({ kind: 'reader', ...request });
+    return answer?.kind === 'readers' ? answer : undefined;
+  }
+
+  /** Resolves with undefined if there is no answer in time. */
+  #call(request: Request): Promise<Answer | undefined> {
+    const { scheduler, record, gateways } = this.#place;
+    if (!this.#isOpen || gateways().length === 0) return Promise.resolve(undefined);
+    return new Promise((resolve) => {
+      const cancel = scheduler.after(answerMs * 1_000, () => resolve(undefined));
+      this.#random.pick(gateways()).call(request, (answer) => {
+        cancel();
+        if (answer.kind === 'found') answer.delivery?.delivered();
+        const what =
+          answer.kind === 'found' ? answer.tuples.map((each) => fieldsOf(each).unique) : '';
+        record.note(
+          `shop ${request.kind} ${'reason' in answer ? answer.reason : answer.kind} ${what}`,
+        );
+        resolve(answer);
+      });
+    });
+  }
+
+  #pause(msMax: number): Promise<void> {
+    const us = this.#random.between(1, msMax * 1_000);
+    return new Promise((resolve) => this.#place.scheduler.after(us, resolve));
+  }
+}
+
+/** Matches the tuples that begin with these fields. */
+function templateOf(...fields: readonly Value[]): Uint8Array {
+  const matchers = fields.map((value) => ({ kind: 'actual', value }) as const);
+  return encodeTemplate([{ matchers, rest: true }]);
+}
