@@ -1,6 +1,7 @@
 /** One run of a cluster: its nodes, their clients and their faults. DESIGN.md describes it. */
 
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
+import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { Prng } from '../../test/prng.ts';
 import { Backups } from '../cluster/backups.ts';
@@ -89,10 +90,7 @@ export class ClusterWorld {
     this.#scheduler = new Scheduler(seed);
     this.random = new Prng(seed, 'cluster-world');
     this.record = new RunRecord(listeners, () => this.#scheduler.nowUs * 1000);
-    this.#partitions = Array.from(
-      { length: settings.partitions },
-      (_, at) => (at + 1) as PartitionId,
-    );
+    this.#partitions = partitionIds(settings.partitions);
     this.network = new SimNetwork(
       this.#scheduler,
       new Prng(seed, 'network'),

@@ -89,7 +89,7 @@ function countStops({ books, record }: ShopAtRest, events: readonly ShopEvent[])
 function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionState): void {
   const history = state.finished.spaces.get(space);
   if (history === undefined) return;
-  if (history.cutMs > 0) record.count('a history was cut by its size');
+  if ((history.blocks[0] ?? history.open).first > 1) record.count('a history removed old jobs');
   if (history.blocks.some(({ place }) => place.kind === 'files'))
     record.count('a block of a history was in a file');
   for (const { outcome, tuple } of finishedJobsIn(state, history)) {
@@ -201,6 +201,7 @@ function checkReader(
   const say = (text: string): void => record.say('readers', `reader ${life.name} ${text}`);
   const reader = state.readers.get(space, life.name);
   if (reader === undefined && !life.isRemoved) say('is gone');
+  if (reader?.overflowed === true) record.count('a named reader overflowed');
   if (reader?.overflowed === true && !options.isTight) say('has overflowed below its limit');
   const kept = Array.from({ length: reader?.count ?? 0 }, (_, at) => reader?.at(at) ?? []).flat();
   if ((kept[0]?.number ?? Number.POSITIVE_INFINITY) <= life.finished) say('has finished events');

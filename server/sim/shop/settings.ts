@@ -25,7 +25,7 @@ export function hasShop(seed: number): boolean {
 
 export interface ShopOptions {
   readonly hasHistory: boolean;
-  /** Whether the limits of the history and of named readers are so small that runs reach them. */
+  /** Whether the limits of the history and of named readers are so small, and some jobs so large, that runs reach them. */
   readonly isTight: boolean;
   /** Whether orders and digests have a take limit, too. */
   readonly limitsAll: boolean;
@@ -54,9 +54,8 @@ export function quotasOf(
       ...further.map((tag) => ({ tag, fields: [1], ...atOnce() })),
     ],
     fair: [{ tag: 'order', by: 1 }],
-    ...(hasHistory && { keepDoneMs: 30 * 86_400_000 }),
-    ...(isTight && { readerBytesMax: random.pick([1_500, 6_000]) }),
-    ...(isTight && hasHistory && { doneBytesMax: random.pick([500, 2_000]) }),
+    ...(hasHistory && { keepDoneMs: isTight ? 3_000 : 30 * 86_400_000 }),
+    ...(isTight && { readerBytesMax: random.pick([2 ** 16, 2 ** 17]) }),
   };
 }
 
@@ -86,6 +85,6 @@ export const shopPaths = [
   'a named reader was removed',
   'a job was in a file',
   'a history had a stopped job',
-  'a history was cut by its size',
+  'a history removed old jobs',
   'a block of a history was in a file',
 ] as const;

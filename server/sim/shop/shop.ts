@@ -15,7 +15,7 @@ import type { SimGateway } from '../gateway.ts';
 import type { RunRecord, Seen } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
 import type { Tap } from '../tap.ts';
-import { Books, fieldsOf, type ReaderLife } from './books.ts';
+import { Books, type ReaderLife } from './books.ts';
 import { checkShop } from './checkers.ts';
 import {
   jobTags,
@@ -100,6 +100,8 @@ export class Shop {
       repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),
       repeat(4_000, () => this.#changeQuotas()),
       ...['billing', 'audit'].map(reader),
+      // It reads nothing, so it can overflow.
+      this.#pause(3_000).then(() => this.#createReader('asleep')),
     ]);
   }
 
@@ -112,7 +114,10 @@ export class Shop {
       return true;
     }
     const settings = shopSettingsOf(quotasOf(this.#options, this.#random));
-    map.change({ kind: 'create-space', name: shopName, settings }, () => undefined);
+    map.change({ kind: 'create-space', name: shopName, settings }, (outcome) => {
+      if (outcome.kind === 'refused' && outcome.problem.reason === 'REQUEST_INVALID')
+        this.#place.record.say('invariant', `the shop is invalid: ${outcome.problem.message}`);
+    });
     return false;
   }
 
@@ -147,7 +152,7 @@ export class Shop {
 
   #newTuple(tag: string, key: number) {
     this.#uniques += 1;
-    const unique = `${this.#uniques}${'.'.repeat(this.#random.pick([0, 40, 200]))}`;
+    const unique = `${this.#uniques}${'.'.repeat(this.#random.pick([0, 40, this.#options.isTight ? 2_000 : 200]))}`;
     const bytes = encodeTuple([tag, key, unique]);
     const id = String(this.#uniques);
     const isTraced = this.#random.chance(1, 3);
@@ -246,10 +251,7 @@ export class Shop {
     const max = random.between(1, 12);
     const answer = await this.#ask(partition, { kind: 'fetch', ...named, max });
     if (answer === undefined) return life;
-    if (answer.readers[0]?.overflowed === true) {
-      record.count('a named reader overflowed');
-      return undefined;
-    }
+    if (answer.readers[0]?.overflowed === true) return undefined;
     const batch = answer.events.map(({ number, record }) => ({
       number,
       event: decodeEvent(record),
@@ -288,8 +290,7 @@ export class Shop {
       this.#random.pick(gateways()).call(request, (answer) => {
         cancel();
         if (answer.kind === 'found') answer.delivery?.delivered();
-        const what =
-          answer.kind === 'found' ? answer.tuples.map((each) => fieldsOf(each).unique) : '';
+        const what = answer.kind === 'found' ? answer.tuples.map((each) => each.id) : '';
         record.note(
           `shop ${request.kind} ${'reason' in answer ? answer.reason : answer.kind} ${what}`,
         );
