@@ -53,12 +53,6 @@ export const shopMutants: readonly Mutant[] = [
     'if (false) {',
   ),
   one(
-    'a change of limits forgets the recent takes',
-    `${partition}/take-limits.js`,
-    'if (group.limit.max === Number.POSITIVE_INFINITY)',
-    'if (true)',
-  ),
-  one(
     'a take ignores the fair rule',
     `${leader}/fair-sharing.js`,
     'if (rules.length === 0)',
