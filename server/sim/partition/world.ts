@@ -1,6 +1,7 @@
 /** One run of a cluster: its nodes, their clients and their faults. DESIGN.md describes it. */
 
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
+import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { Prng } from '../../test/prng.ts';
 import { Backups } from '../cluster/backups.ts';
@@ -13,6 +14,7 @@ import { filingOf, noFiling } from '../filing.ts';
 import { SimNetwork } from '../network.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';
+import { Shop } from '../shop/shop.ts';
 import { Tap } from '../tap.ts';
 import { PathWatch } from '../watch.ts';
 import { allSpaces, spaceSettingsOf, spacesWithoutLimits } from '../workload.ts';
@@ -70,6 +72,7 @@ export class ClusterWorld {
   readonly record: RunRecord;
   readonly crowd: Crowd;
   readonly #onlookers: Onlookers;
+  readonly #shop: Shop;
   readonly network: SimNetwork;
   readonly random: Prng;
   readonly #scheduler: Scheduler;
@@ -87,10 +90,7 @@ export class ClusterWorld {
     this.#scheduler = new Scheduler(seed);
     this.random = new Prng(seed, 'cluster-world');
     this.record = new RunRecord(listeners, () => this.#scheduler.nowUs * 1000);
-    this.#partitions = Array.from(
-      { length: settings.partitions },
-      (_, at) => (at + 1) as PartitionId,
-    );
+    this.#partitions = partitionIds(settings.partitions);
     this.network = new SimNetwork(
       this.#scheduler,
       new Prng(seed, 'network'),
@@ -159,6 +159,7 @@ export class ClusterWorld {
       restarts: () => this.machines.restarts,
     });
     this.#onlookers = new Onlookers(place);
+    this.#shop = this.#newShop(seed);
   }
 
   /** Runs everything. */
@@ -212,6 +213,17 @@ export class ClusterWorld {
         nowNs: () => this.#scheduler.nowUs * 1000,
       }),
     };
+  }
+
+  #newShop(seed: number): Shop {
+    return new Shop({
+      seed,
+      scheduler: this.#scheduler,
+      record: this.record,
+      tap: this.#tap,
+      gateways: () => this.#gateways.all,
+      mapHost: () => this.cluster.leaderOf(0 as GroupId)?.host,
+    });
   }
 
   #changed(random: Prng): Changes {
@@ -293,6 +305,7 @@ export class ClusterWorld {
     for (let each = 0; each < base.clients; each++) this.crowd.addClient();
     for (let each = 0; each < callers; each++) this.crowd.addCaller();
     this.crowd.addWorkers();
+    if (this.settings.hasShop) this.#shop.open();
     const isStill =
       this.#isMeshed ||
       (this.settings.nodes === this.settings.founders && this.settings.faults.change === 0);
@@ -306,6 +319,7 @@ export class ClusterWorld {
     const enough = (): boolean => asked() >= base.operations || this.record.hasFailed;
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
+    if (!this.record.hasFailed) this.#shop.judge(this.#seen());
     this.record.judge({ seen: this.#seen(), tap: this.#tap, watch: this.#watch });
   }
 
@@ -391,6 +405,7 @@ export class ClusterWorld {
   async #settle(): Promise<void> {
     this.#working = false;
     this.crowd.stop();
+    this.#shop.close();
     this.#onlookers.stop();
     this.machines.calm();
     this.wires.calm();

@@ -80,6 +80,7 @@ export interface ServingNode {
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
   readonly statusOf: (node: NodeId, answer: (status: NodeStatus | undefined) => void) => void;
   readonly watch: Pick<NodeCondition, 'leaderless' | 'clockStepMs'>;
+  readonly clocks: { readonly mismatch: string | undefined };
 }
 
 export class Monitor {
@@ -313,7 +314,7 @@ export class Monitor {
   }
 
   #condition(
-    { host, watch, oldCopies }: ServingNode,
+    { host, watch, clocks, oldCopies }: ServingNode,
     cutLinks: readonly string[],
     lateMs: number,
   ): NodeCondition {
@@ -327,6 +328,7 @@ export class Monitor {
     return {
       leaderless: watch.leaderless,
       clockStepMs: watch.clockStepMs,
+      clockMismatch: clocks.mismatch,
       oldCopies: oldCopies(),
       contradicted,
       tainted: host

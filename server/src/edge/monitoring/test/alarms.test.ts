@@ -18,6 +18,7 @@ const healthy: NodeCondition = {
   loopMs: 1,
   usualLoopMs: 1,
   clockStepMs: 0,
+  clockMismatch: undefined,
   cutLinks: [],
   certificates: [],
 };
