@@ -195,7 +195,7 @@ export function valuesOf(bytes: Uint8Array, converter: Converter | undefined): V
   return values;
 }
 
-function jobOf(message: JobMessage, failures: number): Job {
+function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
   const { sessionId, claimedAt, due, reasons, failedAt, crashes, steps, stopReason } = message;
   return {
     session: sessionId === 0 ? undefined : sessionId,
@@ -207,7 +207,7 @@ function jobOf(message: JobMessage, failures: number): Job {
     failedAt: timestampOf(failedAt),
     steps: steps.map(({ name, result }) => ({
       name,
-      result: result === null ? undefined : fromStored(decodeValue(result)),
+      result: result === null ? undefined : fromStored(decodeValue(result), isExact),
     })),
     stopReason: stopReason || undefined,
   };
@@ -216,7 +216,11 @@ function jobOf(message: JobMessage, failures: number): Job {
 /** Decodes the values of a stored tuple and attaches its metadata. */
 export function tupleOf(stored: StoredTuple, converter: Converter | undefined): Value[] {
   if (stored.tuple === null) throw malformed('a tuple in the answer has no fields');
-  const values = valuesOf(stored.tuple, converter);
+  return withMeta(valuesOf(stored.tuple, converter), stored, converter === asStored);
+}
+
+/** Attaches the metadata of a stored tuple to its values. */
+export function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[] {
   const meta: TupleMeta = {
     id: stored.tupleId,
     partition: stored.partition,
@@ -226,7 +230,7 @@ export function tupleOf(stored: StoredTuple, converter: Converter | undefined): 
     writtenAt: timestampOf(stored.writtenAt),
     state: stateNames[stored.state - 1] ?? 'ready',
     failures: stored.failures,
-    job: stored.job === null ? undefined : jobOf(stored.job, stored.failures),
+    job: stored.job === null ? undefined : jobOf(stored.job, stored.failures, isExact),
   };
   new Marked(values, stored.trace === null ? meta : { ...meta, trace: stored.trace });
   return values;

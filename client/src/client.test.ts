@@ -327,6 +327,8 @@ const ofSpace = (space: Space): Calls<Space> => ({
   readers: (wrong) => space.readers(wrong),
   history: (wrong) => space.history(['a'], wrong),
   removeReader: (wrong) => space.removeReader('a', wrong),
+  writeCopies: (wrong) => space.writeCopies([], wrong),
+  removeCopy: (wrong) => space.removeCopy(1, wrong),
 });
 const ofAdmin = (admin: Admin): Calls<Admin> => ({
   createSpace: (wrong) => admin.createSpace('a', {}, wrong),

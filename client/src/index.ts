@@ -54,6 +54,7 @@ export type {
   TagLoad,
   WaitingCalls,
 } from './cluster.ts';
+export type { Copy, Original } from './copies.ts';
 export { type Code, type Reason, TupletError, type TupletErrorFacts } from './error.ts';
 export { Failure, type FailureOptions } from './failure.ts';
 export {

@@ -15,7 +15,7 @@ import {
   type EventPlace as PlaceMessage,
   type SpaceRefInit,
 } from '@tuplet/proto/contract';
-import { asStored, timestampOf, tupleOf, valuesOf } from './answers.ts';
+import { asStored, timestampOf, tupleOf, valuesOf, withMeta } from './answers.ts';
 import { blamedOn, type Caller } from './caller.ts';
 import { backOffMs } from './engine/back-off.ts';
 import type { EngineRandom } from './engine/doors.ts';
@@ -46,9 +46,13 @@ export const kindNumbers = {
   failed: 9,
   dead: 10,
   ready: 11,
+  changed: 13,
 } as const;
 
-/** What happened to a tuple. */
+/**
+ * What happened to a tuple. `changed` comes only if you name it and have no template: the tuple was
+ * renewed or stopped, or has a further step. That event has only its metadata, and no fields.
+ */
 export type EventKind = keyof typeof kindNumbers;
 
 /**
@@ -181,7 +185,9 @@ export interface Listing {
 }
 
 const present = 12;
-const kindNames = [...Object.keys(kindNumbers), 'present'] as (EventKind | 'present')[];
+const kindNames = new Map<number, string>(
+  Object.entries({ ...kindNumbers, present }).map(([name, number]) => [number, name]),
+);
 const path = '/tuplet.v1.TupleSpaceService/Notify';
 
 /**
@@ -465,7 +471,7 @@ export class EventDecoder {
       return undefined;
     }
     const { kind, place, tuple, old, at, reason } = message;
-    const name = kindNames[kind - 1];
+    const name = kindNames.get(kind) as EventKind | 'present' | undefined;
     if (name === undefined || place === null || tuple === null) {
       throw TupletError.from(new TypeError('an event has no kind, position or tuple'));
     }
@@ -473,10 +479,11 @@ export class EventDecoder {
     this.#old.delete(place.partition);
     const { partition, revision, position } = place;
     const isReplaced = name === 'replaced';
+    const converter = isReplaced ? this.#forms : this.#converter;
     return {
       kind: name,
       place: { partition, revision, position },
-      tuple: tupleOf(tuple, isReplaced ? this.#forms : this.#converter),
+      tuple: name === 'changed' ? withMeta([], tuple) : tupleOf(tuple, converter),
       old: old === null ? before : valuesOf(old, this.#forms),
       at: timestampOf(at),
       reason: reason === '' ? undefined : reason,

@@ -14,6 +14,7 @@ import {
   readWriteAnswer,
   type TupleMeta,
   type TupleReference,
+  type WriteOutcome,
   type Written,
 } from './answers.ts';
 import { BodyWriter } from './body.ts';
@@ -22,6 +23,7 @@ import { type ReadAnswer, WriteManyCall } from './call.ts';
 import { callerOf, failed, type Method, refused, thrown } from './caller.ts';
 import type { Claim } from './claim.ts';
 import { ClaimCalls } from './claim-calls.ts';
+import { type Copy, removeCopy, writeCopies } from './copies.ts';
 import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
 import { clientClosed } from './engine/reasons.ts';
@@ -847,6 +849,20 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     } catch (error) {
       throw thrown(error, history);
     }
+  }
+
+  /**
+   * For tools that copy spaces. Writes tuples with the age, lease, delay, failures, steps, stop and trace
+   * of their originals, in this order. Only administrators can do this, and quotas do not apply.
+   * Resolves with an outcome for each copy. If one has failed, so have the later ones of its partition.
+   */
+  writeCopies(copies: readonly Copy[], options?: CallOptions): Promise<readonly WriteOutcome[]> {
+    return writeCopies(this.#calls, methods.writeCopies, copies, options);
+  }
+
+  /** Removes a copy whose original has ended. Unlike `cancel`, this adds nothing to the history. */
+  removeCopy(id: number, options?: CallOptions): Promise<boolean> {
+    return removeCopy(this.#calls, methods.removeCopy, id, options);
   }
 
   /** Returns the named readers of the space, and how far behind they are. Users get only their own. */

@@ -218,7 +218,12 @@ export class Tap {
       const key = keyOf(event.place);
       there.add(key);
       const before = known.events.get(key)?.text;
-      if (before === undefined || before === this.#textOf(host, partition, event)) continue;
+      if (
+        before === undefined ||
+        isHidden(event) ||
+        before === this.#textOf(host, partition, event)
+      )
+        continue;
       this.#say(`partition ${partition} applied ${key} differently after a restart`);
     }
     if (this.#historyBytesMax < limits.historyBytesMax) return;
@@ -270,7 +275,7 @@ export class Tap {
     }
     for (const event of events) {
       if (comparePlaces(event.place, known.last) > 0) this.#enter(host, partition, event);
-      else {
+      else if (!isHidden(event)) {
         const key = keyOf(event.place);
         const before = known.events.get(key)?.text;
         if (before !== undefined && before !== this.#textOf(host, partition, event)) {
@@ -293,6 +298,12 @@ export class Tap {
   #enter(host: PartitionHost, partition: PartitionId, event: SpaceEvent): void {
     const known = this.#knownOf(partition);
     known.last = event.place;
+    if (isHidden(event)) {
+      const { id } = event.tuple;
+      if (host.spaceOf(partition).tuples.rowOf(id) < 0 && event.space === 0)
+        known.ready?.delete(id);
+      return;
+    }
     if (event.kind === 'dead' || removes.has(event.kind)) known.ends.push(event);
     const space = this.#nameOf(host, event.space);
     const json = eventOf(partition, space, event);
@@ -326,6 +337,11 @@ export class Tap {
   #say(message: string): void {
     this.violations.push({ checker: 'replay', message, operations: [] });
   }
+}
+
+/** Whether a stream of all kinds leaves the event out. A blanked one belongs to no space. */
+function isHidden({ kind, space }: SpaceEvent): boolean {
+  return kind === 'changed' || space === 0;
 }
 
 /** A tuple's form: equal for tuples of the same revision and number of deliveries. */

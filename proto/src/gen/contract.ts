@@ -145,6 +145,11 @@ export const EventKind = {
   READY: 11,
   /** The tuple was in the space when the stream reached it. Only in streams that begin with `all`. */
   PRESENT: 12,
+  /**
+   * The tuple was renewed or stopped, or has a further step. The event has no fields of the tuple: read
+   * it by its id. Only in streams without a template that name this kind.
+   */
+  CHANGED: 13,
 } as const;
 /** One of `EventKind`. */
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
@@ -5070,9 +5075,15 @@ export interface WriteItem {
   /**
    * Only for a result of completed work: the id of the claimed tuple, or of one in `joined`, that this
    * tuple replaces. It keeps the id, the age and, without `lease`, the lease. If it belongs to another
-   * partition, ordered group or take limit, it is a new tuple.
+   * partition, ordered group or take limit, it is a new tuple. With `original`: the id of an earlier copy.
    */
   readonly replaces: number;
+  /**
+   * Only in WriteMany, and only for administrators: the tuple is a copy of this one from another space.
+   * It gets its times, counts, job and trace, but not its claim. Leave out `lease`, `delay` and
+   * `original.tuple`. Quotas do not apply to copies.
+   */
+  readonly original: StoredTuple | null;
 }
 /** Input for encoding WriteItem. Missing fields get their defaults. */
 export interface WriteItemInit {
@@ -5080,6 +5091,7 @@ export interface WriteItemInit {
   readonly lease?: DurationMessageInit | null | undefined;
   readonly delay?: DurationMessageInit | null | undefined;
   readonly replaces?: number | undefined;
+  readonly original?: StoredTupleInit | null | undefined;
 }
 function writeWriteItem(writer: Writer, message: WriteItemInit): void {
   const tuple = message.tuple;
@@ -5110,12 +5122,22 @@ function writeWriteItem(writer: Writer, message: WriteItemInit): void {
     writer.byte(32);
     writer.uint64(replaces);
   }
+  const original = message.original;
+  if (original !== undefined && original !== null) {
+    writer.byte(42);
+    {
+      const mark = writer.open();
+      writeStoredTuple(writer, original);
+      writer.close(mark);
+    }
+  }
 }
 function readWriteItem(reader: Reader): WriteItem {
   let tuple: Uint8Array | null = null;
   let lease: DurationMessage | null = null;
   let delay: DurationMessage | null = null;
   let replaces: number = 0;
+  let original: StoredTuple | null = null;
   while (reader.position < reader.end) {
     const tag = reader.tag();
     switch (tag) {
@@ -5131,11 +5153,14 @@ function readWriteItem(reader: Reader): WriteItem {
       case 32:
         replaces = reader.uint64();
         break;
+      case 42:
+        original = nested(reader, readStoredTuple);
+        break;
       default:
         reader.unknown(tag);
     }
   }
-  return { tuple, lease, delay, replaces };
+  return { tuple, lease, delay, replaces, original };
 }
 /** Encodes and decodes `tuplet.v1.WriteItem`. */
 export const WriteItem: Codec<WriteItem, WriteItemInit> = codec(
@@ -7286,6 +7311,11 @@ export interface CancelRequest {
    * Its claim continues, and WatchClaim reports the stop. If it is delayed, it becomes ready.
    */
   readonly stop: ClaimCancellation | null;
+  /**
+   * Only for administrators: the tuple is a copy whose original has ended, so the history does not
+   * record it as cancelled.
+   */
+  readonly isCopy: boolean;
 }
 /** Input for encoding CancelRequest. Missing fields get their defaults. */
 export interface CancelRequestInit {
@@ -7294,6 +7324,7 @@ export interface CancelRequestInit {
   readonly tupleId?: number | undefined;
   readonly claim?: ClaimCancellationInit | null | undefined;
   readonly stop?: ClaimCancellationInit | null | undefined;
+  readonly isCopy?: boolean | undefined;
 }
 function writeCancelRequest(writer: Writer, message: CancelRequestInit): void {
   const space = message.space;
@@ -7337,6 +7368,11 @@ function writeCancelRequest(writer: Writer, message: CancelRequestInit): void {
       writer.close(mark);
     }
   }
+  const isCopy = message.isCopy;
+  if (isCopy === true) {
+    writer.byte(48);
+    writer.byte(isCopy ? 1 : 0);
+  }
 }
 function readCancelRequest(reader: Reader): CancelRequest {
   let space: SpaceRef | null = null;
@@ -7344,6 +7380,7 @@ function readCancelRequest(reader: Reader): CancelRequest {
   let tupleId: number = 0;
   let claim: ClaimCancellation | null = null;
   let stop: ClaimCancellation | null = null;
+  let isCopy: boolean = false;
   while (reader.position < reader.end) {
     const tag = reader.tag();
     switch (tag) {
@@ -7362,11 +7399,14 @@ function readCancelRequest(reader: Reader): CancelRequest {
       case 42:
         stop = nested(reader, readClaimCancellation);
         break;
+      case 48:
+        isCopy = reader.bool();
+        break;
       default:
         reader.unknown(tag);
     }
   }
-  return { space, operation, tupleId, claim, stop };
+  return { space, operation, tupleId, claim, stop, isCopy };
 }
 /** Encodes and decodes `tuplet.v1.CancelRequest`. */
 export const CancelRequest: Codec<CancelRequest, CancelRequestInit> = codec(
@@ -8239,8 +8279,8 @@ export interface NotifyRequest {
   /** Tuples to watch. Absent: all. */
   readonly template: Uint8Array | null;
   /**
-   * Events to send. Empty: all. PRESENT is always included. If it is the only kind, the stream lists
-   * tuples: it ends after `synced`, and never fails with CURSOR_COMPACTED.
+   * Events to send. Empty: all except CHANGED. PRESENT is always included. If it is the only kind, the
+   * stream lists tuples: it ends after `synced`, and never fails with CURSOR_COMPACTED.
    */
   readonly kinds: readonly EventKind[];
   /** Where to start. */

@@ -15,6 +15,7 @@ const tagsMax = 12;
 const stageAfter: Readonly<Record<EventKind, Stage>> = {
   written: 'waiting',
   replaced: 'waiting',
+  changed: 'waiting',
   returned: 'waiting',
   failed: 'waiting',
   ready: 'waiting',

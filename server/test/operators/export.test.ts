@@ -77,28 +77,6 @@ test('leases continue across export and import, and can end in between', async (
   t.true(Math.abs(end(copied) - end(original)) < tookMs + 1_000);
 });
 
-test('a delay continues after the import, and dead tuples are only imported on request', async (t) => {
-  const url = await startServer(t);
-  const file = join(temporaryFolder(t), 'states.ndjson');
-  await using client = await connect(url);
-  const space = client.space('default');
-  await space.write(['later'], { delayMs: 3_600_000 });
-  await space.write(['bad']);
-  await (await space.claim(['bad'])).fail('never', { retry: false });
-  await succeeds(t, 'export', file, '-s', url, '--only', 'default');
-  const copy = client.space('copy');
-  const states = (): Promise<number[]> =>
-    Promise.all(
-      (['ready', 'delayed'] as const).map((each) => copy.count(undefined, { states: [each] })),
-    );
-  await client.admin.createSpace('copy');
-  const out = await succeeds(t, 'import', file, '-s', url, '--into', 'copy');
-  t.regex(out, /1 tuples imported, 1 dead tuples skipped \(import them with --dead\)/);
-  t.deepEqual(await states(), [0, 1]);
-  await succeeds(t, 'import', file, '-s', url, '--into', 'copy', '--dead');
-  t.deepEqual(await states(), [1, 2]);
-});
-
 test('lines that fail are reported and kept, and can be imported once the cause is fixed', async (t) => {
   const url = await startServer(t);
   const file = join(temporaryFolder(t), 'some jobs.ndjson');

@@ -1,5 +1,5 @@
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t as m, metaOf, type Space, type SpaceSettings } from '@tuplet/client';
+import { type Copy, connect, t as m, metaOf, type Space, type SpaceSettings } from '@tuplet/client';
 import { mirrorSpace } from '@tuplet/tools/mirror/space-mirror';
 import test, { type ExecutionContext } from 'ava';
 import { originOf } from '../../src/programs/server-knowledge.ts';
@@ -116,11 +116,11 @@ test('a copy that waits for a take limit gets new content', async (t) => {
     while ((await target.count(['job', 3], { states })) === 0) await pause(20);
     while ((await target.count(['job', 2], { states })) > 0) await pause(20);
   });
-  t.is(await target.count(['job', 1]), 1);
+  t.is(await target.count(['job', 1], { states: ['dead'] }), 1);
 });
 
 /** The space with another function instead of one of its methods. */
-function withMethod(space: Space, name: 'write' | 'readMany', method: unknown): Space {
+function withMethod(space: Space, name: 'writeCopies' | 'read', method: unknown): Space {
   return new Proxy(space, {
     get: (_, key) => {
       if (key === name) return method;
@@ -134,18 +134,18 @@ test('a late mirror copies a tuple whose lease was renewed meanwhile, and ends i
   const [source, target] = await Promise.all([newSpace(t), newCopy(t)]);
   const leaseMs = 1_000;
   // Copying another tuple takes longer than this lease.
-  const late = withMethod(target, 'write', async (tuple: [string, number]) => {
-    if (tuple[1] !== 2) {
+  const late = withMethod(target, 'writeCopies', async (copies: readonly Copy[]) => {
+    if (copies.some(({ tuple }) => tuple[1] !== 2)) {
       const { id } = await source.write(['job', 2], { leaseMs });
       t.truthy(await source.renew(id));
       await pause(2 * leaseMs);
     }
-    return target.write(tuple);
+    return target.writeCopies(copies);
   });
   await source.write(['job', 1]);
   await mirrored(source, late, () => until(target, 2, 1));
   await source.write(['job', 3]);
-  const cutOff = withMethod(source, 'readMany', () => Promise.reject(new Error('cut off')));
+  const cutOff = withMethod(source, 'read', () => Promise.reject(new Error('cut off')));
   await t.throwsAsync(
     mirrored(cutOff, late, () => until(target, 2, 2)),
     { message: 'cut off' },

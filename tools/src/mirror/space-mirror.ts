@@ -5,9 +5,9 @@
  * claimed it does the work, and all its calls end with this claim. It knows the copy of each tuple by its id, so
  * a change is never repeated. No position is stored: a process that starts compares all tuples.
  */
-import { createHash } from 'node:crypto';
 import {
   type Claim,
+  type Copy,
   type EventKind,
   metaOf,
   type Space,
@@ -15,34 +15,31 @@ import {
   type SyncKind,
   Timestamp,
   type TupleEvent,
-  TupletError,
-  type TupleVersion,
+  type TupleMeta,
   t,
-  templateBytes,
   type Writable,
 } from '@tuplet/client';
-import { manyMax, timerMsMax } from '@tuplet/proto';
-import { defined } from '../defined.ts';
 import { UsageError } from '../exit.ts';
+import { EarlierCopies } from './earlier-copies.ts';
 
 const tag = 'tuplet/mirror';
 const marks = [tag, t.rest] as const;
 const everything = [t.rest] as const;
-const states = ['ready', 'claimed', 'delayed', 'queued', 'dead'] as const;
-/** The events after which a tuple is there, gone or changed. */
+const states = ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'] as const;
+/** The copy becomes ready by itself, and is never claimed. */
 const kinds = [
-  ...(['written', 'taken', 'returned', 'replaced', 'expired', 'cancelled', 'completed'] as const),
+  ...(['written', 'taken', 'returned', 'replaced', 'changed', 'failed', 'dead'] as const),
+  ...(['expired', 'cancelled', 'completed'] as const),
 ];
-const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
+const removals: ReadonlySet<string> = new Set(['expired', 'cancelled', 'completed']);
 /** The reader waits while so many events are not copied yet. */
 const waitingMax = 2_000;
 /** How often the mark is updated, in ms. */
 const markMs = 5_000;
 /** A call continues for so long while the target has no leader, in ms. */
 const timeoutMs = 600_000;
-
-/** Minimum lease of a copied tuple, in ms. Before it ends, the mirror reads that of the original again. */
-const leaseMsMin = 10_000;
+/** How often the mirror checks whether the tuples that were taken are gone, in ms. */
+const takenMs = 100;
 
 /** How far a copy is. */
 export interface MirrorProgress {
@@ -68,7 +65,26 @@ interface MirrorOptions {
   readonly onProgress: (progress: MirrorProgress) => void;
 }
 
-type Event = TupleEvent<readonly Writable[], EventKind | SyncKind>;
+type Tuple = readonly Writable[];
+type Event = Pick<TupleEvent<Tuple, EventKind | SyncKind>, 'kind' | 'tuple' | 'at'>;
+
+/** What the events of a batch say about one tuple. */
+interface Change {
+  readonly id: number;
+  /** Its last fields. Undefined if the events have none. */
+  readonly tuple: Tuple | undefined;
+  /** The kind of the last event. */
+  readonly kind: Event['kind'];
+}
+
+/** A tuple of the source as its copy must be. */
+interface Current {
+  readonly id: number;
+  /** Undefined if it is gone. */
+  readonly tuple?: Tuple | undefined;
+  /** Undefined if `tuple` has the metadata. */
+  readonly original?: TupleMeta | undefined;
+}
 
 /**
  * Runs until the signal aborts, or until the source no longer has the next events. Rejects if a call
@@ -105,9 +121,13 @@ class SpaceMirror {
   /** The copied space, or null if the server does not say it. */
   #origin: Writable = null;
   /** The copy of each tuple of the source, by its id there. */
-  readonly #copies = new Map<number, TupleVersion>();
-  /** Tuples that were in the target before, by their content, until their originals come. */
-  readonly #unmatched = new Map<string, TupleVersion[]>();
+  readonly #copies = new Map<number, number>();
+  readonly #earlier = new EarlierCopies();
+  /**
+   * Tuples that were taken, but not acknowledged yet. Their copies stay, because such a tuple can return
+   * to its old place. No event tells of the acknowledgement.
+   */
+  readonly #taken = new Map<number, Tuple>();
   #isSynced = false;
 
   constructor(options: MirrorOptions, claim: Claim) {
@@ -119,7 +139,7 @@ class SpaceMirror {
     const { source, target, signal, onProgress } = this.#options;
     const stop = AbortSignal.any([signal, this.#claim.signal]);
     for await (const tuple of target.readEach(everything, { states, signal: stop }))
-      if (tuple[0] !== tag) this.#expect(tuple);
+      if (tuple[0] !== tag) this.#earlier.add(tuple);
     await using events = source.notify(undefined, { from: 'all', kinds }) as Subscription<
       readonly Writable[],
       EventKind | SyncKind
@@ -158,7 +178,13 @@ class SpaceMirror {
       // If this fails, the next mark follows, or the claim is lost.
       await this.#claim.save([tag, time, this.#origin]).catch(() => undefined);
     };
-    const timer = setInterval(mark, markMs);
+    const checkTaken = (): void => {
+      const at = Timestamp.fromMilliseconds(Date.now());
+      if (copying !== undefined) return;
+      for (const tuple of this.#taken.values()) waiting.push({ kind: 'taken', tuple, at });
+      if (waiting.length > 0) copying = copy();
+    };
+    const timers = [setInterval(mark, markMs), setInterval(checkTaken, takenMs)];
     try {
       for await (const event of events) {
         // The source no longer has the next events. The next run compares all tuples.
@@ -168,7 +194,7 @@ class SpaceMirror {
         if (waiting.length >= waitingMax) await copying;
       }
     } finally {
-      clearInterval(timer);
+      for (const timer of timers) clearInterval(timer);
       await copying;
     }
     if (failure !== undefined) throw failure.error;
@@ -186,129 +212,72 @@ class SpaceMirror {
     );
   }
 
-  /** Remembers a tuple of the target. */
-  #expect(tuple: readonly unknown[]): void {
-    const { id = 0, revision = 0 } = metaOf(tuple) ?? {};
-    const content = contentOf(tuple);
-    const equal = this.#unmatched.get(content);
-    if (equal === undefined) this.#unmatched.set(content, [{ id, revision }]);
-    else equal.push({ id, revision });
-  }
-
   /** Copies changes. New tuples come first, so that a failure in between repeats work and loses none. */
   async #copy(events: readonly Event[]): Promise<void> {
     const { target } = this.#options;
     const calls = { timeoutMs, signal: this.#claim.signal };
-    const last = new Map<number, readonly Writable[] | undefined>();
-    const replaced = new Set<number>();
-    for (const { kind, tuple } of events) {
-      const id = metaOf(tuple)?.id;
-      if (id === undefined || tuple?.[0] === tag) continue;
-      last.set(id, removals.has(kind) ? undefined : (tuple as readonly Writable[]));
-      if (kind === 'replaced') replaced.add(id);
-    }
-    const gone: TupleVersion[] = [];
-    const added: Promise<void>[] = [];
-    const changed: (() => Promise<void>)[] = [];
-    for (const [id, tuple] of last) {
-      const copy = this.#copies.get(id);
-      if (tuple === undefined) {
+    const changes = await Promise.all(changesOf(events).map((change) => this.#current(change)));
+    const gone: number[] = [];
+    const copies: (Copy & { readonly id: number })[] = [];
+    for (const change of changes.filter((each) => each !== undefined)) {
+      const { id, tuple, original = metaOf(tuple) } = change;
+      let replaces = this.#copies.get(id);
+      const wasTaken = this.#taken.delete(id);
+      if (tuple === undefined || original === undefined) {
         this.#copies.delete(id);
-        if (copy !== undefined) gone.push(copy);
-      } else if (copy === undefined) added.push(this.#add(id, tuple));
-      else if (replaced.has(id)) changed.push(() => this.#replace(id, copy, tuple));
+        if (replaces !== undefined) gone.push(replaces);
+        continue;
+      }
+      if (original.state === 'handed') this.#taken.set(id, tuple);
+      // Each check would write it again.
+      if (wasTaken && original.state === 'handed') continue;
+      const earlier = replaces === undefined ? this.#earlier.match(tuple, original) : undefined;
+      replaces ??= earlier?.id;
+      if (earlier?.isEqual === true) this.#copies.set(id, earlier.id);
+      else copies.push({ id, tuple, original, replaces });
     }
-    await Promise.all(added);
-    if (events.some(({ kind }) => kind === 'synced')) {
-      this.#isSynced = true;
-      for (const copies of this.#unmatched.values()) gone.push(...copies);
-      this.#unmatched.clear();
+    for (const [at, outcome] of (await target.writeCopies(copies, calls)).entries()) {
+      if (outcome.kind === 'failed') throw outcome.error;
+      const { id, replaces } = copies[at] as (typeof copies)[number];
+      this.#copies.set(id, outcome.written.id);
+      if (replaces !== undefined && replaces !== outcome.written.id) gone.push(replaces);
     }
-    for (let at = 0; at < gone.length; at += waitingMax)
-      await Promise.all(gone.slice(at, at + waitingMax).map(({ id }) => target.cancel(id, calls)));
-    // Last, because only the first tuple of an ordered group can be replaced.
-    await Promise.all(changed.map((change) => change()));
-  }
-
-  async #add(original: number, tuple: readonly Writable[]): Promise<void> {
-    const { target } = this.#options;
-    const calls = { timeoutMs, signal: this.#claim.signal };
-    const { leaseEnd, state, job } = metaOf(tuple) ?? {};
-    let leaseMs = leftMs(leaseEnd);
-    if (leaseMs !== undefined && leaseMs <= 0) {
-      const current = await this.#leaseOf(original, tuple);
-      // The event that removes it is on its way.
-      if (current === undefined) return;
-      leaseMs = current.leaseMs;
-    }
-    const delayMs = state === 'delayed' ? Math.max(0, leftMs(job?.due) ?? 0) : 0;
-    const found = this.#unmatched.size > 0 && this.#unmatched.get(contentOf(tuple))?.pop();
-    const copy =
-      found || (await target.write(tuple, { ...calls, delayMs, ...defined({ leaseMs }) }));
-    this.#copies.set(original, copy);
-    if (leaseMs !== undefined) this.#followLease(original, tuple, found ? 0 : leaseMs);
+    const isComplete = events.some(({ kind }) => kind === 'synced');
+    const removed = gone.concat(this.#earlier.takeUnused(isComplete));
+    for (let at = 0; at < removed.length; at += waitingMax)
+      await Promise.all(
+        removed.slice(at, at + waitingMax).map((id) => target.removeCopy(id, calls)),
+      );
+    this.#isSynced ||= isComplete;
   }
 
   /**
-   * Reads how long a tuple of the source will exist, because there are no events for renewals.
-   * Undefined: it is gone.
+   * Reads the failures, steps, stop and trace of a tuple, because its events do not have them. Undefined if
+   * its copy must stay as it is.
    */
-  async #leaseOf(
-    original: number,
-    tuple: readonly Writable[],
-  ): Promise<{ readonly leaseMs: number | undefined } | undefined> {
-    const equal = await this.#options.source.readMany(tuple, { states, max: manyMax });
-    const found = equal.find((each) => metaOf(each)?.id === original);
-    return found && { leaseMs: atLeast(leftMs(metaOf(found)?.leaseEnd)) };
-  }
-
-  /** Reads the lease again before it ends, and renews that of the copy. */
-  #followLease(original: number, tuple: readonly Writable[], leaseMs: number): void {
-    const renew = async (): Promise<void> => {
-      const copy = this.#copies.get(original);
-      if (copy === undefined || this.#claim.isLost) return;
-      const current = await this.#leaseOf(original, tuple);
-      if (current === undefined) return;
-      await this.#options.target.renew(copy.id, current.leaseMs);
-      if (current.leaseMs !== undefined) this.#followLease(original, tuple, current.leaseMs);
-    };
-    // If this fails, the copy ends with the lease that is known.
-    const run = (): unknown => renew().catch(() => undefined);
-    setTimeout(run, Math.min(leaseMs * 0.8, timerMsMax)).unref();
-  }
-
-  async #replace(original: number, copy: TupleVersion, tuple: readonly Writable[]): Promise<void> {
-    const { target } = this.#options;
-    const calls = { timeoutMs, signal: this.#claim.signal };
-    const leaseMs = atLeast(leftMs(metaOf(tuple)?.leaseEnd));
-    const changes = { ...calls, ...defined({ leaseMs }) };
-    const changed = await target.replace(copy, tuple, changes).catch((error: unknown) => {
-      if (TupletError.from(error).reason !== 'REVISION_CHANGED') throw error;
-      return undefined;
-    });
-    if (changed === undefined) {
-      // The lease of the copy may have ended, or it waits for a take limit or the end of a delay.
-      await this.#add(original, tuple);
-      await target.cancel(copy.id, calls);
-      return;
-    }
-    this.#copies.set(original, changed.written);
-    if (leaseMs !== undefined) this.#followLease(original, tuple, leaseMs);
+  async #current({ id, kind, tuple }: Change): Promise<Current | undefined> {
+    if (removals.has(kind)) return { id };
+    // The event has no fields, so it can also be that of a schedule.
+    if (tuple === undefined && !this.#copies.has(id)) return undefined;
+    if (kind === 'present') return { id, tuple };
+    const options = { id, states, waitMs: 0, timeoutMs, signal: this.#claim.signal };
+    const found = (await this.#options.source.read(everything, options)) as Tuple | undefined;
+    // Newer fields could be the result of a transaction whose other results are not copied yet.
+    if (found !== undefined) return { id, tuple: tuple ?? found, original: metaOf(found) };
+    if (kind === 'taken') return { id };
+    // It has ended meanwhile. The copy must have it until this event comes, together with its results.
+    return this.#copies.has(id) ? undefined : { id, tuple };
   }
 }
 
-function leftMs(end: Timestamp | undefined): number | undefined {
-  return end && Math.ceil(end.toMilliseconds() - Date.now());
-}
-
-/** The tuple still exists. If its lease seems to be over, the clock of this machine is ahead. */
-function atLeast(leaseMs: number | undefined): number | undefined {
-  return leaseMs === undefined ? undefined : Math.max(leaseMsMin, leaseMs);
-}
-
-/** The same text for equal tuples only. */
-function contentOf(tuple: readonly unknown[]): string {
-  return createHash('sha1')
-    .update(templateBytes(tuple as readonly Writable[]))
-    .digest('base64');
+/** One change for each tuple, in the order of their first events. */
+function changesOf(events: readonly Event[]): readonly Change[] {
+  const changes = new Map<number, Change>();
+  for (const { kind, tuple } of events) {
+    const id = metaOf(tuple)?.id;
+    if (id === undefined || tuple?.[0] === tag) continue;
+    const fields = kind === 'changed' ? changes.get(id)?.tuple : (tuple as Tuple);
+    changes.set(id, { id, kind, tuple: fields });
+  }
+  return [...changes.values()];
 }

@@ -349,9 +349,12 @@ export class Takes {
    * entry is applied. The take must be direct and need only one tuple, and no older match may be in
    * flight.
    */
-  receiver(space: SpaceId, { bytes, slot, delayMs, group }: NewTuple): Waiter | undefined {
+  receiver(
+    space: SpaceId,
+    { bytes, slot, delayMs, group, original }: NewTuple,
+  ): Waiter | undefined {
     // The tuple may not be ready when it is written.
-    if (delayMs !== undefined || group !== undefined) return undefined;
+    if (delayMs !== undefined || group !== undefined || original !== undefined) return undefined;
     if (!this.isWaiting || this.#context.takeLimits.mayQueue(space, bytes)) return undefined;
     const waiter = this.#queue.first(space, bytes, this.#offsets.scan(bytes));
     if (waiter?.isDirect !== true || waiter.query.min > 1) return undefined;

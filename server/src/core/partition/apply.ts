@@ -35,6 +35,7 @@ import {
   stepsRefusal,
   unclaim,
 } from './claims.ts';
+import { writeCopy } from './copies.ts';
 import { noClaim } from './jobs.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
@@ -73,7 +74,12 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
     removeTuple(state, replaced);
   }
   const tuples: WrittenTuple[] = [];
-  for (const tuple of command.tuples) tuples.push(writeTuple(state, space, tuple));
+  for (const tuple of command.tuples) {
+    const { original } = tuple;
+    tuples.push(
+      original ? writeCopy(state, space, tuple, original) : writeTuple(state, space, tuple),
+    );
+  }
   const outcome = finish(state, operation, { kind: 'written', tuples });
   if (command.handOvers.length === 0) return outcome;
   // Each hand-over is checked separately, like an E1 entry. If it is rejected, its tuple stays ready.
@@ -175,7 +181,8 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
   if (found) {
     forgetTake(state, row);
     state.history.add('cancelled', state, row);
-    state.finished.add(row, 'cancelled', command.reason);
+    if (command.isCopy === true) state.finished.skip(row);
+    else state.finished.add(row, 'cancelled', command.reason);
     removeTuple(state, row);
   }
   return finish(state, command.operation, { kind: 'cancelled', found });
@@ -189,7 +196,10 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
   const { rows } = state.tuples;
   const found =
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.stampMs;
-  if (found) state.tuples.renew(row, endOf(state.stampMs, command.leaseMs));
+  if (found) {
+    state.tuples.renew(row, endOf(state.stampMs, command.leaseMs));
+    state.history.addChanged(state, row);
+  }
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
   return finish(state, command.operation, { kind: 'renewed', found, leaseEndMs });
 }

@@ -208,6 +208,7 @@ function settleOne(
       return nothingSent;
     case 'step':
       keepStep(state, row, settlement);
+      state.history.addChanged(state, row);
       return nothingSent;
     default:
       return unreachable(settlement);

@@ -48,7 +48,8 @@ export class OrderedGroups {
     if (group === undefined) return noRow;
     const isHere = (counter: number): boolean => {
       const found = this.#tuples.rowOfCounter(counter);
-      return found !== noRow && found !== row;
+      // A copy can die while it waits.
+      return found !== noRow && found !== row && rows.state(found) === 'queued';
     };
     const { waiting } = group;
     if (group.head !== row) {

@@ -29,7 +29,7 @@ import { deliver } from './claims.ts';
 import { DroppedIds } from './dropped-ids.ts';
 import { PartitionFiles, type ReadRecord } from './files.ts';
 import { FinishedJobs } from './finished/finished-jobs.ts';
-import { EventHistory } from './history/history.ts';
+import { changedLevel, EventHistory } from './history/history.ts';
 import { NamedReaders } from './history/named-readers.ts';
 import { RequestResults } from './history/request-results.ts';
 import { crashLevel, detailBytes, failedAtLevel, Jobs, noClaim, traceLevel } from './jobs.ts';
@@ -140,6 +140,8 @@ export class PartitionState {
       this.outbox.forgetTraces();
     }
     if (entry.level < failedAtLevel && this.level >= failedAtLevel) this.jobs.forgetFailureTimes();
+    if (entry.level < changedLevel && this.level >= changedLevel)
+      this.history.blank(({ kind }) => kind === 'changed');
     if (entry.level >= crashLevel && this.level < crashLevel) renewFailed(this);
     this.level = entry.level;
     this.finished.beginEntry();

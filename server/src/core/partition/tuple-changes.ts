@@ -29,10 +29,10 @@ import type { PartitionState } from './partition-state.ts';
 import { failuresCounted, noRow, type Row } from './tuples/rows.ts';
 
 /** How many reasons for failures a tuple keeps. Older ones are dropped. */
-const reasonsMax = 5;
+export const reasonsMax = 5;
 
 /** The latest time that a column can store. No real clock reaches it. */
-const timeMsMax = 2 ** 48 - 1;
+export const timeMsMax: number = 2 ** 48 - 1;
 const never = Number.POSITIVE_INFINITY;
 
 /** The stamp plus a duration. Infinity without a duration. */
@@ -69,7 +69,7 @@ export function writeTuple(state: PartitionState, space: SpaceId, tuple: NewTupl
   state.tupleCounter += 1;
   newColumns.counter = state.tupleCounter;
   newColumns.revision = revision;
-  newColumns.writtenAtMs = stampMs;
+  newColumns.writtenAtMs = tuple.original?.writtenAtMs ?? stampMs;
   newColumns.space = space;
   newColumns.slot = tuple.slot;
   newColumns.leaseEndMs = leaseEndMs;

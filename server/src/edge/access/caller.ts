@@ -88,6 +88,10 @@ export class Caller {
   refusalOfCall(method: MethodName, request: Request): Failure | undefined {
     if (this.permissions.isAdmin) return undefined;
     if (!('space' in request)) return this.refusalOf(method);
+    if (isCopy(request))
+      return denied(
+        `user ${this.permissions.user} is not an administrator, and so cannot copy tuples`,
+      );
     const hasResults =
       request.kind === 'settle' &&
       request.items.some(
@@ -138,6 +142,12 @@ export class Caller {
       if (isPrefix ? space.startsWith(name) : space === name) bits |= bitsOf(its);
     return bits;
   }
+}
+
+/** Copies ignore quotas, and their removal leaves no trace in the history. */
+function isCopy(request: Request): boolean {
+  if (request.kind === 'cancel') return request.isCopy === true;
+  return request.kind === 'write-many' && request.tuples.some(({ original }) => original);
 }
 
 function denied(message: string): Failure {

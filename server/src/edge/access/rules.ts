@@ -35,6 +35,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   searchHistory: ['read'],
   // A write that replaces a tuple also needs `take`.
   write: ['write'],
+  // Only administrators can write and cancel copies.
   writeMany: ['write'],
   // This operation shows whether a tuple exists, so it needs `read`.
   writeIfAbsent: ['read', 'write'],

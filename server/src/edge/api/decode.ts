@@ -18,7 +18,14 @@ import {
 import type * as contract from '@tuplet/proto/contract';
 import { TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
-import type { LogIndex, PartitionId, Sequence, SessionId, TupleId } from '../../base/ids.ts';
+import type {
+  LogIndex,
+  PartitionId,
+  Sequence,
+  SessionId,
+  StampMs,
+  TupleId,
+} from '../../base/ids.ts';
 import {
   heartbeatMsMax,
   holdMsMax,
@@ -27,6 +34,9 @@ import {
   resultsMax,
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
+import { stepsProblem } from '../../core/partition/jobs.ts';
+import { reasonsMax, timeMsMax } from '../../core/partition/tuple-changes.ts';
+import { failuresCounted } from '../../core/partition/tuples/rows.ts';
 import { electionTicks } from '../../core/raft/options.ts';
 import { type Failure, invalid } from '../../node/client-calls/failure.ts';
 import type {
@@ -39,7 +49,7 @@ import type {
   SpaceRef,
   States,
 } from '../../node/client-calls/request.ts';
-import type { ClaimKey, Step } from '../../schema/gen/log.ts';
+import type { ClaimKey, Original, Step } from '../../schema/gen/log.ts';
 
 /** Maximum length of such a reason, in characters. Longer ones are cut. */
 const reasonCharactersMax = 500;
@@ -196,7 +206,7 @@ function head(message: {
 }
 
 function cancelOf(message: contract.CancelRequest): Request {
-  const { tupleId, claim, stop } = message;
+  const { tupleId, claim, stop, isCopy } = message;
   if (claim !== null && stop !== null)
     refuse('REQUEST_INVALID', 'stop', 'must not be set with `claim`: a stopped tuple stays');
   return {
@@ -205,6 +215,7 @@ function cancelOf(message: contract.CancelRequest): Request {
     tuple: positive(tupleId, 'tuple_id'),
     ...(claim !== null && { reason: shortened(claim.reason) || 'the tuple was cancelled' }),
     ...(stop !== null && { stop: shortened(stop.reason) || 'the job was stopped' }),
+    ...(isCopy && { isCopy }),
   };
 }
 
@@ -289,14 +300,55 @@ function itemsOf({ items, trace }: contract.WriteManyRequest): readonly Requeste
   const shared = traceOf(trace, '');
   return items.map((item, position) => {
     const path = `items[${position}].`;
+    if (item.original !== null) return copyOf(item, item.original, path);
     if (item.replaces !== 0)
       refuse(
         'REQUEST_INVALID',
         `${path}replaces`,
-        'only the results of a claim can replace a tuple',
+        'only copies and the results of a claim can replace a tuple',
       );
     return tupleOf(item.tuple, item.lease, item.delay, path, shared);
   });
+}
+
+/** A copy has no claim. So one that its original has counts as returned, but not as failed. */
+function copyOf(
+  { tuple, lease, delay, replaces }: contract.WriteItem,
+  { state, deliveries, failures, writtenAt, leaseEnd, job, trace }: contract.StoredTuple,
+  path: string,
+): RequestedTuple {
+  const field = `${path}original`;
+  if (lease !== null || delay !== null)
+    refuse('REQUEST_INVALID', field, 'must not be set with `lease` or `delay`');
+  const steps = (job?.steps ?? []).map((step, at) => stepOf(step, `${field}.job.steps[${at}]`));
+  const problem = stepsProblem(steps);
+  if (problem !== undefined) refuse(problem.reason, `${field}.job.steps`, problem.message);
+  const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
+  const original: Original = {
+    writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
+    leaseEndMs: instantMs(leaseEnd, `${field}.lease_end`),
+    dueMs: isHeld ? undefined : instantMs(job?.due ?? null, `${field}.job.due`),
+    isDead: state === TupleState.DEAD,
+    isQueued: state === TupleState.QUEUED,
+    // Takes return the steps only of a tuple that has returned.
+    deliveries: Math.min(Math.max(deliveries + Number(isHeld), steps.length > 0 ? 1 : 0), 2 ** 31),
+    failures,
+    crashes: Math.min(job?.crashes ?? 0, failures, failuresCounted),
+    reasons: job?.reasons.slice(-reasonsMax).map(shortened) ?? [],
+    failedAtMs: instantMs(job?.failedAt ?? null, `${field}.job.failed_at`),
+    steps,
+    stop: shortened(job?.stopReason ?? '') || undefined,
+  };
+  const copy = { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
+  return replaces === 0 ? copy : { ...copy, replaces: replaces as TupleId };
+}
+
+/** Converts a time to Unix ms. Throws RefusedError if a partition cannot store it. */
+function instantMs(time: contract.TimestampMessage | null, field: string): StampMs | undefined {
+  if (time === null) return undefined;
+  const ms = time.seconds * 1_000 + Math.ceil(time.nanos / 1_000_000);
+  if (ms > 0 && ms < timeMsMax) return ms as StampMs;
+  return refuse('REQUEST_INVALID', field, `must be in the years 1970 to 9999, got ${ms} ms`);
 }
 
 function settleManyOf(message: contract.SettleManyRequest): Request {
@@ -386,6 +438,8 @@ function outcomeOf(
         refuse('REQUEST_TOO_LARGE', `${path}complete.results`, message, resultsMax);
       }
       const trace = traceOf(outcome.value.trace, `${path}complete.`);
+      if (results.some(({ original }) => original !== null))
+        refuse('REQUEST_INVALID', `${path}complete.results`, 'a result cannot be a copy');
       const tuples = results.map(({ tuple, lease, delay, replaces }, position) => {
         const its = replaces === 0 ? trace : undefined;
         const result = tupleOf(tuple, lease, delay, `${path}complete.results[${position}].`, its);

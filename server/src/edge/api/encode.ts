@@ -152,7 +152,8 @@ export function stored(tuple: StoredTuple): contract.StoredTupleInit {
   };
 }
 
-function traceOf(trace: string): contract.TraceContextInit {
+/** Converts a trace from the form in which it is stored: see NewTuple. */
+export function traceOf(trace: string): contract.TraceContextInit {
   return {
     traceparent: trace.slice(0, traceparentLength),
     tracestate: trace.slice(traceparentLength),

@@ -18,6 +18,7 @@ import type {
   ClaimTarget,
   ClaimTerms,
   JoinedClaims,
+  Original,
   RequestOperation,
   SessionOperation,
   Settlement,
@@ -50,6 +51,8 @@ export interface RequestedTuple {
   readonly replaces?: TupleId;
   /** See NewTuple. */
   readonly trace?: string | undefined;
+  /** See NewTuple. */
+  readonly original?: Original;
 }
 
 /** The states of the tuples that a read or count includes. */
@@ -152,6 +155,8 @@ export interface CancelRequest {
   readonly reason?: string | undefined;
   /** Set to stop the job for this reason, instead of removing the tuple. */
   readonly stop?: string | undefined;
+  /** See CancelCommand. */
+  readonly isCopy?: boolean;
 }
 /** Waits until a claim has ended. */
 interface WatchClaimRequest {

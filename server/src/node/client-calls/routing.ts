@@ -92,7 +92,7 @@ export class RoutedSpace {
         : '';
       return refusedArgument({ ...bytes, message: bytes.message + fix }, field);
     }
-    const { leaseMs, delayMs, schedule, trace } = tuple;
+    const { leaseMs, delayMs, schedule, trace, original } = tuple;
     const mistimed =
       leaseMs === undefined && delayMs === undefined ? undefined : timesProblem(tuple);
     if (mistimed !== undefined) return mistimed;
@@ -109,7 +109,7 @@ export class RoutedSpace {
     const replaces = isHere ? tuple.replaces : undefined;
     return {
       partition,
-      tuple: { slot, bytes, leaseMs, delayMs, group, replaces, schedule, trace },
+      tuple: { slot, bytes, leaseMs, delayMs, group, replaces, schedule, trace, original },
     };
   }
 

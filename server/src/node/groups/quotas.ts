@@ -260,6 +260,8 @@ function growthOf(
 ): Growth | undefined {
   switch (change.kind) {
     case 'write':
+      // The original of a copy can exceed the quotas: through results, or because they were lowered.
+      if (change.tuples[0]?.original !== undefined) return undefined;
       return {
         tuples: change.tuples.length,
         bytes: sizeOf(change.tuples),

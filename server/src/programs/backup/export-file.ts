@@ -4,12 +4,13 @@ import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
 import { compileTemplate, FieldOffsets, isProblem, matchTuple } from '@tuplet/proto';
-import type { SpaceId, TupleId } from '../../base/ids.ts';
+import { partitionOf, type SpaceId, type TupleId } from '../../base/ids.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
 import type { NewTuple } from '../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../schema/gen/map.ts';
+import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { BackupError } from './backup-error.ts';
-import { spaceLines, tupleLine } from './export-line.ts';
+import { newLine, spaceLines, tupleLine, withJob, withResult } from './export-line.ts';
 import { createFile } from './new-file.ts';
 import { OrderedLines } from './ordered-lines.ts';
 import { type GroupRead, readCluster, readMap, undelivered } from './read-cluster.ts';
@@ -75,24 +76,41 @@ async function writeTuples(
   const isWanted = (bytes: Uint8Array, from = 0, to = bytes.length): boolean =>
     wanted === undefined || matchTuple(wanted, bytes, offsets.scan(bytes, from, to));
   const lines = new OrderedLines(scratch);
-  const joined = new Set<TupleId>();
-  /** The lines of tuples whose claims have joined others. They may be completed by a parcel. */
-  const open = new Map<TupleId, string>();
+  const jobs = new Map<number, SnapshotJob>();
+  /** The lines that wait from earlier partitions. */
+  let waiting = 0;
+  let hasJoined = false;
   const { size: start } = await out.stat();
   let tuples = 0;
+  /** `completed`: claims that end through parcels, with the results that take their places. */
+  const writeLines = async (completed = new Map<number, NewTuple | undefined>()): Promise<void> => {
+    const edit = (id: number, line: string): string => {
+      const job = jobs.get(id) as SnapshotJob;
+      const result = completed.get(id);
+      if (!completed.has(id)) return `${withJob(line, job)}\n`;
+      if (result !== undefined && isWanted(result.bytes))
+        return `${withJob(withResult(line, result), job)}\n`;
+      tuples -= 1;
+      return '';
+    };
+    for (const chunk of lines.inOrder(jobs, edit)) await out.writeFile(chunk);
+    tuples += lines.count;
+    lines.truncate(0);
+    jobs.clear();
+  };
   const { groups } = await readCluster(client, {
     signal,
     progress,
     onWarning,
     restart: async () => {
       await out.truncate(start);
-      open.clear();
-      tuples = 0;
+      jobs.clear();
+      [tuples, waiting, hasJoined] = [0, 0, false];
     },
     // A partition can begin again after an error.
-    begin: async () => {
-      lines.clear();
-      joined.clear();
+    begin: async (group) => {
+      lines.truncate(waiting);
+      for (const id of jobs.keys()) if (partitionOf(id as TupleId) === group) jobs.delete(id);
     },
     tuple: (tuple, bytes) => {
       const name = names.get(tuple.space);
@@ -100,44 +118,31 @@ async function writeTuples(
       if (name === undefined || !isWanted(bytes, from, to)) return;
       lines.add(tuple.id, tupleLine(name, bytes.subarray(from, to), tuple));
     },
-    joined: (tuple) => joined.add(tuple),
+    job: (job) => {
+      jobs.set(job.tuple, job);
+      hasJoined ||= job.anchor !== undefined;
+    },
     add: () => lines.flush(),
     end: async (read, partitions) => {
-      for (const id of joined) {
-        const line = lines.take(id);
-        if (line !== undefined) open.set(id, line);
-      }
-      for (const chunk of lines.inOrder()) await out.writeFile(chunk);
-      tuples += lines.count;
+      // A parcel of any partition can complete a joined claim. Until that is known, later lines wait too,
+      // because they must not overtake it.
+      if (!hasJoined) await writeLines();
+      waiting = lines.count;
       if (read.group > 0) onGroup(read, partitions);
     },
   });
-  const parcels = undelivered({ groups });
-  const replaced = new Map<TupleId | undefined, string>(open);
-  for (const { completed } of parcels)
-    for (const { tuple } of completed?.claims ?? []) open.delete(tuple);
-  const last = [...open.values()];
-  for (const parcel of parcels) {
+  const completed = new Map<number, NewTuple | undefined>();
+  const last: string[] = [];
+  for (const parcel of undelivered({ groups })) {
+    for (const { tuple } of parcel.completed?.claims ?? []) completed.set(tuple, undefined);
     const name = names.get(parcel.space);
-    if (name === undefined) continue;
-    for (const tuple of parcel.tuples)
-      if (isWanted(tuple.bytes)) last.push(newLine(name, tuple, replaced.get(tuple.replaces)));
+    for (const tuple of parcel.tuples) {
+      const { replaces = 0 } = tuple;
+      if (completed.has(replaces) && lines.has(replaces)) completed.set(replaces, tuple);
+      else if (name !== undefined && isWanted(tuple.bytes)) last.push(`${newLine(name, tuple)}\n`);
+    }
   }
+  await writeLines(completed);
   await out.writeFile(last.join(''));
   return tuples + last.length;
-}
-
-/** The line of a tuple that is written now. It keeps the lease of the one that it replaces. */
-function newLine(
-  space: string,
-  { bytes, leaseMs, delayMs }: NewTuple,
-  replaced: string | undefined,
-): string {
-  const endOf = (ms = Number.POSITIVE_INFINITY): number => Date.now() + ms;
-  const state = delayMs === undefined ? 'ready' : 'delayed';
-  const { leaseEnd } = JSON.parse(replaced ?? '{}');
-  const hasOldLease = leaseMs === undefined && leaseEnd !== undefined;
-  const leaseEndMs = hasOldLease ? Date.parse(leaseEnd) : endOf(leaseMs);
-  const times = { leaseEndMs, dueMs: endOf(delayMs), state } as const;
-  return `${tupleLine(space, bytes, times)}\n`;
 }

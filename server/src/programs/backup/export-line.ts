@@ -1,7 +1,7 @@
 /** One line of an export: a space with its rules, or a tuple. */
 
-import type { SpaceSettings, Writable } from '@tuplet/client';
-import { decodeTuple, limits, tagsOfRule, type Value } from '@tuplet/proto';
+import { type Copy, type Original, type SpaceSettings, Timestamp } from '@tuplet/client';
+import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
 import {
   limitFromJson,
   limitToJson,
@@ -11,21 +11,14 @@ import {
   valueToJson,
 } from '@tuplet/tools/value-json';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
+import { traceOf } from '../../edge/api/encode.ts';
+import type { NewTuple } from '../../schema/gen/log.ts';
 import type { ClusterMapState, SpaceRecord, TakeLimit } from '../../schema/gen/map.ts';
+import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 
 export type ExportLine =
   | { readonly kind: 'space'; readonly space: string; readonly settings: SpaceSettings }
-  | {
-      readonly kind: 'tuple';
-      readonly space: string;
-      readonly tuple: readonly Writable[];
-      /** End of the lease in Unix milliseconds. Undefined: the tuple has no lease. */
-      readonly leaseEndMs: number | undefined;
-      /** When the tuple becomes ready, in Unix milliseconds. Undefined: it is not delayed. */
-      readonly delayEndMs: number | undefined;
-      /** Whether the tuple has failed too often, or for good. */
-      readonly isDead: boolean;
-    };
+  | { readonly kind: 'tuple'; readonly space: string; readonly copy: Copy };
 
 /** Limits that accept every tuple that a space can contain. */
 const bounds = { tupleBytesMax: limits.tupleBytesMax };
@@ -74,21 +67,62 @@ function taggedOf(
   return tags.length > 1 ? { tags } : { tag: stored.tag };
 }
 
-/** The line of a tuple. `stored` is the encoded tuple. */
-export function tupleLine(
-  space: string,
-  stored: Uint8Array,
-  { leaseEndMs, state, dueMs }: Pick<LoadedTuple, 'leaseEndMs' | 'state' | 'dueMs'>,
-): string {
-  const timeOf = (ms: number): string | undefined =>
-    ms === Number.POSITIVE_INFINITY ? undefined : new Date(ms).toISOString();
+/** The line of a tuple, without its job. `stored` is the encoded tuple. */
+export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple): string {
+  const { state, deliveries, failures } = tuple;
   return lineOf({
     space,
-    tuple: decodeTuple(stored, bounds).map(valueToJson),
-    leaseEnd: timeOf(leaseEndMs),
-    delayEnd: state === 'delayed' ? timeOf(dueMs) : undefined,
-    dead: state === 'dead' ? true : undefined,
+    tuple: fieldsOf(stored),
+    writtenAt: timeOf(tuple.writtenAtMs),
+    leaseEnd: timeOf(tuple.leaseEndMs),
+    delayEnd: state === 'delayed' || state === 'queued' ? timeOf(tuple.dueMs) : undefined,
+    // Versions up to 0.8.0 know `dead`, but not `state`.
+    ...(state === 'dead' ? { dead: true } : state !== 'ready' && { state }),
+    deliveries: deliveries || undefined,
+    failures: failures || undefined,
   });
+}
+
+/** Adds the job to the line of its tuple. */
+export function withJob(line: string, job: SnapshotJob): string {
+  const { crashes, reasons, failedAtMs, stop, trace } = job;
+  const steps = job.steps.map(({ name, result }) => ({
+    name,
+    result: result && valueToJson(decodeValue(result)),
+  }));
+  return lineOf({
+    ...JSON.parse(line),
+    crashes: crashes || undefined,
+    reasons: reasons.length > 0 ? reasons : undefined,
+    failedAt: timeOf(failedAtMs),
+    steps: steps.length > 0 ? steps : undefined,
+    stopReason: stop?.reason,
+    trace: trace && traceOf(trace),
+  });
+}
+
+/** The line of a result that is written now. */
+export function newLine(space: string, result: NewTuple): string {
+  const { trace } = result;
+  return withResult(lineOf({ space, trace: trace && traceOf(trace) }), result);
+}
+
+/** Changes a line, because a result takes the place of its tuple now. */
+export function withResult(line: string, { bytes, leaseMs, delayMs }: NewTuple): string {
+  return lineOf({
+    ...JSON.parse(line),
+    tuple: fieldsOf(bytes),
+    ...(leaseMs !== undefined && { leaseEnd: timeOf(Date.now() + leaseMs) }),
+    ...(delayMs !== undefined && { delayEnd: timeOf(Date.now() + delayMs), state: 'delayed' }),
+  });
+}
+
+function fieldsOf(stored: Uint8Array): readonly unknown[] {
+  return decodeTuple(stored, bounds).map(valueToJson);
+}
+
+function timeOf(ms: number = Number.POSITIVE_INFINITY): string | undefined {
+  return ms === Number.POSITIVE_INFINITY ? undefined : new Date(ms).toISOString();
 }
 
 /** Escapes U+2028 and U+2029, which JSON allows but some readers treat as line ends. */
@@ -102,10 +136,10 @@ function lineOf(content: object): string {
  * of a space.
  */
 export function parseLine(text: string): ExportLine {
-  const { space, tuple, leaseEnd, delayEnd, dead, ...settings } = Object(JSON.parse(text));
+  const { space, tuple, ...others } = Object(JSON.parse(text));
   if (typeof space !== 'string') throw new TypeError('space is missing');
   if (tuple === undefined) {
-    const { rules, takeLimits, fair } = settings;
+    const { rules, takeLimits, fair } = others;
     const read = {
       ...(Array.isArray(rules) && { rules: rules.map((rule) => ruleFromJson(Object(rule))) }),
       ...(Array.isArray(takeLimits) && {
@@ -113,22 +147,36 @@ export function parseLine(text: string): ExportLine {
       }),
       ...(Array.isArray(fair) && { fair: fair.map((rule) => limitFromJson(Object(rule))) }),
     };
-    return { kind: 'space', space, settings: { ...settings, ...read } };
+    return { kind: 'space', space, settings: { ...others, ...read } };
   }
   if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
-  return {
-    kind: 'tuple',
-    space,
-    tuple: tuple.map(valueFromJson),
-    leaseEndMs: timeIn('leaseEnd', leaseEnd),
-    delayEndMs: timeIn('delayEnd', delayEnd),
-    isDead: dead === true,
+  const { state, dead, deliveries, failures, crashes, reasons, steps, stopReason, trace } = others;
+  const timeIn = (name: string): Timestamp | undefined => parseTime(name, others[name]);
+  const original: Original = {
+    state: dead === true ? 'dead' : state,
+    writtenAt: timeIn('writtenAt'),
+    leaseEnd: timeIn('leaseEnd'),
+    deliveries,
+    failures,
+    job: {
+      due: timeIn('delayEnd'),
+      crashes,
+      reasons,
+      failedAt: timeIn('failedAt'),
+      steps: steps?.map(({ name, result }: Record<string, unknown>) => ({
+        name,
+        result: result === undefined ? undefined : valueFromJson(result),
+      })),
+      stopReason,
+    },
+    trace,
   };
+  return { kind: 'tuple', space, copy: { tuple: tuple.map(valueFromJson), original } };
 }
 
-function timeIn(name: string, text: unknown): number | undefined {
+function parseTime(name: string, text: unknown): Timestamp | undefined {
   if (text === undefined) return undefined;
   const ms = typeof text === 'string' ? Date.parse(text) : Number.NaN;
   if (Number.isNaN(ms)) throw new TypeError(`${name} must be a time in ISO 8601 format`);
-  return ms;
+  return Timestamp.fromMilliseconds(ms);
 }

@@ -4,19 +4,18 @@
  */
 import { createReadStream, existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
-import { type Client, TupletError } from '@tuplet/client';
+import { type Client, type Copy, type Space, TupletError } from '@tuplet/client';
 import { scheduleTag } from '@tuplet/proto';
-import { defined } from '@tuplet/tools/defined';
 import { fileMode } from '../../node/system/make-folders.ts';
 import { BackupError } from './backup-error.ts';
-import { type ExportLine, parseLine } from './export-line.ts';
+import { parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
 const batchLinesMax = 500;
 /** Maximum number of characters in a batch. A single longer line is still accepted. */
 const batchTextMax = 1_048_576;
-/** Timeout for one line in milliseconds. */
-const lineMsMax = 60_000;
+/** Timeout for one call in milliseconds. */
+const timeoutMs = 60_000;
 
 /** A line of an export. */
 interface Line {
@@ -38,8 +37,6 @@ export interface ImportOptions {
   readonly space: string | undefined;
   /** Skip the lines up to this number. */
   readonly after: number;
-  /** Import dead tuples as well. They become ready. */
-  readonly withDead?: boolean;
   /** Stops the import after the current batch. */
   readonly signal: AbortSignal;
   /** Called after each complete batch. */
@@ -53,8 +50,6 @@ export interface Imported {
   readonly tuples: number;
   /** Number of tuples skipped because their lease has expired. */
   readonly ended: number;
-  /** Number of dead tuples skipped. */
-  readonly dead: number;
   /** Whether the signal stopped the import before the end of the file. */
   readonly interrupted: boolean;
   /** The reason for stopping, if lines failed. */
@@ -73,14 +68,14 @@ interface ImportFailure {
 }
 
 /** The result of one line. */
-type Fate = 'written' | 'ended' | 'dead' | 'created' | Error;
+type Fate = 'written' | 'ended' | 'created' | Error;
 
 /**
  * Imports the file until its end, or until a batch has failed lines. Rejects if the file cannot be
  * read.
  */
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
-  let done: Imported = { line: options.after, tuples: 0, ended: 0, dead: 0, interrupted: false };
+  let done: Imported = { line: options.after, tuples: 0, ended: 0, interrupted: false };
   for await (const batch of batchesOf(options)) {
     if (options.signal.aborted) return { ...done, interrupted: true };
     const fates = await importBatch(client, batch, options);
@@ -90,7 +85,6 @@ export async function importFile(client: Client, options: ImportOptions): Promis
       line: batch.at(-1)?.number ?? done.line,
       tuples: done.tuples + count('written'),
       ended: done.ended + count('ended'),
-      dead: done.dead + count('dead'),
     };
     const failure = await failureOf(batch, fates, options);
     if (failure !== undefined) return { ...done, failure };
@@ -135,57 +129,53 @@ async function* linesOf(file: string): AsyncGenerator<string> {
   if (line !== '') yield line;
 }
 
-/**
- * Imports one batch. Tuples of the same partition keep their order, because they are sent one after
- * the other over one connection.
- */
+/** Imports one batch. The tuples of each space are written together, so that they keep their order. */
 async function importBatch(
   client: Client,
   batch: readonly Line[],
   options: ImportOptions,
 ): Promise<Fate[]> {
-  const fates: Promise<Fate>[] = [];
-  for (const { text } of batch) {
-    let line: ExportLine;
+  const fates: Fate[] = [];
+  const spaces = new Map<string, Map<number, Copy>>();
+  for (const [at, { text }] of batch.entries()) {
     try {
-      line = parseLine(text);
+      const line = parseLine(text);
+      const space = options.space ?? line.space;
+      if (line.kind === 'space') {
+        const settings = { ...line.settings, ifNotExists: true };
+        if (options.space === undefined)
+          await client.admin.createSpace(space, settings, { timeoutMs });
+        fates[at] = 'created';
+      } else if (hasExpired(line.copy)) fates[at] = 'ended';
+      else if (line.copy.tuple[0] === scheduleTag)
+        fates[at] = await importSchedule(client.space(space), line.copy);
+      else spaces.set(space, (spaces.get(space) ?? new Map()).set(at, line.copy));
     } catch (error) {
-      fates.push(Promise.resolve(error as Error));
-      continue;
+      fates[at] = error as Error;
     }
-    const fate = importLine(client, line, options).catch(TupletError.from);
-    fates.push(fate);
-    // The space must exist before its tuples are written.
-    if (line.kind === 'space') await fate;
   }
-  return await Promise.all(fates);
+  for (const [space, copies] of spaces) {
+    const places = [...copies.keys()];
+    try {
+      const outcomes = await client.space(space).writeCopies([...copies.values()], { timeoutMs });
+      for (const [at, outcome] of outcomes.entries())
+        fates[places[at] as number] = outcome.kind === 'failed' ? outcome.error : 'written';
+    } catch (error) {
+      for (const place of places) fates[place] = TupletError.from(error);
+    }
+  }
+  return fates;
 }
 
-async function importLine(
-  client: Client,
-  line: ExportLine,
-  { space, withDead }: ImportOptions,
-): Promise<Fate> {
-  const timeoutMs = lineMsMax;
-  if (line.kind === 'space') {
-    const settings = { ...line.settings, ifNotExists: true };
-    if (space === undefined) await client.admin.createSpace(line.space, settings, { timeoutMs });
-    return 'created';
-  }
-  if (line.isDead && !withDead) return 'dead';
-  const nowMs = Date.now();
-  const { leaseEndMs = Number.POSITIVE_INFINITY, delayEndMs = nowMs } = line;
-  if (leaseEndMs <= nowMs) return 'ended';
-  const leaseMs = line.leaseEndMs === undefined ? undefined : leaseEndMs - nowMs;
-  const delayMs = Math.max(0, delayEndMs - nowMs);
-  const options = { timeoutMs, delayMs, ...defined({ leaseMs }) };
-  const target = client.space(space ?? line.space);
-  const [tag, name, , when, timeZone, tuple, next] = line.tuple;
-  if (tag === scheduleTag) {
-    const times = typeof when === 'string' ? when : { every: Number(when) };
-    const its = { timeoutMs, timeZone: String(timeZone), paused: next === false };
-    await target.schedule(String(name), times, tuple as unknown[], its);
-  } else await target.write(line.tuple, options);
+function hasExpired({ original: { leaseEnd } }: Copy): boolean {
+  return leaseEnd !== undefined && leaseEnd.toMilliseconds() <= Date.now();
+}
+
+async function importSchedule(target: Space, { tuple: fields }: Copy): Promise<Fate> {
+  const [, name, , when, timeZone, tuple, next] = fields;
+  const times = typeof when === 'string' ? when : { every: Number(when) };
+  const options = { timeoutMs, timeZone: String(timeZone), paused: next === false };
+  await target.schedule(String(name), times, tuple as unknown[], options);
   return 'written';
 }
 

@@ -9,19 +9,19 @@ const chunkBytes = 262_144;
 interface Piece {
   readonly from: number;
   to: number;
+  readonly edit?: (line: string) => string;
 }
 
 /**
- * Sorts the lines of a partition by tuple id, oldest first. They arrive in memory order, where new
+ * Sorts the lines of partitions by tuple id, oldest first. They arrive in memory order, where new
  * tuples have reused the places of taken ones. The lines are kept in a temporary file; only two
  * numbers per line are in memory.
  */
 export class OrderedLines {
   readonly #file: FileHandle;
-  #ids: number[] = [];
+  readonly #ids: number[] = [];
   /** End offset of each line. The next line starts there. */
-  #ends: number[] = [];
-  readonly #taken = new Set<number>();
+  readonly #ends: number[] = [];
   #waiting: string[] = [];
   #written = 0;
 
@@ -31,15 +31,20 @@ export class OrderedLines {
   }
 
   get count(): number {
-    return this.#ids.length - this.#taken.size;
+    return this.#ids.length;
   }
 
-  clear(): void {
-    this.#ids = [];
-    this.#ends = [];
-    this.#taken.clear();
+  /** Compares all ids, so call it rarely. */
+  has(id: number): boolean {
+    return this.#ids.includes(id);
+  }
+
+  /** Keeps only the first lines that were added. They must have been flushed. */
+  truncate(count: number): void {
+    this.#ids.length = count;
+    this.#ends.length = count;
     this.#waiting = [];
-    this.#written = 0;
+    this.#written = this.#ends.at(-1) ?? 0;
   }
 
   add(id: number, line: string): void {
@@ -60,17 +65,14 @@ export class OrderedLines {
     }
   }
 
-  /** Removes and returns a line with its line break. Call `flush` first. */
-  take(id: number): string | undefined {
-    const line = this.#ids.indexOf(id);
-    if (line < 0) return undefined;
-    const piece = { from: this.#ends[line - 1] ?? 0, to: this.#ends[line] ?? 0 };
-    this.#taken.add(line);
-    return Buffer.from(this.#read([piece], piece.to - piece.from)).toString();
-  }
-
-  /** Yields all lines in the order of their ids. Call `flush` first. */
-  *inOrder(): Generator<Uint8Array> {
+  /**
+   * Yields all lines in the order of their ids. Those in `edited` pass through `edit`, with their line
+   * breaks. Call `flush` first.
+   */
+  *inOrder(
+    edited: { has(id: number): boolean },
+    edit: (id: number, line: string) => string,
+  ): Generator<Uint8Array> {
     const ids = this.#ids;
     const order = Uint32Array.from(ids.keys()).sort(
       (one, other) => (ids[one] ?? 0) - (ids[other] ?? 0),
@@ -78,32 +80,31 @@ export class OrderedLines {
     let pieces: Piece[] = [];
     let size = 0;
     for (const line of order) {
-      if (this.#taken.has(line)) continue;
+      const id = ids[line] ?? 0;
       const from = this.#ends[line - 1] ?? 0;
       const to = this.#ends[line] ?? from;
       const last = pieces.at(-1);
+      if (edited.has(id)) pieces.push({ from, to, edit: (text) => edit(id, text) });
       // Most lines are already in order, so they can be read together.
-      if (last?.to === from) last.to = to;
+      else if (last?.to === from && last.edit === undefined) last.to = to;
       else pieces.push({ from, to });
       size += to - from;
       if (size < chunkBytes) continue;
-      yield this.#read(pieces, size);
+      yield Buffer.concat(pieces.map((piece) => this.#read(piece)));
       pieces = [];
       size = 0;
     }
-    if (size > 0) yield this.#read(pieces, size);
+    if (size > 0) yield Buffer.concat(pieces.map((piece) => this.#read(piece)));
   }
 
   /**
    * Reads synchronously: the data is still in the page cache, and an asynchronous read would take
    * ten times as long.
    */
-  #read(pieces: readonly Piece[], size: number): Uint8Array {
-    const chunk = Buffer.allocUnsafe(size);
-    let at = 0;
-    for (const { from, to } of pieces) at += readSync(this.#file.fd, chunk, at, to - from, from);
-    if (at !== size)
+  #read({ from, to, edit }: Piece): Uint8Array {
+    const bytes = Buffer.allocUnsafe(to - from);
+    if (readSync(this.#file.fd, bytes, 0, bytes.length, from) !== bytes.length)
       throw new BackupError('the temporary file of the export is shorter than expected');
-    return chunk;
+    return edit === undefined ? bytes : Buffer.from(edit(bytes.toString()));
   }
 }

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { malformed } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
-import { partitionOf, type SpaceId, type TupleId } from '../../base/ids.ts';
+import { partitionOf, type SpaceId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/tuples/tuple-reader.ts';
@@ -16,7 +16,7 @@ import { lostRecord } from '../../node/groups/history-filer.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
 import type { Parcel } from '../../schema/gen/log.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
-import type { SnapshotParcel } from '../../schema/gen/snapshot.ts';
+import type { SnapshotJob, SnapshotParcel } from '../../schema/gen/snapshot.ts';
 
 /** Milliseconds between two attempts to read a group whose leader has changed or failed. */
 const againMs = 500;
@@ -80,8 +80,8 @@ export interface ClusterReader {
   add?(chunk: Uint8Array): Promise<void>;
   /** A tuple of the group. Valid only during the call. */
   tuple?(tuple: LoadedTuple, bytes: Uint8Array): void;
-  /** A claimed tuple of the group whose claim has joined another one. Called after all tuples. */
-  joined?(tuple: TupleId): void;
+  /** The claim, failures, steps, stop and trace of a tuple of the group. Called after all tuples. */
+  job?(job: SnapshotJob): void;
   /** The group is complete. */
   end?(read: GroupRead, partitions: number): Promise<void>;
   /** Called after each message of a server. */
@@ -227,9 +227,7 @@ export async function readPartition(
       if (whole !== undefined) Object.assign(tuple, { from: 0, to: whole.length });
       reader.tuple(tuple, whole ?? bytes);
     },
-    job: ({ tuple, anchor }) => {
-      if (anchor !== undefined) reader.joined?.(tuple);
-    },
+    job: (job) => reader.job?.(job),
     parcel: (parcel) => sent.push(parcel),
     history: ({ item }, record = lostRecord) => {
       const isLost = item.kind === 'block' && !item.jobs && record.length === lostRecord.length;

@@ -16,7 +16,6 @@ interface Only {
 }
 
 interface ImportCommandOptions extends ClientOptions {
-  readonly dead?: true;
   readonly into?: string;
   readonly after: number;
 }
@@ -36,7 +35,7 @@ function addExport(program: Command): void {
       'after',
       `
 The file starts with the spaces and their routing rules. Tuples follow, the oldest of each partition first. Values
-that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. Ids, ages and revisions
+that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. Ids and revisions
 are not exported; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
 the command was killed, delete its .part file before you start another.
 ${examples('export all.ndjson', "export orders.ndjson 'order,...' --only shop")}`,
@@ -69,14 +68,13 @@ function addImport(program: Command): void {
   clientCommand(program, 'import', 'write the tuples of an exported file into a cluster')
     .argument('<file>', 'written by `tuplet export`')
     .option('--into <space>', 'import all tuples into this existing space')
-    .option('--dead', 'import dead tuples as well; workers then get them again')
     .option('--after <line>', 'continue after this line of the file', parseCount(0), 0)
     .addHelpText(
       'after',
       `
-Missing spaces are created. Expired and dead tuples are skipped. If lines fail, the import stops. It writes the failed lines
-to a new file beside the imported one (.failed) and prints the command that continues the import. Correct the cause,
-then import the .failed file as well. Progress goes to standard error. If the process is killed, continue after the
+Needs an administrator. Missing spaces are created, and expired tuples are skipped. If lines fail, the import stops.
+It writes them to a new file beside the imported one (.failed). To keep the order of the tuples, correct the cause and
+import that file first, then continue with the printed command. Progress goes to standard error. If the process is killed, continue after the
 last line number printed there.
 ${examples('import all.ndjson', 'import jobs.ndjson --into copy', 'import all.ndjson --after 12000')}`,
     )
@@ -89,7 +87,6 @@ ${examples('import all.ndjson', 'import jobs.ndjson --into copy', 'import all.nd
           file: resolve(file),
           space: options.into,
           after: options.after,
-          withDead: options.dead === true,
           signal: session.signal,
           // Print this even with `-o json`. If the process is killed, the user needs the line
           // number to continue.
@@ -105,17 +102,15 @@ ${examples('import all.ndjson', 'import jobs.ndjson --into copy', 'import all.nd
     );
 }
 
-function again(file: string, { into, dead, server }: ImportCommandOptions): string {
+function again(file: string, { into, server }: ImportCommandOptions): string {
   const target = into === undefined ? [] : ['--into', into];
-  const more = dead === undefined ? target : [...target, '--dead'];
-  return ['tuplet', 'import', file, '-s', server, ...more].map(quoted).join(' ');
+  return ['tuplet', 'import', file, '-s', server, ...target].map(quoted).join(' ');
 }
 
 function conclusion(command: string, done: Imported): string {
-  const { line, tuples, ended, dead, interrupted, failure } = done;
+  const { line, tuples, ended, interrupted, failure } = done;
   const over = ended === 0 ? '' : `, ${ended} expired tuples skipped`;
-  const failed = dead === 0 ? '' : `, ${dead} dead tuples skipped (import them with --dead)`;
-  const imported = `${tuples} tuples imported${over}${failed}`;
+  const imported = `${tuples} tuples imported${over}`;
   const goOn = `continue with: ${command} --after ${line}`;
   if (interrupted) return `${imported}, up to line ${line}; interrupted\n${goOn}`;
   if (failure === undefined) return imported;
@@ -126,6 +121,6 @@ function conclusion(command: string, done: Imported): string {
     kept.file === undefined
       ? `failed lines, which could not be written to a file (${kept.reason}): ${kept.numbers.join(', ')}${perhaps}`
       : `failed lines were written to ${kept.file}${perhaps}`,
-    goOn,
+    `import them first, so that the tuples keep their order; then ${goOn}`,
   ].join('\n');
 }

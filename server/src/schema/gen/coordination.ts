@@ -1465,6 +1465,8 @@ export interface CancelChange {
   readonly reason?: string | undefined;
   /** See CancelCommand. */
   readonly stop?: string | undefined;
+  /** See CancelCommand. */
+  readonly isCopy?: boolean | undefined;
 }
 
 export function writeCancelChange(writer: Writer, message: CancelChange): void {
@@ -1478,6 +1480,10 @@ export function writeCancelChange(writer: Writer, message: CancelChange): void {
     needLevel(writer, 15, 'CancelChange.stop');
     if (message.stop !== undefined) writeString(writer, 4, message.stop);
   }
+  if (message.isCopy !== undefined) {
+    needLevel(writer, 17, 'CancelChange.is_copy');
+    if (message.isCopy !== undefined) writeFlag(writer, 5, message.isCopy);
+  }
 }
 
 export function readCancelChange(reader: Reader): CancelChange {
@@ -1485,6 +1491,7 @@ export function readCancelChange(reader: Reader): CancelChange {
   let tuple = 0;
   let reason: string | undefined;
   let stop: string | undefined;
+  let isCopy: boolean | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -1500,6 +1507,9 @@ export function readCancelChange(reader: Reader): CancelChange {
       case 34:
         stop = sized(reader.string(), 1, Number.MAX_SAFE_INTEGER, 'CancelChange.stop');
         break;
+      case 40:
+        isCopy = readFlag(reader);
+        break;
       default:
         throw unknownField();
     }
@@ -1510,6 +1520,7 @@ export function readCancelChange(reader: Reader): CancelChange {
     tuple: atLeast(tuple, 1, 'CancelChange.tuple') as TupleId,
     reason,
     stop,
+    isCopy,
   };
 }
 

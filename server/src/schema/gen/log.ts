@@ -465,6 +465,8 @@ export interface NewTuple {
   readonly schedule?: string | undefined;
   /** Its trace (semantics 5.30): the traceparent, directly followed by the tracestate. Absent: none. */
   readonly trace?: string | undefined;
+  /** Set if it is a copy (semantics 3.36). `replaces` then names an earlier copy. */
+  readonly original?: Original | undefined;
 }
 
 export function writeNewTuple(writer: Writer, message: NewTuple): void {
@@ -483,6 +485,14 @@ export function writeNewTuple(writer: Writer, message: NewTuple): void {
   if (writer.level >= 15) {
     if (message.trace !== undefined) writeString(writer, 8, message.trace);
   }
+  if (message.original !== undefined) {
+    needLevel(writer, 17, 'NewTuple.original');
+    if (message.original !== undefined) {
+      const mark = openField(writer, 9);
+      writeOriginal(writer, message.original);
+      writer.close(mark);
+    }
+  }
 }
 
 export function readNewTuple(reader: Reader): NewTuple {
@@ -494,6 +504,7 @@ export function readNewTuple(reader: Reader): NewTuple {
   let replaces: TupleId | undefined;
   let schedule: string | undefined;
   let trace: string | undefined;
+  let original: Original | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -521,6 +532,12 @@ export function readNewTuple(reader: Reader): NewTuple {
       case 66:
         trace = reader.string();
         break;
+      case 74: {
+        const end = enter(reader);
+        original = readOriginal(reader);
+        leave(reader, end);
+        break;
+      }
       default:
         throw unknownField();
     }
@@ -534,6 +551,129 @@ export function readNewTuple(reader: Reader): NewTuple {
     replaces,
     schedule,
     trace,
+    original,
+  };
+}
+
+/** What a copy gets from its original, besides the fields and the trace. Times are in Unix milliseconds. */
+export interface Original {
+  /** When it was written. Absent: now. */
+  readonly writtenAtMs: StampMs | undefined;
+  /** When its lease ends. Absent: never. */
+  readonly leaseEndMs: number | undefined;
+  /** When it becomes ready. Absent: it has no delay. */
+  readonly dueMs: number | undefined;
+  /** True if it is dead. */
+  readonly isDead: boolean;
+  /** True if it waits for its ordered group or its take limit. */
+  readonly isQueued: boolean;
+  /** How often it has returned to its space. */
+  readonly deliveries: number;
+  /** How often it has failed. */
+  readonly failures: number;
+  /** How many of its failures were crashes. */
+  readonly crashes: number;
+  /** The last reasons, oldest first. */
+  readonly reasons: readonly string[];
+  /** When it has last failed. */
+  readonly failedAtMs: StampMs | undefined;
+  /** Its finished steps. */
+  readonly steps: readonly Step[];
+  /** Why it was stopped. Absent: it is not stopped. */
+  readonly stop: string | undefined;
+}
+
+export function writeOriginal(writer: Writer, message: Original): void {
+  if (message.writtenAtMs !== undefined) writePresentNumber(writer, 1, message.writtenAtMs);
+  if (message.leaseEndMs !== undefined) writePresentNumber(writer, 2, message.leaseEndMs);
+  if (message.dueMs !== undefined) writePresentNumber(writer, 3, message.dueMs);
+  writeFlag(writer, 4, message.isDead);
+  writeFlag(writer, 5, message.isQueued);
+  writeNumber(writer, 6, message.deliveries);
+  writeNumber(writer, 7, message.failures);
+  writeNumber(writer, 8, message.crashes);
+  for (const each of message.reasons) writeString(writer, 9, each);
+  if (message.failedAtMs !== undefined) writePresentNumber(writer, 10, message.failedAtMs);
+  for (const each of message.steps) {
+    const mark = openField(writer, 11);
+    writeStep(writer, each);
+    writer.close(mark);
+  }
+  if (message.stop !== undefined) writeString(writer, 12, message.stop);
+}
+
+export function readOriginal(reader: Reader): Original {
+  let writtenAtMs: StampMs | undefined;
+  let leaseEndMs: number | undefined;
+  let dueMs: number | undefined;
+  let isDead = false;
+  let isQueued = false;
+  let deliveries = 0;
+  let failures = 0;
+  let crashes = 0;
+  const reasons: string[] = [];
+  let failedAtMs: StampMs | undefined;
+  const steps: Step[] = [];
+  let stop: string | undefined;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag, tag === 74 || tag === 90);
+    switch (tag) {
+      case 8:
+        writtenAtMs = reader.uint64() as StampMs;
+        break;
+      case 16:
+        leaseEndMs = reader.uint64();
+        break;
+      case 24:
+        dueMs = reader.uint64();
+        break;
+      case 32:
+        isDead = readFlag(reader);
+        break;
+      case 40:
+        isQueued = readFlag(reader);
+        break;
+      case 48:
+        deliveries = reader.uint32();
+        break;
+      case 56:
+        failures = reader.uint32();
+        break;
+      case 64:
+        crashes = reader.uint32();
+        break;
+      case 74:
+        reasons.push(reader.string());
+        break;
+      case 80:
+        failedAtMs = reader.uint64() as StampMs;
+        break;
+      case 90: {
+        const end = enter(reader);
+        steps.push(readStep(reader));
+        leave(reader, end);
+        break;
+      }
+      case 98:
+        stop = sized(reader.string(), 1, Number.MAX_SAFE_INTEGER, 'Original.stop');
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return {
+    writtenAtMs,
+    leaseEndMs,
+    dueMs,
+    isDead,
+    isQueued,
+    deliveries,
+    failures,
+    crashes,
+    reasons,
+    failedAtMs,
+    steps,
+    stop,
   };
 }
 
@@ -1554,6 +1694,8 @@ export interface CancelCommand {
   readonly reason?: string | undefined;
   /** Set if the tuple must stay, and its job is stopped for this reason (semantics 5.26). */
   readonly stop?: string | undefined;
+  /** True if the tuple is a copy whose original has ended. The history does not record it. */
+  readonly isCopy?: boolean | undefined;
 }
 
 export function writeCancelCommand(writer: Writer, message: CancelCommand): void {
@@ -1572,6 +1714,10 @@ export function writeCancelCommand(writer: Writer, message: CancelCommand): void
     needLevel(writer, 15, 'CancelCommand.stop');
     if (message.stop !== undefined) writeString(writer, 5, message.stop);
   }
+  if (message.isCopy !== undefined) {
+    needLevel(writer, 17, 'CancelCommand.is_copy');
+    if (message.isCopy !== undefined) writeFlag(writer, 6, message.isCopy);
+  }
 }
 
 export function readCancelCommand(reader: Reader): CancelCommand {
@@ -1580,6 +1726,7 @@ export function readCancelCommand(reader: Reader): CancelCommand {
   let space = 0;
   let reason: string | undefined;
   let stop: string | undefined;
+  let isCopy: boolean | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -1601,6 +1748,9 @@ export function readCancelCommand(reader: Reader): CancelCommand {
       case 42:
         stop = sized(reader.string(), 1, Number.MAX_SAFE_INTEGER, 'CancelCommand.stop');
         break;
+      case 48:
+        isCopy = readFlag(reader);
+        break;
       default:
         throw unknownField();
     }
@@ -1612,6 +1762,7 @@ export function readCancelCommand(reader: Reader): CancelCommand {
     space: atLeast(space, 1, 'CancelCommand.space') as SpaceId,
     reason,
     stop,
+    isCopy,
   };
 }
 

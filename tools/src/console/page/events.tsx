@@ -16,6 +16,7 @@ const kinds: Readonly<Record<EventKind, string>> = {
   ready: 'ready',
   returned: 'ready',
   replaced: 'ready',
+  changed: 'ready',
   claimed: 'claimed',
   completed: 'claimed',
   taken: 'claimed',

@@ -164,7 +164,7 @@ export class SpaceHistory {
       const isNewest = count === this.#blocks.length - 1;
       if (!isOld && (this.#closedBytes <= bytesMax || isNewest)) break;
       if (!isOld) this.cutMs = block.lastMs;
-      this.sinceMs = block.lastMs + 1;
+      this.sinceMs = Math.max(this.sinceMs, block.lastMs + 1);
       this.#release(block);
       count += 1;
     }

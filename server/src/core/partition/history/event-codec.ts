@@ -27,6 +27,7 @@ export const historyKinds = {
   failed: 9,
   dead: 10,
   ready: 11,
+  changed: 12,
 } as const;
 
 const kindOf = new Map<number, HistoryKind>(
@@ -108,6 +109,16 @@ export function withoutReason(record: Uint8Array): Uint8Array {
   return record.subarray(0, eventHeadBytes + viewOf(record).getUint32(sizeAt, true));
 }
 
+/** Returns an event with the same position that belongs to no space, and has no fields. */
+export function blanked(record: Uint8Array): Uint8Array {
+  const blank = new Uint8Array(record.subarray(0, eventHeadBytes));
+  const view = viewOf(blank);
+  view.setUint8(kindAt, historyKinds.ready);
+  view.setUint32(spaceAt, 0, true);
+  view.setUint32(sizeAt, 0, true);
+  return blank;
+}
+
 function isFailure(kind: HistoryKind): boolean {
   return kind === 'failed' || kind === 'dead';
 }
@@ -115,8 +126,17 @@ function isFailure(kind: HistoryKind): boolean {
 /** Reused for every event. */
 const content = new RowContent();
 
-/** Size of an event about the current state of a row, in bytes. */
-export function eventBytes(tuples: TupleStore, row: Row, more: EventMore | undefined): number {
+/**
+ * Size of an event about the current state of a row, in bytes. `changed` has no fields, because a large
+ * tuple can have a thousand steps.
+ */
+export function eventBytes(
+  kind: HistoryKind,
+  tuples: TupleStore,
+  row: Row,
+  more: EventMore | undefined,
+): number {
+  if (kind === 'changed') return eventHeadBytes;
   const { rows } = tuples;
   const size = rows.stubBytes(row) > 0 ? tuples.bytesOf(row).length : rows.size(row);
   return eventHeadBytes + size + (more === undefined ? 0 : more.bytes.length);
@@ -134,8 +154,9 @@ export function putEvent(
   const { rows, slabs } = tuples;
   rows.read(row, content);
   const { leaseEndMs } = content;
-  const filed = content.stubBytes > 0 ? tuples.bytesOf(row) : undefined;
-  const size = filed?.length ?? content.size;
+  const isFiled = content.stubBytes > 0;
+  const fields = kind === 'changed' ? nothing : isFiled ? tuples.bytesOf(row) : undefined;
+  const size = fields?.length ?? content.size;
   const happened = historyKinds[kind] | (stateNumbers[content.state] << stateShift);
   view.setUint32(at, 1 | (happened << 8) | (content.slot << 16), true);
   view.setUint32(at + positionAt, head.position, true);
@@ -153,8 +174,8 @@ export function putEvent(
   view.setUint32(at + deliveriesAt, returns, true);
   view.setUint32(at + sizeAt, size, true);
   putWide(view, at + oldRevisionAt, at + oldRevisionHighAt, more?.dueMs ?? more?.revision ?? 0);
-  if (filed === undefined) slabs.copyInto(content.place, size, bytes, at + eventHeadBytes);
-  else bytes.set(filed, at + eventHeadBytes);
+  if (fields === undefined) slabs.copyInto(content.place, size, bytes, at + eventHeadBytes);
+  else bytes.set(fields, at + eventHeadBytes);
   if (more !== undefined) bytes.set(more.bytes, at + eventHeadBytes + size);
 }
 
@@ -190,7 +211,7 @@ export function encodeEvent(
   row: Row,
   more: EventMore | undefined,
 ): Uint8Array {
-  const bytes = new Uint8Array(eventBytes(tuples, row, more));
+  const bytes = new Uint8Array(eventBytes(kind, tuples, row, more));
   putEvent({ bytes, view: viewOf(bytes), writeAt: 0 }, kind, head, tuples, row, more);
   return bytes;
 }

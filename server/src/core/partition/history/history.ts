@@ -12,13 +12,16 @@ import type { Row } from '../tuples/rows.ts';
 import type { TupleStore } from '../tuples/tuple-store.ts';
 import { ByteLog, type ByteLogCut, recordsOf } from './byte-log.ts';
 import {
+  blanked,
   decodeEvent,
   type EventHead,
+  type EventLabel,
   type EventMore,
   encodeEvent,
   eventBytes,
   eventHeadBytes,
   historyKinds,
+  labelOf,
   lastFlagAt,
   placeOf,
   putEvent,
@@ -26,6 +29,9 @@ import {
   withoutReason,
 } from './event-codec.ts';
 import type { NamedReaders } from './named-readers.ts';
+
+/** From this level on, there are events of the kind `changed`. */
+export const changedLevel = 17;
 
 /** What has happened to a tuple. When a space is dropped, its tuples count as cancelled. */
 export type HistoryKind = keyof typeof historyKinds;
@@ -180,10 +186,15 @@ export class EventHistory {
     }
     const log = this.#log;
     if (log.count === 0) copyHead(last, this.#oldest);
-    const length = eventBytes(tuples, row, more);
+    const length = eventBytes(kind, tuples, row, more);
     putEvent(log.room(length), kind, last, tuples, row, more);
     if (!isFirst) log.patch(this.#newest, lastFlagAt, 0);
     this.#newest = log.commit(length);
+  }
+
+  /** Tells mirrors that a tuple was renewed or stopped, or has a further step. */
+  addChanged(state: EventSource & { readonly level: number }, row: Row): void {
+    if (state.level >= changedLevel) this.add('changed', state, row);
   }
 
   /**
@@ -203,9 +214,18 @@ export class EventHistory {
 
   /** Removes the reasons of failures, because lower levels cannot read them. */
   forgetReasons(): void {
+    this.#rewrite(withoutReason);
+  }
+
+  /** Removes the content of some events. Streams pass over them, and their cursors stay valid. */
+  blank(isBlanked: (label: EventLabel) => boolean): void {
+    this.#rewrite((record) => (isBlanked(labelOf(record)) ? blanked(record) : record));
+  }
+
+  #rewrite(change: (record: Uint8Array) => Uint8Array): void {
     const events = this.#log.cut();
     this.#log.cutAll();
-    for (const record of recordsOf(events)) this.#log.append(withoutReason(record));
+    for (const record of recordsOf(events)) this.#newest = this.#log.append(change(record));
     this.#searched = undefined;
   }
 

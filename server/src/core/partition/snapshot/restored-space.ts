@@ -26,7 +26,7 @@ const countersPerPartition = 2 ** 44;
 export class RestoredSpace {
   readonly #spaces: ReadonlySet<SpaceId>;
   readonly #reader: TupleReader;
-  /** Jobs with finished steps, traces or attempts, those of schedules, stopped ones, and joined claims. */
+  /** Jobs with failures, finished steps, traces or attempts, those of schedules, stopped ones, and joined claims. */
   readonly #jobs: SnapshotJob[] = [];
   #state: PartitionState | undefined;
 
@@ -51,9 +51,9 @@ export class RestoredSpace {
         reader: (item) => this.#state?.readers.load(item),
         history: (saved) => this.#state?.finished.load(saved),
         job: (job) => {
-          const { anchor, steps, schedule, stop, trace, attempts = [] } = job;
+          const { anchor, reasons, steps, schedule, stop, trace, attempts = [] } = job;
           if (
-            steps.length + attempts.length > 0 ||
+            reasons.length + steps.length + attempts.length > 0 ||
             (anchor ?? schedule ?? stop ?? trace) !== undefined
           )
             this.#jobs.push(job);
@@ -82,8 +82,9 @@ export class RestoredSpace {
     for (const { tuple, claimedAtMs = 0, anchor, attempts = [], ...saved } of this.#jobs) {
       const row = state.tuples.rowOf(tuple);
       if (row === noRow) continue;
-      const { steps, schedule, stop, trace } = saved;
-      const job = { ...noClaim, steps, schedule, stop, trace, attempts: failedOf(attempts) };
+      const { crashes, reasons, failedAtMs, steps, schedule, stop, trace } = saved;
+      const kept = { crashes, reasons, failedAtMs, steps, schedule, stop, trace };
+      const job = { ...noClaim, ...kept, attempts: failedOf(attempts) };
       state.jobs.set(row, job);
       if (anchor === undefined) continue;
       state.tuples.setState(row, 'claimed');

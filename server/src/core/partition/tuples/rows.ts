@@ -383,8 +383,13 @@ export class TupleRows {
 
   /** Counts that the tuple has returned, and whether its claim has failed. */
   countReturn(row: Row, hasFailed: boolean): void {
-    const deliveries = Math.min(this.deliveries(row) + 1, deliveriesMax);
-    const failures = Math.min(this.failures(row) + (hasFailed ? 1 : 0), failuresCounted);
+    this.setReturns(row, this.deliveries(row) + 1, this.failures(row) + (hasFailed ? 1 : 0));
+  }
+
+  /** Sets how often the tuple has returned and has failed, as far as the column can count. */
+  setReturns(row: Row, returned: number, failed: number): void {
+    const deliveries = Math.min(returned, deliveriesMax);
+    const failures = Math.min(failed, failuresCounted);
     const { words } = this.#changing(row);
     const at = wordOf(row) + stateColumn;
     const state = (words[at] as number) & stateMask;

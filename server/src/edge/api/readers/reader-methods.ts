@@ -32,7 +32,7 @@ const heartbeatMs = 5_000;
 const comparedBytesMax = 1_048_576;
 const namePattern = /^\w[\w.:@/-]{0,99}$/;
 const firstPartition = 1 as PartitionId;
-const allKinds = Object.keys(historyKinds) as HistoryKind[];
+const allKinds = (Object.keys(historyKinds) as HistoryKind[]).filter((kind) => kind !== 'changed');
 
 /** The client of a call, and how the call reaches partitions. */
 export interface ReaderClient<Message = never> {
@@ -280,7 +280,7 @@ function bitOf(kind: HistoryKind): number {
 
 function kindBitsOf(kinds: readonly contract.EventKind[]): number {
   if (kinds.some((kind) => !allKinds.some((known) => kindTo[known] === kind)))
-    refuse('REQUEST_INVALID', 'kinds', 'a named reader gets only events, not present tuples');
+    refuse('REQUEST_INVALID', 'kinds', 'a named reader cannot get PRESENT or CHANGED');
   return allKinds
     .filter((kind) => kinds.length === 0 || kinds.includes(kindTo[kind]))
     .reduce((bits, kind) => bits | bitOf(kind), 0);

@@ -14,7 +14,13 @@ import {
 import { present } from '../../../base/assert.ts';
 import { type CallId, type PartitionId, partitionOf, type TupleId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
-import type { NewTuple, Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
+import type {
+  NewTuple,
+  Operation,
+  Original,
+  SettledClaim,
+  Settlement,
+} from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import { type Failure, identityReused, invalid, isFailure, refusedBy } from '../failure.ts';
@@ -97,7 +103,7 @@ export function writeManyCall(
     const placed = space.place(requested, `items[${position}].tuple`);
     if (isFailure(placed)) return placed;
     tuples.push(placed);
-    bytes += placed.tuple.bytes.length;
+    bytes += placed.tuple.bytes.length + (requested.original ? jobBytes(requested.original) : 0);
   }
   // The canonical form can be larger than the request, because it contains empty keys that the
   // request omits.
@@ -106,6 +112,13 @@ export function writeManyCall(
     return invalid('REQUEST_TOO_LARGE', 'items', message, messageBytesMax);
   }
   return new SplitWriteCall(ports, number, { operation, space: space.id, tuples });
+}
+
+/** Size of the reasons and steps of a copy, in bytes. */
+function jobBytes({ reasons, steps }: Original): number {
+  let bytes = Buffer.byteLength(reasons.join(''));
+  for (const { name, result } of steps) bytes += Buffer.byteLength(name) + (result?.length ?? 0);
+  return bytes;
 }
 
 function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
@@ -228,7 +241,8 @@ function cancelOrRenew(request: CancelRequest | RenewRequest, space: RoutedSpace
   if (kind === 'cancel') {
     const { reason, stop } = request;
     const why = { ...(reason !== undefined && { reason }), ...(stop !== undefined && { stop }) };
-    return { partition, change: { kind, space: space.id, tuple, ...why } };
+    const copy = request.isCopy && { isCopy: true };
+    return { partition, change: { kind, space: space.id, tuple, ...why, ...copy } };
   }
   const { leaseMs } = request;
   return { partition, change: { kind, space: space.id, tuple, leaseMs } };

@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
-import type { Client, WriteOptions } from '@tuplet/client';
+import { type Client, type Copy, TupletError, type WriteOptions } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { type ImportOptions, importFile } from '../import-file.ts';
 
@@ -15,11 +15,18 @@ function fileOf(t: ExecutionContext, text: string): string {
   return file;
 }
 
-/** A client with this `write`. */
+/** A client that writes each copy with this function. */
 function clientOf(
   write: (tuple: readonly unknown[], options?: WriteOptions) => Promise<void>,
 ): Client {
-  return { space: () => ({ write }) } as unknown as Client;
+  const outcomeOf = ({ tuple }: Copy, options: WriteOptions): Promise<object> =>
+    write(tuple, options).then(
+      () => ({ kind: 'written' }),
+      (error) => ({ kind: 'failed', error: TupletError.from(error) }),
+    );
+  const writeCopies = (copies: readonly Copy[], options: WriteOptions): Promise<object[]> =>
+    Promise.all(copies.map((copy) => outcomeOf(copy, options)));
+  return { space: () => ({ writeCopies }) } as unknown as Client;
 }
 
 function optionsOf(file: string, more: Partial<ImportOptions> = {}): ImportOptions {
@@ -58,9 +65,9 @@ test('an interrupted import can continue after the line that it names, without l
   });
   const file = fileOf(t, numbered(2_000));
   const done = await importFile(client, optionsOf(file, { signal: interrupt.signal }));
-  t.deepEqual(done, { line: 1_000, tuples: 1_000, ended: 0, dead: 0, interrupted: true });
+  t.deepEqual(done, { line: 1_000, tuples: 1_000, ended: 0, interrupted: true });
   const rest = await importFile(client, optionsOf(file, { after: done.line }));
-  t.deepEqual(rest, { line: 2_000, tuples: 1_000, ended: 0, dead: 0, interrupted: false });
+  t.deepEqual(rest, { line: 2_000, tuples: 1_000, ended: 0, interrupted: false });
   t.deepEqual(
     written,
     Array.from({ length: 2_000 }, (_, at) => at + 1),

@@ -1,0 +1,79 @@
+/**
+ * Writes the copy of a tuple from another space, with its lease, delay, failures, steps and stop
+ * (semantics 3.38). Import and mirror both use this.
+ */
+import type { SpaceId } from '../../base/ids.ts';
+import type { NewTuple, Original } from '../../schema/gen/log.ts';
+import type { WrittenTuple } from '../../schema/gen/results.ts';
+import { noClaim } from './jobs.ts';
+import type { PartitionState } from './partition-state.ts';
+import { staysInPlace } from './replace.ts';
+import { becomeReady, finite, writeTuple } from './tuple-changes.ts';
+import { noRow, type Row } from './tuples/rows.ts';
+
+const never = Number.POSITIVE_INFINITY;
+
+/** An earlier copy keeps its id, and so its place among the other tuples. */
+export function writeCopy(
+  state: PartitionState,
+  space: SpaceId,
+  tuple: NewTuple,
+  original: Original,
+): WrittenTuple {
+  const { tuples, jobs, stampMs, appliedIndex: revision } = state;
+  const { leaseEndMs = never, deliveries, failures, crashes, reasons, failedAtMs } = original;
+  // For a tuple that waits for a take limit, the time is not its own: it says when the limit has room.
+  const hasOwnDelay = !original.isQueued || tuple.group !== undefined;
+  const delayMs = hasOwnDelay ? Math.max(0, (original.dueMs ?? 0) - stampMs) : 0;
+  let row = earlierCopy(state, space, tuple);
+  if (row === noRow) {
+    const leaseMs = leaseEndMs === never ? undefined : leaseEndMs - stampMs;
+    const timed = { ...tuple, leaseMs, delayMs: delayMs || undefined };
+    row = tuples.rowOf(writeTuple(state, space, timed).id);
+  } else {
+    const old = tuples.kept(row);
+    tuples.replace(row, { revision, bytes: tuple.bytes, leaseEndMs });
+    state.history.add('replaced', state, row, old);
+  }
+  tuples.rows.setReturns(row, deliveries, failures);
+  // Copy the results, because the memory of the entry is reused.
+  const steps = original.steps.map((step) => ({ ...step, result: step.result?.slice() }));
+  const stop = original.stop === undefined ? undefined : { reason: original.stop, isEnding: false };
+  const { trace } = jobs.get(row) ?? noClaim;
+  jobs.set(row, { ...noClaim, crashes, reasons, failedAtMs, steps, stop, trace });
+  if (original.isDead) makeDead(state, row);
+  else makeAlive(state, row, delayMs === 0 ? never : stampMs + delayMs);
+  return { id: tuples.idOf(row), revision, leaseEndMs: finite(leaseEndMs) };
+}
+
+/** The row of the copy that a tuple can replace, or `noRow`. */
+function earlierCopy(state: PartitionState, space: SpaceId, tuple: NewTuple): Row {
+  const { rows } = state.tuples;
+  const row = tuple.replaces === undefined ? noRow : state.tuples.rowOf(tuple.replaces);
+  if (row === noRow || rows.space(row) !== space || rows.isHeld(row)) return noRow;
+  return staysInPlace(state, row, tuple) ? row : noRow;
+}
+
+function makeDead(state: PartitionState, row: Row): void {
+  const { tuples, groups } = state;
+  if (tuples.rows.state(row) === 'dead') return;
+  const next = tuples.rows.group(row) > 0 ? groups.leave(row) : noRow;
+  tuples.setState(row, 'dead');
+  state.history.add('dead', state, row);
+  if (next !== noRow) becomeReady(state, next);
+}
+
+/** The ordered groups and take limits of this space decide whether the copy is queued. */
+function makeAlive(state: PartitionState, row: Row, dueMs: number): void {
+  const { tuples, groups } = state;
+  const from = tuples.rows.state(row);
+  const group = tuples.rows.group(row);
+  const isBehind = group > 0 && (from === 'dead' ? groups.isBusy(group) : from === 'queued');
+  if (from === 'dead' && group > 0) groups.join(row);
+  if (isBehind) tuples.setState(row, 'queued', dueMs);
+  else if (dueMs < never) tuples.setState(row, 'delayed', dueMs);
+  else if (from === 'dead' || from === 'delayed') {
+    tuples.setState(row, 'delayed', state.stampMs);
+    becomeReady(state, row);
+  }
+}

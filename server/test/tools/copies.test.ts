@@ -1,0 +1,145 @@
+/** Compares an import and a mirror with their original, in everything that a worker can see. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { type Client, connect, float, t as m, metaOf, type Space } from '@tuplet/client';
+import { mirrorSpace } from '@tuplet/tools/mirror/space-mirror';
+import test, { type ExecutionContext } from 'ava';
+import { exportCluster } from '../../src/programs/backup/export-file.ts';
+import { importFile } from '../../src/programs/backup/import-file.ts';
+import { originOf } from '../../src/programs/server-knowledge.ts';
+import { startRealTimeNode } from '../example.ts';
+
+const hourMs = 3_600_000;
+const states = ['ready', 'claimed', 'delayed', 'queued', 'dead'] as const;
+const settings = {
+  rules: [{ tag: 'pay', fields: [1], spread: 4, ordered: true }],
+  takeLimits: [{ tag: 'limited', atOnce: 1 }],
+  keepDone: '1d',
+};
+const trace = {
+  traceparent: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01',
+  tracestate: 'a=b',
+};
+
+/** Two clusters with the space `jobs`. The quotas of the second one are far below its content. */
+async function newClusters(t: ExecutionContext) {
+  const start = async (quotas = {}): Promise<Client> => {
+    const node = await startRealTimeNode();
+    const client = await connect(node.url, { exactValues: true });
+    t.teardown(async () => {
+      await client.close();
+      await node.close();
+    });
+    await client.admin.createSpace('jobs', { ...settings, ...quotas });
+    return client;
+  };
+  const [from, to] = await Promise.all([start(), start({ maxTuples: 5, maxWriteRate: 10 })]);
+  return { from, to, source: from.space('jobs'), target: to.space('jobs') };
+}
+
+/** Writes a tuple for each thing that a worker can see. */
+async function fill(space: Space): Promise<void> {
+  await space.writeMany(Array.from({ length: 60 }, (_, n) => ['pay', 'ann', n]));
+  await space.write(['pay', 'ann', 60], { delayMs: hourMs });
+  await space.writeMany([0, 1, 2].map((n) => ['limited', n]));
+  await space.write(['job', 'delayed'], { delayMs: hourMs, leaseMs: 2 * hourMs });
+  await space.writeCopies([{ tuple: ['job', 'traced'], original: { trace } }]);
+  const names = ['renewed', 'stopped', 'failed', 'dead', 'redriven', 'released', 'running'];
+  await space.writeMany(names.map((name) => ['job', name]));
+}
+
+/** Changes the tuples of `fill`. Some of these changes have none of the usual events. */
+async function work(space: Space): Promise<void> {
+  await space.renew(await space.read(['job', 'renewed']).then((job) => job ?? 0), hourMs);
+  await space.stop(['job', 'stopped'], 'the customer has cancelled');
+  await (await space.claim(['job', 'failed'])).fail('no disk', { retryInMs: hourMs });
+  for (const name of ['dead', 'redriven'])
+    await (await space.claim(['job', name])).fail('never', { retry: false });
+  await space.redrive(['job', 'redriven']);
+  await (await space.claim(['job', 'released'])).release();
+  await (await space.claim(['job', 'running'])).step('charge', () => ({ paid: float(1) }));
+  await (await space.claim(['pay', 'ann', 0])).complete();
+  await space.take(['pay', 'ann', 1]);
+  await (await space.claim(['pay', 'ann', 2])).fail('never', { retry: false });
+  const head = await space.claim(['pay', 'ann', 3]);
+  await head.save(['pay', 'ann', 3, 'half']);
+  await head.fail('no bank', { retryInMs: hourMs });
+}
+
+/** What workers can see, the oldest tuple of each tag first. A claim counts as returned. */
+async function visible(space: Space): Promise<readonly object[]> {
+  const all: object[] = [];
+  for (const tag of ['pay', 'limited', 'job'])
+    for await (const tuple of space.readEach([tag, m.rest], { states })) {
+      const { id: _, revision: __, job, state, deliveries = 0, ...meta } = metaOf(tuple) ?? {};
+      const { reasons = [], steps = [], crashes = 0, failedAt, stopReason, due } = job ?? {};
+      const returned =
+        state === 'claimed'
+          ? { state: 'ready', deliveries: deliveries + 1 }
+          : { state, deliveries };
+      all.push({ tuple, ...meta, ...returned, reasons, steps, crashes, failedAt, stopReason, due });
+    }
+  return all;
+}
+
+/** Mirrors a space during `change`, and until the copy is equal. */
+async function mirror(
+  t: ExecutionContext,
+  { source, target }: { readonly source: Space; readonly target: Space },
+  change?: () => Promise<unknown>,
+): Promise<void> {
+  await target.writeIfAbsent(['tuplet/mirror', null], ['tuplet/mirror', m.rest]);
+  const end = new AbortController();
+  const options = { source, target, signal: end.signal, originOf, onProgress: () => undefined };
+  const mirroring = mirrorSpace(options);
+  const becomesEqual = async (): Promise<void> => {
+    const isEqual = async (): Promise<boolean> =>
+      isDeepStrictEqual(await visible(target), await visible(source));
+    for (let tries = 0; tries < 400 && !(await isEqual()); tries += 1) await pause(20);
+    t.deepEqual(await visible(target), await visible(source));
+  };
+  await Promise.race([mirroring, becomesEqual().then(change).then(becomesEqual)]);
+  end.abort();
+  await mirroring;
+}
+
+test('an import is equal to its original, whatever the quotas [3.38]', async (t) => {
+  const { from, to, source, target } = await newClusters(t);
+  await fill(source);
+  await work(source);
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-copies-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  const { signal } = new AbortController();
+  const options = { file: join(folder, 'all.ndjson'), space: undefined, signal };
+  await exportCluster(from, { ...options, onGroup: () => undefined });
+  const { failure } = await importFile(to, { ...options, after: 0, onProgress: () => undefined });
+  t.is(failure, undefined);
+  t.deepEqual(await visible(target), await visible(source));
+  t.is(await target.claim(['job', 'stopped'], { waitMs: 0 }), undefined);
+  const running = await target.claim(['job', 'running']);
+  t.truthy(await running.step('charge', () => t.fail('the step is repeated')));
+});
+
+test('a mirror follows its original, whatever the quotas, and invents no history [3.38]', async (t) => {
+  const spaces = await newClusters(t);
+  await fill(spaces.source);
+  await mirror(t, spaces, () => work(spaces.source));
+  for await (const { tuple, outcome } of spaces.target.history())
+    t.fail(`the history calls ${tuple} ${outcome}`);
+});
+
+test('a mirror that was down keeps the order, and the copies that are still right', async (t) => {
+  const spaces = await newClusters(t);
+  const { source, target } = spaces;
+  await fill(source);
+  await source.writeMany(['a', 'b', 'a'].map((name) => ['job', name]));
+  await mirror(t, spaces);
+  const kept = await target.read(['limited', 0]);
+  await work(source);
+  await source.take(['job', 'a']);
+  await mirror(t, spaces);
+  t.deepEqual(metaOf(await target.read(['limited', 0])), metaOf(kept));
+});
