@@ -1,4 +1,4 @@
-/** `Space.history`: searches the jobs of a space that have ended (semantics §13). */
+/** `Space.history`: searches and removes the jobs of a space that have ended (semantics §13). */
 import {
   decodeValue,
   encodeTemplate,
@@ -183,15 +183,14 @@ export class HistorySearch<Tuple = readonly unknown[]>
 
   /** Yields the jobs in pages, at least one. A page also tells whether the history is complete. */
   async *pages(): AsyncGenerator<HistoryPage<Tuple>, void, undefined> {
-    const { from = '', max = Number.POSITIVE_INFINITY, signal, timeoutMs } = this.#options;
-    const options = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
+    const { from = '', max = Number.POSITIVE_INFINITY } = this.#options;
     let [cursor, left] = [from, max];
     do {
       const request = { ...this.#request, cursor, max: Math.min(left, manyMax) };
       const { searchHistory } = HistoryService.methods;
-      const page = await unary(this.#host, searchHistory, request, options).catch((error) => {
-        throw blamedOn(this.#caller, TupletError.from(error).during('history'));
-      });
+      const page = await this.#call((options) =>
+        unary(this.#host, searchHistory, request, options),
+      );
       cursor = page.cursor;
       left -= page.jobs.length;
       yield {
@@ -201,6 +200,33 @@ export class HistorySearch<Tuple = readonly unknown[]>
         isCut: page.isCut,
       };
     } while (cursor !== '' && left > 0);
+  }
+
+  /**
+   * Removes all matching jobs from the history, and resolves with their number. That can be too low after
+   * a lost connection. If it rejects, some jobs may be removed: call it again. Needs the right to take.
+   */
+  async remove(): Promise<number> {
+    const { from = '', max } = this.#options;
+    const { removeHistory } = HistoryService.methods;
+    let [cursor, count] = [from, 0];
+    do {
+      const search = { ...this.#request, cursor, max };
+      const page = await this.#call((options) =>
+        unary(this.#host, removeHistory, { search }, options),
+      );
+      cursor = page.cursor;
+      count += page.count;
+    } while (cursor !== '');
+    return count;
+  }
+
+  #call<Page>(call: (options: CallOptions) => Promise<Page>): Promise<Page> {
+    const { signal, timeoutMs } = this.#options;
+    const options = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
+    return call(options).catch((error) => {
+      throw blamedOn(this.#caller, TupletError.from(error).during('history'));
+    });
   }
 }
 

@@ -138,20 +138,19 @@ test('the warning for results without room says that the work is repeated', asyn
   const warned = warningWith('parcel');
   const worker = workerFor({ ...claim, tuple: ['parcel'], failures: 0 } as Claim, {});
   const text =
-    "there is no room for the results of [ 'parcel' ]; a worker repeats the work after 5 s";
-  t.is((await warned).message, text);
+    /^there is no room for the results of tuple \w+ \(parcel\); a worker repeats the work after 5 s$/;
+  t.regex((await warned).message, text);
   await worker.stop();
 });
 
-test('the warning for a failed tuple shows its data, also of nested objects', async (t) => {
+test('the warning for a failed tuple names it, and shows none of its data', async (t) => {
   const { claim } = claimThatFails();
   const order = { id: 17, customer: { name: 'Ann' }, items: [{ article: 'desk' }] };
   const warned = warningWith('order');
   const worker = workerFor({ ...claim, tuple: ['order', order], failures: 0 } as Claim, {}, () => {
     throw new Error('out of stock');
   });
-  const text = "[ 'order', { id: 17, customer: { name: 'Ann' }, items: [ { article: 'desk' } ] } ]";
-  t.is((await warned).message, `a worker failed to process ${text} (attempt 1)`);
+  t.regex((await warned).message, /^a worker failed to process tuple \w+ \(order\) \(attempt 1\)$/);
   await worker.stop();
 });
 

@@ -2,6 +2,7 @@
  * Workers: claim tuples, run a handler for each, write its results, and decide what happens if it
  * fails or hangs.
  */
+import { metaOf } from './answers.ts';
 import { Batch, type BatchHandler, Collector, type Ending } from './batch.ts';
 import { blamedOn, type Caller, callersOf } from './caller.ts';
 import { Claim, isCancelled, stopOf, watchForStop } from './claim.ts';
@@ -19,8 +20,8 @@ import {
   checkOptions,
   claimChecks,
   refuseOption,
-  shown,
 } from './options.ts';
+import { tagOf } from './trace-field.ts';
 import type { Traces } from './traces.ts';
 import type { WritableTuple } from './typed.ts';
 
@@ -618,16 +619,19 @@ function stackOf(error: unknown): string {
 
 /** Prints a warning if the program has no listener for failures. */
 function warnOfFailure(error: unknown, { tuple, failures }: Claim<unknown, unknown>): void {
+  // Logs must not contain the other fields, which can be personal data.
+  const fields = tuple as readonly unknown[];
+  const job = `tuple ${metaOf(fields)?.id} (${tagOf(fields[0]) ?? 'no tag'})`;
   // The program has expected a Failure, so its stack does not help.
   const isExpected = error instanceof Failure || error instanceof Postponement;
   const cause = isExpected && error.cause !== undefined ? `\n${stackOf(error.cause)}` : '';
   const detail = isExpected ? `${error.message}${cause}` : stackOf(error);
-  let text = `a worker failed to process ${shown(tuple)} (attempt ${failures + 1})`;
-  if (error instanceof Postponement) text = `a worker has postponed ${shown(tuple)}`;
+  let text = `a worker failed to process ${job} (attempt ${failures + 1})`;
+  if (error instanceof Postponement) text = `a worker has postponed ${job}`;
   if (lacksRoom(error))
-    text = `there is no room for the results of ${shown(tuple)}; a worker repeats the work after ${fullRetryMs / 1_000} s`;
+    text = `there is no room for the results of ${job}; a worker repeats the work after ${fullRetryMs / 1_000} s`;
   if (isUseless(error))
-    text = `the results of ${shown(tuple)} can never be stored, so this tuple is dead: correct the worker, then call redrive`;
+    text = `the results of ${job} can never be stored, so this tuple is dead: correct the worker, then call redrive`;
   process.emitWarning(text, {
     type: 'TupletWarning',
     detail,

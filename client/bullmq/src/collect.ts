@@ -19,7 +19,7 @@ export function collectResults(queue: string, options: WorkerOptions<Connection>
     if (error !== undefined) throw new Error(typeof error === 'string' ? error : inspect(error));
     if (result !== undefined) return result;
     throw new UnrecoverableError(
-      `the last field of an ended job must be { result } or { error }, got ${inspect(report)}`,
+      `the last field of an ended job must be { result } or { error }, got ${typeof report}`,
     );
   };
   const worker: Collector = new Worker(

@@ -9,7 +9,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from ._contract import TupletError, message
-from ._values import duration_of, plain, template_of, tuple_of
+from ._values import duration_of, plain, shown, template_of, tuple_of
 
 if TYPE_CHECKING:
     from ._claim import Claim
@@ -83,7 +83,8 @@ class Permit:
             # A failure would let all jobs die, although the mistake is not theirs.
             if claim._postponed is None and not (claim.lost or claim._has_ended):
                 claim._postponed = _POSTPONE_SECONDS
-                log.warning("%r is postponed, limit %s: %s", claim.tuple, limit, error)
+                job = shown(claim.id, claim.tuple)
+                log.warning("%s is postponed, limit %s: %s", job, limit, error)
             raise
         finally:
             claim._waiting -= 1

@@ -21,6 +21,7 @@ from ._values import (
     duration_of,
     plain_tuple,
     seconds_of,
+    shown,
     template_of,
     tuple_of,
     value_of,
@@ -130,7 +131,7 @@ class Space:
 
         def check(settled: Future[None]) -> None:
             if not settled.cancelled() and (error := settled.exception()):
-                log.warning("another client may also take %r: %s", fields, error)
+                log.warning("another client may also take %s: %s", shown(found.tuple_id, fields), error)
 
         # This is sent now, but the program need not wait for the answer.
         settled = self._settle(found, complete={})
@@ -170,14 +171,7 @@ class Space:
         """
         if limit < 1:
             raise ValueError(f"limit must be at least 1, got {limit}")
-        request = message("tuplet.v1.SearchHistoryRequest")(
-            space={"name": self.name},
-            template=template_of(template),
-            since=time_of(since),
-            until=time_of(until),
-            outcomes=[number("JobOutcome", outcome) for outcome in outcomes],
-            containing=[] if containing is ... else [value_of(containing)],
-        )
+        request = self._search(template, since, until, outcomes, containing)
         await self._client._taken()
         jobs: list[FinishedJob] = []
         while True:
@@ -191,6 +185,52 @@ class Space:
             if not page.cursor or len(jobs) >= limit:
                 return jobs
             request.cursor = page.cursor
+
+    async def remove_history(
+        self,
+        template: Sequence[Any],
+        *,
+        since: datetime | timedelta | None = None,
+        until: datetime | timedelta | None = None,
+        outcomes: Iterable[str] = (),
+        containing: Any = ...,
+    ) -> int:
+        """Removes all jobs that `history` would find, and returns their number.
+
+        The number can be too low after a lost connection. After an error, some jobs may be removed:
+        call it again.
+        """
+        search = self._search(template, since, until, outcomes, containing)
+        request = message("tuplet.v1.RemoveHistoryRequest")(search=search)
+        await self._client._taken()
+        count = 0
+        while True:
+            page = await self._client._send(
+                "/tuplet.v1.HistoryService/RemoveHistory",
+                request,
+                message("tuplet.v1.RemoveHistoryResponse"),
+            )
+            count += int(page.count)
+            if not page.cursor:
+                return count
+            request.search.cursor = page.cursor
+
+    def _search(
+        self,
+        template: Sequence[Any],
+        since: datetime | timedelta | None,
+        until: datetime | timedelta | None,
+        outcomes: Iterable[str],
+        containing: Any,
+    ) -> Any:
+        return message("tuplet.v1.SearchHistoryRequest")(
+            space={"name": self.name},
+            template=template_of(template),
+            since=time_of(since),
+            until=time_of(until),
+            outcomes=[number("JobOutcome", outcome) for outcome in outcomes],
+            containing=[] if containing is ... else [value_of(containing)],
+        )
 
     async def notify(
         self,

@@ -28,6 +28,8 @@ class Timestamp(datetime):
     """The part below a microsecond, 0 to 999. Comparisons ignore it."""
 
 
+# A longer first field is data rather than a tag.
+_TAG_MAX = 126
 _EPOCH = Timestamp(1970, 1, 1, tzinfo=timezone.utc)
 _SCALARS = {
     bool: "bool_value",
@@ -62,13 +64,14 @@ def value_of(value: object) -> Any:
         return Value(record_value={"entries": entries})
     if isinstance(value, datetime):
         if value.utcoffset() is None:
-            raise ValueError(f"{value!r} has no time zone; use datetime.now(timezone.utc)")
+            raise ValueError("a datetime has no time zone; use datetime.now(timezone.utc)")
         span = value - _EPOCH
         nanos = span.microseconds * 1_000 + getattr(value, "nanosecond", 0)
         seconds = span.days * 86_400 + span.seconds
         return Value(timestamp_value={"seconds": seconds, "nanos": nanos})
     raise TypeError(
-        f"cannot store {value!r}; use None, bool, int, float, str, bytes, datetime, list or dict"
+        f"cannot store a {type(value).__name__}; "
+        "use None, bool, int, float, str, bytes, datetime, list or dict"
     )
 
 
@@ -92,8 +95,14 @@ def plain(value: Any) -> Any:
 def tuple_of(fields: Sequence[object]) -> Any:
     """Encodes a tuple."""
     if not isinstance(fields, (tuple, list)):
-        raise TypeError(f'expected a tuple such as ("order", 17), got {fields!r}')
+        raise TypeError(f'expected a tuple such as ("order", 17), got a {type(fields).__name__}')
     return Tuple(fields=map(value_of, fields))
+
+
+def shown(tuple_id: int, fields: Sequence[object]) -> str:
+    """Names a tuple in the log. Leaves out all fields but the tag, because they can be personal data."""
+    tag = fields[0] if isinstance(fields[0], str) and len(fields[0]) <= _TAG_MAX else "no tag"
+    return f"tuple {tuple_id} ({tag})"
 
 
 def plain_tuple(message: Any) -> Fields:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Union
 from . import _traces
 from ._claim import Claim, Failure, SyncClaim, failure_of
 from ._contract import TupletError
-from ._values import duration_of, tuple_of
+from ._values import duration_of, shown, tuple_of
 
 if TYPE_CHECKING:
     from ._space import Space
@@ -150,7 +150,7 @@ class Worker:
         if lost and lost.reason == "TUPLE_STOPPED":
             self._space._settle(stored, fail={"reason": lost.message, "final": True})
         elif lost and lost.reason != "TUPLE_CANCELLED":
-            log.warning("the work on %r has no effect: %s", claim.tuple, lost)
+            log.warning("the work on %s has no effect: %s", shown(claim.id, claim.tuple), lost)
 
     async def _settle(self, stored: Any, claim: Claim, running: asyncio.Future[Any]) -> None:
         """Ends the claim with the results of the handler, or with its exception."""
@@ -162,6 +162,7 @@ class Worker:
         # Also if the handler has caught the exception: the step has neither failed nor run.
         if claim._postponed is not None:
             return await settle(release={"retry_in": duration_of(claim._postponed or None)})
+        job = shown(claim.id, claim.tuple)
         error: BaseException | None
         results, error = running.result()
         if error is None:
@@ -171,7 +172,7 @@ class Worker:
                 return await settle(complete={"results": items, "trace": trace})
             except Exception as refused:
                 if isinstance(refused, TupletError) and refused.reason in _FULL:
-                    log.warning("the work on %r is repeated: %s", claim.tuple, refused)
+                    log.warning("the work on %s is repeated: %s", job, refused)
                     return await settle(release={"retry_in": duration_of(_FULL_RETRY_SECONDS)})
                 if isinstance(refused, TupletError) and refused.code != "INVALID_ARGUMENT":
                     raise
@@ -179,7 +180,7 @@ class Worker:
         # A Failure without a cause is expected, so its traceback does not help.
         cause = error if not isinstance(error, Failure) or error.__cause__ else None
         failure = failure_of(error)
-        log.warning("a worker failed to process %r: %s", claim.tuple, failure, exc_info=cause)
+        log.warning("a worker failed to process %s: %s", job, failure, exc_info=cause)
         retry_in, final = duration_of(failure.retry_in), not failure.retry
         failed = {"reason": str(failure), "retry_in": retry_in, "final": final}
         if self._is_async and isinstance(error, (KeyboardInterrupt, SystemExit)):

@@ -67,6 +67,7 @@ class Space:
     take = _blocking(tuplet.Space.take)
     count = _blocking(tuplet.Space.count)
     history = _blocking(tuplet.Space.history)
+    remove_history = _blocking(tuplet.Space.remove_history)
 
 
 connect = Client

@@ -11017,6 +11017,96 @@ export const SearchHistoryResponse: Codec<SearchHistoryResponse, SearchHistoryRe
   readSearchHistoryResponse,
 );
 
+/** Request of RemoveHistory. */
+export interface RemoveHistoryRequest {
+  /** The jobs to remove. `max` must be 0. */
+  readonly search: SearchHistoryRequest | null;
+}
+/** Input for encoding RemoveHistoryRequest. Missing fields get their defaults. */
+export interface RemoveHistoryRequestInit {
+  readonly search?: SearchHistoryRequestInit | null | undefined;
+}
+function writeRemoveHistoryRequest(writer: Writer, message: RemoveHistoryRequestInit): void {
+  const search = message.search;
+  if (search !== undefined && search !== null) {
+    writer.byte(10);
+    {
+      const mark = writer.open();
+      writeSearchHistoryRequest(writer, search);
+      writer.close(mark);
+    }
+  }
+}
+function readRemoveHistoryRequest(reader: Reader): RemoveHistoryRequest {
+  let search: SearchHistoryRequest | null = null;
+  while (reader.position < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+      case 10:
+        search = nested(reader, readSearchHistoryRequest);
+        break;
+      default:
+        reader.unknown(tag);
+    }
+  }
+  return { search };
+}
+/** Encodes and decodes `tuplet.v1.RemoveHistoryRequest`. */
+export const RemoveHistoryRequest: Codec<RemoveHistoryRequest, RemoveHistoryRequestInit> = codec(
+  'tuplet.v1.RemoveHistoryRequest',
+  writeRemoveHistoryRequest,
+  readRemoveHistoryRequest,
+);
+
+/** Answer of RemoveHistory. */
+export interface RemoveHistoryResponse {
+  /** Number of jobs that this call has removed. */
+  readonly count: number;
+  /** Continues the removal. Empty: it is complete. */
+  readonly cursor: string;
+}
+/** Input for encoding RemoveHistoryResponse. Missing fields get their defaults. */
+export interface RemoveHistoryResponseInit {
+  readonly count?: number | undefined;
+  readonly cursor?: string | undefined;
+}
+function writeRemoveHistoryResponse(writer: Writer, message: RemoveHistoryResponseInit): void {
+  const count = message.count;
+  if (count !== undefined && count !== 0) {
+    writer.byte(8);
+    writer.uint64(count);
+  }
+  const cursor = message.cursor;
+  if (cursor !== undefined && cursor !== '') {
+    writer.byte(18);
+    writer.string(cursor);
+  }
+}
+function readRemoveHistoryResponse(reader: Reader): RemoveHistoryResponse {
+  let count: number = 0;
+  let cursor: string = '';
+  while (reader.position < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+      case 8:
+        count = reader.uint64();
+        break;
+      case 18:
+        cursor = reader.string();
+        break;
+      default:
+        reader.unknown(tag);
+    }
+  }
+  return { count, cursor };
+}
+/** Encodes and decodes `tuplet.v1.RemoveHistoryResponse`. */
+export const RemoveHistoryResponse: Codec<RemoveHistoryResponse, RemoveHistoryResponseInit> = codec(
+  'tuplet.v1.RemoveHistoryResponse',
+  writeRemoveHistoryResponse,
+  readRemoveHistoryResponse,
+);
+
 /** The end of a job. */
 export interface FinishedJob {
   /** The tuple as it was at its end, without `job`. */
@@ -12283,6 +12373,16 @@ export const HistoryService: {
       SearchHistoryResponse,
       SearchHistoryResponseInit
     >;
+    /**
+     * Removes matching jobs, the newest first. Repeat the call with the cursor of the answer until that is
+     * empty. Safe to retry. Fails like SearchHistory.
+     */
+    readonly removeHistory: Method<
+      RemoveHistoryRequest,
+      RemoveHistoryRequestInit,
+      RemoveHistoryResponse,
+      RemoveHistoryResponseInit
+    >;
   };
 } = {
   name: 'tuplet.v1.HistoryService',
@@ -12293,6 +12393,13 @@ export const HistoryService: {
       responseStream: false,
       request: SearchHistoryRequest,
       response: SearchHistoryResponse,
+    },
+    removeHistory: {
+      path: '/tuplet.v1.HistoryService/RemoveHistory',
+      requestStream: false,
+      responseStream: false,
+      request: RemoveHistoryRequest,
+      response: RemoveHistoryResponse,
     },
   },
 };

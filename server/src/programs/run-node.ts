@@ -53,6 +53,7 @@ export async function startWith(options: ServeOptions, parts: NodeParts): Promis
       partitions,
       historyBytesMax: options.eventBytes ?? options.historyBytes,
       historyMs: options.eventAge ?? options.historyAge,
+      eraseMs: options.eraseEvery,
       largeMemoryBytes: options.largeMemoryBytes,
       memoryBytesMax: options.memoryBytes,
     }),

@@ -18,6 +18,7 @@ export interface ServeOptions extends ClusterFlags, ClientPortFlags {
   /** Their names up to version 0.7.0. */
   readonly historyBytes?: number;
   readonly historyAge?: number;
+  readonly eraseEvery?: number;
   readonly largeMemoryBytes?: number;
   readonly memoryBytes?: number;
   readonly listenHttp?: string;

@@ -189,6 +189,10 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     ...{ kind: fc.constant('keep-done' as const), space, mapStampMs: as<StampMs>(wide) },
     ...{ keepMs: fc.nat(), bytesMax: wide },
   }),
+  'remove-done': fc.record({
+    ...{ kind: fc.constant('remove-done' as const), space, first: wide, closedAt: wide },
+    ...{ size: fc.nat(), jobs: bytes },
+  }),
   hand: fc.record({ kind: fc.constant('hand'), operation: session, tuples, claim }),
   receipt: fc.record({
     kind: fc.constant('receipt'),

@@ -184,6 +184,8 @@ export interface NodeOptions {
   readonly othersMemoryBytes?: () => number;
   /** Memory for large tuples, in bytes. Above this, they move to files. Default: see `largeMemoryBytesMax`. */
   readonly largeMemoryBytes?: number;
+  /** See `HostOptions`. */
+  readonly eraseMs?: number;
   /**
    * `host:port` of the HTTP port for operators, with health checks and metrics. Port 0 picks a free
    * port. Default: none.
@@ -418,6 +420,7 @@ async function openHost(
     partitionsDefault: options.partitionsDefault,
     ...(options.restore === undefined ? {} : { restore: options.restore }),
     spaceLimits: historyLimits(options),
+    eraseMs: options.eraseMs,
     onFatal: options.onFatal ?? ((error) => endProcess(logger, error)),
     onWarning: (message) => log.warning(message),
     onEvent: (event) => {

@@ -96,6 +96,29 @@ test('a finished job has its times, attempts, workers, steps and reasons [13.2, 
   t.regex(none.said.join(), /no finished job matches, and the history of shop begins at 2026/);
 });
 
+test('jobs can be removed from a history, wherever their blocks are [13.9]', async (t) => {
+  const { node, shop } = await startShop(t);
+  await finish(shop, 0, 40, 10_000);
+  await filesWhen(node, (count) => count > 0);
+  const numbers = await numbersIn(shop);
+  // In a file, the whole of a block, and in the open block.
+  const gone = (number: unknown): boolean => number === 3 || (Number(number) > 9 && number !== 38);
+  t.is(await shop.history(undefined, { containing: ['c3'] }).remove(), 1);
+  t.is(await shop.history(['order', f.between(10, 37), f.rest]).remove(), 28);
+  const run = (...args: string[]) =>
+    runCommand(['history', '-s', node.url, '--space=shop', '--remove', ...args]);
+  const [one, all] = await Promise.all([run('order,39,...'), run()]);
+  t.regex(one.out, /^1 jobs removed/);
+  t.regex(all.said.join(), /needs a template or a condition/);
+  await finish(shop, 40, 41);
+  const kept = [40, ...numbers.filter((number) => !gone(number))];
+  t.deepEqual(await numbersIn(shop), kept);
+  await node.advance(1_000);
+  await node.close();
+  const { client } = await startHouse(t, { disk: node.disk, partitions: 4 });
+  t.deepEqual(await numbersIn(client.space('shop')), kept);
+});
+
 test('each way in which a job can end is recorded once [13.2]', async (t) => {
   const { node, shop } = await startShop(t);
   await shop.writeMany(

@@ -281,6 +281,9 @@ export const sends: Readonly<Record<string, Send>> = {
     ...{ tupleId: random.chance(1, 8) ? number(random) : 0, max: random.below(1_100) },
     cursor: random.chance(1, 8) ? String(value(random)) : '',
   })),
+  removeHistory: call(contract.HistoryService.methods.removeHistory, (random) => ({
+    search: { space: spaceOf(random), template: templateBytes(random) },
+  })),
   createSpace: call(admin.createSpace, (random) => ({
     ...{ name: random.pick(spaces), settings: settingsOf(random) },
   })),

@@ -5,6 +5,7 @@ Usage: TUPLET_SERVER=URL package.py VECTORS_DIR. Prints one line for each check.
 
 import asyncio
 import json
+import logging
 import os
 import sys
 import time
@@ -46,6 +47,23 @@ async def values_keep_their_bytes(space):
         ), case
 
 
+async def the_log_names_a_failed_job_without_its_content(space):
+    logged = asyncio.Queue()
+    handler = logging.Handler()
+    handler.emit = lambda record: logged.put_nowait(record.getMessage())
+    logging.getLogger("tuplet").addHandler(handler)
+    await space.write(("mail", "olga@example.com"))
+
+    async def fail(claim):
+        raise tuplet.Failure("no server", retry=False)
+
+    worker = asyncio.ensure_future(space.worker(("mail", str), fail))
+    line = await logged.get()
+    worker.cancel()
+    logging.getLogger("tuplet").removeHandler(handler)
+    assert "(mail)" in line and "olga" not in line, line
+
+
 async def finished_jobs_are_in_the_history(space):
     shop = space._client.space("shop")
     for number in range(3):
@@ -57,6 +75,8 @@ async def finished_jobs_are_in_the_history(space):
     assert job.tuple == ("order", 0, {"customer": "c0"}), job
     assert job.written_at <= job.attempts[0].started_at <= job.ended_at, job
     assert await shop.history(until=job.ended_at) == []
+    assert await shop.remove_history(("order", 1, ...)) == 1
+    assert [job.tuple[1] for job in await shop.history()] == [2, 0]
 
 
 def field_of(matcher):
@@ -495,6 +515,7 @@ async def main():
             a_write_replaces_a_job_that_waits,
             a_stopped_worker_returns_its_tuple,
             finished_jobs_are_in_the_history,
+            the_log_names_a_failed_job_without_its_content,
         ):
             began = time.monotonic()
             await asyncio.wait_for(check(space), 60)

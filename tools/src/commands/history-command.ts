@@ -1,4 +1,4 @@
-/** `tuplet history`: shows and exports the jobs of a space that have ended. */
+/** `tuplet history`: shows, exports and removes the jobs of a space that have ended. */
 import {
   type FinishedJob,
   type HistoryPage,
@@ -13,7 +13,7 @@ import {
 import type { Command } from 'commander';
 import { defined } from '../defined.ts';
 import { formatAge, parseCount, parseNames, parseTime } from '../duration.ts';
-import { exitCodes } from '../exit.ts';
+import { exitCodes, UsageError } from '../exit.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { LanguageError, parseTemplate, parseTuple } from '../language/language.ts';
 import { instant, shortened, table } from '../output.ts';
@@ -34,6 +34,7 @@ interface HistoryCommandOptions extends ClientOptions {
   readonly reason?: string;
   readonly id?: number;
   readonly max?: number;
+  readonly remove?: true;
 }
 
 export function addHistory(program: Command): void {
@@ -50,6 +51,7 @@ export function addHistory(program: Command): void {
     .option('--reason <text>', 'with this text in the reason of a failure or a cancellation')
     .option('--id <id>', 'only the tuple with this id', parseCount(1))
     .option('--max <count>', `at most this many (default: ${tableMax}; JSON: all)`, parseCount(1))
+    .option('--remove', 'remove all these jobs from the history, instead of showing them')
     .addHelpText(
       'after',
       `
@@ -60,18 +62,28 @@ ${examples(
   'history --space shop --containing olga@example.com --since 7d',
   'history --space shop --outcomes dead,failed --reason timeout',
   'history --space shop -o json > shop.jsonl    # export all jobs',
+  'history --space shop --containing olga@example.com --remove',
 )}`,
     )
     .action(
       withClient(async (session, text: string | undefined, options: HistoryCommandOptions) => {
         const { space, format, print, progress, signal } = session;
         const { since, until, outcomes, containing, reason, id } = options;
-        const { max = format === 'table' ? tableMax : undefined } = options;
+        const { remove, max = format === 'table' && !remove ? tableMax : undefined } = options;
         const wanted = defined({ since, until, outcomes, containing, reason, id, max, signal });
         const search: HistorySearch =
           text === undefined
             ? space.history(undefined, wanted)
             : (space.history(parseTemplate(text), wanted) as HistorySearch);
+        if (remove) {
+          if ((text ?? since ?? until ?? outcomes ?? containing ?? reason ?? id) === undefined)
+            throw new UsageError(
+              "--remove needs a template or a condition; '...' matches all jobs",
+            );
+          const removed = await search.remove();
+          session.show({ removed }, `${removed} jobs removed from the history`);
+          return removed === 0 ? exitCodes.nothing : exitCodes.ok;
+        }
         const shown: FinishedJob[] = [];
         let count = 0;
         let last: HistoryPage | undefined;

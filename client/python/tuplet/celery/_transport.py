@@ -186,7 +186,8 @@ class Channel(virtual.Channel):
             self.Message(message, channel=self)
         except Exception as error:
             reason = f"not a message of Kombu: {error!r}"
-            log.warning("tuple %s in queue %r is %s", stored.tuple_id, queue, reason)
+            # The error can quote the message, so only the dead tuple gets it.
+            log.warning("tuple %s in queue %r is not a message of Kombu", stored.tuple_id, queue)
             self._settle(tag, fail={"reason": reason, "final": True})
             return queue, None
         return queue, message

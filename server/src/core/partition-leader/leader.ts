@@ -12,7 +12,7 @@ import type {
   DropSpace,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command } from '../../schema/gen/log.ts';
+import type { Command, RemoveDoneCommand } from '../../schema/gen/log.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { type RowObserver, totalOf } from '../partition/tuples/tuple-store.ts';
@@ -97,6 +97,11 @@ export class Leader implements RowObserver {
     this.#context.takeLimits.refresh();
     this.#settle();
     if (this.#admits(from, message)) this.#dispatch(from, message);
+  }
+
+  /** Logs the removal of finished jobs, which the node has found in its files. */
+  removeDone(command: RemoveDoneCommand, settle: Settle): void {
+    this.#context.propose(command, settle);
   }
 
   /** Handles a message from the leader of another partition (S1 to S3). */

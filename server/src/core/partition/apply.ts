@@ -40,6 +40,7 @@ import { noClaim } from './jobs.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
 import { newContents } from './replace.ts';
+import { contentsLevel } from './result-contents.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions.ts';
 import { failStopped, stopJob } from './stops.ts';
 import {
@@ -52,6 +53,9 @@ import {
   writeTuple,
 } from './tuple-changes.ts';
 import { noRow, type Row } from './tuples/rows.ts';
+
+/** From this level on, the events of a dropped space lose their content. */
+const blankLevel = 17;
 
 const noRows: readonly Row[] = [];
 
@@ -268,6 +272,9 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
     state.history.add('cancelled', state, row);
     removeTuple(state, row);
   }
+  // No stream reads the events of the space any more, and snapshots must not keep its data.
+  if (state.level >= blankLevel && droppedRows(state, command.space).next().done === true)
+    state.history.blank(({ space }) => space === command.space);
   state.history.forgetCounts(command.space);
   tuples.tags.forget(command.space);
   return { kind: 'done' };
@@ -414,7 +421,9 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const record = { handed: noRows, change: result, bytes: resultBytes(result) };
+    const hasTuples = result.kind === 'replaced' && state.level >= contentsLevel;
+    const atMs = hasTuples ? state.stampMs : undefined;
+    const record = { handed: noRows, change: result, bytes: resultBytes(result), atMs };
     state.sessions.add(operation, record);
   } else if (operation !== undefined) state.requests.add(operation, state, result);
   return { kind: 'result', result };

@@ -36,6 +36,12 @@ import { crashLevel, detailBytes, failedAtLevel, Jobs, noClaim, traceLevel } fro
 import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
+import {
+  contentsForgetMs,
+  contentsLevel,
+  forgetOldContents,
+  forgetResultTimes,
+} from './result-contents.ts';
 import { Returns } from './returns.ts';
 import { allPartitions, handedBytes, Sessions } from './sessions.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
@@ -129,6 +135,7 @@ export class PartitionState {
   apply(index: LogIndex, entry: Entry): Outcome {
     assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
     this.appliedIndex = index;
+    const lastMs = this.stampMs;
     if (entry.stampMs > this.stampMs) this.stampMs = entry.stampMs;
     if (entry.level < crashLevel && this.level >= crashLevel) {
       this.jobs.forgetCrashes();
@@ -142,12 +149,14 @@ export class PartitionState {
     if (entry.level < failedAtLevel && this.level >= failedAtLevel) this.jobs.forgetFailureTimes();
     if (entry.level < changedLevel && this.level >= changedLevel)
       this.history.blank(({ kind }) => kind === 'changed');
+    if (entry.level < contentsLevel && this.level >= contentsLevel) forgetResultTimes(this);
     if (entry.level >= crashLevel && this.level < crashLevel) renewFailed(this);
     this.level = entry.level;
     this.finished.beginEntry();
     const outcome = applyCommand(this, entry.command);
     if (this.takeLimits.hasChanged) admitQueued(this);
     this.sessions.endEntry(this.stampMs);
+    forgetOldContents(this, lastMs);
     this.requests.endEntry(this);
     this.history.endEntry(this.stampMs);
     return outcome;
@@ -179,6 +188,7 @@ export class PartitionState {
     return Math.min(
       this.history.forgetMs(this.stampMs),
       this.requests.forgetMs,
+      contentsForgetMs(this),
       this.finished.dueMs,
     );
   }
@@ -373,6 +383,8 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
     case 'keep-done':
       state.finished.set(command);
       return { kind: 'done' };
+    case 'remove-done':
+      return { kind: state.finished.remove(command) ? 'done' : 'miss' };
     case 'lead':
       state.requests.ledSinceMs = state.stampMs;
       return { kind: 'done' };

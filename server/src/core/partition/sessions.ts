@@ -39,6 +39,8 @@ interface OperationRecord {
   readonly change: ChangeResult | undefined;
   /** Size of the result, plus `handedBytes` for each tuple that was handed over. */
   readonly bytes: number;
+  /** When the change was made, if its result contains tuples. */
+  readonly atMs?: StampMs | undefined;
 }
 
 /**
@@ -129,6 +131,8 @@ export class Sessions {
   readonly #markMs: number;
   readonly #operationsMax: number;
   #oldestEndMs = Number.POSITIVE_INFINITY;
+  /** No result has an earlier `atMs`. Replicas can differ in this number. */
+  oldestResultMs: number = Number.POSITIVE_INFINITY;
   /** Called before a session of `allKnown` changes or ends, while a snapshot is written. */
   beforeChange: ((known: KnownSession) => void) | undefined;
   /** The last session that was looked up, because one entry needs its session about five times. */
@@ -239,6 +243,22 @@ export class Sessions {
     this.beforeChange?.(known);
     known.operations.set(sequence, record);
     known.bytes += record.bytes;
+    if (record.atMs !== undefined) this.oldestResultMs = Math.min(this.oldestResultMs, record.atMs);
+  }
+
+  /** Replaces each result that has `atMs`. */
+  changeTimedResults(change: (record: OperationRecord) => OperationRecord): void {
+    this.oldestResultMs = Number.POSITIVE_INFINITY;
+    for (const known of this.#known.values())
+      for (const sequence of known.operations.keys()) {
+        const record = known.operations.get(sequence);
+        if (record?.atMs === undefined) continue;
+        const changed = change(record);
+        this.beforeChange?.(known);
+        known.operations.set(sequence, changed);
+        known.bytes += changed.bytes - record.bytes;
+        this.oldestResultMs = Math.min(this.oldestResultMs, changed.atMs ?? this.oldestResultMs);
+      }
   }
 
   /**

@@ -33,6 +33,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   count: ['read'],
   // The names of workers also need `observe`.
   searchHistory: ['read'],
+  removeHistory: ['read', 'take'],
   // A write that replaces a tuple also needs `take`.
   write: ['write'],
   // Only administrators can write and cancel copies.

@@ -1,4 +1,7 @@
-/** Handles SearchHistory: checks the request and the rights, and limits the searches of each client. */
+/**
+ * Handles SearchHistory and RemoveHistory: checks the request and the rights, and limits the searches of
+ * each client.
+ */
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { canonicalValue, decodeValue, isProblem, manyMax, StoredTag } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
@@ -33,7 +36,7 @@ export interface HistoryPorts {
 
 type Stream = ServerWritableStream<Buffer, Buffer>;
 
-const method = contract.HistoryService.methods.searchHistory;
+const { searchHistory, removeHistory } = contract.HistoryService.methods;
 
 const outcomeNumbers: Readonly<Record<JobOutcome, contract.JobOutcome>> = {
   completed: contract.JobOutcome.COMPLETED,
@@ -46,28 +49,35 @@ const outcomeNumbers: Readonly<Record<JobOutcome, contract.JobOutcome>> = {
 };
 
 /** Over the network, a unary reply is a stream of one message. */
-export function historyHandler(ports: HistoryPorts): (stream: Stream) => void {
+export function historyHandler(
+  ports: HistoryPorts,
+  name: keyof typeof contract.HistoryService.methods = 'searchHistory',
+): (stream: Stream) => void {
+  const removes = name === 'removeHistory' || undefined;
   /** The client of each running search. A cancelled one counts until its work has ended. */
   const clients: string[] = [];
   const serve = async (stream: Stream, peer: string): Promise<Uint8Array> => {
     const caller = callerOf(stream.metadata);
-    const request = method.request.decode(receivedBytes(stream.request), 'refuse');
+    const bytes = receivedBytes(stream.request);
+    const request = removes ? removalIn(bytes) : searchHistory.request.decode(bytes, 'refuse');
     const ref = spaceOf(request.space);
-    const refusal = caller?.refusalOf('searchHistory', ref);
+    const refusal = caller?.refusalOf(name, ref);
     if (refusal !== undefined) throw new RefusedError(refusal);
     const { spaces } = ports;
     const failure = await new Promise<Failure | undefined>((done) => spaces.settle(ref, done));
     const space = failure ?? spaces.resolve(ref);
     if (isFailure(space)) throw new RefusedError(space);
-    const wanted = { ...pageRequestOf(request, space), isCancelled: () => stream.cancelled };
+    const isCancelled = (): boolean => stream.cancelled;
+    const wanted = { ...pageRequestOf(request, space), removes, isCancelled };
     const client = caller?.permissions.user ?? peer.slice(0, peer.lastIndexOf(':'));
     const own = clients.filter((each) => each === client).length;
     if (own >= clientSearchesMax || clients.length >= searchesMax) throw new RefusedError(busy);
     clients.push(client);
     const page = await ports.page(wanted).finally(() => clients.splice(clients.indexOf(client), 1));
     if (isFailure(page)) throw new RefusedError(page);
+    if (removes) return removeHistory.response.encode({ count: page.removed, cursor: page.cursor });
     const showsWorkers = caller?.has('observe', space.record.name) ?? true;
-    const reply = method.response.encode({
+    const reply = searchHistory.response.encode({
       jobs: page.jobs.map((job) => finishedJobOf(job, showsWorkers)),
       cursor: page.cursor,
       completeSince: instant(page.sinceMs),
@@ -106,6 +116,13 @@ function send(stream: Stream, peer: string, reply: Uint8Array, unsent: UnsentByt
   stream.on('cancelled', sent).on('close', sent);
   stream.write(Buffer.from(reply.buffer, reply.byteOffset, reply.length), sent);
   stream.end();
+}
+
+function removalIn(bytes: Uint8Array): contract.SearchHistoryRequest {
+  const { search } = removeHistory.request.decode(bytes, 'refuse');
+  if (search === null) refuse('REQUEST_INVALID', 'search', 'missing; set the jobs to remove');
+  if (search.max > 0) refuse('REQUEST_INVALID', 'max', 'must not be set: all matches are removed');
+  return search;
 }
 
 function pageRequestOf(

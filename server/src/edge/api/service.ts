@@ -46,8 +46,9 @@ export function addServices(server: Server, ports: ServicePorts): void {
   const { methods: readers } = contract.ReaderService;
   for (const name of Object.keys(readers) as (keyof typeof readers)[])
     add(server, { ...readers[name], responseStream: true }, readerHandler(ports.readers, name));
-  const { searchHistory } = contract.HistoryService.methods;
-  add(server, { ...searchHistory, responseStream: true }, historyHandler(ports.history));
+  const { methods: history } = contract.HistoryService;
+  for (const name of Object.keys(history) as (keyof typeof history)[])
+    add(server, { ...history[name], responseStream: true }, historyHandler(ports.history, name));
   const handlers: Record<string, unknown> = {
     ...adminHandlers(ports.admin),
     ...adminStreams(ports.streams),

@@ -42,7 +42,7 @@ interface Batch {
   readonly usesReserve?: boolean;
 }
 
-type FilerParts = Pick<HostParts, 'storage' | 'groups' | 'life'>;
+type FilerParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'eraser'>;
 
 /** Does one of these things at a time, in short steps between turns. */
 export class Filer {
@@ -116,6 +116,8 @@ export class Filer {
     if (isFull && groups.all.some((each) => each.unusedFileBytes + each.olderFileBytes > 0))
       return undefined;
     for (const group of groups.partitions) {
+      const stale = isFull ? [] : this.#parts.eraser.filesToEmpty(group);
+      if (stale.length > 0) return this.#erase(group, stale);
       const sparse = this.#sparse(group, isFull);
       if (sparse.length > 0) return this.#empty(group, isFull ? sparse.slice(0, 1) : sparse);
     }
@@ -132,7 +134,9 @@ export class Filer {
     for (const [group, writer] of this.#writers) {
       const { used } = group.space.files;
       const isUsed = ({ number, bytes }: StoredFile): boolean =>
-        !group.isRemoved && (used.get(number) ?? 0) >= tidyShareMin * bytes;
+        !group.isRemoved &&
+        !this.#parts.eraser.isStale(number) &&
+        (used.get(number) ?? 0) >= tidyShareMin * bytes;
       writer.keepOnly(isUsed);
       if (writer.files.size > 0) continue;
       writer.close();
@@ -206,6 +210,13 @@ export class Filer {
     if (usedBytes >= shareMin * bytes || bytes - usedBytes <= unusedMax) return [];
     const sparse = [...group.space.tuples.fileNumbers].filter((each) => shareOf(each) < shareMin);
     return sparse.sort((one, other) => shareOf(one) - shareOf(other));
+  }
+
+  /** Copies some tuples or finished jobs out of files that contain deleted data. */
+  #erase(group: PartitionGroup, numbers: readonly number[]): Promise<void> {
+    const [number] = numbers as [number];
+    if ([...group.space.tuples.fileNumbers].includes(number)) return this.#empty(group, numbers);
+    return this.#parts.eraser.copyBlocks(group, number, (all) => this.#writerOf(group).append(all));
   }
 
   /** Copies tuples of these files to another one. */

@@ -56,6 +56,8 @@ export interface HostOptions {
   readonly largeMemoryBytes?: number;
   /** Size of such a file in bytes. In production: 32 MiB. */
   readonly fileBytes?: number;
+  /** How often the node erases deleted data from its folder, in ms. Default: every hour. */
+  readonly eraseMs?: number | undefined;
   /**
    * Whether snapshots contain a hash of the state, which the next start verifies. Only for tests
    * and the simulator, because hashing reads the whole state.

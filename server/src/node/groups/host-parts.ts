@@ -3,6 +3,7 @@ import { limits, logSegmentBytes } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { Full } from '../../schema/gen/coordination.ts';
 import type { Storage } from '../storage/storage.ts';
+import { Eraser } from './eraser.ts';
 import { Filer } from './filer.ts';
 import { FullNode } from './full-node.ts';
 import { GroupMaker } from './group-maker.ts';
@@ -35,6 +36,7 @@ export class HostParts {
   readonly installer: SnapshotInstaller;
   readonly snapshotter: Snapshotter;
   readonly filer: Filer;
+  readonly eraser: Eraser;
   readonly dispatcher: Dispatcher;
   readonly replicas: Replicas;
   readonly room: FullNode;
@@ -89,6 +91,7 @@ export class HostParts {
       nowMs: () => this.loop.nowMs,
     });
     this.installer = this.#makeInstaller();
+    this.eraser = new Eraser(options, this);
     this.snapshotter = this.#makeSnapshotter();
     this.filer = new Filer(options, this);
     this.compactor = new MemoryCompactor(clock, this.groups.partitions);
@@ -119,6 +122,7 @@ export class HostParts {
     return new Snapshotter({
       clock,
       storage: this.storage,
+      eraser: this.eraser,
       segmentBytes,
       groups: () => this.groups.all,
       tailBytes: this.#options.snapshotTailBytes,

@@ -21,7 +21,7 @@ import type {
   FromLeader,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command, LeadCommand } from '../../schema/gen/log.ts';
+import type { Command, LeadCommand, RemoveDoneCommand } from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import type { FullNode } from './full-node.ts';
 import {
@@ -70,6 +70,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   readonly observers: Set<() => void> = new Set();
   /** The proposals of this leadership that count towards quotas. Undefined if none did. */
   proposed: Proposed | undefined;
+  /** Set when tuples of a dropped space were removed. The `Eraser` clears it. */
+  hasDropped = false;
   protected readonly leadCommand: LeadCommand = { kind: 'lead' };
   protected readonly writeEntry: typeof writeEntry = writeEntry;
   readonly #hooks: PartitionHooks;
@@ -209,6 +211,13 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (leader?.hasSlices === true) this.touched = true;
   }
 
+  /** Calls `done` with whether the jobs were removed, unless the leadership ends before that is known. */
+  removeDone(command: RemoveDoneCommand, nowMs: number, done: (isDone: boolean) => void): void {
+    const leader = this.#leaderAt(nowMs);
+    if (leader === undefined) done(false);
+    else leader.removeDone(command, ({ kind }) => done(kind === 'done'));
+  }
+
   /** In how many ms the leader needs a tick, or Infinity. */
   dueInMs(nowMs: number): number {
     return this.#leaderAt(nowMs)?.dueInMs() ?? Number.POSITIVE_INFINITY;
@@ -281,6 +290,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   ): void {
     this.#nowMs = nowMs;
     if (entry.command.kind === 'end') this.#tellOfEnd(entry.command.session);
+    if (entry.command.kind === 'drop-space') this.hasDropped = true;
     beginWork(this.#space.limits);
     const outcome = this.#space.apply(index, entry);
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);

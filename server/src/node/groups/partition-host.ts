@@ -9,6 +9,7 @@ import type { Change } from '../../core/raft/change.ts';
 import type { ProposeOutcome } from '../../core/raft/membership.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
 import type { BetweenLeaders, Full, SpaceUse, ToLeader } from '../../schema/gen/coordination.ts';
+import type { RemoveDoneCommand } from '../../schema/gen/log.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
 import { HostParts } from './host-parts.ts';
@@ -350,6 +351,19 @@ export class PartitionHost {
   /** See `FileStore.load`. */
   loadRecords(addresses: readonly FileAddress[]): Promise<readonly (Uint8Array | string)[]> {
     return this.#parts.storage.files.load(addresses);
+  }
+
+  /** See `PartitionGroup.removeDone`. */
+  removeDone(
+    partition: PartitionId,
+    command: RemoveDoneCommand,
+    done: (isDone: boolean) => void,
+  ): void {
+    const { life, groups, loop } = this.#parts;
+    const group = life.isServing ? groups.partition(partition) : undefined;
+    if (group === undefined) done(false);
+    else group.removeDone(command, loop.nowMs, done);
+    loop.wake(group);
   }
 
   /** Size of the files with large tuples, in bytes. */

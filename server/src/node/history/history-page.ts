@@ -28,12 +28,16 @@ export interface PageRequest {
   readonly max: number;
   /** Empty for the first page. */
   readonly cursor: string;
+  /** Whether to remove the jobs instead of returning them. */
+  readonly removes?: true | undefined;
   /** Whether the client no longer waits for the page. */
   readonly isCancelled: () => boolean;
 }
 
 export interface HistoryPage {
   readonly jobs: readonly FinishedJob[];
+  /** Number of jobs that were removed. */
+  readonly removed: number;
   /** Empty on the last page. */
   readonly cursor: string;
   /** See `SpaceHistory`. */
@@ -65,7 +69,7 @@ interface Source {
 /** Returns the next page of a search. Each page gets further, but it can be empty. */
 export async function historyPage(
   sources: PageSources,
-  { query, max, cursor, isCancelled }: PageRequest,
+  { query, max, cursor, removes, isCancelled }: PageRequest,
 ): Promise<HistoryPage | Failure> {
   const { clock, map } = sources;
   const begun = cursor === '' ? start(map.partitions) : parsed(cursor, query, map.partitions);
@@ -74,6 +78,7 @@ export async function historyPage(
   const endMs = clock.monotonicMs() + pageMs;
   const jobs: FinishedJob[] = [];
   let bytes = 0;
+  let removed = 0;
   for (let isFirst = true; jobs.length < max; isFirst = false) {
     const newest = newestOf(begun.all);
     if (newest === undefined) break;
@@ -97,16 +102,18 @@ export async function historyPage(
     };
     const answers = await Promise.all(
       asked.map((source) =>
-        refill(sources, source, { query, ...share, needsOne: source === newest }),
+        refill(sources, source, { query, removes, ...share, needsOne: source === newest }),
       ),
     );
     for (const found of answers) {
       if (isFailure(found)) return found;
       sinceMs = Math.max(sinceMs, found.sinceMs);
       isCut ||= found.isCut;
+      removed += found.removed ?? 0;
     }
   }
-  return { jobs, cursor: cursorOf(query, { all: begun.all, sinceMs, isCut }), sinceMs, isCut };
+  const next = cursorOf(query, { all: begun.all, sinceMs, isCut });
+  return { jobs, removed, cursor: next, sinceMs, isCut };
 }
 
 /** No match that a source still has can have ended later than this. */
@@ -137,7 +144,7 @@ function blocking(all: readonly Source[], newest: Source): readonly Source[] {
 async function refill(
   { map, leaderOf, ask }: PageSources,
   source: Source,
-  wanted: Pick<FindFinished, 'query' | 'max' | 'bytesMax' | 'needsOne'>,
+  wanted: Pick<FindFinished, 'query' | 'max' | 'bytesMax' | 'needsOne' | 'removes'>,
 ): Promise<FinishedFound | Failure> {
   const { partition, before } = source;
   const question = {
@@ -156,7 +163,7 @@ async function refill(
   if (leader === undefined || found === undefined) return noLeader(partition);
   const { applied } = found;
   for (const { node } of map.placement(partition)?.replicas ?? []) {
-    if (found.damage === undefined || node === leader) continue;
+    if (found.damage === undefined || node === leader || wanted.removes) continue;
     const other = await askOf(node, { ...question, applied });
     if (other !== undefined && (other.damage === undefined || other.before < found.before))
       found = other;

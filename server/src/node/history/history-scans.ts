@@ -1,10 +1,14 @@
-/** Searches the histories in the replicas of this node, a few at a time and in short slices. */
+/** Searches the histories in the replicas of this node, or removes jobs: a few scans at a time, in slices. */
 import type { Clock } from '../../base/doors.ts';
 import { Fifo } from '../../base/fifo.ts';
 import { type FileAddress, placeAt } from '../../base/file-address.ts';
 import type { LogIndex, PartitionId } from '../../base/ids.ts';
 import { filterTestOf } from '../../core/partition/finished/block-filter.ts';
-import { jobTestOf, matchesIn } from '../../core/partition/finished/block-search.ts';
+import {
+  jobTestOf,
+  matchesIn,
+  withoutMatches,
+} from '../../core/partition/finished/block-search.ts';
 import type { Block, SpaceHistory } from '../../core/partition/finished/space-history.ts';
 import type { FindFinished, FinishedFound, NumberedJob } from '../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
@@ -21,10 +25,12 @@ const sliceMs = 1;
 const filtersBytes = 512 * 1_024;
 /** How long a follower waits for the entries that its leader has applied, in ms. */
 const followMs = 2_000;
+/** How long a scan waits for the entry that removes jobs, in ms. Its leader may have lost the quorum. */
+const removeMs = 2_000;
 
 export type ScanHost = Pick<
   PartitionHost,
-  'hasReplica' | 'spaceOf' | 'readIndex' | 'onApplied' | 'loadRecords'
+  'hasReplica' | 'spaceOf' | 'readIndex' | 'onApplied' | 'loadRecords' | 'removeDone'
 >;
 
 type Answer = (found: FinishedFound | undefined) => void;
@@ -95,13 +101,14 @@ export class HistoryScans {
     const [host, clock] = [this.#host, this.#clock];
     const state = host.spaceOf(partition);
     const history = state.finished.spaces.get(query.space);
-    const found =
-      history === undefined ? nothing : await new Scan(host, clock, question, history).run();
+    const scan = history && new Scan(host, clock, question, history);
+    const found = (await scan?.run()) ?? nothing;
     // A replica that was replaced or removed has lost its files.
     if (!host.hasReplica(partition) || host.spaceOf(partition) !== state) return undefined;
     return {
       kind: 'find-finished',
       ...found,
+      removed: scan?.removed || undefined,
       sinceMs: history?.sinceMs ?? 0,
       isCut: history?.isCut(state.stampMs) ?? false,
       applied: state.appliedIndex,
@@ -114,6 +121,8 @@ const nothing: Scanned = { jobs: [], before: 0, restMs: 0, damage: undefined };
 
 /** Goes back through one history, which can change at each `await`. */
 class Scan {
+  /** Number of jobs that it has removed. */
+  removed = 0;
   readonly #host: ScanHost;
   readonly #clock: Clock;
   readonly #question: FindFinished;
@@ -171,6 +180,7 @@ class Scan {
       const isKept = this.#history.blockBefore(block.first + 1) === block;
       return this.#paused(block.lastMs, isKept ? damageOf(block, jobs) : undefined);
     }
+    if (this.#question.removes === true) return await this.#remove(block, jobs);
     for (const match of matchesIn(jobs, block.first, this.#before, this.#isMatch)) {
       this.#before = match.number + 1;
       this.#bytes += match.bytes;
@@ -178,6 +188,25 @@ class Scan {
       if (!fits || this.#jobs.length === max) return this.#paused(match.job.endedAtMs);
       this.#jobs.push(match);
     }
+    return undefined;
+  }
+
+  /** Removes the matches of a block. Returns the answer if the block must be read again. */
+  async #remove(block: Block, jobs: Uint8Array): Promise<Scanned | undefined> {
+    const { kept, count } = withoutMatches(jobs, this.#isMatch);
+    if (count === 0) return undefined;
+    const { partition, query } = this.#question;
+    const { first, closedAt, size } = block;
+    const read = { space: query.space, first, closedAt, size };
+    const isDone = await new Promise<boolean>((resolve) => {
+      const cancel = this.#clock.after(removeMs, () => resolve(false));
+      this.#host.removeDone(partition, { kind: 'remove-done', ...read, jobs: kept }, (isSo) => {
+        cancel();
+        resolve(isSo);
+      });
+    });
+    if (!isDone) return this.#paused(block.lastMs);
+    this.removed += count;
     return undefined;
   }
 

@@ -22,6 +22,8 @@ interface SegmentContent {
   readonly number: number;
   /** Highest index of each group's valid entries in this segment. 0 if there are none. */
   readonly highest: Float64Array;
+  /** Whether it has an entry, also a replaced one. */
+  hasEntries: boolean;
 }
 
 /**
@@ -63,9 +65,14 @@ export class LogContents {
     return this.#segments.at(-1)?.number ?? 0;
   }
 
+  /** Whether the newest segment has an entry, also a replaced one. */
+  get hasNewEntries(): boolean {
+    return this.#segments.at(-1)?.hasEntries === true;
+  }
+
   /** From now on, frames are written to this segment. */
   enter(number: number): void {
-    this.#segments.push({ number, highest: new Float64Array(groupMax + 1) });
+    this.#segments.push({ number, highest: new Float64Array(groupMax + 1), hasEntries: false });
   }
 
   dropOldest(): void {
@@ -162,7 +169,10 @@ class GroupState implements GroupSummary {
   /** Adds an entry, which is in the newest segment. It can replace the last ones. */
   add({ index, term }: Entry): void {
     const newest = this.#segments[this.#segments.length - 1];
-    if (newest !== undefined) newest.highest[this.group] = index;
+    if (newest !== undefined) {
+      newest.highest[this.group] = index;
+      newest.hasEntries = true;
+    }
     if (index <= this.lastIndex) {
       while ((this.#terms.at(-1)?.from ?? 0) >= index) this.#terms.pop();
       this.lastTerm = this.#terms.at(-1)?.term ?? 0;

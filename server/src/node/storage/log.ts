@@ -217,6 +217,18 @@ export class WriteAheadLog {
     return this.save({ group, entries });
   }
 
+  /**
+   * Continues in a new segment, unless this one has no entries. Returns the number of the segment for the
+   * next entries, so that all older ones can be removed when no group needs them.
+   */
+  endSegment(): number {
+    if (this.#state === 'open' && this.#contents.hasNewEntries) {
+      this.#frameFor(0, true);
+      this.#pump();
+    }
+    return this.#contents.newest;
+  }
+
   /** Adds a write to a frame, or its halves if it is too large. */
   #add(write: LogWrite): void {
     const bytes = writeBytes(write);
@@ -265,6 +277,11 @@ export class WriteAheadLog {
   /** Number of segments with entries. If it keeps growing, `holders` returns the groups that need them. */
   segmentCount(): number {
     return this.#contents.count;
+  }
+
+  /** Number of the oldest segment that is still needed. */
+  get oldestSegment(): number {
+    return this.#contents.oldest ?? 0;
   }
 
   /** The file that contains an entry of a group. The log folder if there is none. */
@@ -349,9 +366,9 @@ export class WriteAheadLog {
    * the next one, if necessary in a new segment. If records are larger than a segment (in tests),
    * the file grows.
    */
-  #frameFor(bytes: number): PendingFrame {
+  #frameFor(bytes: number, opensSegment = false): PendingFrame {
     const last = this.#queue[this.#queue.length - 1];
-    if (last?.reserve(bytes) === true) return last;
+    if (!opensSegment && last?.reserve(bytes) === true) return last;
     if (last !== undefined) {
       const { length } = last.close();
       this.#offset = last.offset + length;
@@ -359,7 +376,7 @@ export class WriteAheadLog {
     }
     const frame = this.#buffers.pop() ?? new PendingFrame();
     const room = this.#segmentBytes - this.#offset;
-    if (room >= frameHeaderBytes + bytes + 8) {
+    if (!opensSegment && room >= frameHeaderBytes + bytes + 8) {
       frame.reset(this.#offset, Math.min(frameBytesMax, room), false);
     } else this.#openSegment(frame);
     frame.limit = Math.max(frame.limit, aligned(frame.length + bytes));
@@ -447,7 +464,7 @@ export class WriteAheadLog {
     const to = present(this.#segment, 'the log must have a segment').number;
     for (const [group, index] of frame.voids) this.#contents.void(group, index, { to });
     for (const [group, index] of frame.floors) this.#contents.setFloor(group, index);
-    if (frame.floors.length + frame.voids.length > 0) this.#reclaim();
+    if (frame.opensSegment || frame.floors.length + frame.voids.length > 0) this.#reclaim();
     for (const durable of frame.durable) durable();
     const isUsual = frame.bytes.length <= 2 * frameBytesMax;
     if (isUsual && this.#buffers.length < 2) this.#buffers.push(frame);

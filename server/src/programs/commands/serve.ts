@@ -130,6 +130,7 @@ export function addServe(program: Command, doors?: ServeDoors): void {
       'memory for tuples of 1 KiB or more; above this, the oldest move to files (default: 1/16 of --memory-bytes, at most 64 MiB)',
       parseSize(0),
     )
+    .addOption(eraseOption())
     .option(
       '--config <file>',
       'read options from a YAML or JSON file; the command line and TUPLET_ variables have priority',
@@ -151,6 +152,11 @@ export function addServe(program: Command, doors?: ServeDoors): void {
       process.exitCode = exitCodes.usage;
     }
   });
+}
+
+function eraseOption(): Option {
+  const text = 'how often the node rewrites the files that contain deleted data (default: 1h)';
+  return new Option('--erase-every <duration>', text).argParser(parseDuration);
 }
 
 function addProcessOptions(serving: Command): Command {

@@ -4974,6 +4974,8 @@ export interface FindFinished {
   readonly needsOne: boolean;
   /** Asks a follower, which must first apply this entry. Absent: asks the leader. */
   readonly applied: LogIndex | undefined;
+  /** True to remove the jobs instead of returning them. Only for the leader. */
+  readonly removes?: boolean | undefined;
 }
 
 export function writeFindFinished(writer: Writer, message: FindFinished): void {
@@ -4988,6 +4990,10 @@ export function writeFindFinished(writer: Writer, message: FindFinished): void {
   writeNumber(writer, 5, message.bytesMax);
   writeFlag(writer, 6, message.needsOne);
   if (message.applied !== undefined) writePresentNumber(writer, 7, message.applied);
+  if (message.removes !== undefined) {
+    needLevel(writer, 17, 'FindFinished.removes');
+    if (message.removes !== undefined) writeFlag(writer, 8, message.removes);
+  }
 }
 
 export function readFindFinished(reader: Reader): FindFinished {
@@ -4998,6 +5004,7 @@ export function readFindFinished(reader: Reader): FindFinished {
   let bytesMax = 0;
   let needsOne = false;
   let applied: LogIndex | undefined;
+  let removes: boolean | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -5025,6 +5032,9 @@ export function readFindFinished(reader: Reader): FindFinished {
       case 56:
         applied = reader.uint64() as LogIndex;
         break;
+      case 64:
+        removes = readFlag(reader);
+        break;
       default:
         throw unknownField();
     }
@@ -5038,6 +5048,7 @@ export function readFindFinished(reader: Reader): FindFinished {
     bytesMax,
     needsOne,
     applied,
+    removes,
   };
 }
 
@@ -5145,6 +5156,8 @@ export interface FinishedFound {
   readonly applied: LogIndex;
   /** Why the replica cannot read the next jobs. Absent: it can. */
   readonly damage: string | undefined;
+  /** Number of jobs that were removed. */
+  readonly removed?: number | undefined;
 }
 
 export function writeFinishedFound(writer: Writer, message: FinishedFound): void {
@@ -5159,6 +5172,10 @@ export function writeFinishedFound(writer: Writer, message: FinishedFound): void
   writeFlag(writer, 5, message.isCut);
   writeNumber(writer, 6, message.applied);
   if (message.damage !== undefined) writeString(writer, 7, message.damage);
+  if (message.removed !== undefined) {
+    needLevel(writer, 17, 'FinishedFound.removed');
+    if (message.removed !== undefined) writePresentNumber(writer, 8, message.removed);
+  }
 }
 
 export function readFinishedFound(reader: Reader): FinishedFound {
@@ -5169,6 +5186,7 @@ export function readFinishedFound(reader: Reader): FinishedFound {
   let isCut = false;
   let applied = 0;
   let damage: string | undefined;
+  let removed: number | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag, tag === 10);
     switch (tag) {
@@ -5196,6 +5214,9 @@ export function readFinishedFound(reader: Reader): FinishedFound {
       case 58:
         damage = reader.string();
         break;
+      case 64:
+        removed = reader.uint32();
+        break;
       default:
         throw unknownField();
     }
@@ -5209,6 +5230,7 @@ export function readFinishedFound(reader: Reader): FinishedFound {
     isCut,
     applied: applied as LogIndex,
     damage,
+    removed,
   };
 }
 

@@ -76,7 +76,8 @@ export type Command =
   | DeliveredCommand
   | LimitCommand
   | ReaderCommand
-  | KeepDoneCommand;
+  | KeepDoneCommand
+  | RemoveDoneCommand;
 
 export function writeCommand(writer: Writer, message: Command): void {
   let mark: number;
@@ -172,6 +173,11 @@ export function writeCommand(writer: Writer, message: Command): void {
       mark = openField(writer, 24);
       writeKeepDoneCommand(writer, message);
       break;
+    case 'remove-done':
+      needLevel(writer, 17, 'remove-done');
+      mark = openField(writer, 25);
+      writeRemoveDoneCommand(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -245,6 +251,9 @@ function readCommandField(reader: Reader, tag: number): Command {
       break;
     case 194:
       message = readKeepDoneCommand(reader);
+      break;
+    case 202:
+      message = readRemoveDoneCommand(reader);
       break;
     default:
       throw unknownField();
@@ -465,7 +474,7 @@ export interface NewTuple {
   readonly schedule?: string | undefined;
   /** Its trace (semantics 5.30): the traceparent, directly followed by the tracestate. Absent: none. */
   readonly trace?: string | undefined;
-  /** Set if it is a copy (semantics 3.36). `replaces` then names an earlier copy. */
+  /** Set if it is a copy (semantics 3.38). `replaces` then names an earlier copy. */
   readonly original?: Original | undefined;
 }
 
@@ -2893,6 +2902,70 @@ export function readKeepDoneCommand(reader: Reader): KeepDoneCommand {
     mapStampMs: mapStampMs as StampMs,
     keepMs: bounded(keepMs, 0, durationMsMax, 'KeepDoneCommand.keep_ms'),
     bytesMax,
+  };
+}
+
+/**
+ * Removes jobs from a block of a history (semantics 13.9). The entry contains the other jobs, so that no
+ * replica must read a file to apply it. Has no effect if the block has changed in another way than by new jobs.
+ */
+export interface RemoveDoneCommand {
+  readonly kind: 'remove-done';
+  /** The space. */
+  readonly space: SpaceId;
+  /** The block that the leader has read: see SavedBlock. */
+  readonly first: number;
+  /** See SavedBlock. */
+  readonly closedAt: number;
+  /** See SavedBlock. */
+  readonly size: number;
+  /** The jobs that stay, as in SavedBlock. */
+  readonly jobs: Uint8Array;
+}
+
+export function writeRemoveDoneCommand(writer: Writer, message: RemoveDoneCommand): void {
+  writeNumber(writer, 1, message.space);
+  writeNumber(writer, 2, message.first);
+  writeNumber(writer, 3, message.closedAt);
+  writeNumber(writer, 4, message.size);
+  writeBytes(writer, 5, message.jobs);
+}
+
+export function readRemoveDoneCommand(reader: Reader): RemoveDoneCommand {
+  let space = 0;
+  let first = 0;
+  let closedAt = 0;
+  let size = 0;
+  let jobs: Uint8Array | undefined;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 8:
+        space = reader.uint32();
+        break;
+      case 16:
+        first = reader.uint64();
+        break;
+      case 24:
+        closedAt = reader.uint64();
+        break;
+      case 32:
+        size = reader.uint32();
+        break;
+      case 42:
+        jobs = reader.lengthDelimited();
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return {
+    kind: 'remove-done',
+    space: atLeast(space, 1, 'RemoveDoneCommand.space') as SpaceId,
+    first,
+    closedAt,
+    size,
+    jobs: required(jobs, 'RemoveDoneCommand.jobs'),
   };
 }
 

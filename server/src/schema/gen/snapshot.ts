@@ -695,6 +695,8 @@ export interface OperationRecord {
   readonly handed: readonly TupleId[];
   /** The result of a change. */
   readonly change: Result | undefined;
+  /** When the change was made. Only for a result that contains tuples. */
+  readonly atMs?: StampMs | undefined;
 }
 
 export function writeOperationRecord(writer: Writer, message: OperationRecord): void {
@@ -705,12 +707,16 @@ export function writeOperationRecord(writer: Writer, message: OperationRecord): 
     writeResult(writer, message.change);
     writer.close(mark);
   }
+  if (writer.level >= 17) {
+    if (message.atMs !== undefined) writePresentNumber(writer, 4, message.atMs);
+  }
 }
 
 export function readOperationRecord(reader: Reader): OperationRecord {
   let sequence = 0;
   let handed: readonly TupleId[] = [];
   let change: Result | undefined;
+  let atMs: StampMs | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -726,11 +732,19 @@ export function readOperationRecord(reader: Reader): OperationRecord {
         leave(reader, end);
         break;
       }
+      case 32:
+        atMs = reader.uint64() as StampMs;
+        break;
       default:
         throw unknownField();
     }
   }
-  return { sequence: atLeast(sequence, 1, 'OperationRecord.sequence') as Sequence, handed, change };
+  return {
+    sequence: atLeast(sequence, 1, 'OperationRecord.sequence') as Sequence,
+    handed,
+    change,
+    atMs,
+  };
 }
 
 /** A session with this partition as its home. */
@@ -1349,7 +1363,7 @@ export interface SavedBlock {
   readonly kind: 'block';
   /** The number of the first job. A history counts its jobs from 1. */
   readonly first: number;
-  /** Number of jobs. */
+  /** Number of jobs, including removed ones. */
   readonly count: number;
   /** When the first one ended. */
   readonly firstMs: number;
@@ -1357,7 +1371,7 @@ export interface SavedBlock {
   readonly lastMs: number;
   /** Size of the jobs in bytes. */
   readonly size: number;
-  /** The entry that has closed it. 0: it is open. */
+  /** The entry that has closed it, or has last removed jobs from it. 0: it is open. */
   readonly closedAt: number;
   /**
    * FinishedJob messages, each after its length. Absent, unless the size is 0: they are in the record

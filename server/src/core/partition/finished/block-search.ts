@@ -1,5 +1,5 @@
 /** Finds the jobs in a block of a history that meet the conditions of a search. */
-import { encodeValue, equalStored, FieldOffsets, matchTuple, Reader } from '@tuplet/proto';
+import { encodeValue, equalStored, FieldOffsets, matchTuple, Reader, Writer } from '@tuplet/proto';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import type { HistoryQuery, NumberedJob } from '../../../schema/gen/coordination.ts';
 import { type FinishedJob, readFinishedJob } from '../../../schema/gen/results.ts';
@@ -45,4 +45,19 @@ export function* matchesIn(
     const job = decodeMessage(readFinishedJob, new Uint8Array(record));
     yield { number: first + at, bytes: record.length, job };
   }
+}
+
+/** Returns the jobs of a block that do not match, and the number of those that do. */
+export function withoutMatches(
+  jobs: Uint8Array,
+  isMatch: (job: FinishedJob) => boolean,
+): { readonly kept: Uint8Array; readonly count: number } {
+  const writer = new Writer(jobs.length);
+  let count = 0;
+  for (const reader = new Reader(jobs); reader.position < reader.end; ) {
+    const record = reader.lengthDelimited();
+    if (isMatch(decodeMessage(readFinishedJob, record))) count += 1;
+    else writer.lengthDelimited(record);
+  }
+  return { kept: writer.view(), count };
 }

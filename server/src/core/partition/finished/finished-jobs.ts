@@ -10,7 +10,7 @@ import {
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
-import type { KeepDoneCommand, Step } from '../../../schema/gen/log.ts';
+import type { KeepDoneCommand, RemoveDoneCommand, Step } from '../../../schema/gen/log.ts';
 import type { JobOutcome } from '../../../schema/gen/results.ts';
 import type { HistoryItem, SavedBlock } from '../../../schema/gen/snapshot.ts';
 import { noClaim } from '../jobs.ts';
@@ -90,6 +90,13 @@ export class FinishedJobs {
     history.clear();
     this.#spaces.delete(space);
     this.#state.jobs.forgetAttempts(space);
+  }
+
+  /** Removes some jobs. Returns false if the leader must read their block again. */
+  remove(command: RemoveDoneCommand): boolean {
+    const isDone = this.#spaces.get(command.space)?.remove(command) === true;
+    if (isDone) this.#trim();
+    return isDone;
   }
 
   /** Call it before an entry is applied, when the partition's clock has moved. */

@@ -3,7 +3,7 @@ import { Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { FileAddress } from '../../../base/file-address.ts';
 import { keepDoneLevel } from '../../../base/limits.ts';
-import type { KeepDoneCommand } from '../../../schema/gen/log.ts';
+import type { KeepDoneCommand, RemoveDoneCommand } from '../../../schema/gen/log.ts';
 import { type FinishedJob, writeFinishedJob } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
 
@@ -19,12 +19,13 @@ const blockMsMin = 60_000;
 interface JobRange {
   /** The number of the first job. */
   readonly first: number;
+  /** How many numbers the range has. After a removal, it has fewer jobs. */
   readonly count: number;
   readonly firstMs: number;
   readonly lastMs: number;
   /** Size of the encoded jobs in bytes. */
   readonly size: number;
-  /** The log entry that has closed the block. 0 while it is open. */
+  /** The log entry that has closed the block, or has last removed jobs from it. 0 while it is open. */
   readonly closedAt: number;
 }
 
@@ -83,7 +84,7 @@ export class SpaceHistory {
     };
   }
 
-  /** Number of jobs. */
+  /** Number of jobs, including removed ones whose neighbours are still there. */
   get count(): number {
     const { first, count } = this.#open;
     return first + count - (this.#blocks[0]?.first ?? first);
@@ -169,6 +170,31 @@ export class SpaceHistory {
       count += 1;
     }
     if (count > 0) this.#blocks.splice(0, count);
+  }
+
+  /** Replaces the jobs of a block by fewer ones. Returns false if the block has changed meanwhile. */
+  remove({ first, closedAt, size, jobs: kept }: RemoveDoneCommand): boolean {
+    const read = this.blockBefore(first + 1);
+    if (read?.first !== first || read.closedAt !== closedAt) return false;
+    // An open block can have got further jobs.
+    const later = closedAt === 0 ? this.#writer.view().subarray(size) : [];
+    const jobs = new Uint8Array(kept.length + later.length);
+    jobs.set(kept);
+    jobs.set(later, kept.length);
+    if (closedAt === 0) this.#close();
+    const at = this.#countBefore(first);
+    const [before, block] = [this.#blocks[at - 1], this.#blocks[at] as Block];
+    this.#release(block);
+    if (jobs.length > 0) {
+      const changed = { size: jobs.length, closedAt: this.#state.appliedIndex };
+      this.#blocks[at] = this.#kept({ ...block, ...changed, place: { kind: 'memory', jobs } });
+      return true;
+    }
+    // Only the open block can be empty, and the numbers must have no gaps.
+    if (before !== undefined)
+      this.#blocks[at - 1] = { ...before, count: before.count + block.count };
+    this.#blocks.splice(at, 1);
+    return true;
   }
 
   /** Releases all blocks. Discard the history afterwards. */

@@ -113,7 +113,7 @@ export function withoutReason(record: Uint8Array): Uint8Array {
 export function blanked(record: Uint8Array): Uint8Array {
   const blank = new Uint8Array(record.subarray(0, eventHeadBytes));
   const view = viewOf(blank);
-  view.setUint8(kindAt, historyKinds.ready);
+  view.setUint8(kindAt, historyKinds.ready | (stateNumbers.ready << stateShift));
   view.setUint32(spaceAt, 0, true);
   view.setUint32(sizeAt, 0, true);
   return blank;

@@ -212,14 +212,15 @@ export class SnapshotLoader {
   #loadOperation(reader: Reader, state: PartitionState): void {
     const known = required(this.#known);
     // Copy the result, because the memory of the chunk is reused.
-    const { sequence, handed: ids, change } = readOperationRecord(new Reader(rest(reader).slice()));
+    const record = readOperationRecord(new Reader(rest(reader).slice()));
+    const { sequence, handed: ids, change, atMs } = record;
     if (change?.kind === 'handed')
       throw malformed('the result of an operation contains handed-over tuples');
     const handed = ids.map((id) => heldRow(state, id));
     let bytes = change === undefined ? 0 : resultBytes(change);
     for (const row of handed) bytes += handedBytes(state.tuples.rows.size(row));
     if (known.operations.has(sequence)) throw malformed('an operation appears twice');
-    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes });
+    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, atMs });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
     this.#counts.operations += 1;
   }

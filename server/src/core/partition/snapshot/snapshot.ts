@@ -252,9 +252,9 @@ export function saveKnown(
   const closed: Sequence[] = [];
   const saved: SavedOperation[] = [];
   for (const sequence of operations.keys() as Sequence[]) {
-    const { handed, change } = operations.get(sequence) ?? closedOperation;
+    const { handed, change, atMs } = operations.get(sequence) ?? closedOperation;
     if (handed.length === 0 && change === undefined) closed.push(sequence);
-    else saved.push({ sequence, change, handed: handed.map((row) => tuples.idOf(row)) });
+    else saved.push({ sequence, change, atMs, handed: handed.map((row) => tuples.idOf(row)) });
   }
   return { id, floor, closed, operations: saved };
 }

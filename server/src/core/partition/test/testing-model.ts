@@ -56,7 +56,7 @@ import type {
   WriteCommand,
 } from '../../../schema/gen/log.ts';
 import type { Refusal, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import type { SpaceEvent } from '../history/history.ts';
+import { changedLevel, type SpaceEvent } from '../history/history.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
 
 interface ModelTuple {
@@ -141,6 +141,8 @@ export class SpaceModel {
   requests: { key: string; stampMs: number; result: Result }[] = [];
   ledSinceMs = 0;
   events: SpaceEvent[] = [];
+  /** Whether the level has `changed` and blank events. */
+  #hasChanged = false;
   index = 0 as LogIndex;
   stampMs = 0 as StampMs;
   tupleCounter = 0;
@@ -173,6 +175,8 @@ export class SpaceModel {
     }
     if (!this.#countsCrashes && entry.level >= crashLevel) this.#renewFailed();
     this.#countsCrashes = entry.level >= crashLevel;
+    this.#hasChanged = entry.level >= changedLevel;
+    if (!this.#hasChanged) this.#blank(({ kind }) => kind === 'changed');
     this.stampMs = Math.max(this.stampMs, entry.stampMs) as StampMs;
     const before = this.events.length;
     this.#returned = 0;
@@ -202,6 +206,19 @@ export class SpaceModel {
       tuple.claim = tuple.claim && { ...tuple.claim, terms: forget(tuple.claim.terms) };
     }
     this.events = this.events.map((each) => ({ ...each, reason: undefined }));
+  }
+
+  #blank(isBlanked: (event: SpaceEvent) => boolean): void {
+    const blank = {
+      kind: 'ready',
+      space: 0 as SpaceId,
+      old: undefined,
+      reason: undefined,
+    } as const;
+    const empty = { bytes: new Uint8Array(), state: 'ready', job: undefined } as const;
+    this.events = this.events.map((each) =>
+      isBlanked(each) ? { ...each, ...blank, tuple: { ...each.tuple, ...empty } } : each,
+    );
   }
 
   #renewFailed(): void {
@@ -298,6 +315,7 @@ export class SpaceModel {
       case 'reader':
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':
+      case 'remove-done':
         return { kind: 'done' };
       case 'give-back':
         this.#giveBack([]);
@@ -581,9 +599,10 @@ export class SpaceModel {
       this.#event('returned', tuple.id);
     } else if (!isCurrent || tuple.state !== 'claimed') return undefined;
     else if (settlement.kind === 'extend') tuple.dueMs = this.stampMs + settlement.timeoutMs;
-    else if (settlement.kind === 'step')
+    else if (settlement.kind === 'step') {
       tuple.steps = [...tuple.steps.filter(({ name }) => name !== settlement.name), settlement];
-    else {
+      this.#event('changed', tuple.id);
+    } else {
       this.#forgetTake(tuple);
       if (settlement.kind === 'fail') this.#fail(tuple, settlement);
       else if (settlement.kind === 'release') this.#release(tuple, settlement.retryMs);
@@ -787,6 +806,7 @@ export class SpaceModel {
       const found = tuple?.space === command.space && !this.#over(tuple);
       if (found && tuple.stop === undefined) {
         tuple.stop = { reason: command.stop, isEnding: false };
+        this.#event('changed', tuple.id);
         if (tuple.state === 'delayed' || (tuple.state === 'queued' && tuple.group > 0))
           tuple.dueMs = Infinity;
         if (tuple.state === 'delayed') this.#becomeReady(tuple);
@@ -812,6 +832,7 @@ export class SpaceModel {
     const tuple = this.tuples.get(command.tuple);
     const found = tuple?.space === command.space && !this.#over(tuple);
     if (found) tuple.leaseEndMs = this.#leaseEnd(command.leaseMs);
+    if (found) this.#event('changed', tuple.id);
     const leaseEndMs = found ? tuple.leaseEndMs : undefined;
     const result: Result = { kind: 'renewed', found, leaseEndMs };
     this.#remember(command.operation, result);
@@ -912,6 +933,10 @@ export class SpaceModel {
       this.#event('cancelled', id);
       this.#remove(id);
     }
+    const isEmpty = this.listed(command.space).every(
+      (id) => this.tuples.get(id)?.state === 'handed',
+    );
+    if (this.#hasChanged && isEmpty) this.#blank(({ space }) => space === command.space);
     return { kind: 'done' };
   }
 
@@ -1056,7 +1081,10 @@ export class SpaceModel {
   #event(kind: SpaceEvent['kind'], id: TupleId, old?: SpaceEvent['old'], reason?: string): void {
     const tuple = this.tuples.get(id);
     if (tuple === undefined) throw new Error('an event is about a tuple');
-    if (kind !== 'replaced' && tuple.limitGroup !== undefined) this.#changed.add(tuple.limitGroup);
+    if (kind === 'changed' && !this.#hasChanged) return;
+    const isInPlace = kind === 'replaced' || kind === 'changed';
+    const fields = kind === 'changed' && { bytes: new Uint8Array() };
+    if (!isInPlace && tuple.limitGroup !== undefined) this.#changed.add(tuple.limitGroup);
     const hasDue = kind === 'written' && tuple.state === 'delayed' && this.#countsCrashes;
     const dueMs = tuple.dueMs as StampMs;
     const due = { session: undefined, claimedAtMs: undefined, dueMs, reasons: [], steps: [] };
@@ -1069,7 +1097,7 @@ export class SpaceModel {
       stampMs: this.stampMs,
       space: tuple.space,
       slot: tuple.slot,
-      tuple: { ...this.stored(id), job: hasDue ? due : undefined },
+      tuple: { ...this.stored(id), ...fields, job: hasDue ? due : undefined },
       old,
       reason: this.#countsCrashes ? reason : undefined,
     });

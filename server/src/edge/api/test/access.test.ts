@@ -115,6 +115,7 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
   fetchEvents: [['notify'], contract.FetchEventsRequest.encode({ reader: { space } })],
   acknowledgeEvents: [['notify'], contract.AcknowledgeEventsRequest.encode({ reader: { space } })],
   searchHistory: [['read'], contract.SearchHistoryRequest.encode({ space })],
+  removeHistory: [['read', 'take'], contract.RemoveHistoryRequest.encode({ search: { space } })],
   listReaders: [['notify'], contract.ListReadersRequest.encode({ space })],
   removeReader: [['notify'], contract.RemoveReaderRequest.encode({ space, name: 'billing' })],
   exchange: ['user', contract.ExchangeRequest.encode({ topology: true })],

@@ -66,6 +66,7 @@ type LoopParts = Pick<
   | 'quotas'
   | 'snapshotter'
   | 'installer'
+  | 'eraser'
   | 'filer'
   | 'compactor'
 >;
@@ -293,6 +294,7 @@ export class TurnLoop {
     if (this.#done - this.#doneAtTick >= tickWorkMax) this.#tickIn(0, nowMs);
     // A few large entries can fill the disk before the next tick.
     if (this.#drained === undefined) {
+      this.#parts.eraser.tick(nowMs);
       this.#parts.filer.tick(nowMs, this.stats.bytes);
       this.#parts.snapshotter.tick(nowMs, this.stats.bytes);
     }

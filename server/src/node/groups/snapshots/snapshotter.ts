@@ -11,6 +11,7 @@ import type { NamedFiles } from '../../storage/file-store.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { SnapshotWriter } from '../../storage/snapshot-writer.ts';
 import type { Storage } from '../../storage/storage.ts';
+import type { Eraser } from '../eraser.ts';
 import type { GroupCut } from '../group.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
@@ -114,6 +115,7 @@ export class Snapshotter {
   longestSliceMs = 0;
   readonly #clock: Clock;
   readonly #storage: Storage;
+  readonly #eraser: Pick<Eraser, 'needs' | 'isLogStale'> | undefined;
   readonly #groups: () => readonly AnyGroup[];
   readonly #tailBytes: number;
   readonly #tailsMemoryBytes: number;
@@ -143,6 +145,7 @@ export class Snapshotter {
   constructor(options: {
     clock: Clock;
     storage: Storage;
+    eraser?: Pick<Eraser, 'needs' | 'isLogStale'>;
     /** Size of a log segment in bytes. */
     segmentBytes: number;
     groups: () => readonly AnyGroup[];
@@ -159,6 +162,7 @@ export class Snapshotter {
   }) {
     this.#clock = options.clock;
     this.#storage = options.storage;
+    this.#eraser = options.eraser;
     this.#groups = options.groups;
     this.#segmentBytes = options.segmentBytes;
     this.#tailBytes = options.tailBytes ?? snapshotTailBytes;
@@ -187,7 +191,7 @@ export class Snapshotter {
     if (this.#running !== undefined) return;
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#notBeforeMs) return;
-    const work = this.#due() ?? this.#holder();
+    const work = this.#due() ?? this.#erasing() ?? this.#holder();
     if (work === undefined || !this.#isFull) this.#tooLarge.clear();
     if (work === undefined) return;
     this.#running = work()
@@ -297,6 +301,16 @@ export class Snapshotter {
     const roomy = groups.filter((each) => this.#hasRoom(each));
     const group = this.#largest(groups) ?? this.#furthest(roomy);
     return group === undefined ? undefined : () => this.#cut(group);
+  }
+
+  /** A step that removes deleted data from the snapshots of a group. */
+  #erasing(): (() => Promise<void>) | undefined {
+    for (const group of this.#groups()) {
+      const need = this.#isReady(group) ? this.#eraser?.needs(group) : undefined;
+      if (need === 'retire') return () => this.#confirm(group);
+      if (need === 'snapshot' && this.#hasRoom(group)) return () => this.#cut(group);
+    }
+    return undefined;
   }
 
   /** Whether a snapshot would let older versions read the group's data again. */
@@ -473,6 +487,7 @@ export class Snapshotter {
    * they need.
    */
   #isLogLong(bytes: number, share = 1): boolean {
+    if (this.#eraser?.isLogStale === true) return true;
     const wanted = logSegmentsWanted + (logBytesShare * bytes) / this.#segmentBytes;
     return this.#storage.log.segmentCount() > wanted * share;
   }

@@ -43,7 +43,7 @@
   (cond
     (instance? Record tuple) tuple
     (sequential? tuple) (Tuple. (stored tuple))
-    :else (throw (IllegalArgumentException. (str "expected a tuple such as [:order 17], got " (pr-str tuple))))))
+    :else (throw (IllegalArgumentException. (str "expected a tuple such as [:order 17], got " (type tuple))))))
 
 (defn- ->tuples ^List [tuples]
   (if (or (nil? tuples) (sequential? tuples))

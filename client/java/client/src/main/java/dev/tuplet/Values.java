@@ -135,7 +135,7 @@ final class Values {
   static dev.tuplet.v1.Tuple encodeTuple(Record record) {
     if (record == null || record instanceof Write)
       throw new IllegalArgumentException(
-          "expected a tuple without a lease or delay, got " + record);
+          "expected a tuple without a lease or delay, got " + (record == null ? "null" : "a Write"));
     var encoded = dev.tuplet.v1.Tuple.newBuilder();
     if (record instanceof Tuple tuple)
       return encoded.addAllFields(encodeAll(tuple.fields())).build();
@@ -303,7 +303,7 @@ final class Values {
         "expected "
             + type.getTypeName()
             + ", got "
-            + (value instanceof String ? "\"" + value + "\"" : value));
+            + (value == null ? "null" : "a " + value.getClass().getSimpleName()));
   }
 
   static Instant instant(Timestamp at) {

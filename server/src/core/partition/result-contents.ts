@@ -1,0 +1,40 @@
+/**
+ * Removes the tuples from old results of sessions (semantics 4.32). A session keeps the result of a replace
+ * until its next call in the partition, which can be long after the tuple was deleted.
+ */
+import type { PartitionState } from './partition-state.ts';
+import { resultBytes } from './sessions.ts';
+
+/** From this level on, such results have a time. */
+export const contentsLevel = 17;
+
+const noBytes = new Uint8Array();
+
+/**
+ * Call it after each entry, with the stamp of the one before. It looks at the results only once in each
+ * `requestResultMs`, and not soon after a new leader may have moved the clock.
+ */
+export function forgetOldContents(state: PartitionState, lastMs: number): void {
+  const { sessions, stampMs, requests } = state;
+  const periodMs = state.limits.requestResultMs;
+  const oldMs = stampMs - periodMs;
+  if (sessions.oldestResultMs > oldMs || requests.ledSinceMs > oldMs) return;
+  if (Math.floor(lastMs / periodMs) === Math.floor(stampMs / periodMs)) return;
+  sessions.changeTimedResults((record) => {
+    const { handed, change, atMs = stampMs } = record;
+    if (atMs > oldMs || change?.kind !== 'replaced') return record;
+    const old = { ...change.old, bytes: noBytes };
+    const empty = { ...change, old, new: { ...change.new, bytes: noBytes } };
+    return { handed, change: empty, bytes: resultBytes(empty) };
+  });
+}
+
+/** When an idle partition must apply an entry for this. Infinity if no result has tuples. */
+export function contentsForgetMs({ sessions, requests, limits }: PartitionState): number {
+  return Math.max(sessions.oldestResultMs, requests.ledSinceMs) + 2 * limits.requestResultMs;
+}
+
+/** Forgets the times of results, because lower levels cannot store them. */
+export function forgetResultTimes({ sessions }: PartitionState): void {
+  sessions.changeTimedResults(({ atMs: _, ...record }) => record);
+}
