@@ -2,9 +2,9 @@
 import { encodeTuple, encodeValue, limits, manyMax } from '@tuplet/proto';
 import { CancelResponse, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
 import type { Job, TupleMeta, WriteOutcome } from './answers.ts';
-import { BodyWriter, checked } from './body.ts';
+import { BodyWriter } from './body.ts';
 import { WriteManyCall } from './call.ts';
-import type { Method } from './caller.ts';
+import { type Method, refused } from './caller.ts';
 import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
 import { TupletError } from './error.ts';
@@ -39,9 +39,15 @@ export async function writeCopies(
   copies: readonly Copy[],
   options: CallOptions | undefined,
 ): Promise<readonly WriteOutcome[]> {
-  checkOptions(options, callChecks);
+  let encoded: readonly Uint8Array[];
+  try {
+    checkOptions(options, callChecks);
+    encoded = copies.map(encodeCopy);
+  } catch (error) {
+    return refused(error, method);
+  }
   const outcomes: WriteOutcome[] = [];
-  for (const items of batchesOf(checked(() => copies.map(encodeCopy)))) {
+  for (const items of batchesOf(encoded)) {
     const writer = bodies.begin();
     for (const item of items) writer.bytes(3, item);
     const input = calls.input(callKinds.writeMany, method, writer.body(false), options);

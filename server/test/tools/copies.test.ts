@@ -11,6 +11,7 @@ import { exportCluster } from '../../src/programs/backup/export-file.ts';
 import { importFile } from '../../src/programs/backup/import-file.ts';
 import { originOf } from '../../src/programs/server-knowledge.ts';
 import { startRealTimeNode } from '../example.ts';
+import { startSecured } from '../gateway/secured.ts';
 
 const hourMs = 3_600_000;
 const states = ['ready', 'claimed', 'delayed', 'queued', 'dead'] as const;
@@ -142,4 +143,14 @@ test('a mirror that was down keeps the order, and the copies that are still righ
   await source.take(['job', 'a']);
   await mirror(t, spaces);
   t.deepEqual(metaOf(await target.read(['limited', 0])), metaOf(kept));
+});
+
+test('only an administrator can write or remove a copy [3.38]', async (t) => {
+  const { admin, user, client } = await startSecured(t);
+  await admin.admin.createSpace('shop');
+  const space = (await client(await user('ann', ['read', 'write', 'take']))).space('shop');
+  const denied = { reason: 'PERMISSION_DENIED' };
+  t.like((await space.writeCopies([{ tuple: ['job'], original: {} }]))[0], { error: denied });
+  const { id } = await space.write(['job']);
+  t.like(await t.throwsAsync(space.removeCopy(id)), denied);
 });

@@ -157,7 +157,8 @@ test('the protobufjs runtime reads every item, and writes the same bytes', (t) =
     }
     for (const event of item.events === undefined ? [] : eventsOf(item.events)) {
       const read = decodeEvent(event);
-      t.true(read.tuple.id > 2 ** 44 && read.space > 0);
+      // The events of a dropped space are blank.
+      t.true(read.tuple.id > 2 ** 44 && (read.space > 0 || read.tuple.bytes.length === 0));
       events += 1;
     }
     const again = loadedWithoutDefaults.serialize(loadedWithoutDefaults.deserialize(raw));
