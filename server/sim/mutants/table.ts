@@ -242,8 +242,8 @@ const receipts: readonly Mutant[] = [
   one(
     'deliveries are not counted',
     'server/dist/src/core/partition/tuples/rows.js',
-    'const deliveries = Math.min(this.deliveries(row) + 1, deliveriesMax);',
-    'const deliveries = this.deliveries(row);',
+    'this.setReturns(row, this.deliveries(row) + 1,',
+    'this.setReturns(row, this.deliveries(row),',
   ),
 ];
 

@@ -58,6 +58,8 @@ test('a busy group keeps two snapshots, an idle one keeps one, and both keep the
   const host = await world.start({ partitions: 2, ...often });
   await churn(world, host, 40);
   t.true(host.stats().snapshots >= 5, String(host.stats().snapshots));
+  // The last space is erased first, which also removes older snapshots.
+  await world.time.run(3_000);
   await load(world, host, 1_000);
   t.is(snapshotsOf(world, 1).length, 2);
   await world.time.run(2_000);
