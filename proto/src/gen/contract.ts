@@ -145,6 +145,11 @@ export const EventKind = {
   READY: 11,
   /** The tuple was in the space when the stream reached it. Only in streams that begin with `all`. */
   PRESENT: 12,
+  /**
+   * The tuple was renewed or stopped, or has a further step. The event has no fields of the tuple: read
+   * it by its id. Only in streams without a template that name this kind.
+   */
+  CHANGED: 13,
 } as const;
 /** One of `EventKind`. */
 export type EventKind = (typeof EventKind)[keyof typeof EventKind];
@@ -5186,9 +5191,15 @@ export interface WriteItem {
   /**
    * Only for a result of completed work: the id of the claimed tuple, or of one in `joined`, that this
    * tuple replaces. It keeps the id, the age and, without `lease`, the lease. If it belongs to another
-   * partition, ordered group or take limit, it is a new tuple.
+   * partition, ordered group or take limit, it is a new tuple. With `original`: the id of an earlier copy.
    */
   readonly replaces: number;
+  /**
+   * Only in WriteMany, and only for administrators: the tuple is a copy of this one from another space.
+   * It gets its times, counts, job and trace, but not its claim. Leave out `lease`, `delay` and
+   * `original.tuple`. Quotas do not apply to copies.
+   */
+  readonly original: StoredTuple | null;
 }
 /** Input for encoding WriteItem. Missing fields get their defaults. */
 export interface WriteItemInit {
@@ -5196,6 +5207,7 @@ export interface WriteItemInit {
   readonly lease?: DurationMessageInit | null | undefined;
   readonly delay?: DurationMessageInit | null | undefined;
   readonly replaces?: number | undefined;
+  readonly original?: StoredTupleInit | null | undefined;
 }
 function writeWriteItem(writer: Writer, message: WriteItemInit): void {
   const tuple = message.tuple;
@@ -5226,12 +5238,22 @@ function writeWriteItem(writer: Writer, message: WriteItemInit): void {
     writer.byte(32);
     writer.uint64(replaces);
   }
+  const original = message.original;
+  if (original !== undefined && original !== null) {
+    writer.byte(42);
+    {
+      const mark = writer.open();
+      writeStoredTuple(writer, original);
+      writer.close(mark);
+    }
+  }
 }
 function readWriteItem(reader: Reader): WriteItem {
   let tuple: Uint8Array | null = null;
   let lease: DurationMessage | null = null;
   let delay: DurationMessage | null = null;
   let replaces: number = 0;
+  let original: StoredTuple | null = null;
   while (reader.position < reader.end) {
     const tag = reader.tag();
     switch (tag) {
@@ -5247,11 +5269,14 @@ function readWriteItem(reader: Reader): WriteItem {
       case 32:
         replaces = reader.uint64();
         break;
+      case 42:
+        original = nested(reader, readStoredTuple);
+        break;
       default:
         reader.unknown(tag);
     }
   }
-  return { tuple, lease, delay, replaces };
+  return { tuple, lease, delay, replaces, original };
 }
 /** Encodes and decodes `tuplet.v1.WriteItem`. */
 export const WriteItem: Codec<WriteItem, WriteItemInit> = codec(
@@ -7402,6 +7427,11 @@ export interface CancelRequest {
    * Its claim continues, and WatchClaim reports the stop. If it is delayed, it becomes ready.
    */
   readonly stop: ClaimCancellation | null;
+  /**
+   * Only for administrators: the tuple is a copy whose original has ended, so the history does not
+   * record it as cancelled.
+   */
+  readonly isCopy: boolean;
 }
 /** Input for encoding CancelRequest. Missing fields get their defaults. */
 export interface CancelRequestInit {
@@ -7410,6 +7440,7 @@ export interface CancelRequestInit {
   readonly tupleId?: number | undefined;
   readonly claim?: ClaimCancellationInit | null | undefined;
   readonly stop?: ClaimCancellationInit | null | undefined;
+  readonly isCopy?: boolean | undefined;
 }
 function writeCancelRequest(writer: Writer, message: CancelRequestInit): void {
   const space = message.space;
@@ -7453,6 +7484,11 @@ function writeCancelRequest(writer: Writer, message: CancelRequestInit): void {
       writer.close(mark);
     }
   }
+  const isCopy = message.isCopy;
+  if (isCopy === true) {
+    writer.byte(48);
+    writer.byte(isCopy ? 1 : 0);
+  }
 }
 function readCancelRequest(reader: Reader): CancelRequest {
   let space: SpaceRef | null = null;
@@ -7460,6 +7496,7 @@ function readCancelRequest(reader: Reader): CancelRequest {
   let tupleId: number = 0;
   let claim: ClaimCancellation | null = null;
   let stop: ClaimCancellation | null = null;
+  let isCopy: boolean = false;
   while (reader.position < reader.end) {
     const tag = reader.tag();
     switch (tag) {
@@ -7478,11 +7515,14 @@ function readCancelRequest(reader: Reader): CancelRequest {
       case 42:
         stop = nested(reader, readClaimCancellation);
         break;
+      case 48:
+        isCopy = reader.bool();
+        break;
       default:
         reader.unknown(tag);
     }
   }
-  return { space, operation, tupleId, claim, stop };
+  return { space, operation, tupleId, claim, stop, isCopy };
 }
 /** Encodes and decodes `tuplet.v1.CancelRequest`. */
 export const CancelRequest: Codec<CancelRequest, CancelRequestInit> = codec(
@@ -8356,8 +8396,8 @@ export interface NotifyRequest {
   /** Tuples to watch. Absent: all. */
   readonly template: Uint8Array | null;
   /**
-   * Events to send. Empty: all. PRESENT is always included. If it is the only kind, the stream lists
-   * tuples: it ends after `synced`, and never fails with CURSOR_COMPACTED.
+   * Events to send. Empty: all except CHANGED. PRESENT is always included. If it is the only kind, the
+   * stream lists tuples: it ends after `synced`, and never fails with CURSOR_COMPACTED.
    */
   readonly kinds: readonly EventKind[];
   /** Where to start. */
@@ -11094,6 +11134,96 @@ export const SearchHistoryResponse: Codec<SearchHistoryResponse, SearchHistoryRe
   readSearchHistoryResponse,
 );
 
+/** Request of RemoveHistory. */
+export interface RemoveHistoryRequest {
+  /** The jobs to remove. `max` must be 0. */
+  readonly search: SearchHistoryRequest | null;
+}
+/** Input for encoding RemoveHistoryRequest. Missing fields get their defaults. */
+export interface RemoveHistoryRequestInit {
+  readonly search?: SearchHistoryRequestInit | null | undefined;
+}
+function writeRemoveHistoryRequest(writer: Writer, message: RemoveHistoryRequestInit): void {
+  const search = message.search;
+  if (search !== undefined && search !== null) {
+    writer.byte(10);
+    {
+      const mark = writer.open();
+      writeSearchHistoryRequest(writer, search);
+      writer.close(mark);
+    }
+  }
+}
+function readRemoveHistoryRequest(reader: Reader): RemoveHistoryRequest {
+  let search: SearchHistoryRequest | null = null;
+  while (reader.position < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+      case 10:
+        search = nested(reader, readSearchHistoryRequest);
+        break;
+      default:
+        reader.unknown(tag);
+    }
+  }
+  return { search };
+}
+/** Encodes and decodes `tuplet.v1.RemoveHistoryRequest`. */
+export const RemoveHistoryRequest: Codec<RemoveHistoryRequest, RemoveHistoryRequestInit> = codec(
+  'tuplet.v1.RemoveHistoryRequest',
+  writeRemoveHistoryRequest,
+  readRemoveHistoryRequest,
+);
+
+/** Answer of RemoveHistory. */
+export interface RemoveHistoryResponse {
+  /** Number of jobs that this call has removed. */
+  readonly count: number;
+  /** Continues the removal. Empty: it is complete. */
+  readonly cursor: string;
+}
+/** Input for encoding RemoveHistoryResponse. Missing fields get their defaults. */
+export interface RemoveHistoryResponseInit {
+  readonly count?: number | undefined;
+  readonly cursor?: string | undefined;
+}
+function writeRemoveHistoryResponse(writer: Writer, message: RemoveHistoryResponseInit): void {
+  const count = message.count;
+  if (count !== undefined && count !== 0) {
+    writer.byte(8);
+    writer.uint64(count);
+  }
+  const cursor = message.cursor;
+  if (cursor !== undefined && cursor !== '') {
+    writer.byte(18);
+    writer.string(cursor);
+  }
+}
+function readRemoveHistoryResponse(reader: Reader): RemoveHistoryResponse {
+  let count: number = 0;
+  let cursor: string = '';
+  while (reader.position < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+      case 8:
+        count = reader.uint64();
+        break;
+      case 18:
+        cursor = reader.string();
+        break;
+      default:
+        reader.unknown(tag);
+    }
+  }
+  return { count, cursor };
+}
+/** Encodes and decodes `tuplet.v1.RemoveHistoryResponse`. */
+export const RemoveHistoryResponse: Codec<RemoveHistoryResponse, RemoveHistoryResponseInit> = codec(
+  'tuplet.v1.RemoveHistoryResponse',
+  writeRemoveHistoryResponse,
+  readRemoveHistoryResponse,
+);
+
 /** The end of a job. */
 export interface FinishedJob {
   /** The tuple as it was at its end, without `job`. */
@@ -12360,6 +12490,16 @@ export const HistoryService: {
       SearchHistoryResponse,
       SearchHistoryResponseInit
     >;
+    /**
+     * Removes matching jobs, the newest first. Repeat the call with the cursor of the answer until that is
+     * empty. Safe to retry. Fails like SearchHistory.
+     */
+    readonly removeHistory: Method<
+      RemoveHistoryRequest,
+      RemoveHistoryRequestInit,
+      RemoveHistoryResponse,
+      RemoveHistoryResponseInit
+    >;
   };
 } = {
   name: 'tuplet.v1.HistoryService',
@@ -12370,6 +12510,13 @@ export const HistoryService: {
       responseStream: false,
       request: SearchHistoryRequest,
       response: SearchHistoryResponse,
+    },
+    removeHistory: {
+      path: '/tuplet.v1.HistoryService/RemoveHistory',
+      requestStream: false,
+      responseStream: false,
+      request: RemoveHistoryRequest,
+      response: RemoveHistoryResponse,
     },
   },
 };

@@ -35,10 +35,12 @@ import {
   stepsRefusal,
   unclaim,
 } from './claims.ts';
+import { writeCopy } from './copies.ts';
 import { noClaim } from './jobs.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
 import { newContents } from './replace.ts';
+import { contentsLevel } from './result-contents.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions.ts';
 import { failStopped, stopJob } from './stops.ts';
 import {
@@ -51,6 +53,9 @@ import {
   writeTuple,
 } from './tuple-changes.ts';
 import { noRow, type Row } from './tuples/rows.ts';
+
+/** From this level on, the events of a dropped space lose their content. */
+const blankLevel = 17;
 
 const noRows: readonly Row[] = [];
 
@@ -73,7 +78,12 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
     removeTuple(state, replaced);
   }
   const tuples: WrittenTuple[] = [];
-  for (const tuple of command.tuples) tuples.push(writeTuple(state, space, tuple));
+  for (const tuple of command.tuples) {
+    const { original } = tuple;
+    tuples.push(
+      original ? writeCopy(state, space, tuple, original) : writeTuple(state, space, tuple),
+    );
+  }
   const outcome = finish(state, command, { kind: 'written', tuples });
   if (command.handOvers.length === 0) return outcome;
   // Each hand-over is checked separately, like an E1 entry. If it is rejected, its tuple stays ready.
@@ -175,7 +185,8 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
   if (found) {
     forgetTake(state, row);
     state.history.add('cancelled', state, row);
-    state.finished.add(row, 'cancelled', command.reason);
+    if (command.isCopy === true) state.finished.skip(row);
+    else state.finished.add(row, 'cancelled', command.reason);
     removeTuple(state, row);
   }
   return finish(state, command, { kind: 'cancelled', found });
@@ -189,7 +200,10 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
   const { rows } = state.tuples;
   const found =
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.stampMs;
-  if (found) state.tuples.renew(row, endOf(state.stampMs, command.leaseMs));
+  if (found) {
+    state.tuples.renew(row, endOf(state.stampMs, command.leaseMs));
+    state.history.addChanged(state, row);
+  }
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
   return finish(state, command, { kind: 'renewed', found, leaseEndMs });
 }
@@ -257,6 +271,9 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
     state.history.add('cancelled', state, row);
     removeTuple(state, row);
   }
+  // No stream reads the events of the space any more, and snapshots must not keep its data.
+  if (state.level >= blankLevel && droppedRows(state, command.space).next().done === true)
+    state.history.blank(({ space }) => space === command.space);
   state.history.forgetCounts(command.space);
   tuples.tags.forget(command.space);
   return { kind: 'done' };
@@ -403,7 +420,9 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const record = { handed: noRows, change: result, bytes: resultBytes(result), space };
+    const hasTuples = result.kind === 'replaced' && state.level >= contentsLevel;
+    const atMs = hasTuples ? state.stampMs : undefined;
+    const record = { handed: noRows, change: result, bytes: resultBytes(result), space, atMs };
     state.sessions.add(operation, record);
   } else if (operation !== undefined) state.requests.add(operation, state, result);
   return { kind: 'result', result };

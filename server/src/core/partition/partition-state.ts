@@ -29,7 +29,7 @@ import { deliver } from './claims.ts';
 import { DroppedIds } from './dropped-ids.ts';
 import { PartitionFiles, type ReadRecord } from './files.ts';
 import { FinishedJobs } from './finished/finished-jobs.ts';
-import { EventHistory } from './history/history.ts';
+import { changedLevel, EventHistory } from './history/history.ts';
 import { NamedReaders } from './history/named-readers.ts';
 import { RequestResults } from './history/request-results.ts';
 import { crashLevel, detailBytes, failedAtLevel, Jobs, noClaim, traceLevel } from './jobs.ts';
@@ -37,6 +37,12 @@ import { removeLost } from './lost-tuples.ts';
 import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
+import {
+  contentsForgetMs,
+  contentsLevel,
+  forgetOldContents,
+  forgetResultTimes,
+} from './result-contents.ts';
 import { Returns } from './returns.ts';
 import { allPartitions, handedBytes, Sessions } from './sessions.ts';
 import { setClock } from './set-clock.ts';
@@ -137,6 +143,7 @@ export class PartitionState {
     assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
     const { misses } = this.files;
     this.appliedIndex = index;
+    const lastMs = this.stampMs;
     if (entry.stampMs > this.stampMs) this.stampMs = entry.stampMs;
     if (entry.level < crashLevel && this.level >= crashLevel) {
       this.jobs.forgetCrashes();
@@ -148,12 +155,16 @@ export class PartitionState {
       this.outbox.forgetTraces();
     }
     if (entry.level < failedAtLevel && this.level >= failedAtLevel) this.jobs.forgetFailureTimes();
+    if (entry.level < changedLevel && this.level >= changedLevel)
+      this.history.blank(({ kind }) => kind === 'changed');
+    if (entry.level < contentsLevel && this.level >= contentsLevel) forgetResultTimes(this);
     if (entry.level >= crashLevel && this.level < crashLevel) renewFailed(this);
     this.level = entry.level;
     this.finished.beginEntry();
     const outcome = applyCommand(this, entry.command);
     if (this.takeLimits.hasChanged) admitQueued(this);
     this.sessions.endEntry(this.stampMs);
+    forgetOldContents(this, lastMs);
     this.requests.endEntry(this);
     this.history.endEntry(this.stampMs);
     if (this.files.misses > misses) this.isTainted = true;
@@ -186,6 +197,7 @@ export class PartitionState {
     return Math.min(
       this.history.forgetMs(this.stampMs),
       this.requests.forgetMs,
+      contentsForgetMs(this),
       this.finished.dueMs,
     );
   }
@@ -388,6 +400,8 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
     case 'set-clock':
       setClock(state, command.toMs);
       return { kind: 'done' };
+    case 'remove-done':
+      return { kind: state.finished.remove(command) ? 'done' : 'miss' };
     case 'lead':
       state.requests.ledSinceMs = state.stampMs;
       removeLost(state, command.lost?.tuples ?? []);

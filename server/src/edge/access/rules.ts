@@ -33,8 +33,10 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   count: ['read'],
   // The names of workers also need `observe`.
   searchHistory: ['read'],
+  removeHistory: ['read', 'take'],
   // A write that replaces a tuple also needs `take`.
   write: ['write'],
+  // Only administrators can write and cancel copies.
   writeMany: ['write'],
   // This operation shows whether a tuple exists, so it needs `read`.
   writeIfAbsent: ['read', 'write'],

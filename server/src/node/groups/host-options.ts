@@ -58,6 +58,8 @@ export interface HostOptions {
   readonly fileBytes?: number;
   /** Pause between two checks of all files, in ms. In production: at least a minute. */
   readonly scrubPauseMs?: number | undefined;
+  /** How often the node erases deleted data from its folder, in ms. Default: every hour. */
+  readonly eraseMs?: number | undefined;
   /**
    * Whether snapshots contain a hash of the state, which the next start verifies. Only for tests
    * and the simulator, because hashing reads the whole state.

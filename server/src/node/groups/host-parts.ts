@@ -3,6 +3,7 @@ import { limits, logSegmentBytes } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { Full } from '../../schema/gen/coordination.ts';
 import type { Storage } from '../storage/storage.ts';
+import { Eraser } from './eraser.ts';
 import { Filer } from './filer.ts';
 import { FullNode } from './full-node.ts';
 import { GroupMaker } from './group-maker.ts';
@@ -42,6 +43,7 @@ export class HostParts {
   readonly filer: Filer;
   readonly repairer: Repairer;
   readonly scrubber: Scrubber;
+  readonly eraser: Eraser;
   readonly dispatcher: Dispatcher;
   readonly replicas: Replicas;
   readonly room: FullNode;
@@ -98,6 +100,7 @@ export class HostParts {
       nowMs: () => this.loop.nowMs,
     });
     this.installer = this.#makeInstaller();
+    this.eraser = new Eraser(options, this);
     this.snapshotter = this.#makeSnapshotter();
     this.snapshotSender = maker.snapshotSender;
     this.filer = new Filer(options, this);
@@ -131,6 +134,7 @@ export class HostParts {
     return new Snapshotter({
       clock,
       storage: this.storage,
+      eraser: this.eraser,
       segmentBytes,
       groups: () => this.groups.all,
       tailBytes: this.#options.snapshotTailBytes,

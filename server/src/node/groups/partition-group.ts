@@ -25,7 +25,7 @@ import type {
   FromLeader,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command, LeadCommand } from '../../schema/gen/log.ts';
+import type { Command, LeadCommand, RemoveDoneCommand } from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import type { FullNode } from './full-node.ts';
 import {
@@ -80,6 +80,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   proposed: Proposed | undefined;
   /** Tuples of which no voter has an intact copy. The next leadership begins by removing them. */
   lost: readonly TupleId[] = [];
+  /** Set when tuples of a dropped space were removed. The `Eraser` clears it. */
+  hasDropped = false;
   protected readonly writeEntry: typeof writeEntry = writeEntry;
   readonly #hooks: PartitionHooks;
   readonly #pipeline: PipelineLimits;
@@ -236,6 +238,13 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (leader?.hasSlices === true) this.touched = true;
   }
 
+  /** Calls `done` with whether the jobs were removed, unless the leadership ends before that is known. */
+  removeDone(command: RemoveDoneCommand, nowMs: number, done: (isDone: boolean) => void): void {
+    const leader = this.#leaderAt(nowMs);
+    if (leader === undefined) done(false);
+    else leader.removeDone(command, ({ kind }) => done(kind === 'done'));
+  }
+
   /** In how many ms the leader needs a tick, or Infinity. */
   dueInMs(nowMs: number): number {
     return this.#leaderAt(nowMs)?.dueInMs() ?? Number.POSITIVE_INFINITY;
@@ -324,6 +333,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     this.#nowMs = nowMs;
     if (entry.command.kind === 'end') this.#tellOfEnd(entry.command.session);
     if (entry.command.kind === 'lead' && entry.command.lost) this.#lose(entry.command.lost.tuples);
+    if (entry.command.kind === 'drop-space') this.hasDropped = true;
     beginWork(this.#space.limits);
     const outcome = this.#space.apply(index, entry);
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);

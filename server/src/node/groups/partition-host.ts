@@ -16,6 +16,7 @@ import type {
   SpaceUse,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
+import type { RemoveDoneCommand } from '../../schema/gen/log.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
 import { HostParts } from './host-parts.ts';
@@ -383,6 +384,19 @@ export class PartitionHost {
   copiesOf(partition: PartitionId, keys: readonly CopyKey[]): readonly Copy[] | undefined {
     const space = this.#parts.groups.partition(partition)?.space;
     return space && keys.map((key) => copyOf(space, this.#parts.storage.files, key));
+  }
+
+  /** See `PartitionGroup.removeDone`. */
+  removeDone(
+    partition: PartitionId,
+    command: RemoveDoneCommand,
+    done: (isDone: boolean) => void,
+  ): void {
+    const { life, groups, loop } = this.#parts;
+    const group = life.isServing ? groups.partition(partition) : undefined;
+    if (group === undefined) done(false);
+    else group.removeDone(command, loop.nowMs, done);
+    loop.wake(group);
   }
 
   /** Size of the files with large tuples, in bytes. */

@@ -24,6 +24,8 @@ interface SegmentContent {
   readonly highest: Float64Array;
   /** The offset after its last durable frame. */
   end: number;
+  /** Whether it has an entry, also a replaced one. */
+  hasEntries: boolean;
 }
 
 /**
@@ -65,9 +67,19 @@ export class LogContents {
     return this.#segments.at(-1)?.number ?? 0;
   }
 
+  /** Whether the newest segment has an entry, also a replaced one. */
+  get hasNewEntries(): boolean {
+    return this.#segments.at(-1)?.hasEntries === true;
+  }
+
   /** From now on, frames are written to this segment. */
   enter(number: number): void {
-    this.#segments.push({ number, highest: new Float64Array(groupMax + 1), end: 0 });
+    this.#segments.push({
+      number,
+      highest: new Float64Array(groupMax + 1),
+      end: 0,
+      hasEntries: false,
+    });
   }
 
   /** A frame that ends at this offset of a segment is on disk. */
@@ -175,7 +187,10 @@ class GroupState implements GroupSummary {
   /** Adds an entry, which is in the newest segment. It can replace the last ones. */
   add({ index, term }: Entry): void {
     const newest = this.#segments[this.#segments.length - 1];
-    if (newest !== undefined) newest.highest[this.group] = index;
+    if (newest !== undefined) {
+      newest.highest[this.group] = index;
+      newest.hasEntries = true;
+    }
     if (index <= this.lastIndex) {
       while ((this.#terms.at(-1)?.from ?? 0) >= index) this.#terms.pop();
       this.lastTerm = this.#terms.at(-1)?.term ?? 0;

@@ -310,6 +310,12 @@ export class WriteAheadLog {
     this.#reclaim();
   }
 
+  /** Retires all segments with entries. */
+  retireEntries(): void {
+    const { newest, hasNewEntries } = this.#contents;
+    this.retire(hasNewEntries ? newest : newest - 1);
+  }
+
   /**
    * Reads the whole log, and yields the size of each read in bytes, or damage. The groups still have their
    * state in memory, so a damaged segment is retired: snapshots take its place.

@@ -1465,6 +1465,8 @@ export interface CancelChange {
   readonly reason?: string | undefined;
   /** See CancelCommand. */
   readonly stop?: string | undefined;
+  /** See CancelCommand. */
+  readonly isCopy?: boolean | undefined;
 }
 
 export function writeCancelChange(writer: Writer, message: CancelChange): void {
@@ -1478,6 +1480,10 @@ export function writeCancelChange(writer: Writer, message: CancelChange): void {
     needLevel(writer, 15, 'CancelChange.stop');
     if (message.stop !== undefined) writeString(writer, 4, message.stop);
   }
+  if (message.isCopy !== undefined) {
+    needLevel(writer, 17, 'CancelChange.is_copy');
+    if (message.isCopy !== undefined) writeFlag(writer, 5, message.isCopy);
+  }
 }
 
 export function readCancelChange(reader: Reader): CancelChange {
@@ -1485,6 +1491,7 @@ export function readCancelChange(reader: Reader): CancelChange {
   let tuple = 0;
   let reason: string | undefined;
   let stop: string | undefined;
+  let isCopy: boolean | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -1500,6 +1507,9 @@ export function readCancelChange(reader: Reader): CancelChange {
       case 34:
         stop = sized(reader.string(), 1, Number.MAX_SAFE_INTEGER, 'CancelChange.stop');
         break;
+      case 40:
+        isCopy = readFlag(reader);
+        break;
       default:
         throw unknownField();
     }
@@ -1510,6 +1520,7 @@ export function readCancelChange(reader: Reader): CancelChange {
     tuple: atLeast(tuple, 1, 'CancelChange.tuple') as TupleId,
     reason,
     stop,
+    isCopy,
   };
 }
 
@@ -5131,6 +5142,8 @@ export interface FindFinished {
   readonly needsOne: boolean;
   /** Asks a follower, which must first apply this entry. Absent: asks the leader. */
   readonly applied: LogIndex | undefined;
+  /** True to remove the jobs instead of returning them. Only for the leader. */
+  readonly removes?: boolean | undefined;
 }
 
 export function writeFindFinished(writer: Writer, message: FindFinished): void {
@@ -5145,6 +5158,10 @@ export function writeFindFinished(writer: Writer, message: FindFinished): void {
   writeNumber(writer, 5, message.bytesMax);
   writeFlag(writer, 6, message.needsOne);
   if (message.applied !== undefined) writePresentNumber(writer, 7, message.applied);
+  if (message.removes !== undefined) {
+    needLevel(writer, 17, 'FindFinished.removes');
+    if (message.removes !== undefined) writeFlag(writer, 8, message.removes);
+  }
 }
 
 export function readFindFinished(reader: Reader): FindFinished {
@@ -5155,6 +5172,7 @@ export function readFindFinished(reader: Reader): FindFinished {
   let bytesMax = 0;
   let needsOne = false;
   let applied: LogIndex | undefined;
+  let removes: boolean | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -5182,6 +5200,9 @@ export function readFindFinished(reader: Reader): FindFinished {
       case 56:
         applied = reader.uint64() as LogIndex;
         break;
+      case 64:
+        removes = readFlag(reader);
+        break;
       default:
         throw unknownField();
     }
@@ -5195,6 +5216,7 @@ export function readFindFinished(reader: Reader): FindFinished {
     bytesMax,
     needsOne,
     applied,
+    removes,
   };
 }
 
@@ -5302,6 +5324,8 @@ export interface FinishedFound {
   readonly applied: LogIndex;
   /** Why the replica cannot read the next jobs. Absent: it can. */
   readonly damage: string | undefined;
+  /** Number of jobs that were removed. */
+  readonly removed?: number | undefined;
 }
 
 export function writeFinishedFound(writer: Writer, message: FinishedFound): void {
@@ -5316,6 +5340,10 @@ export function writeFinishedFound(writer: Writer, message: FinishedFound): void
   writeFlag(writer, 5, message.isCut);
   writeNumber(writer, 6, message.applied);
   if (message.damage !== undefined) writeString(writer, 7, message.damage);
+  if (message.removed !== undefined) {
+    needLevel(writer, 17, 'FinishedFound.removed');
+    if (message.removed !== undefined) writePresentNumber(writer, 8, message.removed);
+  }
 }
 
 export function readFinishedFound(reader: Reader): FinishedFound {
@@ -5326,6 +5354,7 @@ export function readFinishedFound(reader: Reader): FinishedFound {
   let isCut = false;
   let applied = 0;
   let damage: string | undefined;
+  let removed: number | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag, tag === 10);
     switch (tag) {
@@ -5353,6 +5382,9 @@ export function readFinishedFound(reader: Reader): FinishedFound {
       case 58:
         damage = reader.string();
         break;
+      case 64:
+        removed = reader.uint32();
+        break;
       default:
         throw unknownField();
     }
@@ -5366,6 +5398,7 @@ export function readFinishedFound(reader: Reader): FinishedFound {
     isCut,
     applied: applied as LogIndex,
     damage,
+    removed,
   };
 }
 

@@ -10,7 +10,7 @@ import {
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
-import type { KeepDoneCommand, Step } from '../../../schema/gen/log.ts';
+import type { KeepDoneCommand, RemoveDoneCommand, Step } from '../../../schema/gen/log.ts';
 import type { JobOutcome } from '../../../schema/gen/results.ts';
 import type { HistoryItem, SavedBlock } from '../../../schema/gen/snapshot.ts';
 import { noClaim } from '../jobs.ts';
@@ -92,6 +92,13 @@ export class FinishedJobs {
     this.#state.jobs.forgetAttempts(space);
   }
 
+  /** Removes some jobs. Returns false if the leader must read their block again. */
+  remove(command: RemoveDoneCommand): boolean {
+    const isDone = this.#spaces.get(command.space)?.remove(command) === true;
+    if (isDone) this.#trim();
+    return isDone;
+  }
+
   /** Call it before an entry is applied, when the partition's clock has moved. */
   beginEntry(): void {
     if (this.#dueMs <= this.#state.stampMs) this.#trim();
@@ -121,6 +128,12 @@ export class FinishedJobs {
       history.add({ ...job, outcome: 'stopped', reason: stop.reason, ...earlyEndOf(steps) });
     else history.add({ ...job, ...earlyEndOf(steps) });
     this.#dueMs = Math.min(this.#dueMs, history.dueMs);
+  }
+
+  /** The end of a job is not recorded, so the history is only complete from now on. */
+  skip(row: Row): void {
+    const history = this.#spaces.get(this.#state.tuples.rows.space(row));
+    if (history !== undefined) history.sinceMs = this.#state.stampMs + 1;
   }
 
   /** The items of a snapshot of the present state. The state can change while they are read. */

@@ -212,7 +212,8 @@ export class SnapshotLoader {
   #loadOperation(reader: Reader, state: PartitionState): void {
     const known = required(this.#known);
     // Copy the result, because the memory of the chunk is reused.
-    const { sequence, handed: ids, change } = readOperationRecord(new Reader(rest(reader).slice()));
+    const record = readOperationRecord(new Reader(rest(reader).slice()));
+    const { sequence, handed: ids, change, atMs } = record;
     if (change?.kind === 'handed')
       throw malformed('the result of an operation contains handed-over tuples');
     const handed = ids.map((id) => heldRow(state, id));
@@ -222,7 +223,7 @@ export class SnapshotLoader {
     // Only these results can be large. Their tuple tells which budget they count towards.
     const row = change?.kind === 'replaced' ? state.tuples.rowOf(change.new.id) : noRow;
     const space = row === noRow ? undefined : state.tuples.rows.space(row);
-    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, space });
+    state.sessions.add({ session: known.id, sequence }, { handed, change, bytes, space, atMs });
     this.#handed += handed.filter((row) => !state.tuples.rows.isClaimed(row)).length;
     this.#counts.operations += 1;
   }

@@ -65,6 +65,7 @@ type LoopParts = Pick<
   | 'quotas'
   | 'snapshotter'
   | 'installer'
+  | 'eraser'
   | 'filer'
   | 'repairer'
   | 'compactor'
@@ -287,6 +288,7 @@ export class TurnLoop {
     // A few large entries can fill the disk before the next tick.
     if (this.#drained === undefined) {
       this.#parts.repairer.tick(nowMs);
+      this.#parts.eraser.tick(nowMs);
       this.#parts.filer.tick(nowMs, this.stats.bytes);
       this.#parts.snapshotter.tick(nowMs, this.stats.bytes);
     }
