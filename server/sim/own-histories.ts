@@ -36,7 +36,7 @@ export function ownHistories(
   };
   return {
     clusterId,
-    listingProblem: () => undefined,
+    levelProblem: () => undefined,
     historyBytesMax,
     open: (...what) => new ClusterHistoryReader(sources, ...what),
     nowMs: () => clock.monotonicMs(),

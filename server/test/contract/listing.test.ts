@@ -244,6 +244,13 @@ test('before its upgrade, a cluster says why it cannot begin with all tuples [10
   t.regex(error?.message ?? '', /^readEach: .*tuplet cluster upgrade/);
 });
 
+test('a cluster that cannot report steps and stops yet says so to a mirror [10.7]', async (t) => {
+  const { client, space } = await startHouse(t);
+  await client.admin.setLevel(16);
+  const error = await t.throwsAsync(space.notify(undefined, { kinds: ['changed'] }).next());
+  t.like(error, { reason: 'NEEDS_UPGRADE' });
+});
+
 /** Resolves when a view of jobs has seen all earlier changes. */
 async function caughtUp(space: Space, view: View<unknown, unknown>): Promise<void> {
   // It has the same partition as the other jobs, and its take limit lets it become ready.

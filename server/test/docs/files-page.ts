@@ -46,6 +46,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition/history': 'Events for `notify`, and the results of earlier requests.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
   'server/src/node/groups/snapshots': 'When snapshots are written, sent and installed.',
+  'server/src/node/groups/repair': 'Finds damaged files, and repairs them from other replicas.',
   'server/src/node/groups/recovery': 'How the groups of a node start.',
   'server/src/core/cluster':
     'The cluster map (spaces, nodes, places of replicas), and the plans made from it.',

@@ -1,4 +1,3 @@
-import type { Writer } from '@tuplet/proto';
 import type { Clock } from '../../base/doors.ts';
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
@@ -9,13 +8,6 @@ import type { Questions } from '../questions/questions.ts';
 import { ClusterHistoryReader, type HistorySources } from './cluster-history-reader.ts';
 import type { Histories } from './histories.ts';
 import { type IndexAnswer, ReplicaAges } from './replica-ages.ts';
-
-/** The first level at which nodes can send each other present tuples. */
-const listingLevel = 13;
-
-function needListing(writer: Writer): void {
-  needLevel(writer, listingLevel, 'a notification that begins with all tuples');
-}
 
 interface ReplicaReaderOptions {
   readonly self: NodeId;
@@ -59,7 +51,8 @@ export class ClusterHistories {
     };
     return {
       clusterId: host.map.cluster.clusterId,
-      listingProblem: () => levelProblem(needListing, undefined, host.map.cluster.level),
+      levelProblem: (needed, what) =>
+        levelProblem((writer) => needLevel(writer, needed, what), undefined, host.map.cluster.level),
       historyBytesMax: host.historyBytesMax,
       open: (...what) => new ClusterHistoryReader(sources, ...what),
       nowMs: () => clock.monotonicMs(),

@@ -51,8 +51,8 @@ export interface HistoryReader {
 /** The histories of all partitions. */
 export interface Histories {
   readonly clusterId: string;
-  /** Why nodes cannot send each other present tuples yet. Undefined: they can. */
-  listingProblem(): string | undefined;
+  /** Why the cluster's level is too low for `what`. Undefined if it is at least `needed`. */
+  levelProblem(needed: number, what: string): string | undefined;
   /** Maximum size of each partition's history, in bytes. */
   readonly historyBytesMax: number;
   /**

@@ -2,6 +2,7 @@
  * Finds the position where a notify stream starts (semantics 8.3): now, with all present tuples, or
  * after a cursor and the events that the client has received since then.
  */
+import { changedLevel } from '../../core/partition/history/history.ts';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyMessageBytes } from '../../base/limits.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
@@ -17,6 +18,9 @@ import {
   NotifyStream,
   type Wanted,
 } from './notify.ts';
+
+/** The first level at which nodes can send each other present tuples, and read the cursors of such a stream. */
+const listingLevel = 13;
 
 /** The request that opens a stream. */
 export interface NotifyRequest {
@@ -81,8 +85,9 @@ export function openNotify(
     return;
   }
   const { kinds, present } = request;
-  const refusal = [...places.values()].some(isListing)
-    ? (request.unreadable ?? tooEarly(histories))
+  const lists = [...places.values()].some(isListing);
+  const refusal = lists
+    ? request.unreadable
     : present.follows
       ? undefined
       : invalid(
@@ -90,8 +95,9 @@ export function openNotify(
           'kinds',
           'present tuples only come if the stream begins with all',
         );
-  if (refusal !== undefined) {
-    opened(refusal);
+  const failure = refusal ?? tooEarly(histories, lists, kinds);
+  if (failure !== undefined) {
+    opened(failure);
     return;
   }
   const woken = new Set<PartitionId>();
@@ -113,9 +119,17 @@ function isListing(after: After): boolean {
   return after === 'all' || (typeof after === 'object' && after.listed !== allListed);
 }
 
-/** Older nodes cannot read the cursors of such a stream, and have no tuples for it. */
-function tooEarly(histories: Histories): Failure | undefined {
-  const message = histories.listingProblem();
+/** Why the cluster's level is too low for a stream. `lists`: it begins with all tuples. */
+function tooEarly(
+  histories: Histories,
+  lists: boolean,
+  kinds: ReadonlySet<NotifyKind>,
+): Failure | undefined {
+  let message: string | undefined;
+  if (lists)
+    message = histories.levelProblem(listingLevel, 'a notification that begins with all tuples');
+  // Otherwise, a mirror would miss stops and steps without an error.
+  if (kinds.has('changed')) message ??= histories.levelProblem(changedLevel, 'the event CHANGED');
   return message === undefined ? undefined : { reason: 'NEEDS_UPGRADE', message };
 }
 

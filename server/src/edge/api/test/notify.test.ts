@@ -225,7 +225,7 @@ function follow(t: ExecutionContext, read: HistoryReader['read']) {
     spaces: new RouterBench({ partitions: 1 }).router.spaces,
     histories: {
       clusterId: '0',
-      listingProblem: () => undefined,
+      levelProblem: () => undefined,
       historyBytesMax: 100_000,
       open: (_partition, run) => {
         wake = run;
