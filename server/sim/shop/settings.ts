@@ -47,7 +47,9 @@ export function quotasOf(
   const atOnce = () => ({ atOnce: random.between(1, atOnceMax), max: 0, perMs: 0 });
   const further = limitsAll ? ['order', 'digest'] : [];
   return {
-    ...{ tuplesMax: 0, bytesMax: 0, writeRateMax: 0 },
+    tuplesMax: 0,
+    bytesMax: 0,
+    writeRateMax: 0,
     takeLimits: [
       { tag: 'mail', moreTags: ['text'], fields: [1], ...atOnce(), ...messageRate },
       { tag: permitTag, fields: [], ...atOnce() },
