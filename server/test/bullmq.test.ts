@@ -455,11 +455,12 @@ for (const [what, announce] of Object.entries({
     const queue = newQueue(t, what);
     await announce(queue);
     await announce(queue);
-    // The worker must find both alarms at once.
+    // The worker must find both alarms at once. They appear before they are due.
     const space = client.space('bullmq');
-    const alarms = ['bullmq/alarm', `bull:${what}`, m.string, m.number] as const;
-    const dueAt = Math.max(...(await space.readMany(alarms, { min: 2 })).map(([, , , at]) => at));
-    while (Date.now() < dueAt) await space.count(alarms);
+    const alarms = ['bullmq/alarm', `bull:${what}`, m.string] as const;
+    const states = ['ready', 'delayed'] as const;
+    for (let early = 1; early > 0; )
+      early = await space.count([...alarms, m.atLeast(Date.now())], { states });
     await queue.add('plain', {});
     const names: string[] = [];
     const worker = newWorker(t, what, async ({ name }) => void names.push(name));
