@@ -270,7 +270,7 @@ test('take limits and fair rules are set, changed one by one, and removed', asyn
   const shared = ['shared', '--together', '--take-limit', 'mail,sms=2'];
   done(t, await tuplet('default', 'space', 'create', ...shared), /^created/);
   const split = await tuplet('default', 'space', 'set', 'shared', '--take-limit', 'sms=1');
-  failed(t, split, 1, /mail would lose the shared limit/);
+  failed(t, split, 2, /mail would lose the shared limit/);
 });
 
 // Alone, because it applies the settings of all spaces again, also those of other tests.
