@@ -10,7 +10,7 @@ import { timeLeft } from './time-left.ts';
  * Makes a change. If it finds no free match, but other claims have one, repeats the change when that is
  * free. Resolves with undefined if nothing matches, and rejects with TUPLE_BUSY if that takes too long.
  */
-export async function changeWhenFree<Result>(
+export function changeWhenFree<Result>(
   change: (options: CallOptions | undefined) => Promise<Result | undefined>,
   calls: SpaceCalls,
   method: Method,
@@ -19,18 +19,20 @@ export async function changeWhenFree<Result>(
 ): Promise<Result | undefined> {
   const { timeoutMs, signal } = options ?? {};
   const left = timeLeft({ timeoutMs, signal } as CallOptions);
-  let result = await change(options);
-  const endMs = performance.now() + busyMsMax;
-  try {
+  const repeat = async (): Promise<Result | undefined> => {
+    const endMs = performance.now() + busyMsMax;
     // This also counts ready tuples, because a claim may just have ended.
-    while (result === undefined && (await calls.count(method, template, left())) > 0) {
+    while ((await calls.count(method, template, left())) > 0) {
       const waitMs = endMs - performance.now();
       if (waitMs <= 0) throw noneJoined(shown(template), true, busyMsMax);
       await calls.find('read', method, template, { ...left(), states: ['ready'], waitMs });
-      result = await change(left());
+      const result = await change(left());
+      if (result !== undefined) return result;
     }
-    return result;
-  } catch (error) {
-    return failed(TupletError.from(error), method);
-  }
+    return undefined;
+  };
+  // Without `await`, so that the stack of an error begins in the program.
+  return change(options).then(
+    (result) => result ?? repeat().catch((error) => failed(TupletError.from(error), method)),
+  );
 }

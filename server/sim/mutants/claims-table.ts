@@ -58,8 +58,8 @@ const ends: readonly Mutant[] = [
   one(
     'a resent completion fails with a lost claim',
     apply,
-    'return finish(state, command.operation, settle(state, command));',
-    'return finish(state, undefined, settle(state, command));',
+    'return finish(state, command, settle(state, command));',
+    'return finish(state, { ...command, operation: undefined }, settle(state, command));',
   ),
   one(
     'a lost claim counts no failure',

@@ -95,7 +95,7 @@ export const partitionMutants: readonly Mutant[] = [
       replace:
         'leadership.leadIndex = this.propose(this.leadCommand, nowMs);\n        this.beginServing();',
     },
-    { file: group, find: 'if (index === this.#leadership?.leadIndex)', replace: 'if (false)' },
+    { file: group, find: 'index === this.#leadership?.leadIndex &&', replace: 'false &&' },
   ),
   // L2.
   one(

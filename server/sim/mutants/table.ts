@@ -123,7 +123,7 @@ const sessionEnds: readonly Mutant[] = [
   one(
     'the end of a session gives back no tuples',
     sessions,
-    'if (handed.length > 0)\n                    returned.push(handed);',
+    'if (record.handed.length > 0)\n                    returned.push(record.handed);',
     '',
     'sessions',
   ),

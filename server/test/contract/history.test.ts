@@ -267,26 +267,34 @@ async function damage(disk: MemoryDisk, name: string, offset: number): Promise<v
   await file.write(offset, Uint8Array.of(byte ^ 1));
 }
 
-test('a search says which jobs a damaged or missing file had, and the node continues [13.6, 13.7]', async (t) => {
-  const { node, client, shop } = await startShop(t);
+/** How many jobs a search finds, and why it fails. */
+async function searched(space: Space): Promise<{ count: number; error?: TupletError }> {
+  let count = 0;
+  try {
+    for await (const _ of space.history()) count += 1;
+    return { count };
+  } catch (error) {
+    return { count, error: error as TupletError };
+  }
+}
+
+test('a search says which jobs a damaged file had, and the node continues [13.7]', async (t) => {
+  const { node, shop } = await startShop(t);
   await finish(shop, 0, 500, 500);
   const [name = ''] = await filesWhen(node, (count) => count === 1);
   const size = await (await node.disk.open(name)).size();
   await damage(node.disk, name, size - 1);
   t.deepEqual(await numbersIn(shop, { containing: ['c300'] }), [300], 'a filter is not needed');
   await damage(node.disk, name, 20);
-  const searched = async (space: Space): Promise<{ count: number; error?: TupletError }> => {
-    let count = 0;
-    try {
-      for await (const _ of space.history()) count += 1;
-      return { count };
-    } catch (error) {
-      return { count, error: error as TupletError };
-    }
-  };
   const { count, error } = await searched(shop);
   t.is(error?.reason, 'HISTORY_DAMAGED');
   t.regex(error?.message ?? '', new RegExp(` ${500 - count} jobs that ended from 2026.*damaged`));
+});
+
+test('a node starts without a file of its history, and a search says so [13.6, 13.7]', async (t) => {
+  const { node, client, shop } = await startShop(t);
+  await finish(shop, 0, 500, 500);
+  const [name = ''] = await filesWhen(node, (count) => count === 1);
   // Lets the node write a snapshot, so that it cannot repair the file from its log.
   for await (const _ of client.admin.readGroup(Number(name.slice(6, 9))));
   await client.close();
@@ -295,7 +303,7 @@ test('a search says which jobs a damaged or missing file had, and the node conti
   const later = (await startHouse(t, { disk: node.disk, partitions: 4 })).client.space('shop');
   await finish(later, 500, 501);
   const after = await searched(later);
-  t.true(after.count > 1 && after.count < count, 'both blocks of the file are missing');
+  t.true(after.count > 1 && after.count < 500, 'the newer jobs are found');
   t.is(after.error?.reason, 'HISTORY_DAMAGED');
 });
 

@@ -228,7 +228,7 @@ test('simultaneous changes of different quotas and tags all apply [10.10]', asyn
 });
 
 for (const level of [16, 17])
-  test(`at level ${level}, a change keeps the take limits of other tags, unless it replaces the list`, async (t) => {
+  test(`at level ${level}, a change keeps the take limits of other tags, unless it replaces the list [10.10]`, async (t) => {
     const mail = [{ tag: 'mail', atOnce: 1 }];
     const fax = [{ tag: 'fax', atOnce: 1 }];
     const { client } = await limited(t, { maxTuples: 5, takeLimits: mail });

@@ -482,7 +482,7 @@ test('transactions and further tuples can be as large as their space allows [1.1
   t.like(await t.throwsAsync(tooLarge), { reason: 'TUPLE_TOO_LARGE' });
 });
 
-test('calls that wait for a busy tuple end at their timeout, and when their signal aborts', async (t) => {
+test('calls that wait for a busy tuple end at their timeout, and when their signal aborts [3.18]', async (t) => {
   const { space } = await startHouse(t);
   const stock = ['stock', m.int] as const;
   await space.writeMany([['stock', 5], ['job'], ['free']]);

@@ -19,6 +19,8 @@ import { sendHardTimes, sends } from './requests.ts';
 const stillMsMax = 200;
 /** How much a user with a quota of 2 MB may make a node grow, in MB. */
 const growthMbMax = 100;
+/** How long that user may hold the event loop, in ms of CPU time. */
+const stallMsMax = 100;
 const callers = 24;
 /** How long a node can take for a write at the end, in ms. */
 const answerMsMax = 60_000;
@@ -132,7 +134,7 @@ async function runHostile({ minutes, seed }: Options): Promise<void> {
       if (watched.reports > 2) watched.longestMs = Math.max(watched.longestMs, ms);
     },
   );
-  const hasFailed = growthMb > growthMbMax || watched.longestMs > stillMsMax || errors.length > 0;
+  const hasFailed = growthMb > growthMbMax || watched.longestMs > stallMsMax || errors.length > 0;
   process.stdout.write(
     `hostile user with seed ${seed}: the node grew by ${growthMb} MB; its event loop needed up to ${watched.longestMs} ms of CPU time without a pause; the other user saw ${errors[0] ?? 'no error'}${hasFailed ? '; FAILED' : ''}\n`,
   );

@@ -75,6 +75,32 @@ groups:
           summary: "The data of {{ $labels.name }} differs from that of the other nodes."
           description: "The cluster has lost acknowledged writes, because a node was restored from an older copy of its data. This node still has them, and no longer takes part in these partitions."
           runbook: docs/guides/alerts.md#tupletdataconflict
+      - alert: TupletDataLost
+        expr: |-
+          max without (process) (tuplet_alarm{kind="DATA_LOST"} == 1)
+          * on (namespace, job, instance) group_left (name)
+            topk by (namespace, job, instance) (1,
+              label_replace(last_over_time(tuplet_node_info[15m]), "name", "$1", "machine", "(.+)"))
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} has lost tuples or finished jobs in a damaged file."
+          description: "No replica had an intact copy, so the node has removed them. All other data is still served. The alarm lasts for a day, or until the node restarts."
+          runbook: docs/guides/alerts.md#tupletdatalost
+      - alert: TupletDataDamaged
+        expr: |-
+          max without (process) (tuplet_alarm{kind="DATA_DAMAGED"} == 1)
+          * on (namespace, job, instance) group_left (name)
+            topk by (namespace, job, instance) (1,
+              label_replace(last_over_time(tuplet_node_info[15m]), "name", "$1", "machine", "(.+)"))
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} has found a damaged file."
+          description: "The node repairs the file by itself. The alarm ends a minute later. If it returns, the disk is failing."
+          runbook: docs/guides/alerts.md#tupletdatadamaged
       - alert: TupletVersionMismatch
         expr: |-
           max without (process) (tuplet_alarm{kind="VERSION_MISMATCH"} == 1)

@@ -52,7 +52,11 @@ export class ClusterHistories {
     return {
       clusterId: host.map.cluster.clusterId,
       levelProblem: (needed, what) =>
-        levelProblem((writer) => needLevel(writer, needed, what), undefined, host.map.cluster.level),
+        levelProblem(
+          (writer) => needLevel(writer, needed, what),
+          undefined,
+          host.map.cluster.level,
+        ),
       historyBytesMax: host.historyBytesMax,
       open: (...what) => new ClusterHistoryReader(sources, ...what),
       nowMs: () => clock.monotonicMs(),

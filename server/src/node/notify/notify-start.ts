@@ -2,9 +2,10 @@
  * Finds the position where a notify stream starts (semantics 8.3): now, with all present tuples, or
  * after a cursor and the events that the client has received since then.
  */
-import { changedLevel } from '../../core/partition/history/history.ts';
+
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyMessageBytes } from '../../base/limits.ts';
+import { changedLevel } from '../../core/partition/history/history.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import { type Failure, invalid, isFailure } from '../client-calls/failure.ts';
 import type { SpaceRef } from '../client-calls/request.ts';

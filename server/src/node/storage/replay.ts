@@ -18,7 +18,7 @@ export class Replay {
   readonly #entries = new Map<GroupId, Entry[]>();
   #headDue = false;
   /** The unused part of the newest shared buffer. */
-  #spare = new Uint8Array(0);
+  #spare = new Uint8Array(copiesBytes);
 
   /**
    * Ignores entries that the snapshots in `bases` contain, or without `bases`, those below the

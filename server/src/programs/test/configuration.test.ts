@@ -173,6 +173,7 @@ const served: Readonly<Record<string, string>> = {
   restore: '/backups/#1',
   'event-bytes': '0',
   'event-age': '1.5m',
+  'erase-every': '2h',
   'history-bytes': '0',
   'history-age': '1.5m',
   'memory-bytes': '1.5GiB',

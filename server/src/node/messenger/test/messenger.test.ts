@@ -50,6 +50,7 @@ function write(call: number): ToLeader {
     replaces: undefined,
     schedule: undefined,
     trace: undefined,
+    original: undefined,
   };
   const tuples = [{ slot: 1 as Slot, bytes: encodeTuple(['job', call]), ...rest }];
   const change = { kind: 'write', space: 1 as SpaceId, tuples, replaces: undefined } as const;

@@ -119,7 +119,7 @@ test('a line contains no character that any tool treats as a line end', (t) => {
   const tuple = ['a\u2028b\u2029c\r\n\u2028'];
   const line = tupleLine('one', encodeTuple(tuple), new LoadedTuple());
   t.notRegex(line, /[\r\n\u2028\u2029]/);
-  t.like(parseLine(line), { kind: 'tuple', space: 'one', tuple, leaseEndMs: undefined });
+  t.like(parseLine(line), { kind: 'tuple', space: 'one', copy: { tuple } });
 });
 
 test('a space keeps its ordered rules and its failure limit', (t) => {
