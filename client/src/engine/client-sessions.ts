@@ -263,6 +263,11 @@ export class ClientSessions {
       },
     };
     writeSessionCall(link.outbox.writer, link.register(call, nowMs), 'keepSession', session);
+    if (session.hasLargeResult && session.open.size === 0) {
+      session.hasLargeResult = false;
+      // Without receipts and takes, this tells all partitions the floor.
+      this.#sendReturned(link, session, [], nowMs);
+    }
   }
 
   /** Sends each receipt to the leader of the tuple's partition. */

@@ -51,6 +51,9 @@ interface OutcomesParts {
   wantFlush(): void;
 }
 
+/** An idle client does not leave a result of this size on the servers, in bytes (semantics 10.13). */
+const largeResultBytes = 16_384;
+
 /**
  * Decides what to do after each answer, error, timeout and cancellation: end the operation, resend
  * it or cancel it. Only this class ends operations, each exactly once.
@@ -86,6 +89,9 @@ export class Outcomes {
     else if (decoded === 'cancelled' || operation.cancelError !== undefined) {
       this.fail(operation, operation.cancelError ?? reasons.cancelled(true, undefined));
     } else {
+      const { session, kind } = operation;
+      if (session !== undefined && kind.mutates && reply.end - reply.start >= largeResultBytes)
+        session.hasLargeResult = true;
       this.settle(operation);
       operation.succeed();
     }

@@ -53,6 +53,8 @@ export class Session {
   readonly returning: Map<number, { readonly partition: number; done(): void }> = new Map();
   /** When to tell the server about them. */
   returnsDueMs: number = Number.POSITIVE_INFINITY;
+  /** Whether a partition may keep a large result of this session, because it has an old floor. */
+  hasLargeResult = false;
   readonly #received: (operation: Operation) => void;
   #next = 1;
   #floor = 1;

@@ -6,7 +6,7 @@ import { groupsText } from '@tuplet/proto';
 import type { Cancel, Clock } from '../base/doors.ts';
 import { every } from '../base/every.ts';
 import type { NodeId, PartitionId } from '../base/ids.ts';
-import { setClockLevel } from '../base/limits.ts';
+import { outageMsMax, setClockLevel } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionHost } from '../node/groups/partition-host.ts';
 import type { NodeStatus } from '../schema/gen/coordination.ts';
@@ -45,12 +45,15 @@ export class ClockWatch {
   readonly #options: ClockWatchOptions;
   /** When the clocks last agreed, or the other nodes were last asked. */
   #sinceMs: number;
+  /** The partitions that have not been behind by a long outage at some time since the start. */
+  readonly #current = new Set<PartitionId>();
   readonly #cancel: Cancel;
 
   constructor(options: ClockWatchOptions) {
     this.#options = options;
     this.#sinceMs = options.clock.monotonicMs();
     this.#cancel = every(options.clock, compareMs, () => this.#compare());
+    this.#compare();
   }
 
   close(): void {
@@ -86,7 +89,8 @@ export class ClockWatch {
     const { clock, cluster, statusOf } = this.#options;
     const nowMs = clock.monotonicMs();
     if (this.#differences().length === 0) this.#sinceMs = nowMs;
-    if (nowMs - this.#sinceMs < followAfterMs || cluster.level < setClockLevel) return;
+    const isDue = this.#hasOutage() || nowMs - this.#sinceMs >= followAfterMs;
+    if (!isDue || cluster.level < setClockLevel) return;
     this.#sinceMs = nowMs;
     // This node's clock may be the wrong one, so a majority must show the same time.
     const nodes = cluster.nodes().filter(({ state }) => state === 'member' || state === 'draining');
@@ -97,6 +101,18 @@ export class ClockWatch {
         missing -= 1;
         if (missing === 0) this.#follow();
       });
+  }
+
+  /**
+   * Whether the node has started after a long outage, or from an old backup. Waiting would give new jobs
+   * old dates, and they would miss their deadlines.
+   */
+  #hasOutage(): boolean {
+    const { clock, host } = this.#options;
+    const clocks = host.clocks(clock.monotonicMs());
+    for (const { partition, clockMs } of clocks)
+      if (clock.wallMs() - clockMs <= outageMsMax) this.#current.add(partition);
+    return clocks.some(({ partition }) => !this.#current.has(partition));
   }
 
   #follow(): void {

@@ -305,6 +305,7 @@ test('a node starts without a file of its history, and a search says so [13.6, 1
   const after = await searched(later);
   t.true(after.count > 1 && after.count < 500, 'the newer jobs are found');
   t.is(after.error?.reason, 'HISTORY_DAMAGED');
+  t.is(await later.history().remove(), after.count, 'lost jobs do not stop a removal');
 });
 
 test('workers are named only to users that can observe [13.4]', async (t) => {

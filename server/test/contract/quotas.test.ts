@@ -1,5 +1,5 @@
 /** Quotas of spaces over a real node (semantics 10.10 and 10.11). */
-import { t as m, metaOf, TupletError } from '@tuplet/client';
+import { connect, t as m, metaOf, TupletError } from '@tuplet/client';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { template, tuple } from '../router/bench.ts';
@@ -240,3 +240,15 @@ for (const level of [16, 17])
     const { maxTuples, takeLimits } = await admin.describeSpace('jobs');
     t.deepEqual([maxTuples, takeLimits], [5, fax]);
   });
+
+test('idle clients do not keep the budget of a space for their large results [10.13]', async (t) => {
+  const { node, space } = await limited(t, { maxBytes: 2e6 });
+  await space.write(['counter', 0, new Uint8Array(900_000)]);
+  // The results of ten are more than the budget.
+  for (let each = 0; each < 12; each += 1) {
+    const client = await connect(node.url);
+    t.teardown(() => client.close());
+    await client.space('jobs').increment(['counter', m.int, m.bytes], 1);
+  }
+  t.is(await space.count(['counter', 12, m.bytes]), 1);
+});

@@ -72,7 +72,12 @@ class Server {
   async follow(): Promise<void> {
     await this.alarm();
     this.skip(followAfterMs);
-    while (Math.abs((await this.aheadMs()) - this.wrongMs) > 60_000);
+    await this.shows(this.wrongMs);
+  }
+
+  /** Waits until the partition's clock is so far ahead of the true time. */
+  async shows(aheadMs: number): Promise<void> {
+    while (Math.abs((await this.aheadMs()) - aheadMs) > 60_000);
   }
 
   /** How far the date of a new tuple is ahead of the true time. */
@@ -124,10 +129,11 @@ for (const [name, wrongMs] of [
     const filledMs = server.nowMs;
     await server.fill();
     await server.start(wrongMs);
+    if (wrongMs > 0) await server.shows(wrongMs);
     t.deepEqual(await server.left(), whole);
     await server.start(0);
-    // Only this one looks like an outage.
-    if (wrongMs === 2 * hourMs) await server.follow();
+    // A clock that is ahead looks like an outage.
+    if (wrongMs > 0) await server.follow();
     t.true(Math.abs(await server.aheadMs()) < 60_000);
     await server.endsOnTime(t, filledMs);
   });
@@ -140,11 +146,11 @@ for (const [name, wrongMs] of [
     await server.fill();
     await server.shop.schedule('daily', '0 9 * * *', ['report']);
     await server.start(0);
-    t.regex(
-      await server.alarm(),
-      /^the system clock shows 2026-01-01T08:00:\d\dZ, but the clock of/,
-    );
-    await server.follow();
+    if (wrongMs > 0) {
+      const alarm = /^the system clock shows 2026-01-01T08:00:\d\dZ, but the clock of/;
+      t.regex(await server.alarm(), alarm);
+      await server.follow();
+    } else await server.shows(0);
     while (String((await server.shop.schedules())[0]?.next) !== '2026-01-01T09:00:00Z');
     await server.endsOnTime(t, filledMs);
     await server.shop.take(['report']);
@@ -162,6 +168,15 @@ test('a wrong clock that the server has followed loses nothing when it is correc
     t.deepEqual(await server.left(), whole);
   }
   await server.endsOnTime(t, filledMs);
+});
+
+test('after an outage of a week, new tuples have the right date from the start [4.33]', async (t) => {
+  const server = new Server(t);
+  await server.start(0);
+  await server.fill();
+  await server.start(7 * dayMs);
+  t.true(Math.abs((await server.aheadMs()) - 7 * dayMs) < 60_000);
+  t.deepEqual(await server.left(), whole);
 });
 
 test('an outage of two days counts for leases and delays [4.33]', async (t) => {

@@ -68,6 +68,8 @@ async function work(space: Space): Promise<void> {
   const head = await space.claim(['pay', 'ann', 3]);
   await head.save(['pay', 'ann', 3, 'half']);
   await head.fail('no bank', { retryInMs: hourMs });
+  // It is older, but must wait for the job that has begun.
+  await space.redrive(['pay', 'ann', 2]);
 }
 
 /** What workers can see, the oldest tuple of each tag first. A claim counts as returned. */
@@ -130,6 +132,18 @@ test('a mirror follows its original, whatever the quotas, and invents no history
   await mirror(t, spaces, () => work(spaces.source));
   for await (const { tuple, outcome } of spaces.target.history())
     t.fail(`the history calls ${tuple} ${outcome}`);
+});
+
+test('a mirror leaves the schedules of both clusters alone', async (t) => {
+  const spaces = await newClusters(t);
+  const { source, target } = spaces;
+  await source.schedule('before', '0 3 1 1 *', ['report']);
+  await target.schedule('own', '0 3 1 1 *', ['report']);
+  await mirror(t, spaces, async () => {
+    await source.schedule('meanwhile', '0 3 1 1 *', ['report']);
+    await source.write(['job', 1]);
+  });
+  t.like(await target.schedules(), { length: 1, 0: { name: 'own' } });
 });
 
 test('a mirror that was down keeps the order, and the copies that are still right', async (t) => {

@@ -19,6 +19,7 @@ import {
   t,
   type Writable,
 } from '@tuplet/client';
+import { scheduleTag } from '@tuplet/proto';
 import { UsageError } from '../exit.ts';
 import { EarlierCopies } from './earlier-copies.ts';
 
@@ -139,7 +140,7 @@ class SpaceMirror {
     const { source, target, signal, onProgress } = this.#options;
     const stop = AbortSignal.any([signal, this.#claim.signal]);
     for await (const tuple of target.readEach(everything, { states, signal: stop }))
-      if (tuple[0] !== tag) this.#earlier.add(tuple);
+      if (isMirrored(tuple)) this.#earlier.add(tuple);
     await using events = source.notify(undefined, { from: 'all', kinds }) as Subscription<
       readonly Writable[],
       EventKind | SyncKind
@@ -270,12 +271,17 @@ class SpaceMirror {
   }
 }
 
+/** Each cluster has its own mark and its own schedules. */
+function isMirrored([first]: readonly unknown[]): boolean {
+  return first !== tag && first !== scheduleTag;
+}
+
 /** One change for each tuple, in the order of their first events. */
 function changesOf(events: readonly Event[]): readonly Change[] {
   const changes = new Map<number, Change>();
   for (const { kind, tuple } of events) {
     const id = metaOf(tuple)?.id;
-    if (id === undefined || tuple?.[0] === tag) continue;
+    if (id === undefined || !isMirrored(tuple ?? [])) continue;
     const fields = kind === 'changed' ? changes.get(id)?.tuple : (tuple as Tuple);
     changes.set(id, { id, kind, tuple: fields });
   }

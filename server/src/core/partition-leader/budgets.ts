@@ -68,7 +68,8 @@ export class Budgets {
     const isOldest = operation.sequence === operation.floor;
     if (isOldest && tupleBytes + this.#resultBytes(change) <= smallResultBytes) return undefined;
     const own = isOldest ? state.sessions.heldBy(operation.session, space) : 0;
-    const here = state.heldFor(space) + this.reservedFor(space);
+    // Only results count here, because no session can free the steps and failures of other jobs.
+    const here = state.sessions.heldFor(space) + this.reservedFor(space);
     if (held - own < budget || here - own < this.shareBytes(space)) return undefined;
     const message = `${full} ${budget}; send fewer changes at a time, close idle clients, ${fix}`;
     return { reason: 'SESSION_BUSY', message };

@@ -42,7 +42,10 @@ export function writeCopy(
   const { trace } = jobs.get(row) ?? noClaim;
   jobs.set(row, { ...noClaim, crashes, reasons, failedAtMs, steps, stop, trace });
   if (original.isDead) makeDead(state, row);
-  else makeAlive(state, row, delayMs === 0 ? never : stampMs + delayMs);
+  else {
+    makeAlive(state, row, delayMs === 0 ? never : stampMs + delayMs);
+    if (!original.isQueued && deliveries > 0) makeFirst(state, row);
+  }
   return { id: tuples.idOf(row), revision, leaseEndMs: finite(leaseEndMs) };
 }
 
@@ -61,6 +64,18 @@ function makeDead(state: PartitionState, row: Row): void {
   tuples.setState(row, 'dead');
   state.history.add('dead', state, row);
   if (next !== noRow) becomeReady(state, next);
+}
+
+/** A job that has begun stays first in its ordered group, even if an older one was revived (semantics 7.6). */
+function makeFirst(state: PartitionState, row: Row): void {
+  const { tuples, groups } = state;
+  const { rows } = tuples;
+  if (rows.group(row) === 0 || rows.state(row) !== 'queued') return;
+  const head = groups.headOf(rows.group(row));
+  if (rows.isHeld(head)) return;
+  groups.promote(row);
+  tuples.setState(head, 'queued', rows.state(head) === 'delayed' ? rows.dueMs(head) : never);
+  becomeReady(state, row);
 }
 
 /** The ordered groups and take limits of this space decide whether the copy is queued. */

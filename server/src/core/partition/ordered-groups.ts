@@ -1,5 +1,5 @@
 import { NumberMap } from '@tuplet/proto';
-import { assert } from '../../base/assert.ts';
+import { assert, present } from '../../base/assert.ts';
 import { AgeQueue } from './age-queue.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import type { TupleStore } from './tuples/tuple-store.ts';
@@ -64,6 +64,21 @@ export class OrderedGroups {
     waiting.remove(next, isHere);
     group.head = this.#tuples.rowOfCounter(next);
     return group.head;
+  }
+
+  /** The first tuple of a group. `noRow` if the group is empty. */
+  headOf(group: number): Row {
+    return this.#groups.get(group)?.head ?? noRow;
+  }
+
+  /** Makes a queued tuple the head of its group. The caller must queue the old head. */
+  promote(row: Row): void {
+    const { rows } = this.#tuples;
+    const group = present(this.#groups.get(rows.group(row)), 'a queued tuple has a group');
+    const { head } = group;
+    this.leave(row);
+    group.head = row;
+    this.join(head);
   }
 
   /** Builds the groups after all tuples were loaded. Returns false if a group has two heads. */

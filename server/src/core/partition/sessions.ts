@@ -364,6 +364,7 @@ export class Sessions {
     for (const [session, endedMs] of this.#ended)
       this.#ended.set(session, moved(endedMs) as StampMs);
     this.#oldestEndMs = moved(this.#oldestEndMs);
+    this.changeTimedResults((record) => ({ ...record, atMs: moved(record.atMs ?? 0) as StampMs }));
   }
 
   /** Opens a session at its home. */

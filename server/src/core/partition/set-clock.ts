@@ -1,5 +1,6 @@
 /** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.33). */
 import type { StampMs } from '../../base/ids.ts';
+import { outageMsMax } from '../../base/limits.ts';
 import type { PartitionState } from './partition-state.ts';
 import { endOf } from './tuple-changes.ts';
 import type { Row } from './tuples/rows.ts';
@@ -9,13 +10,15 @@ export function setClock(state: PartitionState, nowMs: StampMs): void {
   const { tuples, stampMs: oldMs } = state;
   const { rows } = tuples;
   const byMs = nowMs - oldMs;
+  // A larger step forward was no outage for timers: an earlier entry of this kind has moved them.
+  const undoesOutage = byMs < 0 && -byMs <= outageMsMax;
   // In a row, the time 0 means "never".
   const moved = (timeMs: number): number =>
     timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as StampMs, byMs));
   for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row) {
     if (rows.isFree(row)) continue;
     // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
-    const isOlder = byMs < 0 && rows.writtenAtMs(row) <= nowMs;
+    const isOlder = undoesOutage && rows.writtenAtMs(row) <= nowMs;
     const [leaseEndMs, dueMs] = [rows.leaseEndMs(row), rows.dueMs(row)];
     tuples.setDeadlines(
       row,
@@ -26,7 +29,7 @@ export function setClock(state: PartitionState, nowMs: StampMs): void {
   state.takeLimits.moveTimes(moved);
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);
-
+  state.history.cutFuture(nowMs);
   state.requests.ledSinceMs = nowMs;
   state.stampMs = nowMs;
 }

@@ -125,7 +125,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   DATA_LOST: {
     // Nothing can end its cause, but an operator must see it.
     quietMs: 24 * 3_600_000,
-    fix: 'write the tuples again, which the log names, and check the disk, for instance with dmesg',
+    fix: 'write the tuples that the log names again, and check the disk, for instance with dmesg',
   },
   DATA_DAMAGED: {
     look: ({ tainted }) =>

@@ -39,6 +39,8 @@ export class Eraser {
   #tookMs = 0;
   /** The groups that are not done, with the entry that their only snapshot must contain. */
   readonly #indexes = new Map<AnyGroup, number>();
+  /** The last change of each group when the last round began. */
+  readonly #erased = new WeakMap<AnyGroup, number>();
   /** The files that must go. */
   readonly #files = new Set<StoredFile>();
 
@@ -130,8 +132,12 @@ export class Eraser {
     this.#nextMs = nowMs + this.#eraseMs;
     this.#beganMs = nowMs;
     this.#tookMs = 0;
-    storage.log.retireEntries();
-    for (const group of groups.all) this.#indexes.set(group, group.appliedIndex);
+    if (groups.all.some((group) => this.#erased.get(group) !== group.changedIndex))
+      storage.log.retireEntries();
+    for (const group of groups.all) {
+      this.#indexes.set(group, group.changedIndex);
+      this.#erased.set(group, group.changedIndex);
+    }
     for (const file of storage.files.all.values()) {
       const used = groups.partition(file.group as PartitionId)?.space.files.used;
       if ((used?.get(file.number) ?? 0) < file.bytes) this.#files.add(file);

@@ -253,6 +253,11 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.appliedIndex - (this.isTainted ? 1 : 0);
   }
 
+  /** The last applied entry, except those that only log the clock of an idle group. */
+  get changedIndex(): number {
+    return this.appliedIndex;
+  }
+
   abstract get appliedIndex(): LogIndex;
   /** The level at which a snapshot would be written now. */
   abstract get stateLevel(): number;
@@ -388,7 +393,7 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /** Stores what a follower has told with its answer to a heartbeat. */
-  heard({ from, index, reject, hint }: Message): void {
+  onHeartbeatAnswer({ from, index, reject, hint }: Message): void {
     this.appliedThere.set(from, index);
     if (reject) this.#damagedThere.set(from, hint > 0 ? 'state' : 'files');
     else this.#damagedThere.delete(from);

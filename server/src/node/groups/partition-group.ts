@@ -88,6 +88,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   readonly #hashesCuts: boolean;
   #space: PartitionState;
   #leader: Leader | undefined;
+  /** The entries after `from` up to `to` have only logged the clock. */
+  #idle = { from: 0, to: 0 };
   #nowMs = 0;
 
   constructor(options: {
@@ -325,6 +327,18 @@ export class PartitionGroup extends Group<Command, Outcome> {
     return readEntry(new Reader(payload));
   }
 
+  override get changedIndex(): number {
+    return this.appliedIndex === this.#idle.to ? this.#idle.from : this.appliedIndex;
+  }
+
+  /** Whether the next entry removes nothing, not even old events or results. */
+  #isIdleStamp({ command, stampMs }: GroupEntry<Command, Outcome>): boolean {
+    if (command.kind !== 'expire' || command.tuples.length > 0) return false;
+    const { history, requests, sessions, finished } = this.#space;
+    const dueMs = Math.min(requests.forgetMs, sessions.oldestResultMs);
+    return history.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > stampMs;
+  }
+
   protected override applyCommand(
     index: LogIndex,
     entry: GroupEntry<Command, Outcome>,
@@ -334,6 +348,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (entry.command.kind === 'end') this.#tellOfEnd(entry.command.session);
     if (entry.command.kind === 'lead' && entry.command.lost) this.#lose(entry.command.lost.tuples);
     if (entry.command.kind === 'drop-space') this.hasDropped = true;
+    if (this.#isIdleStamp(entry)) this.#idle = { from: this.changedIndex, to: index };
     beginWork(this.#space.limits);
     const outcome = this.#space.apply(index, entry);
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);

@@ -24,7 +24,7 @@ import type { TurnStats } from './loop/turn-loop.ts';
 import type { MapPort } from './map-port.ts';
 import { openData } from './recovery/recovery.ts';
 import { checkData, checkOptions } from './recovery/start-checks.ts';
-import { copyOf } from './repair/copies.ts';
+import { copyOf } from './repair/records.ts';
 import type { Replica } from './replica.ts';
 import type { RouterPort } from './routers.ts';
 import type { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
@@ -129,8 +129,8 @@ export class PartitionHost {
       known.votedFor(message.from, message.term, message.wallMs);
     }
     if (message.kind === MessageKind.heartbeatAnswer) {
-      known.heard(message);
-      this.#parts.snapshotSender?.heard(known, message);
+      known.onHeartbeatAnswer(message);
+      this.#parts.snapshotSender?.onHeartbeatAnswer(known, message);
     }
     if (message.entries.length > 0 && this.#isDiskBehind) return;
     const { nowMs } = this.#parts.loop;

@@ -172,6 +172,8 @@ class Scan {
   async #search(block: Block): Promise<Scanned | undefined> {
     const { max, bytesMax, needsOne } = this.#question;
     const { place } = block;
+    // No replica has the jobs of such a block, so nothing is left to remove.
+    if (this.#question.removes === true && place.jobs === undefined) return undefined;
     if (this.#mayMatch !== undefined) {
       const filter = await this.#filterOf(block);
       if (filter !== undefined && !this.#mayMatch(filter)) return undefined;

@@ -102,6 +102,7 @@ async function writeTuples(
     signal,
     progress,
     onWarning,
+    onLoss: (what) => onWarning?.(`the export is incomplete: ${what}`),
     restart: async () => {
       await out.truncate(start);
       jobs.clear();

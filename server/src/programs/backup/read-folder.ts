@@ -10,7 +10,7 @@ import { mapGroup } from '../../core/cluster/placements.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
 import { removeTuple } from '../../core/partition/tuple-changes.ts';
 import { loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
-import { filedIn } from '../../node/groups/repair/copies.ts';
+import { filedIn } from '../../node/groups/repair/records.ts';
 import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';

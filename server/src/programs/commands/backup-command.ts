@@ -83,8 +83,8 @@ async function backUpFolder(data: string, folder: string, options: BackupOptions
     const newestMs = Math.max(...manifest.groups.map(({ stampMs }) => stampMs));
     say(`
 The newest change on this node is from ${new Date(newestMs).toISOString()}.
-All readable changes are in the backup, even those that may never have been acknowledged.
-Changes that only other nodes had are missing.`);
+The backup can have changes that were never acknowledged. It lacks those after any damage in the log,
+and in a cluster those that only other nodes had.`);
   } catch (error) {
     const { code, text } = explain(error, interrupt.signal.aborted);
     say(`tuplet: ${text}`);

@@ -2,6 +2,7 @@ import test from 'ava';
 import type { SessionId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { Settlement } from '../../../schema/gen/log.ts';
+import { noClaim } from '../../partition/jobs.ts';
 import { loadSpace } from '../../partition/test/testing-driver.ts';
 import {
   any,
@@ -91,6 +92,14 @@ test('results in other partitions leave a partition its share, which failed sear
   while (count < 1_000 && send(group, [session, count + 1, 1], increment('none')) === 'result')
     count += 1;
   t.true(count > 400 && count < 500, `${count} results`);
+});
+
+test('steps and failures that fill the budget do not block large changes [10.13]', (t) => {
+  const group = limitedGroup();
+  const { jobs, tuples } = group.space;
+  const steps = [{ kind: 'step', name: 'render', result: new Uint8Array(budget) } as const];
+  jobs.set(tuples.oldest(testSpace), { ...noClaim, steps });
+  t.is(send(group, [withSession(group), 1, 1], increment('large')), 'result');
 });
 
 test('far over the budget, jobs can be claimed, failed and completed, but not grow [10.13]', (t) => {

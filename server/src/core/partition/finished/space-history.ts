@@ -186,6 +186,13 @@ export class SpaceHistory {
     if (this.sinceMs > afterMs) this.sinceMs = Math.min(this.sinceMs, moved(this.sinceMs));
   }
 
+  /** Gives blocks the dates from which they age, because lower levels cannot store both. */
+  forgetAges(): void {
+    for (const [at, { agesFromMs: lastMs, ...block }] of this.#blocks.entries())
+      if (lastMs !== undefined)
+        this.#blocks[at] = { ...block, firstMs: Math.min(block.firstMs, lastMs), lastMs };
+  }
+
   /** Replaces the jobs of a block by fewer ones. Returns false if the block has changed meanwhile. */
   remove({ first, closedAt, size, jobs: kept }: RemoveDoneCommand): boolean {
     const read = this.blockBefore(first + 1);

@@ -212,6 +212,11 @@ export class EventHistory {
     }
   }
 
+  /** Call it when the clock is set. Events with a date in the future would keep deleted data for too long. */
+  cutFuture(nowMs: StampMs): void {
+    if (this.#last.stampMs > nowMs + this.#limits.historyMs) this.#cutAll();
+  }
+
   /** Removes the reasons of failures, because lower levels cannot read them. */
   forgetReasons(): void {
     this.#rewrite(withoutReason);

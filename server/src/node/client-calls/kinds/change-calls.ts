@@ -102,7 +102,8 @@ export function writeManyCall(
     const placed = space.place(requested, `items[${position}].tuple`);
     if (isFailure(placed)) return placed;
     tuples.push(placed);
-    bytes += placed.tuple.bytes.length + (requested.original ? jobBytes(requested.original) : 0);
+    bytes +=
+      placed.tuple.bytes.length + (requested.original ? originalBytes(requested.original) : 0);
   }
   // The canonical form can be larger than the request, because it contains empty keys that the
   // request omits.
@@ -114,7 +115,7 @@ export function writeManyCall(
 }
 
 /** Size of the reasons and steps of a copy, in bytes. */
-function jobBytes({ reasons, steps }: Original): number {
+function originalBytes({ reasons, steps }: Original): number {
   let bytes = Buffer.byteLength(reasons.join(''));
   for (const { name, result } of steps) bytes += Buffer.byteLength(name) + (result?.length ?? 0);
   return bytes;

@@ -14,7 +14,7 @@ import { FileDamaged } from '../../storage/damage.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
-import { copyOf, type Filed, filedIn, isCopyOf } from './copies.ts';
+import { copyOf, type Filed, filedIn, isCopyOf } from './records.ts';
 
 /** Size of the copies in one answer, in bytes. Calls between the two nodes wait behind it. */
 const batchBytes = 256 * 1_024;
@@ -24,6 +24,9 @@ const sliceItems = 1_024;
 const againMs = 1_000;
 /** How far the copies can be ahead of the node that writes them to files again, in bytes. */
 const unfiledBytesMax = 16 * 1_024 * 1_024;
+
+/** From this level on, replicas can read each other's files. */
+const repairLevel = 17;
 
 type RepairerParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'loop'>;
 
@@ -190,7 +193,8 @@ export class Repairer {
     if (lostJobs > 0)
       onEvent?.({ kind: 'loss', message: `${what} has lost ${lostJobs} jobs of its histories` });
     if (damage === undefined) return;
-    const rest = isOpen ? '; waiting for a replica that has the rest' : '';
+    const upgrade = group.space.level < repairLevel ? ', and for `tuplet cluster upgrade`' : '';
+    const rest = isOpen ? `; waiting for a replica that has the rest${upgrade}` : '';
     onWarning?.(`${what}: ${damage.message}${restored > 0 ? `; ${copied}` : ''}${rest}`);
   }
 

@@ -8,7 +8,7 @@ import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
-import { filedIn } from './copies.ts';
+import { filedIn } from './records.ts';
 
 /** The scrubber pauses after it has read this many bytes. */
 const stepBytes = 256 * 1_024;
@@ -92,7 +92,7 @@ export class Scrubber {
     for await (const read of storage.log.scrub()) {
       if (typeof read === 'number') yield Math.max(readBytesMin, read);
       else {
-        this.#options.onWarning?.(`${read.summary}; replacing the file`);
+        this.#options.onWarning?.(`${read.summary}; replacing the file when the disk has room`);
         this.#options.onEvent?.({ kind: 'damage', message: read.summary });
       }
     }

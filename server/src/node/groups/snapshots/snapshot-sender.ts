@@ -41,7 +41,7 @@ export class SnapshotSender {
    */
   readonly #tried = new Map<string, number>();
   /** For each running transfer to a tainted follower: the entry that it could not apply. */
-  readonly #repaired = new Map<string, number>();
+  readonly #repairing = new Map<string, number>();
 
   constructor(options: {
     clock: Clock;
@@ -70,17 +70,17 @@ export class SnapshotSender {
    * that includes the entry which it could not apply. Raft does not know of this, because the log of the
    * follower is complete.
    */
-  heard(group: AnyGroup, { from, term, hint: taintedAt }: Message): void {
+  onHeartbeatAnswer(group: AnyGroup, { from, term, hint: taintedAt }: Message): void {
     const { replica } = group;
     const key = `${group.id}/${from}`;
     const isWanted = taintedAt > 0 && replica.leads && term === replica.term;
-    if (!isWanted || group.soundIndex < taintedAt || this.#repaired.get(key) === taintedAt) return;
+    if (!isWanted || group.soundIndex < taintedAt || this.#repairing.get(key) === taintedAt) return;
     const snapshot = replica.log.snapshot(taintedAt);
     if (snapshot === null) return;
     const message = new Message(MessageKind.snapshot, replica.id, from, term);
     message.snapshot = snapshot;
     void this.send(group, message);
-    this.#repaired.set(key, taintedAt);
+    this.#repairing.set(key, taintedAt);
   }
 
   /** Sends the group's newest snapshot with the message that belongs to it. */
@@ -92,7 +92,7 @@ export class SnapshotSender {
       cancelLate();
       if (this.#sending.get(key) !== forget) return;
       this.#sending.delete(key);
-      this.#repaired.delete(key);
+      this.#repairing.delete(key);
     };
     const lost = (): void => {
       forget();

@@ -6,6 +6,7 @@ import type { SimDisk } from '../../../../sim/disk.ts';
 import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
+import { idleStampMs } from '../../../base/limits.ts';
 import { jobTestOf, withoutMatches } from '../../../core/partition/finished/block-search.ts';
 import type { HostOptions } from '../host-options.ts';
 
@@ -64,14 +65,15 @@ test('deleted tuples leave the log, the snapshots and the files of a quiet node 
   t.deepEqual(decodeTuple(tuples.bytesOf(tuples.oldest(defaultSpace)))[1], secret('kept 0'));
 });
 
-test('a node with nothing to erase writes nothing [4.32]', async (t) => {
+test('a node with nothing to erase rewrites nothing, although it logs its clock [4.32]', async (t) => {
   const { world, host, write, cancel } = await started();
   await write('kept');
   await cancel(await write('gone'));
   await world.time.run(boundMs);
-  const state = (): unknown => [host.logFrame, host.stats().snapshots, world.disk.files()];
-  const before = state();
-  await world.time.run(3 * eraseMs);
+  const state = (): unknown => [host.stats().snapshots, world.disk.files()];
+  const [before, frame] = [state(), host.logFrame];
+  await world.time.run(idleStampMs + 2 * eraseMs);
+  t.notDeepEqual(host.logFrame, frame);
   t.deepEqual(state(), before);
 });
 

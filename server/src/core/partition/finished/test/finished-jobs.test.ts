@@ -69,12 +69,25 @@ test('jobs keep their age when the clock is set, also in a snapshot [13.3, 4.33]
     finish(driver, 3);
     driver.do({ kind: 'set-clock', toMs: (driver.stampMs + byMs) as StampMs });
     driver.stampMs += byMs;
+    t.is(driver.space.history.bytes, 0, 'no event keeps a tuple until a date in the future');
     driver.space = loadSpace(chunksOf(driver.space.beginSnapshot()));
     driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
     t.is(historyOf(driver).count, 3);
     driver.do({ kind: 'expire', tuples: [] }, 1);
     t.is(historyOf(driver).count, 0);
   }
+});
+
+test('after the clock was set, a history can go back to level 16, and keeps its age [13.3]', (t) => {
+  const driver = new Driver();
+  keep(driver, 8 * hourMs);
+  finish(driver, 3);
+  driver.do({ kind: 'set-clock', toMs: (driver.stampMs + 100 * hourMs) as StampMs });
+  driver.stampMs += 100 * hourMs;
+  driver.level = 16;
+  driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
+  t.is(historyOf(driver).count, 3);
+  t.notThrows(() => chunksOf(driver.space.beginSnapshot()));
 });
 
 test('the size limit removes the oldest jobs, and says so until they would be too old [13.3]', (t) => {
