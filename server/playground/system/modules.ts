@@ -73,7 +73,12 @@ const modules: Readonly<Record<string, object>> = {
   util: { inspect, isDeepStrictEqual: dequal, promisify: (call: unknown) => call, types },
   'util/types': types,
   v8: {
-    getHeapStatistics: () => ({ used_heap_size: 0, external_memory: 0, heap_size_limit: gibibyte }),
+    getHeapStatistics: () => ({
+      total_physical_size: 0,
+      used_heap_size: 0,
+      external_memory: 0,
+      heap_size_limit: gibibyte,
+    }),
   },
   // The keeper's thread needs shared memory, which only pages with special headers get.
   worker_threads: { Worker: inert },

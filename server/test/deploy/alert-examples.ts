@@ -44,9 +44,9 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
     Object.entries({
       TupletNodeCutOff: 'QUORUM_LOST',
       TupletOldCopy: 'OLD_COPY',
+      TupletDataConflict: 'DATA_CONFLICT',
       TupletDataLost: 'DATA_LOST',
       TupletDataDamaged: 'DATA_DAMAGED',
-      TupletDataConflict: 'DATA_CONFLICT',
       TupletVersionMismatch: 'VERSION_MISMATCH',
       TupletDiskHung: 'DISK_HUNG',
       TupletDiskFull: 'DISK_FULL',

@@ -5,7 +5,8 @@
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { truncate } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { type AddressInfo, connect as connectTcp } from 'node:net';
 import { join } from 'node:path';
@@ -202,6 +203,24 @@ test.serial('alerts fire for a wrong clock, too little CPU and repeated restarts
     },
   });
 });
+
+test.serial(
+  'alerts fire for a damaged file, and for the tuples that are lost with it',
+  async (t) => {
+    const { server, watch } = await watchedNode(t, { arguments: ['--large-memory-bytes', '0'] });
+    await using client = await connect(`tuplet://${server.address}`);
+    const space = client.space('default');
+    const files = join(server.folder, 'files');
+    await watch.fire(['TupletDataDamaged', 'TupletDataLost'], {
+      once: () => space.write(['scan', large]),
+      again: async () => {
+        for (const name of existsSync(files) ? readdirSync(files) : [])
+          await truncate(join(files, name)).catch(() => undefined);
+        await space.read(['scan', m.bytes], { waitMs: 0 });
+      },
+    });
+  },
+);
 
 test.serial('alerts fire for full memory, and for the calls that fail because of it', async (t) => {
   const { server, watch } = await watchedNode(t, {

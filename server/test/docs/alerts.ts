@@ -311,7 +311,9 @@ export const alerts: readonly Alert[] = [
   {
     name: 'TupletOverloaded',
     severity: 'warning',
-    expr: named('nodejs_eventloop_lag_p99_seconds > 0.25'),
+    expr: named(
+      'nodejs_eventloop_lag_p99_seconds > 0.25 or ignoring (kind) tuplet_alarm{kind="CPU_STARVED"} == 1',
+    ),
     for: '10m',
     summary: '{{ $labels.name }} is overloaded.',
     meaning:

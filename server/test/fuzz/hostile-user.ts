@@ -90,7 +90,11 @@ export async function runHostileUser(
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-fuzz-'));
   const tokenFile = join(folder, 'token');
   writeFileSync(tokenFile, adminToken, { mode: 0o600 });
-  const node = await ServerProcess.start({ arguments: ['--admin-token-file', tokenFile], log });
+  let isAttacked = false;
+  const node = await ServerProcess.start({
+    arguments: ['--admin-token-file', tokenFile],
+    log: (text) => isAttacked && log(text),
+  });
   const other = await connect(`tuplet://${node.address}`, { token: adminToken });
   await other.admin.createSpace(space.name, { maxBytes: 2e6 });
   const { token, hash } = createToken();
@@ -99,6 +103,9 @@ export async function runHostileUser(
     roles: [{ name: 'hostile', admin: false, grants }],
     users: [{ name: 'hostile', roles: ['hostile'], tokens: [{ hash }] }],
   }));
+  // The next report of the event loop still covers the start, in which the node loads its code.
+  await pause(2_000);
+  isAttacked = true;
   const beforeMb = peakMb(node.pid);
   const endMs = performance.now() + durationMs;
   const errors: string[] = [];

@@ -129,9 +129,7 @@ async function runHostile({ minutes, seed }: Options): Promise<void> {
     Number(seed),
     Number(minutes) * 60_000,
     (text) => {
-      const ms = watched.hear(text);
-      // The first seconds of a node, in which it loads its code, do not count.
-      if (watched.reports > 2) watched.longestMs = Math.max(watched.longestMs, ms);
+      watched.longestMs = Math.max(watched.longestMs, watched.hear(text));
     },
   );
   const hasFailed = growthMb > growthMbMax || watched.longestMs > stallMsMax || errors.length > 0;
