@@ -33,7 +33,8 @@ const answerMs = 3_000;
 /** Longer than any run, so only a stop ends such a delay. In ms. */
 const longDelayMs = 10 * 3_600_000;
 const space = { name: shopName };
-const allKinds = Object.keys(historyKinds) as HistoryKind[];
+/** Named readers cannot get `changed`. */
+const allKinds = (Object.keys(historyKinds) as HistoryKind[]).filter((kind) => kind !== 'changed');
 
 /** What the shop needs from its world. */
 export interface ShopPlace {

@@ -3,31 +3,23 @@
  * does exactly what the messages say.
  */
 import { execFile } from 'node:child_process';
-import { existsSync, readdirSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, type Client, t as f, metaOf, type TupletError } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { version } from '../../src/version.ts';
 import { restart } from '../../torture/upgrade.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { tupletCommand } from '../process/command.ts';
 import { commandOf } from '../released/command.ts';
-import { repositoryRoot } from '../repository.ts';
 import { recordSpans } from '../spans.ts';
 
 // All writes have a trace, which no server and no level must reject.
 recordSpans();
 
-const released = join(repositoryRoot, 'server/test/released');
-const [current] = version.split('+');
-// This version itself has all features already.
-const earlier = readdirSync(released)
-  .filter((name) => /^\d/.test(name) && name !== current)
-  .sort((one, other) => one.localeCompare(other, 'en', { numeric: true }));
-// Each takes minutes. So only the oldest and the newest are tested.
-const versions = earlier.filter((_, at) => at === 0 || at === earlier.length - 1);
+/** The oldest and the newest released version, with the level of a new cluster. Each takes minutes. */
+const versions = { '0.3.0': 12, '0.8.0': 16 };
 
 interface Ran {
   readonly isDone: boolean;
@@ -186,9 +178,7 @@ const large = Array.from({ length: 30 }, (_, at) => [
   String(at % 10).repeat(1_000_000),
 ]);
 
-for (const from of versions) {
-  /** The level of a new cluster of that version. */
-  const level = from === '0.3.0' ? 12 : 15;
+for (const [from, level] of Object.entries(versions)) {
   test(`a cluster goes from version ${from} to this one and back, with the hints of the commands`, async (t) => {
     // On a busy machine, nine starts of nodes take minutes.
     t.timeout(600_000);
@@ -216,7 +206,7 @@ for (const from of versions) {
     if (level === 12) await useOldFeatures(t, client);
     for (const tuple of large) await client.space('default').write(tuple);
     const hasFiles = ({ folder }: { folder: string }): boolean => existsSync(join(folder, 'files'));
-    t.false(servers.nodes.some(hasFiles), 'the level allows no files yet');
+    if (level === 12) t.false(servers.nodes.some(hasFiles), 'the level allows no files yet');
     t.true((await run('tuplet cluster upgrade', url)).isDone);
     // A partition uses files from its first entry at the new level on.
     while (!servers.nodes.every(hasFiles)) {
@@ -243,8 +233,8 @@ for (const from of versions) {
       if (text.includes('is part of a transaction')) await transaction.complete();
     }
     // Four spaces, a history, a shared limit, a named reader, a role, two jobs with finished steps, a
-    // stopped one, and a transaction. Level 15 lacks only the history.
-    t.is(hints.length, level === 12 ? 12 : 1);
+    // stopped one, and a transaction. Level 16 has all of these.
+    t.is(hints.length, level === 12 ? 12 : 0);
     if (level > 12) await transaction.complete();
     t.true(await fits(), 'the old version can run now');
 
@@ -252,7 +242,7 @@ for (const from of versions) {
     const untraced = await tracing.space('default').readMany(['traced']);
     t.deepEqual(
       untraced.map((each) => metaOf(each)?.trace !== undefined),
-      [level === 15, level === 15],
+      [level > 12, level > 12],
     );
 
     await restartAll(old);

@@ -317,7 +317,7 @@ groups:
           runbook: docs/guides/alerts.md#tupletconnectionsnearlyfull
       - alert: TupletOverloaded
         expr: |-
-          max without (process) (nodejs_eventloop_lag_p99_seconds > 0.25)
+          max without (process) (nodejs_eventloop_lag_p99_seconds > 0.25 or ignoring (kind) tuplet_alarm{kind="CPU_STARVED"} == 1)
           * on (namespace, job, instance) group_left (name)
             topk by (namespace, job, instance) (1,
               label_replace(last_over_time(tuplet_node_info[15m]), "name", "$1", "machine", "(.+)"))
