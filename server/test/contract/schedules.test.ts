@@ -132,7 +132,10 @@ test('a run is skipped while the worker of the last one saves its progress [5.19
   await node.advance(15_000);
   t.is(await space.count(['import', m.int], { states: ['ready', 'delayed'] }), 1);
   await node.advance(6_000);
-  t.deepEqual(await space.take(['import', m.int]), ['import', 500]);
+  // Not a take: its receipt could still be on its way at the next run, which would then be skipped.
+  const retry = await space.claim(['import', m.int]);
+  t.deepEqual(retry.tuple, ['import', 500]);
+  await retry.complete();
   await node.advance(10_200);
   t.deepEqual(await space.take(['import', m.int]), ['import', 0]);
 });
