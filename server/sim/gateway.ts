@@ -87,7 +87,7 @@ export class SimGateway {
     });
     const unsent = new UnsentBytes({
       perConnectionMax: Infinity,
-      perUserMax: Infinity,
+     
       max: Infinity,
     });
     const notify = notifyHandler({

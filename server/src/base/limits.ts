@@ -335,6 +335,11 @@ export const readerBytesDefault: number = 32 * mebibyte;
  * tuples count towards the size of an entry that returns them.
  */
 export const budgetLevel = 17;
+/**
+ * The budget of a space is its quota of bytes, but at least this many bytes. Idle clients leave their last
+ * results behind, and those of several must fit even if the tuples are large.
+ */
+export const budgetBytesMin: number = 16 * mebibyte;
 
 /** The lowest level at which the clock of a partition can be set (semantics 4.33). */
 export const setClockLevel = 17;

@@ -94,6 +94,7 @@ export function tokenChecksOf(
 export function accessControlOf(
   checks: TokenChecks | undefined,
   node: { readonly cluster: AccessMap; readonly router: Router; readonly log: NodeLog },
+  memoryBytes: number,
 ): AccessControl | undefined {
   if (checks === undefined) return undefined;
   return new AccessControl({
@@ -102,6 +103,7 @@ export function accessControlOf(
     lookAtMap: node.router.spaces.lookAtMap,
     // Tokens expire by real time, like certificates, even if a test controls the node's clock.
     clock: hostClock,
+    memoryBytes,
     onProblem: (message) => node.log.warning(message),
   });
 }

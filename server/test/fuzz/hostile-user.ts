@@ -4,75 +4,20 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect, createToken } from '@tuplet/client';
-import { encodeValue } from '@tuplet/proto';
-import * as contract from '@tuplet/proto/contract';
 import { BareClient } from '../gateway/client.ts';
 import { Prng } from '../prng.ts';
 import { ServerProcess } from '../process/server-process.ts';
-import { any, template, tuple } from '../router/bench.ts';
+import { Attacker, attacks, prepare, space } from './attacks.ts';
 
-const { methods } = contract.TupleSpaceService;
-const space = { name: 'hostile' };
 const adminToken = 'the-token-of-the-administrator';
-const large = new Uint8Array(900_000);
-const callers = 8;
-const callMs = 2_000;
-/** Streams that a caller keeps open, because the fuzzer needs memory for them too. */
-const streamsMax = 40;
+const attackers = 8;
 
-interface Attacker {
-  readonly random: Prng;
-  readonly bare: BareClient;
-  /** The next operation of a session whose floor never rises. */
-  operation(): contract.OperationIdInit;
-  /** Keeps a stream open without reading it. */
-  ignore(stream: NodeJS.EventEmitter & { pause(): unknown; cancel(): void }): void;
-}
-
-const counter = { space, template: template('counter', any, any) };
-const increment = { ...counter, field: 1, delta: encodeValue(1) };
-
-/** Small requests that ask the node for copies of a large tuple. */
-const attacks: readonly ((attacker: Attacker) => unknown)[] = [
-  ({ bare, operation }) =>
-    bare.call(methods.increment, { ...increment, operation: operation() }, callMs),
-  ({ bare, operation }) => bare.call(methods.take, { ...counter, operation: operation() }, callMs),
-  ({ bare }) => bare.call(methods.write, { space, tuple: tuple('counter', 0, large) }, callMs),
-  ({ bare, ignore }) => ignore(bare.notify({ space, from: { kind: 'oldest', value: {} } }).stream),
-  ({ bare, ignore, random }) => {
-    const exchange = bare.exchange();
-    ignore(exchange.stream);
-    const request = random.pick([
-      { kind: 'read', value: counter },
-      { kind: 'increment', value: increment },
-    ] as const);
-    exchange.send(...Array.from({ length: 100 }, (_, at) => ({ callId: at + 1, request })));
-  },
-];
-
-async function attack(bare: BareClient, random: Prng, endMs: number): Promise<void> {
-  const lease = { seconds: 3_600, nanos: 0 };
-  const { sessionId } = await bare.call(contract.SessionService.methods.openSession, { lease });
-  const streams: { cancel(): void }[] = [];
-  let sequence = 0;
-  const attacker: Attacker = {
-    random,
-    bare,
-    operation: () => {
-      sequence += 1;
-      return { kind: { kind: 'session', value: { sessionId, sequence, floor: 1 } } };
-    },
-    ignore: (stream) => {
-      stream.removeAllListeners('error').on('error', () => undefined);
-      stream.pause();
-      if (streams.push(stream) > streamsMax) streams.shift()?.cancel();
-    },
-  };
+async function attack(attacker: Attacker, names: readonly string[], endMs: number): Promise<void> {
   while (performance.now() < endMs) {
     // Most requests are rejected once the limits are reached.
-    await Promise.allSettled([random.pick(attacks)(attacker), pause(20)]);
+    await Promise.allSettled([attacks[attacker.random.pick(names)]?.(attacker), pause(20)]);
   }
-  bare.close();
+  attacker.close();
 }
 
 /** The highest resident memory of a process so far, in MB. Needs Linux. */
@@ -81,8 +26,9 @@ function peakMb(pid: number): number {
   return Math.round((Number(kibibytes) * 1_024) / 1e6);
 }
 
-/** Returns how much the node has grown, and the errors that the other user has seen. */
+/** Mixes the attacks with these names. Returns how much the node has grown, and what the other user saw. */
 export async function runHostileUser(
+  names: readonly string[],
   seed: number,
   durationMs: number,
   log: (text: string) => void,
@@ -103,21 +49,32 @@ export async function runHostileUser(
     roles: [{ name: 'hostile', admin: false, grants }],
     users: [{ name: 'hostile', roles: ['hostile'], tokens: [{ hash }] }],
   }));
+  const bare = (): BareClient => new BareClient(node.address, token);
+  const first = bare();
+  await prepare(first);
+  first.close();
   // The next report of the event loop still covers the start, in which the node loads its code.
   await pause(2_000);
   isAttacked = true;
   const beforeMb = peakMb(node.pid);
   const endMs = performance.now() + durationMs;
   const errors: string[] = [];
-  const attackers = Array.from({ length: callers }, (_, at) =>
-    attack(new BareClient(node.address, token), new Prng(seed, `attacker ${at}`), endMs),
-  );
+  const events = other.space('default').notify();
+  const listening = (async () => {
+    for await (const _ of events);
+  })().catch((error) => errors.push(String(error)));
+  const running = Array.from({ length: attackers }, (_, at) => {
+    const random = new Prng(seed, `attacker ${at}`);
+    return attack(new Attacker(random, bare(), node.address, token), names, endMs);
+  });
   while (performance.now() < endMs) {
     const written = other.space('default').write(['other'], { leaseMs: 1_000 });
     await Promise.all([written.catch((error) => errors.push(String(error))), pause(50)]);
   }
-  await Promise.all(attackers);
+  await Promise.all(running);
   const growthMb = peakMb(node.pid) - beforeMb;
+  await events[Symbol.asyncIterator]().return?.();
+  await listening;
   await other.close();
   await node.dispose();
   rmSync(folder, { recursive: true });

@@ -6,11 +6,12 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { type Client, connect } from '@tuplet/client';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { BareClient } from '../gateway/client.ts';
 import { Prng } from '../prng.ts';
 import { repositoryRoot } from '../repository.ts';
+import { attacks } from './attacks.ts';
 import { runHostileUser } from './hostile-user.ts';
 import { loopReport } from './loop-watch.ts';
 import { sendHardTimes, sends } from './requests.ts';
@@ -28,7 +29,7 @@ const answerMsMax = 60_000;
 interface Options {
   readonly minutes: string;
   readonly seed: string;
-  readonly hostile?: boolean;
+  readonly hostile?: true | readonly string[];
 }
 
 /** What a node has said. */
@@ -123,9 +124,11 @@ class Fuzz {
   }
 }
 
-async function runHostile({ minutes, seed }: Options): Promise<void> {
+async function runHostile({ minutes, seed, hostile = true }: Options): Promise<void> {
+  const names = hostile === true ? Object.keys(attacks) : hostile;
   const watched = new Watched();
   const { growthMb, errors } = await runHostileUser(
+    names,
     Number(seed),
     Number(minutes) * 60_000,
     (text) => {
@@ -169,7 +172,7 @@ await new Command('fuzz')
   .description('sends random requests to three nodes, which must neither end nor stand still')
   .option('--minutes <number>', 'how long to send them', '1')
   .option('--seed <number>', 'repeats the requests of a run', String(Date.now() % 1_000_000))
-  .option('--hostile', 'instead, attack one node as a user with a quota of 2 MB')
-  .action((options: Options) => (options.hostile === true ? runHostile(options) : run(options)))
+  .addOption(new Option('--hostile [attacks...]', 'instead, attack one node as a user with a quota of 2 MB').choices(Object.keys(attacks)))
+  .action((options: Options) => (options.hostile === undefined ? run(options) : runHostile(options)))
   .parseAsync();
 process.exit();

@@ -3,16 +3,12 @@
  * decide with these numbers, so replicas need not agree on them. See decision 0008.
  */
 import type { SpaceId } from '../../base/ids.ts';
+import { budgetBytesMin } from '../../base/limits.ts';
 import type { Change, Mutate } from '../../schema/gen/coordination.ts';
 import type { RequestRefusal, SettledClaim } from '../../schema/gen/log.ts';
 import { writtenTupleBytes } from '../partition/sessions.ts';
 import type { LeaderContext } from './leader-context.ts';
 
-/**
- * The budget of a space is its quota of bytes, but at least this many bytes. Idle clients leave their last
- * results behind, and those of several must fit even if the tuples are large.
- */
-const budgetBytesMin = 16 * 1_024 * 1_024;
 /** Steps and the reasons of failures can use this multiple of the budget, so that work can be finished. */
 const workShare = 2;
 /** The oldest open operation of a session can always store a result of this size, in bytes. */
@@ -62,7 +58,14 @@ export class Budgets {
       const message = `${full} ${workShare * budget}; finish or remove jobs that have steps, ${fix}`;
       return { reason: 'SPACE_FULL', message };
     }
-    if (operation?.kind !== 'session') return undefined;
+    if (operation === undefined) return undefined;
+    if (operation.kind === 'request') {
+      const share = (change.kind === 'settle' ? workShare : 1) * this.shareBytes(space);
+      const isRetry = state.requests.get(operation) !== undefined;
+      if (isRetry || state.requests.heldFor(space) < share) return undefined;
+      const message = `${full} ${budget}; it keeps the results of request ids for 5 minutes, so use a session, ${fix}`;
+      return { reason: 'SESSION_BUSY', message };
+    }
     // A session cannot free its results before its oldest operation is answered. So they must not keep
     // that one out, and neither must those in other partitions, which learn of its floor only later.
     const isOldest = operation.sequence === operation.floor;

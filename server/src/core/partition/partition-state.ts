@@ -221,7 +221,7 @@ export class PartitionState {
 
   /** Approximate memory that counts towards the budget of a space, in bytes (semantics 10.13). */
   heldFor(space: SpaceId): number {
-    return this.sessions.heldFor(space) + this.jobs.heldFor(space);
+    return this.sessions.heldFor(space) + this.requests.heldFor(space) + this.jobs.heldFor(space);
   }
 
   /**

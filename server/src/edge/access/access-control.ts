@@ -8,6 +8,7 @@ import type { SpaceId } from '../../base/ids.ts';
 import { accessLookMs } from '../../base/limits.ts';
 import { type Failure, isFailure, noMapLeader } from '../../node/client-calls/failure.ts';
 import { AccessBook, type KnownToken, type Permissions } from './access-book.ts';
+import { Accounts, type QuotaMap } from './accounts.ts';
 import { type AdminTokens, hashOf } from './admin-tokens.ts';
 import { Caller } from './caller.ts';
 import type { JsonWebTokens } from './json-web-tokens.ts';
@@ -16,7 +17,7 @@ import type { JsonWebTokens } from './json-web-tokens.ts';
 const webTokensMax = 10_000;
 
 /** What access control reads from the cluster map. */
-export interface AccessMap {
+export interface AccessMap extends QuotaMap {
   readonly access: Uint8Array | undefined;
   readonly accessRevision: number;
   spaceById(id: SpaceId): { readonly name: string } | undefined;
@@ -32,6 +33,8 @@ export interface AccessControlOptions {
    */
   readonly lookAtMap: (run: (isSeen: boolean) => void) => void;
   readonly clock: Clock;
+  /** The memory limit of the node, in bytes. */
+  readonly memoryBytes: number;
   /** Logs a problem of this node. */
   readonly onProblem: (message: string) => void;
 }
@@ -75,12 +78,14 @@ export class AccessControl {
   readonly #members = new Map<string, Member>();
   /** Verified JSON Web Tokens by hash, the most recently verified last. */
   readonly #verified = new Map<string, KnownToken>();
+  readonly #accounts: Accounts;
   readonly #cancelLook: Cancel;
 
   constructor(options: AccessControlOptions) {
     this.#options = options;
     this.#book = new AccessBook(options.map.access);
     this.#revision = options.map.accessRevision;
+    this.#accounts = new Accounts(options.map, options.clock, options.memoryBytes);
     this.#cancelLook = every(options.clock, accessLookMs, () => this.#look());
   }
 
@@ -126,7 +131,8 @@ export class AccessControl {
     if (member?.print !== print) {
       member?.ends.forEach((end) => void end());
       const { map } = this.#options;
-      const caller = new Caller(permissions, (id) => map.spaceById(id)?.name);
+      const account = this.#accounts.open(permissions);
+      const caller = new Caller(permissions, (id) => map.spaceById(id)?.name, account);
       member = { identity, caller, print, ends: new Set() };
       this.#members.set(key, member);
     }

@@ -5,6 +5,7 @@
 import { type Right, rights } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
+import type { Account } from '../../node/client-calls/account.ts';
 import type { Failure } from '../../node/client-calls/failure.ts';
 import { SessionOwner } from '../../node/client-calls/kinds/session-owner.ts';
 import type { Request, SpaceRef } from '../../node/client-calls/request.ts';
@@ -46,12 +47,11 @@ export class Caller {
    */
   readonly #byId = new Map<number, Bits>();
 
-  constructor(permissions: Permissions, nameOf: SpaceNames) {
+  /** `account` is undefined for administrators. */
+  constructor(permissions: Permissions, nameOf: SpaceNames, account: Account | undefined) {
     this.permissions = permissions;
-    const { user, isAdmin } = permissions;
-    this.owner = isAdmin
-      ? undefined
-      : new SessionOwner(user, hashOf(user).slice(0, 2 * requestUserBytes));
+    const hash = hashOf(permissions.user).slice(0, 2 * requestUserBytes);
+    this.owner = account && new SessionOwner(account, hash);
     this.#nameOf = nameOf;
   }
 

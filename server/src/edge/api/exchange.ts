@@ -108,6 +108,10 @@ interface WrittenBatch {
 
 /** Maximum number of messages that the connection has not accepted yet. */
 const writesMax = 2;
+/** A stream lets other work run after it has started this many calls. They take about 10 ms. */
+const callsInRowMax = 1_024;
+/** Memory of a queued call, without the message that contains it, in bytes. */
+const queuedCallBytes = 512;
 /** Placeholder until the router has numbered the call. Real numbers start at 1. */
 const beginning: CallId = 0;
 
@@ -132,6 +136,9 @@ export class Exchange {
   readonly #listeners: Map<string, AnswerListener> = new Map();
   /** Calls that were received but not started. The stream is not read until this is empty. */
   readonly #queue: Map<number, RouterCall> = new Map();
+  /** What the queue counts in the user's account, in bytes. It keeps the whole message in memory. */
+  #queueBytes = 0;
+  #callsInRow = 0;
   readonly #budget: ReplyBudget;
   readonly #pressure: BackPressure;
   #cancelLook: Cancel | undefined;
@@ -241,8 +248,14 @@ export class Exchange {
       else if (this.#queue.size === 0 && this.#mayBegin(request)) this.#begin(callId, request);
       else this.#queue.set(callId, request);
     }
+    if (this.#queue.size > 0) this.#countQueue(bytes.length + this.#queue.size * queuedCallBytes);
     this.#beginQueued();
     this.#pauseOrResume();
+  }
+
+  #countQueue(bytes: number): void {
+    this.#stream.caller?.owner?.account.add('messages', bytes - this.#queueBytes);
+    this.#queueBytes = bytes;
   }
 
   /** Sends the topology now and after every change. */
@@ -260,7 +273,7 @@ export class Exchange {
    * Whether a call can start now. If not, and no event will change that, schedules another attempt.
    */
   #mayBegin(call: RouterCall): boolean {
-    if (this.#mustRead) return false;
+    if (this.#mustRead || this.#callsInRow >= callsInRowMax) return false;
     if (repliesTuples(call) && !this.#budget.hasRoom)
       this.#lookLater(parkMs, () => this.#budget.park(this.#ports.clock.monotonicMs()));
     else if (this.#pressure.holds) this.#lookLater(holdLookMs);
@@ -285,6 +298,15 @@ export class Exchange {
     }
   }
 
+  /** Continues in a later turn. The streams of a user share a slice of it. */
+  #yield(): void {
+    const slices = this.#stream.caller?.owner?.account.slices ?? this.#ports.clock;
+    slices.soon(() => {
+      this.#callsInRow = 0;
+      this.#guard(() => this.#goOn());
+    });
+  }
+
   /**
    * Tries again soon. By then, `park` has removed calls that wait for a tuple from the budget, or the
    * overloaded partition has caught up.
@@ -306,6 +328,8 @@ export class Exchange {
 
   #begin(callId: number, call: RouterCall): void {
     const { clients, limits, router } = this.#ports;
+    this.#callsInRow += 1;
+    if (this.#callsInRow === callsInRowMax) this.#yield();
     if (this.#open.size >= limits.callsPerStreamMax) {
       this.#refuse(callId, call, tooManyInFlight(limits.callsPerStreamMax));
       return;
@@ -486,6 +510,7 @@ export class Exchange {
 
   /** Stops reading while calls are queued or too many replies wait. */
   #pauseOrResume(): void {
+    if (this.#queue.size === 0) this.#countQueue(0);
     if (this.#halfClosed || this.#gone) return;
     const waits = this.#queue.size > 0 || this.#mustRead;
     if (waits) this.#stream.pause();
@@ -523,6 +548,7 @@ export class Exchange {
     this.#ports.router.abandonAll(this.#open.values());
     this.#open.clear();
     this.#queue.clear();
+    this.#countQueue(0);
     this.#cancelLook?.();
     for (const { delivery } of this.#replies) delivery?.lost();
     this.#replies = [];

@@ -13,6 +13,8 @@ import type { GrpcCall } from '../../node/connections/taken-calls.ts';
 import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import { RefusedError, type RouterCall, requestOf } from './decode.ts';
+import { drain } from './limits/cancelled-calls.ts';
+import { type InnerCall, StreamMeter } from './limits/stream-meter.ts';
 import { failureOf, grpcStatusOf } from './status.ts';
 
 interface Applicant {
@@ -63,28 +65,36 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */
 const healthService = '/grpc.health.v1.Health/';
 
+const rightsChanged = 'the credentials or rights of this client have changed: connect again';
+
 /** Runs the gate for every call before its request is read. `failed` logs an internal error. */
 export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): ServerInterceptor {
   // The cast is safe: grpc-js accepts any call object here.
   return (method, call) =>
     method.path.startsWith(healthService)
       ? (call as unknown as ServerInterceptingCall)
-      : new GuardedCall(call, gate, failed);
+      : new GuardedCall(call, method.requestStream, gate, failed);
 }
 
 /**
- * A call that waits for admission. The gate can also end it later, when the client's rights change.
+ * A call that waits for admission. The gate can also end it later, when the client's rights change or its
+ * account is full.
  */
 class GuardedCall extends ServerInterceptingCall {
   readonly #call: GrpcCall;
+  readonly #isExchange: boolean;
   readonly #gate: Gate;
   readonly #failed: (error: unknown) => void;
   #release: Cancel | undefined;
+  /** Undefined unless the caller has an account. */
+  #meter: StreamMeter | undefined;
+  #isHalfClosed = false;
   #isOver = false;
 
-  constructor(call: GrpcCall, gate: Gate, failed: (error: unknown) => void) {
+  constructor(call: GrpcCall, isExchange: boolean, gate: Gate, failed: (error: unknown) => void) {
     super(call);
     this.#call = call;
+    this.#isExchange = isExchange;
     this.#gate = gate;
     this.#failed = failed;
   }
@@ -98,25 +108,58 @@ class GuardedCall extends ServerInterceptingCall {
           this.sendStatus(grpcStatusOf(failureOf(error)));
         });
       },
-      onReceiveMessage: (message) => listener.onReceiveMessage(message),
-      onReceiveHalfClose: () => listener.onReceiveHalfClose(),
+      onReceiveMessage: (message: Buffer) =>
+        this.#inTurn(() => {
+          this.#meter?.handled(message);
+          listener.onReceiveMessage(message);
+        }),
+      onReceiveHalfClose: () => {
+        this.#isHalfClosed = true;
+        this.#inTurn(() => listener.onReceiveHalfClose());
+      },
       // grpc-js calls this after a normal end as well.
-      onCancel: () => this.#over(listener),
+      onCancel: () => {
+        this.#over(listener);
+        this.#closeStream();
+      },
     });
+  }
+
+  #inTurn(work: () => void): void {
+    if (this.#meter === undefined) work();
+    else this.#meter.account.slices.now(() => this.#isOver || work());
+  }
+
+  /** After the status, a client could keep its half of the stream open forever (RFC 9113, 8.1). */
+  #closeStream(): void {
+    const { stream } = this.#call as unknown as InnerCall;
+    // Not at once, because Node.js may be closing another stream (`deferCallEnds`).
+    if (!this.#isHalfClosed && !stream.closed) setImmediate(() => stream.close());
   }
 
   async #admit(listener: Listener, metadata: Metadata): Promise<void> {
     const outcome = await this.#gate({ peer: this.#call.getPeer(), metadata });
     if (this.#isOver) return;
-    if (outcome !== undefined) {
-      if (isFailure(outcome)) {
-        this.#call.sendStatus(grpcStatusOf(outcome));
-        return;
-      }
-      callers.set(metadata, outcome.caller);
-      this.#release = outcome.follow(() => this.#end(listener));
+    const refusal = outcome && (isFailure(outcome) ? outcome : this.#enter(listener, metadata, outcome));
+    if (refusal === undefined) {
+      listener.onReceiveMetadata(metadata);
+      return;
     }
-    listener.onReceiveMetadata(metadata);
+    this.#call.sendStatus(grpcStatusOf(refusal));
+    // Rejecting costs memory and time too. The client's next attempt must begin with a new connection.
+    const { session } = (this.#call as unknown as InnerCall).stream;
+    const isFull = refusal.reason === 'CONNECTIONS_EXHAUSTED' || refusal.reason === 'OVERLOADED';
+    if (isFull && session !== undefined) drain(session);
+  }
+
+  /** Returns an error if the caller's account has no room for the stream. */
+  #enter(listener: Listener, metadata: Metadata, admission: Admission): Failure | undefined {
+    const { caller } = admission;
+    callers.set(metadata, caller);
+    this.#release = admission.follow(() => this.#end(listener, rightsChanged));
+    if (caller.owner === undefined) return undefined;
+    this.#meter = new StreamMeter(caller.owner.account, this.#isExchange);
+    return this.#meter.open(this.#call, metadata, ({ message }) => this.#end(listener, message));
   }
 
   // These methods skip the steps that grpc-js has for other interceptors.
@@ -125,8 +168,14 @@ class GuardedCall extends ServerInterceptingCall {
     if (!this.#isOver) this.#call.sendMetadata(metadata);
   }
 
-  override sendMessage(message: unknown, taken: () => void): void {
-    if (!this.#isOver) this.#call.sendMessage(message, taken);
+  override sendMessage(message: Buffer, taken: () => void): void {
+    if (this.#isOver) return;
+    const { length } = message;
+    this.#meter?.addMessage(length);
+    this.#call.sendMessage(message, () => {
+      this.#meter?.addMessage(-length);
+      taken();
+    });
   }
 
   override sendStatus(ended: Parameters<GrpcCall['sendStatus']>[0]): void {
@@ -134,8 +183,8 @@ class GuardedCall extends ServerInterceptingCall {
   }
 
   /** To the SDK this looks like a broken connection. The client reconnects and is checked again. */
-  #end(listener: Listener): void {
-    const details = 'the credentials or rights of this client have changed: connect again';
+  #end(listener: Listener, details: string): void {
+    if (this.#isOver) return;
     this.#call.sendStatus({ code: grpcStatus.UNAVAILABLE, details, metadata: null });
     this.#over(listener);
   }

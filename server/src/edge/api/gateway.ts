@@ -12,6 +12,7 @@ import { addressOf } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/doors.ts';
 import { connectionsMax, keepalive } from '../../base/limits.ts';
+import { Slices } from '../../base/slices.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
 import type { Router } from '../../node/client-calls/router.ts';
@@ -30,7 +31,6 @@ import type { HistoryPorts } from './history-handler.ts';
 import { cancelledCalls, hasResetLimit, limitResets } from './limits/cancelled-calls.ts';
 import { type ClientBounds, ClientLimits } from './limits/client-limits.ts';
 import { FailedLogins } from './limits/failed-logins.ts';
-import { Slices } from './limits/slices.ts';
 import { UnsentBytes } from './limits/unsent-bytes.ts';
 import { type SendAway, watchQuorum } from './lost-quorum.ts';
 import { addReflection } from './reflection.ts';
@@ -74,11 +74,6 @@ const unaryReplyBytesMax = 64 * 1_024 * 1_024;
  */
 const unaryReplyBytesTotalMax = 1_024 * 1_024 * 1_024;
 /**
- * Maximum size of the replies and events that wait for one user on all connections, in bytes. Above this,
- * replies with tuples are rejected, and notify streams pause.
- */
-const userReplyBytesMax = 32 * 1_024 * 1_024;
-/**
  * Maximum size of the replies in a message of an Exchange, in bytes. A larger reply is sent alone.
  */
 const replyMessageBytes = 1_024 * 1_024;
@@ -89,8 +84,6 @@ export interface GatewayLimits extends ExchangeLimits, ClientBounds {
   readonly connectionsMax: number;
   /** Maximum size of unary replies with tuples that wait for a slow connection, in bytes. */
   readonly unaryReplyBytesMax: number;
-  /** Maximum size of the replies and events that wait for a user, in bytes. */
-  readonly userReplyBytesMax: number;
 }
 
 export interface GatewayOptions {
@@ -169,7 +162,6 @@ export class Gateway {
     });
     const unsent = new UnsentBytes({
       perConnectionMax: bounds.unaryReplyBytesMax,
-      perUserMax: bounds.userReplyBytesMax,
       max: unaryReplyBytesTotalMax,
     });
     const shared = { router, clients, topology, streams, meters, unsent };
@@ -419,5 +411,4 @@ const defaultLimits: GatewayLimits = {
   replyBytesMax,
   replyMessageBytes,
   unaryReplyBytesMax,
-  userReplyBytesMax,
 };

@@ -19,7 +19,7 @@ import type { TupleState } from '../../schema/gen/results.ts';
 import { receivedBytes, spaceOf, statesOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
 import { callerOf } from './gate.ts';
-import { Slices } from './limits/slices.ts';
+import { Slices } from '../../base/slices.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import type { SendAway } from './lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
@@ -28,6 +28,8 @@ import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
 const heartbeatLookMs = 100;
 /** How often a stream checks whether its user has room for events again, in ms. */
 const fullLookMs = 100;
+/** Memory of a stream's positions in 16 partitions, in bytes. */
+const subscriptionBytes = 32 * 1_024;
 
 /** What notify streams use of their gateway. */
 export interface NotifyPorts {
@@ -82,9 +84,9 @@ class Subscription implements SendAway {
 
   constructor(ports: NotifyPorts, slices: Slices, stream: Stream) {
     this.#ports = ports;
-    this.#slices = slices;
     this.#stream = stream;
     this.#receiver = receiverOf(callerOf(stream.metadata), stream.getPeer());
+    this.#slices = this.#receiver.account?.slices ?? slices;
   }
 
   sendAway(): boolean {
@@ -94,6 +96,9 @@ class Subscription implements SendAway {
   }
 
   start(): void {
+    const { account } = this.#receiver;
+    const full = account?.refusal('waits');
+    account?.add('waits', subscriptionBytes);
     this.#ports.streams.add(this);
     this.#stream.on('cancelled', () => this.#end());
     this.#stream.on('close', () => this.#end());
@@ -103,7 +108,8 @@ class Subscription implements SendAway {
       const caller = callerOf(this.#stream.metadata);
       // A list of tuples is like a read.
       const unreadable = caller?.refusalOf('readMany', asked.space);
-      const refusal = asked.present.follows ? caller?.refusalOf('notify', asked.space) : unreadable;
+      const denied = asked.present.follows ? caller?.refusalOf('notify', asked.space) : unreadable;
+      const refusal = denied ?? full;
       if (refusal !== undefined) {
         this.#fail(grpcErrorOf(refusal));
         return;
@@ -188,7 +194,7 @@ class Subscription implements SendAway {
   }
 
   #hold(messageBytes: number): void {
-    if (this.#receiver.user === undefined) return;
+    if (this.#receiver.account === undefined) return;
     this.#ports.unsent.add(this.#receiver, messageBytes - this.#messageBytes);
     this.#messageBytes = messageBytes;
   }
@@ -243,6 +249,7 @@ class Subscription implements SendAway {
     if (this.#gone) return;
     this.#gone = true;
     this.#hold(0);
+    this.#receiver.account?.add('waits', -subscriptionBytes);
     this.#ports.streams.delete(this);
     this.#timer?.();
     this.#unwatch?.();

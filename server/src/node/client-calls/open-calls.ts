@@ -1,5 +1,6 @@
 import { NumberMap, type Template } from '@tuplet/proto';
 import type { CallId, SpaceId } from '../../base/ids.ts';
+import type { Account } from './account.ts';
 import type { Call } from './call.ts';
 import type { Failure } from './failure.ts';
 import type { AnswerListener, Request } from './request.ts';
@@ -18,8 +19,10 @@ export interface OpenCall {
   readonly beganMs: number;
   /** Size of the tuples and templates in the request, in bytes. */
   readonly bytes: number;
-  /** The user that makes the call. Undefined for administrators and without access control. */
-  readonly user: string | undefined;
+  /** The account of the caller. Undefined for administrators and without access control. */
+  readonly account: Account | undefined;
+  /** What the call counts in that account, in bytes. */
+  readonly accountBytes: number;
   /**
    * When the wait ends. Undefined if it has no limit, or has ended. `noWait` if the call does not
    * wait. (Infinity would cost memory: V8 allocates an object for it.)
@@ -30,13 +33,6 @@ export interface OpenCall {
   /** Neighbours in the list of open calls. Only `OpenCalls` changes them. */
   previous: OpenCall | undefined;
   next: OpenCall | undefined;
-}
-
-/** The open calls of a user. */
-interface UserLoad {
-  calls: number;
-  /** See `OpenCall.bytes`. */
-  bytes: number;
 }
 
 /** Calls of one client that wait with the same template. */
@@ -59,13 +55,11 @@ const waitingTemplateBytesMax = 4 * 1_024;
 export const noWait = 0;
 
 /**
- * The open calls by number, with the load of each user. They are also linked in the order in which
+ * The open calls by number. They are also linked in the order in which
  * they started, because sorting 100,000 calls would take longer than notifying them.
  */
 export class OpenCalls {
   readonly #calls: NumberMap<OpenCall> = new NumberMap();
-  /** Only users with open calls. */
-  readonly #users = new Map<string, UserLoad>();
   /** Size of the requests of all open calls, in bytes. */
   bytes = 0;
   #first: OpenCall | undefined;
@@ -106,14 +100,8 @@ export class OpenCalls {
     open.next = undefined;
   }
 
-  /** The open calls of a user. Undefined if there are none. */
-  loadOf(user: string): Readonly<UserLoad> | undefined {
-    return this.#users.get(user);
-  }
-
   clear(): void {
     this.#calls.clear();
-    this.#users.clear();
     this.bytes = 0;
     this.#first = undefined;
     this.#last = undefined;
@@ -163,13 +151,8 @@ export class OpenCalls {
     return numbers;
   }
 
-  #count({ user, bytes }: OpenCall, calls: 1 | -1): void {
+  #count({ bytes, account, accountBytes, waitEndMs }: OpenCall, calls: 1 | -1): void {
     this.bytes += calls * bytes;
-    if (user === undefined) return;
-    const load = this.#users.get(user) ?? { calls: 0, bytes: 0 };
-    load.calls += calls;
-    load.bytes += calls * bytes;
-    if (load.calls === 0) this.#users.delete(user);
-    else if (load.calls === 1) this.#users.set(user, load);
+    account?.add(waitEndMs === noWait ? 'messages' : 'waits', calls * accountBytes);
   }
 }

@@ -281,9 +281,22 @@ export function requestBytes(request: Request): number {
       return request.template.length;
     case 'count':
       return request.template?.length ?? 0;
+    case 'settle':
+      return request.items.reduce((sum, item) => sum + settledBytes(item), 0);
+    case 'acknowledge':
+      return (request.receipts.length + request.returned.length) * idBytes;
     default:
       return 0;
   }
+}
+
+/** Approximate size of a receipt, or of the name of a claim, in bytes. */
+const idBytes = 16;
+
+function settledBytes({ outcome }: SettleItem): number {
+  if (outcome.kind === 'step') return idBytes + (outcome.result?.length ?? 0);
+  if (outcome.kind !== 'complete') return idBytes;
+  return outcome.results.reduce((sum, { bytes }) => sum + bytes.length, idBytes);
 }
 
 /** What "nothing found" guarantees (semantics 3.29). */

@@ -31,12 +31,16 @@ import { type MapView, SpaceDirectory } from './routing.ts';
  */
 const callsMax = 262_144;
 /**
- * Maximum number of open calls of a user on a node. So in a cluster of three nodes, a user can fill
- * three quarters of a partition's `waitersMax`, and others can still wait there.
+ * What a call counts in an account, in bytes. That is more than its memory, so that a user has at most
+ * 50,000 calls on a node, and those on three nodes leave room in a partition's `waitersMax`.
  */
-const userCallsMax = 50_000;
+const accountCallBytes = 4_608;
+/** What a call adds for each partition that it asks, in bytes. */
+const accountPartitionBytes = 512;
+/** How often a request is copied on its way into the log, the space and the events. */
+const requestCopies = 8;
 /**
- * Watches without a time limit can fill only this share of the two limits above. Otherwise they would keep
+ * Watches without a time limit can fill only this share of `callsMax`. Otherwise they would keep
  * out the calls that settle their claims, and so never end.
  */
 const watchesShare = 0.9;
@@ -88,7 +92,6 @@ export interface Partitions {
 export interface RouterLimits {
   readonly callsMax: number;
   readonly openBytesMax: number;
-  readonly userCallsMax: number;
   readonly ownSessionLeaseMs: number;
 }
 
@@ -147,7 +150,6 @@ export class Router {
     this.#limits = {
       callsMax,
       openBytesMax,
-      userCallsMax,
       ownSessionLeaseMs: 10_000,
       ...options.limits,
     };
@@ -231,7 +233,7 @@ export class Router {
   /** Returns why a new call must be rejected, or undefined. */
   #refusal(request: Request, owner: SessionOwner | undefined): Failure | undefined {
     if (this.#closed) return closing;
-    if (isUpkeep(request)) return undefined;
+    if (isUpkeep(request)) return owner?.account.refusal('messages', true);
     if (this.#calls.size >= this.#limits.callsMax) return tooManyCalls;
     const isWatch = request.kind === 'watch-claim' && request.waitMs === Number.POSITIVE_INFINITY;
     if (isWatch && this.#calls.size >= watchesShare * this.#limits.callsMax) return tooManyWatches;
@@ -240,12 +242,24 @@ export class Router {
     const waits = 'waitMs' in request && request.waitMs > 0;
     const bytesMax = this.#limits.openBytesMax / (waits ? 2 : 1);
     if (this.#calls.bytes >= bytesMax) return tooManyBytes;
-    // No user can use up what the others need.
-    const own = owner === undefined ? undefined : this.#calls.loadOf(owner.name);
-    if (own === undefined) return undefined;
-    if (own.calls >= this.#limits.userCallsMax) return tooManyCallsOfUser;
-    if (isWatch && own.calls >= watchesShare * this.#limits.userCallsMax) return tooManyWatches;
-    return own.bytes >= bytesMax / 2 ? tooManyBytesOfUser : undefined;
+    return owner?.account.refusal(waits ? 'waits' : 'messages', request.kind === 'settle');
+  }
+
+  /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */
+  #accountBytes(request: Request, bytes: number): number {
+    const partitions = this.#partitionsAsked(request);
+    const copies = Math.max(requestCopies, partitions);
+    return accountCallBytes + partitions * accountPartitionBytes + copies * bytes;
+  }
+
+  /** How many partitions get the template of a request. All, if that is not known yet. */
+  #partitionsAsked(request: Request): number {
+    if (request.kind !== 'read' && request.kind !== 'take' && request.kind !== 'count') return 1;
+    const { spaces } = this.#maker;
+    const space = spaces.resolve(request.space);
+    if (isFailure(space) || request.template === undefined) return spaces.partitions;
+    const target = space.target(request.template, 'template');
+    return isFailure(target) ? 1 : target.partitions.length;
   }
 
   /**
@@ -296,7 +310,8 @@ export class Router {
       kind: request.kind,
       beganMs: now,
       bytes,
-      user: owner?.name,
+      account: owner?.account,
+      accountBytes: owner === undefined ? 0 : this.#accountBytes(request, bytes),
       waitEndMs,
       ending: undefined,
       previous: undefined,
@@ -703,25 +718,11 @@ const tooManyBytes: Failure = {
   limit: openBytesMax,
 };
 
-const tooManyCallsOfUser: Failure = {
-  reason: 'OVERLOADED',
-  message: `the user already has ${userCallsMax} open calls on this node, which is the limit; make fewer calls at a time`,
-  retryMs: 100,
-  limit: userCallsMax,
-};
-
 const tooManyWatches: Failure = {
   reason: 'OVERLOADED',
-  message: `the node or the user already has ${100 * watchesShare}% of the open calls that it can have, which is the limit for WatchClaim; claim fewer tuples at a time`,
+  message: `the node already has ${100 * watchesShare}% of the open calls that it can have, which is the limit for WatchClaim; claim fewer tuples at a time`,
   // Thousands of watches can wait for room.
   retryMs: 5_000,
-};
-
-const tooManyBytesOfUser: Failure = {
-  reason: 'OVERLOADED',
-  message:
-    'the open requests of the user already use half of the memory for requests, which is the limit; send fewer or smaller ones at a time',
-  retryMs: 100,
 };
 
 const closing: Failure = {

@@ -43,8 +43,15 @@ const garbageShare = 1 / 16;
 const garbageBytesMin = 16 * 1_024 * 1_024;
 /** Like `collectedHeapBytesMax`, for a node that may be busy. */
 const quickHeapBytesMax = 96 * 1_024 * 1_024;
-/** V8's young generation stops growing at this share of the limit. It can reach 128 MiB otherwise. */
+/** V8's young generation stops growing at this share of the limit. Node.js 24 lets it reach 128 MiB. */
 const youngShare = 1 / 16;
+/** On any node it stops at this size, in bytes, as with Node.js 20. */
+const youngBytesMax = 32 * 1_024 * 1_024;
+/**
+ * V8 collects garbage when the heap has grown by this many percent. By itself it can wait for 300%, so
+ * that a burst of rejected calls needs 100 MB.
+ */
+const heapGrowthPercent = 30;
 
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
@@ -120,7 +127,8 @@ export function releaseFreedMemory(
   othersBytes?: () => number,
 ): void {
   const memory = new FreedMemory(thisProcess());
-  const limitYoung = youngLimiter(youngShare * bytesMax);
+  setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent}`);
+  const limitYoung = youngLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
   limitYoung();
   setInterval(() => memory.look(dataBytes()), freedMemoryLookMs).unref();
   setInterval(() => {

@@ -7,7 +7,7 @@
 import { type Hash64, hashInto, NumberMap, Reader, Writer } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
-import type { StampMs } from '../../../base/ids.ts';
+import type { SpaceId, StampMs } from '../../../base/ids.ts';
 import type { SpaceLimits } from '../../../base/limits.ts';
 import { decodeMessage, enter, leave } from '../../../base/wire-fields.ts';
 import { type RequestOperation, readRequestOperation } from '../../../schema/gen/log.ts';
@@ -45,6 +45,9 @@ const sharesMax = 1_024;
  */
 const contentBytesMax = 256;
 
+/** Memory of a result in the table that finds it, in bytes. */
+const indexBytes = 64;
+
 const keys = new Writer(256);
 const hash: Hash64 = { low: 0, high: 0 };
 
@@ -55,6 +58,8 @@ export class RequestResults {
   readonly #shares = new Map<number, Share>();
   /** When the oldest result of each share was stored. */
   readonly #oldest = new DeadlineHeap();
+  /** Memory of the results in each space, in bytes. */
+  readonly #held = new NumberMap<number>();
   readonly #writer = new Writer();
   #bytes = 0;
   /**
@@ -89,6 +94,11 @@ export class RequestResults {
   /** Memory used, in bytes. */
   get heldBytes(): number {
     return this.#sumOf((share) => share.heldBytes);
+  }
+
+  /** Approximate memory of the results in a space, in bytes. */
+  heldFor(space: SpaceId): number {
+    return this.#held.get(space) ?? 0;
   }
 
   /** Returns the stored result of a request, if any. Large tuples have no content. */
@@ -168,7 +178,14 @@ export class RequestResults {
     this.#shares.set(key, share);
     if (share.count === 0) this.#oldest.set(key, stampMs);
     share.append(record, request);
-    this.#bytes += record.length;
+    this.#count(request, record.length, 1);
+  }
+
+  #count({ space }: RequestOperation, bytes: number, by: 1 | -1): void {
+    this.#bytes += by * bytes;
+    const held = this.heldFor(space) + by * (bytes + indexBytes);
+    if (held === 0) this.#held.delete(space);
+    else this.#held.set(space, held);
   }
 
   #largest(): number {
@@ -181,9 +198,9 @@ export class RequestResults {
   /** Removes the oldest result of a share. */
   #cutFirst(key: number): void {
     const share = present(this.#shares.get(key), 'there must be a result to remove');
-    this.#bytes -= share.bytes;
-    share.cutFirst();
-    this.#bytes += share.bytes;
+    const { bytes } = share;
+    const request = share.cutFirst();
+    this.#count(request, bytes - share.bytes, -1);
     if (share.count > 0) this.#oldest.set(key, share.oldestStampMs);
     else {
       this.#oldest.delete(key);
@@ -248,13 +265,15 @@ class Share {
     else this.#positions.set(hash, position);
   }
 
-  cutFirst(): void {
+  /** Removes the oldest result, and returns its request. */
+  cutFirst(): RequestOperation {
     const { first } = this.#log;
     const { request } = decodeHead(this.#log.at(first));
     const hash = hashOf(request);
     if (this.#positions.get(hash) === first) this.#positions.delete(hash);
     else this.#others.delete(nameOf(request));
     this.#log.cutFirst();
+    return request;
   }
 }
 

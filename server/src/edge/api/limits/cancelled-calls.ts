@@ -53,21 +53,21 @@ export function cancelledCalls(nowMs: () => number): ServerInterceptor {
       const forgotten = ((atMs - cancelled.atMs) * cancelledCallsASecond) / 1_000;
       cancelled.count = Math.max(0, cancelled.count - forgotten) + 1;
       cancelled.atMs = atMs;
-      if (cancelled.count >= cancelledCallsMax && !session.destroyed) drain(session);
+      if (cancelled.count >= cancelledCallsMax) drain(session);
     });
     return call as unknown as ServerInterceptingCall;
   };
 }
 
-/**
- * Node.js sends no pings on a connection that the client has begun to close, and grpc-js would take
- * that for a broken connection. The operating system tests it instead (`client-port.ts`).
- */
-function drain(session: Http2Session): void {
+/** Accepts no more streams on a connection, and closes it when the open ones have ended. */
+export function drain(session: Http2Session): void {
+  if (session.destroyed) return;
+  // Node.js sends no pings on a connection that has begun to close, and grpc-js would take that for a
+  // broken connection. The operating system tests it instead (`client-port.ts`).
   session.ping = (...args: unknown[]): boolean => {
     const answered = args.at(-1) as (error: null) => void;
     setImmediate(answered, null);
     return true;
   };
-  session.goaway();
+  session.close();
 }

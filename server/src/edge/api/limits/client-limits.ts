@@ -1,4 +1,5 @@
 import type { SessionId } from '../../../base/ids.ts';
+import type { Account } from '../../../node/client-calls/account.ts';
 import type { Failure } from '../../../node/client-calls/failure.ts';
 import type { AnswerListener, Request } from '../../../node/client-calls/request.ts';
 import type { Caller } from '../../access/caller.ts';
@@ -11,6 +12,10 @@ export interface ClientBounds {
 }
 
 interface Client {
+  /** Undefined without access control. */
+  readonly account: Account | undefined;
+  /** What its connections and sessions count in that account, in bytes. */
+  accountBytes: number;
   /** The `address:port` of each connection. */
   readonly connections: Set<string>;
   /**
@@ -33,6 +38,11 @@ const openingMsMax = 60_000;
  */
 const openingsMax = 6_000;
 const openingsMs = 60_000;
+/** A user can open one session in a minute for this many bytes of its account, for the same reason. */
+const openingBytes = 32 * 1_024;
+/** Memory of a connection, and of a session in 16 partitions, in bytes. */
+const connectionBytes = 64 * 1_024;
+const sessionBytes = 8 * 1_024;
 /** Minimum time between two searches for clients that have left, in ms. */
 const sweepMs = 1_000;
 
@@ -67,8 +77,10 @@ export class ClientLimits {
   }
 
   closed(peer: string): void {
-    for (const client of this.#connections.get(peer) ?? [])
-      this.#clients.get(client)?.connections.delete(peer);
+    for (const client of this.#connections.get(peer) ?? []) {
+      const its = this.#clients.get(client);
+      if (its?.connections.delete(peer)) recount(its);
+    }
     this.#connections.delete(peer);
   }
 
@@ -79,6 +91,8 @@ export class ClientLimits {
     if (client === undefined || users === undefined || users.has(client)) return undefined;
     this.#sweep();
     const its = this.#clients.get(client) ?? {
+      account: caller?.owner?.account,
+      accountBytes: 0,
       connections: new Set(),
       sessions: new Map(),
       openedMs: 0,
@@ -87,7 +101,10 @@ export class ClientLimits {
     const { clientConnectionsMax: limit } = this.#bounds;
     if (size >= limit)
       return exhausted('CONNECTIONS_EXHAUSTED', `${client} has ${size} connections`, limit);
+    const full = its.account?.refusal('connections');
+    if (full !== undefined) return full;
     its.connections.add(peer);
+    recount(its);
     this.#clients.set(client, its);
     users.add(client);
     return undefined;
@@ -109,9 +126,9 @@ export class ClientLimits {
     const its = this.#clients.get(client);
     if (its === undefined) return listener;
     const leases = its.sessions;
+    this.#sweep();
     if (kind === 'open-session') {
-      this.#sweep();
-      this.#checkSessions(client, leases);
+      this.#checkSessions(client, its);
       this.#checkOpenings(client, its);
     }
     // Until a new session has an id, it counts under a number that no session has.
@@ -119,17 +136,21 @@ export class ClientLimits {
     const session = kind === 'open-session' ? (this.#openings as SessionId) : request.session;
     if (kind === 'open-session')
       leases.set(session, this.#nowMs() + Math.min(request.leaseMs, openingMsMax));
+    recount(its);
     return (answer, tag, tookMs) => {
       if (answer.kind !== 'session-kept') leases.delete(session);
       if (answer.kind === 'session-opened' || answer.kind === 'session-kept') {
         const id = answer.kind === 'session-opened' ? answer.session : session;
         leases.set(id, this.#nowMs() + answer.leaseMs);
       }
+      recount(its);
       listener(answer, tag, tookMs);
     };
   }
 
-  #checkSessions(client: string, sessions: Client['sessions']): void {
+  #checkSessions(client: string, { sessions, account }: Client): void {
+    const full = account?.refusal('connections');
+    if (full !== undefined) throw new RefusedError({ ...full, reason: 'SESSIONS_EXHAUSTED' });
     const { clientSessionsMax: limit } = this.#bounds;
     if (sessions.size >= limit) forgetEnded(sessions, this.#nowMs());
     if (sessions.size < limit) return;
@@ -139,11 +160,13 @@ export class ClientLimits {
 
   #checkOpenings(client: string, its: Client): void {
     const nowMs = this.#nowMs();
-    const openedMs = Math.max(its.openedMs, nowMs) + openingsMs / openingsMax;
+    const accountBytes = its.account?.limitBytes() ?? Number.POSITIVE_INFINITY;
+    const limit = Math.min(openingsMax, Math.floor(accountBytes / openingBytes));
+    const openedMs = Math.max(its.openedMs, nowMs) + openingsMs / limit;
     if (openedMs > nowMs + openingsMs) {
-      const message = `${client} has opened ${openingsMax} sessions on this node within a minute, which is the limit; use one client for many calls`;
+      const message = `${client} has opened ${limit} sessions on this node within a minute, which is the limit; use one client for many calls`;
       const reason = 'SESSIONS_EXHAUSTED';
-      throw new RefusedError({ reason, message, limit: openingsMax, retryMs: 1_000 });
+      throw new RefusedError({ reason, message, limit, retryMs: 1_000 });
     }
     its.openedMs = openedMs;
   }
@@ -153,11 +176,20 @@ export class ClientLimits {
     const nowMs = this.#nowMs();
     if (nowMs - this.#sweptMs < sweepMs) return;
     this.#sweptMs = nowMs;
-    for (const [client, { connections, sessions, openedMs }] of this.#clients) {
+    for (const [client, its] of this.#clients) {
+      const { connections, sessions, openedMs } = its;
       forgetEnded(sessions, nowMs);
+      recount(its);
       if (connections.size + sessions.size === 0 && openedMs <= nowMs) this.#clients.delete(client);
     }
   }
+}
+
+/** Call it after the connections or sessions of a client have changed. */
+function recount(client: Client): void {
+  const bytes = client.connections.size * connectionBytes + client.sessions.size * sessionBytes;
+  client.account?.add('connections', bytes - client.accountBytes);
+  client.accountBytes = bytes;
 }
 
 function forgetEnded(sessions: Client['sessions'], nowMs: number): void {

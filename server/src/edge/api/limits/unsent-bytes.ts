@@ -1,38 +1,40 @@
+import type { Account } from '../../../node/client-calls/account.ts';
 import type { Failure } from '../../../node/client-calls/failure.ts';
 import type { Caller } from '../../access/caller.ts';
 
 /** Replies up to this size fit even if the user has no room, in bytes. So jobs can still be completed. */
 const smallBytesMax = 512;
-/** A connection of a user can have this share of the user's limit, so that a slow one leaves room. */
-const connectionShare = 3 / 4;
+/**
+ * The replies on one connection can have this share of an account, so that a slow connection leaves room
+ * for the others. gRPC's copy of them counts as well (`stream-meter.ts`).
+ */
+const connectionShare = 1 / 8;
 
 /** The receiver of a reply. */
 export interface Receiver {
   /** The `address:port` of its connection. */
   readonly peer: string;
   /** Undefined for administrators and without access control. */
-  readonly user: string | undefined;
+  readonly account: Account | undefined;
 }
 
 export function receiverOf(caller: Caller | undefined, peer: string): Receiver {
-  return { peer, user: caller?.owner?.name };
+  return { peer, account: caller?.owner?.account };
 }
 
 /** In bytes. */
 interface UnsentLimits {
   readonly perConnectionMax: number;
-  readonly perUserMax: number;
   readonly max: number;
 }
 
 /**
- * Limits the replies and events that connections have not accepted yet, in bytes. Each user has a limit
- * for all calls and streams, and so have each connection and all connections together.
+ * Limits the replies and events that connections have not accepted yet, in bytes. Each connection
+ * has a limit, and so have all together. Those of a user also count towards its account.
  */
 export class UnsentBytes {
   readonly #limits: UnsentLimits;
   readonly #byConnection: Map<string, number> = new Map();
-  readonly #byUser: Map<string, number> = new Map();
   #all = 0;
 
   constructor(limits: UnsentLimits) {
@@ -44,9 +46,10 @@ export class UnsentBytes {
    * accepts any size, unless its user has no room.
    */
   refusal(receiver: Receiver, bytes: number): Failure | undefined {
-    const { perConnectionMax, perUserMax, max } = this.#limits;
-    if (receiver.user !== undefined && bytes <= smallBytesMax) return undefined;
-    if (this.isFull(receiver)) return refused(perUserMax);
+    const { perConnectionMax, max } = this.#limits;
+    if (receiver.account !== undefined && bytes <= smallBytesMax) return undefined;
+    const ofUser = this.#userRefusal(receiver);
+    if (ofUser !== undefined) return ofUser;
     const own = this.#byConnection.get(receiver.peer) ?? 0;
     if (own > 0 && own + bytes > perConnectionMax) return refused(perConnectionMax);
     if (own > 0 && this.#all + bytes > max) return refused(max);
@@ -54,30 +57,30 @@ export class UnsentBytes {
   }
 
   /** Whether the user, or this connection of the user, must read before it gets more. */
-  isFull({ peer, user }: Receiver): boolean {
-    if (user === undefined) return false;
-    const { perUserMax } = this.#limits;
-    if ((this.#byUser.get(user) ?? 0) >= perUserMax) return true;
-    return (this.#byConnection.get(peer) ?? 0) >= connectionShare * perUserMax;
+  isFull(receiver: Receiver): boolean {
+    return this.#userRefusal(receiver) !== undefined;
+  }
+
+  #userRefusal({ peer, account }: Receiver): Failure | undefined {
+    if (account === undefined) return undefined;
+    const limit = connectionShare * account.limitBytes();
+    const own = this.#byConnection.get(peer) ?? 0;
+    return own >= limit ? refused(limit) : account.refusal('messages');
   }
 
   /** Adds a reply that was given to the connection. */
-  add({ peer, user }: Receiver, bytes: number): void {
+  add({ peer, account }: Receiver, bytes: number): void {
     this.#all += bytes;
-    count(this.#byConnection, peer, bytes);
-    if (user !== undefined) count(this.#byUser, user, bytes);
+    account?.add('messages', bytes);
+    const own = (this.#byConnection.get(peer) ?? 0) + bytes;
+    if (own > 0) this.#byConnection.set(peer, own);
+    else this.#byConnection.delete(peer);
   }
 
   /** Removes a reply that the connection has accepted, or that is lost. */
   remove(receiver: Receiver, bytes: number): void {
     this.add(receiver, -bytes);
   }
-}
-
-function count(sums: Map<string, number>, key: string, bytes: number): void {
-  const sum = (sums.get(key) ?? 0) + bytes;
-  if (sum > 0) sums.set(key, sum);
-  else sums.delete(key);
 }
 
 function refused(limit: number): Failure {

@@ -9,7 +9,7 @@ import type { Router } from '../../../node/client-calls/router.ts';
 import type { Caller } from '../../access/caller.ts';
 import { RefusedError, receivedBytes, spaceOf } from '../decode.ts';
 import { callerOf } from '../gate.ts';
-import type { Slices } from '../limits/slices.ts';
+import type { Slices } from '../../../base/slices.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import type { SendAway } from '../lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRefusal } from '../status.ts';

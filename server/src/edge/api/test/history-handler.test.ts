@@ -28,7 +28,7 @@ test('a client has 4 searches at a time and a node 16, and a cancelled one count
   const handle = historyHandler({
     spaces: { settle: (_: unknown, done: () => void) => done(), resolve: () => space } as never,
     page: (request) => new Promise((end) => running.push({ request, end })),
-    unsent: new UnsentBytes({ perConnectionMax: 1, perUserMax: 1, max: 1 }),
+    unsent: new UnsentBytes({ perConnectionMax: 1, max: 1 }),
     failed: (error) => t.fail(String(error)),
   });
   const search = async (host: number, count: number): Promise<readonly Call[]> => {

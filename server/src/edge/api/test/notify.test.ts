@@ -221,7 +221,7 @@ function follow(t: ExecutionContext, read: HistoryReader['read']) {
     read,
   };
   const handler = notifyHandler({
-    unsent: new UnsentBytes({ perConnectionMax: 1, perUserMax: 1, max: 1 }),
+    unsent: new UnsentBytes({ perConnectionMax: 1, max: 1 }),
     spaces: new RouterBench({ partitions: 1 }).router.spaces,
     histories: {
       clusterId: '0',

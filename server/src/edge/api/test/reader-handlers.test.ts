@@ -4,7 +4,7 @@ import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { historyKinds } from '../../../core/partition/history/event-codec.ts';
 import { stateNumbers } from '../../../core/partition/tuples/rows.ts';
-import { Slices } from '../limits/slices.ts';
+import { Slices } from '../../../base/slices.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { readerHandler } from '../readers/reader-handlers.ts';
 
@@ -30,7 +30,7 @@ test('fetches that are answered together are spread over turns, and only as many
   const ports = {
     router: { spaces, call, abandonAll: () => undefined },
     slices: new Slices({ monotonicMs, soon: (run) => void turns.push(run) }),
-    unsent: new UnsentBytes({ perConnectionMax: 3 * record.length, perUserMax: 1e6, max: 1e6 }),
+    unsent: new UnsentBytes({ perConnectionMax: 3 * record.length, max: 1e6 }),
     streams: new Set(),
     failed: (error: unknown) => t.fail(String(error)),
   };

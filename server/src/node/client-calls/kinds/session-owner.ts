@@ -3,6 +3,7 @@
  * There is no owner without access control, and none for administrators.
  */
 import type { SessionId } from '../../../base/ids.ts';
+import type { Account } from '../account.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { AnswerListener, Request } from '../request.ts';
 
@@ -13,6 +14,7 @@ type Done = (failure?: Failure) => void;
 
 export class SessionOwner {
   readonly name: string;
+  readonly account: Account;
   /** Identifies the user in request ids. */
   readonly #hash: string;
   /** Sessions that are known to belong to the user. Their ids are never reused. */
@@ -20,8 +22,9 @@ export class SessionOwner {
   /** Calls that wait until the home of their session has confirmed its owner. */
   readonly #asking = new Map<SessionId, Done[]>();
 
-  constructor(name: string, hash: string) {
-    this.name = name;
+  constructor(account: Account, hash: string) {
+    this.name = account.user;
+    this.account = account;
     this.#hash = hash;
   }
 

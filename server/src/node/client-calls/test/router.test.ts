@@ -11,7 +11,9 @@ import {
   type Term,
   type TupleId,
 } from '../../../base/ids.ts';
+import { Slices } from '../../../base/slices.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
+import { Account } from '../account.ts';
 import { leadershipAfter } from '../call.ts';
 import { SessionOwner } from '../kinds/session-owner.ts';
 import type { Answer, Request } from '../request.ts';
@@ -757,21 +759,32 @@ test('a router rejects calls while its open ones use too much memory', (t) => {
   bench.one('mutate');
 });
 
-test('a user cannot use up the calls and the memory that others need to wait', (t) => {
+/** A user with an account of 100 kB. */
+function user(bench: RouterBench, name: string): SessionOwner {
+  return new SessionOwner(new Account(name, new Slices(bench.clock), () => 100_000), name);
+}
+
+test('the waiting calls of a user keep out neither other users nor its own writes [10.14]', (t) => {
   const waiting = read({ waitMs: Number.POSITIVE_INFINITY });
-  for (const limits of [{ userCallsMax: 3 }, { openBytesMax: 100 }]) {
-    const bench = new RouterBench({ limits });
-    // Two tokens of a user are two owners.
-    const [ann, alsoAnn, bob] = ['ann', 'ann', 'bob'].map((name) => new SessionOwner(name, name));
-    const calls = Array.from({ length: 20 }, (_, at) =>
-      bench.call(waiting, at % 2 === 0 ? ann : alsoAnn),
-    );
-    t.is(reasonOf(calls.at(-1)?.answers[0]), 'OVERLOADED');
-    t.deepEqual(bench.call(waiting, bob).answers, []);
-    t.deepEqual(bench.call(waiting).answers, []);
-    bench.router.abandon(calls[0]?.number ?? 0);
-    t.deepEqual(bench.call(waiting, ann).answers, [], 'an ended call no longer counts');
-  }
+  const bench = new RouterBench();
+  const ann = user(bench, 'ann');
+  const calls = Array.from({ length: 20 }, () => bench.call(waiting, ann));
+  t.is(reasonOf(calls.at(-1)?.answers[0]), 'OVERLOADED');
+  t.deepEqual(bench.call(waiting, user(bench, 'bob')).answers, []);
+  t.deepEqual(bench.call(waiting).answers, []);
+  t.deepEqual(bench.call(write(), ann).answers, []);
+  bench.router.abandon(calls[0]?.number ?? 0);
+  t.deepEqual(bench.call(waiting, ann).answers, [], 'an ended call no longer counts');
+});
+
+test('a call counts for each partition in which it waits [10.14]', (t) => {
+  const accepted = (bytes: Uint8Array): number => {
+    const bench = new RouterBench({ partitions: 16 });
+    const ann = user(bench, 'ann');
+    const waiting = read({ template: bytes, waitMs: Number.POSITIVE_INFINITY });
+    return Array.from({ length: 20 }).findIndex(() => bench.call(waiting, ann).answers.length > 0);
+  };
+  t.deepEqual([accepted(template('job', any)), accepted(template(any, any))], [10, 4]);
 });
 
 test('watches of claims leave room for the calls that end these claims [5.18]', (t) => {
@@ -782,13 +795,10 @@ test('watches of claims leave room for the calls that end these claims [5.18]', 
     revision: 7 as LogIndex,
     waitMs: Number.POSITIVE_INFINITY,
   };
-  for (const limits of [{ userCallsMax: 20 }, { callsMax: 20 }]) {
-    const bench = new RouterBench({ limits });
-    const ann = new SessionOwner('ann', 'ann');
-    const refusals = Array.from({ length: 20 }, () => reasonOf(bench.call(watch, ann).answers[0]));
-    t.is(refusals.indexOf('OVERLOADED'), 18);
-    t.deepEqual(bench.call(write(), ann).answers, []);
-  }
+  const bench = new RouterBench({ limits: { callsMax: 20 } });
+  const refusals = Array.from({ length: 20 }, () => reasonOf(bench.call(watch).answers[0]));
+  t.is(refusals.indexOf('OVERLOADED'), 18);
+  t.deepEqual(bench.call(write()).answers, []);
 });
 
 /** Calls that can be repeated, each with its message to partition 1. */

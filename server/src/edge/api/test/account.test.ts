@@ -32,7 +32,7 @@ const hoards: Readonly<Record<string, (client: BareClient) => void>> = {
 
 for (const [name, hoard] of Object.entries(hoards))
   test(`unread messages of ${name} count for all connections of their user, and no other [10.14]`, async (t) => {
-    const node = await startSecured(t, undefined, { userReplyBytesMax: 2_000_000 });
+    const node = await startSecured(t);
     const connect = (token: string): BareClient => {
       const client = new BareClient(node.address, token);
       t.teardown(() => client.close());

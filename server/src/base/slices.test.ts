@@ -2,8 +2,8 @@ import { setImmediate as turn } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
-import { turnSliceMs } from '../../../../base/limits.ts';
-import { Slices } from '../slices.ts';
+import { turnSliceMs } from './limits.ts';
+import { Slices } from './slices.ts';
 
 test('the work of many streams is spread over several turns, in order', (t) => {
   let nowMs = 0;

@@ -1,6 +1,6 @@
-import type { Clock } from '../../../base/doors.ts';
-import { Fifo } from '../../../base/fifo.ts';
-import { turnSliceMs } from '../../../base/limits.ts';
+import type { Clock } from './doors.ts';
+import { Fifo } from './fifo.ts';
+import { turnSliceMs } from './limits.ts';
 
 /**
  * Spreads the work of many streams over several turns of the event loop. One event can wake
@@ -9,6 +9,8 @@ import { turnSliceMs } from '../../../base/limits.ts';
 export class Slices {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'soon'>;
   readonly #waiting = new Fifo<() => void>();
+  /** Time that `now` has used since the last of these turns, in ms. */
+  #spentMs = 0;
 
   constructor(clock: Pick<Clock, 'monotonicMs' | 'soon'>) {
     this.#clock = clock;
@@ -20,7 +22,19 @@ export class Slices {
     this.#waiting.push(work);
   }
 
+  /** Like `soon`, but runs `work` at once until a slice is used up. The order stays the same. */
+  now(work: () => void): void {
+    if (this.#waiting.size > 0 || this.#spentMs >= turnSliceMs) {
+      this.soon(work);
+      return;
+    }
+    const startMs = this.#clock.monotonicMs();
+    work();
+    this.#spentMs += this.#clock.monotonicMs() - startMs;
+  }
+
   #run(): void {
+    this.#spentMs = 0;
     const endMs = this.#clock.monotonicMs() + turnSliceMs;
     // Work that is added during this turn waits for the next one.
     let left = this.#waiting.size;

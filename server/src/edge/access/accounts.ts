@@ -1,0 +1,65 @@
+/** Keeps the account of each user, and derives its size from the quotas of the user's spaces. */
+import type { Clock } from '../../base/doors.ts';
+import type { SpaceId } from '../../base/ids.ts';
+import { budgetBytesMin } from '../../base/limits.ts';
+import { Slices } from '../../base/slices.ts';
+import { Account } from '../../node/client-calls/account.ts';
+import type { Permissions } from './access-book.ts';
+
+/** An account is this many times the budget of a space, so that one use can have as much as that. */
+const budgetsPerAccount = 2;
+/** Size of the largest account in bytes, on a node with much memory. Enough for 3,000 connections. */
+const accountBytesMax = 512 * 1_024 * 1_024;
+/** On smaller nodes, the largest account has this share of the memory. */
+const memoryShare = 1 / 4;
+
+/** What accounts read from the cluster map. */
+export interface QuotaMap {
+  /** Another object whenever a space or its quotas change. */
+  readonly quotas: ReadonlyMap<SpaceId, { readonly bytesMax?: number | undefined }>;
+  spaces(): readonly { readonly id: SpaceId; readonly name: string }[];
+}
+
+/** The accounts of all users that have connected since the start. Sessions can outlive connections. */
+export class Accounts {
+  readonly #map: QuotaMap;
+  readonly #clock: Clock;
+  readonly #bytesMax: number;
+  readonly #accounts = new Map<string, Account>();
+
+  /** `memoryBytes`: the limit of the node. */
+  constructor(map: QuotaMap, clock: Clock, memoryBytes: number) {
+    this.#map = map;
+    this.#clock = clock;
+    this.#bytesMax = Math.min(accountBytesMax, memoryShare * memoryBytes);
+  }
+
+  /** Returns the account of a user, with the size for these rights. Administrators have none. */
+  open(permissions: Permissions): Account | undefined {
+    const { user, isAdmin } = permissions;
+    if (isAdmin) return undefined;
+    let known = { quotas: this.#map.quotas, bytes: this.#size(permissions) };
+    const limitBytes = (): number => {
+      const { quotas } = this.#map;
+      if (quotas !== known.quotas) known = { quotas, bytes: this.#size(permissions) };
+      return known.bytes;
+    };
+    const account = this.#accounts.get(user) ?? new Account(user, new Slices(this.#clock), limitBytes);
+    account.limitBytes = limitBytes;
+    this.#accounts.set(user, account);
+    return account;
+  }
+
+  /** The largest space in which the user has a right decides. */
+  #size({ grants }: Permissions): number {
+    let quotaBytes = 0;
+    for (const { id, name } of this.#map.spaces()) {
+      if (!grants.some((its) => (its.isPrefix ? name.startsWith(its.name) : name === its.name)))
+        continue;
+      const bytesMax = this.#map.quotas.get(id)?.bytesMax || Number.POSITIVE_INFINITY;
+      quotaBytes = Math.max(quotaBytes, bytesMax);
+    }
+    const wanted = Math.min(this.#bytesMax, budgetsPerAccount * quotaBytes);
+    return Math.max(budgetsPerAccount * budgetBytesMin, wanted);
+  }
+}

@@ -1,0 +1,144 @@
+/** The ways in which a user with a small quota can try to make a node hold much memory, or stall it. */
+import { randomBytes } from 'node:crypto';
+import { type ClientHttp2Session, type ClientHttp2Stream, connect } from 'node:http2';
+import { gzipSync } from 'node:zlib';
+import { encodeValue } from '@tuplet/proto';
+import * as contract from '@tuplet/proto/contract';
+import type { BareClient } from '../gateway/client.ts';
+import type { Prng } from '../prng.ts';
+import { any, template, tuple } from '../router/bench.ts';
+
+const { methods } = contract.TupleSpaceService;
+const { openSession, closeSession } = contract.SessionService.methods;
+export const space = { name: 'hostile' };
+const callMs = 2_000;
+const hour = { seconds: 3_600, nanos: 0 };
+const large = new Uint8Array(900_000);
+const counter = { space, template: template('counter', any, any) };
+const increment = { ...counter, field: 1, delta: encodeValue(1) };
+const largest = frame(new Uint8Array(3_500_000));
+const bomb = frame(gzipSync(largest), 1);
+
+/** A client that reads no answers and closes no streams. Only `bare` behaves well. */
+export class Attacker {
+  readonly random: Prng;
+  readonly bare: BareClient;
+  readonly #address: string;
+  readonly #token: string;
+  readonly #connections: ClientHttp2Session[] = [];
+  #session = 0;
+  #sequence = 0;
+
+  constructor(random: Prng, bare: BareClient, address: string, token: string) {
+    this.random = random;
+    this.bare = bare;
+    this.#address = address;
+    this.#token = token;
+  }
+
+  /** A number that no other call of this attacker has. */
+  next(): number {
+    this.#sequence += 1;
+    return this.#sequence;
+  }
+
+  /** The next operation of a session whose floor never rises. */
+  async operation(): Promise<contract.OperationIdInit> {
+    this.#session ||= (await this.bare.call(openSession, { lease: hour })).sessionId;
+    return inSession(this.#session, this.next());
+  }
+
+  connect(): ClientHttp2Session {
+    const connection = connect(`http://${this.#address}`).on('error', ignore);
+    this.#connections.push(connection);
+    return connection;
+  }
+
+  /** Opens a stream on the newest connection. */
+  open({ path }: { readonly path: string }, more: Record<string, string> = {}): ClientHttp2Stream {
+    const newest = this.#connections.at(-1);
+    const isUsable = newest !== undefined && !newest.closed && !newest.destroyed;
+    const connection = isUsable && this.next() % 1_000 > 0 ? newest : this.connect();
+    const headers = { ':method': 'POST', ':path': path, 'content-type': 'application/grpc' };
+    const authorization = `Bearer ${this.#token}`;
+    return connection.request({ ...headers, authorization, ...more }).on('error', ignore);
+  }
+
+  /** Sends calls on a new Exchange. */
+  exchange(count: number, request: () => contract.CallInit['request']): void {
+    const calls = Array.from({ length: count }, (_, at) => ({ callId: at + 1, request: request() }));
+    this.open(methods.exchange).write(frame(methods.exchange.request.encode({ calls })));
+  }
+
+  close(): void {
+    this.bare.close();
+    for (const connection of this.#connections) connection.destroy();
+  }
+}
+
+/** Each one is repeated for as long as the attack lasts. */
+export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> = {
+  async results(it) {
+    const operation = await it.operation();
+    await it.bare.call(methods.increment, { ...increment, operation }, callMs);
+  },
+  async requestIds(it) {
+    const tag = `id ${it.random.below(64)}`;
+    const items = Array.from({ length: 1_000 }, () => ({ tuple: tuple(tag), lease: { nanos: 1e6 } }));
+    const operation = { kind: { kind: 'requestId', value: randomBytes(16) } } as const;
+    await it.bare.call(methods.writeMany, { space, items, operation }, callMs);
+  },
+  async events(it) {
+    const tag = `event ${it.random.below(64)}`;
+    await it.bare.call(methods.write, { space, tuple: tuple(tag, large), lease: { nanos: 1e8 } }, callMs);
+    await it.bare.call(methods.take, { space, template: template(tag, any) }, callMs);
+  },
+  async sessions(it) {
+    const { sessionId } = await it.bare.call(openSession, { lease: hour });
+    const take = { space, template: template(any, 'none'), operation: inSession(sessionId, 1) };
+    await it.bare.call(methods.take, take, callMs);
+    if (it.random.below(2) === 0) await it.bare.call(closeSession, { sessionId });
+  },
+  unreadAnswers: (it) => it.exchange(100, () => ({ kind: 'read', value: counter })),
+  unreadEvents: (it) => {
+    const request = methods.notify.request.encode({ space, from: { kind: 'all', value: {} } });
+    for (let each = 0; each < 20; each += 1) it.open(methods.notify).end(frame(request));
+  },
+  waitingCalls: (it) =>
+    it.exchange(1_000, () => ({
+      kind: it.random.pick(['read', 'take'] as const),
+      value: { space, template: template(any, it.next(), 'none'), wait: hour },
+    })),
+  waitingStreams: (it) => {
+    const request = methods.read.request.encode({ space, template: template('none'), wait: hour });
+    for (let each = 0; each < 20; each += 1) it.open(methods.read).end(frame(request));
+  },
+  manyCalls: (it) => it.exchange(32_000, () => ({ kind: 'count', value: { space } })),
+  connections: (it) => {
+    for (let each = 0; each < 2; each += 1) {
+      it.connect();
+      it.open(methods.exchange, { padding: 'x'.repeat(10_000) });
+    }
+  },
+  halfMessages: (it) => it.open(methods.write).write(largest.subarray(0, -1)),
+  bombs: (it) =>
+    it.open(methods.exchange, { 'grpc-encoding': 'gzip' }).write(Buffer.concat(Array(16).fill(bomb))),
+};
+
+/** Writes the large tuple that several attacks ask for. */
+export async function prepare(bare: BareClient): Promise<void> {
+  await bare.call(methods.write, { space, tuple: tuple('counter', 0, large) });
+}
+
+function inSession(sessionId: number, sequence: number): contract.OperationIdInit {
+  return { kind: { kind: 'session', value: { sessionId, sequence, floor: 1 } } };
+}
+
+/** A message as gRPC sends it: whether it is compressed, its length and its bytes. */
+function frame(message: Uint8Array, isCompressed = 0): Buffer {
+  const prefix = Buffer.alloc(5, isCompressed);
+  prefix.writeUInt32BE(message.length, 1);
+  return Buffer.concat([prefix, message]);
+}
+
+function ignore(): void {}
