@@ -5,6 +5,7 @@
 import { randomBytes } from 'node:crypto';
 import { type Codec, encodeValue, malformed } from '@tuplet/proto';
 import {
+  AcceptLossRequest,
   CreateSpaceRequest,
   CreateSpaceResponse,
   DescribeAccessRequest,
@@ -388,6 +389,11 @@ export class Admin {
   async transferLeadership(group: number, node: number, options?: CallOptions): Promise<void> {
     const request = (): Uint8Array => TransferLeadershipRequest.encode({ group, node });
     await this.#change('transferLeadership', request, options);
+  }
+
+  /** Accepts that tuples were lost in damaged files. Until then, backups fail. */
+  async acceptLoss(options?: CallOptions): Promise<void> {
+    await this.#change('acceptLoss', () => AcceptLossRequest.encode({}), options);
   }
 
   /**

@@ -340,6 +340,7 @@ const ofAdmin = (admin: Admin): Calls<Admin> => ({
   describeCluster: (wrong) => admin.describeCluster(wrong),
   explainTake: (wrong) => admin.explainTake('a', ['a'], wrong),
   setNodeState: (wrong) => admin.setNodeState(1, 'gone', wrong),
+  acceptLoss: (wrong) => admin.acceptLoss(wrong),
   setLevel: (wrong) => admin.setLevel(1, wrong),
   transferLeadership: (wrong) => admin.transferLeadership(1, 1, wrong),
   readGroup: (wrong) => admin.readGroup(1, wrong).next(),

@@ -3601,6 +3601,50 @@ export const TransferLeadershipResponse: Codec<
   readTransferLeadershipResponse,
 );
 
+/** Request of AcceptLoss. */
+export interface AcceptLossRequest {}
+/** Input for encoding AcceptLossRequest. Missing fields get their defaults. */
+export interface AcceptLossRequestInit {}
+function writeAcceptLossRequest(_writer: Writer, _message: AcceptLossRequestInit): void {}
+function readAcceptLossRequest(reader: Reader): AcceptLossRequest {
+  while (reader.position < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+      default:
+        reader.unknown(tag);
+    }
+  }
+  return {};
+}
+/** Encodes and decodes `tuplet.v1.AcceptLossRequest`. */
+export const AcceptLossRequest: Codec<AcceptLossRequest, AcceptLossRequestInit> = codec(
+  'tuplet.v1.AcceptLossRequest',
+  writeAcceptLossRequest,
+  readAcceptLossRequest,
+);
+
+/** Answer of AcceptLoss. */
+export interface AcceptLossResponse {}
+/** Input for encoding AcceptLossResponse. Missing fields get their defaults. */
+export interface AcceptLossResponseInit {}
+function writeAcceptLossResponse(_writer: Writer, _message: AcceptLossResponseInit): void {}
+function readAcceptLossResponse(reader: Reader): AcceptLossResponse {
+  while (reader.position < reader.end) {
+    const tag = reader.tag();
+    switch (tag) {
+      default:
+        reader.unknown(tag);
+    }
+  }
+  return {};
+}
+/** Encodes and decodes `tuplet.v1.AcceptLossResponse`. */
+export const AcceptLossResponse: Codec<AcceptLossResponse, AcceptLossResponseInit> = codec(
+  'tuplet.v1.AcceptLossResponse',
+  writeAcceptLossResponse,
+  readAcceptLossResponse,
+);
+
 /** Request of ReadGroup. */
 export interface ReadGroupRequest {
   /** 0: the cluster map. 1 to 256: the partition. */
@@ -11917,6 +11961,16 @@ export const AdminService: {
       SetLevelResponseInit
     >;
     /**
+     * Accepts that tuples were lost in damaged files. Until then, the nodes raise the alarm DATA_LOST,
+     * and backups fail. Fails with NO_LEADER if a partition has no leader: then try again.
+     */
+    readonly acceptLoss: Method<
+      AcceptLossRequest,
+      AcceptLossRequestInit,
+      AcceptLossResponse,
+      AcceptLossResponseInit
+    >;
+    /**
      * Returns the roles and users of clients, without any secret. The answer has all earlier changes,
      * so the call needs a quorum.
      */
@@ -12048,6 +12102,13 @@ export const AdminService: {
       responseStream: false,
       request: SetLevelRequest,
       response: SetLevelResponse,
+    },
+    acceptLoss: {
+      path: '/tuplet.v1.AdminService/AcceptLoss',
+      requestStream: false,
+      responseStream: false,
+      request: AcceptLossRequest,
+      response: AcceptLossResponse,
     },
     describeAccess: {
       path: '/tuplet.v1.AdminService/DescribeAccess',

@@ -269,6 +269,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     ),
   }),
   lead: fc.record({ kind: fc.constant('lead') }),
+  'accept-loss': fc.record({ kind: fc.constant('accept-loss') }),
   'give-back': fc.record({ kind: fc.constant('give-back') }),
   settle: fc.record({
     kind: fc.constant('settle'),

@@ -113,9 +113,9 @@ export const alerts: readonly Alert[] = [
     for: '0m',
     summary: '{{ $labels.name }} has lost tuples or finished jobs in a damaged file.',
     meaning:
-      'No replica had an intact copy, so the node has removed them. All other data is still served. The alarm lasts for a day, or until the node restarts.',
+      'No replica had an intact copy, so the node has removed them. All other data is still served. For tuples, the alarm lasts until you accept the loss. For finished jobs, it lasts for a day, or until the node restarts.',
     check: 'Search the log of the node for `no replica has an intact copy`: it names each tuple.',
-    fix: '[Write the tuples again](repair.md#find-out-what-a-single-server-has-lost), and check the disk.',
+    fix: '[Write the tuples again](repair.md#find-out-what-a-single-server-has-lost), run `tuplet cluster accept-loss`, and check the disk.',
   }),
   alarm('DATA_DAMAGED', {
     name: 'TupletDataDamaged',

@@ -92,8 +92,15 @@ test('backups, exports and rescues contain the tuples in files [4.30] [4.31]', a
   const incomplete = ['backup', join(folder, 'incomplete'), '-s', url];
   const failed = await runCommand(incomplete);
   t.is(failed.code, 1);
-  t.regex(failed.said.join(), /tuple \d+ of space default is lost.*--accept-loss/);
+  t.regex(failed.said.join(), /partition 1 has lost 1 tuples.*--accept-loss/);
   t.is((await runCommand([...incomplete, '--accept-loss'])).code, 0);
+
+  // Backups fail until an operator accepts the loss, also after a restart.
+  await server.restart();
+  const later = ['backup', join(folder, 'later'), '-s', url];
+  t.is((await runCommand(later)).code, 1);
+  t.is((await runCommand(['cluster', 'accept-loss', '-s', url])).code, 0);
+  t.is((await runCommand(later)).code, 0);
 
   for (const [backup, expected] of [
     ['backup', mails],
@@ -104,5 +111,7 @@ test('backups, exports and rescues contain the tuples in files [4.30] [4.31]', a
     await using client = await connect(restored.url);
     const all = await client.space('default').readMany(['mail', f.int, f.any], { max: 1_000 });
     t.deepEqual(all, expected);
+    const again = ['backup', join(folder, `${backup}-again`), '-s', restored.url];
+    if (backup === 'incomplete') t.is((await runCommand(again)).code, 0, 'a restore has no loss');
   }
 });

@@ -12,7 +12,7 @@ import type {
   DropSpace,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command, RemoveDoneCommand } from '../../schema/gen/log.ts';
+import type { Command } from '../../schema/gen/log.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { type RowObserver, totalOf } from '../partition/tuples/tuple-store.ts';
@@ -100,8 +100,8 @@ export class Leader implements RowObserver {
     if (this.#admits(from, message)) this.#dispatch(from, message);
   }
 
-  /** Logs the removal of finished jobs, which the node has found in its files. */
-  removeDone(command: RemoveDoneCommand, settle: Settle): void {
+  /** Logs a command that belongs to no call of a router, such as the removal of finished jobs. */
+  logCommand(command: Command, settle: Settle): void {
     this.#context.propose(command, settle);
   }
 

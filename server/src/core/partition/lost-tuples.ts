@@ -22,6 +22,7 @@ export function removeLost(state: PartitionState, ids: readonly TupleId[]): void
       forgetTake(state, row);
       claimReceived(state, row);
     }
+    state.lostTuples += 1;
     const bytes = placeholderOf(tuples.outline(row));
     tuples.replace(row, { revision: rows.revision(row), bytes, leaseEndMs: stampMs });
     // Its worker has the contents, and can still complete the job. If it does not, the tuple expires.

@@ -120,6 +120,8 @@ export class PartitionState {
    * from that of the other replicas, so it must not be used. Not part of snapshots.
    */
   isTainted = false;
+  /** Number of lost tuples that no operator has accepted yet (semantics 4.31). */
+  lostTuples = 0;
   /** The last assigned ids. */
   tupleCounter = 0;
   sessionCounter = 0;
@@ -404,6 +406,9 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return { kind: 'done' };
     case 'remove-done':
       return { kind: state.finished.remove(command) ? 'done' : 'miss' };
+    case 'accept-loss':
+      state.lostTuples = 0;
+      return { kind: 'done' };
     case 'lead':
       state.requests.ledSinceMs = state.stampMs;
       removeLost(state, command.lost?.tuples ?? []);

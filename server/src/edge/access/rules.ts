@@ -78,6 +78,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   setNodeState: 'admin',
   transferLeadership: 'admin',
   setLevel: 'admin',
+  acceptLoss: 'admin',
   describeAccess: 'admin',
   setAccess: 'admin',
   readGroup: 'admin',

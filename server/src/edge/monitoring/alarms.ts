@@ -62,6 +62,8 @@ export interface NodeCondition {
   readonly contradicted: readonly GroupId[];
   /** Partitions that wait for a snapshot, because an entry has needed a damaged tuple. */
   readonly tainted: readonly GroupId[];
+  /** Partitions that have lost tuples, until an operator accepts that. */
+  readonly withLostTuples: readonly GroupId[];
   /** Why this node, or one that it rejects, cannot work with the version of the others. */
   readonly mismatches: readonly string[];
   readonly isDiskHung: boolean;
@@ -87,10 +89,8 @@ export interface NodeCondition {
 }
 
 interface AlarmRow {
-  /** Replaces `alarmQuietMs`. */
-  readonly quietMs?: number;
-  /** Returns what is wrong, or undefined if the alarm is off. Undefined: only `raise` starts it. */
-  readonly look?: (node: NodeCondition) => string | undefined;
+  /** Returns what is wrong, or undefined if the alarm is off. */
+  readonly look: (node: NodeCondition) => string | undefined;
   /** What the operator can do. */
   readonly fix: string;
   /**
@@ -123,9 +123,11 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     fix: 'keep the data folder of this node, and start it with an empty one and another --name',
   },
   DATA_LOST: {
-    // Nothing can end its cause, but an operator must see it.
-    quietMs: 24 * 3_600_000,
-    fix: 'write the tuples that the log names again, and check the disk, for instance with dmesg',
+    look: ({ withLostTuples }) =>
+      withLostTuples.length === 0
+        ? undefined
+        : `tuples of ${groupsText(withLostTuples)} are lost, because no replica had an intact copy`,
+    fix: 'check the disk; write the tuples that the log names again, and run tuplet cluster accept-loss',
   },
   DATA_DAMAGED: {
     look: ({ tainted }) =>
@@ -253,23 +255,23 @@ export class Alarms {
   look(node: NodeCondition, nowMs: number): void {
     const had = new Set(alarmKinds.filter((kind) => this.has(kind)));
     for (const kind of alarmKinds) {
-      const { look, stopsService, quietMs = alarmQuietMs } = rows[kind];
-      const message = look?.(node);
+      const { look, stopsService } = rows[kind];
+      const message = look(node);
       const before = this.#active.get(kind);
       if (message !== undefined) {
         const stops = stopsService?.(node) === true;
         this.#active.set(kind, { message, stopsService: stops, seenMs: nowMs });
-      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= quietMs)
+      } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= alarmQuietMs)
         this.#active.delete(kind);
     }
     for (const kind of alarmKinds)
       if (had.has(kind) !== this.has(kind)) this.#onChange(kind, this.#alarm(kind));
   }
 
-  /** Starts an alarm whose cause is an event, or lets it last longer. */
-  raise(kind: AlarmKind, message: string, nowMs: number): void {
+  /** Starts an alarm whose cause is an event, or lets it last longer. The cause counts until `seenMs`. */
+  raise(kind: AlarmKind, message: string, seenMs: number): void {
     const had = this.has(kind);
-    this.#active.set(kind, { message, stopsService: false, seenMs: nowMs });
+    this.#active.set(kind, { message, stopsService: false, seenMs });
     if (!had) this.#onChange(kind, this.#alarm(kind));
   }
 

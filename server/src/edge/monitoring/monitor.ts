@@ -43,6 +43,11 @@ const readyLookMs = 500;
  * soon.
  */
 const memoryAlarmLooks = 10;
+/**
+ * How long lost finished jobs raise an alarm, in ms. An operator cannot write them again, and searches
+ * and backups report the gap as long as it exists.
+ */
+const lostHistoryAlarmMs = 24 * 3_600_000;
 
 interface MonitorOptions {
   readonly clock: Clock;
@@ -159,7 +164,8 @@ export class Monitor {
     const nowMs = this.#options.clock.monotonicMs();
     if (event.kind === 'contradiction') this.#contradicted.add(event.group);
     if (event.kind === 'damage') this.#options.alarms.raise('DATA_DAMAGED', event.message, nowMs);
-    if (event.kind === 'loss') this.#options.alarms.raise('DATA_LOST', event.message, nowMs);
+    if (event.kind === 'loss' && event.of === 'history')
+      this.#options.alarms.raise('DATA_LOST', event.message, nowMs + lostHistoryAlarmMs);
     if (event.kind === 'unreadable')
       this.mismatched(`a newer version has written entries that this one cannot read`);
     if (event.kind === 'slow-sync') this.#slow.delayed('a sync of the log', event.tookMs);
@@ -325,15 +331,17 @@ export class Monitor {
     const { share } = this.#options.memory.usage();
     this.#memoryShares = [...this.#memoryShares, share].slice(-memoryAlarmLooks);
     const isKnown = this.#memoryShares.length === memoryAlarmLooks;
+    const states = host.partitions().map(({ space }) => space);
     return {
       leaderless: watch.leaderless,
       clockStepMs: watch.clockStepMs,
       clockMismatch: clocks.mismatch,
       oldCopies: oldCopies(),
       contradicted,
-      tainted: host
-        .partitions()
-        .flatMap(({ partition, space }) => (space.isTainted ? [partition] : [])),
+      tainted: states.filter(({ isTainted }) => isTainted).map(({ partition }) => partition),
+      withLostTuples: states
+        .filter(({ lostTuples }) => lostTuples > 0)
+        .map(({ partition }) => partition),
       mismatches,
       isDiskHung: host.isDiskHung,
       full: host.full,

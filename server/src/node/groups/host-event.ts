@@ -31,6 +31,7 @@ export type HostEvent =
   | {
       /** Tuples or finished jobs are lost, because no replica has an intact copy. */
       readonly kind: 'loss';
+      readonly of: 'tuple' | 'history';
       readonly message: string;
     }
   | {

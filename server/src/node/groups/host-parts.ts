@@ -173,7 +173,7 @@ export class HostParts {
       },
       lost: (tuple, space) => {
         const message = `tuple ${tuple} of space ${map.spaceById(space)?.name ?? space} is lost`;
-        this.#options.onEvent?.({ kind: 'loss', message });
+        this.#options.onEvent?.({ kind: 'loss', of: 'tuple', message });
       },
       sessionEnded: (partition, session, client) =>
         this.#options.onEvent?.({ kind: 'session-ended', partition, session, client }),

@@ -25,7 +25,7 @@ import type {
   FromLeader,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command, LeadCommand, RemoveDoneCommand } from '../../schema/gen/log.ts';
+import type { Command, LeadCommand } from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import type { FullNode } from './full-node.ts';
 import {
@@ -240,11 +240,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (leader?.hasSlices === true) this.touched = true;
   }
 
-  /** Calls `done` with whether the jobs were removed, unless the leadership ends before that is known. */
-  removeDone(command: RemoveDoneCommand, nowMs: number, done: (isDone: boolean) => void): void {
+  /** Calls `done` with whether the command had its effect, unless the leadership ends before that is known. */
+  logCommand(command: Command, nowMs: number, done: (isDone: boolean) => void): void {
     const leader = this.#leaderAt(nowMs);
     if (leader === undefined) done(false);
-    else leader.removeDone(command, ({ kind }) => done(kind === 'done'));
+    else leader.logCommand(command, ({ kind }) => done(kind === 'done'));
   }
 
   /** In how many ms the leader needs a tick, or Infinity. */

@@ -16,7 +16,7 @@ import type {
   SpaceUse,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { RemoveDoneCommand } from '../../schema/gen/log.ts';
+import type { Command } from '../../schema/gen/log.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
 import { HostParts } from './host-parts.ts';
@@ -386,16 +386,12 @@ export class PartitionHost {
     return space && keys.map((key) => copyOf(space, this.#parts.storage.files, key));
   }
 
-  /** See `PartitionGroup.removeDone`. */
-  removeDone(
-    partition: PartitionId,
-    command: RemoveDoneCommand,
-    done: (isDone: boolean) => void,
-  ): void {
+  /** See `PartitionGroup.logCommand`. */
+  logCommand(partition: PartitionId, command: Command, done: (isDone: boolean) => void): void {
     const { life, groups, loop } = this.#parts;
     const group = life.isServing ? groups.partition(partition) : undefined;
     if (group === undefined) done(false);
-    else group.removeDone(command, loop.nowMs, done);
+    else group.logCommand(command, loop.nowMs, done);
     loop.wake(group);
   }
 

@@ -30,7 +30,7 @@ const removeMs = 2_000;
 
 export type ScanHost = Pick<
   PartitionHost,
-  'hasReplica' | 'spaceOf' | 'readIndex' | 'onApplied' | 'loadRecords' | 'removeDone'
+  'hasReplica' | 'spaceOf' | 'readIndex' | 'onApplied' | 'loadRecords' | 'logCommand'
 >;
 
 type Answer = (found: FinishedFound | undefined) => void;
@@ -204,7 +204,7 @@ class Scan {
     const read = { space: query.space, first, closedAt, size };
     const isDone = await new Promise<boolean>((resolve) => {
       const cancel = this.#clock.after(removeMs, () => resolve(false));
-      this.#host.removeDone(partition, { kind: 'remove-done', ...read, jobs: kept }, (isSo) => {
+      this.#host.logCommand(partition, { kind: 'remove-done', ...read, jobs: kept }, (isSo) => {
         cancel();
         resolve(isSo);
       });

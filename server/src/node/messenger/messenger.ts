@@ -23,6 +23,7 @@ import {
 } from '../../schema/gen/coordination.ts';
 import { writeMapCommand } from '../../schema/gen/map.ts';
 import { levelProblem } from '../../schema/levels.ts';
+import { type Failure, invalid } from '../client-calls/failure.ts';
 import type { Partitions } from '../client-calls/router.ts';
 import { BatchWriter, readBatch } from '../connections/batch.ts';
 import { coordinationBatch } from '../connections/coordination-batch.ts';
@@ -259,6 +260,18 @@ export class Messenger implements Peers {
   handOver({ group, from, to }: LeaderMove): void {
     const question = { kind: 'transfer-leadership', group, to } as const;
     this.#open.questions.ask(from, question, () => undefined);
+  }
+
+  /** Resets a partition's count of lost tuples, through its leader. Resolves with why that has failed. */
+  async acceptLoss(partition: PartitionId): Promise<Failure | undefined> {
+    const { host, questions } = this.#open;
+    const question = { kind: 'accept-loss', partition } as const;
+    const problem = levelProblem(writeQuestion, question, host.map.cluster.level);
+    if (problem !== undefined) return invalid('NEEDS_UPGRADE', '', problem);
+    const leader = this.directory.leaderOf(partition)?.node ?? this.#options.self;
+    const answer = await new Promise((resolve) => questions.ask(leader, question, resolve));
+    if (answer !== undefined) return undefined;
+    return invalid('NO_LEADER', '', `partition ${partition} has no leader: try again`);
   }
 
   /** Takes a snapshot of all partitions at one instant. */

@@ -75,6 +75,10 @@ export function answersOf(options: AnswersOptions): AnswerTable {
       const copies = host.copiesOf(partition, keys);
       answer(copies && { kind: 'read-copies', copies });
     },
+    'accept-loss': ({ partition }, answer) =>
+      host.logCommand(partition, { kind: 'accept-loss' }, (isDone) =>
+        answer(isDone ? { kind: 'accept-loss' } : undefined),
+      ),
     'read-index': ({ group }, answer) =>
       // If this node cannot confirm that it leads, the answer waits until it can, or until it is
       // deposed.

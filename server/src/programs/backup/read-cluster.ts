@@ -134,10 +134,6 @@ async function readGroups(
     groups.push(read);
     await reader.end?.(read, partitions);
   }
-  // Nodes remove tuples without an intact copy, also those that this command has found damaged.
-  const { nodes } = await client.admin.describeCluster();
-  const loss = nodes.flatMap(({ alarms }) => alarms).find(({ kind }) => kind === 'DATA_LOST');
-  if (loss !== undefined) reader.onLoss?.(`${loss.message} (alarm DATA_LOST)`);
   const { read, map } = await readMap(client, reader);
   await reader.end?.(read, partitions);
   return { map, groups: [read, ...groups] };
@@ -214,13 +210,14 @@ export async function readPartition(
 ): Promise<GroupRead> {
   let head: { readonly index: number; readonly stampMs: number } | undefined;
   let tuples = 0;
-  let lostJobs = 0;
+  const lost = { tuples: 0, jobs: 0 };
   const bySpace = new Map<SpaceId, number>();
   const received = new Map<number, number>();
   const sent: SnapshotParcel[] = [];
   const parser = new TupleReader({
-    begun: ({ appliedIndex, stampMs, outbox }) => {
+    begun: ({ appliedIndex, stampMs, outbox, lostTuples }) => {
       head = { index: appliedIndex, stampMs };
+      lost.tuples = lostTuples;
       for (const { partition, number } of outbox.numbers().received)
         received.set(partition, number);
     },
@@ -237,14 +234,18 @@ export async function readPartition(
     parcel: (parcel) => sent.push(parcel),
     history: ({ item }, record = lostRecord) => {
       const isLost = item.kind === 'block' && !item.jobs && record.length === lostRecord.length;
-      if (isLost) lostJobs += item.count;
+      if (isLost) lost.jobs += item.count;
     },
   });
   const { bytes, sha256 } = await readBytes(group, chunks, reader, (chunk) => parser.add(chunk));
   parser.finish();
-  if (lostJobs > 0)
+  if (lost.tuples > 0)
     reader.onLoss?.(
-      `the history of partition ${group} lacks ${lostJobs} finished jobs, because their file is damaged`,
+      `partition ${group} has lost ${lost.tuples} tuples in damaged files (the log names them; when you have written them again, run \`tuplet cluster accept-loss\`)`,
+    );
+  if (lost.jobs > 0)
+    reader.onLoss?.(
+      `the history of partition ${group} lacks ${lost.jobs} finished jobs, because their file is damaged`,
     );
   const start = present(head, 'a snapshot must begin with a header');
   return { group, bytes, sha256, tuples, bySpace, outbox: sent, received, ...start };

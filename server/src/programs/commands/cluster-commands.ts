@@ -71,6 +71,7 @@ export function addClusterCommands(program: Command): void {
     done: 'is removed; if its process still runs, it exits',
   });
   addTransfer(cluster);
+  addAcceptLoss(cluster);
   addUpgrade(cluster);
   addDowngrade(cluster);
 }
@@ -188,6 +189,21 @@ function addTransfer(cluster: Command): void {
           ) ?? nodes[0];
         await client.admin.transferLeadership(partition, node);
         show({ partition, leader: node }, `${name} leads ${groupsText([partition])}`);
+      }),
+    );
+}
+
+function addAcceptLoss(cluster: Command): void {
+  clientCommand(
+    cluster,
+    'accept-loss',
+    'accept that tuples were lost in damaged files, so that backups succeed again',
+  )
+    .addHelpText('after', examples('cluster accept-loss'))
+    .action(
+      withClient(async ({ client, show }) => {
+        await client.admin.acceptLoss();
+        show({ accepted: true }, 'accepted the loss; the alarm DATA_LOST ends within a minute');
       }),
     );
 }

@@ -3100,7 +3100,8 @@ export type Question =
   | KeepSnapshot
   | FindFinished
   | ReadGroupPart
-  | ReadCopies;
+  | ReadCopies
+  | AcceptLoss;
 
 export function writeQuestion(writer: Writer, message: Question): void {
   let mark: number;
@@ -3150,6 +3151,11 @@ export function writeQuestion(writer: Writer, message: Question): void {
       mark = openField(writer, 20);
       writeReadCopies(writer, message);
       break;
+    case 'accept-loss':
+      needLevel(writer, 17, 'accept-loss');
+      mark = openField(writer, 21);
+      writeAcceptLoss(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -3187,6 +3193,9 @@ function readQuestionField(reader: Reader, tag: number): Question {
       break;
     case 162:
       message = readReadCopies(reader);
+      break;
+    case 170:
+      message = readAcceptLoss(reader);
       break;
     default:
       throw unknownField();
@@ -3240,7 +3249,8 @@ export type QuestionAnswer =
   | SnapshotKept
   | FinishedFound
   | GroupPartRead
-  | CopiesRead;
+  | CopiesRead
+  | LossAccepted;
 
 export function writeQuestionAnswer(writer: Writer, message: QuestionAnswer): void {
   let mark: number;
@@ -3290,6 +3300,11 @@ export function writeQuestionAnswer(writer: Writer, message: QuestionAnswer): vo
       mark = openField(writer, 20);
       writeCopiesRead(writer, message);
       break;
+    case 'accept-loss':
+      needLevel(writer, 17, 'accept-loss');
+      mark = openField(writer, 21);
+      writeLossAccepted(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -3327,6 +3342,9 @@ function readQuestionAnswerField(reader: Reader, tag: number): QuestionAnswer {
       break;
     case 162:
       message = readCopiesRead(reader);
+      break;
+    case 170:
+      message = readLossAccepted(reader);
       break;
     default:
       throw unknownField();
@@ -3480,6 +3498,46 @@ export function writeSnapshotKept(_writer: Writer, _message: SnapshotKept): void
 
 export function readSnapshotKept(_reader: Reader): SnapshotKept {
   return { kind: 'keep-snapshot' };
+}
+
+/** Asks the leader of a partition to log an AcceptLossCommand. */
+export interface AcceptLoss {
+  readonly kind: 'accept-loss';
+  /** The partition. */
+  readonly partition: PartitionId;
+}
+
+export function writeAcceptLoss(writer: Writer, message: AcceptLoss): void {
+  writeNumber(writer, 1, message.partition);
+}
+
+export function readAcceptLoss(reader: Reader): AcceptLoss {
+  let partition = 0;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 8:
+        partition = reader.uint32();
+        break;
+      default:
+        throw unknownField();
+    }
+  }
+  return {
+    kind: 'accept-loss',
+    partition: bounded(partition, 1, groupMax, 'AcceptLoss.partition') as PartitionId,
+  };
+}
+
+/** The partition has applied the command. */
+export interface LossAccepted {
+  readonly kind: 'accept-loss';
+}
+
+export function writeLossAccepted(_writer: Writer, _message: LossAccepted): void {}
+
+export function readLossAccepted(_reader: Reader): LossAccepted {
+  return { kind: 'accept-loss' };
 }
 
 /** Asks a replica for its copies of tuples and finished jobs, to repair the files of another one. */

@@ -78,7 +78,8 @@ export type Command =
   | ReaderCommand
   | KeepDoneCommand
   | SetClockCommand
-  | RemoveDoneCommand;
+  | RemoveDoneCommand
+  | AcceptLossCommand;
 
 export function writeCommand(writer: Writer, message: Command): void {
   let mark: number;
@@ -184,6 +185,11 @@ export function writeCommand(writer: Writer, message: Command): void {
       mark = openField(writer, 26);
       writeRemoveDoneCommand(writer, message);
       break;
+    case 'accept-loss':
+      needLevel(writer, 17, 'accept-loss');
+      mark = openField(writer, 27);
+      writeAcceptLossCommand(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -263,6 +269,9 @@ function readCommandField(reader: Reader, tag: number): Command {
       break;
     case 210:
       message = readRemoveDoneCommand(reader);
+      break;
+    case 218:
+      message = readAcceptLossCommand(reader);
       break;
     default:
       throw unknownField();
@@ -2231,6 +2240,17 @@ export function readLostTuples(reader: Reader): LostTuples {
     }
   }
   return { tuples: distinct(tuples, 'LostTuples.tuples') };
+}
+
+/** An operator has accepted the loss of all tuples that were lost so far (semantics 4.31). */
+export interface AcceptLossCommand {
+  readonly kind: 'accept-loss';
+}
+
+export function writeAcceptLossCommand(_writer: Writer, _message: AcceptLossCommand): void {}
+
+export function readAcceptLossCommand(_reader: Reader): AcceptLossCommand {
+  return { kind: 'accept-loss' };
 }
 
 /** Sets the partition's clock (semantics 4.33). The stamp of this entry is still by the old clock. */

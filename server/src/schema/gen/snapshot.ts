@@ -105,6 +105,8 @@ export interface SnapshotHeader {
   readonly entryLevel?: number | undefined;
   /** The stamp with which the present leader began. The results of requests are kept for some time after it. */
   readonly ledSinceMs?: StampMs | undefined;
+  /** Number of lost tuples that no operator has accepted yet. Absent: none. */
+  readonly lostTuples?: number | undefined;
 }
 
 export function writeSnapshotHeader(writer: Writer, message: SnapshotHeader): void {
@@ -161,6 +163,10 @@ export function writeSnapshotHeader(writer: Writer, message: SnapshotHeader): vo
     needLevel(writer, 14, 'SnapshotHeader.led_since_ms');
     if (message.ledSinceMs !== undefined) writePresentNumber(writer, 16, message.ledSinceMs);
   }
+  if (message.lostTuples !== undefined) {
+    needLevel(writer, 17, 'SnapshotHeader.lost_tuples');
+    if (message.lostTuples !== undefined) writePresentNumber(writer, 17, message.lostTuples);
+  }
 }
 
 export function readSnapshotHeader(reader: Reader): SnapshotHeader {
@@ -180,6 +186,7 @@ export function readSnapshotHeader(reader: Reader): SnapshotHeader {
   const recentTakes: RecentTakes[] = [];
   let entryLevel: number | undefined;
   let ledSinceMs: StampMs | undefined;
+  let lostTuples: number | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag, tag === 90 || tag === 98 || tag === 106 || tag === 114);
     switch (tag) {
@@ -249,6 +256,9 @@ export function readSnapshotHeader(reader: Reader): SnapshotHeader {
       case 128:
         ledSinceMs = reader.uint64() as StampMs;
         break;
+      case 136:
+        lostTuples = reader.uint64();
+        break;
       default:
         throw unknownField();
     }
@@ -270,6 +280,7 @@ export function readSnapshotHeader(reader: Reader): SnapshotHeader {
     recentTakes,
     entryLevel,
     ledSinceMs,
+    lostTuples,
   };
 }
 

@@ -97,6 +97,8 @@ export class RestoredSpace {
     // The map in the backup may be older than this snapshot, and still contain spaces that the
     // snapshot marks as dropped.
     state.dropped.load([]);
+    // The backup exists only because an operator has accepted the loss.
+    state.lostTuples = 0;
     const { lastPlace } = state.history;
     state.history.loadPlaces(lastPlace, lastPlace);
     // The old cluster may have assigned more ids after the snapshot, and clients may know them.

@@ -127,6 +127,7 @@ export function writeHeader(
     ...state.takeLimits.saved(),
     ...(state.level < level && { entryLevel: state.level }),
     ledSinceMs: state.requests.ledSinceMs || undefined,
+    lostTuples: state.lostTuples || undefined,
   });
 }
 

@@ -244,6 +244,7 @@ export function readHeader(
   state.tupleCounter = header.tupleCounter;
   state.sessionCounter = header.sessionCounter;
   state.requests.ledSinceMs = header.ledSinceMs ?? 0;
+  state.lostTuples = header.lostTuples ?? 0;
   state.history.loadPlaces(header.cut, header.last);
   state.outbox.loadNumbers(header.sent, header.received);
   if (!state.takeLimits.load(header.takeLimits ?? [], header.recentTakes ?? []))

@@ -316,7 +316,8 @@ export class SpaceModel {
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':
       case 'remove-done':
-      // The model never sets the clock.
+      // The model never loses tuples, or sets the clock.
+      case 'accept-loss':
       case 'set-clock':
         return { kind: 'done' };
       case 'give-back':

@@ -15,6 +15,7 @@ import {
   numberProblem,
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
+import { partitionIds } from '../../../core/cluster/partition-ids.ts';
 import { stopLevel } from '../../../core/partition/jobs.ts';
 import { type Failure, invalid } from '../../../node/client-calls/failure.ts';
 import type { Messenger } from '../../../node/messenger/messenger.ts';
@@ -53,7 +54,10 @@ const transferLookMs = 50;
 export interface ClusterPorts {
   readonly clock: Clock;
   readonly map: ClusterMap;
-  readonly messenger: Pick<Messenger, 'change' | 'directory' | 'handOver' | 'reachable'>;
+  readonly messenger: Pick<
+    Messenger,
+    'acceptLoss' | 'change' | 'directory' | 'handOver' | 'reachable'
+  >;
   /** Whether this node accepts connections from other nodes. */
   readonly hearsOthers: boolean;
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
@@ -63,7 +67,7 @@ export interface ClusterPorts {
 }
 
 export const clusterMethods: AdminMethods<
-  'describeCluster' | 'setNodeState' | 'transferLeadership' | 'setLevel'
+  'describeCluster' | 'setNodeState' | 'transferLeadership' | 'setLevel' | 'acceptLoss'
 > = {
   describeCluster: async ({ sessions, ...details }, { cluster }, { caller }) => {
     if (sessions.length > manyMax) {
@@ -106,6 +110,14 @@ export const clusterMethods: AdminMethods<
       await new Promise(spaces.lookAtMap);
     }
     return { level };
+  },
+  acceptLoss: async (_, { cluster: { map, messenger } }, { changed }) => {
+    for (const partition of partitionIds(map.partitions)) {
+      const failure = await messenger.acceptLoss(partition);
+      if (failure !== undefined) throw new RefusedError(failure);
+    }
+    changed('accepted the loss of tuples');
+    return {};
   },
 };
 

@@ -9,6 +9,7 @@ const healthy: NodeCondition = {
   oldCopies: [],
   contradicted: [],
   tainted: [],
+  withLostTuples: [],
   mismatches: [],
   isDiskHung: false,
   full: undefined,
@@ -28,10 +29,11 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
   return { certificates: [{ message, hasExpired, stopsClients }] };
 }
 
-const causes: Readonly<Record<Exclude<AlarmKind, 'DATA_LOST'>, Partial<NodeCondition>>> = {
+const causes: Readonly<Record<AlarmKind, Partial<NodeCondition>>> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
+  DATA_LOST: { withLostTuples: [1 as GroupId] },
   DATA_DAMAGED: { tainted: [1 as GroupId] },
   VERSION_MISMATCH: { mismatches: ['node-2 supports level 12'] },
   DISK_HUNG: { isDiskHung: true },
@@ -67,10 +69,10 @@ test('each condition raises its own alarm once, until it is over', (t) => {
   }
 });
 
-test('damage raises an alarm for a minute, and a loss for a day', (t) => {
+test('an event raises an alarm until a minute after the time that it names', (t) => {
   const alarms = new Alarms(() => undefined);
   alarms.raise('DATA_DAMAGED', 'a file is damaged', 0);
-  alarms.raise('DATA_LOST', 'tuple 17 of space shop is lost', 0);
+  alarms.raise('DATA_LOST', 'a history has lost jobs', 23 * 3_600_000);
   const kindsAt = (nowMs: number): readonly string[] => {
     alarms.look(healthy, nowMs);
     return alarms.all().map(({ kind }) => kind);

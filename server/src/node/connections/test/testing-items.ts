@@ -745,6 +745,7 @@ export const questions: Makers<Question> = {
     applied: maybe(prng, (its) => wide<LogIndex>(its)),
   }),
   'begin-snapshot': (prng) => ({ kind: 'begin-snapshot', snapshot: wide(prng) }),
+  'accept-loss': () => ({ kind: 'accept-loss', partition: 3 as PartitionId }),
   'keep-snapshot': (prng) => ({
     kind: 'keep-snapshot',
     snapshot: wide(prng),
@@ -784,6 +785,7 @@ export const questionAnswers: Makers<QuestionAnswer> = {
     ...{ applied: wide<LogIndex>(prng), damage: maybe(prng, (its) => `${shortWord(its)}!`) },
   }),
   'begin-snapshot': (prng) => ({ kind: 'begin-snapshot', partitions: some(prng, partition) }),
+  'accept-loss': () => ({ kind: 'accept-loss' }),
   'keep-snapshot': () => ({ kind: 'keep-snapshot' }),
   'read-group-part': (prng) => ({
     kind: 'read-group-part',

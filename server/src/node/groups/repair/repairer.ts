@@ -191,7 +191,11 @@ export class Repairer {
     const what = `partition ${group.partition}`;
     const copied = `copied ${restored} tuples or blocks of finished jobs from other replicas`;
     if (lostJobs > 0)
-      onEvent?.({ kind: 'loss', message: `${what} has lost ${lostJobs} jobs of its histories` });
+      onEvent?.({
+        kind: 'loss',
+        of: 'history',
+        message: `${what} has lost ${lostJobs} jobs of its histories`,
+      });
     if (damage === undefined) return;
     const upgrade = group.space.level < repairLevel ? ', and for `tuplet cluster upgrade`' : '';
     const rest = isOpen ? `; waiting for a replica that has the rest${upgrade}` : '';

@@ -103,7 +103,7 @@ test('a job that was removed from a history leaves its file, and the others stay
   const block = present(files.read(place.jobs as Uint8Array), 'it is intact');
   const { kept: jobs } = withoutMatches(block, isMatch);
   const command = { kind: 'remove-done', space, first, closedAt, size, jobs } as const;
-  const remove = () => world.time.until(new Promise((done) => host.removeDone(p1, command, done)));
+  const remove = () => world.time.until(new Promise((done) => host.logCommand(p1, command, done)));
   t.deepEqual([await remove(), await remove()], [true, false], 'the second has an old block');
   await world.time.run(boundMs);
   t.deepEqual(filesWith(world.disk, 'job 0'), []);

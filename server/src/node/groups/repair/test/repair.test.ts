@@ -252,6 +252,25 @@ test('a tuple that is damaged on all replicas is lost, but not while one of them
   await checkWhole(t, cluster, numbers(1, 60));
 });
 
+test('all replicas count a lost tuple, also in their snapshots, until the loss is accepted [4.31]', async (t) => {
+  const { cluster } = await three();
+  const counts = (): number[] =>
+    cluster.nodes.map((node) => cluster.host(node).spaceOf(p1).lostTuples);
+  for (const { disk } of cluster.nodes) damageJob(disk, 0);
+  await cluster.run(tourMs);
+  // So many writes that snapshots replace the entry of the loss.
+  await write(cluster, cluster.router(await cluster.leaderOf(p1)), 200);
+  await cluster.run(5_000);
+  for (const node of cluster.nodes) node.crash(true);
+  await cluster.boot(...cluster.nodes);
+  const leader = await cluster.leaderOf(p1);
+  await cluster.agree(p1);
+  t.deepEqual(counts(), [1, 1, 1]);
+  cluster.host(leader).logCommand(p1, { kind: 'accept-loss' }, () => undefined);
+  await cluster.run(5_000);
+  t.deepEqual(counts(), [0, 0, 0]);
+});
+
 test('a node that starts without its files gets its tuples and its history back [4.31, 13.7]', async (t) => {
   const { cluster, followers, ids } = await three();
   for (const node of cluster.nodes) keepHistory(cluster.host(node));
