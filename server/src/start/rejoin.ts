@@ -16,6 +16,10 @@ import { askAll, type JoinOptions } from './join.ts';
 /** Below this level, other nodes would admit the node without checking that they have its data. */
 const rejoinLevel = 17;
 
+/** No node can tell whether the others are only down, so the operator must. */
+const withoutQuorum =
+  'if most nodes are damaged, this waits forever: then stop all nodes, save each folder with `tuplet backup --from-folder`, and start a new cluster from the newest backup with --restore (docs/guides/repair.md)';
+
 /** What is damaged, if a start has failed because data is lost. Otherwise undefined. */
 export function damageIn(error: unknown): string | undefined {
   if (error instanceof LogDamaged) return error.summary;
@@ -38,7 +42,9 @@ export async function rejoin(options: JoinOptions, damage: string): Promise<bool
     const others = old.nodes.filter(({ node }) => node !== old.node).map(({ address }) => address);
     const seeds = [...new Set([...options.seeds, ...others])];
     if (seeds.length === 0) return false;
-    onWaiting(`${damage}; asking the other nodes to replace the data of this node`);
+    onWaiting(
+      `${damage}; asking the other nodes to replace the data of this node; ${withoutQuorum}`,
+    );
     // Each start derives the same key, so the old identity can stay until the cluster has answered.
     const key = BigInt.asUintN(128, BigInt(`0x${oldKey}`) + 1n)
       .toString(16)

@@ -86,7 +86,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.name }} has lost tuples or finished jobs in a damaged file."
-          description: "No replica had an intact copy, so the node has removed them. All other data is still served. The alarm lasts for a day, or until the node restarts."
+          description: "No replica had an intact copy, so the node has removed them. All other data is still served. For tuples, the alarm lasts until you accept the loss. For finished jobs, it lasts for a day, or until the node restarts."
           runbook: docs/guides/alerts.md#tupletdatalost
       - alert: TupletDataDamaged
         expr: |-
