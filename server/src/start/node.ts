@@ -12,7 +12,6 @@ import {
   limits,
   logSegmentBytes,
   raftTickMs,
-  type SpaceLimits,
 } from '../base/limits.ts';
 import { mapGroup } from '../core/cluster/placements.ts';
 import type { Diagnostics } from '../edge/api/admin/admin-streams.ts';
@@ -27,6 +26,7 @@ import {
   socketFolderOf,
   type WithoutTls,
 } from '../node/connections/peer-credentials.ts';
+import type { HostOptions } from '../node/groups/host-options.ts';
 import { PartitionHost } from '../node/groups/partition-host.ts';
 import type { Restore } from '../node/groups/recovery/restoring.ts';
 import {
@@ -456,6 +456,7 @@ async function openHost(
   const { clock, random, disk, logger, log, memory, monitor, membership } = parts;
   return await PartitionHost.open({
     isMemoryFull: () => memory.isFull,
+    memoryText: () => memory.text,
     ...memoryBudgets(options, 1 + (options.cluster?.siblings?.length ?? 0)),
     disk,
     clock,
@@ -466,7 +467,7 @@ async function openHost(
     partitionsDefault: options.partitionsDefault,
     scrubPauseMs: options.scrubPauseMs,
     ...(options.restore === undefined ? {} : { restore: options.restore }),
-    spaceLimits: historyLimits(options),
+    ...historyLimits(options),
     eraseMs: options.eraseMs,
     onFatal: options.onFatal ?? ((error) => endProcess(logger, error)),
     onWarning: (message) => log.warning(message),
@@ -669,12 +670,17 @@ function advertise(
 }
 
 /** The limits of events for `notify`. */
-function historyLimits(options: NodeOptions): Partial<SpaceLimits> {
-  const { memoryBytesMax = memoryBytesDefault(), historyMs } = options;
-  // Takes add events. So those of 16 partitions must not keep a small node full: they get an eighth.
-  const fittingBytes = Math.floor(memoryBytesMax / 8 / 16);
-  const { historyBytesMax = Math.min(limits.historyBytesMax, fittingBytes) } = options;
-  return { historyBytesMax, ...(historyMs === undefined ? {} : { historyMs }) };
+function historyLimits(
+  options: NodeOptions,
+): Pick<HostOptions, 'spaceLimits' | 'allEventsBytesMax'> {
+  const { memoryBytesMax = memoryBytesDefault(), historyBytesMax, historyMs } = options;
+  const age = historyMs === undefined ? {} : { historyMs };
+  if (historyBytesMax !== undefined) return { spaceLimits: { ...age, historyBytesMax } };
+  // Takes add events. So they must not keep a node full: they get an eighth.
+  const allEventsBytesMax = memoryBytesMax / 8;
+  // A start replays the log before it knows the number of partitions. There are usually 16.
+  const eachBytes = Math.min(limits.historyBytesMax, Math.floor(allEventsBytesMax / 16));
+  return { spaceLimits: { ...age, historyBytesMax: eachBytes }, allEventsBytesMax };
 }
 
 /**

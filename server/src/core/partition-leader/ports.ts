@@ -40,6 +40,8 @@ export interface LeaderPorts {
   sendLeader(to: PartitionId, message: BetweenLeaders): void;
   /** What is full, if anything. Calls that free space, such as takes, still work. */
   full(): Full | undefined;
+  /** The usage and the limit of the node's memory, for errors. */
+  readonly memoryText?: (() => string) | undefined;
   /**
    * While something is full: how much of `limits.workReserveBytes` is used, in bytes. Infinity if
    * the rest of the log is needed for takes.

@@ -1,7 +1,7 @@
 /** Rejects calls when a session, a partition or the memory has reached its limits. */
 import type { SpaceId } from '../../base/ids.ts';
 import { tupleOverheadBytes } from '../../base/limits.ts';
-import type { Change, Full, Mutate, Take } from '../../schema/gen/coordination.ts';
+import type { Change, Mutate, Take } from '../../schema/gen/coordination.ts';
 import type {
   ClaimKey,
   RequestRefusal,
@@ -35,16 +35,9 @@ export const spaceDropped: BusyRefusal = {
   message: 'the space was dropped, but the node that received the call has an outdated cluster map',
 };
 
-/** The errors for changes that need more space. */
-const noRoom: { readonly [what in Full]: RequestRefusal } = {
-  disk: {
-    reason: 'DISK_FULL',
-    message: 'the disk is full: take tuples or free disk space',
-  },
-  memory: {
-    reason: 'MEMORY_FULL',
-    message: 'the memory is full: take tuples or give the server more memory',
-  },
+const diskFull: RequestRefusal = {
+  reason: 'DISK_FULL',
+  message: 'the disk is full: take tuples or free disk space',
 };
 
 /** Another replica has room, but cannot lead or store entries yet. */
@@ -57,7 +50,11 @@ const mayGetRoom: RequestRefusal = {
 export function lackOfRoom({ ports }: LeaderContext): RequestRefusal | undefined {
   const full = ports.full();
   if (full === undefined) return undefined;
-  return ports.mayGetRoom() ? mayGetRoom : noRoom[full];
+  if (ports.mayGetRoom()) return mayGetRoom;
+  if (full === 'disk') return diskFull;
+  const usage = ports.memoryText === undefined ? '' : ` (${ports.memoryText()})`;
+  const message = `the memory is full${usage}: take tuples or give the server more memory`;
+  return { reason: 'MEMORY_FULL', message };
 }
 
 /** Semantics 10.4: returns why a change does not fit into a full node, or undefined. */

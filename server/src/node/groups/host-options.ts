@@ -70,8 +70,12 @@ export interface HostOptions {
    * between restarts.
    */
   readonly spaceLimits?: Partial<SpaceLimits>;
+  /** Limit for the events of all partitions of the cluster together, in bytes. Default: none. */
+  readonly allEventsBytesMax?: number;
   /** Whether the memory is too full for more tuples. Default: never. */
   readonly isMemoryFull?: () => boolean;
+  /** The usage and the limit of the memory, for errors. */
+  readonly memoryText?: () => string;
   /**
    * Called once when the host can no longer write to its disk. It sends no more answers, and the
    * process must exit.

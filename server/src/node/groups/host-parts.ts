@@ -53,13 +53,11 @@ export class HostParts {
   readonly routers: Routers = new Routers();
   readonly compactor: MemoryCompactor;
   readonly clusterSnapshots: ClusterSnapshotParts;
-  readonly historyBytesMax: number;
   readonly #options: HostOptions;
 
   constructor(options: HostOptions, { storage, recovered }: OpenedData) {
     const { clock, peers, segmentBytes = logSegmentBytes } = options;
     this.#options = options;
-    this.historyBytesMax = options.spaceLimits?.historyBytesMax ?? limits.historyBytesMax;
     this.storage = storage;
     this.life = new HostLife({
       onFatal: (error) => options.onFatal(error),
@@ -110,6 +108,13 @@ export class HostParts {
     this.clusterSnapshots = new ClusterSnapshotParts(clock, this);
     this.replicas = new Replicas(this, maker);
     this.bootstrap = new Bootstrap(options, this, recovered);
+  }
+
+  /** How many bytes of events each partition keeps for `notify`. */
+  get historyBytesMax(): number {
+    const { spaceLimits, allEventsBytesMax = Number.POSITIVE_INFINITY } = this.#options;
+    const fittingBytes = Math.floor(allEventsBytesMax / this.map.cluster.partitions);
+    return Math.min(spaceLimits?.historyBytesMax ?? limits.historyBytesMax, fittingBytes);
   }
 
   /** Reports that a leader has sent an entry that this version cannot read. */
@@ -164,6 +169,8 @@ export class HostParts {
       send: (to, message) => this.routers.send(to, message),
       sendLeader: this.dispatcher.sendLeader.bind(this.dispatcher),
       room: this.room,
+      memoryText: this.#options.memoryText,
+      historyBytesMax: () => this.historyBytesMax,
       damaged: this.storage.files.damaged,
       quotas: this.quotas,
       map,

@@ -48,6 +48,9 @@ export interface PartitionHooks {
   /** Sends a message to the leader of another partition, which handles it in a later turn. */
   readonly sendLeader: (to: PartitionId, message: BetweenLeaders) => void;
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom' | 'usedReserveBytes' | 'doneBytesMax'>;
+  readonly memoryText?: LeaderPorts['memoryText'];
+  /** How many bytes of events the partition keeps. Default: the limit of its state. */
+  historyBytesMax?(): number;
   /** The groups with a damaged file. */
   readonly damaged: { has(group: GroupId): boolean };
   readonly quotas?: Pick<Quotas, 'refusalOf' | 'proposes' | 'heldFor'>;
@@ -110,6 +113,13 @@ export class PartitionGroup extends Group<Command, Outcome> {
     this.#hooks = options.hooks;
     this.#pipeline = options.pipeline;
     this.#hashesCuts = options.hashesCuts;
+    this.#limitEvents();
+  }
+
+  /** A state can be loaded before the node knows the number of partitions, on which this limit depends. */
+  #limitEvents(): void {
+    const historyBytesMax = this.#hooks.historyBytesMax?.();
+    if (historyBytesMax !== undefined) Object.assign(this.#space.limits, { historyBytesMax });
   }
 
   /** The replicated state. A snapshot from the leader replaces this object. */
@@ -319,6 +329,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Replaces the state with a snapshot from the leader. */
   replaceState(space: PartitionState, past: GroupPast): void {
     this.#space = space;
+    this.#limitEvents();
     this.lost = [];
     this.stateReplaced(past);
   }
@@ -465,6 +476,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       },
       // A partition can also have more tuples than it can address.
       full: () => (slabs.hasRoom ? room.fullFor(this) : 'memory'),
+      memoryText: this.#hooks.memoryText,
       mayGetRoom: () => slabs.hasRoom && room.mayGetRoom(this, this.#nowMs),
       usedReserveBytes: () =>
         slabs.hasRoom ? room.usedReserveBytes : this.#space.limits.workReserveBytes,

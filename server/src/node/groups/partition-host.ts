@@ -58,14 +58,11 @@ interface HostStats extends TurnStats, GroupsLoad {
 export class PartitionHost {
   /** The cluster map (group 0). */
   readonly map: MapPort;
-  /** How many bytes of events each partition keeps for `notify`. */
-  readonly historyBytesMax: number;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;
 
   private constructor(parts: HostParts, unlock: Cancel) {
     this.map = parts.map;
-    this.historyBytesMax = parts.historyBytesMax;
     this.#parts = parts;
     this.#unlock = unlock;
   }
@@ -393,6 +390,11 @@ export class PartitionHost {
     if (group === undefined) done(false);
     else group.logCommand(command, loop.nowMs, done);
     loop.wake(group);
+  }
+
+  /** How many bytes of events each partition keeps for `notify`. */
+  get historyBytesMax(): number {
+    return this.#parts.historyBytesMax;
   }
 
   /** Size of the files with large tuples, in bytes. */

@@ -84,6 +84,15 @@ export class MemoryRoom {
     return this.#isFull;
   }
 
+  /** The usage and the limit, for errors. */
+  get text(): string {
+    const { bytes, heapShare } = this.#taken();
+    if (heapShare > share)
+      return `${Math.round(100 * heapShare)} % of the JavaScript heap are used, limit ${100 * share} %`;
+    const usedBytes = bytes + this.#runtimeBytes + this.#othersBytes();
+    return `${Math.ceil(usedBytes / 1e6)} MB are used, limit ${Math.floor(this.#bytesMax / 1e6)} MB`;
+  }
+
   /** Used bytes, and the share of the limit that is used: of memory or of the heap. */
   usage(): { readonly bytes: number; readonly share: number } {
     const taken = this.#taken();

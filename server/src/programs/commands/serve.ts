@@ -111,7 +111,7 @@ export function addServe(program: Command, doors?: ServeDoors): void {
     )
     .option(
       '--event-bytes <size>',
-      'total size of the events that each partition keeps, so that notify can resume after an interruption; 0 keeps none; use the same value on all nodes (default: 8MiB, or 1/128 of --memory-bytes if that is less)',
+      'total size of the events that each partition keeps, so that notify can resume after an interruption; 0 keeps none; use the same value on all nodes (default: 8MiB, but for all partitions at most 1/8 of --memory-bytes)',
       parseSize(0),
     )
     .option(

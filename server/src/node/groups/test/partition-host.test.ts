@@ -104,6 +104,19 @@ test('a restarted node without history rejects cursors, even those from its prev
   await world.close(without);
 });
 
+test('all partitions share one limit for events, also after a restart [8.8]', async (t) => {
+  const world = new HostWorld();
+  for (const options of [{ partitions: 4 }, {}]) {
+    const host = await world.start({ ...options, allEventsBytesMax: 4_000 });
+    const router = world.router(host);
+    for (let job = 0; job < 50; job += 1)
+      await world.answer(router, router.write(p1, ['job', job]));
+    const { bytes } = host.spaceOf(p1).history;
+    t.true(bytes > 800 && bytes < 1_100, `${bytes} bytes`);
+    await world.close(host);
+  }
+});
+
 test('a second host cannot open the data folder of a running one', async (t) => {
   const world = new HostWorld();
   const host = await world.start();

@@ -22,6 +22,13 @@ test('memory also counts as full shortly before the heap is, whatever the machin
   t.false(room.isFull);
 });
 
+test('the text for errors has the usage and the limit that is reached', (t) => {
+  const textAt = (heapShare: number): string =>
+    new MemoryRoom(new HandClock(), 300e6, () => ({ bytes: 210e6, heapShare })).text;
+  t.is(textAt(0.1), '310 MB are used, limit 300 MB');
+  t.is(textAt(0.8), '80 % of the JavaScript heap are used, limit 75 %');
+});
+
 test('the default limit is a share of the memory that the process can use', (t) => {
   const bytes = memoryBytesDefault();
   t.true(Number.isSafeInteger(bytes) && bytes > 100_000_000, `${bytes}`);
