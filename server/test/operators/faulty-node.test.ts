@@ -93,6 +93,7 @@ const commands: {
   'cluster replace': () => [['none'], 1],
   'cluster remove': () => [['none'], 1],
   'cluster transfer': () => [['1', 'none'], 1],
+  'cluster accept-loss': () => [[]],
   'cluster upgrade': () => [['--check']],
   'cluster downgrade': () => [['--to', '1'], 1],
   apply: () => [['-f', join(folder, 'spaces.yaml')]],

@@ -96,6 +96,7 @@ test('backups, exports and rescues contain the tuples in files [4.30] [4.31]', a
   t.is((await runCommand([...incomplete, '--accept-loss'])).code, 0);
 
   // Backups fail until an operator accepts the loss, also after a restart.
+  await server.stop();
   await server.restart();
   const later = ['backup', join(folder, 'later'), '-s', url];
   t.is((await runCommand(later)).code, 1);
