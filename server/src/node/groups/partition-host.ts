@@ -16,7 +16,7 @@ import type {
   SpaceUse,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { RemoveDoneCommand } from '../../schema/gen/log.ts';
+import type { Command } from '../../schema/gen/log.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
 import { HostParts } from './host-parts.ts';
@@ -58,14 +58,11 @@ interface HostStats extends TurnStats, GroupsLoad {
 export class PartitionHost {
   /** The cluster map (group 0). */
   readonly map: MapPort;
-  /** How many bytes of events each partition keeps for `notify`. */
-  readonly historyBytesMax: number;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;
 
   private constructor(parts: HostParts, unlock: Cancel) {
     this.map = parts.map;
-    this.historyBytesMax = parts.historyBytesMax;
     this.#parts = parts;
     this.#unlock = unlock;
   }
@@ -386,17 +383,18 @@ export class PartitionHost {
     return space && keys.map((key) => copyOf(space, this.#parts.storage.files, key));
   }
 
-  /** See `PartitionGroup.removeDone`. */
-  removeDone(
-    partition: PartitionId,
-    command: RemoveDoneCommand,
-    done: (isDone: boolean) => void,
-  ): void {
+  /** See `PartitionGroup.logCommand`. */
+  logCommand(partition: PartitionId, command: Command, done: (isDone: boolean) => void): void {
     const { life, groups, loop } = this.#parts;
     const group = life.isServing ? groups.partition(partition) : undefined;
     if (group === undefined) done(false);
-    else group.removeDone(command, loop.nowMs, done);
+    else group.logCommand(command, loop.nowMs, done);
     loop.wake(group);
+  }
+
+  /** How many bytes of events each partition keeps for `notify`. */
+  get historyBytesMax(): number {
+    return this.#parts.historyBytesMax;
   }
 
   /** Size of the files with large tuples, in bytes. */
