@@ -3,8 +3,8 @@ import type { ClientPortFlags } from './client-port-options.ts';
 import type { ClusterFlags } from './cluster-options.ts';
 import type { LogFormat } from './server-log.ts';
 
-/** Minimum memory limit of a node, in bytes. An empty node needs up to 150 MB, and more for its calls. */
-export const memoryBytesMin = 200_000_000;
+/** Minimum memory limit of a node, in bytes. An empty node needs about this much. */
+export const memoryBytesMin = 100_000_000;
 
 export interface ServeOptions extends ClusterFlags, ClientPortFlags {
   readonly data: string;

@@ -140,8 +140,7 @@ test('invalid arguments are rejected in one line before anything is created', as
     [['serve', ...cluster, '--listen', '127.0.0.1:1'], /--listen and --listen-peer are both 127/],
     [['serve', ...cluster, '--name', 'a b'], /'a b' is invalid\. Use at most 261 characters/],
     [['serve', ...cluster, '--zone', 'ü'], /Use at most 261 characters/],
-    [['serve', '--memory-bytes', '100MB'], /'100MB' is invalid\. Expected at least 200MB/],
-    [['serve', '--memory-bytes', '300MB', '--processes', '2'], /at least 400MB, got 300MB/],
+    [['serve', '--memory-bytes', '8'], /'8' is invalid\. Expected at least 100MB/],
     [['serve', '--history-bytes', '1e99'], /'1e99' is invalid\. A size looks like 512MB/],
     [
       ['read', 'a', '--max', '1001'],

@@ -45,22 +45,14 @@ export function planProcesses(
   const { processes: wanted = before, memoryBytes = memoryBytesDefault() } = options;
   // Only a number removes processes, because each new one later uses up a node number.
   const count = wanted === 'auto' ? Math.max(before, autoProcesses(memoryBytes)) : wanted;
-  checkMemory(memoryBytes, count);
   if (count === 1 && before === 1) return undefined;
+  if (count > before && memoryBytes < count * memoryBytesMin)
+    throw new UsageError(
+      `${count} processes need a memory limit of at least ${(count * memoryBytesMin) / 1e6}MB, got ${Math.floor(memoryBytes / 1e6)}MB: lower --processes, or raise --memory-bytes`,
+    );
   const staying = Array.from({ length: count }, (_, at) => at + 1);
   const processes = [...staying, ...found.filter((process) => process > count)];
   return { options, cluster, dataDir, count, processes, memoryBytes };
-}
-
-/** Throws UsageError if the limit is too low. A single process gets here only with the default. */
-function checkMemory(memoryBytes: number, count: number): void {
-  if (memoryBytes >= count * memoryBytesMin) return;
-  const [got, least] = [memoryBytes, count * memoryBytesMin].map((each) => Math.floor(each / 1e6));
-  throw new UsageError(
-    count === 1
-      ? `the server needs a memory limit of at least ${least}MB, but three quarters of its container are ${got}MB: give the container more memory`
-      : `${count} processes need a memory limit of at least ${least}MB, got ${got}MB: lower --processes, or raise --memory-bytes`,
-  );
 }
 
 /** The addresses at which these processes listen, by the option that sets them. */
