@@ -87,7 +87,7 @@ export class SimGateway {
     });
     const unsent = new UnsentBytes({
       perConnectionMax: Infinity,
-     
+
       max: Infinity,
     });
     const notify = notifyHandler({

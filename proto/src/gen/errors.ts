@@ -181,7 +181,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: true,
-    text: "The client's user has too many connections to this node (`--max-client-connections`). Without access control, the limit applies to its IP address.",
+    text: "The client's user has too many connections to this node (`--max-client-connections`). Without access control, the limit applies to its IP address. Or its connections and sessions have filled their part of the user's account.",
     action: 'Close unused clients, and share one client in each process.',
   },
   CONNECTION_LOST: {
@@ -496,7 +496,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: true,
-    text: 'The node or a partition has too many requests waiting.',
+    text: "The node or a partition has too many requests waiting, or the user's account on this node is full.",
     action:
       'Wait for the time given in the error, then send the request again. Send fewer requests at a time.',
   },
@@ -609,7 +609,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: true,
-    text: 'The session has reached a limit in one partition: 4,096 operations since its lowest open sequence number, 64 MiB of results and unacknowledged tuples, or 16,384 claims. Each unacknowledged tuple counts 512 bytes in addition to its content. Or the space has used up its budget for the results of sessions.',
+    text: 'The session has reached a limit in one partition: 4,096 operations since its lowest open sequence number, 64 MiB of results and unacknowledged tuples, or 16,384 claims. Each unacknowledged tuple counts 512 bytes in addition to its content. Or the space has used up its budget for the results of sessions and request ids.',
     action: 'Acknowledge received tuples, settle claims and wait for answers, then send again.',
   },
   SESSION_EXPIRED: {

@@ -5,6 +5,22 @@ import test from 'ava';
 import { turnSliceMs } from './limits.ts';
 import { Slices } from './slices.ts';
 
+test('work runs at once until it has used a slice, and then in order', (t) => {
+  let nowMs = 0;
+  const turns: (() => void)[] = [];
+  const slices = new Slices({ monotonicMs: () => nowMs, soon: (run) => void turns.push(run) });
+  const done: number[] = [];
+  const work = (each: number) => (): void => {
+    done.push(each);
+    nowMs += turnSliceMs / 2;
+  };
+  for (const each of [1, 2, 3, 4]) slices.now(work(each));
+  t.deepEqual(done, [1, 2]);
+  turns.shift()?.();
+  slices.now(work(5));
+  t.deepEqual(done, [1, 2, 3, 4, 5]);
+});
+
 test('the work of many streams is spread over several turns, in order', (t) => {
   let nowMs = 0;
   const turns: (() => void)[] = [];

@@ -338,7 +338,11 @@ async function startMonitored(
   const droppedSpaces = new DroppedSpaces({ id: idOfDrops, partitions, map: host.map, clock });
   const onEnded = monitor.callEnded.bind(monitor);
   const router = new Router({ id, partitions, clock, limits: options.routerLimits ?? {}, onEnded });
-  const access = accessControlOf(tokenChecks, { cluster: host.map.cluster, router, log }, options.memoryBytesMax ?? memoryBytesDefault());
+  const access = accessControlOf(
+    tokenChecks,
+    { cluster: host.map.cluster, router, log },
+    options.memoryBytesMax ?? memoryBytesDefault(),
+  );
   const schedules = new Schedules({ router, map: host.map, clock });
   let gateway: Gateway | undefined;
   try {

@@ -66,7 +66,10 @@ export class Attacker {
 
   /** Sends calls on a new Exchange. */
   exchange(count: number, request: () => contract.CallInit['request']): void {
-    const calls = Array.from({ length: count }, (_, at) => ({ callId: at + 1, request: request() }));
+    const calls = Array.from({ length: count }, (_, at) => ({
+      callId: at + 1,
+      request: request(),
+    }));
     this.open(methods.exchange).write(frame(methods.exchange.request.encode({ calls })));
   }
 
@@ -84,13 +87,20 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
   },
   async requestIds(it) {
     const tag = `id ${it.random.below(64)}`;
-    const items = Array.from({ length: 1_000 }, () => ({ tuple: tuple(tag), lease: { nanos: 1e6 } }));
+    const items = Array.from({ length: 1_000 }, () => ({
+      tuple: tuple(tag),
+      lease: { nanos: 1e6 },
+    }));
     const operation = { kind: { kind: 'requestId', value: randomBytes(16) } } as const;
     await it.bare.call(methods.writeMany, { space, items, operation }, callMs);
   },
   async events(it) {
     const tag = `event ${it.random.below(64)}`;
-    await it.bare.call(methods.write, { space, tuple: tuple(tag, large), lease: { nanos: 1e8 } }, callMs);
+    await it.bare.call(
+      methods.write,
+      { space, tuple: tuple(tag, large), lease: { nanos: 1e8 } },
+      callMs,
+    );
     await it.bare.call(methods.take, { space, template: template(tag, any) }, callMs);
   },
   async sessions(it) {
@@ -99,7 +109,10 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     await it.bare.call(methods.take, take, callMs);
     if (it.random.below(2) === 0) await it.bare.call(closeSession, { sessionId });
   },
-  unreadAnswers: (it) => it.exchange(100, () => ({ kind: 'read', value: counter })),
+  unreadAnswers: (it) => {
+    if (it.random.chance(1, 4)) it.connect();
+    it.exchange(100, () => ({ kind: 'read', value: counter }));
+  },
   unreadEvents: (it) => {
     const request = methods.notify.request.encode({ space, from: { kind: 'all', value: {} } });
     for (let each = 0; each < 20; each += 1) it.open(methods.notify).end(frame(request));
@@ -121,8 +134,10 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     }
   },
   halfMessages: (it) => it.open(methods.write).write(largest.subarray(0, -1)),
-  bombs: (it) =>
-    it.open(methods.exchange, { 'grpc-encoding': 'gzip' }).write(Buffer.concat(Array(16).fill(bomb))),
+  bombs: (it) => {
+    for (let each = 0; each < 20; each += 1)
+      it.open(methods.write, { 'grpc-encoding': 'gzip' }).write(bomb);
+  },
 };
 
 /** Writes the large tuple that several attacks ask for. */

@@ -172,7 +172,14 @@ await new Command('fuzz')
   .description('sends random requests to three nodes, which must neither end nor stand still')
   .option('--minutes <number>', 'how long to send them', '1')
   .option('--seed <number>', 'repeats the requests of a run', String(Date.now() % 1_000_000))
-  .addOption(new Option('--hostile [attacks...]', 'instead, attack one node as a user with a quota of 2 MB').choices(Object.keys(attacks)))
-  .action((options: Options) => (options.hostile === undefined ? run(options) : runHostile(options)))
+  .addOption(
+    new Option(
+      '--hostile [attacks...]',
+      'instead, attack one node as a user with a quota of 2 MB',
+    ).choices(Object.keys(attacks)),
+  )
+  .action((options: Options) =>
+    options.hostile === undefined ? run(options) : runHostile(options),
+  )
   .parseAsync();
 process.exit();

@@ -44,7 +44,8 @@ export class Accounts {
       if (quotas !== known.quotas) known = { quotas, bytes: this.#size(permissions) };
       return known.bytes;
     };
-    const account = this.#accounts.get(user) ?? new Account(user, new Slices(this.#clock), limitBytes);
+    const account =
+      this.#accounts.get(user) ?? new Account(user, new Slices(this.#clock), limitBytes);
     account.limitBytes = limitBytes;
     this.#accounts.set(user, account);
     return account;

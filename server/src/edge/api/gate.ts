@@ -140,7 +140,8 @@ class GuardedCall extends ServerInterceptingCall {
   async #admit(listener: Listener, metadata: Metadata): Promise<void> {
     const outcome = await this.#gate({ peer: this.#call.getPeer(), metadata });
     if (this.#isOver) return;
-    const refusal = outcome && (isFailure(outcome) ? outcome : this.#enter(listener, metadata, outcome));
+    const refusal =
+      outcome && (isFailure(outcome) ? outcome : this.#enter(listener, metadata, outcome));
     if (refusal === undefined) {
       listener.onReceiveMetadata(metadata);
       return;

@@ -140,3 +140,24 @@ test('far over the budget, jobs can be claimed, failed and completed, but not gr
   t.is(second.settle({ kind: 'complete', tuples: [], parcels: [] }), 'result');
   t.is(group.space.jobs.heldFor(testSpace), 0);
 });
+
+test('the results of request ids count towards the budget, and a retry still gets its result [10.13]', (t) => {
+  const group = limitedGroup();
+  const sendWithId = (id: number, change: Change): string => {
+    const request = {
+      kind: 'request',
+      requestId: id.toString(16).padStart(2, '0'),
+      space: testSpace,
+    } as const;
+    group.receive(1, { ...mutate(group, undefined, change), operation: request });
+    group.settle();
+    return group.take('refused')[0]?.reason ?? group.take('result')[0]?.kind ?? 'no answer';
+  };
+  const session = withSession(group, 1);
+  for (let sequence = 1; sequence <= 9; sequence += 1)
+    send(group, [session, sequence, 1], increment('large'));
+  group.map.partitions = 1_024;
+  const answers = Array.from({ length: 200 }, (_, id) => sendWithId(id, increment('small')));
+  t.deepEqual(new Set(answers), new Set(['result', 'SESSION_BUSY']));
+  t.is(sendWithId(0, increment('small')), 'result');
+});

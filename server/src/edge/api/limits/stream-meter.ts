@@ -47,7 +47,7 @@ export class StreamMeter {
     this.#addOwn(streamBytes + JSON.stringify(metadata).length);
     let isFull = false;
     const receive = (bytes: number): void => {
-      const why = this.account.refusal('messages', true);
+      const why = this.account.refusal('messages', true) ?? this.account.refusal(this.#use, true);
       this.addMessage(bytes);
       if (why === undefined || isFull) return;
       isFull = true;

@@ -1,60 +1,113 @@
-/** The limit for the replies and events that wait for a user. */
+/** The account that limits what a node holds for a user. */
+import { setImmediate as turn } from 'node:timers/promises';
+import { t as field } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
+import { Attacker, attacks, prepare, space } from '../../../../test/fuzz/attacks.ts';
 import { BareClient } from '../../../../test/gateway/client.ts';
-import { startSecured } from '../../../../test/gateway/secured.ts';
+import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
+import { Prng } from '../../../../test/prng.ts';
 import { any, template } from '../../../../test/router/bench.ts';
+import { Account } from '../../../node/client-calls/account.ts';
 
 const { methods } = contract.TupleSpaceService;
-const space = { name: 'default' };
-const large = 'x'.repeat(300_000);
+const mebibyte = 2 ** 20;
+const rights = ['read', 'write', 'take', 'notify'] as const;
 const counter = { space, template: template('counter', any, any) };
-const increment = { ...counter, field: 1, delta: new Uint8Array([0x18, 0x02]) };
 
-/** Ways to ask for many copies of the counter without reading them. */
-const hoards: Readonly<Record<string, (client: BareClient) => void>> = {
-  Exchange(client) {
-    const exchange = client.exchange();
-    exchange.stream.pause();
-    for (let callId = 1; callId <= 200; callId += 1)
-      exchange.send({ callId, request: { kind: 'read', value: counter } });
-  },
-  Notify(client) {
-    const from = { kind: 'oldest', value: {} } as const;
-    for (let count = 0; count < 4; count += 1) {
-      const { stream } = client.notify({ space, from });
-      // The end of the test breaks the connection.
-      stream.removeAllListeners('error').on('error', () => undefined);
-      stream.pause();
-    }
-  },
+/** The bytes in the account of each user, and the users whose account has been full. */
+const counted = new Map<string, number>();
+const rejected = new Set<string>();
+const { add, refusal } = Account.prototype;
+Account.prototype.add = function (use, bytes) {
+  counted.set(this.user, (counted.get(this.user) ?? 0) + bytes);
+  add.call(this, use, bytes);
+};
+Account.prototype.refusal = function (use, hasReserve) {
+  const failure = refusal.call(this, use, hasReserve);
+  if (failure !== undefined) rejected.add(this.user);
+  return failure;
 };
 
-for (const [name, hoard] of Object.entries(hoards))
-  test(`unread messages of ${name} count for all connections of their user, and no other [10.14]`, async (t) => {
+/** A node whose space has a quota of 2 MB and a large counter. */
+async function limitedNode(t: ExecutionContext): Promise<SecuredNode> {
+  const node = await startSecured(t, undefined, { clientConnectionsMax: 3_072 });
+  await node.admin.admin.createSpace(space.name, { maxBytes: 2e6 });
+  await prepare(await bareClient(t, node, 'owner'));
+  return node;
+}
+
+async function bareClient(
+  t: ExecutionContext,
+  node: SecuredNode,
+  user: string,
+): Promise<BareClient> {
+  const client = new BareClient(node.address, await node.user(user, rights, space.name));
+  t.teardown(() => client.close());
+  return client;
+}
+
+const hoards = [
+  'unreadAnswers',
+  'unreadEvents',
+  'waitingCalls',
+  'waitingStreams',
+  'manyCalls',
+  'connections',
+  'halfMessages',
+  'bombs',
+];
+
+for (const name of hoards)
+  test.serial(
+    `${name} fill the account of their user until it disconnects, and no other [10.14]`,
+    async (t) => {
+      const node = await limitedNode(t);
+      const other = await bareClient(t, node, 'other');
+      const token = await node.user(name, rights, space.name);
+      const bare = new BareClient(node.address, token);
+      const attacker = new Attacker(new Prng(1), bare, node.address, token);
+      for (let round = 0; round < 200 && !rejected.has(name); round += 1) {
+        attacks[name]?.(attacker);
+        await other.call(methods.count, counter);
+      }
+      t.true(rejected.has(name));
+      t.truthy((await other.call(methods.read, counter)).found);
+      attacker.close();
+      while (counted.get(name) !== 0) await turn();
+    },
+  );
+
+test.serial('an account grows with the quota, and its error names the fix [10.14]', async (t) => {
+  const node = await limitedNode(t);
+  const client = await bareClient(t, node, 'patient');
+  const wait = { seconds: 3_600, nanos: 0 };
+  const request = { kind: 'read', value: { space, template: template('none'), wait } } as const;
+  const exchange = client.exchange();
+  exchange.send(...Array.from({ length: 4_000 }, (_, at) => ({ callId: at + 1, request })));
+  t.is((await exchange.reply(4_000))?.kind, 'error');
+  const shortly = { ...request.value, wait: { seconds: 0, nanos: 1e6 } };
+  const { message } = await client.failure(methods.read, shortly);
+  t.regex(
+    message,
+    /waiting calls and streams of user patient use \d+ bytes.*limit 16777216.*--max-bytes/,
+  );
+  t.is((await client.call(methods.count, counter)).count, 1, 'other calls still work');
+  await node.admin.admin.setSpaceQuotas(space.name, { maxBytes: 64e6 });
+  await t.notThrowsAsync(client.call(methods.read, shortly));
+});
+
+test.serial(
+  'a user with the smallest account can move many tuples of 3 MiB at once [10.14]',
+  async (t) => {
     const node = await startSecured(t);
-    const connect = (token: string): BareClient => {
-      const client = new BareClient(node.address, token);
-      t.teardown(() => client.close());
-      return client;
-    };
-    const rights = ['read', 'write', 'take', 'notify'] as const;
-    const [token, otherToken] = [await node.user('slow', rights), await node.user('other', rights)];
-    const admin = node.admin.space('default');
-    await admin.write(['counter', 0, large]);
-    for (let count = 0; count < 20; count += 1) await admin.write(['filler', large]);
-    const same = connect(token);
-    const fits = (): Promise<boolean> =>
-      same.call(methods.read, counter).then(
-        () => true,
-        () => false,
-      );
-    const slow = Array.from({ length: 3 }, () => connect(token));
-    for (const client of slow) hoard(client);
-    let tries = 0;
-    while (tries < 200 && (await fits())) tries += 1;
-    t.true(tries < 200);
-    t.truthy((await connect(otherToken).call(methods.read, counter)).found);
-    t.is((await same.call(methods.count, counter)).count, 1);
-    t.is((await same.failure(methods.increment, increment)).reason, 'SLOW_CONSUMER');
-  });
+    await node.admin.admin.createSpace('large', { maxBytes: 16e6, tupleBytesMax: 3 * mebibyte });
+    const client = await node.client(await node.user('honest', rights, 'large'));
+    const large = client.space('large');
+    const body = new Uint8Array(3e6);
+    const all = [1, 2, 3, 4, 5];
+    await Promise.all(all.map((id) => large.write(['large', id, body])));
+    const taken = await Promise.all(all.map(() => large.take(['large', field.int, field.any])));
+    t.deepEqual(taken.map((tuple) => tuple?.[1]).sort(), all);
+  },
+);

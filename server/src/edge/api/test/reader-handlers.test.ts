@@ -2,9 +2,9 @@ import { EventEmitter } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
+import { Slices } from '../../../base/slices.ts';
 import { historyKinds } from '../../../core/partition/history/event-codec.ts';
 import { stateNumbers } from '../../../core/partition/tuples/rows.ts';
-import { Slices } from '../../../base/slices.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { readerHandler } from '../readers/reader-handlers.ts';
 
