@@ -8,7 +8,7 @@ import type { Permissions } from './access-book.ts';
 
 /** An account is this many times the budget of a space, so that one use can have as much as that. */
 const budgetsPerAccount = 2;
-/** Size of the largest account in bytes, on a node with much memory. Enough for 3,000 connections. */
+/** Size of the largest account in bytes, on a node with much memory. Enough for 2,000 clients. */
 const accountBytesMax = 512 * 1_024 * 1_024;
 /** On smaller nodes, the largest account has this share of the memory. */
 const memoryShare = 1 / 4;

@@ -112,6 +112,8 @@ const writesMax = 2;
 const callsInRowMax = 1_024;
 /** Memory of a queued call, without the message that contains it, in bytes. */
 const queuedCallBytes = 512;
+/** Memory of an error with its message and details, in bytes. */
+const errorBytes = 1_024;
 /** Placeholder until the router has numbered the call. Real numbers start at 1. */
 const beginning: CallId = 0;
 
@@ -433,7 +435,7 @@ export class Exchange {
       delivery?.lost();
       return;
     }
-    const bytes = replyOverheadBytes + tupleBytes;
+    const bytes = replyOverheadBytes + (response.kind === 'error' ? errorBytes : tupleBytes);
     this.#replies.push({ callId, response, bytes, delivery });
     this.#countReplies(bytes);
     if (this.#replyBytes > this.#ports.limits.replyBytesMax) {

@@ -242,7 +242,8 @@ export class Router {
     const waits = 'waitMs' in request && request.waitMs > 0;
     const bytesMax = this.#limits.openBytesMax / (waits ? 2 : 1);
     if (this.#calls.bytes >= bytesMax) return tooManyBytes;
-    return owner?.account.refusal(waits ? 'waits' : 'messages', request.kind === 'settle');
+    const full = owner?.account.refusal('messages', request.kind === 'settle');
+    return full ?? (waits ? owner?.account.refusal('waits') : undefined);
   }
 
   /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */

@@ -5,8 +5,11 @@ import type { Account } from '../../../node/client-calls/account.ts';
 import type { Failure } from '../../../node/client-calls/failure.ts';
 import type { GrpcCall } from '../../../node/connections/taken-calls.ts';
 
-/** Memory of an open stream without its headers and messages, in bytes. */
-const streamBytes = 24 * 1_024;
+/**
+ * What an open stream counts without its headers and messages, in bytes. It needs 20 KiB. With more, the
+ * streams that fit into the smallest account are opened in less than 100 ms.
+ */
+const streamBytes = 32 * 1_024;
 /** Memory of a received message without its content, in bytes. */
 const messageBytes = 512;
 
