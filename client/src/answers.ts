@@ -65,6 +65,11 @@ export interface TupleMeta {
   readonly job: Job | undefined;
   /** The trace that the tuple was written with, if it comes from a read, a take or a claim. */
   readonly trace?: Trace;
+  /**
+   * For a tuple that an import or a mirror has written, if it comes from a read, a take or a claim: the id
+   * of its original, or of the first one if that is a copy too.
+   */
+  readonly originalId?: number;
 }
 
 /** The headers of W3C Trace Context. OpenTelemetry's `propagation.extract` accepts this object. */
@@ -221,7 +226,7 @@ export function tupleOf(stored: StoredTuple, converter: Converter | undefined): 
 
 /** Attaches the metadata of a stored tuple to its values. */
 export function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[] {
-  const meta: TupleMeta = {
+  let meta: TupleMeta = {
     id: stored.tupleId,
     partition: stored.partition,
     revision: stored.revision,
@@ -232,7 +237,9 @@ export function withMeta(values: Value[], stored: StoredTuple, isExact = false):
     failures: stored.failures,
     job: stored.job === null ? undefined : jobOf(stored.job, stored.failures, isExact),
   };
-  new Marked(values, stored.trace === null ? meta : { ...meta, trace: stored.trace });
+  if (stored.trace !== null) meta = { ...meta, trace: stored.trace };
+  if (stored.originalId !== 0) meta = { ...meta, originalId: stored.originalId };
+  new Marked(values, meta);
   return values;
 }
 

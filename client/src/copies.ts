@@ -104,6 +104,8 @@ function storedOf(original: Original): StoredTupleInit {
     result: result === undefined ? null : encodeValue(toStored(result)),
   }));
   return {
+    tupleId: original.id,
+    originalId: original.originalId,
     state: stateNumbers[state],
     deliveries,
     failures,

@@ -33,10 +33,11 @@ export const begunStep = 'tuplet/begun';
 /** Says why the job has ended: see job-end.ts. */
 export const endStep = 'tuplet/end';
 
-/** The key of a step is the same in each attempt. */
+/** The key of a step is the same in each attempt, also in a copy of the job. */
 export function stepKeyOf(job: TupleMeta | undefined, name: string): string {
   // Another cluster can have the same id.
-  return `${job?.id}-${job?.writtenAt?.toMilliseconds()}-${encodeURIComponent(name)}`;
+  const id = job?.originalId ?? job?.id;
+  return `${id}-${job?.writtenAt?.toMilliseconds()}-${encodeURIComponent(name)}`;
 }
 
 /** See `Claim.steps`. */

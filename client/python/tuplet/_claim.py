@@ -152,13 +152,14 @@ class Claim:
         self._begun.add(name)
         # The SDK for TypeScript makes the same key.
         written, quoted = self._stored.written_at.ToMilliseconds(), quote(name, safe="!*'()")
+        first = self._stored.original_id or self.id
         self._open += 1
         try:
             with Permit(self) as permit:
                 if limit is not None:
                     await self._wait(permit.wait(limit))
                 with self._span_of(name):
-                    result = run(f"{self.id}-{written}-{quoted}")
+                    result = run(f"{first}-{written}-{quoted}")
                     if inspect.isawaitable(result):
                         result = await result
             value = None if result is None else value_of(result)

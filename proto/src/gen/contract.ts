@@ -4531,6 +4531,11 @@ export interface StoredTuple {
    * events of the kind PRESENT.
    */
   readonly trace: TraceContext | null;
+  /**
+   * For a copy: the id of its original, or of the first one if that is a copy too. 0: it is no copy.
+   * Use it instead of `tuple_id` in idempotency keys. Not in events, except those of the kind PRESENT.
+   */
+  readonly originalId: number;
 }
 /** Input for encoding StoredTuple. Missing fields get their defaults. */
 export interface StoredTupleInit {
@@ -4545,6 +4550,7 @@ export interface StoredTupleInit {
   readonly failures?: number | undefined;
   readonly job?: JobInit | null | undefined;
   readonly trace?: TraceContextInit | null | undefined;
+  readonly originalId?: number | undefined;
 }
 function writeStoredTuple(writer: Writer, message: StoredTupleInit): void {
   const tuple = message.tuple;
@@ -4618,6 +4624,11 @@ function writeStoredTuple(writer: Writer, message: StoredTupleInit): void {
       writer.close(mark);
     }
   }
+  const originalId = message.originalId;
+  if (originalId !== undefined && originalId !== 0) {
+    writer.byte(96);
+    writer.uint64(originalId);
+  }
 }
 function readStoredTuple(reader: Reader): StoredTuple {
   let tuple: Uint8Array | null = null;
@@ -4631,6 +4642,7 @@ function readStoredTuple(reader: Reader): StoredTuple {
   let failures: number = 0;
   let job: Job | null = null;
   let trace: TraceContext | null = null;
+  let originalId: number = 0;
   while (reader.position < reader.end) {
     const tag = reader.tag();
     switch (tag) {
@@ -4667,6 +4679,9 @@ function readStoredTuple(reader: Reader): StoredTuple {
       case 90:
         trace = nested(reader, readTraceContext);
         break;
+      case 96:
+        originalId = reader.uint64();
+        break;
       default:
         reader.unknown(tag);
     }
@@ -4683,6 +4698,7 @@ function readStoredTuple(reader: Reader): StoredTuple {
     failures,
     job,
     trace,
+    originalId,
   };
 }
 /** Encodes and decodes `tuplet.v1.StoredTuple`. */
@@ -5196,8 +5212,8 @@ export interface WriteItem {
   readonly replaces: number;
   /**
    * Only in WriteMany, and only for administrators: the tuple is a copy of this one from another space.
-   * It gets its times, counts, job and trace, but not its claim. Leave out `lease`, `delay` and
-   * `original.tuple`. Quotas do not apply to copies.
+   * It gets its times, counts, job, trace and `original_id`, but not its claim. Leave out `lease`,
+   * `delay` and `original.tuple`. Quotas do not apply to copies.
    */
   readonly original: StoredTuple | null;
 }

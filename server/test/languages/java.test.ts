@@ -10,7 +10,7 @@ import { codeBlocks } from '../code-blocks.ts';
 import { Example, startRealTimeNode } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { checkShop } from './shop.ts';
-import { checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
+import { checkCopy, checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
 
 const project = join(repositoryRoot, 'client', 'java');
 const programs = join(repositoryRoot, 'server', 'test', 'languages', 'java');
@@ -210,3 +210,8 @@ test.serial(
     await checkFullSpace(t, (url) => java('client', 'SquareWorker', url, 'work'));
   },
 );
+
+test.serial('in Java, the steps of a copy have the keys of its original [3.38]', async (t) => {
+  await built;
+  await checkCopy(t, (url) => java('client', 'SquareWorker', url, 'work'));
+});

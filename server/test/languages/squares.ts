@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t as m, type Space } from '@tuplet/client';
+import { connect, t as m, type Space, Timestamp } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { Example, startRealTimeNode } from '../example.ts';
@@ -70,6 +70,20 @@ export async function checkFullSpace(
   await client.admin.setSpaceQuotas('default', { maxBytes: 0 });
   await space.takeMany(['squared', m.int, m.int], { min: 9 });
   t.is(worker.lines.filter((line) => line === 'squaring 2').length, 1);
+}
+
+/** Gives a worker the copy of a job. For the number 0, it prints the key of a step. */
+export async function checkCopy(
+  t: ExecutionContext,
+  commandFor: (url: string) => readonly string[],
+): Promise<void> {
+  const url = await startServer(t);
+  await using client = await connect(url);
+  const original = { id: 77, writtenAt: Timestamp.fromMilliseconds(5_000) };
+  await client.space('default').writeCopies([{ tuple: ['square', 0], original }]);
+  const worker = await Example.run(t, commandFor(url));
+  await worker.printed(/-print$/);
+  t.is(worker.lines.at(-1), '77-5000-print');
 }
 
 /** Kills a server with TLS and a token twice, while a program writes jobs and works on them. */

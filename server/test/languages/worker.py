@@ -16,6 +16,8 @@ url, jobs = sys.argv[1], int(sys.argv[2]) if len(sys.argv) > 2 else 0
 def square(claim):
     tag, n = claim.tuple
     print(f"squaring {n}", flush=True)
+    if n == 0:
+        claim.step("print", lambda key: print(key, flush=True))
     while not jobs and n == 1 and claim.failures == 0 and claim.lost is None:
         time.sleep(0.05)
     return [("squared", n, n * n)]

@@ -25,7 +25,7 @@ import { Example } from '../example.ts';
 import { commandOf } from '../released/command.ts';
 import { repositoryRoot } from '../repository.ts';
 import { type Exported, recordSpans, treeOf } from '../spans.ts';
-import { checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
+import { checkCopy, checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
 
 const execute = promisify(execFile);
 const scripts = join(repositoryRoot, 'server', 'test', 'languages');
@@ -160,6 +160,11 @@ for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
 test('a Python worker keeps results that have no room, and runs no job twice [10.4]', async (t) => {
   await packageReady;
   await checkFullSpace(t, (url) => [python, join(scripts, 'worker.py'), url]);
+});
+
+test('in Python, the steps of a copy have the keys of its original [3.38]', async (t) => {
+  await packageReady;
+  await checkCopy(t, (url) => [python, join(scripts, 'worker.py'), url]);
 });
 
 test('a paused Python program does not receive a tuple that another one has taken meanwhile', async (t) => {

@@ -77,7 +77,8 @@ async function visible(space: Space): Promise<readonly object[]> {
   const all: object[] = [];
   for (const tag of ['pay', 'limited', 'job'])
     for await (const tuple of space.readEach([tag, m.rest], { states })) {
-      const { id: _, revision: __, job, state, deliveries = 0, ...meta } = metaOf(tuple) ?? {};
+      const { id, originalId = id, revision: _, job, ...others } = metaOf(tuple) ?? {};
+      const { state, deliveries = 0, ...meta } = { ...others, originalId };
       const { reasons = [], steps = [], crashes = 0, failedAt, stopReason, due } = job ?? {};
       const returned =
         state === 'claimed'
@@ -124,6 +125,31 @@ test('an import is equal to its original, whatever the quotas [3.38]', async (t)
   t.is(await target.claim(['job', 'stopped'], { waitMs: 0 }), undefined);
   const running = await target.claim(['job', 'running']);
   t.truthy(await running.step('charge', () => t.fail('the step is repeated')));
+});
+
+test('a step has the same key in a job, its copy, and a copy of that [3.38]', async (t) => {
+  const { to, source, target } = await newClusters(t);
+  const third = to.space('default');
+  const keyIn = async (space: Space): Promise<string> => {
+    const claim = await space.claim(['job']);
+    let found = '';
+    const charge = (key: string): never => {
+      found = key;
+      throw new Error('the answer is lost');
+    };
+    await t.throwsAsync(claim.step('charge', charge));
+    await claim.release();
+    return found;
+  };
+  // The mirror must not keep the copy of the first tuple for the second one.
+  const [first] = await source.writeMany([['job'], ['job']]);
+  await mirror(t, { source, target });
+  await source.cancel(first ?? 0);
+  await mirror(t, { source, target });
+  await third.writeCopies([{ tuple: ['job'], original: metaOf(await target.read(['job'])) ?? {} }]);
+  const { id, writtenAt } = metaOf(await source.read(['job'])) ?? {};
+  for (const space of [source, target, third])
+    t.is(await keyIn(space), `${id}-${writtenAt?.toMilliseconds()}-charge`);
 });
 
 test('a mirror follows its original, whatever the quotas, and invents no history [3.38]', async (t) => {

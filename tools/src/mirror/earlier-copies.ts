@@ -12,7 +12,7 @@ interface EarlierCopy {
 }
 
 export class EarlierCopies {
-  /** By their content and age, the oldest first. `next` is the first that was not used or passed. */
+  /** By `identityOf`, the oldest first. `next` is the first that was not used or passed. */
   readonly #copies = new Map<string, { readonly all: EarlierCopy[]; next: number }>();
   /** The newest copy that is kept, by the partitions of original and copy. */
   readonly #newest = new Map<string, number>();
@@ -24,7 +24,7 @@ export class EarlierCopies {
   add(tuple: readonly unknown[]): void {
     const meta = metaOf(tuple) as TupleMeta;
     const copy = { id: meta.id, partition: meta.partition, state: stateHash(meta) };
-    const content = contentHash([...tuple, meta.writtenAt]);
+    const content = identityOf(tuple, meta);
     const equal = this.#copies.get(content);
     if (equal === undefined) this.#copies.set(content, { all: [copy], next: 0 });
     else equal.all.push(copy);
@@ -39,7 +39,7 @@ export class EarlierCopies {
     original: TupleMeta,
   ): { readonly id: number; readonly isEqual: boolean } | undefined {
     if (this.#copies.size === 0) return undefined;
-    const equal = this.#copies.get(contentHash([...tuple, original.writtenAt]));
+    const equal = this.#copies.get(identityOf(tuple, original));
     while (equal !== undefined && equal.next < equal.all.length) {
       const { id, partition, state } = equal.all[equal.next] as EarlierCopy;
       equal.next += 1;
@@ -66,6 +66,11 @@ export class EarlierCopies {
     this.#copies.clear();
     return unused;
   }
+}
+
+/** The same text for a tuple and its copy. Equal tuples differ, because their steps have other keys. */
+function identityOf(tuple: readonly unknown[], { id, originalId, writtenAt }: TupleMeta): string {
+  return contentHash([...tuple, writtenAt, originalId ?? id]);
 }
 
 /** The same text for equal tuples only. */

@@ -26,6 +26,7 @@ import {
   nextSession,
 } from './apply.ts';
 import { deliver } from './claims.ts';
+import { copyLevel } from './copies.ts';
 import { DroppedIds } from './dropped-ids.ts';
 import { PartitionFiles, type ReadRecord } from './files.ts';
 import { FinishedJobs } from './finished/finished-jobs.ts';
@@ -157,6 +158,7 @@ export class PartitionState {
     if (entry.level < failedAtLevel && this.level >= failedAtLevel) this.jobs.forgetFailureTimes();
     if (entry.level < changedLevel && this.level >= changedLevel)
       this.history.blank(({ kind }) => kind === 'changed');
+    if (entry.level < copyLevel && this.level >= copyLevel) this.tuples.rows.forgetOriginals();
     if (entry.level < contentsLevel && this.level >= contentsLevel) forgetResultTimes(this);
     if (entry.level < setClockLevel && this.level >= setClockLevel)
       for (const history of this.finished.spaces.values()) history.forgetAges();

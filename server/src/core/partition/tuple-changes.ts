@@ -62,6 +62,7 @@ const newColumns = {
   leaseEndMs: never,
   dueMs: never,
   group: 0,
+  originalId: 0,
 };
 
 /** Writes a tuple. It is queued if its group is busy or its limit reached, otherwise delayed or ready. */
@@ -74,6 +75,7 @@ export function writeTuple(state: PartitionState, space: SpaceId, tuple: NewTupl
   newColumns.counter = state.tupleCounter;
   newColumns.revision = revision;
   newColumns.writtenAtMs = tuple.original?.writtenAtMs ?? stampMs;
+  newColumns.originalId = tuple.original?.id ?? 0;
   newColumns.space = space;
   newColumns.slot = tuple.slot;
   newColumns.leaseEndMs = leaseEndMs;

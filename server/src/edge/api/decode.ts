@@ -314,9 +314,10 @@ function itemsOf({ items, trace }: contract.WriteManyRequest): readonly Requeste
 /** A copy has no claim. So one that its original has counts as returned, but not as failed. */
 function copyOf(
   { tuple, lease, delay, replaces }: contract.WriteItem,
-  { state, deliveries, failures, writtenAt, leaseEnd, job, trace }: contract.StoredTuple,
+  stored: contract.StoredTuple,
   path: string,
 ): RequestedTuple {
+  const { state, deliveries, failures, writtenAt, leaseEnd, job, trace } = stored;
   const field = `${path}original`;
   if (lease !== null || delay !== null)
     refuse('REQUEST_INVALID', field, 'must not be set with `lease` or `delay`');
@@ -325,6 +326,7 @@ function copyOf(
   if (problem !== undefined) refuse(problem.reason, `${field}.job.steps`, problem.message);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   const original: Original = {
+    id: stored.originalId || stored.tupleId,
     writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
     leaseEndMs: instantMs(leaseEnd, `${field}.lease_end`),
     dueMs: isHeld ? undefined : instantMs(job?.due ?? null, `${field}.job.due`),

@@ -149,6 +149,7 @@ export function stored(tuple: StoredTuple): contract.StoredTupleInit {
     failures: tuple.failures,
     job: tuple.job === undefined ? undefined : jobOf(tuple.job),
     trace: tuple.trace === undefined ? undefined : traceOf(tuple.trace),
+    originalId: tuple.originalId,
   };
 }
 

@@ -73,6 +73,7 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
   return lineOf({
     space,
     tuple: fieldsOf(stored),
+    id: tuple.originalId || tuple.id,
     writtenAt: timeOf(tuple.writtenAtMs),
     leaseEnd: timeOf(tuple.leaseEndMs),
     delayEnd: state === 'delayed' || state === 'queued' ? timeOf(tuple.dueMs) : undefined,
@@ -153,6 +154,7 @@ export function parseLine(text: string): ExportLine {
   const { state, dead, deliveries, failures, crashes, reasons, steps, stopReason, trace } = others;
   const timeIn = (name: string): Timestamp | undefined => parseTime(name, others[name]);
   const original: Original = {
+    id: others.id,
     state: dead === true ? 'dead' : state,
     writtenAt: timeIn('writtenAt'),
     leaseEnd: timeIn('leaseEnd'),

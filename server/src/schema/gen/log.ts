@@ -599,6 +599,8 @@ export interface Original {
   readonly steps: readonly Step[];
   /** Why it was stopped. Absent: it is not stopped. */
   readonly stop: string | undefined;
+  /** Its id, or that of its own original. 0: unknown. */
+  readonly id: number;
 }
 
 export function writeOriginal(writer: Writer, message: Original): void {
@@ -618,6 +620,7 @@ export function writeOriginal(writer: Writer, message: Original): void {
     writer.close(mark);
   }
   if (message.stop !== undefined) writeString(writer, 12, message.stop);
+  writeNumber(writer, 13, message.id);
 }
 
 export function readOriginal(reader: Reader): Original {
@@ -633,6 +636,7 @@ export function readOriginal(reader: Reader): Original {
   let failedAtMs: StampMs | undefined;
   const steps: Step[] = [];
   let stop: string | undefined;
+  let id = 0;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag, tag === 74 || tag === 90);
     switch (tag) {
@@ -675,6 +679,9 @@ export function readOriginal(reader: Reader): Original {
       case 98:
         stop = sized(reader.string(), 1, Number.MAX_SAFE_INTEGER, 'Original.stop');
         break;
+      case 104:
+        id = reader.uint64();
+        break;
       default:
         throw unknownField();
     }
@@ -692,6 +699,7 @@ export function readOriginal(reader: Reader): Original {
     failedAtMs,
     steps,
     stop,
+    id,
   };
 }
 

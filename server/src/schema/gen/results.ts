@@ -75,6 +75,8 @@ export interface StoredTuple {
   readonly job?: JobInfo | undefined;
   /** Its trace, as in NewTuple. Absent: none, or the caller did not need it. */
   readonly trace?: string | undefined;
+  /** For a copy: the id of its first original. Absent: it is no copy. */
+  readonly originalId?: number | undefined;
 }
 
 export function writeStoredTuple(writer: Writer, message: StoredTuple): void {
@@ -94,6 +96,9 @@ export function writeStoredTuple(writer: Writer, message: StoredTuple): void {
   if (writer.level >= 15) {
     if (message.trace !== undefined) writeString(writer, 10, message.trace);
   }
+  if (writer.level >= 17) {
+    if (message.originalId !== undefined) writePresentNumber(writer, 11, message.originalId);
+  }
 }
 
 export function readStoredTuple(reader: Reader): StoredTuple {
@@ -107,6 +112,7 @@ export function readStoredTuple(reader: Reader): StoredTuple {
   let failures: number | undefined;
   let job: JobInfo | undefined;
   let trace: string | undefined;
+  let originalId: number | undefined;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
     switch (tag) {
@@ -143,6 +149,9 @@ export function readStoredTuple(reader: Reader): StoredTuple {
       case 82:
         trace = reader.string();
         break;
+      case 88:
+        originalId = reader.uint64();
+        break;
       default:
         throw unknownField();
     }
@@ -158,6 +167,7 @@ export function readStoredTuple(reader: Reader): StoredTuple {
     failures,
     job,
     trace,
+    originalId,
   };
 }
 

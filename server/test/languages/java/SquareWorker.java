@@ -29,6 +29,7 @@ public class SquareWorker {
               claim -> {
                 long n = claim.tuple().n();
                 System.out.println("squaring " + n);
+                if (n == 0) claim.step("print", key -> System.out.println(key));
                 while (hangs && n == 1 && claim.lost().isEmpty()) Thread.sleep(50);
                 return List.of(new Squared(n, n * n));
               });

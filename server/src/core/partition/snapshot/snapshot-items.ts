@@ -172,6 +172,7 @@ export function writeTuple(
   if (row.group > 0) length += 1 + numberSize(row.group);
   if (size > 0) length += 1 + numberSize(size) + size;
   if (isOutline) length += 1 + numberSize(row.size);
+  if (row.originalId > 0) length += 1 + numberSize(row.originalId);
   const itemLength = 1 + numberSize(length) + length;
   writer.uint32(itemLength);
   writer.reserve(itemLength);
@@ -196,6 +197,7 @@ export function writeTuple(
     at += size;
   }
   if (isOutline) at = putNumber(target, at, tupleTags.size, row.size);
+  if (row.originalId > 0) at = putNumber(target, at, tupleTags.originalId, row.originalId);
   writer.position = at;
 }
 

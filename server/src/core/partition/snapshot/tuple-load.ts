@@ -31,7 +31,8 @@ type TupleField =
   | 'dueMs'
   | 'group'
   | 'bytes'
-  | 'size';
+  | 'size'
+  | 'originalId';
 
 /** The tag of each field of a tuple in a snapshot. */
 export const tupleTags: Readonly<Record<TupleField, number>> = {
@@ -48,6 +49,7 @@ export const tupleTags: Readonly<Record<TupleField, number>> = {
   group: varintTag(11),
   bytes: lengthTag(12),
   size: varintTag(13),
+  originalId: varintTag(14),
 };
 
 /** The last tuple that was read. The object is reused for all tuples of a snapshot. */
@@ -64,6 +66,7 @@ export class LoadedTuple implements TupleColumns {
   failures = 0;
   dueMs: number = Number.POSITIVE_INFINITY;
   group = 0;
+  originalId = 0;
   state: TupleState = 'ready';
   /** Start of the tuple's bytes in the reader's buffer. */
   from = 0;
@@ -114,7 +117,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
   tuple.leaseEndMs = Number.POSITIVE_INFINITY;
   tuple.dueMs = Number.POSITIVE_INFINITY;
   tuple.state = 'ready';
-  tuple.failures = tuple.group = tuple.size = 0;
+  tuple.failures = tuple.group = tuple.size = tuple.originalId = 0;
   tuple.from = tuple.to = reader.end;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
@@ -130,6 +133,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
     else if (tag === tupleTags.dueMs) tuple.dueMs = reader.uint64();
     else if (tag === tupleTags.group) tuple.group = reader.uint64();
     else if (tag === tupleTags.size) tuple.size = reader.uint64();
+    else if (tag === tupleTags.originalId) tuple.originalId = reader.uint64();
     else if (tag === tupleTags.bytes) {
       const size = reader.length();
       tuple.from = reader.advance(size);

@@ -35,6 +35,8 @@ export interface TupleColumns {
    * if there is none.
    */
   readonly group: number;
+  /** For a copy: the id of its first original (semantics 3.38). Otherwise 0 or undefined. */
+  readonly originalId?: number;
 }
 
 /** The groups of take limits have higher numbers. Ordered groups have lower ones, or this one. */
@@ -53,6 +55,7 @@ export class RowContent implements TupleColumns {
   leaseEndMs: number = Number.POSITIVE_INFINITY;
   dueMs: number = Number.POSITIVE_INFINITY;
   group = 0;
+  originalId = 0;
   place: Place = 0;
   size = 0;
   stubBytes = 0;
@@ -125,6 +128,8 @@ export interface PageColumns {
   readonly dues: Float64Array | undefined;
   /** Ordered groups and those of take limits. 0 for none. Undefined if no row of the page ever had a group. */
   readonly groups: Float64Array | undefined;
+  /** The ids of originals. 0 for none. Undefined if no row of the page ever had a copy. */
+  readonly originals: Float64Array | undefined;
 }
 
 class Page implements PageColumns {
@@ -133,6 +138,7 @@ class Page implements PageColumns {
   leases: Float64Array | undefined;
   dues: Float64Array | undefined;
   groups: Float64Array | undefined;
+  originals: Float64Array | undefined;
   /**
    * The next and previous row in the list by age, as row + 1. Snapshots do not contain them,
    * because they can be computed.
@@ -361,16 +367,18 @@ export class TupleRows {
     if (leaseEndMs < Number.POSITIVE_INFINITY) this.setLeaseEnd(row, leaseEndMs);
     if (content.dueMs < Number.POSITIVE_INFINITY) this.setDue(row, content.dueMs);
     if (content.group > 0) this.#setGroup(row, content.group);
+    if (content.originalId) this.#setOriginalId(row, content.originalId);
     return row;
   }
 
   free(row: Row): void {
     assert(!this.isFree(row), 'a row must be freed only once');
-    const { words, leases, dues, groups } = this.#changing(row);
+    const { words, leases, dues, groups, originals } = this.#changing(row);
     const cell = row & pageMask;
     if (leases !== undefined) leases[cell] = 0;
     if (dues !== undefined) dues[cell] = 0;
     if (groups !== undefined) groups[cell] = 0;
+    if (originals !== undefined) originals[cell] = 0;
     words[wordOf(row) + stateColumn] = free;
     this.#giveBack(row);
   }
@@ -450,6 +458,17 @@ export class TupleRows {
     page.groups[row & pageMask] = group;
   }
 
+  #setOriginalId(row: Row, id: number): void {
+    const page = this.#changing(row);
+    page.originals ??= new Float64Array(pageRows);
+    page.originals[row & pageMask] = id;
+  }
+
+  /** Forgets the ids of all originals, because lower levels cannot store them. */
+  forgetOriginals(): void {
+    for (const page of this.#pages) page.originals = undefined;
+  }
+
   /** Reads all fields of a row. Returns false if the row is free. */
   read(row: Row, content: RowContent): boolean {
     return readCell(this.#page(row), row & pageMask, content);
@@ -499,12 +518,13 @@ export class TupleRows {
    */
   beginCut(): readonly PageColumns[] {
     this.#cut += 1;
-    return this.#pages.map(({ words, halves, leases, dues, groups }) => ({
+    return this.#pages.map(({ words, halves, leases, dues, groups, originals }) => ({
       words,
       halves,
       leases,
       dues,
       groups,
+      originals,
     }));
   }
 
@@ -527,6 +547,7 @@ export class TupleRows {
       bytes += (page.leases?.byteLength ?? 0) + (page.dues?.byteLength ?? 0);
       bytes += page.tags.byteLength + (page.groups?.byteLength ?? 0);
       bytes += (page.jumps?.byteLength ?? 0) + (page.heap?.byteLength ?? 0);
+      bytes += page.originals?.byteLength ?? 0;
     }
     return bytes;
   }
@@ -547,6 +568,7 @@ export class TupleRows {
     page.leases = page.leases?.slice();
     page.dues = page.dues?.slice();
     page.groups = page.groups?.slice();
+    page.originals = page.originals?.slice();
     page.cut = this.#cut;
     return page;
   }
@@ -601,6 +623,7 @@ export function readCell(page: PageColumns, cell: number, content: RowContent): 
   content.leaseEndMs = timeIn(page.leases, cell);
   content.dueMs = timeIn(page.dues, cell);
   content.group = page.groups?.[cell] ?? 0;
+  content.originalId = page.originals?.[cell] ?? 0;
   return true;
 }
 

@@ -273,7 +273,7 @@ export class TupleStore {
   stored(row: Row, bytes: Uint8Array = this.#shortCopy(row)): StoredTuple {
     this.rows.read(row, content);
     const { counter, revision, deliveries, writtenAtMs, leaseEndMs, state, failures } = content;
-    return {
+    const tuple: StoredTuple = {
       id: idIn(this.#partition, counter) as TupleId,
       revision,
       bytes,
@@ -285,6 +285,7 @@ export class TupleStore {
       job: undefined,
       trace: undefined,
     };
+    return content.originalId === 0 ? tuple : { ...tuple, originalId: content.originalId };
   }
 
   /** The list of a space's tuples by age. Undefined if the space has no tuples. */

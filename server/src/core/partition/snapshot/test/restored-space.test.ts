@@ -2,7 +2,7 @@ import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import type { PartitionState } from '../../partition-state.ts';
-import { away, Driver, home, op, tuple } from '../../test/testing-driver.ts';
+import { away, Driver, home, loadSpace, op, tuple } from '../../test/testing-driver.ts';
 import { RestoredSpace } from '../restored-space.ts';
 
 const second = 2 as SpaceId;
@@ -55,6 +55,27 @@ test('a restored space keeps the log index and the stamp, but no sessions, resul
   t.deepEqual(d.events(), []);
   t.is(d.space.sessions.state(away), 'unknown');
   t.like(d.hand(op(away, 1), (2 ** 44 + 1) as TupleId), { kind: 'stop' });
+});
+
+test('a copy keeps the id of its original in snapshots and backups, until the level is lowered [3.38]', (t) => {
+  const d = new Driver();
+  const times = { writtenAtMs: undefined, leaseEndMs: undefined, dueMs: undefined };
+  const counts = { deliveries: 0, failures: 0, crashes: 0, isDead: false, isQueued: false };
+  const job = { reasons: [], steps: [], failedAtMs: undefined, stop: undefined };
+  const tuples = [{ ...tuple('a'), original: { id: 77, ...times, ...counts, ...job } }];
+  const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
+  const originalIn = ({ tuples }: PartitionState): unknown =>
+    tuples.stored(tuples.oldest(home)).originalId;
+  d.do({ ...write, space: home, tuples });
+  t.is(originalIn(loadSpace(chunksOf(d.space))), 77);
+  t.is(originalIn(restored(chunksOf(d.space)).space), 77);
+  d.cancel(d.space.tuples.idOf(d.space.tuples.oldest(home)));
+  const own = d.write('b');
+  t.is(originalIn(d.space), undefined, 'the row is reused');
+  d.do({ ...write, space: home, tuples });
+  d.level = 16;
+  d.cancel(own);
+  t.is(originalIn(loadSpace(chunksOf(d.space))), undefined);
 });
 
 test('a restored space skips the ids that the original cluster may have used since', (t) => {

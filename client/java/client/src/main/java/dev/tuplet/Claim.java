@@ -439,6 +439,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
             .replace("%28", "(")
             .replace("%29", ")")
             .replace("%7E", "~");
-    return id() + "-" + Values.instant(stored.getWrittenAt()).toEpochMilli() + "-" + quoted;
+    var first = stored.getOriginalId() == 0 ? id() : stored.getOriginalId();
+    return first + "-" + Values.instant(stored.getWrittenAt()).toEpochMilli() + "-" + quoted;
   }
 }
