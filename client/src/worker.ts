@@ -273,7 +273,7 @@ export class ClaimingWorker<
   #occupied = 0;
   /** Counts how often slots were freed before the results of their handlers were written. */
   #freed = 0;
-  /** Whether the results of those slots wait for room. No tuples are requested for them then. */
+  /** Whether the results of those slots wait for room. No tuples are requested in advance then. */
   #lacksRoom = false;
 
   /** Use `Space.worker`. */
@@ -351,7 +351,7 @@ export class ClaimingWorker<
     while (this.#waiting.size > 0) {
       if (
         !isStopping &&
-        (this.#isSending || this.#running.size + this.#occupied >= this.#concurrency)
+        (this.#isSending || this.#running.size + this.#blocked >= this.#concurrency)
       )
         break;
       const work = this.#waiting.shift();
@@ -389,6 +389,14 @@ export class ClaimingWorker<
     this.#next();
   };
 
+  /**
+   * The slots that cannot start a handler. Without room, one stays free. The server gives it the jobs
+   * that make room (semantics 10.4), but chose those of the other slots before their last results came.
+   */
+  get #blocked(): number {
+    return this.#lacksRoom ? Math.max(0, this.#occupied - 1) : this.#occupied;
+  }
+
   /** Starts a handler. If it blocks the event loop, the next one starts later. */
   #start(work: Work<Tuple, Result>): void {
     const begunMs = performance.now();
@@ -414,7 +422,7 @@ export class ClaimingWorker<
 
   get #free(): number {
     const used = this.#running.size + this.#waiting.size + this.#requested;
-    return Math.max(0, this.#concurrency - used - (this.#lacksRoom ? this.#occupied : 0));
+    return Math.max(0, this.#concurrency - used - (this.#lacksRoom ? this.#blocked : 0));
   }
 
   /** Wait for other slots that become free at the same time, and request tuples for all of them. */
@@ -473,7 +481,7 @@ export class ClaimingWorker<
     for (const [claim] of endings) this.#settling.add(claim);
     for (const each of endings.map(([claim, ending]) => this.#settle(claim, ending))) await each;
     if (freed === this.#freed) this.#occupied -= 1;
-    this.#lacksRoom = false;
+    this.#lacksRoom &&= [...this.#settling].some(waitsForRoom);
     this.#next();
   }
 

@@ -99,7 +99,7 @@ test('neither results nor replacements can exceed twice the quota of bytes [10.1
   await claim.complete([['done', large]]);
 });
 
-test('a worker keeps results that have no room, begins no further job, and runs none twice [10.4]', async (t) => {
+test('a worker keeps results that have no room, begins only one further job, and runs none twice [10.4]', async (t) => {
   const { space } = await limited(t, { maxBytes: 2_000 });
   const large = 'x'.repeat(1_900);
   for (let job = 1; job <= 5; job += 1) await space.write(['job', job]);
@@ -116,13 +116,34 @@ test('a worker keeps results that have no room, begins no further job, and runs 
   t.teardown(() => worker.stop());
   const count = (state: 'ready' | 'claimed'): Promise<number> =>
     space.count(['job', m.int], { states: [state] });
-  // The worker claims the fourth job in advance, and returns it when the third has to wait.
-  while (runs.length < 3 || (await count('claimed')) < 2) await count('ready');
-  while ((await count('ready')) < 2 && runs.length === 3);
-  t.deepEqual(runs, [1, 2, 3]);
+  // The third job has to wait. The fourth one might have made room.
+  while (runs.length < 4) await count('ready');
+  t.deepEqual([await count('claimed'), await count('ready')], [2, 1]);
   for (let job = 1; job <= 5; job += 1) await space.take(['done', m.string]);
   t.deepEqual([runs.sort(), failures], [[1, 2, 3, 4, 5], []]);
 });
+
+for (const [first, second] of [
+  ['split', 'part'],
+  ['part', 'split'],
+] as const)
+  test(`one worker drains a full space, although each ${first} makes ten of ${second} [10.4]`, async (t) => {
+    const { space, node } = await limited(t, { maxTuples: 20 });
+    await space.writeMany(Array.from({ length: 20 }, (_, job) => [first, job]));
+    let runs = 0;
+    const worker = space.worker(
+      [m.string, m.int],
+      ([tag, job]) => {
+        runs += 1;
+        return tag === first ? Array.from({ length: 10 }, () => [second, job]) : [];
+      },
+      { concurrency: 4 },
+    );
+    t.teardown(() => worker.stop());
+    while (runs < 220) await node.advance(10);
+    await worker.stop();
+    t.deepEqual([runs, await space.count(undefined)], [220, 0]);
+  });
 
 test('a quota of bytes counts no tuples that were taken [10.10]', async (t) => {
   const { space } = await limited(t, { maxBytes: 1_100 });

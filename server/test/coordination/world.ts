@@ -277,6 +277,7 @@ export class SimGroup {
         mayGetRoom: () => false,
         heldFor: () => 0,
         overQuota: () => undefined,
+        exceedsQuota: () => false,
         map: {
           level: levels.levelMax,
           get partitions() {

@@ -62,6 +62,7 @@ export class Mutations {
   begin(sent: SentChange): void {
     const { change } = sent.message;
     const { budgets } = this.#context;
+    if (change.kind === 'settle') this.#takes.stages.observe(change.space, change.claims);
     const refusal = refusalOfChange(this.#context, sent.message) ?? budgets.refusal(sent.message);
     if (refusal !== undefined) {
       this.refuse(sent, refusal);

@@ -54,6 +54,8 @@ export interface LeaderPorts {
    * `replacedBytes` is the size of the tuples that it replaces.
    */
   overQuota(change: Change, replacedBytes: number): RequestRefusal | undefined;
+  /** Whether a space has more tuples or bytes than its quota, so that results use its reserve. */
+  exceedsQuota(space: SpaceId): boolean;
   /** The memory of this node that counts towards the budget of a space, in bytes. */
   heldFor(space: SpaceId): number;
   readonly map: MapFacts;

@@ -36,6 +36,7 @@ import { crashLevel, stopLevel } from '../partition/jobs.ts';
 import type { OperationOutcome } from '../partition/outcome.ts';
 import { noRow } from '../partition/tuples/rows.ts';
 import { FairSharing } from './fair-sharing.ts';
+import { LaterStages } from './later-stages.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { Settle } from './ports.ts';
 import { refusalOfTake, tooManyWaiters } from './refusals.ts';
@@ -50,6 +51,12 @@ import { rowBytes } from './work.ts';
  * round trip.
  */
 const offerLapseMs = 200;
+
+/**
+ * If a take should get later stages and this partition has none, others can offer theirs first for at
+ * least this long, in ms. More than a round trip.
+ */
+const laterStagesMs = 10;
 
 const levelLowered =
   'the level of the cluster was lowered: run `tuplet cluster upgrade`, and try again';
@@ -66,6 +73,7 @@ function isOpen({ waiter, offer }: Offer): boolean {
 
 /** Decides which take gets which tuple (W1). */
 export class Takes {
+  readonly stages: LaterStages;
   readonly #context: LeaderContext;
   readonly #finder: Finder;
   readonly #fair: FairSharing;
@@ -77,6 +85,8 @@ export class Takes {
    * search again in slices.
    */
   readonly #awake = new Set<Waiter>();
+  /** Takes in state `paused` that wait for `laterStagesMs`. */
+  readonly #held = new Set<Waiter>();
   // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
   #offers: Offer[] = [];
   #offerCount = 0;
@@ -92,6 +102,7 @@ export class Takes {
     this.#context = context;
     this.#finder = new Finder(context);
     this.#fair = new FairSharing(context, this.#finder);
+    this.stages = new LaterStages(context, this.#finder);
     this.#queue = new WaitingIndex((waiter) => this.#awake.add(waiter));
   }
 
@@ -280,6 +291,9 @@ export class Takes {
   tick(): void {
     this.#refuseNewer();
     this.#fair.tick();
+    this.stages.tick();
+    for (const waiter of this.#held)
+      if (waiter.heldUntilMs <= this.#context.nowMs) this.#match(waiter);
     let over = 0;
     for (const offer of this.#offers) {
       const { waiter, endMs } = offer;
@@ -432,7 +446,13 @@ export class Takes {
   #serve(waiter: Waiter, found: Found): void {
     if (found.isEnough) {
       const { query } = waiter;
-      this.#give(waiter, this.#fair.choose(query, found.template ?? query.template, found.tuples));
+      const { template = query.template, tuples } = found;
+      const later = this.stages.choose(query, !waiter.isDirect && waiter.heldUntilMs === 0);
+      if (later?.length === 0) {
+        this.#enter(waiter, 'paused');
+        waiter.heldUntilMs = this.#context.nowMs + laterStagesMs;
+        this.#held.add(waiter);
+      } else this.#give(waiter, later ?? this.#fair.choose(query, template, tuples));
       return;
     }
     this.#enter(waiter, 'waiting');
@@ -591,6 +611,7 @@ export class Takes {
     assert(nextStates[waiter.state].includes(state), 'a take cannot enter this state now');
     if (waiter.search !== undefined) searches.drop(waiter.search);
     waiter.search = undefined;
+    this.#held.delete(waiter);
     if (state !== 'waiting') {
       this.#queue.remove(waiter);
       this.#awake.delete(waiter);

@@ -71,6 +71,8 @@ export class Waiter extends WaitingCall {
   isTold = false;
   /** Whether the take must end without a tuple, unless one is already on its way. */
   isCancelled = false;
+  /** When it can get other tuples than later stages, in ms. 0 if it has not waited for those. */
+  heldUntilMs = 0;
   /** Number of its latest offer, even if that has expired. 0 if there was none. */
   offer = 0;
   /** The tuples of its offer or of its entry in flight. */

@@ -50,7 +50,7 @@ export interface PartitionHooks {
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom' | 'usedReserveBytes' | 'doneBytesMax'>;
   /** The groups with a damaged file. */
   readonly damaged: { has(group: GroupId): boolean };
-  readonly quotas?: Pick<Quotas, 'refusalOf' | 'proposes' | 'heldFor'>;
+  readonly quotas?: Pick<Quotas, 'refusalOf' | 'isExceeded' | 'proposes' | 'heldFor'>;
   readonly map: MapFacts;
   /** The partition starts to serve on this node, in this epoch. */
   serving(partition: PartitionId, epoch: Term): void;
@@ -471,6 +471,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       doneBytesMax: () =>
         room.fullFor(this) === 'disk' ? room.doneBytesMax : Number.POSITIVE_INFINITY,
       overQuota: (change, replacedBytes) => this.#hooks.quotas?.refusalOf(change, replacedBytes),
+      exceedsQuota: (space) => this.#hooks.quotas?.isExceeded(space) === true,
       heldFor: (space) => this.#hooks.quotas?.heldFor(space) ?? 0,
       hasRoom: this.#hasRoom.bind(this),
       nowMs: () => this.#nowMs,

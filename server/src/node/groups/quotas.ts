@@ -87,6 +87,14 @@ export class Quotas {
     return { reason: 'WRITE_RATE', message };
   }
 
+  /** Whether a space has more tuples or bytes than its quota. */
+  isExceeded(id: SpaceId): boolean {
+    const { tuplesMax = 0, bytesMax = 0 } = this.#options.cluster.quotas.get(id) ?? {};
+    if (tuplesMax + bytesMax === 0) return false;
+    const { tuples, bytes } = this.#useOf(id);
+    return (tuplesMax > 0 && tuples > tuplesMax) || (bytesMax > 0 && bytes > bytesMax);
+  }
+
   /** The memory of all replicas on this node that counts towards the budget of a space, in bytes. */
   heldFor(id: SpaceId): number {
     let bytes = 0;

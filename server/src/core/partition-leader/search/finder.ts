@@ -2,9 +2,12 @@ import { limits as shared, type Template } from '@tuplet/proto';
 import type { SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { RequeuedTuples } from '../../../schema/gen/log.ts';
-import type { Row } from '../../partition/tuples/rows.ts';
+import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import type { LeaderContext } from '../leader-context.ts';
-import type { RowFilter } from './walk.ts';
+import { type RowFilter, Walk } from './walk.ts';
+
+/** `newest` looks at so many tuples, because no index helps it. About as many as a worker can claim. */
+const newestRowsMax = 4_096;
 
 /** The result of a search for a take. */
 export interface Found {
@@ -94,6 +97,32 @@ export class Finder {
     if (found === undefined) return undefined;
     const { hidden, count } = found;
     return { tuples, isEnough: false, hidden, mayBeEnough: tuples.length + count >= min };
+  }
+
+  /** Finds the newest unlocked matches whose ids have a higher counter. Undefined if there are too few. */
+  newest(query: Query, counter: number): readonly TupleId[] | undefined {
+    const { space, matcher } = this.#context;
+    const { rows } = space.tuples;
+    let next = space.tuples.list(query.space)?.youngest ?? noRow;
+    const walk: Walk = new Walk(space.tuples, query.template, () => {
+      const row = next;
+      if (row === noRow || rows.counter(row) <= counter || walk.looked === newestRowsMax)
+        return noRow;
+      next = rows.previous(row);
+      return row;
+    });
+    const found: Row[] = [];
+    while (found.length < query.max) {
+      const row = walk.next((each) => rows.isReady(each) && this.isFree(each));
+      if (row === noRow) break;
+      found.push(row);
+    }
+    // The usual search knows how many fit into an answer.
+    let fitting: Found | undefined;
+    matcher.withKnown(query.template, found.reverse(), () => {
+      fitting = this.oldest(query);
+    });
+    return fitting?.isEnough === true ? fitting.tuples : undefined;
   }
 
   /**

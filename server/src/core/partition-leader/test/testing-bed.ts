@@ -229,6 +229,7 @@ export class TestingPartition {
       usedReserveBytes: () => this.usedReserveBytes,
       doneBytesMax: () => Number.POSITIVE_INFINITY,
       mayGetRoom: () => this.mayGetRoom,
+      exceedsQuota: () => false,
       overQuota: (_, replacedBytes) => {
         this.replacedBytes = replacedBytes;
         return this.overQuota;
