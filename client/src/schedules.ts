@@ -32,6 +32,11 @@ export interface ScheduleOptions extends CallOptions {
   readonly timeZone?: string;
   /** True to pause the schedule, false to resume it. Default: no change. */
   readonly paused?: boolean;
+  /**
+   * True to reject with REVISION_CHANGED, unless the schedule exists with these times and this tuple. Use it
+   * with `paused`, so that you do not undo a change of another client.
+   */
+  readonly ifSame?: boolean;
 }
 
 /** A schedule. */
@@ -53,6 +58,7 @@ const scheduleChecks: Checks<ScheduleOptions> = {
     if (typeof zone !== 'string') refuseOption(name, zone, 'a time zone such as "Europe/Berlin"');
   },
   paused: checkFlag,
+  ifSame: checkFlag,
 };
 const states = Object.keys(stateNumbers) as TupleState[];
 const live = states.filter((state) => state !== 'dead');
@@ -80,7 +86,7 @@ export async function schedule(
   if (typeof when !== 'string' && typeof interval !== 'number')
     refuseOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
   checkTuples('tuple', [tuple]);
-  const { timeZone = 'UTC', paused, ...calls } = options;
+  const { timeZone = 'UTC', paused, ifSame, ...calls } = options;
   const left = timeLeft(calls);
   const form = [interval ?? when, timeZone, tuple] as const;
   for (;;) {
@@ -93,6 +99,13 @@ export async function schedule(
       await space.count([tag, name, t.rest], { ...left(), states: ['dead'], failed: true });
     const version = Math.max(0, ...versions.map(([, , each]) => each));
     const known = versions.find(([, , each]) => each === version);
+    if (ifSame === true) {
+      // An invalid version is dead, and has not replaced the one before.
+      const valid = versions.filter((each) => metaOf(each)?.state !== 'dead');
+      const newest = Math.max(0, ...valid.map(([, , each]) => each));
+      const expected = [tag, name, newest, ...form, t.any] as const;
+      if ((await space.count(expected, { ...left(), states: live })) === 0) throw changed(name);
+    }
     const isPaused = paused ?? known?.[6] === false;
     const same = [tag, name, version, ...form, isPaused ? false : t.not(false)] as const;
     const isKnown = (await space.count(same, { ...left(), states: live })) > 0;
@@ -111,6 +124,16 @@ export async function schedule(
     );
     return started;
   }
+}
+
+function changed(name: string): TupletError {
+  return new TupletError({
+    reason: 'REVISION_CHANGED',
+    code: 'ABORTED',
+    definite: true,
+    retryable: false,
+    message: `another client has changed or removed the schedule ${name}; read it again`,
+  });
 }
 
 /** Waits until a server has computed the next run. */

@@ -1,4 +1,5 @@
-import { type Client, t as m, metaOf } from '@tuplet/client';
+import { type Client, t as m, metaOf, type Schedule } from '@tuplet/client';
+import { scheduleChanges } from '@tuplet/tools/commands/schedule-commands';
 import type { ConsoleCalls, Order, Search } from '@tuplet/tools/console/api';
 import { consoleCalls } from '@tuplet/tools/console/calls';
 import { Feed } from '@tuplet/tools/console/feed';
@@ -160,6 +161,20 @@ test('the worker of a claimed tuple is named', async (t) => {
   const calls = consoleCalls(client, new Feed(client, false));
   const { shown } = await calls.tuples({ ...all, search: { ...search, state: 'claimed' } });
   t.like(shown, [{ worker: 'worker-7', state: 'claimed', id: metaOf(claim.tuple)?.id }]);
+});
+
+test('pausing and resuming a schedule do not undo a change of another client [11.6]', async (t) => {
+  const { space: jobs } = await startHouse(t);
+  await jobs.schedule('sales', '0 9 * * 1', ['report', 'old']);
+  const [outdated] = (await jobs.schedules()) as [Schedule];
+  await jobs.schedule('sales', '0 8 * * 1', ['report', 'new']);
+  const changed = { when: '0 8 * * 1', tuple: ['report', 'new'] };
+  await scheduleChanges.pause(jobs, outdated);
+  t.like(await jobs.schedules(), [{ ...changed, next: undefined }]);
+  t.regex(await scheduleChanges.resume(jobs, outdated), /runs next at .*T08:00/);
+  await jobs.unschedule('sales');
+  await t.throwsAsync(scheduleChanges.resume(jobs, outdated), { message: /changed or removed/ });
+  t.deepEqual(await jobs.schedules(), []);
 });
 
 test('schedules can be run, paused and resumed', async (t) => {

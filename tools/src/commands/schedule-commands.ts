@@ -4,6 +4,8 @@ import {
   type Pattern,
   type Schedule,
   type Space,
+  type Timestamp,
+  TupletError,
   type Value,
   type When,
   type Writable,
@@ -29,6 +31,9 @@ import {
 import { say } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 import { statusOf } from './job-command.ts';
+
+/** A changed schedule is listed only when a server has started it, usually after a few round trips. */
+const pauseTriesMax = 100;
 
 export function addScheduleCommands(program: Command): void {
   const schedule = program
@@ -162,19 +167,36 @@ ${examples(
 export const scheduleChanges: Readonly<
   Record<'pause' | 'resume' | 'remove', (space: Space, schedule: Schedule) => Promise<string>>
 > = {
-  pause: async (space, { name, when, tuple, timeZone }) => {
-    await space.schedule(name, when, tuple, { timeZone, paused: true });
-    return `paused ${name}`;
+  pause: async (space, schedule) => {
+    await setPaused(space, schedule, true);
+    return `paused ${schedule.name}`;
   },
-  resume: async (space, { name, when, tuple, timeZone }) => {
-    const next = await space.schedule(name, when, tuple, { timeZone, paused: false });
-    return `${name} runs next at ${instant(next)}`;
+  resume: async (space, schedule) => {
+    const next = await setPaused(space, schedule, false);
+    return `${schedule.name} runs next at ${instant(next)}`;
   },
   remove: async (space, { name }) => {
     await space.unschedule(name);
     return `removed ${name}`;
   },
 };
+
+/** Keeps the times and the tuple, even if another client changes them at the same time. */
+async function setPaused(
+  space: Space,
+  { name, when, tuple, timeZone }: Schedule,
+  paused: boolean,
+  triesLeft = pauseTriesMax,
+): Promise<Timestamp | undefined> {
+  try {
+    return await space.schedule(name, when, tuple, { timeZone, paused, ifSame: true });
+  } catch (error) {
+    if (TupletError.from(error).reason !== 'REVISION_CHANGED' || triesLeft === 0) throw error;
+    const current = (await space.schedules()).find((each) => each.name === name);
+    if (current === undefined) throw error;
+    return await setPaused(space, current, paused, triesLeft - 1);
+  }
+}
 
 function addChange(
   schedule: Command,
