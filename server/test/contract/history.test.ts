@@ -107,7 +107,12 @@ test('jobs can be removed from a history, wherever their blocks are [13.9]', asy
   t.is(await shop.history(['order', f.between(10, 37), f.rest]).remove(), 28);
   const run = (...args: string[]) =>
     runCommand(['history', '-s', node.url, '--space=shop', '--remove', ...args]);
-  const [one, all] = await Promise.all([run('order,39,...'), run()]);
+  const [one, all, dry] = await Promise.all([
+    run('order,39,...'),
+    run(),
+    run('order,38,...', '--dry-run'),
+  ]);
+  t.regex(dry.out, /^1 jobs would be removed/);
   t.regex(one.out, /^1 jobs removed/);
   t.regex(all.said.join(), /needs a template or a condition/);
   await finish(shop, 40, 41);

@@ -34,7 +34,7 @@ const defaultStates: Readonly<Record<Action, readonly TupleState[]>> = {
   cancel: cancelledStates,
 };
 /** In a terminal, a command asks before it changes more tuples than this. */
-const unaskedMax = 10;
+export const unaskedMax = 10;
 
 export function addChangeCommands(program: Command): void {
   const redrive =
@@ -183,7 +183,7 @@ async function planOf(
   };
 }
 
-async function agrees(question: string): Promise<boolean> {
+export async function agrees(question: string): Promise<boolean> {
   const terminal = createInterface({ input: process.stdin, output: process.stderr });
   try {
     // Ctrl-C and Ctrl-D close it without an answer.

@@ -17,9 +17,16 @@ import { exitCodes, UsageError } from '../exit.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { LanguageError, parseTemplate, parseTuple } from '../language/language.ts';
 import { instant, shortened, table } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, withClient } from '../session.ts';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  type Session,
+  withClient,
+} from '../session.ts';
 import { printed, say } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
+import { agrees, unaskedMax } from './change-commands.ts';
 
 /** Number of jobs in a table, unless the user wants another. */
 const tableMax = 50;
@@ -35,6 +42,8 @@ interface HistoryCommandOptions extends ClientOptions {
   readonly id?: number;
   readonly max?: number;
   readonly remove?: true;
+  readonly dryRun?: true;
+  readonly yes?: true;
 }
 
 export function addHistory(program: Command): void {
@@ -52,6 +61,8 @@ export function addHistory(program: Command): void {
     .option('--id <id>', 'only the tuple with this id', parseCount(1))
     .option('--max <count>', `at most this many (default: ${tableMax}; JSON: all)`, parseCount(1))
     .option('--remove', 'remove all these jobs from the history, instead of showing them')
+    .option('--dry-run', 'with --remove: only print how many jobs would be removed')
+    .option('-y, --yes', `in a terminal, do not ask before removing more than ${unaskedMax} jobs`)
     .addHelpText(
       'after',
       `
@@ -80,9 +91,7 @@ ${examples(
             throw new UsageError(
               "--remove needs a template or a condition; '...' matches all jobs",
             );
-          const removed = await search.remove();
-          session.show({ removed }, `${removed} jobs removed from the history`);
-          return removed === 0 ? exitCodes.nothing : exitCodes.ok;
+          return await removeJobs(session, search, options);
         }
         const shown: FinishedJob[] = [];
         let count = 0;
@@ -107,6 +116,29 @@ ${examples(
         return count === 0 ? exitCodes.nothing : exitCodes.ok;
       }),
     );
+}
+
+/** Asks and counts like `tuplet discard`. Resolves with the exit code. */
+async function removeJobs(
+  { space, show, progress }: Session,
+  search: HistorySearch,
+  { dryRun, yes }: HistoryCommandOptions,
+): Promise<number> {
+  const isAsked = !dryRun && !yes && process.stdin.isTTY && process.stderr.isTTY;
+  let planned = 0;
+  if (dryRun || isAsked)
+    for await (const { jobs } of search.pages()) {
+      planned += jobs.length;
+      progress();
+    }
+  const question = `remove ${planned} jobs from the history of ${space.name}?`;
+  if (isAsked && planned > unaskedMax && !(await agrees(question))) {
+    say('tuplet: nothing was changed');
+    return exitCodes.failed;
+  }
+  const removed = dryRun ? planned : await search.remove();
+  show({ removed }, `${removed} jobs ${dryRun ? 'would be ' : ''}removed from the history`);
+  return removed === 0 ? exitCodes.nothing : exitCodes.ok;
 }
 
 /** Tells what the output can lack. */
