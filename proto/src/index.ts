@@ -36,6 +36,7 @@ export {
   timerMsMax,
 } from './limits.ts';
 export {
+  damagedText,
   equalStored,
   isSchedule,
   MATCHES,

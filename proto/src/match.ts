@@ -61,6 +61,9 @@ export function missedBy(
 export const scheduleTag = 'tuplet/schedule';
 const storedScheduleTag = encodeValue(scheduleTag);
 
+/** Stands for each large field of a tuple whose file is damaged (semantics 4.31). */
+export const damagedText = 'tuplet/damaged';
+
 /** Result of `missedBy` for a match. */
 export const MATCHES = -1;
 

@@ -10,6 +10,7 @@ import test, { type ExecutionContext } from 'ava';
 import { exportCluster } from '../../src/programs/backup/export-file.ts';
 import { importFile } from '../../src/programs/backup/import-file.ts';
 import { originOf } from '../../src/programs/server-knowledge.ts';
+import { startHouse } from '../contract/house.ts';
 import { startRealTimeNode } from '../example.ts';
 import { startSecured } from '../gateway/secured.ts';
 
@@ -183,6 +184,44 @@ test('a mirror that was down keeps the order, and the copies that are still righ
   await source.take(['job', 'a']);
   await mirror(t, spaces);
   t.deepEqual(metaOf(await target.read(['limited', 0])), metaOf(kept));
+});
+
+test('a mirror keeps the copy of a tuple that its source has lost, also after a restart [4.31]', async (t) => {
+  // The node takes further options, which the type leaves out.
+  const options = { partitions: 1, largeMemoryBytes: 0 };
+  const { node, space: source } = await startHouse(t, options);
+  const { space: target } = await startHouse(t);
+  const mails = Array.from({ length: 40 }, (_, n) => ['mail', n, 'x'.repeat(2_000)]);
+  await source.writeMany(mails);
+  while ((await node.disk.list('files')).length === 0) await node.advance(200);
+  await node.advance(1_000);
+  await target.write(['tuplet/mirror', null]);
+  const warnings: string[] = [];
+  const mirrorUntil = async (reached: () => Promise<unknown>): Promise<void> => {
+    const end = new AbortController();
+    const spaces = { source, target, signal: end.signal, originOf, onProgress: () => undefined };
+    const mirroring = mirrorSpace({ ...spaces, onWarning: (text) => warnings.push(text) });
+    await Promise.race([mirroring, reached()]);
+    end.abort();
+    await mirroring;
+  };
+  await mirrorUntil(async () => {
+    await target.read(['mail', 39, m.any], { waitMs: 60_000 });
+    const [name] = await node.disk.list('files');
+    await (await node.disk.open(`files/${name}`)).write(20, Uint8Array.of(7, 7, 7, 7));
+    // This notices the damage.
+    void source.read(['mail', 0, m.any]).catch(() => undefined);
+    while ((await target.count(['mail', m.rest])) === 40) await node.advance(200);
+  });
+  await source.take(['mail', 39, m.any]);
+  await mirrorUntil(async () => {
+    while ((await target.count(['mail', 39, m.any])) > 0);
+  });
+  t.deepEqual(await target.readMany(['mail', m.rest], { states: ['dead'] }), [mails[0]]);
+  t.regex(
+    warnings.join(),
+    /^the first cluster has lost tuple \d+ [^,]+, and discard it in the second$/,
+  );
 });
 
 test('only an administrator can write or remove a copy [3.38]', async (t) => {

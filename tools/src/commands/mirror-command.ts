@@ -75,6 +75,7 @@ async function mirror(
         signal,
         originOf,
         onProgress: (progress) => show(session, progress),
+        onWarning: (message) => say(`tuplet: ${message}`),
       });
     } catch (error) {
       if (signal.aborted) return;

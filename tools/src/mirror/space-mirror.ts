@@ -9,6 +9,7 @@ import {
   type Claim,
   type Copy,
   type EventKind,
+  type Job,
   metaOf,
   type Space,
   type Subscription,
@@ -19,7 +20,7 @@ import {
   t,
   type Writable,
 } from '@tuplet/client';
-import { scheduleTag } from '@tuplet/proto';
+import { damagedText, scheduleTag } from '@tuplet/proto';
 import { UsageError } from '../exit.ts';
 import { EarlierCopies } from './earlier-copies.ts';
 
@@ -33,6 +34,8 @@ const kinds = [
   ...(['expired', 'cancelled', 'completed'] as const),
 ];
 const removals: ReadonlySet<string> = new Set(['expired', 'cancelled', 'completed']);
+/** The reason of a copy that is kept as a dead tuple, because it is the only one. */
+const lostReason = 'the first cluster has lost this tuple to a damaged file';
 /** The reader waits while so many events are not copied yet. */
 const waitingMax = 2_000;
 /** How often the mark is updated, in ms. */
@@ -64,6 +67,7 @@ interface MirrorOptions {
   readonly originOf: OriginOf;
   /** Called every 5 seconds. */
   readonly onProgress: (progress: MirrorProgress) => void;
+  readonly onWarning?: (message: string) => void;
 }
 
 type Tuple = readonly Writable[];
@@ -124,6 +128,8 @@ class SpaceMirror {
   /** The copy of each tuple of the source, by its id there. */
   readonly #copies = new Map<number, number>();
   readonly #earlier = new EarlierCopies();
+  /** The ids of the copies that an earlier run has kept with `lostReason`. */
+  readonly #rescued = new Set<number>();
   /**
    * Tuples that were taken, but not acknowledged yet. Their copies stay, because such a tuple can return
    * to its old place. No event tells of the acknowledgement.
@@ -139,8 +145,11 @@ class SpaceMirror {
   async run(): Promise<void> {
     const { source, target, signal, onProgress } = this.#options;
     const stop = AbortSignal.any([signal, this.#claim.signal]);
-    for await (const tuple of target.readEach(everything, { states, signal: stop }))
+    for await (const tuple of target.readEach(everything, { states, signal: stop })) {
       if (isMirrored(tuple)) this.#earlier.add(tuple);
+      const { id, job } = metaOf(tuple) as TupleMeta;
+      if (job?.reasons.at(-1) === lostReason) this.#rescued.add(id);
+    }
     await using events = source.notify(undefined, { from: 'all', kinds }) as Subscription<
       readonly Writable[],
       EventKind | SyncKind
@@ -244,7 +253,8 @@ class SpaceMirror {
       if (replaces !== undefined && replaces !== outcome.written.id) gone.push(replaces);
     }
     const isComplete = events.some(({ kind }) => kind === 'synced');
-    const removed = gone.concat(this.#earlier.takeUnused(isComplete));
+    const unused = this.#earlier.takeUnused(isComplete);
+    const removed = gone.concat(unused.filter((id) => !this.#rescued.has(id)));
     for (let at = 0; at < removed.length; at += waitingMax)
       await Promise.all(
         removed.slice(at, at + waitingMax).map((id) => target.removeCopy(id, calls)),
@@ -257,18 +267,41 @@ class SpaceMirror {
    * its copy must stay as it is.
    */
   async #current({ id, kind, tuple }: Change): Promise<Current | undefined> {
-    if (removals.has(kind)) return { id };
+    // A worker can complete a job whose file was damaged after the claim.
+    if (removals.has(kind))
+      return kind !== 'completed' && isDamaged(tuple) ? await this.#rescue(id) : { id };
     // The event has no fields, so it can also be that of a schedule.
     if (tuple === undefined && !this.#copies.has(id)) return undefined;
     if (kind === 'present') return { id, tuple };
     const options = { id, states, waitMs: 0, timeoutMs, signal: this.#claim.signal };
     const found = (await this.#options.source.read(everything, options)) as Tuple | undefined;
+    if (isDamaged(found) && this.#copies.has(id)) return undefined;
     // Newer fields could be the result of a transaction whose other results are not copied yet.
     if (found !== undefined) return { id, tuple: tuple ?? found, original: metaOf(found) };
     if (kind === 'taken') return { id };
     // It has ended meanwhile. The copy must have it until this event comes, together with its results.
     return this.#copies.has(id) ? undefined : { id, tuple };
   }
+
+  /** Keeps the copy of a lost tuple. It is dead, because an operator may write the original again. */
+  async #rescue(id: number): Promise<Current> {
+    const { target, onWarning } = this.#options;
+    const copy = this.#copies.get(id);
+    if (copy === undefined) return { id };
+    const options = { id: copy, states, waitMs: 0, timeoutMs, signal: this.#claim.signal };
+    const tuple = (await target.read(everything, options)) as Tuple | undefined;
+    if (tuple === undefined) return { id };
+    onWarning?.(
+      `the first cluster has lost tuple ${id} to a damaged file. The second one keeps its copy as the dead tuple ${copy}: write it to the first cluster again, and discard it in the second`,
+    );
+    const meta = metaOf(tuple) as TupleMeta;
+    const job = { ...meta.job, reasons: [...(meta.job?.reasons ?? []), lostReason] } as Job;
+    return { id, tuple, original: { ...meta, state: 'dead', job } };
+  }
+}
+
+function isDamaged(tuple: Tuple | undefined): boolean {
+  return tuple?.includes(damagedText) === true;
 }
 
 /** Each cluster has its own mark and its own schedules. */

@@ -11,6 +11,7 @@ import {
   type CompiledPattern,
   compareBytes,
   contentStart,
+  damagedText,
   encodeTuple,
   FieldOffsets,
   isSchedule,
@@ -130,7 +131,7 @@ export function isComplete(outline: Uint8Array, start: number): boolean {
   return content === start + 2 || outline[content - 1] !== 0;
 }
 
-const damagedField = encodeTuple(['tuplet/damaged']);
+const damagedField = encodeTuple([damagedText]);
 
 /**
  * Returns a tuple that takes the place of one whose file is damaged. It has the complete fields of the
