@@ -253,6 +253,7 @@ export function stored(partition: number, counter: number, bytes: Uint8Array): S
     failures: undefined,
     job: undefined,
     trace: undefined,
+    originalId: undefined,
     writtenAtMs: 0 as StampMs,
     leaseEndMs: undefined,
     state: 'ready',

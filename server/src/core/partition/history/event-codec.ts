@@ -294,6 +294,7 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
       failures: failures === 0 ? undefined : failures,
       job: dueMs === 0 ? undefined : { ...noJob, dueMs: dueMs as StampMs },
       trace: undefined,
+      originalId: undefined,
     },
     old: replaced
       ? {

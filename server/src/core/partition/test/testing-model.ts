@@ -239,7 +239,7 @@ export class SpaceModel {
     const tuple = this.tuples.get(id);
     if (tuple === undefined) throw new Error('no such tuple');
     const { revision, bytes, state, deliveries, failures, writtenAtMs, leaseEndMs } = tuple;
-    const none = { job: undefined, trace: undefined };
+    const none = { job: undefined, trace: undefined, originalId: undefined };
     return { id, revision, bytes, deliveries, writtenAtMs, leaseEndMs, state, failures, ...none };
   }
 

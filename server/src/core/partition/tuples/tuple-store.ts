@@ -273,7 +273,7 @@ export class TupleStore {
   stored(row: Row, bytes: Uint8Array = this.#shortCopy(row)): StoredTuple {
     this.rows.read(row, content);
     const { counter, revision, deliveries, writtenAtMs, leaseEndMs, state, failures } = content;
-    const tuple: StoredTuple = {
+    return {
       id: idIn(this.#partition, counter) as TupleId,
       revision,
       bytes,
@@ -284,8 +284,8 @@ export class TupleStore {
       failures: failures === 0 ? undefined : failures,
       job: undefined,
       trace: undefined,
+      originalId: content.originalId === 0 ? undefined : content.originalId,
     };
-    return content.originalId === 0 ? tuple : { ...tuple, originalId: content.originalId };
   }
 
   /** The list of a space's tuples by age. Undefined if the space has no tuples. */

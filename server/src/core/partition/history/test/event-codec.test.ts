@@ -132,6 +132,7 @@ test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
           failures: columns.failures === 0 ? undefined : columns.failures,
           job: due && oldRevision > 0 ? { ...noJob, dueMs: oldRevision } : undefined,
           trace: undefined,
+          originalId: undefined,
         },
         old: old && { revision: oldRevision, bytes: old },
         reason,
