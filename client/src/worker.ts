@@ -379,9 +379,7 @@ export class ClaimingWorker<
   readonly #freeSlots = (): void => {
     this.#patience = undefined;
     this.#lacksRoom = [...this.#settling].some(waitsForRoom);
-    if (this.#lacksRoom)
-      for (let work = this.#waiting.shift(); work !== undefined; work = this.#waiting.shift())
-        for (const claim of claimsOf(work)) void this.#release(claim);
+    if (this.#lacksRoom) void this.#returnWaiting();
     else {
       this.#freed += 1;
       this.#occupied = 0;
@@ -389,9 +387,20 @@ export class ClaimingWorker<
     this.#next();
   };
 
+  /** These tuples can be the ones that make room, so the spare slot claims only when they are back. */
+  async #returnWaiting(): Promise<void> {
+    const returns: Promise<void>[] = [];
+    for (let work = this.#waiting.shift(); work !== undefined; work = this.#waiting.shift())
+      for (const claim of claimsOf(work)) returns.push(this.#release(claim));
+    this.#requested += 1;
+    await Promise.all(returns);
+    this.#requested -= 1;
+    this.#next();
+  }
+
   /**
-   * The slots that cannot start a handler. Without room, one stays free. The server gives it the jobs
-   * that make room (semantics 10.4), but chose those of the other slots before their last results came.
+   * The slots that cannot start a handler. Without room, there is a spare one for the jobs that make room
+   * (semantics 10.4). The others may have missed those jobs, because they claim in advance.
    */
   get #blocked(): number {
     return this.#lacksRoom ? Math.max(0, this.#occupied - 1) : this.#occupied;
