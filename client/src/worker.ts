@@ -273,7 +273,7 @@ export class ClaimingWorker<
   #occupied = 0;
   /** Counts how often slots were freed before the results of their handlers were written. */
   #freed = 0;
-  /** Whether the results of those slots wait for room. No tuples are requested for them then. */
+  /** Whether the results of those slots wait for room. No tuples are requested in advance then. */
   #lacksRoom = false;
 
   /** Use `Space.worker`. */
@@ -351,7 +351,7 @@ export class ClaimingWorker<
     while (this.#waiting.size > 0) {
       if (
         !isStopping &&
-        (this.#isSending || this.#running.size + this.#occupied >= this.#concurrency)
+        (this.#isSending || this.#running.size + this.#blocked >= this.#concurrency)
       )
         break;
       const work = this.#waiting.shift();
@@ -379,15 +379,32 @@ export class ClaimingWorker<
   readonly #freeSlots = (): void => {
     this.#patience = undefined;
     this.#lacksRoom = [...this.#settling].some(waitsForRoom);
-    if (this.#lacksRoom)
-      for (let work = this.#waiting.shift(); work !== undefined; work = this.#waiting.shift())
-        for (const claim of claimsOf(work)) void this.#release(claim);
+    if (this.#lacksRoom) void this.#returnWaiting();
     else {
       this.#freed += 1;
       this.#occupied = 0;
     }
     this.#next();
   };
+
+  /** These tuples can be the ones that make room, so the spare slot claims only when they are back. */
+  async #returnWaiting(): Promise<void> {
+    const returns: Promise<void>[] = [];
+    for (let work = this.#waiting.shift(); work !== undefined; work = this.#waiting.shift())
+      for (const claim of claimsOf(work)) returns.push(this.#release(claim));
+    this.#requested += 1;
+    await Promise.all(returns);
+    this.#requested -= 1;
+    this.#next();
+  }
+
+  /**
+   * The slots that cannot start a handler. Without room, there is a spare one for the jobs that make room
+   * (semantics 10.4). The others may have missed those jobs, because they claim in advance.
+   */
+  get #blocked(): number {
+    return this.#lacksRoom ? Math.max(0, this.#occupied - 1) : this.#occupied;
+  }
 
   /** Starts a handler. If it blocks the event loop, the next one starts later. */
   #start(work: Work<Tuple, Result>): void {
@@ -414,7 +431,7 @@ export class ClaimingWorker<
 
   get #free(): number {
     const used = this.#running.size + this.#waiting.size + this.#requested;
-    return Math.max(0, this.#concurrency - used - (this.#lacksRoom ? this.#occupied : 0));
+    return Math.max(0, this.#concurrency - used - (this.#lacksRoom ? this.#blocked : 0));
   }
 
   /** Wait for other slots that become free at the same time, and request tuples for all of them. */
@@ -473,7 +490,7 @@ export class ClaimingWorker<
     for (const [claim] of endings) this.#settling.add(claim);
     for (const each of endings.map(([claim, ending]) => this.#settle(claim, ending))) await each;
     if (freed === this.#freed) this.#occupied -= 1;
-    this.#lacksRoom = false;
+    this.#lacksRoom &&= [...this.#settling].some(waitsForRoom);
     this.#next();
   }
 

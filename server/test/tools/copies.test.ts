@@ -10,6 +10,7 @@ import test, { type ExecutionContext } from 'ava';
 import { exportCluster } from '../../src/programs/backup/export-file.ts';
 import { importFile } from '../../src/programs/backup/import-file.ts';
 import { originOf } from '../../src/programs/server-knowledge.ts';
+import { startHouse } from '../contract/house.ts';
 import { startRealTimeNode } from '../example.ts';
 import { startSecured } from '../gateway/secured.ts';
 
@@ -77,7 +78,8 @@ async function visible(space: Space): Promise<readonly object[]> {
   const all: object[] = [];
   for (const tag of ['pay', 'limited', 'job'])
     for await (const tuple of space.readEach([tag, m.rest], { states })) {
-      const { id: _, revision: __, job, state, deliveries = 0, ...meta } = metaOf(tuple) ?? {};
+      const { id, originalId = id, revision: _, job, ...others } = metaOf(tuple) ?? {};
+      const { state, deliveries = 0, ...meta } = { ...others, originalId };
       const { reasons = [], steps = [], crashes = 0, failedAt, stopReason, due } = job ?? {};
       const returned =
         state === 'claimed'
@@ -126,6 +128,31 @@ test('an import is equal to its original, whatever the quotas [3.38]', async (t)
   t.truthy(await running.step('charge', () => t.fail('the step is repeated')));
 });
 
+test('a step has the same key in a job, its copy, and a copy of that [3.38]', async (t) => {
+  const { to, source, target } = await newClusters(t);
+  const third = to.space('default');
+  const keyIn = async (space: Space): Promise<string> => {
+    const claim = await space.claim(['job']);
+    let found = '';
+    const charge = (key: string): never => {
+      found = key;
+      throw new Error('the answer is lost');
+    };
+    await t.throwsAsync(claim.step('charge', charge));
+    await claim.release();
+    return found;
+  };
+  // The mirror must not keep the copy of the first tuple for the second one.
+  const [first] = await source.writeMany([['job'], ['job']]);
+  await mirror(t, { source, target });
+  await source.cancel(first ?? 0);
+  await mirror(t, { source, target });
+  await third.writeCopies([{ tuple: ['job'], original: metaOf(await target.read(['job'])) ?? {} }]);
+  const { id, writtenAt } = metaOf(await source.read(['job'])) ?? {};
+  for (const space of [source, target, third])
+    t.is(await keyIn(space), `${id}-${writtenAt?.toMilliseconds()}-charge`);
+});
+
 test('a mirror follows its original, whatever the quotas, and invents no history [3.38]', async (t) => {
   const spaces = await newClusters(t);
   await fill(spaces.source);
@@ -157,6 +184,44 @@ test('a mirror that was down keeps the order, and the copies that are still righ
   await source.take(['job', 'a']);
   await mirror(t, spaces);
   t.deepEqual(metaOf(await target.read(['limited', 0])), metaOf(kept));
+});
+
+test('a mirror keeps the copy of a tuple that its source has lost, also after a restart [4.31]', async (t) => {
+  // The node takes further options, which the type leaves out.
+  const options = { partitions: 1, largeMemoryBytes: 0 };
+  const { node, space: source } = await startHouse(t, options);
+  const { space: target } = await startHouse(t);
+  const mails = Array.from({ length: 40 }, (_, n) => ['mail', n, 'x'.repeat(2_000)]);
+  await source.writeMany(mails);
+  while ((await node.disk.list('files')).length === 0) await node.advance(200);
+  await node.advance(1_000);
+  await target.write(['tuplet/mirror', null]);
+  const warnings: string[] = [];
+  const mirrorUntil = async (reached: () => Promise<unknown>): Promise<void> => {
+    const end = new AbortController();
+    const spaces = { source, target, signal: end.signal, originOf, onProgress: () => undefined };
+    const mirroring = mirrorSpace({ ...spaces, onWarning: (text) => warnings.push(text) });
+    await Promise.race([mirroring, reached()]);
+    end.abort();
+    await mirroring;
+  };
+  await mirrorUntil(async () => {
+    await target.read(['mail', 39, m.any], { waitMs: 60_000 });
+    const [name] = await node.disk.list('files');
+    await (await node.disk.open(`files/${name}`)).write(20, Uint8Array.of(7, 7, 7, 7));
+    // This notices the damage.
+    void source.read(['mail', 0, m.any]).catch(() => undefined);
+    while ((await target.count(['mail', m.rest])) === 40) await node.advance(200);
+  });
+  await source.take(['mail', 39, m.any]);
+  await mirrorUntil(async () => {
+    while ((await target.count(['mail', 39, m.any])) > 0);
+  });
+  t.deepEqual(await target.readMany(['mail', m.rest], { states: ['dead'] }), [mails[0]]);
+  t.regex(
+    warnings.join(),
+    /^the first cluster has lost tuple \d+ [^,]+, and discard it in the second$/,
+  );
 });
 
 test('only an administrator can write or remove a copy [3.38]', async (t) => {

@@ -284,6 +284,7 @@ export class TupleStore {
       failures: failures === 0 ? undefined : failures,
       job: undefined,
       trace: undefined,
+      originalId: content.originalId === 0 ? undefined : content.originalId,
     };
   }
 
