@@ -52,6 +52,8 @@ const youngBytesMax = 32 * 1_024 * 1_024;
  * that a burst of rejected calls needs 100 MB.
  */
 const heapGrowthPercent = 30;
+/** The young generation is collected when buffers have grown by this many bytes. That takes about 1 ms. */
+const youngBufferBytes = 16 * 1_024 * 1_024;
 
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
@@ -129,10 +131,12 @@ export function releaseFreedMemory(
   const memory = new FreedMemory(thisProcess());
   setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent}`);
   const limitYoung = youngLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
+  const collectBuffers = bufferCollector();
   limitYoung();
   setInterval(() => memory.look(dataBytes()), freedMemoryLookMs).unref();
   setInterval(() => {
     limitYoung();
+    collectBuffers();
     memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
   }, limitLookMs).unref();
 }
@@ -151,10 +155,22 @@ function youngLimiter(bytesMax: number): () => void {
   };
 }
 
+/** Returns a function that frees short-lived buffers. V8 would wait until they have 64 MB or more. */
+function bufferCollector(): () => void {
+  let lowestBytes = Number.POSITIVE_INFINITY;
+  return () => {
+    const bytes = getHeapStatistics().external_memory;
+    lowestBytes = Math.min(lowestBytes, bytes);
+    if (bytes - lowestBytes < youngBufferBytes) return;
+    collectGarbage('young');
+    lowestBytes = bytes;
+  };
+}
+
 function thisProcess(): ProcessMemory {
   let lastMs = performance.now();
   let lastCpu = process.cpuUsage();
-  let tools: { readonly collect: Collect; readonly trim: () => void } | undefined;
+  let trim: (() => void) | undefined;
   return {
     residentBytes: () => process.memoryUsage.rss(),
     busyShare: () => {
@@ -167,26 +183,26 @@ function thisProcess(): ProcessMemory {
       return share;
     },
     release: (isQuick) => {
-      tools ??= { collect: garbageCollector(), trim: heapTrimmer() };
+      trim ??= heapTrimmer();
       const heapBytesMax = isQuick ? quickHeapBytesMax : collectedHeapBytesMax;
-      if (getHeapStatistics().used_heap_size <= heapBytesMax) tools.collect(!isQuick);
-      tools.trim();
+      if (getHeapStatistics().used_heap_size <= heapBytesMax)
+        collectGarbage(isQuick ? 'all' : 'compact');
+      trim();
     },
   };
 }
 
-type Collect = (compacts: boolean) => void;
-
 /** V8's `gc`, which only exists in contexts created after the flag is set. */
-function garbageCollector(): Collect {
-  setFlagsFromString('--expose-gc');
-  const collect = runInNewContext('gc') as () => void;
-  return (compacts) => {
-    // Without this, V8 keeps most pages of which only a small part is still in use.
-    if (compacts) setFlagsFromString('--compact-on-every-full-gc');
-    collect();
-    setFlagsFromString('--no-compact-on-every-full-gc');
-  };
+let gc: ((options?: { readonly type: 'minor' }) => void) | undefined;
+
+function collectGarbage(what: 'young' | 'all' | 'compact'): void {
+  if (gc === undefined) setFlagsFromString('--expose-gc');
+  gc ??= runInNewContext('gc') as NonNullable<typeof gc>;
+  // Without this, V8 keeps most pages of which only a small part is still in use.
+  if (what === 'compact') setFlagsFromString('--compact-on-every-full-gc');
+  if (what === 'young') gc({ type: 'minor' });
+  else gc();
+  if (what === 'compact') setFlagsFromString('--no-compact-on-every-full-gc');
 }
 
 /** The part of koffi's interface that is used here. */
