@@ -72,12 +72,20 @@ export class NumberMap<Value> {
   keys(): number[] {
     const keys: number[] = [];
     for (const key of this.#keys) if (key !== NO_KEY) keys.push(key);
-    return keys.sort((a, b) => a - b);
+    // A typed array is sorted several times faster, but takes longer to create.
+    if (keys.length <= cellsKept) return keys.sort((a, b) => a - b);
+    const sorted = new Float64Array(keys).sort();
+    return keys.map((_, at) => sorted[at] as number);
   }
 
   /** Returns the current values in the order of their keys, as a new array. */
   values(): Value[] {
     return this.keys().map((key) => this.get(key) as Value);
+  }
+
+  /** Like `values`, but faster. The order depends on the earlier contents of the map. */
+  unsortedValues(): Value[] {
+    return this.#values.filter((_, cell) => this.#keys[cell] !== NO_KEY) as Value[];
   }
 
   /** Returns the cell of a key, or the empty cell where it would be inserted. */

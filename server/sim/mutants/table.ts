@@ -334,10 +334,10 @@ const time: readonly Mutant[] = [
       },
       {
         file: apply,
-        find: 'if (row === noRow || rows.deadlineMs(row) > state.stampMs)\n            continue;\n        if (rows.isClaimed(row))\n            claimTimedOut(state, row);\n        else if (rows.leaseEndMs(row) > state.stampMs)',
-        replace:
-          'if (row === noRow)\n            continue;\n        if (rows.isClaimed(row))\n            claimTimedOut(state, row);\n        else if (rows.state(row) === "delayed")',
+        find: 'else if (rows.leaseEndMs(row) > state.stampMs)',
+        replace: 'else if (rows.state(row) === "delayed")',
       },
+      { file: apply, find: 'rows.deadlineMs(row) > state.stampMs', replace: 'false' },
     ],
   },
   one(
@@ -347,7 +347,7 @@ const time: readonly Mutant[] = [
     'const isOver = false;',
     'sessions',
   ),
-  one('nothing expires', housekeeping, 'if (nextMs > stampMs)\n            return;', 'return;'),
+  one('nothing expires', housekeeping, 'nextMs > stampMs && postponed.length === 0', 'true'),
   {
     name: 'stamps follow the wall clock',
     edits: [

@@ -172,6 +172,11 @@ export const limits = {
   largeBytesMin: 1_024,
   /** A block of a history is closed at this size, in bytes. A search reads it in about 1 ms. */
   doneBlockBytes: 131_072,
+  /**
+   * No further claim can join another one once its joined tuples in the partition have this size, in bytes
+   * (semantics 5.13). One entry ends all of them, and may have to read them from files.
+   */
+  joinedBytesMax: 8_388_608,
   // Limits that only the leader checks.
 
   /**
@@ -335,6 +340,9 @@ export const readerBytesDefault: number = 32 * mebibyte;
  * tuples count towards the size of an entry that returns them.
  */
 export const budgetLevel = 17;
+
+/** From this level on, entries leave out or postpone work that grows with the backlog of a space. */
+export const boundedLevel = 17;
 
 /** The lowest level at which the clock of a partition can be set (semantics 4.33). */
 export const setClockLevel = 17;

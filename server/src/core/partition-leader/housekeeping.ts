@@ -29,9 +29,11 @@ export class Housekeeping {
     const forgetMs = Math.min(space.nextForgetMs(), space.stampMs + idleStampMs);
     const nextMs = Math.min(space.tuples.deadlines.nextMs, forgetMs);
     const stampMs = ports.stampMs();
-    if (nextMs > stampMs) return;
+    const postponed = space.takeLimits.postponedTuples();
+    if (nextMs > stampMs && postponed.length === 0) return;
     // The limit of `expiredRows` leaves out steps, which a history copies.
-    const [tuples] = batches(space, space.expiredRows(stampMs), (tuple) => [tuple]);
+    const [due] = batches(space, space.expiredRows(stampMs), (tuple) => [tuple]);
+    const tuples = [...new Set([...due, ...postponed])].slice(0, space.limits.batchTuplesMax);
     if (tuples.length === 0 && forgetMs > stampMs) return;
     this.#expire(tuples);
   }

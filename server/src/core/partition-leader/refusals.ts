@@ -8,6 +8,7 @@ import type {
   SessionOperation,
   SettledClaim,
 } from '../../schema/gen/log.ts';
+import { tooMuchJoined } from '../partition/claims.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -183,6 +184,8 @@ export function refusalOfTake(
   const { space, limits } = context;
   // "Nothing found" would be wrong, because a new space may have the name.
   if (isDropped(context, query.space)) return spaceDropped;
+  const tooMuch = tooMuchJoined(space, query.claim);
+  if (tooMuch !== undefined) return { kind: 'refused', ...tooMuch };
   // Semantics 4.17.
   const claims = query.claim === undefined ? 0 : space.jobs.claimsOf(operation.session);
   if (claims < limits.sessionClaimsMax) return sessionBusy(context, operation);

@@ -32,6 +32,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { Command, NewTuple } from '../../schema/gen/log.ts';
 import { earlierOf } from '../partition/apply.ts';
+import { tooMuchJoined } from '../partition/claims.ts';
 import { crashLevel, stopLevel } from '../partition/jobs.ts';
 import type { OperationOutcome } from '../partition/outcome.ts';
 import { noRow } from '../partition/tuples/rows.ts';
@@ -358,6 +359,8 @@ export class Takes {
     if (!this.isWaiting || this.#context.takeLimits.mayQueue(space, bytes)) return undefined;
     const waiter = this.#queue.first(space, bytes, this.#offsets.scan(bytes));
     if (waiter?.isDirect !== true || waiter.query.min > 1) return undefined;
+    // Only an entry of its own checks whether a further claim can join.
+    if (waiter.query.claim?.anchor !== undefined) return undefined;
     // It may also match an older tuple in flight, and must get the oldest match.
     if (this.#writes[slot] !== 0) return undefined;
     this.#enter(waiter, 'logged');
@@ -534,7 +537,10 @@ export class Takes {
   #searchAgain(waiter: Waiter): void {
     this.#enter(waiter, 'paused');
     this.#context.awake.push(() => {
-      if (waiter.state === 'paused') this.#match(waiter);
+      if (waiter.state !== 'paused') return;
+      const tooMuch = tooMuchJoined(this.#context.space, waiter.query.claim);
+      if (tooMuch === undefined) this.#match(waiter);
+      else this.#end(waiter, { kind: 'refused', ...tooMuch });
     });
   }
 

@@ -15,6 +15,7 @@ import type { SpaceId } from '../../base/ids.ts';
 import type { Absence, Debounce } from '../../schema/gen/log.ts';
 import { crashLevel } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
+import { isComplete } from './tuples/outline.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 /**
@@ -96,12 +97,19 @@ function newMatch(
     if (isWanted?.(row) === false) return false;
     // What is counted must not depend on whether this replica has the tuple in a file.
     const isFiled = rows.stubBytes(row) > 0;
+    if (isFiled && level >= sizesLevel) {
+      const bytes = bytesToCompare(template, tuples.scan(row, offsets), offsets);
+      if (Number.isFinite(bytes)) {
+        bytesLeft -= bytes;
+        return bytesLeft >= 0 && tuples.matches(row, template);
+      }
+    }
     const chunk = isFiled ? tuples.bytesOf(row) : tuples.scan(row, offsets);
     if (isFiled) offsets.scan(chunk);
     if (level >= sizesLevel) bytesLeft -= bytesToCompare(template, chunk, offsets);
     return bytesLeft >= 0 && missedBy(template, chunk, offsets, 0, end) === MATCHES;
   };
-  for (let counter = since + 1; counter <= tupleCounter; counter += 1) {
+  for (let counter = since + 1; counter <= tupleCounter && !isOver(); counter += 1) {
     const row = tuples.rowOfCounter(counter);
     if (isMatch(row)) return row;
   }
@@ -112,7 +120,8 @@ function newMatch(
 
 /**
  * The size of the fields of a tuple that the alternatives of a template restrict, up to the first small one
- * that does not match. A field that can have any value, or any value of a kind, does not count.
+ * that does not match. A field that can have any value, or any value of a kind, does not count. Infinity
+ * if `tuple` is an outline that lacks one of these fields.
  */
 function bytesToCompare(
   { alternatives }: Template,
@@ -127,6 +136,7 @@ function bytesToCompare(
       if (matcher.kind === 'any' || matcher.kind === 'formal') continue;
       const start = starts[at] ?? 0;
       const end = ends[at] ?? 0;
+      if (!isComplete(tuple, start)) return Number.POSITIVE_INFINITY;
       const isNested = tuple[start] === StoredTag.LIST || tuple[start] === StoredTag.RECORD;
       bytes += (end - start) * (isNested ? nestedFactor : 1);
       if (end - start <= smallBytesMax && !matchValue(matcher, tuple, start, end)) break;

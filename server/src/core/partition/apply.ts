@@ -7,6 +7,7 @@
 
 import { assert, present } from '../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
+import { boundedLevel } from '../../base/limits.ts';
 import type {
   CancelCommand,
   ClaimTerms,
@@ -33,6 +34,7 @@ import {
   loseClaims,
   settle,
   stepsRefusal,
+  tooMuchJoined,
   unclaim,
 } from './claims.ts';
 import { writeCopy } from './copies.ts';
@@ -108,6 +110,7 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
     if (row === noRow || !state.tuples.rows.visible(row, state.stampMs)) return { kind: 'miss' };
     rows.push(row);
   }
+  if (state.level >= boundedLevel && tooMuchJoined(state, command.claim)) return { kind: 'miss' };
   if (failStopped(state, rows, command.claim)) return { kind: 'miss' };
   const result = handOver(state, operation, rows, command.claim);
   return { kind: 'result', result };
@@ -228,14 +231,17 @@ export function applyUnchanged(state: PartitionState, command: UnchangedCommand)
 
 /**
  * E5 `EXPIRE`: removes expired tuples, makes delayed tuples ready, and ends claims that have timed
- * out. Skips all other tuples.
+ * out. A tuple that waits for a take limit gives its group a turn. Skips all other tuples.
  */
 export function applyExpire(state: PartitionState, command: ExpireCommand): Outcome {
   const { rows } = state.tuples;
   for (const id of command.tuples) {
     const row = state.tuples.rowOf(id);
-    if (row === noRow || rows.deadlineMs(row) > state.stampMs) continue;
-    if (rows.isClaimed(row)) claimTimedOut(state, row);
+    if (row === noRow) continue;
+    if (rows.deadlineMs(row) > state.stampMs) {
+      if (state.level >= boundedLevel && rows.limitGroup(row) > 0 && rows.state(row) === 'queued')
+        state.takeLimits.changed(row, 'queued', 'queued');
+    } else if (rows.isClaimed(row)) claimTimedOut(state, row);
     else if (rows.leaseEndMs(row) > state.stampMs) becomeReady(state, row);
     else {
       state.history.add('expired', state, row);
@@ -261,7 +267,7 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
   let bytes = 0;
   const batch: Row[] = [];
   for (const row of droppedRows(state, command.space)) {
-    bytes += tuples.rows.size(row);
+    bytes += tuples.rows.size(row) + (state.level < boundedLevel ? 0 : state.groups.nextBytes(row));
     if (batch.length > 0 && bytes > limits.batchBytesMax) break;
     batch.push(row);
     if (batch.length === limits.batchTuplesMax) break;
@@ -273,7 +279,7 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
   }
   // No stream reads the events of the space any more, and snapshots must not keep its data.
   if (state.level >= blankLevel && droppedRows(state, command.space).next().done === true)
-    state.history.blank(({ space }) => space === command.space);
+    state.history.blank((space) => space === command.space);
   state.history.forgetCounts(command.space);
   tuples.tags.forget(command.space);
   return { kind: 'done' };

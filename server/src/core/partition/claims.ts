@@ -91,6 +91,23 @@ export function claim(
   state.history.add('claimed', state, row);
 }
 
+/**
+ * Semantics 5.13: returns why no further claim can join the anchor of these terms, or undefined. One entry
+ * must end all of them, and cannot be rejected if the anchor is in another partition.
+ */
+export function tooMuchJoined(
+  state: PartitionState,
+  terms: ClaimTerms | undefined,
+): RequestRefusal | undefined {
+  if (terms?.anchor === undefined) return undefined;
+  const { joinedBytesMax } = state.limits;
+  let bytes = 0;
+  for (const row of state.jobs.joinedTo(terms.anchor)) bytes += state.answerBytes(row);
+  if (bytes < joinedBytesMax) return undefined;
+  const message = `the tuples that have joined the claim in this partition have ${bytes} bytes, limit ${joinedBytesMax}; use fewer large tuples in one transaction`;
+  return { reason: 'REQUEST_TOO_LARGE', message };
+}
+
 /** E3: the client has confirmed the tuple. A detached claim no longer needs the session. */
 export function claimReceived({ jobs }: PartitionState, row: Row): void {
   const job = jobs.get(row) ?? noClaim;

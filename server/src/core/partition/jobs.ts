@@ -10,7 +10,7 @@ import type { Row, TupleRows } from './tuples/rows.ts';
  * The claim, the failures and the finished steps of a tuple. Never changed, only replaced, because
  * snapshots share it.
  */
-interface Job {
+export interface Job {
   /**
    * The session that the claim belongs to, or that must still confirm the tuple. 0 if there is
    * none.
@@ -222,6 +222,8 @@ export class Jobs {
   readonly #claims = new NumberMap<Set<Row>>();
   readonly #claimed = new Set<Row>();
   readonly #joined = new Set<Row>();
+  /** The same rows, by the claim that they have joined. */
+  readonly #joinedTo = new Map<string, Set<Row>>();
   /** The tuples that each schedule has written, by its space and name. */
   readonly #scheduled = new Map<string, Set<Row>>();
   #traceCount = 0;
@@ -295,6 +297,11 @@ export class Jobs {
     });
   }
 
+  /** The rows whose claims have joined this one, in no particular order. */
+  joinedTo(anchor: ClaimKey): Iterable<Row> {
+    return this.#joinedTo.get(textOf(anchor)) ?? noRows;
+  }
+
   /** The rows that a schedule has written, in no particular order. */
   scheduledBy(space: SpaceId, schedule: string): Iterable<Row> {
     return this.#scheduled.get(`${space}/${schedule}`) ?? noRows;
@@ -322,7 +329,10 @@ export class Jobs {
     if (steps.length > 0) this.#count(this.#steps, row, bytesOfSteps(steps));
     if (trace !== undefined) this.#countTrace(row, trace, 1);
     if (claimedAtMs > 0) this.#claimed.add(row);
-    if (job.anchor !== undefined) this.#joined.add(row);
+    if (job.anchor !== undefined) {
+      this.#joined.add(row);
+      addTo(this.#joinedTo, textOf(job.anchor), row);
+    }
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
     if (job.session !== 0) addTo(this.#claims, job.session, row);
   }
@@ -336,7 +346,8 @@ export class Jobs {
     if (job.trace !== undefined) this.#countTrace(row, job.trace, -1);
     this.#claimed.delete(row);
     this.#joined.delete(row);
-    const { schedule, session } = job;
+    const { anchor, schedule, session } = job;
+    if (anchor !== undefined) removeFrom(this.#joinedTo, textOf(anchor), row);
     if (schedule !== undefined) removeFrom(this.#scheduled, this.#keyOf(row, schedule), row);
     if (session !== 0) removeFrom(this.#claims, session, row);
   }
@@ -386,12 +397,12 @@ export class Jobs {
     }
   }
 
-  /** Forgets the attempts and the times of steps in a space, because only a history needs them. */
-  forgetAttempts(space: SpaceId): void {
+  /** Forgets the attempts and the times of steps in some spaces, because only a history needs them. */
+  forgetAttempts(isAffected: (space: SpaceId) => boolean): void {
     for (const row of this.rows()) {
-      if (this.#rows.space(row) !== space) continue;
+      if (!isAffected(this.#rows.space(row))) continue;
       const job = this.#jobs.get(row) as Job;
-      if (job.steps.length + job.attempts.length === 0) continue;
+      if (job.attempts.length === 0 && job.steps.every(({ atMs }) => atMs === undefined)) continue;
       const steps = job.steps.map(({ atMs: _, ...step }) => step);
       this.set(row, { ...job, steps, attempts: noClaim.attempts });
     }
@@ -422,6 +433,10 @@ export class Jobs {
     for (const space of this.#traces.keys()) steps -= this.traceBytesIn(space as SpaceId);
     assert(steps === 0, 'wrong size of steps or traces');
   }
+}
+
+function textOf({ tuple, revision }: ClaimKey): string {
+  return `${tuple}/${revision}`;
 }
 
 interface RowSets<Key> {

@@ -46,11 +46,7 @@ export class OrderedGroups {
     const key = rows.group(row);
     const group = this.#groups.get(key);
     if (group === undefined) return noRow;
-    const isHere = (counter: number): boolean => {
-      const found = this.#tuples.rowOfCounter(counter);
-      // A copy can die while it waits.
-      return found !== noRow && found !== row && rows.state(found) === 'queued';
-    };
+    const isHere = (counter: number): boolean => this.#waitsBehind(row, counter);
     const { waiting } = group;
     if (group.head !== row) {
       waiting.remove(rows.counter(row), isHere);
@@ -64,6 +60,21 @@ export class OrderedGroups {
     waiting.remove(next, isHere);
     group.head = this.#tuples.rowOfCounter(next);
     return group.head;
+  }
+
+  /** Size of the tuple that has its turn if this one leaves, in bytes. Its event copies it. */
+  nextBytes(row: Row): number {
+    const { rows } = this.#tuples;
+    const group = this.#groups.get(rows.group(row));
+    if (group?.head !== row) return 0;
+    const next = group.waiting.first((counter) => this.#waitsBehind(row, counter));
+    return next === undefined ? 0 : rows.size(this.#tuples.rowOfCounter(next));
+  }
+
+  #waitsBehind(leaving: Row, counter: number): boolean {
+    const found = this.#tuples.rowOfCounter(counter);
+    // A copy can die while it waits.
+    return found !== noRow && found !== leaving && this.#tuples.rows.state(found) === 'queued';
   }
 
   /** The first tuple of a group. `noRow` if the group is empty. */

@@ -6,7 +6,7 @@
 
 import { assert, unreachable } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId, StampMs, TupleId } from '../../base/ids.ts';
-import { limits, type SpaceLimits, setClockLevel } from '../../base/limits.ts';
+import { boundedLevel, limits, type SpaceLimits, setClockLevel } from '../../base/limits.ts';
 import type { ClaimKey, Command, Entry, OpenSessionCommand } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { levels } from '../../schema/levels.ts';
@@ -156,10 +156,14 @@ export class PartitionState {
     }
     if (entry.level < failedAtLevel && this.level >= failedAtLevel) this.jobs.forgetFailureTimes();
     if (entry.level < changedLevel && this.level >= changedLevel)
-      this.history.blank(({ kind }) => kind === 'changed');
+      this.history.blank((_, kind) => kind === 'changed');
     if (entry.level < contentsLevel && this.level >= contentsLevel) forgetResultTimes(this);
     if (entry.level < setClockLevel && this.level >= setClockLevel)
       for (const history of this.finished.spaces.values()) history.forgetAges();
+    if (entry.level < boundedLevel && this.level >= boundedLevel) {
+      this.takeLimits.endPostponing();
+      this.jobs.forgetAttempts((space) => !this.finished.spaces.has(space));
+    }
     if (entry.level >= crashLevel && this.level < crashLevel) renewFailed(this);
     this.level = entry.level;
     this.finished.beginEntry();

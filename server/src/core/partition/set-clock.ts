@@ -15,17 +15,14 @@ export function setClock(state: PartitionState, nowMs: StampMs): void {
   // In a row, the time 0 means "never".
   const moved = (timeMs: number): number =>
     timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as StampMs, byMs));
-  for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row) {
-    if (rows.isFree(row)) continue;
-    // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
-    const isOlder = undoesOutage && rows.writtenAtMs(row) <= nowMs;
-    const [leaseEndMs, dueMs] = [rows.leaseEndMs(row), rows.dueMs(row)];
-    tuples.setDeadlines(
-      row,
-      isOlder && leaseEndMs > oldMs ? leaseEndMs : moved(leaseEndMs),
-      isOlder && hasFirstDelay(state, row) ? dueMs : moved(dueMs),
-    );
-  }
+  // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
+  const isOlder = (row: Row): boolean => undoesOutage && rows.writtenAtMs(row) <= nowMs;
+  rows.changeTimes('leases', (row, ms) => (ms > oldMs && isOlder(row) ? ms : moved(ms)));
+  rows.changeTimes('dues', (row, ms) =>
+    isOlder(row) && hasFirstDelay(state, row) ? ms : moved(ms),
+  );
+  // Otherwise all times have moved alike, and keep their order.
+  if (undoesOutage) tuples.deadlines.reorder();
   state.takeLimits.moveTimes(moved);
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);

@@ -21,7 +21,8 @@ import {
 } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import { DeadlineHeap } from '../../base/deadline-heap.ts';
-import type { SpaceId } from '../../base/ids.ts';
+import type { SpaceId, TupleId } from '../../base/ids.ts';
+import { boundedLevel } from '../../base/limits.ts';
 import type { LimitCommand } from '../../schema/gen/log.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
 import type { RecentTakes, TakesUntil } from '../../schema/gen/snapshot.ts';
@@ -34,6 +35,11 @@ import { limitGroupsFrom, noRow, type Row } from './tuples/rows.ts';
  * time count together, and up to 1/64 of the period longer.
  */
 const exactTakesMax = 64;
+/**
+ * If a change of limits concerns more groups with waiting tuples, later entries give them their turn.
+ * Replicas must agree, so it can only change with a new level.
+ */
+const turnsMax = 1_000;
 
 interface Limit {
   readonly space: SpaceId;
@@ -69,9 +75,12 @@ interface LimitGroup {
   takes: readonly TakesUntil[];
 }
 
+type LimitsState = Pick<PartitionState, 'tuples' | 'stampMs' | 'level' | 'limits'>;
+
 const offsets = new FieldOffsets();
 const keys = new Writer(1_024);
 const hash: Hash64 = { low: 0, high: 0 };
+const noTakes: readonly TakesUntil[] = [];
 
 /**
  * The limits and their groups. Snapshots only contain the limits and recent takes, because the rest
@@ -79,7 +88,7 @@ const hash: Hash64 = { low: 0, high: 0 };
  * replicas need not have the same groups.
  */
 export class TakeLimits {
-  readonly #state: Pick<PartitionState, 'tuples' | 'stampMs'>;
+  readonly #state: LimitsState;
   readonly #spaces = new NumberMap<{
     readonly command: LimitCommand;
     readonly limits: readonly Limit[];
@@ -87,10 +96,12 @@ export class TakeLimits {
   readonly #groups = new NumberMap<LimitGroup>();
   /** Groups with waiting tuples that may have their turn. Empty between two entries. */
   readonly #changed = new Set<LimitGroup>();
+  /** Groups whose turn may have been postponed. Replicas differ in this, so entries name the tuples. */
+  readonly #postponed = new Set<LimitGroup>();
   /** When the last take of each group without tuples stops counting. Some have tuples again. */
   #unused = new DeadlineHeap();
 
-  constructor(state: Pick<PartitionState, 'tuples' | 'stampMs'>) {
+  constructor(state: LimitsState) {
     this.#state = state;
   }
 
@@ -112,6 +123,32 @@ export class TakeLimits {
   /** Call it when all waiting tuples had their turn. */
   settled(): void {
     this.#changed.clear();
+  }
+
+  /** Leaves the turns to later entries. Call it after loading, because snapshots do not list such groups. */
+  postponeTurns(): void {
+    for (const group of this.#changed) if (group.waiting !== undefined) this.#postponed.add(group);
+    this.#changed.clear();
+  }
+
+  /** The first tuples of postponed groups, as many as one EXPIRE entry can name. */
+  postponedTuples(): TupleId[] {
+    const { tuples, level, limits } = this.#state;
+    const ids: TupleId[] = [];
+    if (level < boundedLevel) return ids;
+    for (const group of this.#postponed)
+      if (ids.push(tuples.idOf(this.firstOf(group))) === limits.batchTuplesMax) break;
+    return ids;
+  }
+
+  /** Gives all groups their turn in this entry, because lower levels cannot postpone it. */
+  endPostponing(): void {
+    for (const group of this.#groups.unsortedValues()) this.#giveTurn(group);
+  }
+
+  #giveTurn(group: LimitGroup): void {
+    if (this.#postponed.size > 0) this.#postponed.delete(group);
+    if (group.waiting !== undefined) this.#changed.add(group);
   }
 
   /** Number of groups. */
@@ -136,17 +173,18 @@ export class TakeLimits {
     const sharing = this.#sharingOf(space);
     if (takeLimits.length === 0) this.#spaces.delete(space);
     else this.#spaces.set(space, { command, limits: compile(command) });
-    for (const group of this.#groups.values()) {
+    for (const group of this.#groups.unsortedValues()) {
       if (group.limit.space !== space) continue;
       const { tag } = group.limit;
       const limit = this.#limitOf(space, tag, tag.length);
       group.limit = limit && isSame(limit.tag, tag) ? limit : withoutLimit(space, tag);
-      if (group.limit.max === Number.POSITIVE_INFINITY) group.takes = [];
-      if (group.waiting !== undefined) this.#changed.add(group);
+      if (group.limit.max === Number.POSITIVE_INFINITY) group.takes = noTakes;
+      this.#giveTurn(group);
     }
     const now = this.#sharingOf(space);
     const moved = [...without(sharing, now), ...without(now, sharing)];
     if (moved.length > 0) this.#regroup(space, moved);
+    if (this.#state.level >= boundedLevel && this.#changed.size > turnsMax) this.postponeTurns();
   }
 
   /** The tags that count as another one. */
@@ -245,8 +283,8 @@ export class TakeLimits {
       this.#count(group, row, to, 1);
       if (isHeld(to) && from !== undefined) this.#countTake(group);
     }
-    if (group.waiting !== undefined) this.#changed.add(group);
-    else if (group.ready + group.held === 0) this.#rest(key, group);
+    this.#giveTurn(group);
+    if (group.waiting === undefined && group.ready + group.held === 0) this.#rest(key, group);
   }
 
   #count(group: LimitGroup, row: Row, state: TupleState | undefined, by: 1 | -1): void {
@@ -351,6 +389,7 @@ export class TakeLimits {
   moveTimes(moved: (timeMs: number) => number): void {
     for (const key of this.#groups.keys()) {
       const group = present(this.#groups.get(key), 'a key has a group');
+      if (group.takes.length === 0) continue;
       group.takes = this.#counting(group).map(({ endMs, count }) => ({
         endMs: moved(endMs),
         count,
@@ -365,6 +404,7 @@ export class TakeLimits {
     this.#groups.clear();
     this.#unused = new DeadlineHeap();
     this.#changed.clear();
+    this.#postponed.clear();
   }
 
   /** Checks all groups. Expensive, for tests. */
@@ -385,7 +425,7 @@ export class TakeLimits {
       assert((group?.ready ?? 0) === ready, 'wrong number of ready tuples with a limit');
       assert((group?.held ?? 0) === held, 'wrong number of taken tuples with a limit');
       assert((group?.waiting?.size ?? 0) === queued, 'wrong number of queued tuples with a limit');
-      if (group === undefined || queued === 0) continue;
+      if (group === undefined || queued === 0 || this.#postponed.has(group)) continue;
       const first = this.firstOf(group);
       const nextMs = this.hasRoom(group) ? this.#state.stampMs : this.nextRoomMs(group);
       assert(rows.dueMs(first) <= nextMs, 'a queued tuple must be ready when there is room');

@@ -84,6 +84,8 @@ export function writeTuple(state: PartitionState, space: SpaceId, tuple: NewTupl
   else newColumns.state = takeLimits.admits(limitGroup, false) ? 'ready' : 'queued';
   const row = state.tuples.add(newColumns, tuple.bytes);
   if (group > 0) groups.join(row);
+  const { original } = tuple;
+  if (original) state.tuples.rows.setReturns(row, original.deliveries, original.failures);
   if (tuple.trace !== undefined && state.level >= traceLevel && state.jobs.hasRoomForTrace)
     state.jobs.set(row, { ...noClaim, trace: tuple.trace });
   const hasDue = newColumns.state === 'delayed' && state.level >= crashLevel;
@@ -209,10 +211,11 @@ export function returnTuples(state: PartitionState, held: readonly (readonly Row
 
 /** Returns waiting tuples to the space, as many as one entry can. */
 export function giveBack(state: PartitionState): void {
-  const { tuples, jobs, returns, appliedIndex } = state;
-  // If a tuple dies or expires, the history copies its steps.
+  const { tuples, jobs, groups, returns, appliedIndex } = state;
+  // If a tuple dies or expires, the history copies its steps, and the next one of its group has an event.
   const sizeOf = (row: Row): number =>
-    tuples.rows.size(row) + (state.level < budgetLevel ? 0 : jobs.stepBytesOf(row));
+    tuples.rows.size(row) +
+    (state.level < budgetLevel ? 0 : jobs.stepBytesOf(row) + groups.nextBytes(row));
   const next = (): Row => returns.next(appliedIndex, sizeOf);
   for (let row = next(); row !== noRow; row = next()) {
     if (jobs.get(row)?.isLost === true)

@@ -18,13 +18,19 @@ import {
   template,
   testSpace,
   withSession,
+  write,
 } from './testing-bed.ts';
 
 const jobs = template('job', any);
 const job = newTuple('job', new Uint8Array(10_000));
 const terms: ClaimTerms = { timeoutMs: undefined, failuresMax: 3, detached: false };
 /** Room for three jobs. */
-const limits = { touchedBytesMax: 35_000, batchBytesMax: 35_000, comparedBytesMax: 35_000 };
+const limits = {
+  joinedBytesMax: 30_000,
+  touchedBytesMax: 35_000,
+  batchBytesMax: 35_000,
+  comparedBytesMax: 35_000,
+};
 
 /** A session has taken or claimed ten jobs. */
 function held(
@@ -134,3 +140,48 @@ test('a large tuple answers waiting reads in several turns', (t) => {
   while (group.leader?.hasSlices) group.leader.flush();
   t.is(group.take('found').length, 6);
 });
+
+for (const when of ['after', 'before'])
+  test(`only a few large tuples can join a claim, if the takes come ${when} them [5.13]`, (t) => {
+    const group = newGroup(1, limits);
+    const session = withSession(group);
+    const anchor = { tuple: 2 * 2 ** 44 + 1, revision: 2 } as ClaimKey;
+    const join = (sequence: number, to = anchor): void => {
+      const more = { query: query(jobs, { claim: { ...terms, anchor: to } }) };
+      group.receive(1, take(group, operation(session, sequence), jobs, more));
+    };
+    if (when === 'after') put(group, job, job, job, job, job);
+    for (const sequence of [1, 2, 3, 4, 5]) join(sequence);
+    if (when === 'before') group.receive(2, write(group, undefined, job, job, job, job, job));
+    group.settle();
+    join(6);
+    const reasons = group.take('refused').map(({ reason }) => reason);
+    t.deepEqual(reasons, new Array(3).fill('REQUEST_TOO_LARGE'));
+    join(7, { ...anchor, revision: 3 } as ClaimKey);
+    group.settle();
+    t.is(group.space.tuples.counts().claimed, 4);
+  });
+
+for (const end of ['they are completed', 'their session ends', 'their space is dropped'])
+  test(`the next tuples of ordered groups count towards the size of an entry if ${end}`, (t) => {
+    const group = newGroup(1, limits);
+    const session = withSession(group);
+    for (const tuple of [newTuple('job', 1), job])
+      put(group, ...Array.from({ length: 10 }, (_, at) => ({ ...tuple, group: at + 1 })));
+    const more = { query: query(jobs, { max: 10, claim: { ...terms, failuresMax: 1 } }) };
+    group.receive(1, take(group, operation(session, 1), jobs, more));
+    group.settle();
+    const keys = group
+      .take('result')
+      .flatMap(handed)
+      .map(({ id, revision }) => ({ tuple: id, revision }));
+    const ready: number[] = [];
+    group.onApplied = () => ready.push(group.space.tuples.counts().ready);
+    if (end === 'they are completed')
+      t.is(settle(group, keys, { kind: 'complete', tuples: [], parcels: [] }), 'REQUEST_TOO_LARGE');
+    else {
+      const drop = { kind: 'drop-space', space: testSpace } as const;
+      applyDirectly(group, end === 'their session ends' ? { kind: 'end', session } : drop);
+      t.is(ready[0], 3);
+    }
+  });

@@ -8,6 +8,7 @@ import {
   newTuple,
   noQuotas,
   operation,
+  put,
   type TestingPartition,
   take,
   template,
@@ -71,4 +72,19 @@ test('a waiting take does not get a limited tuple with its write [7.8]', (t) => 
   group.settle();
   t.is(group.take('result').filter(({ result }) => result.kind === 'handed').length, 1);
   t.like(group.space.tuples.counts(testSpace), { handed: 1, queued: 1 });
+});
+
+test('a new leader continues a change of a limit that concerns many groups [7.10]', (t) => {
+  const group = newGroup();
+  group.map.quotas = limited({ ...one, fields: [1] });
+  for (let round = 0; round < 4; round += 1)
+    put(group, ...Array.from({ length: 600 }, (_, at) => newTuple('job', 2 * at + (round % 2))));
+  group.map.quotas = limited({ ...one, fields: [1], atOnce: 2 });
+  group.pass(10);
+  group.settle();
+  t.is(group.space.tuples.counts().queued, 1_200);
+  group.elect();
+  group.pass(10);
+  group.settle();
+  t.is(group.space.tuples.counts().queued, 0);
 });

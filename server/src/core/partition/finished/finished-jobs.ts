@@ -9,6 +9,7 @@ import {
 } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
+import { boundedLevel } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { KeepDoneCommand, RemoveDoneCommand, Step } from '../../../schema/gen/log.ts';
 import type { JobOutcome } from '../../../schema/gen/results.ts';
@@ -83,13 +84,13 @@ export class FinishedJobs {
     }
   }
 
-  /** Removes the history of a space, and what its jobs have kept for it. */
+  /** Removes the history of a space. Its jobs keep their attempts, because there can be millions. */
   drop(space: SpaceId): void {
     const history = this.#spaces.get(space);
     if (history === undefined) return;
     history.clear();
     this.#spaces.delete(space);
-    this.#state.jobs.forgetAttempts(space);
+    if (this.#state.level < boundedLevel) this.#state.jobs.forgetAttempts((each) => each === space);
   }
 
   /** Removes some jobs. Returns false if the leader must read their block again. */

@@ -5,7 +5,7 @@
  * fixed offset.
  */
 
-import { malformed, Reader, Writer } from '@tuplet/proto';
+import { copyBytes, malformed, Reader, Writer } from '@tuplet/proto';
 import type { LogIndex, Slot, SpaceId, StampMs, TupleId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { EventPlace, JobInfo } from '../../../schema/gen/results.ts';
@@ -109,13 +109,24 @@ export function withoutReason(record: Uint8Array): Uint8Array {
   return record.subarray(0, eventHeadBytes + viewOf(record).getUint32(sizeAt, true));
 }
 
-/** Returns an event with the same position that belongs to no space, and has no fields. */
-export function blanked(record: Uint8Array): Uint8Array {
-  const blank = new Uint8Array(record.subarray(0, eventHeadBytes));
-  const view = viewOf(blank);
-  view.setUint8(kindAt, historyKinds.ready | (stateNumbers.ready << stateShift));
-  view.setUint32(spaceAt, 0, true);
-  view.setUint32(sizeAt, 0, true);
+/** Selects events. */
+export type EventFilter = (space: SpaceId, kind: HistoryKind | undefined) => boolean;
+
+/** Reused for every event, because one entry passes all events of a partition to `blankedIf`. */
+const blank = new Uint8Array(eventHeadBytes);
+const blankView = viewOf(blank);
+
+/**
+ * Replaces a selected event by one with the same position that belongs to no space, and has no fields.
+ * That one is valid until the next call.
+ */
+export function blankedIf(isBlanked: EventFilter, record: Uint8Array): Uint8Array {
+  copyBytes(blank, 0, record, 0, eventHeadBytes);
+  const kind = kindOf.get(blankView.getUint8(kindAt) & kindMask);
+  if (!isBlanked(blankView.getUint32(spaceAt, true) as SpaceId, kind)) return record;
+  blankView.setUint8(kindAt, historyKinds.ready | (stateNumbers.ready << stateShift));
+  blankView.setUint32(spaceAt, 0, true);
+  blankView.setUint32(sizeAt, 0, true);
   return blank;
 }
 

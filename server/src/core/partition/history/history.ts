@@ -12,20 +12,20 @@ import type { Row } from '../tuples/rows.ts';
 import type { TupleStore } from '../tuples/tuple-store.ts';
 import { ByteLog, type ByteLogCut, recordsOf } from './byte-log.ts';
 import {
-  blanked,
+  blankedIf,
   decodeEvent,
+  type EventFilter,
   type EventHead,
-  type EventLabel,
   type EventMore,
   encodeEvent,
   eventBytes,
   eventHeadBytes,
   historyKinds,
-  labelOf,
   lastFlagAt,
   placeOf,
   putEvent,
   readHead,
+  stampOf,
   withoutReason,
 } from './event-codec.ts';
 import type { NamedReaders } from './named-readers.ts';
@@ -223,8 +223,8 @@ export class EventHistory {
   }
 
   /** Removes the content of some events. Streams pass over them, and their cursors stay valid. */
-  blank(isBlanked: (label: EventLabel) => boolean): void {
-    this.#rewrite((record) => (isBlanked(labelOf(record)) ? blanked(record) : record));
+  blank(isBlanked: EventFilter): void {
+    this.#rewrite((record) => blankedIf(isBlanked, record));
   }
 
   #rewrite(change: (record: Uint8Array) => Uint8Array): void {
@@ -254,13 +254,17 @@ export class EventHistory {
     const later = this.#loaded.revision - revision || this.#loaded.position - position;
     if (later <= 0) throw malformed('events are out of order');
     if (begin === log.first) copyHead(this.#loaded, this.#oldest);
+    let newest = begin;
+    while (log.next(newest) < log.end) newest = log.next(newest);
+    // After the clock was set back, this stamp decides which events are removed.
+    this.#last.stampMs = stampOf(log.at(newest));
     return count;
   }
 
   /** Loading: sets the positions of the newest evicted event and of the end of the history. */
   loadPlaces(cut: EventPlace, last: EventPlace): void {
     copyHead({ ...cut, stampMs: 0 }, this.#cut);
-    // The stamp of the last event is unknown, so do not use it to find old events.
+    // `load` sets the stamp if there are events.
     copyHead({ ...last, stampMs: Number.POSITIVE_INFINITY }, this.#last);
   }
 
@@ -278,7 +282,8 @@ export class EventHistory {
           ended === place.revision > previous.revision,
           'the last event of a revision must be marked',
         );
-      assert(event.stampMs + this.#limits.historyMs > stampMs, 'old events must be removed');
+      // After the clock was set back, later events can be older than the first one.
+      else assert(event.stampMs + this.#limits.historyMs > stampMs, 'old events must be removed');
       ended = event.last;
       previous = place;
       count += 1;

@@ -90,7 +90,7 @@ export class RestoredSpace {
       state.tuples.setState(row, 'claimed');
       state.jobs.set(row, { ...job, claimedAtMs, isDetached: true, anchor });
     }
-    state.takeLimits.settled();
+    state.takeLimits.postponeTurns();
     state.readers.restored(this.#spaces);
     for (const space of [...state.finished.spaces.keys()])
       if (!this.#spaces.has(space)) state.finished.drop(space);

@@ -35,6 +35,7 @@ import {
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { ByteRun } from '../history/byte-log.ts';
+import type { Job } from '../jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { HomeSession } from '../sessions.ts';
 import { type RowContent, stateNumbers } from '../tuples/rows.ts';
@@ -262,12 +263,19 @@ export function writeReturning(writer: Writer, tuples: readonly TupleId[]): void
   writeItem(writer, ItemField.returning, writeReturningTuples, { tuples });
 }
 
-/** The jobs of a partition in the format of snapshots. */
-export function* jobItems({ jobs, tuples }: PartitionState): Generator<SnapshotJob> {
-  for (const row of jobs.rows()) {
-    const job = present(jobs.get(row), 'the row must have a job');
+/** The present jobs of a partition in the format of snapshots. The state can change while they are read. */
+export function jobItems({ jobs, tuples }: PartitionState): Iterable<SnapshotJob> {
+  const rows = jobs.rows();
+  return itemsOfJobs(
+    rows.map((row) => tuples.idOf(row)),
+    rows.map((row) => present(jobs.get(row), 'the row must have a job')),
+  );
+}
+
+function* itemsOfJobs(ids: readonly TupleId[], jobs: readonly Job[]): Generator<SnapshotJob> {
+  for (const [at, job] of jobs.entries()) {
     yield {
-      tuple: tuples.idOf(row),
+      tuple: ids[at] as TupleId,
       session: job.session === 0 ? undefined : job.session,
       sequence: job.sequence === 0 ? undefined : job.sequence,
       claimedAtMs: job.claimedAtMs === 0 ? undefined : job.claimedAtMs,

@@ -85,7 +85,7 @@ export class SnapshotLoader {
     if (handed !== this.#handed) throw malformed('a tuple is handed over, but to no operation');
     if (claimed !== this.#claimed) throw malformed('a tuple is claimed, but has no job');
     if (!state.groups.load()) throw malformed('the order of a group is invalid');
-    state.takeLimits.settled();
+    state.takeLimits.postponeTurns();
     return state;
   }
 

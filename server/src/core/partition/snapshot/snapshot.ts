@@ -74,7 +74,7 @@ export class SnapshotCut {
   readonly #requests: readonly ByteLogCut[];
   readonly #history: ByteLogCut;
   readonly #returning: readonly (readonly TupleId[])[];
-  readonly #jobs: readonly SnapshotJob[];
+  readonly #jobs: Iterable<SnapshotJob>;
   readonly #parcels: readonly SnapshotParcel[];
   readonly #readers: Iterable<ReaderItem>;
   readonly #histories: Iterable<SavedItem>;
@@ -88,9 +88,9 @@ export class SnapshotCut {
   /** Throws LevelTooLow if the state needs a higher level. */
   constructor(state: PartitionState, level: number = state.level) {
     this.#state = state;
-    this.#jobs = [...jobItems(state)];
+    this.#jobs = jobItems(state);
     this.#parcels = [...parcelItems(state)];
-    if (level < levels.levelMax) checkLevel(level, this.#jobs, this.#parcels);
+    if (level < levels.levelMax) checkLevel(level, jobItems(state), this.#parcels);
     if (level < readersLevel && state.readers.spaces.size > 0)
       throw new LevelTooLow('a named reader', readersLevel, level);
     if (level < keepDoneLevel && state.finished.spaces.size > 0)
@@ -205,8 +205,8 @@ export class SnapshotCut {
       this.#item((writer) => writeReturning(writer, ids));
       yield;
     }
-    counts.jobs = this.#jobs.length;
     for (const job of this.#jobs) {
+      counts.jobs += 1;
       this.#item((writer) => writeJob(writer, job));
       yield;
     }
@@ -262,7 +262,7 @@ export function saveKnown(
 /** Throws LevelTooLow before any tuples are written, because that can be gigabytes of work. */
 function checkLevel(
   level: number,
-  jobs: readonly SnapshotJob[],
+  jobs: Iterable<SnapshotJob>,
   parcels: readonly SnapshotParcel[],
 ): void {
   const writer = new Writer();

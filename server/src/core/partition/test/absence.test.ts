@@ -8,6 +8,7 @@ import {
 } from '@tuplet/proto';
 import test from 'ava';
 import { assert } from '../../../base/assert.ts';
+import { addressOf } from '../../../base/file-address.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { NewTuple } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
@@ -23,12 +24,16 @@ function each(matcher: MatcherSpec): MatcherSpec {
   return { kind: 'list-of', matcher };
 }
 
-/** Writes a tuple unless one of `count` equal tuples matches, which the leader has not compared. */
+/**
+ * Writes a tuple unless one of `count` equal tuples matches, which the leader has not compared. With
+ * `onRead`, they are in files.
+ */
 function writeIfAbsent(
   alternatives: readonly (readonly MatcherSpec[])[],
   count: number,
   fields: readonly Value[],
   level: number = levels.levelMax,
+  onRead?: () => void,
 ): string {
   const template = compileTemplate(encodeTemplate(alternatives.map((matchers) => ({ matchers }))));
   assert(!isProblem(template), 'the template is valid');
@@ -37,6 +42,17 @@ function writeIfAbsent(
   const write = { kind: 'write', operation: undefined, space: home, handOvers: [] } as const;
   const tuple: NewTuple = { slot: 0 as Slot, bytes: encodeTuple(fields), leaseMs: undefined };
   d.do({ ...write, tuples: new Array<NewTuple>(count).fill(tuple), absence: undefined });
+  if (onRead !== undefined) {
+    const { tuples, files } = d.space;
+    const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
+    for (let counter = 1; counter <= count; counter += 1)
+      tuples.moveOut(tuples.rowOfCounter(counter), address);
+    const read = (): Uint8Array => {
+      onRead();
+      return tuple.bytes;
+    };
+    Object.assign(files, { read });
+  }
   const absence = { template, since: 0, changing: [] };
   const outcome = d.do({ ...write, tuples: [tuple], absence });
   return outcome.kind === 'result' ? outcome.result.kind : outcome.kind;
@@ -69,4 +85,18 @@ test('an entry of level 13 has the result that version 0.4.0 computes', (t) => {
   const matchers = [each(each({ kind: 'any-of', values: [1, 2] })), actual(2)];
   const results = [12, 13, 14].map((level) => writeIfAbsent([matchers], 1, [lists, 1], level));
   t.deepEqual(results, ['written', 'miss', 'written']);
+});
+
+test('a write-if-absent reads tuples from files only if it must compare their large fields', (t) => {
+  const file = ['a', 'x'.repeat(300_000)];
+  const prefix: MatcherSpec = { kind: 'prefix', prefix: 'y' };
+  let reads = 0;
+  const inFiles = (...matchers: MatcherSpec[]): string =>
+    writeIfAbsent([matchers], 14, file, levels.levelMax, () => {
+      reads += 1;
+    });
+  t.is(inFiles(actual('b'), prefix), 'written');
+  t.is(inFiles(actual('a'), any), 'unchanged');
+  t.is(reads, 0);
+  t.is(inFiles(actual('a'), prefix), 'miss', 'as if they were in memory');
 });

@@ -2,7 +2,7 @@ import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import type { Slot, SpaceId, StampMs, TupleId } from '../../../base/ids.ts';
 import type { TakeLimit } from '../../../schema/gen/map.ts';
-import { away, Driver, home, loadSpace, op, other, replacing } from './testing-driver.ts';
+import { away, Driver, home, loadSpace, op, other, replacing, tuple } from './testing-driver.ts';
 
 /** A space with a limit, and a session that takes its tuples. */
 class Shop extends Driver {
@@ -222,4 +222,46 @@ test('a preferred tuple that returns to a long queue is in it only once [7.9]', 
   t.is(shop.takeAll(), 1);
   shop.add(1);
   t.like(shop.allEvents().at(-1), { kind: 'written', tuple: { state: 'ready' } });
+});
+
+/** 2,500 customers have a ready and a queued tuple each, and then their limit is raised. */
+function raised(level?: number): Shop {
+  const shop = new Shop({ atOnce: 1, fields: [1] });
+  const tuples = Array.from({ length: 5_000 }, (_, at) => ({
+    ...tuple(''),
+    bytes: encodeTuple(['job', at % 2_500]),
+  }));
+  const command = { kind: 'write', operation: undefined, space: home, tuples } as const;
+  shop.do({ ...command, absence: undefined, handOvers: [] });
+  shop.level = level ?? shop.level;
+  const takeLimits = [{ tag: 'job', fields: [1], atOnce: 2, max: 0, perMs: 0 }];
+  shop.do({ kind: 'limit', space: home, mapStampMs: 2 as StampMs, takeLimits });
+  return shop;
+}
+
+test('a change of a limit leaves many groups to later entries, also after a snapshot [7.10]', (t) => {
+  const shop = raised();
+  const loaded = loadSpace([shop.space.beginSnapshot().next(1e9) as Uint8Array]);
+  const queued = [shop.space.tuples.counts().queued];
+  for (let entries = 0; entries < 3; entries += 1) {
+    const command = { kind: 'expire', tuples: loaded.takeLimits.postponedTuples() } as const;
+    shop.do(command);
+    const { appliedIndex, level, stampMs } = shop.space;
+    loaded.apply(appliedIndex, { level, stampMs, command });
+    queued.push(shop.space.tuples.counts().queued);
+  }
+  t.deepEqual(queued, [2_500, 1_500, 500, 0]);
+  t.is(loaded.stateHash(), shop.space.stateHash());
+  t.deepEqual(shop.space.takeLimits.postponedTuples(), []);
+});
+
+test('at level 16, all groups have their turn in the entry that changes their limit [7.10]', (t) => {
+  const lowered = raised();
+  lowered.level = 16;
+  lowered.do({ kind: 'lead' });
+  for (const shop of [lowered, raised(16)]) {
+    t.is(shop.space.tuples.counts().queued, 1_500);
+    shop.tick(0);
+    t.is(shop.space.tuples.counts().queued, 500);
+  }
 });

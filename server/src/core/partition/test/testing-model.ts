@@ -23,6 +23,7 @@ import type {
   StampMs,
   TupleId,
 } from '../../../base/ids.ts';
+import { boundedLevel } from '../../../base/limits.ts';
 import type {
   Absence,
   CancelCommand,
@@ -58,6 +59,7 @@ import type {
 import type { Refusal, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { changedLevel, type SpaceEvent } from '../history/history.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
+import { contentsLevel } from '../result-contents.ts';
 
 interface ModelTuple {
   id: TupleId;
@@ -87,6 +89,8 @@ interface ModelTuple {
 interface ModelOperation {
   handed: TupleId[];
   change: Result | undefined;
+  /** When the result was stored. Undefined if the level was too low for that since. */
+  atMs?: number | undefined;
 }
 
 interface ModelSession {
@@ -166,6 +170,9 @@ export class SpaceModel {
 
   apply(index: LogIndex, entry: Entry): Outcome {
     this.index = index;
+    if (entry.level < boundedLevel && this.#level >= boundedLevel)
+      for (const { limitGroup } of this.tuples.values())
+        if (limitGroup !== undefined) this.#changed.add(limitGroup);
     this.#level = entry.level;
     if (entry.level < failedAtLevel)
       for (const tuple of this.tuples.values()) tuple.failedAtMs = undefined;
@@ -177,6 +184,7 @@ export class SpaceModel {
     this.#countsCrashes = entry.level >= crashLevel;
     this.#hasChanged = entry.level >= changedLevel;
     if (!this.#hasChanged) this.#blank(({ kind }) => kind === 'changed');
+    const lastMs = this.stampMs;
     this.stampMs = Math.max(this.stampMs, entry.stampMs) as StampMs;
     const before = this.events.length;
     this.#returned = 0;
@@ -190,11 +198,32 @@ export class SpaceModel {
     const { endedMarkMs, requestResultMs, historyMs } = this.limits;
     const now = this.stampMs;
     for (const [id, at] of this.ended) if (at + endedMarkMs <= now) this.ended.delete(id);
+    this.#forgetContents(lastMs);
     if (entry.level < youngLevel) this.ledSinceMs = 0;
     if (this.ledSinceMs + requestResultMs <= now)
       this.requests = this.requests.filter((r) => r.stampMs + requestResultMs > now);
     this.events = this.events.filter((e) => e.stampMs + historyMs > now);
     return outcome;
+  }
+
+  /** Semantics 4.32: once in each period, old results of sessions lose their tuples. */
+  #forgetContents(lastMs: number): void {
+    const periodMs = this.limits.requestResultMs;
+    const oldMs = this.stampMs - periodMs;
+    const isNewPeriod = Math.floor(lastMs / periodMs) < Math.floor(this.stampMs / periodMs);
+    const bytes = new Uint8Array();
+    for (const { operations } of this.known.values())
+      for (const record of operations.values()) {
+        if (this.#level < contentsLevel) record.atMs = undefined;
+        const { change, atMs = this.stampMs } = record;
+        if (!isNewPeriod || Math.max(atMs, this.ledSinceMs) > oldMs) continue;
+        if (change?.kind === 'replaced')
+          record.change = {
+            ...change,
+            old: { ...change.old, bytes },
+            new: { ...change.new, bytes },
+          };
+      }
   }
 
   /** The level was lowered. */
@@ -862,9 +891,9 @@ export class SpaceModel {
         this.#event('expired', id);
         this.#remove(id);
       } else if (tuple.state === 'delayed' && isDue) this.#becomeReady(tuple);
-      else if (tuple.state === 'queued' && tuple.limitGroup !== undefined && isDue) {
-        tuple.dueMs = Infinity;
-        this.#changed.add(tuple.limitGroup);
+      else if (tuple.state === 'queued' && tuple.limitGroup !== undefined) {
+        if (isDue) tuple.dueMs = Infinity;
+        if (isDue || this.#level >= boundedLevel) this.#changed.add(tuple.limitGroup);
       }
     }
     return { kind: 'done' };
@@ -1039,8 +1068,11 @@ export class SpaceModel {
 
   #remember(operation: Operation | undefined, result: Result): void {
     if (operation === undefined) return;
-    if (operation.kind === 'session') this.#record(operation).change = result;
-    else {
+    if (operation.kind === 'session') {
+      const record = this.#record(operation);
+      record.change = result;
+      record.atMs = this.stampMs;
+    } else {
       this.requests.push({ key: keyOf(operation), stampMs: this.stampMs, result });
     }
   }

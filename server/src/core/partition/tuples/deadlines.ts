@@ -49,6 +49,21 @@ export class Deadlines {
     this.#down(last, this.#rows.heapPosition(last));
   }
 
+  /** Restores the order after the times of many rows have changed. */
+  reorder(): void {
+    const rows = this.#rows;
+    // Reading the rows in the order of the heap would take several times as long.
+    const ends = new Float64Array(this.#count);
+    for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row)
+      if (rows.heapPosition(row) >= 0) ends[rows.heapPosition(row)] = rows.deadlineMs(row);
+    for (let at = 1; at < this.#count; at += 1) {
+      // The end at an earlier position can only have become lower than `ends` says.
+      if ((ends[at] as number) >= (ends[(at - 1) >> 1] as number)) continue;
+      this.#up(this.#get(at), at);
+      ends[at] = rows.deadlineMs(this.#get(at));
+    }
+  }
+
   /** Calls `visit` for rows whose time has come by `stampMs`, until `visit` returns false. */
   visit(stampMs: number, visit: (row: Row) => boolean): void {
     const open = [0];

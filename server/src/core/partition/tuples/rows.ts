@@ -444,6 +444,16 @@ export class TupleRows {
     page.dues[row & pageMask] = none ? 0 : dueMs;
   }
 
+  /** Replaces each time that is set in a column. The caller must keep the heap of deadlines in order. */
+  changeTimes(column: 'leases' | 'dues', change: (row: Row, timeMs: number) => number): void {
+    for (let first = 0 as Row; first < this.rowCount; first = (first + pageRows) as Row) {
+      if (this.#page(first)[column] === undefined) continue;
+      const times = this.#changing(first)[column] as Float64Array;
+      for (let cell = 0; cell < pageRows; cell += 1)
+        if (times[cell] !== 0) times[cell] = change((first + cell) as Row, times[cell] as number);
+    }
+  }
+
   #setGroup(row: Row, group: number): void {
     const page = this.#changing(row);
     page.groups ??= new Float64Array(pageRows);

@@ -483,14 +483,6 @@ export class TupleStore {
     for (const observer of this.observers) observer.renewed?.(row);
   }
 
-  /** Replaces both times of a tuple, after the partition's clock was set. */
-  setDeadlines(row: Row, leaseEndMs: number, dueMs: number): void {
-    this.deadlines.remove(row);
-    this.rows.setLeaseEnd(row, leaseEndMs);
-    this.rows.setDue(row, dueMs);
-    this.#watchDeadline(row);
-  }
-
   /** Sets a new timeout for a claim. */
   extend(row: Row, dueMs: number): void {
     assert(this.rows.isClaimed(row), 'only a lasting claim can be extended');

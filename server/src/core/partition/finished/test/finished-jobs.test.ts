@@ -140,6 +140,21 @@ test('neither an older map nor a lower level removes a history, only its own com
   t.is(driver.space.finished.spaces.size, 0);
 });
 
+test('the entry that removes a history leaves the attempts of jobs, until the level is lowered', (t) => {
+  const driver = new Driver();
+  keep(driver, hourMs);
+  driver.know(away);
+  const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
+  const tuple = write(driver);
+  driver.do({ kind: 'hand', operation: op(away, 1), tuples: [tuple], claim });
+  const attempts = () => driver.space.jobs.get(driver.space.tuples.rowOf(tuple))?.attempts.length;
+  keep(driver, 0, 0, 6);
+  t.is(attempts(), 1);
+  driver.level = 16;
+  driver.do({ kind: 'lead' });
+  t.is(attempts(), 0);
+});
+
 test('a job ends although its last step has a result that is not a value', (t) => {
   const driver = new Driver();
   keep(driver, hourMs);
