@@ -33,9 +33,9 @@ export function writeCopy(
   } else {
     const old = tuples.kept(row);
     tuples.replace(row, { revision, bytes: tuple.bytes, leaseEndMs });
+    tuples.rows.setReturns(row, deliveries, failures);
     state.history.add('replaced', state, row, old);
   }
-  tuples.rows.setReturns(row, deliveries, failures);
   // Copy the results, because the memory of the entry is reused.
   const steps = original.steps.map((step) => ({ ...step, result: step.result?.slice() }));
   const stop = original.stop === undefined ? undefined : { reason: original.stop, isEnding: false };
@@ -74,8 +74,15 @@ function makeFirst(state: PartitionState, row: Row): void {
   const head = groups.headOf(rows.group(row));
   if (rows.isHeld(head)) return;
   groups.promote(row);
-  tuples.setState(head, 'queued', rows.state(head) === 'delayed' ? rows.dueMs(head) : never);
+  holdBack(state, head, 'queued', rows.state(head) === 'delayed' ? rows.dueMs(head) : never);
   becomeReady(state, row);
+}
+
+/** If the tuple was ready, views must learn that reads no longer find it. */
+function holdBack(state: PartitionState, row: Row, to: 'queued' | 'delayed', dueMs: number): void {
+  const wasReady = state.tuples.rows.isReady(row);
+  state.tuples.setState(row, to, dueMs);
+  if (wasReady) state.history.add('returned', state, row);
 }
 
 /** The ordered groups and take limits of this space decide whether the copy is queued. */
@@ -86,7 +93,7 @@ function makeAlive(state: PartitionState, row: Row, dueMs: number): void {
   const isBehind = group > 0 && (from === 'dead' ? groups.isBusy(group) : from === 'queued');
   if (from === 'dead' && group > 0) groups.join(row);
   if (isBehind) tuples.setState(row, 'queued', dueMs);
-  else if (dueMs < never) tuples.setState(row, 'delayed', dueMs);
+  else if (dueMs < never) holdBack(state, row, 'delayed', dueMs);
   else if (from === 'dead' || from === 'delayed') {
     tuples.setState(row, 'delayed', state.stampMs);
     becomeReady(state, row);
