@@ -89,6 +89,8 @@ export class Tap {
    * is then incomplete.
    */
   isBlind = false;
+  /** The ends of jobs that a history can lack, for example after a removal. See `endText`. */
+  readonly removable: Set<string> = new Set();
   readonly #recorder: Recorder;
   readonly #streams: Map<string, number> = new Map();
   readonly #followed = new Map<string, (partition: PartitionId, event: SpaceEvent) => void>();
@@ -167,13 +169,12 @@ export class Tap {
       const kept = finishedJobsIn(state, history)
         // The event of a take comes before its receipt.
         .filter(({ outcome, endedAtMs }) => outcome !== 'taken' && endedAtMs > sinceMs)
-        .map(
-          ({ tuple, outcome, endedAtMs }) =>
-            `${tuple.id} ${outcome === 'stopped' ? 'completed' : outcome} ${endedAtMs}`,
-        );
+        .map(endText)
+        .filter((end) => !this.removable.has(end));
       const seen = this.#knownOf(partition)
         .ends.filter((event) => event.space === space && event.stampMs > sinceMs)
-        .map(({ tuple, kind, stampMs }) => `${tuple.id} ${kind} ${stampMs}`);
+        .map(({ tuple, kind, stampMs }) => `${tuple.id} ${kind} ${stampMs}`)
+        .filter((end) => !this.removable.has(end));
       if (String(kept) !== String(seen))
         this.#say(`partition ${partition} has the finished jobs ${kept}, but the events ${seen}`);
     }
@@ -347,6 +348,15 @@ export class Tap {
   #say(message: string): void {
     this.violations.push({ checker: 'replay', message, operations: [] });
   }
+}
+
+/** Identifies the end of a job, with the kind of its event. */
+export function endText({
+  tuple,
+  outcome,
+  endedAtMs,
+}: Pick<FinishedJob, 'tuple' | 'outcome' | 'endedAtMs'>): string {
+  return `${tuple.id} ${outcome === 'stopped' ? 'completed' : outcome} ${endedAtMs}`;
 }
 
 /** All jobs of a history, the oldest first. */

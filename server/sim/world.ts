@@ -98,7 +98,7 @@ export class World {
       record: this.#record,
       tap: this.#tap,
       gateways: () => this.#node.gateways,
-      mapHost: () => this.#node.host,
+      leaderOf: () => this.#node.host,
     });
   }
 

@@ -10,6 +10,7 @@ import { groups } from './groups.ts';
 import {
   type Checker,
   type History,
+  hasSetClock,
   historyOf,
   type Line,
   type Violation,
@@ -50,13 +51,19 @@ export const checkers: readonly Checker[] = [
   firstCome,
 ];
 
+/** These compare the stamps of different entries, which means nothing if the clock was set between them. */
+const comparingStamps: ReadonlySet<Checker> = new Set([stamps, delays, takeLimits]);
+
 /** Checks a parsed history, with all checkers by default. */
 export function checkHistory(
   history: History,
   chosen: readonly Checker[] = checkers,
 ): readonly Violation[] {
   const others = withoutSpace(history, bankSpace.name);
-  return [...chosen.flatMap((checker) => checker.check(others)), ...transfers.check(history)];
+  const valid = hasSetClock(history)
+    ? chosen.filter((checker) => !comparingStamps.has(checker))
+    : chosen;
+  return [...valid.flatMap((checker) => checker.check(others)), ...transfers.check(history)];
 }
 
 /** Checks the lines of a history. */

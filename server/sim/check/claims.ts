@@ -9,6 +9,7 @@ import {
   claimedBy,
   type FoundJson,
   type History,
+  hasSetClock,
   type Operation,
   tokenOf,
   type Violation,
@@ -151,7 +152,8 @@ class Claims {
     began: Committed,
     ended: Committed,
   ): boolean {
-    if (settlings.some(({ operation }) => operation === 'extend')) {
+    const isExtended = settlings.some(({ operation }) => operation === 'extend');
+    if (isExtended || hasSetClock(this.#history)) {
       return timeoutOf(this.#history, worker, settlings) <= ended.time;
     }
     const { timeoutMs = Number.POSITIVE_INFINITY } = worker.arguments;

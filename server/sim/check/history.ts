@@ -534,3 +534,8 @@ export function withoutSpace(history: History, name: string): History {
   const operations = history.operations.filter(isOther);
   return { ...history, operations, streams, committed: committedOf(streams) };
 }
+
+/** Whether the clock of a partition was set. Its timers then move without an event (semantics 4.33). */
+export function hasSetClock({ faults }: History): boolean {
+  return faults.some(({ fault }) => fault === 'clock set');
+}

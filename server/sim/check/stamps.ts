@@ -68,6 +68,7 @@ const clockFaults = new Set([
   'restart',
   'node paused',
   'wall clock jumped',
+  'clock set',
   'slow sync',
   'disk full',
   'disk error',

@@ -9,6 +9,7 @@ import {
   claimedBy,
   type EventKindJson,
   type History,
+  hasSetClock,
   type Operation,
   receivedBy,
   tokenOf,
@@ -62,7 +63,7 @@ export function timelineOf(history: History): Timeline {
   if (known !== undefined) return known;
   const violations: Violation[] = [];
   const lines = new Map<number, Line>();
-  const renewals = renewalsOf(history.operations);
+  const renewals = renewalsOf(history);
   for (const [partition, events] of history.committed ?? nobody) {
     const intervals = intervalsOf(events, renewals, violations);
     const lowest = new Float64Array(events.length).fill(Number.NEGATIVE_INFINITY);
@@ -80,13 +81,16 @@ export function timelineOf(history: History): Timeline {
  * By tuple: the ends of lease that renewals gave it. The end is undefined if the outcome is
  * unknown.
  */
-function renewalsOf(operations: readonly Operation[]): ReadonlyMap<number, number> {
+function renewalsOf(history: History): ReadonlyMap<number, number> {
   const earliest = new Map<number, number>();
-  for (const { operation, outcome, arguments: asked, result } of operations) {
+  for (const { operation, outcome, arguments: asked, result } of history.operations) {
     if (operation !== 'renew' || asked.tupleId === undefined || outcome === 'failed') continue;
     const end = outcome === 'ok' ? (result.leaseEndMs ?? Number.POSITIVE_INFINITY) : 0;
     earliest.set(asked.tupleId, Math.min(end, earliest.get(asked.tupleId) ?? end));
   }
+  // To set a clock is like renewing all leases with an unknown outcome.
+  for (const events of hasSetClock(history) ? (history.committed ?? nobody).values() : [])
+    for (const { event } of events) if (event.leaseEndMs !== null) earliest.set(event.id, 0);
   return earliest;
 }
 

@@ -222,7 +222,7 @@ export class ClusterWorld {
       record: this.record,
       tap: this.#tap,
       gateways: () => this.#gateways.all,
-      mapHost: () => this.cluster.leaderOf(0 as GroupId)?.host,
+      leaderOf: (group) => this.cluster.leaderOf(group as GroupId)?.host,
     });
   }
 

@@ -2,6 +2,7 @@
 import { decodeTuple, limits } from '@tuplet/proto';
 import type { PartitionId, TupleId } from '../../src/base/ids.ts';
 import type { SpaceEvent } from '../../src/core/partition/history/history.ts';
+import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 
 /** A committed event. */
@@ -16,6 +17,8 @@ export interface Written {
   readonly askedAt: number;
   readonly bytes: Uint8Array;
   readonly trace: string | undefined;
+  /** Set for a copy. */
+  readonly original: Original | undefined;
 }
 
 export interface Claimed {
@@ -47,6 +50,8 @@ export class Books {
   /** Jobs that a client has tried to stop, and when the first stop was confirmed: Infinity if none was. */
   readonly stops: Map<TupleId, number> = new Map();
   readonly readers: ReaderLife[] = [];
+  /** The ends of jobs whose removal from the history was confirmed. See `endText`. */
+  readonly removed: Set<string> = new Set();
   #now = 0;
 
   /** A number that grows with each call, so that it orders calls, answers and events. */
@@ -59,6 +64,11 @@ export class Books {
     const events = this.events.get(partition) ?? [];
     this.events.set(partition, events);
     events.push({ ...event, ...fieldsOf(event.tuple), seenAt: this.now() });
+  }
+
+  /** Undefined if the tuple is no copy. */
+  originalOf(tuple: StoredTuple): Original | undefined {
+    return this.writes.get(fieldsOf(tuple).unique)?.original;
   }
 
   /** When a stop of the job was confirmed. Infinity if none was. */

@@ -4,8 +4,9 @@ import { decodeEvent } from '../../src/core/partition/history/event-codec.ts';
 import type { SpaceEvent } from '../../src/core/partition/history/history.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Row } from '../../src/core/partition/tuples/rows.ts';
+import type { Original } from '../../src/schema/gen/log.ts';
 import type { RunRecord } from '../run-record.ts';
-import { finishedJobsIn } from '../tap.ts';
+import { endText, finishedJobsIn } from '../tap.ts';
 import { type Books, type Claimed, fieldsOf, type ReaderLife, type ShopEvent } from './books.ts';
 import { atOnceMax, messageRate, permitTag, type ShopOptions } from './settings.ts';
 
@@ -23,7 +24,9 @@ export interface ShopAtRest {
 export function checkShop(shop: ShopAtRest): void {
   for (const claimed of shop.books.claims) {
     checkContent(shop, claimed);
-    checkStop(shop, claimed);
+    const original = shop.books.originalOf(claimed.tuple);
+    if (original === undefined) checkStop(shop, claimed);
+    else checkCopy(shop, claimed, original);
     if (shop.hasAllEvents) checkFairness(shop, claimed);
   }
   for (const state of shop.states) {
@@ -46,6 +49,18 @@ function checkContent({ books, record }: ShopAtRest, { tuple }: Claimed): void {
     record.say('content', `tuple ${tuple.id} was claimed with bytes that no client has written`);
   else if (written.trace !== tuple.trace)
     record.say('content', `tuple ${tuple.id} has the trace ${tuple.trace}, not ${written.trace}`);
+}
+
+/** Semantics 3.38. */
+function checkCopy({ record }: ShopAtRest, { tuple }: Claimed, original: Original): void {
+  const say = (text: string): void => record.say('copies', `copy ${tuple.id} ${text}`);
+  record.count('a copy was claimed');
+  if (original.isDead) say('was claimed, although its original is dead');
+  if (original.dueMs !== undefined && !original.isQueued) say('was claimed during its delay');
+  if ((tuple.failures ?? 0) < original.failures) say('has lost failures');
+  if (tuple.job?.stopReason !== original.stop) say(`has the stop ${tuple.job?.stopReason}`);
+  const hasStep = tuple.job?.steps.some(({ name }) => name === 'copied') ?? false;
+  if (hasStep !== original.steps.length > 0) say('has other steps than its original');
 }
 
 /** Semantics 5.26 and 5.27. */
@@ -92,7 +107,9 @@ function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionSta
   if ((history.blocks[0] ?? history.open).first > 1) record.count('a history removed old jobs');
   if (history.blocks.some(({ place }) => place.kind === 'files'))
     record.count('a block of a history was in a file');
-  for (const { outcome, tuple } of finishedJobsIn(state, history)) {
+  for (const job of finishedJobsIn(state, history)) {
+    const { outcome, tuple } = job;
+    if (books.removed.has(endText(job))) record.say('outcomes', `job ${tuple.id} was not removed`);
     if (outcome !== 'completed' && outcome !== 'stopped') continue;
     const claim = books.claims.find((each) => isSameVersion(each.tuple, tuple));
     const expected = claim?.tuple.job?.stopReason === undefined ? 'completed' : 'stopped';
@@ -157,7 +174,7 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
         'shared limits',
         `clients have ${group.held.size} tuples of ${name} at ${stampMs}`,
       );
-    if (isMessage && recent.length > messageRate.max)
+    if (isMessage && !options.setsClocks && recent.length > messageRate.max)
       record.say('shared limits', `${name} was taken ${recent.length} times until ${stampMs}`);
   }
 }

@@ -29,6 +29,7 @@ export interface ShopOptions {
   readonly isTight: boolean;
   /** Whether orders and digests have a take limit, too. */
   readonly limitsAll: boolean;
+  readonly setsClocks: boolean;
 }
 
 export function shopOptionsOf(random: Prng): ShopOptions {
@@ -36,6 +37,7 @@ export function shopOptionsOf(random: Prng): ShopOptions {
     hasHistory: random.chance(3, 4),
     isTight: random.chance(1, 2),
     limitsAll: random.chance(1, 3),
+    setsClocks: random.chance(1, 4),
   };
 }
 
@@ -57,7 +59,7 @@ export function quotasOf(
     ],
     fair: [{ tag: 'order', by: 1 }],
     ...(hasHistory && { keepDoneMs: isTight ? 3_000 : 30 * 86_400_000 }),
-    ...(isTight && { readerBytesMax: random.pick([2 ** 16, 2 ** 17]) }),
+    ...(isTight && { readerBytesMax: 2 ** 16 }),
   };
 }
 
@@ -89,4 +91,8 @@ export const shopPaths = [
   'a history had a stopped job',
   'a history removed old jobs',
   'a block of a history was in a file',
+  'jobs were removed from a history',
+  'a copy was claimed',
+  'a copy replaced an earlier one',
+  'a job kept its delay while the clock was set',
 ] as const;

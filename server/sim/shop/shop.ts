@@ -1,21 +1,23 @@
 /**
- * Clients that mix stops, debouncing, shared limits, limits of steps, fair sharing, traces and named readers
- * in one space. They call the routers of random gateways, beside the other clients of a run.
+ * Clients that mix stops, debouncing, shared limits, limits of steps, fair sharing, traces, copies and named
+ * readers in one space, remove finished jobs and set clocks. They call the routers of random gateways, beside the other clients of a run.
  */
 import { encodeTemplate, encodeTuple, type Value } from '@tuplet/proto';
 import { type PartitionId, partitionOf, type TupleId } from '../../src/base/ids.ts';
+import { withoutMatches } from '../../src/core/partition/finished/block-search.ts';
 import { decodeEvent, historyKinds } from '../../src/core/partition/history/event-codec.ts';
 import type { HistoryKind } from '../../src/core/partition/history/history.ts';
 import type { Answer, Request, SettleItem } from '../../src/node/client-calls/request.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { ReaderQuestion } from '../../src/schema/gen/coordination.ts';
+import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
 import type { SimGateway } from '../gateway.ts';
 import type { RunRecord, Seen } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
-import type { Tap } from '../tap.ts';
-import { Books, type ReaderLife } from './books.ts';
+import { endText, type Tap } from '../tap.ts';
+import { Books, fieldsOf, type ReaderLife } from './books.ts';
 import { checkShop } from './checkers.ts';
 import {
   jobTags,
@@ -43,8 +45,8 @@ export interface ShopPlace {
   readonly record: RunRecord;
   readonly tap: Tap;
   readonly gateways: () => readonly SimGateway[];
-  /** The host that leads the cluster map, if any. */
-  readonly mapHost: () => PartitionHost | undefined;
+  /** The host that leads a partition, or for 0 the cluster map, if any. */
+  readonly leaderOf: (group: number) => PartitionHost | undefined;
 }
 
 export class Shop {
@@ -54,6 +56,7 @@ export class Shop {
   readonly #books = new Books();
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
+  #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
   #isOpen = true;
   #uniques = 0;
 
@@ -61,7 +64,13 @@ export class Shop {
     this.#place = place;
     this.#random = new Prng(place.seed, 'shop');
     this.#options = shopOptionsOf(this.#random);
-    place.tap.follow(shopName, (partition, event) => this.#books.committed(partition, event));
+    place.tap.follow(shopName, (partition, event) => {
+      this.#books.committed(partition, event);
+      const { kind, tuple, stampMs: endedAtMs } = event;
+      // The original has ended, so the history of this space does not have that end.
+      if (kind === 'dead' && this.#books.originalOf(tuple)?.isDead === true)
+        place.tap.removable.add(endText({ tuple, outcome: kind, endedAtMs }));
+    });
   }
 
   /** Starts the clients. Errors are reported as unhandled rejections. */
@@ -100,15 +109,18 @@ export class Shop {
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
       repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),
       repeat(4_000, () => this.#changeQuotas()),
+      repeat(400, () => this.#copy()),
+      repeat(1_500, () => this.#removeFinished()),
+      this.#options.setsClocks && repeat(2_000, () => this.#setClock()),
       ...['billing', 'audit'].map(reader),
       // It reads nothing, so it can overflow.
-      this.#pause(3_000).then(() => this.#createReader('asleep')),
+      this.#pause(1_000).then(() => this.#createReader('asleep')),
     ]);
   }
 
   /** Returns whether the space exists. */
   #create(): boolean {
-    const map = this.#place.mapHost()?.map;
+    const map = this.#place.leaderOf(0)?.map;
     if (map === undefined) return false;
     if (map.cluster.space(shopName) !== undefined) {
       this.#place.tap.learn(map.cluster);
@@ -125,7 +137,7 @@ export class Shop {
   #changeQuotas(): void {
     const quotas = quotasOf(this.#options, this.#random);
     this.#place
-      .mapHost()
+      .leaderOf(0)
       ?.map.change({ kind: 'set-quotas', name: shopName, quotas }, ({ kind }) => {
         if (kind !== 'refused') this.#place.record.count('the limits of a space changed');
       });
@@ -151,14 +163,112 @@ export class Shop {
     this.#recent.push(answer.tuple.id);
   }
 
-  #newTuple(tag: string, key: number) {
+  /** Semantics 3.38. As a mirror does, it often updates its last copy. */
+  async #copy(): Promise<void> {
+    const random = this.#random;
+    const earlier = random.chance(1, 2) ? this.#lastCopy : undefined;
+    const { tag, key } = earlier ?? {
+      tag: random.pick(['mail', 'task']),
+      key: random.below(keysCount),
+    };
+    const failures = random.below(3);
+    const original: Original = {
+      writtenAtMs: undefined,
+      leaseEndMs: undefined,
+      failedAtMs: undefined,
+      dueMs: tag === 'mail' && random.chance(1, 4) ? 2 ** 47 : undefined,
+      isDead: random.chance(1, 6),
+      isQueued: random.chance(1, 3),
+      deliveries: failures,
+      failures,
+      crashes: 0,
+      reasons: failures > 0 ? ['earlier'] : [],
+      steps: failures > 0 ? [{ kind: 'step', name: 'copied', result: undefined }] : [],
+      stop: random.chance(1, 6) ? 'enough' : undefined,
+    };
+    const tuple = {
+      ...this.#newTuple(tag, key, original),
+      ...(earlier && { replaces: earlier.id }),
+    };
+    const request = { space, operation: undefined, tuples: [{ ...tuple, original }] };
+    const answer = await this.#call({ kind: 'write-many', ...request });
+    const [written] = answer?.kind === 'outcomes' ? answer.outcomes : [];
+    if (written === undefined || !('id' in written)) return;
+    if (written.id === earlier?.id) this.#place.record.count('a copy replaced an earlier one');
+    this.#lastCopy = { id: written.id, tag, key };
+  }
+
+  /** The partition of a recent job, while a host leads it. */
+  #led() {
+    const job = this.#recent.at(-1 - this.#random.below(8));
+    const host = job && this.#place.leaderOf(partitionOf(job));
+    const led = job && host?.partitions().find(({ partition }) => partition === partitionOf(job));
+    return host && led?.clockMs ? { ...led, clockMs: led.clockMs, host } : undefined;
+  }
+
+  /** Semantics 13.9. The block can change before the entry is proposed, as during a scan. */
+  async #removeFinished(): Promise<void> {
+    const led = this.#led();
+    const id = led?.host.map.cluster.space(shopName)?.id;
+    const history = id && led?.space.finished.spaces.get(id);
+    if (!led || !id || !history) return;
+    const { first, closedAt, size, place } = this.#random.pick([...history.blocks, history.open]);
+    const read =
+      place.kind === 'memory' ? place.jobs : place.jobs && led.space.files.read(place.jobs);
+    const ends: string[] = [];
+    const { kept: jobs } = withoutMatches(read ?? new Uint8Array(), (job) => {
+      const isMatch = fieldsOf(job.tuple).key === 1;
+      if (isMatch) ends.push(endText(job));
+      return isMatch;
+    });
+    await this.#pause(100);
+    if (ends.length === 0 || this.#place.leaderOf(led.partition) !== led.host) return;
+    for (const end of ends) this.#place.tap.removable.add(end);
+    const command = { kind: 'remove-done', space: id, first, closedAt, size, jobs } as const;
+    led.host.removeDone(led.partition, command, (isDone) => {
+      if (!isDone) return;
+      this.#place.record.count('jobs were removed from a history');
+      for (const end of ends) this.#books.removed.add(end);
+    });
+  }
+
+  /** Semantics 4.33: a delay keeps its remaining time, or its date if the clock goes back to a later time than its write. */
+  async #setClock(): Promise<void> {
+    const led = this.#led();
+    if (led === undefined) return;
+    const { record } = this.#place;
+    const { tuples, requests } = led.space;
+    const byMs = this.#random.pick([-1, 1]) * this.#random.between(1, 500);
+    const toMs = led.clockMs + byMs;
+    const delayed = () =>
+      this.#recent
+        .map((id) => tuples.rowOf(id))
+        .filter((row) => row >= 0 && tuples.rows.state(row) === 'delayed')
+        .map((row) => led.space.described(row));
+    const before = delayed();
+    record.fault('clock set');
+    led.host.setClock(led.partition, byMs);
+    await this.#pause(200);
+    // Only this entry sets that time.
+    if (requests.ledSinceMs !== toMs) return;
+    for (const { id, revision, deliveries, writtenAtMs, job } of delayed()) {
+      const oldMs = before.find((each) => each.id === id && each.revision === revision)?.job?.dueMs;
+      if (oldMs === undefined) continue;
+      const dueMs = byMs < 0 && deliveries === 0 && writtenAtMs <= toMs ? oldMs : oldMs + byMs;
+      if (job?.dueMs === dueMs) record.count('a job kept its delay while the clock was set');
+      else record.say('set clocks', `job ${id} is due at ${job?.dueMs}, not at ${dueMs}`);
+    }
+  }
+
+  #newTuple(tag: string, key: number, original?: Original) {
     this.#uniques += 1;
     const unique = `${this.#uniques}${'.'.repeat(this.#random.pick([0, 40, this.#options.isTight ? 2_000 : 200]))}`;
     const bytes = encodeTuple([tag, key, unique]);
     const id = String(this.#uniques);
-    const isTraced = this.#random.chance(1, 3);
+    // A copy keeps the trace of the earlier one.
+    const isTraced = original === undefined && this.#random.chance(1, 3);
     const trace = isTraced ? `00-${id.padStart(32, '0')}-${id.padStart(16, '0')}-01` : undefined;
-    this.#books.writes.set(unique, { askedAt: this.#books.now(), bytes, trace });
+    this.#books.writes.set(unique, { askedAt: this.#books.now(), bytes, trace, original });
     return { bytes, trace, leaseMs: undefined };
   }
 
@@ -181,7 +291,9 @@ export class Shop {
     const job = await this.#claim(tag, waitMs, isFair || random.chance(1, 2));
     if (job === undefined) return;
     await this.#pause(random.pick([20, 400]));
-    if (random.chance(1, 8)) await this.#stop(job.id);
+    // An update of a copy would undo the stop.
+    const isCopy = this.#books.originalOf(job) !== undefined;
+    if (!isCopy && random.chance(1, 8)) await this.#stop(job.id);
     if (random.chance(1, 2)) await this.#limitedStep(job);
     // Then the claim times out.
     if (random.chance(1, 7)) return;
