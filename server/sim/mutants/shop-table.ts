@@ -1,4 +1,4 @@
-/** Deliberate bugs of stops, debouncing, shared limits, fair sharing, named readers and traces. See table.ts. */
+/** Deliberate bugs in the features that the shop uses. See table.ts. */
 import type { Mutant } from './table.ts';
 
 const partition = 'server/dist/src/core/partition';
@@ -81,5 +81,18 @@ export const shopMutants: readonly Mutant[] = [
     `${partition}/tuple-changes.js`,
     'crashes, reasons, failedAtMs, attempts }',
     'crashes, reasons, failedAtMs, attempts, trace: undefined }',
+  ),
+  one('a copy loses its steps', `${partition}/copies.js`, 'original.steps.map(', '[].map('),
+  one(
+    'a delay stays when the clock is set',
+    `${partition}/set-clock.js`,
+    'isOlder(row) && hasFirstDelay(state, row)',
+    'true',
+  ),
+  one(
+    'removed jobs stay in a history',
+    `${partition}/finished/finished-jobs.js`,
+    'this.#spaces.get(command.space)?.remove(command) === true',
+    'true',
   ),
 ];
