@@ -104,6 +104,7 @@ export class Shop {
         life = await (life === undefined ? this.#createReader(name) : this.#read(life));
       });
     };
+    let asleep: ReaderLife | undefined;
     await Promise.all([
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
@@ -114,7 +115,9 @@ export class Shop {
       this.#options.setsClocks && repeat(2_000, () => this.#setClock()),
       ...['billing', 'audit'].map(reader),
       // It reads nothing, so it can overflow.
-      this.#pause(1_000).then(() => this.#createReader('asleep')),
+      repeat(300, async () => {
+        if (asleep === undefined) asleep = await this.#createReader('asleep');
+      }),
     ]);
   }
 
