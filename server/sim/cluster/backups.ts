@@ -1,10 +1,12 @@
 /** Snapshots of the whole cluster during the run, each restored and checked. */
+
 import type { LogIndex, PartitionId, SpaceId } from '../../src/base/ids.ts';
 import { restoredIdsSkipped } from '../../src/base/limits.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { RestoredSpace } from '../../src/core/partition/snapshot/restored-space.ts';
 import { withAddresses } from '../../src/node/groups/snapshots/snapshot-records.ts';
 import type { ClusterSnapshot } from '../../src/node/questions/snapshot-cluster.ts';
+import { FileDamaged, SnapshotDamaged } from '../../src/node/storage/damage.ts';
 import { FileStore, FileWriter } from '../../src/node/storage/file-store.ts';
 import { hostChecksum } from '../../src/node/system/checksum.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
@@ -88,8 +90,14 @@ export class Backups {
     const files = await FileStore.open(new MemoryDisk(), { checksum: hostChecksum });
     const storage = { files, snapshots: { withReserve: <T>(write: () => Promise<T>) => write() } };
     const restoring = new RestoredSpace(spaces, {}, (address) => files.read(address));
-    for await (const chunk of withAddresses(chunks, new FileWriter(files, partition), storage))
-      restoring.add(chunk);
+    try {
+      for await (const chunk of withAddresses(chunks, new FileWriter(files, partition), storage))
+        restoring.add(chunk);
+    } catch (error) {
+      // ReadGroup ends the snapshot of the cluster then, and the backup begins again.
+      if (error instanceof FileDamaged || error instanceof SnapshotDamaged) return undefined;
+      throw error;
+    }
     return restoring.finish();
   }
 
