@@ -1,8 +1,10 @@
 /** Faults of a cluster's nodes, disks, network and clients. */
+
 import { unreachable } from '../../src/base/assert.ts';
 import type { PartitionId } from '../../src/base/ids.ts';
 import { raftTickMs } from '../../src/base/limits.ts';
 import { votersOf } from '../../src/core/raft/configuration.ts';
+import { filingOf } from '../filing.ts';
 import type { ClusterNode } from './cluster-node.ts';
 import { type ClusterFaultKind, clusterFaultKinds, electionMs } from './settings.ts';
 import type { ClusterWorld } from './world.ts';
@@ -157,7 +159,9 @@ function failDisk({ random, record, cluster }: ClusterWorld): void {
  * Flips a bit in a file with tuples or finished jobs, or removes the file. Only the first two nodes have such
  * disks, so that a third replica is intact.
  */
-function damageFile({ random, record, cluster }: ClusterWorld): void {
+function damageFile({ random, record, cluster, settings }: ClusterWorld): void {
+  // With the default pause, the run would end before a scrubber finds the damage.
+  if (filingOf(settings.base.seed).scrubPauseMs === undefined) return;
   const { disk, host } = random.pick(cluster.nodes.slice(0, 2));
   const names = disk
     .files()
