@@ -400,7 +400,7 @@ export class ClaimingWorker<
 
   /**
    * The slots that cannot start a handler. Without room, there is a spare one for the jobs that make room
-   * (semantics 10.4). The others may have missed those jobs, because they claim in advance.
+   * (semantics 10.4). The other slots have claimed in advance, before those jobs existed.
    */
   get #blocked(): number {
     return this.#lacksRoom ? Math.max(0, this.#occupied - 1) : this.#occupied;

@@ -12,6 +12,7 @@ export type InvalidReason =
   | 'PATTERN_EMPTY'
   | 'PATTERN_TOO_LONG'
   | 'PREFIX_WITHOUT_KIND'
+  | 'REQUEST_TOO_LARGE'
   | 'RANGE_BOUND'
   | 'RANGE_FAMILY'
   | 'RECORD_TOO_LARGE'

@@ -237,6 +237,9 @@ export function varintSize(value: number): number {
   return value < 0x1000_0000 ? 4 : 5;
 }
 
+/** An empty field has 2 bytes, but needs 100 in memory. So many are decoded in about 40 ms. */
+const requestFieldsMax = 262_144;
+
 /** Creates the error for bytes that are not protobuf's wire format. */
 export function malformed(
   message: string,
@@ -260,8 +263,10 @@ export class Reader {
   low = 0;
   /** See `low`. */
   high = 0;
-  /** True if `unknown` rejects fields instead of skipping them. */
+  /** True for requests: `unknown` then rejects fields instead of skipping them, and their number is limited. */
   refusesUnknown = false;
+  /** Number of fields that were read, also in nested messages. */
+  #fields = 0;
 
   constructor(bytes: Uint8Array, start = 0, end: number = bytes.length) {
     this.bytes = bytes;
@@ -311,6 +316,12 @@ export class Reader {
 
   /** Reads a field's tag: number << 3 | wire type. Rejects field number 0. */
   tag(): number {
+    this.#fields += 1;
+    if (this.refusesUnknown && this.#fields > requestFieldsMax)
+      throw malformed(
+        `a request can have at most ${requestFieldsMax} fields; split it`,
+        'REQUEST_TOO_LARGE',
+      );
     const tag = this.uint32();
     if (tag < 8) throw malformed('field number 0');
     return tag;

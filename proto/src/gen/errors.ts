@@ -569,7 +569,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: false,
-    text: 'A request or its answer would exceed 3.5 MiB, the request has too many items, or it would write more than the whole quota of the space.',
+    text: 'A request or its answer would exceed 3.5 MiB, the request has too many items, or it would write more than the whole quota of the space. Or a transaction already holds 8 MiB of tuples from one partition.',
     action: 'Send several smaller requests, or read fewer tuples (`max`).',
   },
   REVISION_CHANGED: {
@@ -577,7 +577,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: false,
-    text: 'The tuple, or the roles and users, have changed since the revision in the request.',
+    text: 'The tuple, or the roles and users, have changed since the revision in the request. Or a schedule differs from the one that was passed with `ifSame`.',
     action: 'Read them again. If the change still makes sense, send it with the new revision.',
   },
   ROUTE_CHANGES: {
@@ -601,7 +601,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: true,
-    text: 'The server has reached its limit of sessions, or this client its own (`--max-client-sessions`).',
+    text: "The server has reached its limit of sessions, or this client its own (`--max-client-sessions`). Or the user's account is full, or the user opens sessions too fast.",
     action: 'Close unused sessions, and share one client between workers.',
   },
   SESSION_BUSY: {
@@ -609,7 +609,7 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {
     by: 'server',
     definite: true,
     retryable: true,
-    text: 'The session has reached a limit in one partition: 4,096 operations since its lowest open sequence number, 64 MiB of results and unacknowledged tuples, or 16,384 claims. Each unacknowledged tuple counts 512 bytes in addition to its content. Or the space has used up its budget for the results of sessions and request ids.',
+    text: 'The session has reached a limit in one partition: 4,096 operations since its lowest open sequence number, 64 MiB of results and unacknowledged tuples, or 16,384 claims. Each unacknowledged tuple counts 512 bytes in addition to its content. Or the space has used up its budget for the results of sessions.',
     action: 'Acknowledge received tuples, settle claims and wait for answers, then send again.',
   },
   SESSION_EXPIRED: {

@@ -289,6 +289,8 @@ assert(
   'a result must fit into a batch',
 );
 
+/** gRPC's limit for messages, in bytes. Larger than ours, so that clients get our error, which explains more. */
+export const grpcMessageBytesMax: number = sharedLimits.messageBytesMax + 64 * kibibyte;
 /** Maximum number of client connections per node. */
 export const connectionsMax = 4_096;
 /**

@@ -269,6 +269,10 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     ),
   }),
   lead: fc.record({ kind: fc.constant('lead') }),
+  'forget-requests': fc.constant({
+    kind: 'forget-requests',
+    request: { kind: 'request', requestId: 'ab', space: 1 as SpaceId },
+  }),
   'accept-loss': fc.record({ kind: fc.constant('accept-loss') }),
   'give-back': fc.record({ kind: fc.constant('give-back') }),
   settle: fc.record({

@@ -174,7 +174,7 @@ export interface NodeOptions {
   readonly segmentBytes?: number;
   /**
    * Size of the events that each partition keeps for `notify`, in bytes (semantics 8.8). 0 keeps
-   * none. Default: 8 MiB, or 1/128 of `memoryBytesMax` if that is less.
+   * none. Default: 8 MiB, but at most 1/128 of `memoryBytesMax`, and 1/8 for all partitions.
    */
   readonly historyBytesMax?: number;
   /**
@@ -338,11 +338,8 @@ async function startMonitored(
   const droppedSpaces = new DroppedSpaces({ id: idOfDrops, partitions, map: host.map, clock });
   const onEnded = monitor.callEnded.bind(monitor);
   const router = new Router({ id, partitions, clock, limits: options.routerLimits ?? {}, onEnded });
-  const access = accessControlOf(
-    tokenChecks,
-    { cluster: host.map.cluster, router, log },
-    options.memoryBytesMax ?? memoryBytesDefault(),
-  );
+  const { cluster } = host.map;
+  const access = accessControlOf(tokenChecks, { cluster, router, log }, processBytes(options));
   const schedules = new Schedules({ router, map: host.map, clock });
   let gateway: Gateway | undefined;
   try {
@@ -399,6 +396,11 @@ async function startMonitored(
     await host.close();
     throw error;
   }
+}
+
+/** An equal share of the memory limit for each of a server's processes, in bytes. */
+function processBytes({ memoryBytesMax = memoryBytesDefault(), cluster }: NodeOptions): number {
+  return memoryBytesMax / (1 + (cluster?.siblings?.length ?? 0));
 }
 
 /** The memory that each of a server's processes can use for data that it could also keep on disk. */

@@ -276,6 +276,7 @@ export class SimGroup {
         doneBytesMax: () => Number.POSITIVE_INFINITY,
         mayGetRoom: () => false,
         heldFor: () => 0,
+        requestBytesFor: () => 0,
         overQuota: () => undefined,
         exceedsQuota: () => false,
         map: {

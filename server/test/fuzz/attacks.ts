@@ -16,7 +16,14 @@ const hour = { seconds: 3_600, nanos: 0 };
 const large = new Uint8Array(900_000);
 const counter = { space, template: template('counter', any, any) };
 const increment = { ...counter, field: 1, delta: encodeValue(1) };
+/** The request of a notify stream that begins with the large tuple. */
+export const allEvents: Buffer = frame(
+  methods.notify.request.encode({ space, from: { kind: 'all', value: {} } }),
+);
 const largest = frame(new Uint8Array(3_500_000));
+const emptyItems = frame(
+  Buffer.alloc(3_500_000, methods.writeMany.request.encode({ items: [{}] })),
+);
 const bomb = frame(gzipSync(largest), 1);
 
 /** A client that reads no answers and closes no streams. Only `bare` behaves well. */
@@ -114,8 +121,7 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     it.exchange(100, () => ({ kind: 'read', value: counter }));
   },
   unreadEvents: (it) => {
-    const request = methods.notify.request.encode({ space, from: { kind: 'all', value: {} } });
-    for (let each = 0; each < 20; each += 1) it.open(methods.notify).end(frame(request));
+    for (let each = 0; each < 20; each += 1) it.open(methods.notify).end(allEvents);
   },
   waitingCalls: (it) =>
     it.exchange(1_000, () => ({
@@ -127,6 +133,7 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     for (let each = 0; each < 20; each += 1) it.open(methods.read).end(frame(request));
   },
   manyCalls: (it) => it.exchange(32_000, () => ({ kind: 'count', value: { space } })),
+  manyFields: (it) => it.open(methods.writeMany).end(emptyItems),
   connections: (it) => {
     for (let each = 0; each < 2; each += 1) {
       it.connect();

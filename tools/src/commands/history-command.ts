@@ -118,7 +118,7 @@ ${examples(
     );
 }
 
-/** Asks and counts like `tuplet discard`. Resolves with the exit code. */
+/** Also removes jobs that finish while it asks. Resolves with the exit code. */
 async function removeJobs(
   { space, show, progress }: Session,
   search: HistorySearch,
@@ -137,7 +137,7 @@ async function removeJobs(
     return exitCodes.failed;
   }
   const removed = dryRun ? planned : await search.remove();
-  show({ removed }, `${removed} jobs ${dryRun ? 'would be ' : ''}removed from the history`);
+  show({ removed, dryRun }, `${removed} jobs ${dryRun ? 'would be ' : ''}removed from the history`);
   return removed === 0 ? exitCodes.nothing : exitCodes.ok;
 }
 

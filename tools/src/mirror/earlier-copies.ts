@@ -68,7 +68,7 @@ export class EarlierCopies {
   }
 }
 
-/** The same text for a tuple and its copy. Equal tuples differ, because their steps have other keys. */
+/** The same text for a tuple and its copy. It includes the id, because the keys of steps depend on it. */
 function identityOf(tuple: readonly unknown[], { id, originalId, writtenAt }: TupleMeta): string {
   return contentHash([...tuple, writtenAt, originalId ?? id]);
 }

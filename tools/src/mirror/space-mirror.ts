@@ -290,7 +290,8 @@ class SpaceMirror {
     if (copy === undefined) return { id };
     const options = { id: copy, states, waitMs: 0, timeoutMs, signal: this.#claim.signal };
     const tuple = (await target.read(everything, options)) as Tuple | undefined;
-    if (tuple === undefined) return { id };
+    // An operator can have written the text itself.
+    if (tuple === undefined || isDamaged(tuple)) return { id };
     onWarning?.(
       `the first cluster has lost tuple ${id} to a damaged file. The second one keeps its copy as the dead tuple ${copy}: write it to the first cluster again, and discard it in the second`,
     );

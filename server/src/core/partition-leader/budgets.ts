@@ -3,7 +3,7 @@
  * decide with these numbers, so replicas need not agree on them. See decision 0008.
  */
 import type { SpaceId } from '../../base/ids.ts';
-import { budgetBytesMin } from '../../base/limits.ts';
+import { budgetBytesMin, budgetLevel } from '../../base/limits.ts';
 import type { Change, Mutate } from '../../schema/gen/coordination.ts';
 import type { RequestRefusal, SettledClaim } from '../../schema/gen/log.ts';
 import { writtenTupleBytes } from '../partition/sessions.ts';
@@ -21,6 +21,8 @@ export class Budgets {
   readonly #context: LeaderContext;
   /** Size of the results that entries in flight will store, in bytes, by space. */
   readonly #reserved = new Map<SpaceId, number>();
+  /** The spaces with a `forget-requests` entry in flight. */
+  readonly #forgetting = new Set<SpaceId>();
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -58,14 +60,7 @@ export class Budgets {
       const message = `${full} ${workShare * budget}; finish or remove jobs that have steps, ${fix}`;
       return { reason: 'SPACE_FULL', message };
     }
-    if (operation === undefined) return undefined;
-    if (operation.kind === 'request') {
-      const share = (change.kind === 'settle' ? workShare : 1) * this.shareBytes(space);
-      const isRetry = state.requests.get(operation) !== undefined;
-      if (isRetry || state.requests.heldFor(space) < share) return undefined;
-      const message = `${full} ${budget}; it keeps the results of request ids for 5 minutes, so use a session, ${fix}`;
-      return { reason: 'SESSION_BUSY', message };
-    }
+    if (operation?.kind !== 'session') return undefined;
     // A session cannot free its results before its oldest operation is answered. So they must not keep
     // that one out, and neither must those in other partitions, which learn of its floor only later.
     const isOldest = operation.sequence === operation.floor;
@@ -76,6 +71,23 @@ export class Budgets {
     if (held - own < budget || here - own < this.shareBytes(space)) return undefined;
     const message = `${full} ${budget}; send fewer changes at a time, close idle clients, ${fix}`;
     return { reason: 'SESSION_BUSY', message };
+  }
+
+  /**
+   * Call it for each change. The results of request ids can use as much as the budget. Beyond that, the
+   * oldest ones go, because no client can free them, and rejecting changes would stop workers for minutes.
+   */
+  makeRoom({ operation: request }: Mutate): void {
+    if (request?.kind !== 'request' || this.#forgetting.has(request.space)) return;
+    const { space: state, ports } = this.#context;
+    const { space } = request;
+    if (state.requests.heldFor(space) < this.shareBytes(space)) return;
+    if (ports.requestBytesFor(space) < this.#budgetBytes(space)) return;
+    if (ports.map.level < budgetLevel) return;
+    this.#forgetting.add(space);
+    this.#context.propose({ kind: 'forget-requests', request }, () =>
+      this.#forgetting.delete(space),
+    );
   }
 
   /** A claim must always be able to fail. If its space has no room, the reason is cut off instead. */

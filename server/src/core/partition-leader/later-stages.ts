@@ -15,7 +15,7 @@ const stagesMax = 16;
 /** How many results of a job it remembers. They can be of different kinds. */
 const resultsMax = 4;
 
-/** Outlines of a job, and of results that were larger or more. */
+/** Outlines of a job that has written several results or a larger one, and of those results. */
 interface GrowingStage {
   readonly job: Uint8Array;
   readonly results: readonly Uint8Array[];

@@ -68,6 +68,7 @@ export class Mutations {
       this.refuse(sent, refusal);
       return;
     }
+    budgets.makeRoom(sent.message);
     switch (change.kind) {
       case 'write':
         if (change.replaces === undefined) this.#write(sent, change.space, change.tuples);

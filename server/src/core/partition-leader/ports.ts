@@ -60,6 +60,8 @@ export interface LeaderPorts {
   exceedsQuota(space: SpaceId): boolean;
   /** The memory of this node that counts towards the budget of a space, in bytes. */
   heldFor(space: SpaceId): number;
+  /** The memory of this node for the results of request ids in a space, in bytes. */
+  requestBytesFor(space: SpaceId): number;
   readonly map: MapFacts;
   /**
    * Whether the partition can propose more entries. Calls that continue after a wait check this.

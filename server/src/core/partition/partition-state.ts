@@ -34,7 +34,7 @@ import { changedLevel, EventHistory } from './history/history.ts';
 import { NamedReaders } from './history/named-readers.ts';
 import { RequestResults } from './history/request-results.ts';
 import { crashLevel, detailBytes, failedAtLevel, Jobs, noClaim, traceLevel } from './jobs.ts';
-import { removeLost } from './lost-tuples.ts';
+import { removeLost, repairLevel } from './lost-tuples.ts';
 import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
@@ -160,6 +160,7 @@ export class PartitionState {
     if (entry.level < failedAtLevel && this.level >= failedAtLevel) this.jobs.forgetFailureTimes();
     if (entry.level < changedLevel && this.level >= changedLevel)
       this.history.blank((_, kind) => kind === 'changed');
+    if (entry.level < repairLevel && this.level >= repairLevel) this.lostTuples = 0;
     if (entry.level < copyLevel && this.level >= copyLevel) this.tuples.rows.forgetOriginals();
     if (entry.level < contentsLevel && this.level >= contentsLevel) forgetResultTimes(this);
     if (entry.level < setClockLevel && this.level >= setClockLevel)
@@ -229,7 +230,7 @@ export class PartitionState {
 
   /** Approximate memory that counts towards the budget of a space, in bytes (semantics 10.13). */
   heldFor(space: SpaceId): number {
-    return this.sessions.heldFor(space) + this.requests.heldFor(space) + this.jobs.heldFor(space);
+    return this.sessions.heldFor(space) + this.jobs.heldFor(space);
   }
 
   /**
@@ -412,6 +413,9 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return { kind: 'done' };
     case 'remove-done':
       return { kind: state.finished.remove(command) ? 'done' : 'miss' };
+    case 'forget-requests':
+      state.requests.forgetOldest(command.request);
+      return { kind: 'done' };
     case 'accept-loss':
       state.lostTuples = 0;
       return { kind: 'done' };

@@ -16,6 +16,11 @@ interface Grant {
   readonly rights: readonly Right[];
 }
 
+/** Whether a grant applies to the space with this name. */
+export function covers({ name, isPrefix }: Grant, space: string): boolean {
+  return isPrefix ? space.startsWith(name) : space === name;
+}
+
 /** The rights of a user. */
 export interface Permissions {
   readonly user: string;

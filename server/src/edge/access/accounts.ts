@@ -4,7 +4,7 @@ import type { SpaceId } from '../../base/ids.ts';
 import { budgetBytesMin } from '../../base/limits.ts';
 import { Slices } from '../../base/slices.ts';
 import { Account } from '../../node/client-calls/account.ts';
-import type { Permissions } from './access-book.ts';
+import { covers, type Permissions } from './access-book.ts';
 
 /** An account is this many times the budget of a space, so that one use can have as much as that. */
 const budgetsPerAccount = 2;
@@ -55,8 +55,7 @@ export class Accounts {
   #size({ grants }: Permissions): number {
     let quotaBytes = 0;
     for (const { id, name } of this.#map.spaces()) {
-      if (!grants.some((its) => (its.isPrefix ? name.startsWith(its.name) : name === its.name)))
-        continue;
+      if (!grants.some((grant) => covers(grant, name))) continue;
       const bytesMax = this.#map.quotas.get(id)?.bytesMax || Number.POSITIVE_INFINITY;
       quotaBytes = Math.max(quotaBytes, bytesMax);
     }

@@ -9,7 +9,7 @@ import type { Account } from '../../node/client-calls/account.ts';
 import type { Failure } from '../../node/client-calls/failure.ts';
 import { SessionOwner } from '../../node/client-calls/kinds/session-owner.ts';
 import type { Request, SpaceRef } from '../../node/client-calls/request.ts';
-import type { Permissions } from './access-book.ts';
+import { covers, type Permissions } from './access-book.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './rules.ts';
 
@@ -138,8 +138,8 @@ export class Caller {
 
   #bitsOfName(space: string): Bits {
     let bits = 0;
-    for (const { name, isPrefix, rights: its } of this.permissions.grants)
-      if (isPrefix ? space.startsWith(name) : space === name) bits |= bitsOf(its);
+    for (const grant of this.permissions.grants)
+      if (covers(grant, space)) bits |= bitsOf(grant.rights);
     return bits;
   }
 }

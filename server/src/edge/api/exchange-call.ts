@@ -17,6 +17,8 @@ class ExchangeCall extends EventEmitter implements ExchangeStream {
   readonly #call: GrpcCall;
   #held: Buffer | undefined;
   #paused = false;
+  /** Whether the stream has paused during its last message, and so has not asked for the next. */
+  #isTaken = false;
   #ended = false;
   /**
    * `#wants`: the reader is ready for a message. `#asks`: `startRead` is running, which may deliver
@@ -75,6 +77,7 @@ class ExchangeCall extends EventEmitter implements ExchangeStream {
     const held = this.#held;
     this.#held = undefined;
     if (held !== undefined) this.#take(held);
+    else if (this.#isTaken) this.#next();
   }
 
   isPaused(): boolean {
@@ -87,11 +90,13 @@ class ExchangeCall extends EventEmitter implements ExchangeStream {
 
   #take(bytes: Buffer): void {
     this.emit('data', bytes);
-    this.#next();
+    this.#isTaken = true;
+    if (!this.#paused) this.#next();
   }
 
   /** A loop, because recursion would overflow the stack with thousands of buffered messages. */
   #next(): void {
+    this.#isTaken = false;
     this.#wants = true;
     if (this.#asks) return;
     this.#asks = true;

@@ -8,7 +8,7 @@ import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
 import type { Answer, AnswerListener, Delivery } from '../../node/client-calls/request.ts';
 import type { Router } from '../../node/client-calls/router.ts';
 import type { Caller } from '../access/caller.ts';
-import { callsOf } from './call-batch.ts';
+import { type BatchCall, CallBatch } from './call-batch.ts';
 import type { CallMeters } from './call-meters.ts';
 import type { RouterCall } from './decode.ts';
 import { replyOf, type Success, withOwnMemory } from './encode.ts';
@@ -108,10 +108,10 @@ interface WrittenBatch {
 
 /** Maximum number of messages that the connection has not accepted yet. */
 const writesMax = 2;
-/** A stream lets other work run after it has started this many calls. They take about 10 ms. */
-const callsInRowMax = 1_024;
-/** Memory of a queued call, without the message that contains it, in bytes. */
-const queuedCallBytes = 512;
+/** A stream lets other work run after it has started calls of this size, in bytes. They take about 10 ms. */
+const bytesInRowMax = 256 * 1_024;
+/** What each call adds to that size. */
+const callBytes = 256;
 /** Memory of an error with its message and details, in bytes. */
 const errorBytes = 1_024;
 /** Placeholder until the router has numbered the call. Real numbers start at 1. */
@@ -136,11 +136,9 @@ export class Exchange {
    * too much memory.
    */
   readonly #listeners: Map<string, AnswerListener> = new Map();
-  /** Calls that were received but not started. The stream is not read until this is empty. */
-  readonly #queue: Map<number, RouterCall> = new Map();
-  /** What the queue counts in the user's account, in bytes. It keeps the whole message in memory. */
-  #queueBytes = 0;
-  #callsInRow = 0;
+  /** Calls that were received but not started. The stream is not read while there are any. */
+  #queue: CallBatch | undefined;
+  #bytesInRow = 0;
   readonly #budget: ReplyBudget;
   readonly #pressure: BackPressure;
   #cancelLook: Cancel | undefined;
@@ -189,7 +187,7 @@ export class Exchange {
     this.#guard(() => {
       const { router } = this.#ports;
       this.#isLeaving = true;
-      this.#queue.clear();
+      this.#queue = undefined;
       for (const callId of this.#open.keys()) {
         const number = this.#open.get(callId);
         if (number === undefined || !router.waits(number)) continue;
@@ -236,28 +234,10 @@ export class Exchange {
   #message(bytes: Buffer): void {
     // The client sees the stream end and resends the calls to another node.
     if (this.#isLeaving) return;
-    this.#nowMs = this.#ports.clock.monotonicMs();
-    const { calls, topology, unknown } = callsOf(bytes);
-    if (topology) this.#followTopology();
-    for (const { callId, error } of unknown) this.#reply(callId, statusReply(failureOf(error)));
-    for (const { callId, request } of calls) {
-      if (this.#gone) return;
-      if (request?.kind === 'endCall') this.#endCall(request.value.callId);
-      else if (this.#open.has(callId) || (this.#queue.size > 0 && this.#queue.has(callId))) {
-        this.#fail(callIdReused(callId));
-        return;
-      } else if (request === null) this.#reply(callId, statusReply(emptyCall));
-      else if (this.#queue.size === 0 && this.#mayBegin(request)) this.#begin(callId, request);
-      else this.#queue.set(callId, request);
-    }
-    if (this.#queue.size > 0) this.#countQueue(bytes.length + this.#queue.size * queuedCallBytes);
+    this.#queue = new CallBatch(bytes);
+    if (this.#queue.topology) this.#followTopology();
     this.#beginQueued();
     this.#pauseOrResume();
-  }
-
-  #countQueue(bytes: number): void {
-    this.#stream.caller?.owner?.account.add('messages', bytes - this.#queueBytes);
-    this.#queueBytes = bytes;
   }
 
   /** Sends the topology now and after every change. */
@@ -274,8 +254,9 @@ export class Exchange {
   /**
    * Whether a call can start now. If not, and no event will change that, schedules another attempt.
    */
-  #mayBegin(call: RouterCall): boolean {
-    if (this.#mustRead || this.#callsInRow >= callsInRowMax) return false;
+  #mayBegin({ request: call }: BatchCall): boolean {
+    if (this.#mustRead) return false;
+    if (call === null || call.kind === 'endCall') return true;
     if (repliesTuples(call) && !this.#budget.hasRoom)
       this.#lookLater(parkMs, () => this.#budget.park(this.#ports.clock.monotonicMs()));
     else if (this.#pressure.holds) this.#lookLater(holdLookMs);
@@ -291,20 +272,32 @@ export class Exchange {
 
   /** Starts queued calls in order while their replies fit into memory. */
   #beginQueued(): void {
-    if (this.#queue.size === 0) return;
+    if (this.#queue === undefined) return;
     this.#nowMs = this.#ports.clock.monotonicMs();
-    for (const [callId, call] of this.#queue) {
-      if (this.#gone || !this.#mayBegin(call)) return;
-      this.#queue.delete(callId);
-      this.#begin(callId, call);
+    while (this.#queue !== undefined && this.#bytesInRow < bytesInRowMax) {
+      const call = this.#queue.first();
+      if (call === undefined) this.#queue = undefined;
+      if (call === undefined || !this.#mayBegin(call)) return;
+      this.#queue?.shift();
+      this.#bytesInRow += callBytes + call.bytes;
+      if (this.#bytesInRow >= bytesInRowMax) this.#yield();
+      this.#handle(call);
     }
+  }
+
+  #handle({ callId, request, error }: BatchCall): void {
+    if (error !== undefined) this.#reply(callId, statusReply(failureOf(error)));
+    else if (request?.kind === 'endCall') this.#endCall(request.value.callId);
+    else if (this.#open.has(callId)) this.#fail(callIdReused(callId));
+    else if (request === null) this.#reply(callId, statusReply(emptyCall));
+    else this.#begin(callId, request);
   }
 
   /** Continues in a later turn. The streams of a user share a slice of it. */
   #yield(): void {
     const slices = this.#stream.caller?.owner?.account.slices ?? this.#ports.clock;
     slices.soon(() => {
-      this.#callsInRow = 0;
+      this.#bytesInRow = 0;
       this.#guard(() => this.#goOn());
     });
   }
@@ -330,8 +323,6 @@ export class Exchange {
 
   #begin(callId: number, call: RouterCall): void {
     const { clients, limits, router } = this.#ports;
-    this.#callsInRow += 1;
-    if (this.#callsInRow === callsInRowMax) this.#yield();
     if (this.#open.size >= limits.callsPerStreamMax) {
       this.#refuse(callId, call, tooManyInFlight(limits.callsPerStreamMax));
       return;
@@ -392,11 +383,6 @@ export class Exchange {
   }
 
   #endCall(callId: number): void {
-    const queued = this.#queue.get(callId);
-    if (queued !== undefined) {
-      this.#queue.delete(callId);
-      this.#begin(callId, queued);
-    }
     const number = this.#open.get(callId);
     // If the call is already answered, there is nothing to cancel.
     if (number !== undefined) this.#ports.router.cancel(number);
@@ -494,7 +480,7 @@ export class Exchange {
   }
 
   get #isIdle(): boolean {
-    return this.#open.size + this.#queue.size + this.#replies.length === 0;
+    return this.#open.size + this.#replies.length === 0 && this.#queue === undefined;
   }
 
   /** Called when the connection has accepted a message, or was closed before. */
@@ -512,9 +498,8 @@ export class Exchange {
 
   /** Stops reading while calls are queued or too many replies wait. */
   #pauseOrResume(): void {
-    if (this.#queue.size === 0) this.#countQueue(0);
     if (this.#halfClosed || this.#gone) return;
-    const waits = this.#queue.size > 0 || this.#mustRead;
+    const waits = this.#queue !== undefined || this.#mustRead;
     if (waits) this.#stream.pause();
     else if (this.#stream.isPaused()) this.#stream.resume();
   }
@@ -549,8 +534,7 @@ export class Exchange {
     this.#ports.streams.delete(this);
     this.#ports.router.abandonAll(this.#open.values());
     this.#open.clear();
-    this.#queue.clear();
-    this.#countQueue(0);
+    this.#queue = undefined;
     this.#cancelLook?.();
     for (const { delivery } of this.#replies) delivery?.lost();
     this.#replies = [];

@@ -5,6 +5,7 @@ import {
   ServerInterceptingCall,
   type ServerInterceptor,
 } from '@grpc/grpc-js';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/doors.ts';
 import { nameBytesMax } from '../../base/limits.ts';
 import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
@@ -65,7 +66,7 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */
 const healthService = '/grpc.health.v1.Health/';
 
-const rightsChanged = 'the credentials or rights of this client have changed: connect again';
+const exchangePath = TupleSpaceService.methods.exchange.path;
 
 /** Runs the gate for every call before its request is read. `failed` logs an internal error. */
 export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): ServerInterceptor {
@@ -73,12 +74,11 @@ export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): S
   return (method, call) =>
     method.path.startsWith(healthService)
       ? (call as unknown as ServerInterceptingCall)
-      : new GuardedCall(call, method.requestStream, gate, failed);
+      : new GuardedCall(call, method.path === exchangePath, gate, failed);
 }
 
 /**
- * A call that waits for admission. The gate can also end it later, when the client's rights change or its
- * account is full.
+ * A call that waits for admission. The gate can also end it later, when the client's rights change.
  */
 class GuardedCall extends ServerInterceptingCall {
   readonly #call: GrpcCall;
@@ -108,11 +108,7 @@ class GuardedCall extends ServerInterceptingCall {
           this.sendStatus(grpcStatusOf(failureOf(error)));
         });
       },
-      onReceiveMessage: (message: Buffer) =>
-        this.#inTurn(() => {
-          this.#meter?.handled(message);
-          listener.onReceiveMessage(message);
-        }),
+      onReceiveMessage: (message) => this.#inTurn(() => listener.onReceiveMessage(message)),
       onReceiveHalfClose: () => {
         this.#isHalfClosed = true;
         this.#inTurn(() => listener.onReceiveHalfClose());
@@ -120,6 +116,7 @@ class GuardedCall extends ServerInterceptingCall {
       // grpc-js calls this after a normal end as well.
       onCancel: () => {
         this.#over(listener);
+        this.#meter?.stop();
         this.#closeStream();
       },
     });
@@ -157,24 +154,35 @@ class GuardedCall extends ServerInterceptingCall {
   #enter(listener: Listener, metadata: Metadata, admission: Admission): Failure | undefined {
     const { caller } = admission;
     callers.set(metadata, caller);
-    this.#release = admission.follow(() => this.#end(listener, rightsChanged));
+    this.#release = admission.follow(() => this.#end(listener));
     if (caller.owner === undefined) return undefined;
-    this.#meter = new StreamMeter(caller.owner.account, this.#isExchange);
-    return this.#meter.open(this.#call, metadata, ({ message }) => this.#end(listener, message));
+    const { account } = caller.owner;
+    const use = this.#isExchange ? 'connections' : 'waits';
+    // Any other stream may be a completion. The router rejects waiting calls at the normal limit.
+    const refusal = account.refusal(use, this.#isExchange ? 'normal' : 'high');
+    if (refusal === undefined && !(this.#call as unknown as InnerCall).stream.destroyed)
+      this.#meter = new StreamMeter(account, use, this.#call, metadata);
+    return refusal;
   }
 
   // These methods skip the steps that grpc-js has for other interceptors.
+
+  override startRead(): void {
+    this.#call.startRead();
+    this.#meter?.next();
+  }
 
   override sendMetadata(metadata: Metadata): void {
     if (!this.#isOver) this.#call.sendMetadata(metadata);
   }
 
-  override sendMessage(message: Buffer, taken: () => void): void {
+  override sendMessage(message: unknown, taken: () => void): void {
     if (this.#isOver) return;
-    const { length } = message;
-    this.#meter?.addMessage(length);
+    // The answers of reflection are not encoded yet.
+    const length = Buffer.isBuffer(message) ? message.length : 0;
+    this.#meter?.add('answers', length);
     this.#call.sendMessage(message, () => {
-      this.#meter?.addMessage(-length);
+      this.#meter?.add('answers', -length);
       taken();
     });
   }
@@ -184,8 +192,8 @@ class GuardedCall extends ServerInterceptingCall {
   }
 
   /** To the SDK this looks like a broken connection. The client reconnects and is checked again. */
-  #end(listener: Listener, details: string): void {
-    if (this.#isOver) return;
+  #end(listener: Listener): void {
+    const details = 'the credentials or rights of this client have changed: connect again';
     this.#call.sendStatus({ code: grpcStatus.UNAVAILABLE, details, metadata: null });
     this.#over(listener);
   }

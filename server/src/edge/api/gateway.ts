@@ -6,12 +6,11 @@ import {
   type ServerInterceptingCall,
   type ServerInterceptor,
 } from '@grpc/grpc-js';
-import { limits } from '@tuplet/proto';
 import { HealthImplementation } from 'grpc-health-check';
 import { addressOf } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/doors.ts';
-import { connectionsMax, keepalive } from '../../base/limits.ts';
+import { connectionsMax, grpcMessageBytesMax, keepalive } from '../../base/limits.ts';
 import { Slices } from '../../base/slices.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
@@ -38,11 +37,6 @@ import { addServices, interceptors } from './service.ts';
 import { TopologyFeed } from './topology.ts';
 import type { UnaryPorts } from './unary.ts';
 
-/**
- * How much larger gRPC's limit for messages is than ours, in bytes. So clients get our error
- * message, which explains the problem.
- */
-const messageBytesMargin = 64 * 1_024;
 /**
  * Maximum number of open calls of an Exchange. 16 streams are enough for 100,000 waiting takes.
  */
@@ -191,8 +185,8 @@ export class Gateway {
       ],
       // Disables the channelz counters of grpc-js, which nothing reads.
       'grpc.enable_channelz': 0,
-      'grpc.max_receive_message_length': limits.messageBytesMax + messageBytesMargin,
-      'grpc.max_send_message_length': limits.messageBytesMax + messageBytesMargin,
+      'grpc.max_receive_message_length': grpcMessageBytesMax,
+      'grpc.max_send_message_length': grpcMessageBytesMax,
       'grpc.max_concurrent_streams': streamsPerConnectionMax,
       ...keepalive,
     });

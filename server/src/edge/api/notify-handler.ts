@@ -171,7 +171,7 @@ class Subscription implements SendAway {
       return;
     }
     // The events stay in the history, where all streams share them.
-    if (this.#ports.unsent.isFull(this.#receiver)) {
+    if (this.#ports.unsent.isFull(this.#receiver, 'low')) {
       this.#wakeIn(fullLookMs);
       return;
     }

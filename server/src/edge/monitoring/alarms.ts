@@ -260,7 +260,11 @@ export class Alarms {
       const before = this.#active.get(kind);
       if (message !== undefined) {
         const stops = stopsService?.(node) === true;
-        this.#active.set(kind, { message, stopsService: stops, seenMs: nowMs });
+        this.#active.set(kind, {
+          message,
+          stopsService: stops,
+          seenMs: Math.max(nowMs, before?.seenMs ?? 0),
+        });
       } else if (before?.stopsService === true || nowMs - (before?.seenMs ?? 0) >= alarmQuietMs)
         this.#active.delete(kind);
     }

@@ -1,6 +1,6 @@
 import { NumberMap, type Template } from '@tuplet/proto';
 import type { CallId, SpaceId } from '../../base/ids.ts';
-import type { Account } from './account.ts';
+import type { Account, Use } from './account.ts';
 import type { Call } from './call.ts';
 import type { Failure } from './failure.ts';
 import type { AnswerListener, Request } from './request.ts';
@@ -21,8 +21,9 @@ export interface OpenCall {
   readonly bytes: number;
   /** The account of the caller. Undefined for administrators and without access control. */
   readonly account: Account | undefined;
-  /** What the call counts in that account, in bytes. */
+  /** What the call counts in that account, in bytes, and for what. */
   readonly accountBytes: number;
+  readonly use: Use;
   /**
    * When the wait ends. Undefined if it has no limit, or has ended. `noWait` if the call does not
    * wait. (Infinity would cost memory: V8 allocates an object for it.)
@@ -55,7 +56,7 @@ const waitingTemplateBytesMax = 4 * 1_024;
 export const noWait = 0;
 
 /**
- * The open calls by number. They are also linked in the order in which
+ * Keeps the open calls by number, and counts them in the accounts of their users. They are also linked in the order in which
  * they started, because sorting 100,000 calls would take longer than notifying them.
  */
 export class OpenCalls {
@@ -151,8 +152,8 @@ export class OpenCalls {
     return numbers;
   }
 
-  #count({ bytes, account, accountBytes, waitEndMs }: OpenCall, calls: 1 | -1): void {
+  #count({ bytes, account, accountBytes, use }: OpenCall, calls: 1 | -1): void {
     this.bytes += calls * bytes;
-    account?.add(waitEndMs === noWait ? 'messages' : 'waits', calls * accountBytes);
+    account?.add(use, calls * accountBytes);
   }
 }

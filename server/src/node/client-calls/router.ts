@@ -14,6 +14,7 @@ import {
 import { holdLookMs, holdMsMax, openBytesMax, workerBytesMax } from '../../base/limits.ts';
 import { messageBytes } from '../../core/partition-leader/message-bytes.ts';
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
+import type { Use } from './account.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';
 import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
@@ -31,8 +32,8 @@ import { type MapView, SpaceDirectory } from './routing.ts';
  */
 const callsMax = 262_144;
 /**
- * What a call counts in an account, in bytes. That is more than its memory, so that a user has at most
- * 50,000 calls on a node, and those on three nodes leave room in a partition's `waitersMax`.
+ * What a call counts in an account, in bytes. That is more than its memory, so that a user has about
+ * 50,000 waiting calls on a node, and those on three nodes leave room in a partition's `waitersMax`.
  */
 const accountCallBytes = 4_608;
 /** What a call adds for each partition that it asks, in bytes. */
@@ -233,7 +234,7 @@ export class Router {
   /** Returns why a new call must be rejected, or undefined. */
   #refusal(request: Request, owner: SessionOwner | undefined): Failure | undefined {
     if (this.#closed) return closing;
-    if (isUpkeep(request)) return owner?.account.refusal('messages', true);
+    if (isUpkeep(request)) return owner?.account.refusal('upkeep');
     if (this.#calls.size >= this.#limits.callsMax) return tooManyCalls;
     const isWatch = request.kind === 'watch-claim' && request.waitMs === Number.POSITIVE_INFINITY;
     if (isWatch && this.#calls.size >= watchesShare * this.#limits.callsMax) return tooManyWatches;
@@ -242,8 +243,12 @@ export class Router {
     const waits = 'waitMs' in request && request.waitMs > 0;
     const bytesMax = this.#limits.openBytesMax / (waits ? 2 : 1);
     if (this.#calls.bytes >= bytesMax) return tooManyBytes;
-    const full = owner?.account.refusal('messages', request.kind === 'settle');
-    return full ?? (waits ? owner?.account.refusal('waits') : undefined);
+    if (owner === undefined) return undefined;
+    const { account } = owner;
+    // The tuples would only be copied, and then dropped.
+    const findsTuples = request.kind === 'read' || request.kind === 'take';
+    const unread = findsTuples ? account.refusal('answers') : undefined;
+    return unread ?? account.refusal(useOf(request), request.kind === 'settle' ? 'high' : 'normal');
   }
 
   /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */
@@ -313,6 +318,7 @@ export class Router {
       bytes,
       account: owner?.account,
       accountBytes: owner === undefined ? 0 : this.#accountBytes(request, bytes),
+      use: useOf(request),
       waitEndMs,
       ending: undefined,
       previous: undefined,
@@ -671,10 +677,16 @@ export class Router {
 
 /**
  * Calls that keep sessions alive or free memory. They are accepted even under overload: rejecting
- * them would expire every session. They are short, and each connection has a limit.
+ * them would expire every session. They are short, and each connection and user has a limit.
  */
 function isUpkeep({ kind }: Request): boolean {
   return kind === 'keep-session' || kind === 'acknowledge' || kind === 'close-session';
+}
+
+/** What a call counts as in the account of its user. */
+function useOf(request: Request): Use {
+  if (isUpkeep(request)) return 'upkeep';
+  return 'waitMs' in request && request.waitMs > 0 ? 'waits' : 'requests';
 }
 
 /** Receipts for an unknown session have no effect, and are no error. */

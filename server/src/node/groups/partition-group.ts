@@ -53,7 +53,10 @@ export interface PartitionHooks {
   historyBytesMax?(): number;
   /** The groups with a damaged file. */
   readonly damaged: { has(group: GroupId): boolean };
-  readonly quotas?: Pick<Quotas, 'refusalOf' | 'isExceeded' | 'proposes' | 'heldFor'>;
+  readonly quotas?: Pick<
+    Quotas,
+    'refusalOf' | 'isExceeded' | 'proposes' | 'heldFor' | 'requestBytesFor'
+  >;
   readonly map: MapFacts;
   /** The partition starts to serve on this node, in this epoch. */
   serving(partition: PartitionId, epoch: Term): void;
@@ -485,6 +488,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       overQuota: (change, replacedBytes) => this.#hooks.quotas?.refusalOf(change, replacedBytes),
       exceedsQuota: (space) => this.#hooks.quotas?.isExceeded(space) === true,
       heldFor: (space) => this.#hooks.quotas?.heldFor(space) ?? 0,
+      requestBytesFor: (space) => this.#hooks.quotas?.requestBytesFor(space) ?? 0,
       hasRoom: this.#hasRoom.bind(this),
       nowMs: () => this.#nowMs,
       stampMs: () => this.stampMs(this.#nowMs),

@@ -32,6 +32,7 @@ interface QuotaGroup {
   readonly space: {
     keptIn(space: SpaceId): TupleUse;
     heldFor(space: SpaceId): number;
+    readonly requests: { heldFor(space: SpaceId): number };
     readonly tuples: { handedIn(space: SpaceId): TupleUse };
   };
   readonly proposed: Proposed | undefined;
@@ -100,6 +101,13 @@ export class Quotas {
     let bytes = 0;
     for (const { space, leader } of this.#options.groups())
       bytes += space.heldFor(id) + (leader?.reservedFor(id) ?? 0);
+    return bytes;
+  }
+
+  /** The same for the results of request ids, which have their own amount. */
+  requestBytesFor(id: SpaceId): number {
+    let bytes = 0;
+    for (const { space } of this.#options.groups()) bytes += space.requests.heldFor(id);
     return bytes;
   }
 

@@ -9,7 +9,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 
 /**
- * When the lane between routers and leaders is this full, answers to reads are rejected, and
+ * When the lane between routers and leaders is this full, large replies are rejected, and
  * results with tuples wait for room.
  */
 const crowdedShare = 1 / 2;
@@ -18,6 +18,8 @@ const crowdedShare = 1 / 2;
  * waits at most 0.15 s behind them.
  */
 const largeResultsShare = 1 / 16;
+/** Large answers to reads are rejected from here on, because one write can wake thousands of reads. */
+const largeReadsShare = 1 / 8;
 /**
  * An answer with at most this many bytes of tuples never counts as large. Rejecting it would save
  * nothing.
@@ -93,7 +95,7 @@ function tupleBytes(message: FromLeader): number {
  * requested again. Rejecting a read is safe, because it changes nothing.
  */
 export function rejectLarge(item: CoordinationItem, fullness: number): CoordinationItem {
-  if (fullness < crowdedShare) return item;
+  if (fullness < (item.kind === 'reply' ? crowdedShare : largeReadsShare)) return item;
   // The receiver then asks the next replica, or retries a little later.
   if (item.kind === 'reply')
     return isLarge(partsOf(item.answer)) ? { ...item, answer: { kind: 'no-answer' } } : item;

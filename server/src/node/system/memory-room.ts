@@ -88,7 +88,7 @@ export class MemoryRoom {
   get text(): string {
     const { bytes, heapShare } = this.#taken();
     if (heapShare > share)
-      return `${Math.round(100 * heapShare)} % of the JavaScript heap are used, limit ${100 * share} %`;
+      return `${Math.round(100 * heapShare)} % of the JavaScript heap is used, limit ${100 * share} %`;
     const usedBytes = bytes + this.#runtimeBytes + this.#othersBytes();
     return `${Math.ceil(usedBytes / 1e6)} MB are used, limit ${Math.floor(this.#bytesMax / 1e6)} MB`;
   }

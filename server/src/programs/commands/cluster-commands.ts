@@ -203,7 +203,7 @@ function addAcceptLoss(cluster: Command): void {
     .action(
       withClient(async ({ client, show }) => {
         await client.admin.acceptLoss();
-        show({ accepted: true }, 'accepted the loss; the alarm DATA_LOST ends within a minute');
+        show({ accepted: true }, 'accepted the loss of tuples; their alarm ends within a minute');
       }),
     );
 }

@@ -79,7 +79,8 @@ export type Command =
   | KeepDoneCommand
   | SetClockCommand
   | RemoveDoneCommand
-  | AcceptLossCommand;
+  | AcceptLossCommand
+  | ForgetRequestsCommand;
 
 export function writeCommand(writer: Writer, message: Command): void {
   let mark: number;
@@ -190,6 +191,11 @@ export function writeCommand(writer: Writer, message: Command): void {
       mark = openField(writer, 27);
       writeAcceptLossCommand(writer, message);
       break;
+    case 'forget-requests':
+      needLevel(writer, 17, 'forget-requests');
+      mark = openField(writer, 28);
+      writeForgetRequestsCommand(writer, message);
+      break;
   }
   writer.close(mark);
 }
@@ -272,6 +278,9 @@ function readCommandField(reader: Reader, tag: number): Command {
       break;
     case 218:
       message = readAcceptLossCommand(reader);
+      break;
+    case 226:
+      message = readForgetRequestsCommand(reader);
       break;
     default:
       throw unknownField();
@@ -2248,6 +2257,39 @@ export function readLostTuples(reader: Reader): LostTuples {
     }
   }
   return { tuples: distinct(tuples, 'LostTuples.tuples') };
+}
+
+/** Removes the oldest results of request ids of a user, because its space is over its budget (semantics 4.16). */
+export interface ForgetRequestsCommand {
+  readonly kind: 'forget-requests';
+  /** A new request of this user in this space. */
+  readonly request: RequestOperation;
+}
+
+export function writeForgetRequestsCommand(writer: Writer, message: ForgetRequestsCommand): void {
+  {
+    const mark = openField(writer, 1);
+    writeRequestOperation(writer, message.request);
+    writer.close(mark);
+  }
+}
+
+export function readForgetRequestsCommand(reader: Reader): ForgetRequestsCommand {
+  let request: RequestOperation | undefined;
+  for (let tag = 0; reader.position < reader.end; ) {
+    tag = nextTag(reader, tag);
+    switch (tag) {
+      case 10: {
+        const end = enter(reader);
+        request = readRequestOperation(reader);
+        leave(reader, end);
+        break;
+      }
+      default:
+        throw unknownField();
+    }
+  }
+  return { kind: 'forget-requests', request: required(request, 'ForgetRequestsCommand.request') };
 }
 
 /** An operator has accepted the loss of all tuples that were lost so far (semantics 4.31). */

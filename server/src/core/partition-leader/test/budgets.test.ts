@@ -141,23 +141,29 @@ test('far over the budget, jobs can be claimed, failed and completed, but not gr
   t.is(group.space.jobs.heldFor(testSpace), 0);
 });
 
-test('the results of request ids count towards the budget, and a retry still gets its result [10.13]', (t) => {
+test('beyond the budget, a user loses the oldest results of its request ids, and no change fails [4.16]', (t) => {
   const group = limitedGroup();
-  const sendWithId = (id: number, change: Change): string => {
-    const request = {
+  const requestOf = (id: number, user: string) =>
+    ({
       kind: 'request',
-      requestId: id.toString(16).padStart(2, '0'),
+      requestId: id.toString(16).padStart(4, '0'),
       space: testSpace,
-    } as const;
-    group.receive(1, { ...mutate(group, undefined, change), operation: request });
+      user,
+    }) as const;
+  const [busy, quiet] = ['aa'.repeat(8), 'bb'.repeat(8)] as const;
+  const sendWithId = (id: number, user: string): void => {
+    const change = mutate(group, undefined, increment('small'));
+    group.receive(1, { ...change, operation: requestOf(id, user) });
     group.settle();
-    return group.take('refused')[0]?.reason ?? group.take('result')[0]?.kind ?? 'no answer';
   };
-  const session = withSession(group, 1);
-  for (let sequence = 1; sequence <= 9; sequence += 1)
-    send(group, [session, sequence, 1], increment('large'));
-  group.map.partitions = 1_024;
-  const answers = Array.from({ length: 200 }, (_, id) => sendWithId(id, increment('small')));
-  t.deepEqual(new Set(answers), new Set(['result', 'SESSION_BUSY']));
-  t.is(sendWithId(0, increment('small')), 'result');
+  const isKept = (id: number, user: string): boolean =>
+    group.space.requests.get(requestOf(id, user)) !== undefined;
+  // The rest of the budget is in other partitions.
+  group.map.partitions = 256;
+  group.otherRequestBytes = budget;
+  sendWithId(0, quiet);
+  for (let id = 0; id < 1_000; id += 1) sendWithId(id, busy);
+  t.deepEqual(group.take('refused'), []);
+  t.true(group.space.requests.heldFor(testSpace) < budget / 256 + 1_000);
+  t.deepEqual([isKept(0, busy), isKept(999, busy), isKept(0, quiet)], [false, true, true]);
 });

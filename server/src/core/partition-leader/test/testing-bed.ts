@@ -77,6 +77,7 @@ export class TestingPartition {
   holdsConfirmations = false;
   full: Full | undefined;
   usedReserveBytes = 0;
+  otherRequestBytes = 0;
   mayGetRoom = false;
   overQuota: RequestRefusal | undefined;
   /** The size of the tuples that the last change with a quota has replaced. */
@@ -229,6 +230,7 @@ export class TestingPartition {
       usedReserveBytes: () => this.usedReserveBytes,
       doneBytesMax: () => Number.POSITIVE_INFINITY,
       mayGetRoom: () => this.mayGetRoom,
+      requestBytesFor: (space) => this.space.requests.heldFor(space) + this.otherRequestBytes,
       exceedsQuota: () => false,
       overQuota: (_, replacedBytes) => {
         this.replacedBytes = replacedBytes;

@@ -144,6 +144,13 @@ export class RequestResults {
     }
   }
 
+  /** Removes the older results of the request's user and space: half of them, or `forgottenMax`. */
+  forgetOldest(request: RequestOperation): void {
+    const key = shareOf(request);
+    const count = Math.min(forgottenMax, Math.floor((this.#shares.get(key)?.count ?? 0) / 2));
+    for (let each = 0; each < count; each += 1) this.#cutFirst(key);
+  }
+
   /** The encoded results, for a snapshot or a hash. */
   cut(): readonly ByteLogCut[] {
     return [...this.#shares.values()].map((share) => share.cut());

@@ -345,7 +345,8 @@ export class SpaceModel {
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':
       case 'remove-done':
-      // The model never loses tuples, or sets the clock.
+      // The model has no budgets, never loses tuples, and never sets the clock.
+      case 'forget-requests':
       case 'accept-loss':
       case 'set-clock':
         return { kind: 'done' };

@@ -1,103 +1,126 @@
-/** Counts what gRPC and HTTP/2 hold for a stream of a user, from its headers until it is closed. */
+/**
+ * Counts what gRPC and HTTP/2 hold for a stream of a user, and reads a large message only when the account
+ * has room for all of it. grpc-js itself would buffer and decompress whatever arrives.
+ */
 import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
-import type { Account } from '../../../node/client-calls/account.ts';
-import type { Failure } from '../../../node/client-calls/failure.ts';
+import { grpcMessageBytesMax } from '../../../base/limits.ts';
+import type { Account, Use } from '../../../node/client-calls/account.ts';
 import type { GrpcCall } from '../../../node/connections/taken-calls.ts';
 
 /**
- * What an open stream counts without its headers and messages, in bytes. It needs 20 KiB. With more, the
- * streams that fit into the smallest account are opened in less than 100 ms.
+ * What an open stream counts without its headers and messages, in bytes. It needs only 20 KiB. Counting
+ * more limits the smallest account to as many streams as a node opens in 100 ms.
  */
 const streamBytes = 32 * 1_024;
 /** Memory of a received message without its content, in bytes. */
 const messageBytes = 512;
+/** Messages up to this size never wait for room, in bytes. So keep-alives always arrive. */
+const smallBytesMax = 16 * 1_024;
+/** How often a stream checks whether a larger one has room, in ms. */
+const roomLookMs = 20;
+/** Each message begins with whether it is compressed, and its length (gRPC over HTTP/2). */
+const prefixBytes = 5;
+/** Deflate cannot compress more than by this factor. */
+const compressionMax = 1_032;
 
 /** The parts of a call that grpc-js does not make public. */
 export interface InnerCall {
   readonly stream: ServerHttp2Stream;
-  /** Gets each received message with its prefix of five bytes. Returns the content. */
-  decompressMessage(framed: Buffer, encoding: string): Buffer | Promise<Buffer>;
+  /** Takes the bytes of the stream, and delivers each message that they complete. */
+  handleDataFrame(bytes: Buffer): void;
 }
-
-/** The end of the last decompression of each user. They run one by one, because each can need 4 MiB. */
-const decompressions = new WeakMap<Account, Promise<unknown>>();
 
 export class StreamMeter {
   readonly account: Account;
-  readonly #use: 'connections' | 'waits';
-  /** The stream itself, with its headers. gRPC keeps the request of a call as long as its stream. */
-  #ownBytes = 0;
-  /** Messages that the server has not handled yet, and those that the client has not accepted. */
-  #messageBytes = 0;
+  readonly #call: InnerCall;
+  /** What the stream itself counts as. gRPC keeps the requests of all other streams until they end. */
+  readonly #use: Use;
+  readonly #counted: Partial<Record<Use, number>> = {};
+  /** The prefix of the next message, or, once it has room, the prefix and the message. */
+  #buffer: Buffer = Buffer.alloc(prefixBytes);
+  #filled = 0;
+  #state: 'idle' | 'prefix' | 'message' | 'stopped' = 'idle';
+  #timer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
-  /** `isExchange`: whether the stream carries many calls. */
-  constructor(account: Account, isExchange: boolean) {
+  /** `use`: `connections` for an Exchange, otherwise `waits`. The stream must be open. */
+  constructor(account: Account, use: Use, call: GrpcCall, metadata: Metadata) {
     this.account = account;
-    this.#use = isExchange ? 'connections' : 'waits';
+    this.#use = use;
+    this.#call = call as unknown as InnerCall;
+    this.add(use, streamBytes + JSON.stringify(metadata).length);
+    const { stream } = this.#call;
+    stream.removeAllListeners('data').on('readable', this.#read);
+    stream.once('close', () => {
+      for (const [its, bytes] of Object.entries(this.#counted)) this.add(its as Use, -bytes);
+      this.#isClosed = true;
+    });
   }
 
-  /**
-   * Begins to count, or returns why the stream must be rejected. Calls `onFull` if the client sends more
-   * than the account can hold. Pausing alone would not help, because half a message cannot be freed.
-   */
-  open(call: GrpcCall, metadata: Metadata, onFull: (why: Failure) => void): Failure | undefined {
-    // Any call may be a completion. Those that wait are rejected earlier, when that is known.
-    const refusal = this.account.refusal(this.#use, this.#use === 'waits');
-    const inner = call as unknown as InnerCall;
-    if (refusal !== undefined || inner.stream.destroyed) return refusal;
-    this.#addOwn(streamBytes + JSON.stringify(metadata).length);
-    let isFull = false;
-    const receive = (bytes: number): void => {
-      const why = this.account.refusal('messages', true) ?? this.account.refusal(this.#use, true);
-      this.addMessage(bytes);
-      if (why === undefined || isFull) return;
-      isFull = true;
-      inner.stream.pause();
-      onFull(why);
-    };
-    inner.stream.prependListener('data', ({ length }: Buffer) => receive(length));
-    inner.stream.once('close', () => this.#close());
-    const decompress = inner.decompressMessage.bind(inner);
-    inner.decompressMessage = async (framed, encoding) => {
-      const unpack = async (): Promise<Buffer> => {
-        const content = isFull || this.#isClosed ? framed : await decompress(framed, encoding);
-        receive(messageBytes + content.length - framed.length);
-        return content;
-      };
-      if (encoding === 'identity') return unpack();
-      const content = Promise.allSettled([decompressions.get(this.account)]).then(unpack);
-      decompressions.set(this.account, content.then(ignore, ignore));
-      return content;
-    };
-    return undefined;
-  }
-
-  /** Call it when the server handles a received message. */
-  handled({ length }: Buffer): void {
-    this.addMessage(-messageBytes - length);
-    if (this.#use === 'waits') this.#addOwn(length);
-  }
-
-  /** Counts a message. Call it with the negative size when the client has accepted it. */
-  addMessage(bytes: number): void {
+  /** Counts memory until the stream is closed, or until a call with the negative size. */
+  add(use: Use, bytes: number): void {
     if (this.#isClosed) return;
-    this.#messageBytes += bytes;
-    this.account.add('messages', bytes);
+    this.#counted[use] = (this.#counted[use] ?? 0) + bytes;
+    this.account.add(use, bytes);
   }
 
-  #addOwn(bytes: number): void {
-    if (this.#isClosed) return;
-    this.#ownBytes += bytes;
-    this.account.add(this.#use, bytes);
+  /** Call it when the server has handled the last message, and wants the next one. */
+  next(): void {
+    if (this.#state !== 'idle') return;
+    const { requests = 0 } = this.#counted;
+    this.add('requests', -requests);
+    if (this.#use === 'waits') this.add('waits', requests);
+    this.#state = 'prefix';
+    this.#read();
   }
 
-  #close(): void {
-    this.#addOwn(-this.#ownBytes);
-    this.addMessage(-this.#messageBytes);
-    this.#isClosed = true;
+  /** Call it when the call is over. Discards further data, because Node.js closes no unread stream. */
+  stop(): void {
+    this.#state = 'stopped';
+    clearTimeout(this.#timer);
+    this.#call.stream.off('readable', this.#read).on('data', () => undefined);
+  }
+
+  readonly #read = (): void => {
+    if (this.#state === 'prefix' && this.#fill()) this.#beginMessage();
+    if (this.#state !== 'message' || !this.#fill()) return;
+    const message = this.#buffer;
+    this.#buffer = Buffer.allocUnsafe(prefixBytes);
+    this.#filled = 0;
+    this.#state = 'idle';
+    this.#call.handleDataFrame(message);
+  };
+
+  /** Returns whether the buffer is full. It copies, because each chunk would keep 64 KiB in memory. */
+  #fill(): boolean {
+    const { stream } = this.#call;
+    while (this.#filled < this.#buffer.length) {
+      const wanted = Math.min(this.#buffer.length - this.#filled, stream.readableLength);
+      const chunk: Buffer | null = stream.read(wanted);
+      if (chunk === null) return false;
+      this.#filled += chunk.copy(this.#buffer, this.#filled);
+    }
+    return true;
+  }
+
+  #beginMessage(): void {
+    const prefix = this.#buffer;
+    const length = prefix.readUInt32BE(1);
+    // grpc-js rejects such a message when it sees the prefix.
+    const readBytes = length > grpcMessageBytesMax ? 0 : length;
+    const bytes = Math.min(grpcMessageBytesMax, readBytes * (prefix[0] === 0 ? 1 : compressionMax));
+    const isFull =
+      this.account.refusal(this.#use, 'high') !== undefined ||
+      this.account.refusal('requests', 'low') !== undefined;
+    if (isFull && bytes + (this.#counted[this.#use] ?? 0) > streamBytes + smallBytesMax) {
+      clearTimeout(this.#timer);
+      this.#timer = setTimeout(this.#read, roomLookMs);
+      return;
+    }
+    this.add('requests', messageBytes + bytes);
+    this.#buffer = Buffer.allocUnsafe(prefixBytes + readBytes);
+    prefix.copy(this.#buffer);
+    this.#state = 'message';
   }
 }
-
-function ignore(): void {}

@@ -1,4 +1,4 @@
-import type { Account } from '../../../node/client-calls/account.ts';
+import type { Account, Priority } from '../../../node/client-calls/account.ts';
 import type { Failure } from '../../../node/client-calls/failure.ts';
 import type { Caller } from '../../access/caller.ts';
 
@@ -57,21 +57,21 @@ export class UnsentBytes {
   }
 
   /** Whether the user, or this connection of the user, must read before it gets more. */
-  isFull(receiver: Receiver): boolean {
-    return this.#userRefusal(receiver) !== undefined;
+  isFull(receiver: Receiver, priority?: Priority): boolean {
+    return this.#userRefusal(receiver, priority) !== undefined;
   }
 
-  #userRefusal({ peer, account }: Receiver): Failure | undefined {
+  #userRefusal({ peer, account }: Receiver, priority?: Priority): Failure | undefined {
     if (account === undefined) return undefined;
     const limit = connectionShare * account.limitBytes();
     const own = this.#byConnection.get(peer) ?? 0;
-    return own >= limit ? refused(limit) : account.refusal('messages');
+    return own >= limit ? refused(limit) : account.refusal('answers', priority);
   }
 
   /** Adds a reply that was given to the connection. */
   add({ peer, account }: Receiver, bytes: number): void {
     this.#all += bytes;
-    account?.add('messages', bytes);
+    account?.add('answers', bytes);
     const own = (this.#byConnection.get(peer) ?? 0) + bytes;
     if (own > 0) this.#byConnection.set(peer, own);
     else this.#byConnection.delete(peer);

@@ -1,9 +1,10 @@
 /** The account that limits what a node holds for a user. */
 import { setImmediate as turn } from 'node:timers/promises';
 import { t as field } from '@tuplet/client';
+import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
-import { Attacker, attacks, prepare, space } from '../../../../test/fuzz/attacks.ts';
+import { Attacker, allEvents, attacks, prepare, space } from '../../../../test/fuzz/attacks.ts';
 import { BareClient } from '../../../../test/gateway/client.ts';
 import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { Prng } from '../../../../test/prng.ts';
@@ -23,8 +24,8 @@ Account.prototype.add = function (use, bytes) {
   counted.set(this.user, (counted.get(this.user) ?? 0) + bytes);
   add.call(this, use, bytes);
 };
-Account.prototype.refusal = function (use, hasReserve) {
-  const failure = refusal.call(this, use, hasReserve);
+Account.prototype.refusal = function (use, priority) {
+  const failure = refusal.call(this, use, priority);
   if (failure !== undefined) rejected.add(this.user);
   return failure;
 };
@@ -67,11 +68,11 @@ for (const name of hoards)
       const token = await node.user(name, rights, space.name);
       const bare = new BareClient(node.address, token);
       const attacker = new Attacker(new Prng(1), bare, node.address, token);
-      for (let round = 0; round < 200 && !rejected.has(name); round += 1) {
-        attacks[name]?.(attacker);
+      for (let round = 0; !rejected.has(name); round += 1) {
+        // The node may still be reading the last attacks.
+        if (round < 200) attacks[name]?.(attacker);
         await other.call(methods.count, counter);
       }
-      t.true(rejected.has(name));
       t.truthy((await other.call(methods.read, counter)).found);
       attacker.close();
       while (counted.get(name) !== 0) await turn();
@@ -111,3 +112,52 @@ test.serial(
     t.deepEqual(taken.map((tuple) => tuple?.[1]).sort(), all);
   },
 );
+
+test.serial(
+  'workers with large results keep their sessions, and run no job twice [10.14]',
+  async (t) => {
+    const node = await startSecured(t);
+    await node.admin.admin.createSpace('large', { maxBytes: 16e6 });
+    const token = await node.user('busy', rights, 'large');
+    const own = node.admin.space('large');
+    let runs = 0;
+    const clients = await Promise.all(Array.from({ length: 30 }, () => node.client(token)));
+    const workers = clients.map((client) =>
+      client.space('large').worker(['job', field.int], () => {
+        runs += 1;
+        return [['result', new Uint8Array(1e6)]];
+      }),
+    );
+    await own.writeMany(Array.from({ length: 30 }, (_, id) => ['job', id]));
+    for (let id = 0; id < 30; id += 1) await own.take(['result', field.any]);
+    await Promise.all(workers.map((worker) => worker.stop()));
+    t.is(runs, 30);
+  },
+);
+
+test.serial(
+  'unread events and reflection leave the other calls of a user alone [10.14]',
+  async (t) => {
+    const node = await limitedNode(t);
+    const token = await node.user('slow', rights, space.name);
+    const bare = new BareClient(node.address, token);
+    const attacker = new Attacker(new Prng(1), bare, node.address, token);
+    t.teardown(() => attacker.close());
+    const path = '/grpc.reflection.v1.ServerReflection/ServerReflectionInfo';
+    await bare.first({ path }, Uint8Array.of(0x3a, 0));
+    while (!rejected.has('slow')) {
+      attacker.connect();
+      attacker.open(methods.notify).end(allEvents);
+      await bare.call(methods.count, counter);
+    }
+    await t.notThrowsAsync(
+      bare.call(methods.increment, { ...counter, field: 1, delta: encodeValue(1) }),
+    );
+  },
+);
+
+test.serial('a request with too many fields is rejected while it is decoded', async (t) => {
+  const client = await bareClient(t, await limitedNode(t), 'verbose');
+  const { message } = await client.failure(methods.writeMany, { items: Array(300_000).fill({}) });
+  t.regex(message, /at most 262144 fields/);
+});

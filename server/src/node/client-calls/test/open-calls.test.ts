@@ -14,6 +14,7 @@ function open(number: number): Parameters<OpenCalls['add']>[0] {
     bytes: 0,
     account: undefined,
     accountBytes: 0,
+    use: 'waits',
     waitEndMs: noWait,
     ending: undefined,
     previous: undefined,

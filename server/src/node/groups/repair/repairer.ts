@@ -7,6 +7,7 @@ import type { Clock } from '../../../base/doors.ts';
 import { placeAt } from '../../../base/file-address.ts';
 import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import { largeMemoryBytesMax, tickMs } from '../../../base/limits.ts';
+import { repairLevel } from '../../../core/partition/lost-tuples.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
 import type { Copy } from '../../../schema/gen/coordination.ts';
@@ -24,9 +25,6 @@ const sliceItems = 1_024;
 const againMs = 1_000;
 /** How far the copies can be ahead of the node that writes them to files again, in bytes. */
 const unfiledBytesMax = 16 * 1_024 * 1_024;
-
-/** From this level on, replicas can read each other's files. */
-const repairLevel = 17;
 
 type RepairerParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'loop'>;
 

@@ -26,7 +26,7 @@ test('the text for errors has the usage and the limit that is reached', (t) => {
   const textAt = (heapShare: number): string =>
     new MemoryRoom(new HandClock(), 300e6, () => ({ bytes: 210e6, heapShare })).text;
   t.is(textAt(0.1), '310 MB are used, limit 300 MB');
-  t.is(textAt(0.8), '80 % of the JavaScript heap are used, limit 75 %');
+  t.is(textAt(0.8), '80 % of the JavaScript heap is used, limit 75 %');
 });
 
 test('the default limit is a share of the memory that the process can use', (t) => {
