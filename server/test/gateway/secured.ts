@@ -24,6 +24,7 @@ export async function startSecured(
   t: ExecutionContext,
   more: (folder: string) => Partial<AccessOptions> = () => ({}),
   gatewayLimits: NodeOptions['gatewayLimits'] = {},
+  others: Partial<NodeOptions> = {},
 ): Promise<SecuredNode> {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-access-'));
   const adminTokenFile = join(folder, 'admin-token');
@@ -35,6 +36,7 @@ export async function startSecured(
     segmentBytes: 8_388_608,
     access: { adminTokenFile, ...more(folder) },
     gatewayLimits,
+    ...others,
   });
   const url = `tuplet://${node.address}`;
   const clients: Client[] = [];

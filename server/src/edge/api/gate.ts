@@ -15,7 +15,7 @@ import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import { RefusedError, type RouterCall, requestOf } from './decode.ts';
 import { drain } from './limits/cancelled-calls.ts';
-import { type InnerCall, StreamMeter } from './limits/stream-meter.ts';
+import { innerCall, StreamMeter } from './limits/stream-meter.ts';
 import { failureOf, grpcStatusOf } from './status.ts';
 
 interface Applicant {
@@ -129,7 +129,7 @@ class GuardedCall extends ServerInterceptingCall {
 
   /** After the status, a client could keep its half of the stream open forever (RFC 9113, 8.1). */
   #closeStream(): void {
-    const { stream } = this.#call as unknown as InnerCall;
+    const { stream } = innerCall(this.#call);
     // Not at once, because Node.js may be closing another stream (`deferCallEnds`).
     if (!this.#isHalfClosed && !stream.closed) setImmediate(() => stream.close());
   }
@@ -145,7 +145,7 @@ class GuardedCall extends ServerInterceptingCall {
     }
     this.#call.sendStatus(grpcStatusOf(refusal));
     // Rejecting costs memory and time too. The client's next attempt must begin with a new connection.
-    const { session } = (this.#call as unknown as InnerCall).stream;
+    const { session } = innerCall(this.#call).stream;
     const isFull = refusal.reason === 'CONNECTIONS_EXHAUSTED' || refusal.reason === 'OVERLOADED';
     if (isFull && session !== undefined) drain(session);
   }
@@ -160,7 +160,7 @@ class GuardedCall extends ServerInterceptingCall {
     const use = this.#isExchange ? 'connections' : 'waits';
     // Any other stream may be a completion. The router rejects waiting calls at the normal limit.
     const refusal = account.refusal(use, this.#isExchange ? 'normal' : 'high');
-    if (refusal === undefined && !(this.#call as unknown as InnerCall).stream.destroyed)
+    if (refusal === undefined && !innerCall(this.#call).stream.destroyed)
       this.#meter = new StreamMeter(account, use, this.#call, metadata);
     return refusal;
   }

@@ -25,10 +25,16 @@ const prefixBytes = 5;
 const compressionMax = 1_032;
 
 /** The parts of a call that grpc-js does not make public. */
-export interface InnerCall {
+interface InnerCall {
   readonly stream: ServerHttp2Stream;
   /** Takes the bytes of the stream, and delivers each message that they complete. */
   handleDataFrame(bytes: Buffer): void;
+}
+
+/** Finds the call of grpc-js below those of interceptors, such as the one for metrics. */
+export function innerCall(call: GrpcCall): InnerCall {
+  const { nextCall } = call as { readonly nextCall?: GrpcCall };
+  return nextCall === undefined ? (call as unknown as InnerCall) : innerCall(nextCall);
 }
 
 export class StreamMeter {
@@ -48,7 +54,7 @@ export class StreamMeter {
   constructor(account: Account, use: Use, call: GrpcCall, metadata: Metadata) {
     this.account = account;
     this.#use = use;
-    this.#call = call as unknown as InnerCall;
+    this.#call = innerCall(call);
     this.add(use, streamBytes + JSON.stringify(metadata).length);
     const { stream } = this.#call;
     stream.removeAllListeners('data').on('readable', this.#read);

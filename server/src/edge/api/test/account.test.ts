@@ -32,7 +32,9 @@ Account.prototype.refusal = function (use, priority) {
 
 /** A node whose space has a quota of 2 MB and a large counter. */
 async function limitedNode(t: ExecutionContext): Promise<SecuredNode> {
-  const node = await startSecured(t, undefined, { clientConnectionsMax: 3_072 });
+  // Metrics put another interceptor in front of the gate.
+  const listenHttp = '127.0.0.1:0';
+  const node = await startSecured(t, undefined, { clientConnectionsMax: 3_072 }, { listenHttp });
   await node.admin.admin.createSpace(space.name, { maxBytes: 2e6 });
   await prepare(await bareClient(t, node, 'owner'));
   return node;
