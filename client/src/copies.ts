@@ -12,8 +12,8 @@ import { type CallOptions, callChecks, checkOptions, stateNumbers } from './opti
 import type { SpaceCalls } from './space-calls.ts';
 import { toStored, toStoredFields, type Writable } from './value.ts';
 
-/** A call has about this many bytes of copies, or a single larger one. */
-const callBytes = 1_048_576;
+/** A call has about this many bytes of copies, or a single larger one. Then it cannot have too many fields. */
+const callBytes = 250_000;
 const bounds = { tupleBytesMax: limits.tupleBytesMax };
 const bodies = new BodyWriter();
 

@@ -237,8 +237,8 @@ export function varintSize(value: number): number {
   return value < 0x1000_0000 ? 4 : 5;
 }
 
-/** An empty field has 2 bytes, but needs 100 in memory. So many are decoded in about 40 ms. */
-const requestFieldsMax = 262_144;
+/** An empty field has 2 bytes, but needs 100 in memory. So many are decoded in about 20 ms. */
+const requestFieldsMax = 131_072;
 
 /** Creates the error for bytes that are not protobuf's wire format. */
 export function malformed(

@@ -175,6 +175,7 @@ export class Leader implements RowObserver {
     const { space, matcher, allMatcher, searches, limits } = this.#context;
     if (space.returns.count > 0) this.#housekeeping.giveBack();
     this.#readers.flush();
+    this.#reads.forgetCopies();
     if (!this.hasSlices) return;
     this.#claims.settle();
     this.#reads.settle();

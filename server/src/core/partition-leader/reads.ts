@@ -19,6 +19,9 @@ const tooLarge = {
   message: 'the matches do not fit in one answer',
 } as const;
 
+/** Reads of the same tuple share a copy if it has at least this many bytes. */
+const sharedBytesMin = 16 * 1_024;
+
 /** A read, which waits if it does not find enough. */
 class WaitingRead extends WaitingCall {
   readonly states: readonly TupleState[];
@@ -53,6 +56,9 @@ export class Reads implements RowObserver {
   readonly #offsets = new FieldOffsets();
   /** Size of all tuples that reads have got, in bytes. Each answer is copied and encoded. */
   #answeredBytes = 0;
+  /** The large tuples that reads have got since entry `#copiedAt`. So a burst of reads makes one copy. */
+  readonly #copies = new Map<Row, StoredTuple>();
+  #copiedAt = 0;
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -93,7 +99,7 @@ export class Reads implements RowObserver {
       (!rows.isReady(row) || rows.leaseEndMs(row) > space.stampMs) &&
       (query.failed !== true || rows.failures(row) > 0) &&
       space.tuples.matches(row, query.template);
-    const tuples = isFound ? [space.described(row)] : undefined;
+    const tuples = isFound ? [this.#described(row)] : undefined;
     this.#confirmed(from, call, tuples ? { kind: 'found', tuples } : { kind: 'nothing' });
   }
 
@@ -268,9 +274,26 @@ export class Reads implements RowObserver {
       if (tuples.length === max) break;
       bytes += space.answerBytes(row);
       if (bytes > answerTupleBytesMax && tuples.length > 0) return { tuples, isTooLarge: true };
-      tuples.push(space.described(row));
+      tuples.push(this.#described(row));
     }
     return { tuples, isTooLarge: false };
+  }
+
+  #described(row: Row): StoredTuple {
+    const { space } = this.#context;
+    const { rows } = space.tuples;
+    // A copy from a file can be the placeholder for a damaged one.
+    if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return space.described(row);
+    if (this.#copiedAt !== space.appliedIndex) this.forgetCopies();
+    this.#copiedAt = space.appliedIndex;
+    const copy = this.#copies.get(row) ?? space.described(row);
+    this.#copies.set(row, copy);
+    return copy;
+  }
+
+  /** Call it at the end of each turn. */
+  forgetCopies(): void {
+    if (this.#copies.size > 0) this.#copies.clear();
   }
 
   #confirmed(to: RouterId, call: CallId, answer: Answer): void {

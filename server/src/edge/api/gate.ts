@@ -66,6 +66,7 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */
 const healthService = '/grpc.health.v1.Health/';
 
+const rightsChanged = 'the credentials or rights of this client have changed: connect again';
 const exchangePath = TupleSpaceService.methods.exchange.path;
 
 /** Runs the gate for every call before its request is read. `failed` logs an internal error. */
@@ -78,7 +79,8 @@ export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): S
 }
 
 /**
- * A call that waits for admission. The gate can also end it later, when the client's rights change.
+ * A call that waits for admission. The gate can also end it later, when the client's rights change or its
+ * account is full.
  */
 class GuardedCall extends ServerInterceptingCall {
   readonly #call: GrpcCall;
@@ -154,15 +156,16 @@ class GuardedCall extends ServerInterceptingCall {
   #enter(listener: Listener, metadata: Metadata, admission: Admission): Failure | undefined {
     const { caller } = admission;
     callers.set(metadata, caller);
-    this.#release = admission.follow(() => this.#end(listener));
+    this.#release = admission.follow(() => this.#end(listener, rightsChanged));
     if (caller.owner === undefined) return undefined;
     const { account } = caller.owner;
     const use = this.#isExchange ? 'connections' : 'waits';
     // Any other stream may be a completion. The router rejects waiting calls at the normal limit.
     const refusal = account.refusal(use, this.#isExchange ? 'normal' : 'high');
-    if (refusal === undefined && !innerCall(this.#call).stream.destroyed)
-      this.#meter = new StreamMeter(account, use, this.#call, metadata);
-    return refusal;
+    if (refusal !== undefined || innerCall(this.#call).stream.destroyed) return refusal;
+    this.#meter = new StreamMeter(account, use, this.#call, metadata);
+    this.#meter.onFull = ({ message }) => this.#end(listener, message);
+    return undefined;
   }
 
   // These methods skip the steps that grpc-js has for other interceptors.
@@ -192,8 +195,8 @@ class GuardedCall extends ServerInterceptingCall {
   }
 
   /** To the SDK this looks like a broken connection. The client reconnects and is checked again. */
-  #end(listener: Listener): void {
-    const details = 'the credentials or rights of this client have changed: connect again';
+  #end(listener: Listener, details: string): void {
+    if (this.#isOver) return;
     this.#call.sendStatus({ code: grpcStatus.UNAVAILABLE, details, metadata: null });
     this.#over(listener);
   }

@@ -25,6 +25,8 @@ import { type Histories, type HistoryReader, positionMax } from './histories.ts'
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
 const notifyLooksMax = 1_000;
+/** What an event of another space counts. With 1, a stream would be slower than a busy space writes. */
+const otherSpaceLooks = 1 / 8;
 /**
  * Maximum number of events between two cursors of a notify stream, unless a single revision has
  * more (semantics 8.6).
@@ -298,7 +300,7 @@ export class NotifyStream {
   #pass(reading: Reading, label: EventLabel, record: Uint8Array, events: NotifyEvent[]): number {
     const { partition } = reading;
     let bytes = 0;
-    this.#looks += 1;
+    this.#looks += label.space === this.#space ? 1 : otherSpaceLooks;
     const { listed } = reading.place;
     const { revision, position } = label.place;
     reading.place = { revision, position, listed };

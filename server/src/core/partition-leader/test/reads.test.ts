@@ -241,3 +241,18 @@ test('a read is answered at once, although many tuples are delayed and another o
     ],
   );
 });
+
+test('reads of a large tuple in one turn share a copy of it', (t) => {
+  const group = newGroup();
+  put(group, newTuple('job', new Uint8Array(20_000)));
+  const copies = new Set<Uint8Array>();
+  const described = group.space.described.bind(group.space);
+  group.space.described = (row) => {
+    const tuple = described(row);
+    copies.add(tuple.bytes);
+    return tuple;
+  };
+  for (const call of [1, 2, 3]) group.leader?.receive(2, read(call, job));
+  group.settle();
+  t.deepEqual([group.take('found').length, copies.size], [3, 1]);
+});

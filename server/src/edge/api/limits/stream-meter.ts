@@ -6,6 +6,7 @@ import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
 import { grpcMessageBytesMax } from '../../../base/limits.ts';
 import type { Account, Use } from '../../../node/client-calls/account.ts';
+import type { Failure } from '../../../node/client-calls/failure.ts';
 import type { GrpcCall } from '../../../node/connections/taken-calls.ts';
 
 /**
@@ -19,6 +20,8 @@ const messageBytes = 512;
 const smallBytesMax = 16 * 1_024;
 /** How often a stream checks whether a larger one has room, in ms. */
 const roomLookMs = 20;
+/** What Node.js buffers for a stream that is not read: its own limit and the window of HTTP/2, in bytes. */
+const backlogBytes = 128 * 1_024;
 /** Each message begins with whether it is compressed, and its length (gRPC over HTTP/2). */
 const prefixBytes = 5;
 /** Deflate cannot compress more than by this factor. */
@@ -46,9 +49,14 @@ export class StreamMeter {
   /** The prefix of the next message, or, once it has room, the prefix and the message. */
   #buffer: Buffer = Buffer.alloc(prefixBytes);
   #filled = 0;
+  /** Size of the earlier requests that gRPC keeps. */
+  #keptBytes = 0;
   #state: 'idle' | 'prefix' | 'message' | 'stopped' = 'idle';
   #timer: NodeJS.Timeout | undefined;
+  #hasBacklog = false;
   #isClosed = false;
+  /** Called if the account has no room for data that waits. The stream must then end. */
+  onFull: (why: Failure) => void = () => undefined;
 
   /** `use`: `connections` for an Exchange, otherwise `waits`. The stream must be open. */
   constructor(account: Account, use: Use, call: GrpcCall, metadata: Metadata) {
@@ -76,7 +84,10 @@ export class StreamMeter {
     if (this.#state !== 'idle') return;
     const { requests = 0 } = this.#counted;
     this.add('requests', -requests);
-    if (this.#use === 'waits') this.add('waits', requests);
+    if (this.#use === 'waits') {
+      this.#keptBytes += requests;
+      this.add('waits', requests);
+    }
     this.#state = 'prefix';
     this.#read();
   }
@@ -90,13 +101,24 @@ export class StreamMeter {
 
   readonly #read = (): void => {
     if (this.#state === 'prefix' && this.#fill()) this.#beginMessage();
-    if (this.#state !== 'message' || !this.#fill()) return;
-    const message = this.#buffer;
-    this.#buffer = Buffer.allocUnsafe(prefixBytes);
-    this.#filled = 0;
-    this.#state = 'idle';
-    this.#call.handleDataFrame(message);
+    if (this.#state === 'message' && this.#fill()) {
+      const message = this.#buffer;
+      this.#buffer = Buffer.allocUnsafe(prefixBytes);
+      this.#filled = 0;
+      this.#state = 'idle';
+      this.#call.handleDataFrame(message);
+    }
+    this.#countBacklog();
   };
+
+  #countBacklog(): void {
+    const hasBacklog = this.#call.stream.readableLength > 0;
+    if (hasBacklog === this.#hasBacklog) return;
+    this.#hasBacklog = hasBacklog;
+    const full = hasBacklog ? this.account.refusal('waits', 'high') : undefined;
+    this.add('waits', hasBacklog ? backlogBytes : -backlogBytes);
+    if (full !== undefined) this.onFull(full);
+  }
 
   /** Returns whether the buffer is full. It copies, because each chunk would keep 64 KiB in memory. */
   #fill(): boolean {
@@ -119,7 +141,7 @@ export class StreamMeter {
     const isFull =
       this.account.refusal(this.#use, 'high') !== undefined ||
       this.account.refusal('requests', 'low') !== undefined;
-    if (isFull && bytes + (this.#counted[this.#use] ?? 0) > streamBytes + smallBytesMax) {
+    if (isFull && bytes + this.#keptBytes > smallBytesMax) {
       clearTimeout(this.#timer);
       this.#timer = setTimeout(this.#read, roomLookMs);
       return;

@@ -160,6 +160,6 @@ test.serial(
 
 test.serial('a request with too many fields is rejected while it is decoded', async (t) => {
   const client = await bareClient(t, await limitedNode(t), 'verbose');
-  const { message } = await client.failure(methods.writeMany, { items: Array(300_000).fill({}) });
-  t.regex(message, /at most 262144 fields/);
+  const { message } = await client.failure(methods.writeMany, { items: Array(150_000).fill({}) });
+  t.regex(message, /at most 131072 fields/);
 });
