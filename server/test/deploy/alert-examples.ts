@@ -71,7 +71,7 @@ export const firing: Readonly<Record<string, Readonly<Record<string, string>>>> 
   ),
   TupletMixedVersions: {
     [`tuplet_build_info{${fullTags}, instance="1", version="0.3.0"}`]: '1x90',
-    [`tuplet_build_info{${fullTags}, instance="2", version="0.8.0"}`]: '1x90',
+    [`tuplet_build_info{${fullTags}, instance="2", version="0.9.0"}`]: '1x90',
     'tuplet_build_info{namespace="b", job="t", instance="1", version="0.3.0"}': '1x90',
     'tuplet_build_info{namespace="b", job="t", instance="2", version="0.3.0"}': '1x90',
   },
