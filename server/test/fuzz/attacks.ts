@@ -157,7 +157,7 @@ function inSession(sessionId: number, sequence: number): contract.OperationIdIni
 }
 
 /** A message as gRPC sends it: whether it is compressed, its length and its bytes. */
-function frame(message: Uint8Array, isCompressed = 0): Buffer {
+export function frame(message: Uint8Array, isCompressed = 0): Buffer {
   const prefix = Buffer.alloc(5, isCompressed);
   prefix.writeUInt32BE(message.length, 1);
   return Buffer.concat([prefix, message]);

@@ -58,6 +58,10 @@ export async function runHostileUser(
   // The next report of the event loop still covers the start, in which the node loads its code.
   await pause(2_000);
   isAttacked = true;
+  let hasEnded = false;
+  void node.ended().then(() => {
+    hasEnded = true;
+  });
   const beforeMb = peakMb(node.pid);
   const endMs = performance.now() + durationMs;
   const errors: string[] = [];
@@ -74,6 +78,7 @@ export async function runHostileUser(
     await Promise.all([written.catch((error) => errors.push(String(error))), pause(50)]);
   }
   await Promise.all(running);
+  if (hasEnded) throw new Error('the node has ended');
   const growthMb = peakMb(node.pid) - beforeMb;
   await events[Symbol.asyncIterator]().return?.();
   await listening;

@@ -110,7 +110,10 @@ class GuardedCall extends ServerInterceptingCall {
           this.sendStatus(grpcStatusOf(failureOf(error)));
         });
       },
-      onReceiveMessage: (message) => this.#inTurn(() => listener.onReceiveMessage(message)),
+      onReceiveMessage: (message) => {
+        if (Buffer.isBuffer(message)) this.#meter?.unpacked(message.length);
+        this.#inTurn(() => listener.onReceiveMessage(message));
+      },
       onReceiveHalfClose: () => {
         this.#isHalfClosed = true;
         this.#inTurn(() => listener.onReceiveHalfClose());

@@ -59,9 +59,14 @@ export function cancelledCalls(nowMs: () => number): ServerInterceptor {
   };
 }
 
+const draining = new WeakSet<Http2Session>();
+/** How long it takes at most to send GOAWAY on a working connection, in ms. */
+const closeAfterMs = 100;
+
 /** Accepts no more streams on a connection, and closes it when the open ones have ended. */
 export function drain(session: Http2Session): void {
-  if (session.destroyed) return;
+  if (session.destroyed || draining.has(session)) return;
+  draining.add(session);
   // Node.js sends no pings on a connection that has begun to close, and grpc-js would take that for a
   // broken connection. The operating system tests it instead (`client-port.ts`).
   session.ping = (...args: unknown[]): boolean => {
@@ -69,5 +74,11 @@ export function drain(session: Http2Session): void {
     setImmediate(answered, null);
     return true;
   };
-  session.close();
+  session.goaway();
+  // GOAWAY will refuse the streams that are already on their way, and the client then resends them.
+  session
+    .removeAllListeners('stream')
+    .on('stream', (stream) => stream.on('error', () => undefined));
+  // Not at once: Node.js would reset each of these streams from within its parser.
+  setTimeout(() => session.close(), closeAfterMs).unref();
 }

@@ -18,6 +18,8 @@ const streamBytes = 32 * 1_024;
 const messageBytes = 512;
 /** Messages up to this size never wait for room, in bytes. So keep-alives always arrive. */
 const smallBytesMax = 16 * 1_024;
+/** Compressed messages up to this size come first, in bytes. They could be large, but rarely are. */
+const keepAliveBytesMax = 256;
 /** How often a stream checks whether a larger one has room, in ms. */
 const roomLookMs = 20;
 /** What Node.js buffers for a stream that is not read: its own limit and the window of HTTP/2, in bytes. */
@@ -79,6 +81,11 @@ export class StreamMeter {
     this.account.add(use, bytes);
   }
 
+  /** Call it with the real size of a message, which is less than expected if it was compressed. */
+  unpacked(bytes: number): void {
+    this.add('requests', messageBytes + bytes - (this.#counted.requests ?? 0));
+  }
+
   /** Call it when the server has handled the last message, and wants the next one. */
   next(): void {
     if (this.#state !== 'idle') return;
@@ -138,10 +145,16 @@ export class StreamMeter {
     // grpc-js rejects such a message when it sees the prefix.
     const readBytes = length > grpcMessageBytesMax ? 0 : length;
     const bytes = Math.min(grpcMessageBytesMax, readBytes * (prefix[0] === 0 ? 1 : compressionMax));
-    const isFull =
-      this.account.refusal(this.#use, 'high') !== undefined ||
-      this.account.refusal('requests', 'low') !== undefined;
-    if (isFull && bytes + this.#keptBytes > smallBytesMax) {
+    const isSmall = bytes + this.#keptBytes <= smallBytesMax;
+    // It could not wait for this, because all streams that have the room may be waiting too.
+    const full =
+      isSmall || this.#use !== 'waits' ? undefined : this.account.refusal('waits', 'high');
+    if (full !== undefined) {
+      this.onFull(full);
+      return;
+    }
+    const priority = length <= keepAliveBytesMax ? 'high' : 'low';
+    if (!isSmall && this.account.refusal('requests', priority) !== undefined) {
       clearTimeout(this.#timer);
       this.#timer = setTimeout(this.#read, roomLookMs);
       return;

@@ -1,10 +1,19 @@
 /** The account that limits what a node holds for a user. */
+import { randomBytes } from 'node:crypto';
 import { setImmediate as turn } from 'node:timers/promises';
+import { gzipSync } from 'node:zlib';
 import { t as field } from '@tuplet/client';
 import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
-import { Attacker, allEvents, attacks, prepare, space } from '../../../../test/fuzz/attacks.ts';
+import {
+  Attacker,
+  allEvents,
+  attacks,
+  frame,
+  prepare,
+  space,
+} from '../../../../test/fuzz/attacks.ts';
 import { BareClient } from '../../../../test/gateway/client.ts';
 import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { Prng } from '../../../../test/prng.ts';
@@ -162,4 +171,19 @@ test.serial('a request with too many fields is rejected while it is decoded', as
   const client = await bareClient(t, await limitedNode(t), 'verbose');
   const { message } = await client.failure(methods.writeMany, { items: Array(150_000).fill({}) });
   t.regex(message, /at most 131072 fields/);
+});
+
+test.serial('a compressed request counts with its real size while it waits [10.14]', async (t) => {
+  const node = await limitedNode(t);
+  const token = await node.user('thrifty', rights, space.name);
+  const bare = new BareClient(node.address, token);
+  const attacker = new Attacker(new Prng(1), bare, node.address, token);
+  t.teardown(() => attacker.close());
+  const text = randomBytes(2_000).toString('hex');
+  const request = methods.read.request.encode({ space, template: template(text) });
+  attacker.open(methods.read, { 'grpc-encoding': 'gzip' }).end(frame(gzipSync(request), 1));
+  const bytes = (): number => counted.get('thrifty') ?? 0;
+  // A connection and a stream count less than this, and the largest possible content far more.
+  while (bytes() < 130_000 || bytes() > mebibyte) await turn();
+  t.false(rejected.has('thrifty'));
 });
