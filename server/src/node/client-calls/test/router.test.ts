@@ -777,6 +777,15 @@ test('the waiting calls of a user keep out neither other users nor its own write
   t.deepEqual(bench.call(waiting, ann).answers, [], 'an ended call no longer counts');
 });
 
+test('a user whose requests fill its account can still keep its sessions alive [10.14]', (t) => {
+  const bench = new RouterBench();
+  const ann = user(bench, 'ann');
+  const writes = Array.from({ length: 20 }, () => bench.call(write(), ann));
+  t.is(reasonOf(writes.at(-1)?.answers[0]), 'OVERLOADED');
+  const { session } = operation();
+  t.deepEqual(bench.call({ kind: 'keep-session', session }, ann).answers, []);
+});
+
 test('a call counts for each partition in which it waits [10.14]', (t) => {
   const accepted = (bytes: Uint8Array): number => {
     const bench = new RouterBench({ partitions: 16 });
