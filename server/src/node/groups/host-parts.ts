@@ -1,13 +1,11 @@
-import type { GroupId } from '../../base/ids.ts';
+/** Creates and connects the parts of a host, without starting them. */
 import { limits, logSegmentBytes } from '../../base/limits.ts';
-import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import type { Full } from '../../schema/gen/coordination.ts';
 import type { Storage } from '../storage/storage.ts';
 import { Eraser } from './eraser.ts';
 import { Filer } from './filer.ts';
 import { FullNode } from './full-node.ts';
 import { GroupMaker } from './group-maker.ts';
-import { Groups } from './groups.ts';
+import { type AnyGroup, Groups } from './groups.ts';
 import { HostLife } from './host-life.ts';
 import type { HostOptions } from './host-options.ts';
 import { Dispatcher } from './loop/dispatcher.ts';
@@ -29,8 +27,7 @@ import { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
 import type { SnapshotSender } from './snapshots/snapshot-sender.ts';
 import { Snapshotter } from './snapshots/snapshotter.ts';
 
-/** Creates and connects the parts of a host, without starting them. */
-export class HostParts {
+export interface HostParts {
   readonly storage: Storage;
   readonly life: HostLife;
   readonly loop: TurnLoop;
@@ -50,146 +47,145 @@ export class HostParts {
   readonly quotas: Quotas;
   readonly bootstrap: Bootstrap;
   readonly payloads: Payloads;
-  readonly routers: Routers = new Routers();
+  readonly routers: Routers;
   readonly compactor: MemoryCompactor;
   readonly clusterSnapshots: ClusterSnapshotParts;
-  readonly #options: HostOptions;
-
-  constructor(options: HostOptions, { storage, recovered }: OpenedData) {
-    const { clock, peers, segmentBytes = logSegmentBytes } = options;
-    this.#options = options;
-    this.storage = storage;
-    this.life = new HostLife({
-      onFatal: (error) => options.onFatal(error),
-      onEnd: () => {
-        this.loop.stop();
-        this.scrubber.cancel();
-        maker.close();
-      },
-    });
-    this.payloads = new Payloads({ isKept: peers !== undefined });
-    this.room = new FullNode({
-      fullNow: () => this.#full(),
-      logRoomBytes: () => storage.log.roomBytes(),
-      segmentBytes,
-      groups: () => this.groups.all,
-      states: () => this.groups.partitions.map(({ space }) => space),
-      peers,
-      onWarning: (message) => options.onWarning?.(message),
-    });
-    this.quotas = new Quotas({
-      cluster: recovered.map,
-      groups: () => this.groups.partitions,
-      nowMs: () => this.loop.nowMs,
-      peers,
-    });
-    this.loop = new TurnLoop(options, this);
-    this.dispatcher = new Dispatcher(this, peers);
-    const maker = new GroupMaker(options, {
-      recovered,
-      payloads: this.payloads,
-      storage,
-      hooks: this.#partitionHooks(recovered.map),
-      isServing: () => this.life.isServing,
-    });
-    this.groups = new Groups(maker.map(mapStart(options, recovered), this.#mapHooks()));
-    this.map = new HostMapPort(this.groups.map, {
-      isServing: () => this.life.isServing,
-      nowMs: () => this.loop.nowMs,
-    });
-    this.installer = this.#makeInstaller();
-    this.eraser = new Eraser(options, this);
-    this.snapshotter = this.#makeSnapshotter();
-    this.snapshotSender = maker.snapshotSender;
-    this.filer = new Filer(options, this);
-    this.repairer = new Repairer(options, this);
-    this.scrubber = new Scrubber(options, this);
-    this.compactor = new MemoryCompactor(clock, this.groups.partitions);
-    this.clusterSnapshots = new ClusterSnapshotParts(clock, this);
-    this.replicas = new Replicas(this, maker);
-    this.bootstrap = new Bootstrap(options, this, recovered);
-  }
-
   /** How many bytes of events each partition keeps for `notify`. */
-  get historyBytesMax(): number {
-    const { spaceLimits, allEventsBytesMax = Number.POSITIVE_INFINITY } = this.#options;
-    const fittingBytes = Math.floor(allEventsBytesMax / this.map.cluster.partitions);
-    return Math.min(spaceLimits?.historyBytesMax ?? limits.historyBytesMax, fittingBytes);
-  }
+  historyBytesMax(): number;
+}
 
-  /** Reports that a leader has sent an entry that this version cannot read. */
-  unreadable(group: GroupId, message: string): void {
-    this.#options.onEvent?.({ kind: 'unreadable', group, message });
-  }
+/**
+ * Each part gets only parts that were created before it. To reach a later one, usually to wake the
+ * loop, it gets a callback, which no constructor calls.
+ */
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: the order of all parts belongs in one place.
+export function createHostParts(options: HostOptions, data: OpenedData): HostParts {
+  const { clock, peers, onEvent, spaceLimits = {}, segmentBytes = logSegmentBytes } = options;
+  const { storage, recovered } = data;
+  const { map: cluster } = recovered;
+  const nowMs = (): number => loop.nowMs;
+  const wake = (group?: AnyGroup): void => loop.wake(group);
+  const isServing = (): boolean => life.isServing;
+  const isMemoryFull = (): boolean => options.isMemoryFull?.() === true;
+  const onFatal = (error: Error): void => life.fail(error);
+  const onWarning = (message: string): void => options.onWarning?.(message);
+  const historyBytesMax = (): number => {
+    const { allEventsBytesMax = Number.POSITIVE_INFINITY } = options;
+    const fittingBytes = Math.floor(allEventsBytesMax / cluster.partitions);
+    return Math.min(spaceLimits.historyBytesMax ?? limits.historyBytesMax, fittingBytes);
+  };
 
-  #makeInstaller(): SnapshotInstaller {
-    return new SnapshotInstaller({
-      clock: this.#options.clock,
-      storage: this.storage,
-      limits: this.#options.spaceLimits ?? {},
-      quiet: (group) => this.snapshotter.idle(group),
-      onFatal: (error) => this.life.fail(error),
-      onWarning: (message) => this.#options.onWarning?.(message),
-      wake: (group) => this.loop.wake(group),
-    });
-  }
+  const life = new HostLife({
+    onFatal: (error) => options.onFatal(error),
+    onEnd: () => {
+      loop.stop();
+      scrubber.cancel();
+      maker.close();
+    },
+  });
+  const routers = new Routers();
+  const payloads = new Payloads({ isKept: peers !== undefined });
+  const room: FullNode = new FullNode({
+    fullNow: () => {
+      if (storage.reserveState() !== 'ok') return 'disk';
+      return isMemoryFull() ? 'memory' : undefined;
+    },
+    logRoomBytes: () => storage.log.roomBytes(),
+    segmentBytes,
+    groups: () => groups.all,
+    states: () => groups.partitions.map(({ space }) => space),
+    peers,
+    onWarning,
+  });
+  const quotas: Quotas = new Quotas({ cluster, groups: () => groups.partitions, nowMs, peers });
 
-  #makeSnapshotter(): Snapshotter {
-    const { clock, segmentBytes = logSegmentBytes } = this.#options;
-    return new Snapshotter({
-      clock,
-      storage: this.storage,
-      eraser: this.eraser,
-      segmentBytes,
-      groups: () => this.groups.all,
-      tailBytes: this.#options.snapshotTailBytes,
-      tailsMemoryBytes: this.#options.snapshotTailsMemoryBytes,
-      level: () => this.groups.map.map.level,
-      isMemoryFull: () => this.#options.isMemoryFull?.() === true,
-      onFatal: (error) => this.life.fail(error),
-      onWarning: (message) => this.#options.onWarning?.(message),
-      onEvent: this.#options.onEvent,
-    });
-  }
+  // The groups.
+  const hooks: PartitionHooks = {
+    send: (to, message) => routers.send(to, message),
+    sendLeader: (to, message) => dispatcher.sendLeader(to, message),
+    room,
+    memoryText: options.memoryText,
+    historyBytesMax,
+    damaged: storage.files.damaged,
+    quotas,
+    map: cluster,
+    serving: (partition, epoch) => {
+      routers.announce(partition, epoch);
+      bootstrap.partitionServes();
+    },
+    lost: (tuple, space) => {
+      const message = `tuple ${tuple} of space ${cluster.spaceById(space)?.name ?? space} is lost`;
+      onEvent?.({ kind: 'loss', of: 'tuple', message });
+    },
+    sessionEnded: (partition, session, client) =>
+      onEvent?.({ kind: 'session-ended', partition, session, client }),
+    steppedDown: (partition, epoch) => peers?.steppedDown(partition, epoch),
+  };
+  const mapHooks: MapHooks = {
+    admitsData: () => room.fullFor(groups.map) !== 'disk',
+    wake: () => wake(groups.map),
+    serving: () => {
+      bootstrap.mapServes();
+      map.serves();
+    },
+    founded: () => bootstrap.clusterFounded(),
+  };
+  const maker = new GroupMaker(options, { recovered, payloads, storage, hooks, isServing });
+  const groups = new Groups(maker.map(mapStart(options, recovered), mapHooks));
+  const map = new HostMapPort(groups.map, { isServing, nowMs });
 
-  #mapHooks(): MapHooks {
-    return {
-      admitsData: () => this.room.fullFor(this.groups.map) !== 'disk',
-      wake: () => this.loop.wake(this.groups.map),
-      serving: () => {
-        this.bootstrap.mapServes();
-        this.map.serves();
-      },
-      founded: () => this.bootstrap.clusterFounded(),
-    };
-  }
+  // The work that the loop does between turns.
+  const eraser = new Eraser(options, { storage, groups, life });
+  const filer = new Filer(options, { storage, groups, life, eraser });
+  const repairer = new Repairer(options, { storage, groups, life, wake });
+  const compactor = new MemoryCompactor(clock, groups.partitions);
+  const snapshotter = new Snapshotter({
+    clock,
+    storage,
+    eraser,
+    segmentBytes,
+    groups: () => groups.all,
+    tailBytes: options.snapshotTailBytes,
+    tailsMemoryBytes: options.snapshotTailsMemoryBytes,
+    level: () => cluster.level,
+    isMemoryFull,
+    onFatal,
+    onWarning,
+    onEvent,
+  });
+  const installer = new SnapshotInstaller({
+    clock,
+    storage,
+    limits: spaceLimits,
+    quiet: (group) => snapshotter.idle(group),
+    onFatal,
+    onWarning,
+    wake,
+  });
+  const work = { eraser, filer, repairer, compactor, snapshotter, installer };
+  const loop = new TurnLoop(options, { storage, payloads, routers, groups, room, quotas, ...work });
 
-  #partitionHooks(map: ClusterMap): PartitionHooks {
-    return {
-      send: (to, message) => this.routers.send(to, message),
-      sendLeader: this.dispatcher.sendLeader.bind(this.dispatcher),
-      room: this.room,
-      memoryText: this.#options.memoryText,
-      historyBytesMax: () => this.historyBytesMax,
-      damaged: this.storage.files.damaged,
-      quotas: this.quotas,
-      map,
-      serving: (partition, epoch) => {
-        this.routers.announce(partition, epoch);
-        this.bootstrap.partitionServes();
-      },
-      lost: (tuple, space) => {
-        const message = `tuple ${tuple} of space ${map.spaceById(space)?.name ?? space} is lost`;
-        this.#options.onEvent?.({ kind: 'loss', of: 'tuple', message });
-      },
-      sessionEnded: (partition, session, client) =>
-        this.#options.onEvent?.({ kind: 'session-ended', partition, session, client }),
-      steppedDown: (partition, epoch) => this.#options.peers?.steppedDown(partition, epoch),
-    };
-  }
+  // The parts that use the loop.
+  const running = { storage, life, groups, loop, ...work };
+  const dispatcher = new Dispatcher({ life, groups, routers, loop }, peers);
+  const scrubber = new Scrubber(options, running);
+  const clusterSnapshots = new ClusterSnapshotParts(clock, { ...running, dispatcher });
+  const replicas = new Replicas(running, maker);
+  const bootstrap = new Bootstrap(options, { ...running, replicas }, recovered);
 
-  #full(): Full | undefined {
-    if (this.storage.reserveState() !== 'ok') return 'disk';
-    return this.#options.isMemoryFull?.() === true ? 'memory' : undefined;
-  }
+  return {
+    ...running,
+    map,
+    routers,
+    payloads,
+    room,
+    quotas,
+    dispatcher,
+    scrubber,
+    clusterSnapshots,
+    replicas,
+    bootstrap,
+    snapshotSender: maker.snapshotSender,
+    historyBytesMax,
+  };
 }

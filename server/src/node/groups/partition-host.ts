@@ -19,10 +19,10 @@ import type {
 import type { Command } from '../../schema/gen/log.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
-import { HostParts } from './host-parts.ts';
+import { createHostParts, type HostParts } from './host-parts.ts';
 import type { TurnStats } from './loop/turn-loop.ts';
 import type { MapPort } from './map-port.ts';
-import { openData } from './recovery/recovery.ts';
+import { type OpenedData, openData } from './recovery/recovery.ts';
 import { checkData, checkOptions } from './recovery/start-checks.ts';
 import { copyOf } from './repair/records.ts';
 import type { Replica } from './replica.ts';
@@ -60,10 +60,12 @@ export class PartitionHost {
   readonly map: MapPort;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;
+  readonly #onEvent: HostOptions['onEvent'];
 
-  private constructor(parts: HostParts, unlock: Cancel) {
-    this.map = parts.map;
-    this.#parts = parts;
+  private constructor(options: HostOptions, data: OpenedData, unlock: Cancel) {
+    this.#parts = createHostParts(options, data);
+    this.map = this.#parts.map;
+    this.#onEvent = options.onEvent;
     this.#unlock = unlock;
   }
 
@@ -98,7 +100,7 @@ export class PartitionHost {
     });
     try {
       checkData(options, recovered);
-      host = new PartitionHost(new HostParts(options, { storage, recovered }), unlock);
+      host = new PartitionHost(options, { storage, recovered }, unlock);
       if (early !== undefined) throw early;
       await host.#parts.bootstrap.run();
       host.#parts.scrubber.start();
@@ -132,7 +134,7 @@ export class PartitionHost {
     if (message.entries.length > 0 && this.#isDiskBehind) return;
     const { nowMs } = this.#parts.loop;
     const isIgnored = known.ignores(message, nowMs, (error) =>
-      this.#parts.unreadable(group, error.message),
+      this.#onEvent?.({ kind: 'unreadable', group, message: error.message }),
     );
     if (isIgnored || this.#parts.room.ignores(known, message, nowMs)) {
       known.replica.wake();
@@ -394,7 +396,7 @@ export class PartitionHost {
 
   /** How many bytes of events each partition keeps for `notify`. */
   get historyBytesMax(): number {
-    return this.#parts.historyBytesMax;
+    return this.#parts.historyBytesMax();
   }
 
   /** Size of the files with large tuples, in bytes. */

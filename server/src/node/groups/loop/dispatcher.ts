@@ -41,7 +41,6 @@ export class Dispatcher {
   /** Messages to leaders on other nodes that wait until `release`. */
   #held: (readonly [PartitionId, BetweenLeaders])[] = [];
 
-  /** Uses the other parts only after all of them were created. */
   constructor(
     parts: Pick<HostParts, 'life' | 'groups' | 'routers' | 'loop'>,
     peers: Pick<Peers, 'sendLeader'> | undefined,

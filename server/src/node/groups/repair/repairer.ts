@@ -26,7 +26,10 @@ const againMs = 1_000;
 /** How far the copies can be ahead of the node that writes them to files again, in bytes. */
 const unfiledBytesMax = 16 * 1_024 * 1_024;
 
-type RepairerParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'loop'>;
+interface RepairerParts extends Pick<HostParts, 'storage' | 'groups' | 'life'> {
+  /** Schedules a turn of the loop. */
+  wake(group?: PartitionGroup): void;
+}
 
 /** One attempt to repair the files of a replica. */
 interface Attempt {
@@ -74,14 +77,14 @@ export class Repairer {
   }
 
   async #repair(group: PartitionGroup): Promise<void> {
-    const { storage, loop } = this.#parts;
+    const { storage, wake } = this.#parts;
     const damages = new Map(storage.files.damaged.get(group.id));
     const [damage] = damages.values();
     if (damage !== undefined) {
       this.#options.onEvent?.({ kind: 'damage', message: damage.message });
       // The leader may have read the damaged data, so it must end before the damage does.
-      group.settleRole(loop.nowMs);
-      loop.wake(group);
+      group.settleRole(this.#clock.monotonicMs());
+      wake(group);
     }
     const counts = { lostTuples: [], lostJobs: 0, restored: 0, isOpen: false };
     const attempt: Attempt = { group, state: group.space, ...counts };
@@ -127,7 +130,7 @@ export class Repairer {
       tuples.largeBytes > largeMemoryBytes + unfiledBytesMax &&
       this.#isCurrent(attempt)
     ) {
-      this.#parts.loop.wake();
+      this.#parts.wake();
       await new Promise<void>((resolve) => this.#clock.after(tickMs, resolve));
     }
   }
@@ -176,12 +179,12 @@ export class Repairer {
 
   /** Lets the group work again, and replaces the snapshot that needs the damaged records. */
   #finish({ group, lostTuples }: Attempt, numbers: readonly number[]): void {
-    const { storage, loop } = this.#parts;
+    const { storage, wake } = this.#parts;
     group.lost = [...new Set([...group.lost, ...lostTuples])];
     storage.files.repaired(group.id, numbers);
     storage.snapshots.condemn(group.id, numbers);
     group.repaired();
-    loop.wake(group);
+    wake(group);
   }
 
   #tell({ group, restored, lostJobs, isOpen }: Attempt, damage: FileDamaged | undefined): void {
