@@ -24,22 +24,12 @@ import {
   type Written as WrittenMessage,
 } from '@tuplet/proto/contract';
 import { errorOf } from './engine/status.ts';
-import { TupletError } from './error.ts';
+import { TupletError, type WriteOutcome } from './error.ts';
 import { stateNumbers, type TupleState } from './options.ts';
 import type { Converter } from './template.ts';
 import type { TupleVersion } from './typed.ts';
 import { fromStored, type Value } from './value.ts';
-
-/** The result of a write. */
-export interface Written {
-  /** Id of the tuple. It contains the partition and is never reused. */
-  readonly id: number;
-  readonly partition: number;
-  /** Position of the write in the partition's log. */
-  readonly revision: number;
-  /** When the tuple expires. Undefined if never. */
-  readonly leaseEnd: Timestamp | undefined;
-}
+import type { Written } from './written.ts';
 
 /** The metadata of a tuple. */
 export interface TupleMeta {
@@ -283,11 +273,6 @@ export function readSureWrite(bytes: Uint8Array, start: number, end: number): Wr
     throw malformed('the answer to a write does not describe the written tuple');
   return written;
 }
-
-/** The result for one tuple of `writeMany`. */
-export type WriteOutcome =
-  | { readonly kind: 'written'; readonly written: Written }
-  | { readonly kind: 'failed'; readonly error: TupletError };
 
 /** Decodes the answer to one attempt of WriteMany. */
 export function readOutcomes(bytes: Uint8Array, start: number, end: number): WriteOutcome[] {

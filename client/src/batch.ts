@@ -13,7 +13,7 @@ import { Failure, Interruption, Postponement } from './failure.ts';
 import { pause } from './grpc/pause.ts';
 import { refuseOption } from './options.ts';
 import type { WritableTuple } from './typed.ts';
-import type { Handler, Results, Returned } from './worker.ts';
+import type { Handler, Results, Returned } from './worker-options.ts';
 
 /**
  * The outcome of one job of a batch: its results, undefined if it is done without results, or an Error

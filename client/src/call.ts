@@ -3,7 +3,7 @@
  * cancels them.
  */
 import { malformed } from '@tuplet/proto';
-import { type Found, readFound, type Written } from './answers.ts';
+import { type Found, readFound } from './answers.ts';
 import { type Caller, callerOf, failed, type Method } from './caller.ts';
 import type { Engine } from './engine/engine.ts';
 import { type Decoded, nothingHanded, Operation, type OperationInput } from './engine/operation.ts';
@@ -12,6 +12,7 @@ import { TupletError } from './error.ts';
 import { onAbort } from './on-abort.ts';
 import type { Converter } from './template.ts';
 import { resultOf, WriteOutcomes } from './write-outcomes.ts';
+import type { Written } from './written.ts';
 
 /**
  * The resolve function of the newest promise. The constructor copies it before another promise is

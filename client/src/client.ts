@@ -23,12 +23,13 @@ import {
   checkOptions,
   refuseOption,
 } from './options.ts';
+import { SpacePermits } from './permits.ts';
 import { connectionsMax, Pool } from './pool.ts';
 import { type SecurityOptions, securityChecks, securityOf } from './security.ts';
 import { Space } from './space.ts';
 import { SpaceAddress } from './space-address.ts';
 import type { SpaceHost } from './space-calls.ts';
-import { Permits } from './step-limits.ts';
+import type { Permits } from './step-limits.ts';
 import type { AnyTuple } from './typed.ts';
 
 /** Options of `connect`. */
@@ -215,7 +216,7 @@ class GrpcTuplet implements Client, SpaceHost {
       (path, request, address) => pool.first().openStream(path, request, { address }),
     );
     // Permits are no work of the program, so they have no traces.
-    this.permits = new Permits({
+    this.permits = new SpacePermits({
       admin: this.admin,
       space: (name) => new Space(this, this.#address(checkedName(name)), false),
     });

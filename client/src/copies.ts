@@ -1,12 +1,13 @@
 /** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
 import { encodeTuple, encodeValue, limits, manyMax } from '@tuplet/proto';
 import { CancelResponse, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
-import type { Job, TupleMeta, WriteOutcome } from './answers.ts';
+import type { Job, TupleMeta } from './answers.ts';
 import { BodyWriter } from './body.ts';
 import { WriteManyCall } from './call.ts';
 import { type Method, refused } from './caller.ts';
 import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
+import type { WriteOutcome } from './error.ts';
 import { TupletError } from './error.ts';
 import { type CallOptions, callChecks, checkOptions, stateNumbers } from './options.ts';
 import type { SpaceCalls } from './space-calls.ts';

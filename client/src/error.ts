@@ -1,6 +1,11 @@
 /** `TupletError`, the only error of the SDK: its properties, reasons and codes. */
 import { type ErrorReason, shortMessage } from '@tuplet/proto';
-import type { WriteOutcome } from './answers.ts';
+import type { Written } from './written.ts';
+
+/** The result for one tuple of `writeMany`. */
+export type WriteOutcome =
+  | { readonly kind: 'written'; readonly written: Written }
+  | { readonly kind: 'failed'; readonly error: TupletError };
 
 /** The names of the gRPC status codes from 1, in numerical order. OK is left out. */
 const codes = [

@@ -27,8 +27,6 @@ export {
   type Trace,
   type TupleMeta,
   type TupleReference,
-  type WriteOutcome,
-  type Written,
 } from './answers.ts';
 export type { BatchHandler, Outcome } from './batch.ts';
 export type { Claim } from './claim.ts';
@@ -55,6 +53,7 @@ export type {
   WaitingCalls,
 } from './cluster.ts';
 export type { Copy, Original } from './copies.ts';
+export type { WriteOutcome } from './error.ts';
 export { type Code, type Reason, TupletError, type TupletErrorFacts } from './error.ts';
 export { Failure, type FailureOptions } from './failure.ts';
 export {
@@ -145,12 +144,12 @@ export type {
 } from './typed.ts';
 export { float, type Value, type Writable } from './value.ts';
 export type { View, ViewOptions } from './view.ts';
+export type { HandlerFor, Worker } from './worker.ts';
 export type {
   BatchOptions,
   EndHandler,
   Handler,
-  HandlerFor,
   Results,
-  Worker,
   WorkerOptions,
-} from './worker.ts';
+} from './worker-options.ts';
+export type { Written } from './written.ts';

@@ -9,6 +9,7 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
 import { metaOf } from './answers.ts';
+import type { BasicSpace } from './basic-space.ts';
 import {
   askForStop,
   type Claim,
@@ -20,11 +21,9 @@ import {
 import { messageOf, TupletError } from './error.ts';
 import { Failure, Postponement } from './failure.ts';
 import { type ClaimOptions, type FailOptions, refuseOption } from './options.ts';
-import type { Space } from './space.ts';
 import { begunStep, endStep } from './steps.ts';
-import { t } from './template.ts';
-import type { WritableTuple } from './typed.ts';
-import type { BatchOptions, Handler, WorkerOptions } from './worker.ts';
+import { type Template, t } from './template.ts';
+import type { BatchOptions, Handler, WorkerOptions } from './worker-options.ts';
 
 /** The default limit for crashes, as on the server. `onDead` can crash as often again. */
 const crashesMaxDefault = 30;
@@ -45,7 +44,7 @@ interface End {
 
 /** The space of a worker. */
 export interface EndHost {
-  readonly space: Space;
+  readonly space: BasicSpace;
   /** The limit of the space for errors. Known when a tuple has been claimed. */
   maxFailures(): number;
 }
@@ -183,7 +182,7 @@ export class JobEnds<Tuple, Result> {
     if (deadlineMs === undefined || writtenAt === undefined) return Number.POSITIVE_INFINITY;
     // The clock of this machine can be wrong. Only a read tells the time of a claim.
     const template = (tuple as unknown[]).map((field) => (isSmall(field) ? field : t.any));
-    const found = await this.#host.space.read(template as WritableTuple, { states: ['claimed'] });
+    const found = await this.#host.space.read(template as Template, { states: ['claimed'] });
     const meta = metaOf(found);
     // The read can find an older claim of a similar job. Then the deadline is late, but never early.
     const known = [writtenAt, meta?.job?.claimedAt ?? writtenAt];

@@ -4,6 +4,7 @@
 import { manyMax } from '@tuplet/proto';
 import { CancelResponse } from '@tuplet/proto/contract';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from './answers.ts';
+import type { BasicSpace } from './basic-space.ts';
 import { BodyWriter } from './body.ts';
 import { failed, type Method } from './caller.ts';
 import { releaseOf, shortReason } from './claim.ts';
@@ -25,10 +26,9 @@ import {
   redriveChecks,
   refuseOption,
 } from './options.ts';
-import type { Space } from './space.ts';
 import type { SpaceCalls } from './space-calls.ts';
 import { type Template, Union } from './template.ts';
-import type { TupleVersion, WritableTuple } from './typed.ts';
+import type { TupleVersion } from './typed.ts';
 
 const bodies = new BodyWriter();
 /** All states in which a tuple can be cancelled. A client already has the others. */
@@ -94,7 +94,7 @@ function readCancelled(bytes: Uint8Array, start: number, end: number): boolean {
 
 /** See `Space.stop`. Resolves with a number for a template, and with a boolean for one tuple. */
 export async function stop(
-  { space, calls }: { readonly space: Space; readonly calls: SpaceCalls },
+  { space, calls }: { readonly space: BasicSpace; readonly calls: SpaceCalls },
   method: Method,
   target: unknown,
   reason: string,
@@ -123,18 +123,22 @@ export async function stop(
 }
 
 /** The ids of all matches. A job whose worker has just crashed can be `handed`. */
-async function idsOf(space: Space, template: Template, options?: CallOptions): Promise<number[]> {
+async function idsOf(
+  space: BasicSpace,
+  template: Template,
+  options?: CallOptions,
+): Promise<number[]> {
   const all = {
     ...options,
     states: ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'],
   } as const;
   // This uses an index, but cannot return many tuples.
-  const first = await space.readMany(template as WritableTuple, all).catch((error: TupletError) => {
+  const first = await space.readMany(template, all).catch((error: TupletError) => {
     if (error.reason !== 'REQUEST_TOO_LARGE') throw error;
   });
   if (first !== undefined && first.length < manyMax) return first.map(idOf);
   const ids: number[] = [];
-  for await (const tuple of space.readEach(template as WritableTuple, all)) ids.push(idOf(tuple));
+  for await (const tuple of space.readEach(template, all)) ids.push(idOf(tuple));
   return ids;
 }
 

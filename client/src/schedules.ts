@@ -5,6 +5,7 @@
  */
 import { durationMsMax, manyMax, Timestamp, scheduleTag as tag } from '@tuplet/proto';
 import { metaOf } from './answers.ts';
+import type { BasicSpace } from './basic-space.ts';
 import { TupletError } from './error.ts';
 import { pause } from './grpc/pause.ts';
 import {
@@ -18,10 +19,10 @@ import {
   stateNumbers,
   type TupleState,
 } from './options.ts';
-import type { Space } from './space.ts';
 import { t } from './template.ts';
 import { timeLeft } from './time-left.ts';
 import type { WritableTuple } from './typed.ts';
+import type { Value } from './value.ts';
 
 /** When a schedule runs: a cron expression, or an interval in ms. */
 export type When = string | { readonly every: number };
@@ -70,11 +71,19 @@ const startMsMax = 20_000;
 /** Pause before another try if a server runs the schedule at this moment, in ms. */
 const busyMs = 50;
 
-type Row = [tag: string, name: string, version: number, ...unknown[]];
+type Row = [
+  tag: string,
+  name: string,
+  version: number,
+  when: unknown,
+  timeZone: string,
+  tuple: Value[],
+  next: unknown,
+];
 
 /** See `Space.schedule`. */
 export async function schedule(
-  space: Space,
+  space: BasicSpace,
   name: string,
   when: When,
   tuple: WritableTuple,
@@ -138,7 +147,7 @@ function changed(name: string): TupletError {
 
 /** Waits until a server has computed the next run. */
 async function start(
-  space: Space,
+  space: BasicSpace,
   name: string,
   version: number,
   calls: CallOptions,
@@ -168,11 +177,15 @@ async function start(
 }
 
 /** See `Space.schedules`. */
-export async function schedules(space: Space, options?: CallOptions): Promise<Schedule[]> {
+export async function schedules(space: BasicSpace, options?: CallOptions): Promise<Schedule[]> {
   checkOptions(options, callChecks);
   const template = [tag, t.string, t.int, t.any, t.string, t.list(t.rest), t.not(null)] as const;
-  const rows = await space.readMany(template, { ...options, states: live, max: manyMax });
-  const newest = new Map<string, (typeof rows)[number]>();
+  const rows = (await space.readMany(template, {
+    ...options,
+    states: live,
+    max: manyMax,
+  })) as Row[];
+  const newest = new Map<string, Row>();
   for (const row of rows) {
     const [, name, version] = row;
     if (version > (newest.get(name)?.[2] ?? 0)) newest.set(name, row);
@@ -188,7 +201,7 @@ export async function schedules(space: Space, options?: CallOptions): Promise<Sc
 
 /** See `Space.unschedule`. */
 export async function unschedule(
-  space: Space,
+  space: BasicSpace,
   name: string,
   options?: CallOptions,
 ): Promise<boolean> {
@@ -201,7 +214,7 @@ export async function unschedule(
     });
     if (versions.length === 0) return isFound;
     // The newest one last, because an older one would run again without it.
-    for (const row of (versions as unknown as Row[]).toSorted((a, b) => a[2] - b[2]))
+    for (const row of (versions as Row[]).toSorted((a, b) => a[2] - b[2]))
       if (!(await space.cancel(row, left(!isFound)))) await pause(busyMs, options?.signal);
   }
 }

@@ -14,9 +14,8 @@ import {
   readWriteAnswer,
   type TupleMeta,
   type TupleReference,
-  type WriteOutcome,
-  type Written,
 } from './answers.ts';
+import type { BasicSpace } from './basic-space.ts';
 import { BodyWriter } from './body.ts';
 import { changeWhenFree } from './busy.ts';
 import { type ReadAnswer, WriteManyCall } from './call.ts';
@@ -27,6 +26,7 @@ import { type Copy, removeCopy, writeCopies } from './copies.ts';
 import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
 import { clientClosed } from './engine/reasons.ts';
+import type { WriteOutcome } from './error.ts';
 import { TupletError } from './error.ts';
 import { type HistoryOptions, HistorySearch } from './history.ts';
 import { claimLimitsOf } from './job-end.ts';
@@ -106,14 +106,9 @@ import type {
 } from './typed.ts';
 import { toStoredFields } from './value.ts';
 import { followedView, type View, type ViewOptions, viewChecks } from './view.ts';
-import {
-  type BatchOptions,
-  ClaimingWorker,
-  type HandlerFor,
-  type Worker,
-  type WorkerHost,
-  type WorkerOptions,
-} from './worker.ts';
+import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './worker.ts';
+import type { BatchOptions, WorkerOptions } from './worker-options.ts';
+import type { Written } from './written.ts';
 
 const bodies = new BodyWriter();
 /** After these events, a template may match nothing. */
@@ -476,7 +471,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       soon: this.#host.soon,
       traces: this.#calls.traces,
       caller: callerOf(methods.worker),
-      ends: { space: this as Space, maxFailures: () => this.#address.maxFailures },
+      ends: { space: this as BasicSpace, maxFailures: () => this.#address.maxFailures },
     };
     try {
       return new ClaimingWorker(host, handler, options);
@@ -688,7 +683,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   ): Promise<boolean>;
   stop(target: unknown, reason: string, options?: CallOptions): Promise<unknown> {
     return stop(
-      { space: this as Space, calls: this.#calls },
+      { space: this as BasicSpace, calls: this.#calls },
       methods.stop,
       target,
       reason,
@@ -753,22 +748,22 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     options?: ScheduleOptions,
   ): Promise<Timestamp | undefined> {
     const { schedule: method } = methods;
-    return schedule(this as Space, name, when, tuple as WritableTuple, options).catch((error) =>
-      refused(error, method),
+    return schedule(this as BasicSpace, name, when, tuple as WritableTuple, options).catch(
+      (error) => refused(error, method),
     );
   }
 
   /** Returns the schedules of the space, up to 1,000. */
   schedules(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
     const { schedules: method } = methods;
-    const found = schedules(this as Space, options) as Promise<Schedule<ReturnedFor<Tuple>>[]>;
+    const found = schedules(this as BasicSpace, options) as Promise<Schedule<ReturnedFor<Tuple>>[]>;
     return found.catch((error) => refused(error, method));
   }
 
   /** Removes a schedule. Resolves with false if there is none with this name. */
   unschedule(name: string, options?: CallOptions): Promise<boolean> {
     const { unschedule: method } = methods;
-    return unschedule(this as Space, name, options).catch((error) => refused(error, method));
+    return unschedule(this as BasicSpace, name, options).catch((error) => refused(error, method));
   }
 
   /**

@@ -1,20 +1,10 @@
-/**
- * Lets steps wait for a limit that all workers share (semantics 5.28).
- *
- * The limit `payments` is a take limit of the space `limits`. A step writes the permit `['payments']`
- * there, claims any such tuple, and removes it when its function has ended. Permits have a lease, so a
- * step that stops waiting, or whose process dies, need not clean up. In the space of the jobs, they
- * would count towards its quotas, and templates without a tag would match them.
- */
-import { clearInterval, setInterval, setTimeout } from 'node:timers';
-import type { Claim } from './claim.ts';
-import type { Client } from './client.ts';
+/** Lets steps wait for a limit that all workers share (semantics 5.28). */
+import { clearInterval, setInterval } from 'node:timers';
 import { claimLost } from './engine/reasons.ts';
 import { messageOf, TupletError } from './error.ts';
 import { Interruption, Postponement } from './failure.ts';
 import { pause } from './grpc/pause.ts';
 import { type Checks, refuseOption } from './options.ts';
-import { orAborted } from './space-address.ts';
 
 /** Options of `Claim.step`. */
 export interface StepOptions {
@@ -33,12 +23,6 @@ export const stepChecks: Checks<StepOptions> = {
   },
 };
 
-/** A permit expires after this many ms, unless it is claimed. */
-const permitLeaseMs = 10_000;
-/** A waiting step writes another permit after this many ms, well before its last one expires. */
-const renewalMs = 4_000;
-/** How long the client remembers that a limit exists, in ms. */
-const definedMs = 1_000;
 /** Time between two checks whether a step must stop waiting, in ms. */
 const checkMs = 50;
 /** A step waits this many ms although its worker stops. So a job finishes if its limit has room. */
@@ -50,81 +34,24 @@ const postponeMs = 5_000;
 /** A function that hangs keeps its permit this many ms longer than its job's claim lasts. */
 const hangingMsMax = 60_000;
 
-/** Gets permits for all steps of a client. */
-export class Permits {
-  readonly #client: Pick<Client, 'admin' | 'space'>;
-  /** The lookups of the last `definedMs`, by limit. */
-  readonly #lookups = new Map<string, Promise<void>>();
-
-  constructor(client: Pick<Client, 'admin' | 'space'>) {
-    this.#client = client;
-  }
-
-  /** Waits for a permit until the signal aborts. The caller must end it with `endPermit`. */
-  async claim(limit: string, signal: AbortSignal, stallTimeoutMs?: number): Promise<Claim> {
-    const { name, tag } = placeOf(limit);
-    const space = this.#client.space(name);
-    const write = async (): Promise<void> => {
-      await this.#check(limit, signal);
-      await space.write([tag], { leaseMs: permitLeaseMs, signal });
-    };
-    await write();
-    // One call waits all the time, so that the step keeps its turn.
-    const waiting = new AbortController();
-    const end = (): void => waiting.abort();
-    let failure: unknown;
-    const renewals = setInterval(() => {
-      write().catch((error: unknown) => {
-        if (canHeal(error)) return;
-        failure = error;
-        end();
-      });
-    }, renewalMs);
-    try {
-      const stall = stallTimeoutMs === undefined ? {} : { stallTimeoutMs };
-      const options = { signal: AbortSignal.any([signal, waiting.signal]), maxFailures: 0 };
-      return await space.claim([tag], { ...options, ...stall });
-    } catch (error) {
-      throw failure ?? error;
-    } finally {
-      clearInterval(renewals);
-    }
-  }
-
-  /** Rejects unless the limit exists. Without one, each permit would be ready at once. */
-  #check(limit: string, signal: AbortSignal): Promise<void> {
-    let lookup = this.#lookups.get(limit);
-    if (lookup === undefined) {
-      lookup = this.#look(limit);
-      this.#lookups.set(limit, lookup);
-      const forget = (): boolean => this.#lookups.delete(limit);
-      lookup.then(() => setTimeout(forget, definedMs).unref(), forget);
-    }
-    return orAborted(lookup, signal);
-  }
-
-  async #look(limit: string): Promise<void> {
-    const { name, tag } = placeOf(limit);
-    const space = await this.#client.admin.describeSpace(name).catch((error: unknown) => {
-      if (TupletError.from(error).reason !== 'SPACE_NOT_FOUND') throw error;
-    });
-    if (space?.takeLimits.some((each) => each.tag === tag)) return;
-    if (space?.takeLimits.some(({ tags }) => tags?.includes(tag)))
-      throw new Error('it has several tags; give it only one, and name that in all its steps');
-    throw new Error(
-      `it is not defined; run for example \`tuplet space ${space ? 'set' : 'create'} ${name} --take-limit ${tag}=5/1s\``,
-    );
-  }
+/** The right to run one step. It must be ended with `endPermit`. */
+export interface Permit {
+  complete(): Promise<void>;
 }
 
-function placeOf(limit: string): { readonly name: string; readonly tag: string } {
-  const at = limit.lastIndexOf('/') + 1;
-  return { name: `${limit.slice(0, at)}limits`, tag: limit.slice(at) };
+export interface Permits {
+  /** Waits for a permit until the signal aborts. */
+  claim(limit: string, signal: AbortSignal, stallTimeoutMs?: number): Promise<Permit>;
 }
 
 /** What the limited steps of a claim need from it. */
 export interface LimitedClaim {
-  readonly claim: Pick<Claim, 'isSettled' | 'isLost' | 'extend' | 'release'>;
+  readonly claim: {
+    readonly isSettled: boolean;
+    readonly isLost: boolean;
+    extend(timeoutMs: number): Promise<unknown>;
+    release(options: { readonly retryInMs: number }): Promise<void>;
+  };
   readonly permits: Permits;
   readonly stallTimeoutMs: number | undefined;
   /** Aborts when the worker stops. Undefined for a claim without a worker. */
@@ -163,7 +90,7 @@ export class LimitedSteps {
   }
 
   /** Never rejects. */
-  async #hold(permit: Claim, ended: AbortSignal): Promise<void> {
+  async #hold(permit: Permit, ended: AbortSignal): Promise<void> {
     const { claim } = this.#host;
     for (let lateMs = 0; !ended.aborted && lateMs < hangingMsMax; ) {
       await pause(retryMs, ended);
@@ -172,7 +99,7 @@ export class LimitedSteps {
     await endPermit(permit);
   }
 
-  async #permit(limit: string): Promise<Claim> {
+  async #permit(limit: string): Promise<Permit> {
     const { permits, stallTimeoutMs, stopping } = this.#host;
     const waiting = new AbortController();
     const { signal } = waiting;
@@ -261,7 +188,7 @@ export class LimitedSteps {
 }
 
 /** Frees the place of a permit. Otherwise it would be taken until the client closes. Never rejects. */
-async function endPermit(permit: Claim): Promise<void> {
+async function endPermit(permit: Permit): Promise<void> {
   for (;;) {
     try {
       return await permit.complete();
@@ -272,6 +199,6 @@ async function endPermit(permit: Claim): Promise<void> {
   }
 }
 
-function canHeal(error: unknown): boolean {
+export function canHeal(error: unknown): boolean {
   return error instanceof TupletError && error.retryable;
 }

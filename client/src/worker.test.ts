@@ -2,7 +2,8 @@ import test from 'ava';
 import type { Claim } from './claim.ts';
 import { cancelled, claimLost, timedOut } from './engine/reasons.ts';
 import { TupletError } from './error.ts';
-import { ClaimingWorker, type Handler, type WorkerHost, type WorkerOptions } from './worker.ts';
+import { ClaimingWorker, type WorkerHost } from './worker.ts';
+import type { Handler, WorkerOptions } from './worker-options.ts';
 
 /** A claim whose calls fail with these errors, one after the other, and then succeed. */
 function claimThatFails(...errors: Error[]): { readonly calls: string[]; readonly claim: Claim } {

@@ -1,7 +1,9 @@
-import { readOutcomes, type WriteOutcome, type Written } from './answers.ts';
+import { readOutcomes } from './answers.ts';
 import { isSessionOver } from './engine/client-sessions.ts';
 import type { Operation } from './engine/operation.ts';
+import type { WriteOutcome } from './error.ts';
 import { TupletError } from './error.ts';
+import type { Written } from './written.ts';
 
 /**
  * Collects the outcome of each tuple of a `writeMany` call over all attempts. If a partition has
