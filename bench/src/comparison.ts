@@ -4,7 +4,6 @@
  * much.
  */
 
-import { bareName, startBare } from './bare.ts';
 import { type Calibration, calibrate } from './calibrate.ts';
 import { startEcho } from './echo.ts';
 import { median } from './latency.ts';
@@ -21,8 +20,6 @@ export interface ComparisonOptions {
   readonly pace: CasePace;
   readonly door: Door;
   readonly peer: 'redis' | 'none';
-  /** Whether to measure the bare stream with a log too. */
-  readonly floor: boolean;
   /** Whether to measure a server with TLS and access control too. */
   readonly secure: boolean;
   /** The root of another built checkout whose server is measured too. */
@@ -74,7 +71,7 @@ export async function compare(
 
 async function startTargets(
   folder: string,
-  { cases, door, peer, floor, secure, before }: ComparisonOptions,
+  { cases, door, peer, secure, before }: ComparisonOptions,
 ): Promise<Target[]> {
   const targets: Target[] = [];
   const besideEcho = cases.some((one) => one.isUnaryBesideEcho === true);
@@ -85,7 +82,6 @@ async function startTargets(
     if (secure) targets.push(await startSecureTuplet(folder));
     const redis = peer === 'redis' ? await startRedis(folder) : undefined;
     if (redis !== undefined) targets.push(redis);
-    if (floor) targets.push(await startBare(folder));
   }
   if (besideEcho) {
     if (!targets.some(({ name }) => name === 'tuplet unary'))
@@ -99,7 +95,7 @@ function belongs(one: Case, target: string, door: Door): boolean {
   const ownName = door === 'unary' ? 'tuplet unary' : 'tuplet';
   return one.isUnaryBesideEcho === true
     ? target === 'tuplet unary' || target === 'bare echo'
-    : [ownName, beforeName, secureName, 'redis always', bareName].includes(target);
+    : [ownName, beforeName, secureName, 'redis always'].includes(target);
 }
 
 function line(workload: string, target: string, result: CaseResult): string {

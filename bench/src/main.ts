@@ -13,11 +13,9 @@ import {
   clusterPeers,
   compareClusters,
 } from './cluster/comparison.ts';
-import { writePage } from './cluster/page.ts';
 import { compare } from './comparison.ts';
 import { connects } from './connects.ts';
 import { consolePages } from './console.ts';
-import { drain } from './drain.ts';
 import { everyday } from './everyday.ts';
 import { type FailoverKind, failover, failoverKinds } from './failover.ts';
 import { fair } from './fair.ts';
@@ -25,13 +23,11 @@ import { firstCall } from './first-call.ts';
 import { type GridName, gridNames, grids } from './grids.ts';
 import { growth } from './growth.ts';
 import { history } from './history.ts';
-import { idle } from './idle.ts';
 import { groupedJobs, jobs } from './jobs.ts';
 import { list } from './list.ts';
 import { memory } from './memory.ts';
 import { processes } from './processes.ts';
-import { raftCore } from './raft-core.ts';
-import { calibrated, machine } from './report.ts';
+import { calibrated, jsonRows, machine } from './report.ts';
 import { restart } from './restart.ts';
 import { cases } from './rounds.ts';
 import { start } from './start.ts';
@@ -48,9 +44,7 @@ interface Options {
   readonly peer: 'redis' | 'none';
   readonly peers: ClusterPeer[];
   readonly profiles?: string;
-  readonly html?: string;
   readonly door: Door;
-  readonly floor: boolean;
   readonly secure: boolean;
   readonly before?: string;
   readonly rate?: number;
@@ -89,11 +83,6 @@ const inspections: readonly Inspection[] = [
     name: 'list',
     says: 'time and memory to list --tuples while others change and the connection is cut 10 times',
     run: (folder, { tuples }) => list(folder, tuples),
-  },
-  {
-    name: 'drain',
-    says: 'memory and CPU time after 120 MB of tuples were written and taken',
-    run: (folder) => drain(folder),
   },
   {
     name: 'connects',
@@ -152,11 +141,6 @@ const inspections: readonly Inspection[] = [
     run: (folder, { rate }) => growth(folder, rate),
   },
   {
-    name: 'idle',
-    says: 'CPU use of an idle cluster with 256 partitions',
-    run: (folder, { nodes = 3 }) => idle(folder, nodes),
-  },
-  {
     name: 'jobs',
     says: 'workers claim and complete jobs, 64 at a time, compared with RabbitMQ and BullMQ',
     run: (folder, { nodes = 1, rounds }) => jobs(folder, { nodes, rounds, jobs: 50_000 }),
@@ -208,11 +192,6 @@ const inspections: readonly Inspection[] = [
     says: 'the page of `tuplet console`: time of actions, and CPU of the server while it is open',
     run: (folder, { tuples }) => consolePages(folder, tuples),
   },
-  {
-    name: 'raft-core',
-    says: 'CPU time of a Raft proposal and of an idle tick, without a server',
-    run: (_folder, { rounds }) => Promise.resolve(raftCore(rounds)),
-  },
 ];
 
 const listed = [...cases, ...inspections]
@@ -232,14 +211,12 @@ Examples:
   $ npm run bench -- write-64 hand-off --rounds 3
   $ npm run bench -- write-64 pairs-64 --rate 5000     # open loop
   $ npm run bench -- write-64 --door unary --peer none
-  $ npm run bench -- write-64 read-key-64 --floor
   $ npm run bench -- write-64 pairs-64 --before ../older --peer none
   $ npm run bench -- pairs-64 --secure --peer none
   $ npm run bench -- unary-echo                        # unary calls, compared with a bare echo
-  $ npm run bench -- --nodes 3 --html three-nodes.html # and RabbitMQ, NATS JetStream, etcd
-  $ npm run bench -- write-64 --nodes 3 --peers nats --floor
+  $ npm run bench -- --nodes 3                         # and RabbitMQ, NATS JetStream, etcd
+  $ npm run bench -- write-64 --nodes 3 --peers nats
   $ npm run bench -- memory --tuples 100000
-  $ npm run bench -- raft-core
   $ npm run bench -- jobs --nodes 3                    # and RabbitMQ
   $ npm run bench -- backlog --content random          # and RabbitMQ; needs 10 GB of disk
   $ npm run bench -- everyday                          # 15 minutes, or 6 with --minutes 1
@@ -249,7 +226,7 @@ Examples:
   $ npm run bench -- failover --nodes 3 --times 50
   $ npm run bench -- bullmq-kills --jobs 2000 --kills 8 --stores tuplet
   $ npm run bench -- growth                            # exit code 1 if a target is missed
-  $ npm run bench -- --json bench/results/today.json`;
+  $ npm run bench -- --json bench/results/one-node.json`;
 
 const program = new Command('bench')
   .description('Measure Tuplet and compare it with other systems.')
@@ -274,7 +251,6 @@ const program = new Command('bench')
       .default(clusterPeers),
   )
   .option('--profiles <folder>', 'with --nodes: save a CPU profile of each node')
-  .option('--html <file>', 'with --nodes: write a page with tables and plots')
   .addOption(
     new Option(
       '--door <name>',
@@ -283,7 +259,6 @@ const program = new Command('bench')
       .choices(['exchange', 'unary'])
       .default('exchange'),
   )
-  .option('--floor', 'also measure a bare gRPC stream with a log, for reference', false)
   .option('--secure', 'also measure a server with TLS and access control', false)
   .option('--before <path>', 'also measure the server of another (built) checkout')
   .option(
@@ -361,7 +336,7 @@ async function main(names: readonly string[], options: Options): Promise<void> {
       machine: machine(),
       ...Object.fromEntries(figures),
     };
-    writeFileSync(options.json, `${JSON.stringify(all, null, 1)}\n`);
+    writeFileSync(options.json, `${jsonRows(all)}\n`);
   }
 }
 
@@ -382,24 +357,21 @@ async function comparison(
   const pace = { seconds, ...(rate === undefined ? {} : { rate }) };
   const older = options.before === undefined ? {} : { before: options.before };
   if (nodes === undefined) {
-    const { door, peer, floor, secure } = options;
-    return compare(folder, { cases: chosen, rounds, pace, door, peer, floor, secure, ...older });
+    const { door, peer, secure } = options;
+    return compare(folder, { cases: chosen, rounds, pace, door, peer, secure, ...older });
   }
-  const { peer, floor, profiles, html } = options;
+  const { peer, profiles } = options;
   const peers = peer === 'none' ? [] : options.peers;
   const profiling = profiles === undefined ? {} : { profiles };
-  const result = await compareClusters(folder, {
+  return compareClusters(folder, {
     nodes,
     cases: chosen,
     rounds,
     pace,
     peers,
-    floor,
     ...older,
     ...profiling,
   });
-  if (html !== undefined) writePage(html, { machine: machine(), nodes, ...result });
-  return result;
 }
 
 function positive(text: string): number {

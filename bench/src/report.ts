@@ -64,6 +64,24 @@ export async function calibrated<Result>(
   return { before, after, result };
 }
 
+/** The longest row of a results file, in characters. A longer value is split into its parts. */
+const rowLengthMax = 500;
+
+/** Formats results as JSON with one row per line, which keeps the files short. */
+export function jsonRows(value: unknown, indent = ''): string {
+  const line = JSON.stringify(value) ?? 'null';
+  if (line.length <= rowLengthMax || typeof value !== 'object' || value === null) return line;
+  const inner = `${indent} `;
+  if (Array.isArray(value)) {
+    const rows = value.map((each) => inner + jsonRows(each, inner));
+    return `[\n${rows.join(',\n')}\n${indent}]`;
+  }
+  const rows = Object.entries(value).map(
+    ([name, each]) => `${inner}${JSON.stringify(name)}: ${jsonRows(each, inner)}`,
+  );
+  return `{\n${rows.join(',\n')}\n${indent}}`;
+}
+
 /** Formats whether a target was met. */
 export function verdict(isMet: boolean): string {
   return isMet ? 'met' : 'MISSED';

@@ -5,7 +5,7 @@ import { beforeName } from '../tuplet.ts';
 import { anyName } from './tuplet.ts';
 
 /** The result of a workload: operations per second, or milliseconds if it measures latency. */
-export function figure(row: Row): number {
+function figure(row: Row): number {
   return isLatency(row.workload) ? row.p50Ms : row.perSecond;
 }
 

@@ -1,7 +1,6 @@
 /** Compares three nodes of Tuplet with other systems in the same rounds. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { bareName, startBare } from '../bare.ts';
 import { type Calibration, calibrate } from '../calibrate.ts';
 import { calibrationLine, say } from '../report.ts';
 import { type Case, type CasePace, cases, type Row, runCase } from '../rounds.ts';
@@ -33,9 +32,9 @@ const starters: Readonly<Record<ClusterPeer, Start>> = {
  * match every tuple.
  */
 const targetsOf: Readonly<Record<string, readonly string[]>> = {
-  'write-64': ['tuplet', beforeName, bareName, 'rabbitmq', 'nats r3', 'etcd'],
-  'pairs-64': ['tuplet', beforeName, bareName, 'rabbitmq', 'nats r3', 'etcd'],
-  'hand-off': ['tuplet', anyName, beforeName, bareName, 'rabbitmq', 'nats r3', 'etcd'],
+  'write-64': ['tuplet', beforeName, 'rabbitmq', 'nats r3', 'etcd'],
+  'pairs-64': ['tuplet', beforeName, 'rabbitmq', 'nats r3', 'etcd'],
+  'hand-off': ['tuplet', anyName, beforeName, 'rabbitmq', 'nats r3', 'etcd'],
   'read-key-64': ['tuplet', beforeName, 'etcd'],
 };
 
@@ -63,8 +62,6 @@ export interface ClusterComparisonOptions {
   readonly rounds: number;
   readonly pace: CasePace;
   readonly peers: readonly ClusterPeer[];
-  /** Whether to measure a bare replicated log too. */
-  readonly floor: boolean;
   /** The root of another built checkout whose nodes are measured too. */
   readonly before?: string;
   /** A folder for CPU profiles of Tuplet's nodes. */
@@ -108,13 +105,12 @@ export async function compareClusters(
 
 async function startTargets(
   folder: string,
-  { nodes, peers, floor, before, profiles }: ClusterComparisonOptions,
+  { nodes, peers, before, profiles }: ClusterComparisonOptions,
   targets: Target[],
 ): Promise<void> {
   const profiling = profiles === undefined ? {} : { profiles };
   targets.push(...(await startTupletCluster(folder, { nodes, ...profiling })));
   if (before !== undefined) targets.push(...(await startTupletCluster(folder, { nodes, before })));
-  if (floor) targets.push(await startBare(folder, nodes));
   for (const peer of peers) {
     const own = join(folder, peer);
     mkdirSync(own);

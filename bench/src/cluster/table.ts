@@ -1,10 +1,10 @@
 import { median } from '../latency.ts';
 import { verdict } from '../report.ts';
 import type { Row } from '../rounds.ts';
-import { cpuAims, figure, isLatency, isOf, type Outcome } from './aims.ts';
+import { cpuAims, isLatency, isOf, type Outcome } from './aims.ts';
 
 /** One line of the table: the medians of a workload on one system. */
-export interface Medians {
+interface Medians {
   readonly workload: string;
   readonly target: string;
   readonly perSecond: number;
@@ -17,7 +17,7 @@ export interface Medians {
 }
 
 /** All lines, in the order of their first measurement. */
-export function mediansOf(rows: readonly Row[]): Medians[] {
+function mediansOf(rows: readonly Row[]): Medians[] {
   const firsts = rows.filter((row, at) => rows.findIndex(isOf(row.workload, row.target)) === at);
   return firsts.map(({ workload, target, nodeCpuUs }) => {
     const own = rows.filter(isOf(workload, target));
@@ -52,7 +52,7 @@ export function tableOf(rows: readonly Row[], outcomes: readonly Outcome[]): str
 }
 
 /** A target with its measured result. */
-export function outcomeLine(outcome: Outcome): string {
+function outcomeLine(outcome: Outcome): string {
   const { workload, target, beside, ratio, ratios, poor } = outcome;
   const sign = isLatency(workload) ? '≤' : '≥';
   const range = `${Math.min(...ratios).toFixed(2)} to ${Math.max(...ratios).toFixed(2)}`;
@@ -61,7 +61,7 @@ export function outcomeLine(outcome: Outcome): string {
 }
 
 /** The CPU use of our nodes, with its targets. */
-export function cpuLines(rows: readonly Row[]): string[] {
+function cpuLines(rows: readonly Row[]): string[] {
   return mediansOf(rows).flatMap(({ workload, target, serverCpuUs }) => {
     const aim = cpuAims[workload];
     if (aim === undefined || target !== 'tuplet') return [];
@@ -70,17 +70,6 @@ export function cpuLines(rows: readonly Row[]): string[] {
       `${workload} tuplet: ${cpu} µs of CPU on all nodes, target ≤ ${aim}: ${verdict(serverCpuUs <= aim)}`,
     ];
   });
-}
-
-/** One series of results per system, by round. */
-export function seriesOf(rows: readonly Row[], workload: string): ReadonlyMap<string, number[]> {
-  const series = new Map<string, number[]>();
-  for (const row of rows.filter((each) => each.workload === workload)) {
-    const values = series.get(row.target) ?? [];
-    values[row.round - 1] = figure(row);
-    series.set(row.target, values);
-  }
-  return series;
 }
 
 /** Aligns the columns: the first two to the left, the others to the right. */
