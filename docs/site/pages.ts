@@ -13,6 +13,9 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, extname, join, relative } from 'node:path';
+import { conformance } from '../../server/dist/docgen/conformance.js';
+import { filesPage } from '../../server/dist/docgen/files-page.js';
+import { numbersPage } from '../../server/dist/docgen/numbers-page.js';
 import { exampleId } from '../../server/playground/build.mjs';
 
 const checkout = join(import.meta.dirname, '../..');
@@ -23,6 +26,13 @@ const api = join(import.meta.dirname, 'dist', 'api');
 const homePage = 'docs/site/home.md';
 /** The picture of shared links. */
 export const sharedPicture = 'docs/guides/console-overview.png';
+
+/** Tables that are generated from the code. They are too large for git, so only the site has them. */
+const tables = new Map([
+  ['docs/development/conformance.md', conformance().page],
+  ['docs/development/files.md', filesPage()],
+  ['docs/development/numbers.md', numbersPage()],
+]);
 
 /** The paths of all guides and reference pages. */
 export function guides(): string[] {
@@ -45,7 +55,7 @@ export function copyPages(): ReadonlyMap<string, string> {
   copyReference();
   const titles = new Map<string, string>();
   copyFile(sharedPicture, 'public');
-  const paths = new Set([homePage, ...guides()]);
+  const paths = new Set([homePage, ...guides(), ...tables.keys()]);
   // A loop over a set also visits the elements that are added meanwhile.
   for (const path of paths) {
     const text = withLinks(pageText(path), (target) => {
@@ -103,6 +113,8 @@ export function siteName(path: string): string {
 
 /** The Markdown of a page, which may stand for a folder or a source file. */
 function pageText(path: string): string {
+  const table = tables.get(path);
+  if (table !== undefined) return table;
   const file = join(checkout, path);
   if (statSync(file, { throwIfNoEntry: false }) !== undefined) return readFileSync(file, 'utf8');
   if (path.endsWith('README.md')) return folderPage(dirname(path));

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { conformance } from './conformance.ts';
+import { conformance } from '../docgen/conformance.ts';
 
 /** A checkout with only these files. */
 function checkout(t: ExecutionContext, files: { readonly [path: string]: string }): string {

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { conformance } from './conformance.ts';
-import { generatedPages } from './docs/pages.ts';
+import { conformance } from '../docgen/conformance.ts';
+import { undescribedSources } from '../docgen/files-page.ts';
+import { generatedPages } from '../docgen/pages.ts';
 import { repositoryRoot } from './repository.ts';
 
 for (const { path, text } of generatedPages()) {
@@ -10,6 +11,10 @@ for (const { path, text } of generatedPages()) {
     t.is(readFileSync(join(repositoryRoot, path), 'utf8'), text);
   });
 }
+
+test('every source file begins with a comment that says what it does', (t) => {
+  t.deepEqual(undescribedSources(), []);
+});
 
 test('no title has an anchor that is missing from the semantics', (t) => {
   t.deepEqual(conformance().unknown, []);

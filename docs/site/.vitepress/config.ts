@@ -70,6 +70,7 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     'CONTRIBUTING.md',
     'docs/architecture.md',
     'docs/development/files.md',
+    'docs/development/numbers.md',
     'docs/development/conformance.md',
     'docs/development/mutants.md',
     ['Design of the SDK', 'client/DESIGN.md'],

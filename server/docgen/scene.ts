@@ -2,34 +2,27 @@
  * Runs the code of leaders and routers in a small cluster, and records who sends what to whom, and what is
  * logged.
  */
-import { present } from '../../src/base/assert.ts';
-import type {
-  PartitionId,
-  RouterId,
-  SessionId,
-  StampMs,
-  Term,
-  TupleId,
-} from '../../src/base/ids.ts';
-import type { Outcome } from '../../src/core/partition/outcome.ts';
-import type { PartitionState } from '../../src/core/partition/partition-state.ts';
-import { testSpace } from '../../src/core/partition-leader/test/testing-bed.ts';
-import type { BetweenLeaders, FromLeader, ToLeader } from '../../src/schema/gen/coordination.ts';
-import type { Command, ReceiptCommand, SessionOperation } from '../../src/schema/gen/log.ts';
-import type { StoredTuple, WrittenTuple } from '../../src/schema/gen/results.ts';
-import { levels } from '../../src/schema/levels.ts';
+import { present } from '../src/base/assert.ts';
+import type { PartitionId, RouterId, SessionId, StampMs, Term, TupleId } from '../src/base/ids.ts';
+import type { Outcome } from '../src/core/partition/outcome.ts';
+import type { PartitionState } from '../src/core/partition/partition-state.ts';
+import { testSpace } from '../src/core/partition-leader/test/testing-bed.ts';
+import type { BetweenLeaders, FromLeader, ToLeader } from '../src/schema/gen/coordination.ts';
+import type { Command, ReceiptCommand, SessionOperation } from '../src/schema/gen/log.ts';
+import type { StoredTuple, WrittenTuple } from '../src/schema/gen/results.ts';
+import { levels } from '../src/schema/levels.ts';
 import {
   type ClientWatcher,
   CoordinationClient,
   type SimOperation,
-} from '../coordination/client.ts';
-import { CoordinationGateway } from '../coordination/gateway.ts';
+} from '../test/coordination/client.ts';
+import { CoordinationGateway } from '../test/coordination/gateway.ts';
 import {
   type ApplyWatcher,
   CoordinationWorld,
   type Event,
   SimGroup,
-} from '../coordination/world.ts';
+} from '../test/coordination/world.ts';
 import { drawSequence, type Step } from './sequence.ts';
 
 type OperationName = Pick<SessionOperation, 'session' | 'sequence'>;

@@ -1,12 +1,9 @@
 /** The pages that `npm run docs` generates, completely or in part. */
-import { conformance } from '../conformance.ts';
-import { alertRules, alertsPage } from './alerts.ts';
+import { alertRules, alertsPage } from '../test/docs/alerts.ts';
+import { dashboard } from '../test/docs/dashboard.ts';
 import { apiPage } from './api-page.ts';
-import { dashboard } from './dashboard.ts';
 import { protocolPage } from './drawings.ts';
 import { errorsPage } from './errors-page.ts';
-import { filesPage } from './files-page.ts';
-import { numbersPage } from './numbers-page.ts';
 import { pagesWithPrograms } from './programs.ts';
 import { rightsPage } from './rights-page.ts';
 
@@ -21,10 +18,7 @@ export interface Page {
 export function generatedPages(): Page[] {
   return [
     { path: 'docs/reference/api.md', text: apiPage() },
-    { path: 'docs/development/conformance.md', text: conformance().page },
     { path: 'docs/reference/errors.md', text: errorsPage() },
-    { path: 'docs/development/files.md', text: filesPage() },
-    { path: 'docs/development/numbers.md', text: numbersPage() },
     { path: 'docs/reference/protocol.md', text: protocolPage() },
     { path: 'docs/reference/rights.md', text: rightsPage() },
     { path: 'docs/guides/alerts.md', text: alertsPage() },

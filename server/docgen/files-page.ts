@@ -1,14 +1,14 @@
 /** The page docs/development/files.md: all source files, each with the first sentence of its own comment. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { repositoryRoot } from '../repository.ts';
+import { repositoryRoot } from '../test/repository.ts';
 import { cell, row, tableHead } from './markdown.ts';
 
 const head = `# Source files
 
 All source files, in the order in which a call passes them: from the SDK through the server to the disk. After
 those come the files that run a cluster, and the command line. [Architecture](../architecture.md) explains how the
-folders work together. \`npm run docs\` generates this page from the comments in the files.
+folders work together. This page is generated from the comments in the files.
 `;
 
 /** All folders with source files, and what they contain. */
@@ -97,16 +97,20 @@ const roots = [
   'tools/src',
 ];
 
-/** Writes the page. Throws if a file does not say what it does. */
-export function filesPage(): string {
+/** A message for each source file that has no description, or whose folder has none. */
+export function undescribedSources(): string[] {
   const files = sources();
-  const problems = [
+  return [
     ...files
       .filter((path) => folders[folderOf(path)] === undefined)
-      .map((path) => `${path}: add its folder to server/test/docs/files-page.ts`),
+      .map((path) => `${path}: add its folder to server/docgen/files-page.ts`),
     ...files.flatMap((path) => problemOf(path) ?? []),
   ];
-  if (problems.length > 0) throw new Error(`unclear source files:\n${problems.join('\n')}`);
+}
+
+/** Writes the page. */
+export function filesPage(): string {
+  const files = sources();
   const sections = Object.entries(folders).flatMap(([folder, content]) => [
     `## ${folder}`,
     '',

@@ -7,8 +7,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Value } from '@tuplet/proto';
-import { present } from '../../src/base/assert.ts';
-import type { PartitionId, SessionId, TupleId } from '../../src/base/ids.ts';
+import { present } from '../src/base/assert.ts';
+import type { PartitionId, SessionId, TupleId } from '../src/base/ids.ts';
 import {
   any,
   newTuple,
@@ -16,10 +16,10 @@ import {
   query,
   template,
   testSpace,
-} from '../../src/core/partition-leader/test/testing-bed.ts';
-import type { Command } from '../../src/schema/gen/log.ts';
-import type { SimOperation } from '../coordination/client.ts';
-import { repositoryRoot } from '../repository.ts';
+} from '../src/core/partition-leader/test/testing-bed.ts';
+import type { Command } from '../src/schema/gen/log.ts';
+import type { SimOperation } from '../test/coordination/client.ts';
+import { repositoryRoot } from '../test/repository.ts';
 import { Scene, sessions } from './scene.ts';
 
 const leaseMs = 10_000;

@@ -1,7 +1,7 @@
 /** The page docs/reference/api.md: services, messages and fields with their comments, from the .proto files. */
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import { repositoryRoot } from '../repository.ts';
+import { repositoryRoot } from '../test/repository.ts';
 import { cell, row, tableHead } from './markdown.ts';
 
 const packageName = 'tuplet.v1';

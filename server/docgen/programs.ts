@@ -8,8 +8,8 @@
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { pagesWithCode } from '../code-blocks.ts';
-import { repositoryRoot } from '../repository.ts';
+import { pagesWithCode } from '../test/code-blocks.ts';
+import { repositoryRoot } from '../test/repository.ts';
 import type { Page } from './pages.ts';
 
 const program = /^```(\w+) (\S+\/\S+)\n[\s\S]*?^```$/gm;

@@ -1,7 +1,7 @@
 /** `npm run docs`: writes the generated pages in docs, and the programs in other pages. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { repositoryRoot } from '../repository.ts';
+import { repositoryRoot } from '../test/repository.ts';
 import { generatedPages } from './pages.ts';
 
 for (const { path, text } of generatedPages()) {

@@ -1,7 +1,7 @@
 /** The page docs/development/numbers.md: all limits, times and sizes in the code, with their comments. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { repositoryRoot } from '../repository.ts';
+import { repositoryRoot } from '../test/repository.ts';
 import { folderOf, folders, sources } from './files-page.ts';
 import { cell, row, tableHead } from './markdown.ts';
 
@@ -9,7 +9,7 @@ const head = `# Numbers in the code
 
 The limits, times and sizes in the code, and the files where you can change them. Search this page for the words of
 your change. The order of the folders is that of [Source files](files.md). Names of times end in
-\`Ms\` (milliseconds). \`npm run docs\` generates this page from the code.
+\`Ms\` (milliseconds). This page is generated from the code.
 `;
 
 /** The names of numbers that can be changed, unlike offsets or masks. */

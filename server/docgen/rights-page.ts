@@ -3,7 +3,7 @@
  * server/src/edge/access/rules.ts.
  */
 import { rights } from '@tuplet/proto';
-import { type Rule, rules } from '../../src/edge/access/rules.ts';
+import { type Rule, rules } from '../src/edge/access/rules.ts';
 import { row, tableHead } from './markdown.ts';
 
 const head = `# Rights
