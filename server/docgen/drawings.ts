@@ -124,7 +124,9 @@ const scenes: Readonly<Record<string, () => Scene>> = {
       { kind: 'touch', session, partition: 7 as PartitionId },
     );
     scene.partition(7, written(['job', 1]), {
-      ...{ kind: 'hand', operation: operationOf(session, 1), claim: undefined },
+      kind: 'hand',
+      operation: operationOf(session, 1),
+      claim: undefined,
       tuples: [(7 * 2 ** 44 + 1) as TupleId],
     });
     scene.pass(leaseMs + 100);
