@@ -179,13 +179,24 @@ function writeManifest({ folder, entries, threads = {}, programs = [], separate 
     ...(bin && { bin }),
     exports: exported,
     sideEffects: programs.length > 0,
-    dependencies,
+    dependencies: pinned(dependencies, version),
     optionalDependencies,
-    peerDependencies,
+    peerDependencies: pinned(peerDependencies, version),
     peerDependenciesMeta,
     publishConfig: { access: 'public' },
   };
   writeFileSync(join(out, 'package.json'), `${JSON.stringify(published, undefined, 2)}\n`);
+}
+
+/** In a checkout, our packages need each other as `*`. Published, they need the same version. */
+function pinned(dependencies, version) {
+  if (dependencies === undefined) return undefined;
+  return Object.fromEntries(
+    Object.entries(dependencies).map(([name, range]) => [
+      name,
+      name.startsWith('@tuplet/') ? version : range,
+    ]),
+  );
 }
 
 /** The commit of the source. A container image is built without the repository, so it sets COMMIT. */

@@ -1,6 +1,5 @@
-"""Adds the version and the errors from the repository. Build the package in a checkout."""
+"""Adds the errors from the repository. Build the package in a checkout."""
 
-import json
 import shutil
 from pathlib import Path
 
@@ -17,5 +16,4 @@ class Build(build_py):
         shutil.copy(ROOT / "proto/errors.json", Path(self.build_lib, "tuplet"))
 
 
-version = json.loads((ROOT / "client/package.json").read_text())["version"]
-setup(version=version, cmdclass={"build_py": Build})
+setup(cmdclass={"build_py": Build})
