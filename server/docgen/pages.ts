@@ -1,0 +1,29 @@
+/** The pages that `npm run docs` generates, completely or in part. */
+import { alertRules, alertsPage } from '../test/docs/alerts.ts';
+import { dashboard } from '../test/docs/dashboard.ts';
+import { apiPage } from './api-page.ts';
+import { protocolPage } from './drawings.ts';
+import { errorsPage } from './errors-page.ts';
+import { pagesWithPrograms } from './programs.ts';
+import { rightsPage } from './rights-page.ts';
+
+/** A page and its expected text. */
+export interface Page {
+  /** Path from the repository's root. */
+  readonly path: string;
+  readonly text: string;
+}
+
+/** All generated pages, from the present sources. */
+export function generatedPages(): Page[] {
+  return [
+    { path: 'docs/reference/api.md', text: apiPage() },
+    { path: 'docs/reference/errors.md', text: errorsPage() },
+    { path: 'docs/reference/protocol.md', text: protocolPage() },
+    { path: 'docs/reference/rights.md', text: rightsPage() },
+    { path: 'docs/guides/alerts.md', text: alertsPage() },
+    { path: 'server/deploy/chart/files/alerts.yaml', text: alertRules() },
+    { path: 'server/deploy/chart/files/dashboard.json', text: dashboard() },
+    ...pagesWithPrograms(),
+  ];
+}
