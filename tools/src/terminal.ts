@@ -1,6 +1,7 @@
 /**
  * Writes all output to the terminal, and escapes control sequences, which could come from tuples.
  */
+import { createInterface } from 'node:readline/promises';
 
 /**
  * Control characters except line breaks, and characters that are invisible or reorder text (Unicode
@@ -44,6 +45,25 @@ export function say(text: string): void {
  */
 export function forward(chunk: Uint8Array): void {
   process.stderr.write(chunk);
+}
+
+/** In a terminal, a command asks before it changes more tuples than this. */
+export const unaskedMax = 10;
+
+/** Asks a question. Resolves with true if the user answers yes. */
+export async function agrees(question: string): Promise<boolean> {
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  try {
+    // Ctrl-C and Ctrl-D close it without an answer.
+    const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')));
+    const answer = await Promise.race([
+      terminal.question(`${question} [y/N] `).catch(() => ''),
+      closed,
+    ]);
+    return /^y(es)?$/i.test(answer.trim());
+  } finally {
+    terminal.close();
+  }
 }
 
 /** Draws a text on the whole terminal. `close` brings back what was there before. */

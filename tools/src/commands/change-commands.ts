@@ -1,5 +1,4 @@
 /** `tuplet redrive`, `discard` and `cancel`: retry and delete jobs. */
-import { createInterface } from 'node:readline/promises';
 import { metaOf, type Template, type TupleState } from '@tuplet/client';
 import { type Command, Option } from 'commander';
 import { defined } from '../defined.ts';
@@ -10,7 +9,7 @@ import { changeEach, readAll, type Version } from '../jobs/find.ts';
 import { parseTemplate } from '../language/language.ts';
 import { tupleStates } from '../output.ts';
 import { type ClientOptions, clientCommand, examples, run, type Session } from '../session.ts';
-import { say } from '../terminal.ts';
+import { agrees, say, unaskedMax } from '../terminal.ts';
 import { statesOption } from './tuple-commands.ts';
 
 interface ChangeOptions extends ClientOptions {
@@ -33,8 +32,6 @@ const defaultStates: Readonly<Record<Action, readonly TupleState[]>> = {
   discard: ['dead'],
   cancel: cancelledStates,
 };
-/** In a terminal, a command asks before it changes more tuples than this. */
-export const unaskedMax = 10;
 
 export function addChangeCommands(program: Command): void {
   const redrive =
@@ -181,19 +178,4 @@ async function planOf(
       return space[action](template, { ...wanted, ...retry });
     },
   };
-}
-
-export async function agrees(question: string): Promise<boolean> {
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
-  try {
-    // Ctrl-C and Ctrl-D close it without an answer.
-    const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')));
-    const answer = await Promise.race([
-      terminal.question(`${question} [y/N] `).catch(() => ''),
-      closed,
-    ]);
-    return /^y(es)?$/i.test(answer.trim());
-  } finally {
-    terminal.close();
-  }
 }

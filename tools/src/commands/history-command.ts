@@ -24,9 +24,8 @@ import {
   type Session,
   withClient,
 } from '../session.ts';
-import { printed, say } from '../terminal.ts';
+import { agrees, printed, say, unaskedMax } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
-import { agrees, unaskedMax } from './change-commands.ts';
 
 /** Number of jobs in a table, unless the user wants another. */
 const tableMax = 50;
