@@ -1,6 +1,7 @@
 /** Runs the command of `tuplet work` for one tuple. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { stripVTControlCharacters } from 'node:util';
+import { signalGroup } from './supervision.ts';
 import { forward } from './terminal.ts';
 
 /** A command that is still running this many ms after SIGTERM gets SIGKILL. */
@@ -67,7 +68,7 @@ function runProgram(
     const child = spawn(program, args, {
       env: { ...process.env, ...environment },
       stdio: ['pipe', onOutput === undefined ? 'inherit' : 'pipe', 'pipe'],
-      // With its own process group, the command does not receive Ctrl-C, and `kill` reaches all its
+      // With its own process group, the command does not receive Ctrl-C, and signals reach all its
       // processes.
       detached: true,
     });
@@ -91,19 +92,10 @@ function runProgram(
 }
 
 function endOnAbort(child: ChildProcess, signal: AbortSignal): void {
-  const { pid } = child;
-  if (pid === undefined) return;
-  const kill = (name: NodeJS.Signals): void => {
-    try {
-      process.kill(-pid, name);
-    } catch {
-      // No process of the group is left.
-    }
-  };
   let timer: NodeJS.Timeout | undefined;
   const onAbort = (): void => {
-    kill('SIGTERM');
-    timer = setTimeout(() => kill('SIGKILL'), killMs);
+    signalGroup(child.pid, 'SIGTERM');
+    timer = setTimeout(() => signalGroup(child.pid, 'SIGKILL'), killMs);
   };
   if (signal.aborted) onAbort();
   else signal.addEventListener('abort', onAbort);

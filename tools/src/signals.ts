@@ -1,6 +1,7 @@
 /** How servers and commands react to Ctrl-C, SIGTERM and other signals. */
 import { closeSync, openSync } from 'node:fs';
 import { isatty } from 'node:tty';
+import { whenOrphaned } from './supervision.ts';
 
 /** How a server reacts to signals. */
 interface ServerSignals {
@@ -60,12 +61,9 @@ export function watchSignals({ stop, reload }: ServerSignals): void {
   });
   // Log rotation tools send SIGUSR2. Without a handler it would end the process.
   process.on('SIGUSR2', () => undefined);
-  // `tuplet cluster up` starts its nodes with an IPC channel. The channel closes when that process
-  // ends.
-  const onParentEnd = (): void => stopOnce('the parent process has ended');
-  if (process.connected === false) onParentEnd();
-  else process.once('disconnect', onParentEnd);
-  // Without `unref`, the channel would keep a process alive that failed to start.
+  // For the nodes of `tuplet cluster up`.
+  whenOrphaned(() => stopOnce('the parent process has ended'));
+  // Without `unref`, the IPC channel would keep a process alive that failed to start.
   process.channel?.unref();
 }
 

@@ -3,6 +3,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import type { Client, TupletError, Worker } from '@tuplet/client';
+import { signalGroup, whenOrphaned } from '../supervision.ts';
 import { say } from '../terminal.ts';
 import {
   type Assignment,
@@ -43,13 +44,12 @@ class UnitHost {
     process.on('SIGHUP', () => undefined);
     // The reader of the output may have ended together with `tuplet run`.
     for (const stream of [process.stdout, process.stderr]) stream.on('error', () => undefined);
-    const onOrphaned = (): void => {
-      process.once('exit', killGroup);
+    whenOrphaned(() => {
+      // Ends the programs that handlers have started. Usually the parent does that.
+      process.once('exit', () => signalGroup(process.pid, 'SIGKILL'));
       setTimeout(() => void this.#abandon(), assignment.stopTimeoutMs);
       void this.#finish();
-    };
-    if (process.connected) process.once('disconnect', onOrphaned);
-    else onOrphaned();
+    });
   }
 
   async start(): Promise<void> {
@@ -149,15 +149,6 @@ class UnitHost {
     const { workers, client } = this.#running ?? {};
     await Promise.race([workers?.abandon().then(() => client?.close()), pause(abandonMs)]);
     process.exit();
-  }
-}
-
-/** Ends the programs that handlers have started. Usually `tuplet run` does that: see child.ts. */
-function killGroup(): void {
-  try {
-    process.kill(-process.pid, 'SIGKILL');
-  } catch {
-    // Windows has no process groups.
   }
 }
 

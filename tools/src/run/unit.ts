@@ -1,5 +1,6 @@
 /** Keeps the processes of one unit running: starts, restarts, replaces and stops them. */
 import { formatSize } from '../duration.ts';
+import { RestartBackoff } from '../supervision.ts';
 import type { Child, StartChild } from './child.ts';
 import { type Assignment, type Report, startMsMax } from './messages.ts';
 import { type Backlog, type Change, Scaling, type ScalingLimits } from './scaling.ts';
@@ -34,8 +35,6 @@ interface Member {
 /** The pause before a restart doubles from the first value to the second, in ms. */
 const restartMs = 500;
 const restartMsMax = 30_000;
-/** If a process has finished a job or has lived this long, its end causes the shortest pause again, in ms. */
-const healthyMs = 60_000;
 /** New code must run this long before old processes stop, in ms. */
 const proofMs = 1_000;
 /** While new code replaces old code, there can be this share of additional processes. */
@@ -55,7 +54,7 @@ export class Unit {
   /** For each worker, how many jobs all processes have finished. */
   readonly #done: number[] = [];
   #tickedMs = Number.NEGATIVE_INFINITY;
-  #failures = 0;
+  readonly #backoff = new RestartBackoff(restartMs, restartMsMax);
   #failedMs = Number.NEGATIVE_INFINITY;
   /** No process starts before this time. */
   #nextStartMs = Number.NEGATIVE_INFINITY;
@@ -73,7 +72,7 @@ export class Unit {
   reload(assignment: Assignment): void {
     this.#assignment = assignment;
     this.#isReplacing = this.#active().length > 0;
-    this.#failures = 0;
+    this.#backoff.reset();
     this.#nextStartMs = Number.NEGATIVE_INFINITY;
     this.tick();
   }
@@ -231,10 +230,9 @@ export class Unit {
       (bornMs >= this.#failedMs || nowMs >= this.#nextStartMs)
     ) {
       // Otherwise one job that kills its process would keep all others waiting.
-      if (hasWorked || nowMs - bornMs >= healthyMs) this.#failures = 0;
+      if (hasWorked) this.#backoff.reset();
       this.#failedMs = nowMs;
-      this.#nextStartMs = nowMs + Math.min(restartMsMax, restartMs * 2 ** this.#failures);
-      this.#failures += 1;
+      this.#nextStartMs = nowMs + this.#backoff.failed(nowMs - bornMs);
     }
     const seconds = (Math.max(0, this.#nextStartMs - nowMs) / 1_000).toFixed(1);
     this.#log(`process ${child.pid ?? 'without id'} ${what}; next start in ${seconds} s`);

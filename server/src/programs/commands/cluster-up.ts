@@ -1,19 +1,15 @@
 /** `tuplet cluster up`: starts a whole cluster on this machine with one command. */
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { createInterface } from 'node:readline';
-import type { Readable } from 'node:stream';
 import { connect, TupletError } from '@tuplet/client';
 import { parseCount } from '@tuplet/tools/duration';
 import { exitCodes, explain, UsageError } from '@tuplet/tools/exit';
 import { quoted } from '@tuplet/tools/language/quoted';
 import { pause } from '@tuplet/tools/pause';
 import { examples } from '@tuplet/tools/session';
+import { Subprocess } from '@tuplet/tools/supervision';
 import { print, say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
-import { present } from '../../base/assert.ts';
 import { checkAddresses } from '../../node/system/check-addresses.ts';
 import { memoryBytesDefault } from '../../node/system/memory-room.ts';
 import { parseReplicas } from '../cluster-options.ts';
@@ -35,6 +31,9 @@ const peerPortsAbove = 100;
 
 /** Pause between two checks whether every partition has a leader, in ms. */
 const lookMs = 100;
+
+/** Nodes that have not stopped after this time are killed, in ms. Servers stop within 20 s. */
+const stopMsMax = 30_000;
 
 /** Maximum number of nodes. */
 const nodesMax = 9;
@@ -105,7 +104,19 @@ async function up(options: UpOptions): Promise<void> {
   );
   const ports = numbers.map((number) => options.port + number - 1);
   await checkPorts([...ports, ...ports.map((port) => port + peerPortsAbove)]);
-  const children = numbers.map((number) => startNode(number, { ...options, nodes, folder }));
+  /** Nodes find each other, and elect leaders, before they print that they accept clients. */
+  const starting = new Set(numbers);
+  const children = numbers.map((number) => {
+    const args = serveArguments(number, { ...options, nodes, folder });
+    const child = new Subprocess(args, {
+      onLine: (line, stream) => {
+        if (stream === 'stderr') return say(`node-${number} | ${line}`);
+        print(`node-${number} ${line}`);
+        starting.delete(number);
+      },
+    });
+    return { number, args, child };
+  });
   /** Aborts when the first node ends. */
   const incomplete = new AbortController();
   let isStopping = false;
@@ -113,31 +124,32 @@ async function up(options: UpOptions): Promise<void> {
     if (isStopping) return;
     isStopping = true;
     say('stopping');
-    for (const child of children) child.kill('SIGTERM');
+    for (const { child } of children) child.stop(stopMsMax);
   };
   // Signals can come twice: npm repeats Ctrl-C, and a shell repeats SIGHUP when its terminal is
   // closed.
   process.on('SIGINT', stop).on('SIGTERM', stop).on('SIGHUP', stop);
   const lost: string[] = [];
-  const ended = children.map(async (child, at) => {
-    const [exitCode, signal] = await once(child, 'exit');
+  const ended = children.map(async ({ number, args, child }) => {
+    const { code, signal, reason } = await child.ended;
     incomplete.abort();
     if (isStopping) return;
-    const code = exitCode ?? signal;
-    lost.push(`node-${numbers[at]}`);
+    lost.push(`node-${number}`);
     const rest = lost.length < children.length ? '; the others continue' : '';
-    say(`tuplet: ${lost.at(-1)} stopped unexpectedly (exit code or signal: ${code})${rest}`);
+    const how = code ?? signal ?? reason;
+    say(`tuplet: node-${number} stopped unexpectedly (exit code or signal: ${how})${rest}`);
     // This exit code means that a restart would fail as well.
     if (code !== exitCodes.permanent)
-      say(`  tuplet ${child.spawnargs.slice(2).map(quoted).join(' ')}    # starts it again`);
+      say(`  tuplet ${args.map(quoted).join(' ')}    # starts it again`);
     process.exitCode = exitCodes.failed;
   });
   const url = `tuplet://${ports.map((port) => `127.0.0.1:${port}`).join(',')}`;
-  if ((await allServe(children, incomplete.signal)) && (await hasLeaders(url, incomplete.signal)))
+  while (starting.size > 0 && !incomplete.signal.aborted) await pause(lookMs, incomplete.signal);
+  if (await hasLeaders(url, incomplete.signal))
     print(
       `cluster ready: ${url}\n` +
         `  tuplet cluster status -s ${url}\n` +
-        `  kill -9 ${children[0]?.pid}    # stops node-${numbers[0]}; the others continue\n` +
+        `  kill -9 ${children[0]?.child.pid}    # stops node-${numbers[0]}; the others continue\n` +
         'Ctrl-C stops the cluster; its data is kept',
     );
   await Promise.all(ended);
@@ -145,18 +157,6 @@ async function up(options: UpOptions): Promise<void> {
     say(
       `tuplet: all nodes that this command has started have stopped. If you have started ${lost.join(' or ')} again, stop it yourself`,
     );
-}
-
-/**
- * Resolves with true when each node has printed that it serves, or with false if a node ends before.
- * Nodes find each other, and elect leaders, before they accept clients.
- */
-function allServe(children: readonly ChildProcess[], signal: AbortSignal): Promise<boolean> {
-  const lines = children.map(({ stdout }) => once(piped(stdout), 'data', { signal }));
-  return Promise.all(lines).then(
-    () => true,
-    () => false,
-  );
 }
 
 /** Resolves with true when all partitions have a leader, or with false if a node ends before. */
@@ -191,32 +191,17 @@ interface NodePlace extends UpOptions {
   readonly folder: string;
 }
 
-function startNode(number: number, place: NodePlace): ChildProcess {
+function serveArguments(number: number, place: NodePlace): string[] {
   const { nodes, port, partitions, replicas, logLevel, folder } = place;
   const peer = (each: number): string => `127.0.0.1:${port + peerPortsAbove + each - 1}`;
   const founders = Array.from({ length: nodes }, (_, at) => `${at + 1}=${peer(at + 1)}`);
   // All nodes share the memory of this machine.
   const memoryBytes = Math.max(memoryBytesMin, Math.floor(memoryBytesDefault() / nodes));
-  const args = [
-    ...['--data', join(folder, `node-${number}`), '--log-level', logLevel],
+  return [
+    ...['serve', '--data', join(folder, `node-${number}`), '--log-level', logLevel],
     ...['--listen', `127.0.0.1:${port + number - 1}`, '--memory-bytes', String(memoryBytes)],
     ...['--node', String(number), '--founders', founders.join(','), '--insecure'],
     ...(partitions !== undefined ? ['--partitions', String(partitions)] : []),
     ...(replicas !== undefined ? ['--replicas', String(replicas)] : []),
   ];
-  const child = spawn(process.execPath, [process.argv[1] ?? '', 'serve', ...args], {
-    // The IPC channel closes when this process is killed. The node then stops.
-    stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
-    // Without its own process group, each node would also receive Ctrl-C. This process stops the
-    // nodes.
-    detached: true,
-  });
-  const linesOf = (output: Readable | null) => createInterface({ input: piped(output) });
-  linesOf(child.stdout).on('line', (line) => print(`node-${number} ${line}`));
-  linesOf(child.stderr).on('line', (line) => say(`node-${number} | ${line}`));
-  return child;
-}
-
-function piped(output: Readable | null): Readable {
-  return present(output, 'the output must be a pipe');
 }

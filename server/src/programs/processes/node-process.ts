@@ -1,6 +1,7 @@
 /** One process of a server with several: runs a node as its supervisor orders. */
 import { resolve } from 'node:path';
 import { exitCodes } from '@tuplet/tools/exit';
+import { whenOrphaned } from '@tuplet/tools/supervision';
 import { machinesLevel } from '../../core/cluster/machines.ts';
 import type { Pages } from '../../edge/monitoring/operator-port.ts';
 import { StartError } from '../../node/groups/recovery/start-error.ts';
@@ -23,9 +24,7 @@ import {
 /** Runs until the supervisor stops this process, or ends. */
 export async function runNodeProcess(): Promise<void> {
   // The supervisor was killed. End in the same way, so that a new one finds the folders unlocked.
-  const die = (): void => void process.kill(process.pid, 'SIGKILL');
-  if (!process.connected) die();
-  process.once('disconnect', die);
+  whenOrphaned(() => process.kill(process.pid, 'SIGKILL'));
   // systemd can send signals to all processes. The supervisor passes on what it must.
   for (const signal of ['SIGINT', 'SIGHUP', 'SIGUSR2']) process.on(signal, () => undefined);
   const early: Order[] = [];

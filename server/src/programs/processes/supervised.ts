@@ -1,6 +1,6 @@
 /** The supervisor's side of one running process: its messages, its state and its end. */
-import { type ChildProcess, fork } from 'node:child_process';
 import { exitCodes } from '@tuplet/tools/exit';
+import { Subprocess } from '@tuplet/tools/supervision';
 import type { Page } from '../../edge/monitoring/operator-port.ts';
 import {
   type Order,
@@ -21,7 +21,7 @@ export class Supervised {
   serving: Serving | undefined;
   usedBytes = 0;
   readonly ended: Promise<ProcessEnd>;
-  readonly #child: ChildProcess;
+  readonly child: Subprocess<Order, Report>;
   readonly #asked = new Map<number, (page: Page | undefined) => void>();
   #lastId = 0;
   #silentMs = 0;
@@ -29,13 +29,7 @@ export class Supervised {
 
   /** Starts a process. `onState` is called after each report of its state. */
   constructor(start: StartOrder, onState: () => void) {
-    this.#child = fork(process.argv[1] ?? '', ['serve-process', String(start.process)], {
-      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-      serialization: 'advanced',
-      // Otherwise Ctrl-C would end a process that has not set up its signals yet.
-      detached: true,
-    });
-    this.#child.on('message', (report: Report) => {
+    const onMessage = (report: Report): void => {
       this.#silentMs = 0;
       if (report.kind === 'page') this.#asked.get(report.id)?.(report.page);
       else if (report.kind === 'failed') this.#failure ??= report;
@@ -44,38 +38,26 @@ export class Supervised {
         this.serving = report.serving;
         onState();
       }
-    });
+    };
+    const args = ['serve-process', String(start.process)];
+    this.child = new Subprocess(args, { onMessage, serialization: 'advanced' });
     // Counts ticks instead of time, because the whole machine may have been suspended.
     const watchdog = setInterval(() => {
       this.#silentMs += reportMs;
       if (this.#silentMs < silentMsMax) return;
       const text = `it has not responded for ${silentMsMax / 1_000} s, and was killed`;
       this.#failure = { code: exitCodes.failed, text };
-      this.kill('SIGKILL');
+      this.child.killAfter(0);
     }, reportMs);
-    this.ended = new Promise<ProcessEnd>((resolve) => {
-      this.#child.on('error', ({ message }) => resolve({ code: exitCodes.failed, text: message }));
-      // Unlike `exit`, `close` comes after the last message.
-      this.#child.on('close', (code, signal) => {
-        const text = signal === null ? `it exited with ${code}` : `it was ended by ${signal}`;
-        // SIGTERM only ends a process that is still loading its code.
-        const signalled = signal === 'SIGTERM' ? exitCodes.ok : exitCodes.failed;
-        resolve(this.#failure ?? { code: code ?? signalled, text });
-      });
-    }).finally(() => {
+    this.ended = this.child.ended.then(({ code, signal, reason }) => {
       clearInterval(watchdog);
       for (const answer of this.#asked.values()) answer(undefined);
+      // SIGTERM only ends a process that is still loading its code.
+      const signalled = signal === 'SIGTERM' ? exitCodes.ok : exitCodes.failed;
+      const text = signal === undefined ? `it ended: ${reason}` : `it was ended by ${signal}`;
+      return this.#failure ?? { code: code ?? signalled, text };
     });
-    this.send(start);
-  }
-
-  send(order: Order): void {
-    // If this fails, the process has ended, which `ended` reports.
-    if (this.#child.connected) this.#child.send(order, () => undefined);
-  }
-
-  kill(signal: 'SIGTERM' | 'SIGKILL'): void {
-    this.#child.kill(signal);
+    this.child.send(start);
   }
 
   /** Returns a page of the node's HTTP port. Undefined if the process does not answer in time. */
@@ -90,7 +72,7 @@ export class Supervised {
       };
       const late = setTimeout(() => answer(undefined), pageMsMax);
       this.#asked.set(id, answer);
-      this.send({ kind: 'page', id, path, query });
+      this.child.send({ kind: 'page', id, path, query });
     });
   }
 }

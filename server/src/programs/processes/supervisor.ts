@@ -2,9 +2,10 @@
 import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '@tuplet/tools/defined';
 import { exitCodes } from '@tuplet/tools/exit';
+import { pause } from '@tuplet/tools/pause';
+import { RestartBackoff } from '@tuplet/tools/supervision';
 import type { Logger } from 'pino';
 import { addressOf } from '../../base/address.ts';
 import { OperatorPort } from '../../edge/monitoring/operator-port.ts';
@@ -32,8 +33,6 @@ import { Supervised } from './supervised.ts';
 
 /** The pause before a restart begins with the first value and doubles up to the second, in ms. */
 const restartPauseMs = { min: 100, max: 10_000 };
-/** After a process has run for this long, the pause begins anew, in ms. */
-const steadyMs = 60_000;
 /** Processes that have not stopped after this time are killed, in ms. Servers stop within 20 s. */
 const stopMsMax = 19_000;
 /**
@@ -121,16 +120,13 @@ export class ServerSupervisor {
     if (this.#stopping.signal.aborted) return;
     this.#stopping.abort();
     for (const watch of [...this.#watchers]) watch();
-    for (const { running } of this.#slots) running?.kill('SIGTERM');
-    setTimeout(() => {
-      for (const { running } of this.#slots) running?.kill('SIGKILL');
-    }, stopMsMax).unref();
+    for (const { running } of this.#slots) running?.child.stop(stopMsMax);
   }
 
   /** Passes on changed settings, and makes all processes reload their certificates. */
   reload(settings: Reloaded = this.#settings): void {
     this.#settings = settings;
-    for (const { running } of this.#slots) running?.send({ ...settings, kind: 'reload' });
+    for (const { running } of this.#slots) running?.child.send({ ...settings, kind: 'reload' });
   }
 
   #listen(address: string): Promise<OperatorPort> {
@@ -160,7 +156,7 @@ export class ServerSupervisor {
     const { plan, logger } = this.#options;
     const { signal } = this.#stopping;
     const { process } = slot;
-    let pauseMs = restartPauseMs.min;
+    const backoff = new RestartBackoff(restartPauseMs.min, restartPauseMs.max);
     for (;;) {
       slot.isWaiting = isNew(plan.dataDir, process);
       if (slot.isWaiting) await this.#canJoin(process);
@@ -191,13 +187,11 @@ export class ServerSupervisor {
       )
         this.#fail({ code: end.code, text });
       else {
-        if (performance.now() - beganMs >= steadyMs) pauseMs = restartPauseMs.min;
-        await sleep(pauseMs, undefined, { signal }).catch(() => undefined);
+        await pause(backoff.failed(performance.now() - beganMs), signal);
         // systemd stops all processes at once, so the signal for this one can still be on its way.
         if (signal.aborted) return;
         logger.error(`restarting ${text}`);
         slot.restarts += 1;
-        pauseMs = Math.min(2 * pauseMs, restartPauseMs.max);
       }
     }
     this.#slots.delete(slot);
@@ -215,7 +209,7 @@ export class ServerSupervisor {
     while (!signal.aborted) {
       await this.#until(() => this.#first()?.formerNodes.includes(node) === true);
       const witness = first?.running;
-      await sleep(deleteAfterMs, undefined, { signal }).catch(() => undefined);
+      await pause(deleteAfterMs, signal);
       if (witness !== undefined && first?.running === witness) return;
     }
   }
@@ -286,7 +280,7 @@ export class ServerSupervisor {
         slot.address ??= running.serving?.address;
         let othersBytes = -running.usedBytes;
         for (const each of this.#slots) othersBytes += each.running?.usedBytes ?? 0;
-        running.send({ kind: 'memory', othersBytes });
+        running.child.send({ kind: 'memory', othersBytes });
         this.#look();
       },
     );
