@@ -1,4 +1,8 @@
-/** Metrics in the text format of Prometheus. */
+/**
+ * Reads metrics for prom-client, which writes them. Its own counters and histograms would hash their
+ * labels at each call, so a node keeps plain numbers, and converts them when Prometheus asks.
+ */
+import { AggregatorRegistry } from 'prom-client';
 import type { Durations } from '../../base/durations.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -9,6 +13,20 @@ export interface Metric {
   readonly help: string;
   /** Returns a value for each combination of labels. */
   readonly read: () => Iterable<readonly [Labels, number | Durations]>;
+}
+
+/** The present values of a metric, in the form of prom-client's `getMetricsAsJSON`. */
+export interface MetricFamily {
+  readonly name: string;
+  readonly help: string;
+  readonly values: readonly Sample[];
+}
+
+interface Sample {
+  /** Only for the series of a histogram. */
+  readonly metricName?: string;
+  readonly labels: object;
+  readonly value: number;
 }
 
 /** A metric with one value. Undefined: it is unknown. */
@@ -25,36 +43,35 @@ export function values(name: string, help: string, read: Metric['read']): Metric
   return { name, help, read };
 }
 
-export function metricsText(metrics: readonly Metric[]): string {
-  return metrics.map(textOf).join('');
-}
-
-function textOf({ name, help, read }: Metric): string {
+/** Reads a metric. Its type follows from its name and its values. */
+export function collect({ name, help, read }: Metric): MetricFamily & { readonly type: string } {
   const samples = [...read()];
-  if (samples.length === 0) return '';
   const isHistogram = samples.some(([, found]) => typeof found !== 'number');
   const type = isHistogram ? 'histogram' : name.endsWith('_total') ? 'counter' : 'gauge';
-  const lines = samples.flatMap(([labels, found]) =>
-    typeof found === 'number' ? line(name, labels, found) : histogramLines(name, labels, found),
+  const values = samples.flatMap(([labels, found]) =>
+    typeof found === 'number' ? [{ labels, value: found }] : histogram(name, labels, found),
   );
-  return [`# HELP ${name} ${help}`, `# TYPE ${name} ${type}`, ...lines, ''].join('\n');
+  return { name, help, type, values };
 }
 
-function histogramLines(
-  name: string,
-  labels: Labels,
-  { bounds, counts, sum }: Durations,
-): string[] {
+function histogram(name: string, labels: Labels, { bounds, counts, sum }: Durations): Sample[] {
   let count = 0;
   const buckets = counts.map((added, at) => {
     count += added;
-    return line(`${name}_bucket`, { ...labels, le: String(bounds[at] ?? '+Inf') }, count);
+    const le = bounds[at] ?? '+Inf';
+    return { metricName: `${name}_bucket`, labels: { ...labels, le }, value: count };
   });
-  return [...buckets, line(`${name}_sum`, labels, sum), line(`${name}_count`, labels, count)];
+  return [
+    ...buckets,
+    { metricName: `${name}_sum`, labels, value: sum },
+    { metricName: `${name}_count`, labels, value: count },
+  ];
 }
 
-function line(name: string, labels: Labels, found: number): string {
-  // Apart from names of zones and spaces, which have no special characters, labels are our own.
-  const pairs = Object.entries(labels).map(([label, text]) => `${label}=${JSON.stringify(text)}`);
-  return `${name}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${found}`;
+/** The text format of Prometheus. Joins families of the same name, and leaves out empty ones. */
+export function metricsText(families: readonly MetricFamily[]): Promise<string> {
+  const known = families.filter(({ values }) => values.length > 0);
+  // The labels of all values differ, so there is nothing to add up.
+  const kept = known.map((family) => ({ ...family, aggregator: 'first' }));
+  return AggregatorRegistry.aggregate([kept]).metrics();
 }

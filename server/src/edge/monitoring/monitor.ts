@@ -23,7 +23,7 @@ import { CutLinks } from './cut-links.ts';
 import { Delays } from './delays.ts';
 import { DiskSpace } from './disk-space.ts';
 import { Meters } from './meters.ts';
-import { type Metric, metricsText } from './metric.ts';
+import { collect, type Metric, type MetricFamily, metricsText } from './metric.ts';
 import { filedDataIn, newDataIn } from './new-data.ts';
 import { nodeMetrics } from './node-metrics.ts';
 import { notFound, OperatorPort, type Page, type Pages } from './operator-port.ts';
@@ -258,7 +258,7 @@ export class Monitor {
   /** Metrics, also without an HTTP port, facts about the process, and further files. */
   async diagnostics(others: Diagnostics | undefined): Promise<readonly DiagnosticFile[]> {
     return [
-      { name: 'metrics.txt', text: this.#metricsText() },
+      { name: 'metrics.txt', text: await metricsText(this.#collect()) },
       { name: 'process.json', text: processFacts() },
       ...((await others?.()) ?? []),
     ];
@@ -353,9 +353,9 @@ export class Monitor {
     };
   }
 
-  #metricsText(): string {
+  #collect(): readonly MetricFamily[] {
     const spaces = this.#totals && spaceMetrics(this.#totals.look());
-    return metricsText([...this.#metrics, ...(spaces ?? [])]);
+    return [...this.#metrics, ...(spaces ?? [])].map(collect);
   }
 
   async #page(path: string, query: URLSearchParams): Promise<Page> {
@@ -371,8 +371,8 @@ export class Monitor {
         return { status: isReady ? 200 : 503, text: checksText(checks, query.has('verbose')) };
       }
       case '/metrics': {
-        const text = `${await register.metrics()}${this.#metricsText()}`;
-        return { status: 200, type: register.contentType, text };
+        const ofProcess = await register.getMetricsAsJSON();
+        return { status: 200, metrics: [...ofProcess, ...this.#collect()] };
       }
       default:
         return notFound;

@@ -1,9 +1,11 @@
 /** The HTTP port for operators: health checks and metrics. */
 import { createServer, type Server } from 'node:http';
 import { shortMessage } from '@tuplet/proto';
+import { prometheusContentType } from 'prom-client';
 import { addressOf } from '../../base/address.ts';
 import type { Clock } from '../../base/doors.ts';
 import { ConnectionLimit } from '../../node/connections/connection-limit.ts';
+import { type MetricFamily, metricsText } from './metric.ts';
 
 /**
  * Maximum number of connections to the HTTP port for operators. Monitoring systems use one or two.
@@ -13,11 +15,9 @@ const operatorConnectionsMax = 64;
 const operatorSilentMs = 30_000;
 
 /** An answer to a GET request. */
-export interface Page {
-  readonly status: 200 | 404 | 503;
-  readonly type?: string;
-  readonly text: string;
-}
+export type Page =
+  | { readonly status: 200 | 404 | 503; readonly text: string }
+  | { readonly status: 200; readonly metrics: readonly MetricFamily[] };
 
 /** Returns the page at a path. */
 export type Pages = (path: string, query: URLSearchParams) => Page | Promise<Page>;
@@ -49,20 +49,18 @@ export class OperatorPort {
       const { method = '', url = '/', socket } = request;
       limit.extend(`${socket.remoteAddress}:${socket.remotePort}`, operatorSilentMs);
       const isRead = method === 'GET' || method === 'HEAD';
-      const answer = async (): Promise<Page> => {
-        const { pathname, searchParams } = new URL(url, 'http://node');
-        return await pages(pathname, searchParams);
-      };
       const send = (status: number, text: string, type = 'text/plain; charset=utf-8'): void => {
         response.writeHead(status, { 'content-type': type, 'cache-control': 'no-store' });
         response.end(text);
       };
+      const answer = async (): Promise<void> => {
+        const { pathname, searchParams } = new URL(url, 'http://node');
+        const page = await pages(pathname, searchParams);
+        if ('text' in page) send(page.status, page.text);
+        else send(page.status, await metricsText(page.metrics), prometheusContentType);
+      };
       if (!isRead) send(405, 'only GET is allowed\n');
-      else
-        answer().then(
-          ({ status, text, type }) => send(status, text, type),
-          () => send(400, `${shortMessage(`invalid address: ${url}`)}\n`),
-        );
+      else answer().catch(() => send(400, `${shortMessage(`invalid address: ${url}`)}\n`));
     });
     server.on('connection', (socket) => limit.add(socket));
     await new Promise<void>((resolve, reject) => {

@@ -1,5 +1,5 @@
 /** Joins the health checks and metrics of all processes of a server, for its one HTTP port. */
-import { metricsText, values } from '../../edge/monitoring/metric.ts';
+import { collect, values } from '../../edge/monitoring/metric.ts';
 import { notFound, type Page } from '../../edge/monitoring/operator-port.ts';
 
 /** What the HTTP port needs of a process. */
@@ -14,6 +14,8 @@ export interface PagedProcess {
 interface Answer extends PagedProcess {
   readonly answer: Page | undefined;
 }
+
+const noAnswer = '[-]process failed: it does not run, or does not answer';
 
 export async function joinedPage(
   processes: readonly PagedProcess[],
@@ -33,7 +35,7 @@ function readiness(answers: readonly Answer[], isVerbose: boolean): Page {
   const isReady = answers.every(({ answer }) => answer?.status === 200);
   if (isReady && !isVerbose) return { status: 200, text: 'ok\n' };
   const lines = answers.flatMap(({ process, answer }) =>
-    (answer?.text ?? '[-]process failed: it does not run, or does not answer')
+    (answer !== undefined && 'text' in answer ? answer.text : noAnswer)
       .split('\n')
       .filter((line) => line.startsWith('['))
       .map((line) => `${line} (process ${process})`),
@@ -42,26 +44,17 @@ function readiness(answers: readonly Answer[], isVerbose: boolean): Page {
   return { status: isReady ? 200 : 503, text: `${[...lines, last].join('\n')}\n` };
 }
 
-/** Prometheus requires that each metric is described once, and that its samples stand together. */
+/** The metrics of all processes, each with the label `process`. */
 function metrics(answers: readonly Answer[]): Page {
-  const families = new Map<string, { readonly head: Set<string>; readonly samples: string[] }>();
-  for (const { process, answer } of answers) {
-    if (answer?.status !== 200) continue;
-    let family = { head: new Set<string>(), samples: [] as string[] };
-    for (const line of answer.text.split('\n')) {
-      const name = /^# HELP (\S+)/.exec(line)?.[1];
-      if (name !== undefined) {
-        family = families.get(name) ?? { head: new Set(), samples: [] };
-        families.set(name, family);
-      }
-      if (line.startsWith('#')) family.head.add(line);
-      else if (line !== '') family.samples.push(labelled(line, `process="${process}"`));
-    }
-  }
-  const lines = [...families.values()].flatMap(({ head, samples }) => [...head, ...samples]);
+  const families = answers.flatMap(({ process, answer }) =>
+    (answer !== undefined && 'metrics' in answer ? answer.metrics : []).map((family) => ({
+      ...family,
+      values: family.values.map((each) => ({ ...each, labels: { process, ...each.labels } })),
+    })),
+  );
   const ofEach = (read: (each: Answer) => number) => () =>
     answers.map((each) => [{ process: String(each.process) }, read(each)] as const);
-  const own = metricsText([
+  const own = [
     values(
       'tuplet_process_up',
       'Whether a process of the server has answered this request.',
@@ -72,13 +65,6 @@ function metrics(answers: readonly Answer[]): Page {
       'How often the server has restarted a process.',
       ofEach(({ restarts }) => restarts),
     ),
-  ]);
-  const type = 'text/plain; version=0.0.4; charset=utf-8';
-  return { status: 200, type, text: [...lines, own].join('\n') };
-}
-
-function labelled(sample: string, label: string): string {
-  return sample.replace(/^([^{ ]+)(\{?)/, (_, name: string, brace: string) =>
-    brace === '' ? `${name}{${label}}` : `${name}{${label},`,
-  );
+  ];
+  return { status: 200, metrics: [...families, ...own.map(collect)] };
 }

@@ -5,7 +5,7 @@ import { historyKinds } from '../../../core/partition/history/event-codec.ts';
 import { hostClock } from '../../../node/system/clock.ts';
 import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 import { startNode } from '../../../start/node.ts';
-import { metricsText } from '../metric.ts';
+import { collect, metricsText } from '../metric.ts';
 import { type SpaceSources, SpaceTotals, spaceMetrics } from '../space-metrics.ts';
 
 const quotas = { tuplesMax: 5, bytesMax: 0, writeRateMax: 9 };
@@ -57,11 +57,11 @@ function bench() {
   return { written, leads, sources: sources as unknown as SpaceSources };
 }
 
-test('the values of a space are added up over its partitions, but not its quotas', (t) => {
+test('the values of a space are added up over its partitions, but not its quotas', async (t) => {
   const totals = new SpaceTotals(bench().sources).look();
   const { tuples, bytes, oldestReadyMs, waiting, reads } = totals.get('b') ?? {};
   t.deepEqual([tuples?.ready, bytes, oldestReadyMs, waiting, reads], [2, 20, 8_000, 3, 7]);
-  const text = metricsText(spaceMetrics(totals));
+  const text = await metricsText(spaceMetrics(totals).map(collect));
   t.deepEqual(text.match(/^tuplet_space_reader.*$/gm), [
     'tuplet_space_reader_backlog_ratio{space="a",reader="billing"} 0.2',
     'tuplet_space_reader_backlog_ratio{space="b",reader="old"} 1',

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { collect, metricsText, value, values } from '../../../edge/monitoring/metric.ts';
 import type { Page } from '../../../edge/monitoring/operator-port.ts';
 import { joinedPage } from '../joined-pages.ts';
 
@@ -12,10 +13,12 @@ function joined(path: string, ...pages: readonly (Page | undefined)[]): Promise<
 }
 
 test('each metric is described once, and has the samples of all processes', async (t) => {
-  const text = '# HELP a A.\n# TYPE a gauge\na 1\n\n# HELP b B.\n# TYPE b gauge\nb{x="{y} z"} 2\n';
-  const page = await joined('/metrics', { status: 200, text }, undefined, { status: 200, text });
+  const metrics = [value('a', 'A.', () => 1), values('b', 'B.', () => [[{ x: '{y} z' }, 2]])];
+  const own = { status: 200, metrics: metrics.map(collect) } as const;
+  const page = await joined('/metrics', own, undefined, own);
+  const text = await metricsText('metrics' in page ? page.metrics : []);
   t.deepEqual(
-    page.text.split('\n').filter((line) => !line.includes(' tuplet_process')),
+    text.split('\n').filter((line) => line !== '' && !line.includes(' tuplet_process')),
     [
       ...['# HELP a A.', '# TYPE a gauge', 'a{process="1"} 1', 'a{process="3"} 1'],
       ...[
@@ -26,7 +29,6 @@ test('each metric is described once, and has the samples of all processes', asyn
       ],
       ...[1, 0, 1].map((up, at) => `tuplet_process_up{process="${at + 1}"} ${up}`),
       ...[0, 1, 2].map((count) => `tuplet_process_restarts_total{process="${count + 1}"} ${count}`),
-      '',
     ],
   );
 });
