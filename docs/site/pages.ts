@@ -13,7 +13,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, extname, join, relative } from 'node:path';
-import { exampleId } from '../../server/playground/build.mjs';
+import { exampleId } from './playground/build.mjs';
 
 const checkout = join(import.meta.dirname, '../..');
 const out = join(import.meta.dirname, 'dist', 'pages');

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { defineConfig, type HeadConfig } from 'vitepress';
-import { playgroundPage } from '../../../server/playground/build.mjs';
+import { playgroundPage } from '../playground/build.mjs';
 import { copyPages, descriptionOf, guides, sectionOf, sharedPicture, siteName } from '../pages.ts';
 
 /** Where the site is published. Shared links need it. Default: where `preview` shows it. */

@@ -55,7 +55,7 @@ function examples() {
   ];
   let title = '';
   const part = /^#+ (.+)$|^```(.*)\n([\s\S]*?)^```$/gm;
-  for (const [, heading, info, code] of read('../../docs/start.md').matchAll(part)) {
+  for (const [, heading, info, code] of read('../../start.md').matchAll(part)) {
     title = heading ?? title;
     if (info === 'ts run') found.push({ id: exampleId(title), title, code });
   }

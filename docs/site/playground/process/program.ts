@@ -1,7 +1,7 @@
 /** Runs the visitor's program, and reports its output, its errors and its end. */
 import * as client from '@tuplet/client';
 import inspect from 'object-inspect';
-import * as testing from '../../src/testing.ts';
+import * as testing from '../../../../server/src/testing.ts';
 import { programFile, type ToPage } from '../messages.ts';
 import { hasTimers } from '../system/globals.ts';
 import { moduleNamed } from '../system/modules.ts';

@@ -7,10 +7,9 @@ import { gzipSync } from 'node:zlib';
 import test, { type ExecutionContext } from 'ava';
 import axe from 'axe-core';
 import { chromium, type Page } from 'playwright-core';
-import { blocksToRun } from '../code-blocks.ts';
-import { repositoryRoot } from '../repository.ts';
+import { blocksToRun } from '../../../../server/dist/test/code-blocks.js';
 
-const builder = pathToFileURL(join(repositoryRoot, 'server/playground/build.mjs')).href;
+const builder = new URL('../build.mjs', import.meta.url).href;
 const html: string = await (await import(builder)).playgroundPage();
 const folder = mkdtempSync(join(tmpdir(), 'tuplet-playground-'));
 const file = join(folder, 'playground.html');
