@@ -20,7 +20,7 @@ import { Alarms } from '../edge/monitoring/alarms.ts';
 import { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Pages } from '../edge/monitoring/operator-port.ts';
 import { DroppedSpaces } from '../node/client-calls/dropped-spaces.ts';
-import { Router, type RouterLimits } from '../node/client-calls/router.ts';
+import { Router } from '../node/client-calls/router.ts';
 import {
   type PeerCredentials,
   socketFolderOf,
@@ -207,8 +207,6 @@ export interface NodeOptions {
   readonly slowMs?: () => number;
   /** Further files for `tuplet support`, such as the configuration. Default: none. */
   readonly diagnostics?: Diagnostics;
-  /** Lower limits for tests. */
-  readonly routerLimits?: Partial<RouterLimits>;
   /** The limits of each client, and lower limits for tests. */
   readonly gatewayLimits?: Partial<GatewayLimits>;
   /** Pause between two checks of all files, in ms. Default: at least a minute. */
@@ -225,8 +223,6 @@ export interface NodeOptions {
 export interface RunningNode {
   /** `host:port` on which the node accepts clients. */
   readonly address: string;
-  /** `host:port` of the HTTP port for operators, if there is one. */
-  readonly httpAddress: string | undefined;
   readonly clusterId: string;
   /** Whether this start found an empty disk and created a new cluster. */
   readonly isNew: boolean;
@@ -337,7 +333,7 @@ async function startMonitored(
   const [id, idOfDrops] = routerIds(random, membership.self);
   const droppedSpaces = new DroppedSpaces({ id: idOfDrops, partitions, map: host.map, clock });
   const onEnded = monitor.callEnded.bind(monitor);
-  const router = new Router({ id, partitions, clock, limits: options.routerLimits ?? {}, onEnded });
+  const router = new Router({ id, partitions, clock, onEnded });
   const { cluster } = host.map;
   const access = accessControlOf(tokenChecks, { cluster, router, log }, processBytes(options));
   const schedules = new Schedules({ router, map: host.map, clock });
@@ -596,7 +592,6 @@ function runningNode(parts: {
   };
   return {
     address: gateway.address,
-    httpAddress: monitor.address,
     clusterId: host.map.cluster.clusterId,
     isNew: host.isNew,
     wasRestored: host.wasRestored,

@@ -174,10 +174,6 @@ export class Exchange {
     this.#stream.on('error', () => this.#lose());
   }
 
-  get openCalls(): number {
-    return this.#open.size;
-  }
-
   /**
    * The node is shutting down: starts no new calls, and ends the stream when all calls are answered
    * that do not wait for a tuple. Waiting calls get no reply. The client resends them to another

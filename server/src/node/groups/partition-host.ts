@@ -45,9 +45,6 @@ const followerPendingBytesMax = 64 * 1_024 * 1_024;
 /** Counters and current load of a host, for metrics. */
 interface HostStats extends TurnStats, GroupsLoad {
   readonly snapshots: number;
-  /** Duration of the longest step of a snapshot, in ms. */
-  readonly longestCutMs: number;
-  readonly refusedMessages: number;
   readonly disk: 'ok' | 'reserve';
 }
 
@@ -475,9 +472,7 @@ export class PartitionHost {
     return {
       ...this.#parts.loop.stats,
       snapshots: this.#parts.snapshotter.count,
-      longestCutMs: this.#parts.snapshotter.longestSliceMs,
       ...this.#parts.groups.load(),
-      refusedMessages: this.#parts.dispatcher.refusedCount,
       disk: this.#parts.storage.reserveState(),
     };
   }

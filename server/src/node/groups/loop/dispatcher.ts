@@ -34,8 +34,6 @@ const noEpoch = 0 as Term;
  * no leader here, or its inbox is full, the dispatcher answers itself.
  */
 export class Dispatcher {
-  /** Number of messages rejected because an inbox was full. */
-  refusedCount = 0;
   readonly #parts: Pick<HostParts, 'life' | 'groups' | 'routers' | 'loop'>;
   readonly #peers: Pick<Peers, 'sendLeader'> | undefined;
   /** Messages to leaders on other nodes that wait until `release`. */
@@ -56,10 +54,7 @@ export class Dispatcher {
     if (group === undefined) this.#answerNotLeader(to, from, message);
     else if (this.#parts.life.isServing && group.epoch !== undefined) {
       if (!beginsWork(message) || this.#hasRoom(group, 1)) group.inbox.push(from, message);
-      else {
-        this.refusedCount += 1;
-        group.refuse(from, message);
-      }
+      else group.refuse(from, message);
     } else if (!this.#parts.life.runs) return;
     else group.sayNotLeader(from, message);
     this.#parts.loop.wake(group);

@@ -111,8 +111,6 @@ interface Begun {
 export class Snapshotter {
   /** Number of completed snapshots. */
   count = 0;
-  /** Duration of the longest step, in ms. */
-  longestSliceMs = 0;
   readonly #clock: Clock;
   readonly #storage: Storage;
   readonly #eraser: Pick<Eraser, 'needs'> | undefined;
@@ -603,10 +601,7 @@ export class Snapshotter {
           await writer.abort();
           return;
         }
-        const startMs = this.#clock.monotonicMs();
         const chunk = cut.next();
-        const tookMs = this.#clock.monotonicMs() - startMs;
-        if (tookMs > this.longestSliceMs) this.longestSliceMs = tookMs;
         if (chunk === undefined) break;
         writtenBytes += chunk.length;
         await writer.add(chunk);
