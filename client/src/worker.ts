@@ -2,11 +2,12 @@
  * Workers: claim tuples, run a handler for each, write its results, and decide what happens if it
  * fails or hangs.
  */
+
+import { Fifo } from '@tuplet/proto';
 import { metaOf } from './answers.ts';
 import { Batch, type BatchHandler, Collector, type Ending } from './batch.ts';
 import { blamedOn, type Caller, callersOf } from './caller.ts';
 import { Claim, fullReasons, isCancelled, stopOf, waitsForRoom, watchForStop } from './claim.ts';
-import { Queue } from './engine/queue.ts';
 import { handlerHangs, tooManyHang } from './engine/reasons.ts';
 import { messageOf, TupletError } from './error.ts';
 import { Failure, Interruption, Postponement } from './failure.ts';
@@ -254,7 +255,7 @@ export class ClaimingWorker<
   #requested = 0;
   #isRequestDue = false;
   /** Claimed tuples that wait for a free slot. */
-  readonly #waiting: Queue<Work<Tuple, Result>> = new Queue();
+  readonly #waiting: Fifo<Work<Tuple, Result>> = new Fifo();
   #patience: NodeJS.Timeout | undefined;
   /**
    * How long handlers have blocked the event loop since the last pause for sending results, in ms.

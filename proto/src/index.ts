@@ -1,4 +1,5 @@
 /** Everything that server and SDK import from `@tuplet/proto`. */
+export type { Brand } from './brand.ts';
 export { compareBytes, copyBytes, equalBytes, type Run } from './bytes.ts';
 export { deferCallEnds } from './call-ends.ts';
 export { canonicalTuple, canonicalValue, isCanonicalTuple } from './check.ts';
@@ -22,6 +23,7 @@ export {
   shortMessage,
   statusOf,
 } from './errors.ts';
+export { Fifo } from './fifo.ts';
 export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
 export { keyOf, writeFieldKey, writeKey } from './key.ts';

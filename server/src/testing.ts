@@ -20,7 +20,8 @@ import { MemoryDisk } from './node/system/memory-disk.ts';
 import { type NodeOptions, startNode } from './start/node.ts';
 
 /** Options of a test node. */
-export interface TestNodeOptions extends Pick<NodeOptions, 'partitions' | 'logger' | 'gatewayLimits'> {
+export interface TestNodeOptions
+  extends Pick<NodeOptions, 'partitions' | 'logger' | 'gatewayLimits'> {
   /** Disk of an earlier test node that was closed. The new node starts with its data. */
   readonly disk?: MemoryDisk;
 }

@@ -1,7 +1,6 @@
-import { NumberMap } from '@tuplet/proto';
+import { Fifo, NumberMap } from '@tuplet/proto';
 import type { TupletError } from '../error.ts';
 import type { Operation } from './operation.ts';
-import { Queue } from './queue.ts';
 import type { Session } from './session.ts';
 
 /**
@@ -24,11 +23,11 @@ export class Lane {
    * Operations that were not yet sent in the current session, in order. The queue skips cancelled
    * ones.
    */
-  readonly queue: Queue<Operation> = new Queue();
+  readonly queue: Fifo<Operation> = new Fifo();
   /** New operations whose space is being looked up, by number. */
   readonly unplaced: NumberMap<Operation> = new NumberMap();
   /** Operations that must be resent, in this order. */
-  readonly due: Queue<Operation> = new Queue();
+  readonly due: Fifo<Operation> = new Fifo();
   /** Operations that were sent and have no result, by number. */
   readonly open: NumberMap<Operation> = new NumberMap();
   /** Number of operations that were sent without a session. */
@@ -52,7 +51,7 @@ export class Lane {
 
   /** Returns all operations without a result, as a new array. */
   operations(): Operation[] {
-    const queued = [...this.queue].filter(({ stage }) => stage === 'queued');
+    const queued = this.queue.items().filter(({ stage }) => stage === 'queued');
     return [...queued, ...this.unplaced.values(), ...this.open.values()];
   }
 

@@ -289,7 +289,7 @@ export class Outcomes {
   leaveForgotten(nowMs: number): void {
     for (const { due } of this.#parts.lanes.all) {
       if (due.size === 0) continue;
-      for (const operation of [...due]) {
+      for (const operation of due.items()) {
         const { requestId, stage, mayHaveActed, firstSentMs, lastError } = operation;
         if (requestId === undefined || stage !== 'due' || !mayHaveActed) continue;
         const sinceMs = nowMs - firstSentMs;
@@ -301,7 +301,7 @@ export class Outcomes {
 
   /** The lane cannot send anything. Fails all operations that wait in it. */
   refuse(lane: Lane, error: TupletError): void {
-    for (const operation of [...lane.queue]) {
+    for (const operation of lane.queue.items()) {
       if (operation.stage === 'queued') this.#giveUp(operation, error);
     }
   }

@@ -76,11 +76,11 @@ export class Sender {
   }
 
   #sendLane(lane: Lane, nowMs: number): void {
-    for (let next = lane.due.peek(); next !== undefined; next = lane.due.peek()) {
+    for (let next = lane.due.first(); next !== undefined; next = lane.due.first()) {
       if (next.stage === 'due' && !this.#send(next, nowMs)) return;
       lane.due.shift();
     }
-    for (let next = lane.queue.peek(); next !== undefined; next = lane.queue.peek()) {
+    for (let next = lane.queue.first(); next !== undefined; next = lane.queue.first()) {
       if (next.stage === 'queued') {
         if (!lane.hasRoom() || !this.#enter(lane, next, nowMs)) return;
         if (!this.#send(next, nowMs)) return;

@@ -1,8 +1,8 @@
 /** The SDK's side of the stream `Exchange`, on the low-level calls of grpc-js. */
 import { Buffer } from 'node:buffer';
 import { type ChannelInterface, type Metadata, status } from '@grpc/grpc-js';
+import { Fifo } from '@tuplet/proto';
 import type { Channel, ChannelEvents } from '../engine/doors.ts';
-import { Queue } from '../engine/queue.ts';
 import { errorOfStatus, streamEnded } from './errors.ts';
 
 /**
@@ -39,7 +39,7 @@ class ExchangeStream implements Channel {
   readonly #call: GrpcCall;
   readonly #events: ChannelEvents;
   /** Messages that wait until gRPC has accepted the previous one. */
-  readonly #waiting: Queue<Uint8Array> = new Queue();
+  readonly #waiting: Fifo<Uint8Array> = new Fifo();
   #isSending = false;
   #isFull = false;
   #isOver = false;

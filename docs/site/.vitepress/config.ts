@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { defineConfig, type HeadConfig } from 'vitepress';
-import { playgroundPage } from '../playground/build.mjs';
 import { copyPages, descriptionOf, guides, sectionOf, sharedPicture, siteName } from '../pages.ts';
+import { playgroundPage } from '../playground/build.mjs';
 
 /** Where the site is published. Shared links need it. Default: where `preview` shows it. */
 const siteUrl = new URL((process.env['SITE_URL'] || 'http://localhost:4173').replace(/\/*$/, '/'));

@@ -2,9 +2,10 @@
  * Types for ids and other numbers, so that the compiler reports mixed-up arguments. All are safe
  * integers. Ids of tuples and sessions contain their partition and are never reused.
  */
+
+import type { Brand } from '@tuplet/proto';
 import { partitionOfId } from '@tuplet/proto';
 import { assert } from './assert.ts';
-import type { Brand } from './brand.ts';
 import type { Random } from './doors.ts';
 
 /** A server process of a cluster, from 1. Never reused. */

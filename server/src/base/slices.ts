@@ -1,5 +1,5 @@
+import { Fifo } from '@tuplet/proto';
 import type { Clock } from './doors.ts';
-import { Fifo } from './fifo.ts';
 import { turnSliceMs } from './limits.ts';
 
 /**

@@ -1,5 +1,5 @@
+import { Fifo } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import { Fifo } from '../../base/fifo.ts';
 import type { CallId, PartitionId, RouterId, Term, TupleId } from '../../base/ids.ts';
 import type { SpaceLimits } from '../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../schema/gen/coordination.ts';

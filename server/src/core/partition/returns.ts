@@ -5,7 +5,7 @@
  * not find it, and no call can take it.
  */
 
-import { Fifo } from '../../base/fifo.ts';
+import { Fifo } from '@tuplet/proto';
 import type { LogIndex } from '../../base/ids.ts';
 import type { SpaceLimits } from '../../base/limits.ts';
 import { noRow, type Row } from './tuples/rows.ts';

@@ -2,8 +2,9 @@
  * What a leader knows about the members of its group: up to where each has the log, what was sent to
  * it and not answered yet, and what a majority of them has.
  */
+
+import { Fifo } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import { Fifo } from '../../base/fifo.ts';
 import { type Configuration, emptyConfiguration, isVoter, membersOf } from './configuration.ts';
 import { jointVote, majorityReached, majorityVote, type VoteResult } from './quorum.ts';
 

@@ -1,6 +1,5 @@
-import { DecodeError, type Writer } from '@tuplet/proto';
+import { DecodeError, Fifo, type Writer } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
-import { Fifo } from '../../base/fifo.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, StampMs, Term } from '../../base/ids.ts';
 import { outageMsMax, setClockLevel } from '../../base/limits.ts';

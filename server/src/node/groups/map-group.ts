@@ -1,5 +1,5 @@
+import type { Fifo } from '@tuplet/proto';
 import { DecodeError, hash64, type Writer } from '@tuplet/proto';
-import type { Fifo } from '../../base/fifo.ts';
 import type { LogIndex, StampMs, Term } from '../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';

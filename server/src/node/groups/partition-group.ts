@@ -1,6 +1,5 @@
-import { EncodeError, Reader } from '@tuplet/proto';
+import { EncodeError, Fifo, Reader } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
-import { Fifo } from '../../base/fifo.ts';
 import type {
   CallId,
   GroupId,

@@ -1,6 +1,7 @@
 /** Searches the histories in the replicas of this node, or removes jobs: a few scans at a time, in slices. */
+
+import { Fifo } from '@tuplet/proto';
 import type { Clock } from '../../base/doors.ts';
-import { Fifo } from '../../base/fifo.ts';
 import { type FileAddress, placeAt } from '../../base/file-address.ts';
 import type { LogIndex, PartitionId } from '../../base/ids.ts';
 import { filterTestOf } from '../../core/partition/finished/block-filter.ts';

@@ -5,6 +5,7 @@
 import {
   equalBytes,
   FieldOffsets,
+  Fifo,
   type Hash64,
   hashInto,
   MATCHES,
@@ -15,7 +16,6 @@ import {
   writeFieldKey,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
-import { Fifo } from '../../../base/fifo.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { AgeQueue } from '../../partition/age-queue.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';

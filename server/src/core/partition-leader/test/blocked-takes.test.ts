@@ -1,5 +1,5 @@
+import { Fifo } from '@tuplet/proto';
 import test from 'ava';
-import { Fifo } from '../../../base/fifo.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import { Locks } from '../locks.ts';
 import {

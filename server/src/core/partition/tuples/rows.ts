@@ -3,8 +3,9 @@
  * copies nothing, and the garbage collector sees only a few objects per thousand tuples. A snapshot
  * shares the pages. If a page must change before the snapshot has read it, it is copied first.
  */
+
+import type { Brand } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import type { Brand } from '../../../base/brand.ts';
 import type { LogIndex, Slot, SpaceId, StampMs } from '../../../base/ids.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { Place } from './slabs.ts';

@@ -1,7 +1,8 @@
 /** Delivers messages to the leaders on this node, and keeps them until a turn handles them. */
+
+import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { Cancel } from '../../../base/doors.ts';
-import { Fifo } from '../../../base/fifo.ts';
 import type { PartitionId, RouterId, Term } from '../../../base/ids.ts';
 import { messageBytes } from '../../../core/partition-leader/message-bytes.ts';
 import type { BetweenLeaders, KeepSession, ToLeader } from '../../../schema/gen/coordination.ts';

@@ -1,6 +1,6 @@
+import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { Cancel, Clock } from '../../../base/doors.ts';
-import { Fifo } from '../../../base/fifo.ts';
 import { raftTickMs, tickMs, turnSliceMs } from '../../../base/limits.ts';
 import { noReplica } from '../../../core/raft/message.ts';
 import { Role } from '../../../core/raft/state.ts';

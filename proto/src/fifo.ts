@@ -12,6 +12,18 @@ export class Fifo<T> {
     this.#items.push(item);
   }
 
+  /** Adds items at the front, in order. This moves all other items. */
+  pushFront(items: readonly T[]): void {
+    this.#items = [...items, ...this.items()];
+    this.#head = 0;
+  }
+
+  /** Removes all items for which `isKept` returns false. */
+  keep(isKept: (item: T) => boolean): void {
+    this.#items = this.items().filter(isKept);
+    this.#head = 0;
+  }
+
   first(): T | undefined {
     return this.#items[this.#head];
   }
