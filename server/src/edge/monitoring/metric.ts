@@ -2,7 +2,7 @@
  * Reads metrics for prom-client, which writes them. Its own counters and histograms would hash their
  * labels at each call, so a node keeps plain numbers, and converts them when Prometheus asks.
  */
-import { AggregatorRegistry } from 'prom-client';
+import { type Gauge, Registry } from 'prom-client';
 import type { Durations } from '../../base/durations.ts';
 
 type Labels = Readonly<Record<string, string>>;
@@ -70,8 +70,14 @@ function histogram(name: string, labels: Labels, { bounds, counts, sum }: Durati
 
 /** The text format of Prometheus. Joins families of the same name, and leaves out empty ones. */
 export function metricsText(families: readonly MetricFamily[]): Promise<string> {
-  const known = families.filter(({ values }) => values.length > 0);
-  // The labels of all values differ, so there is nothing to add up.
-  const kept = known.map((family) => ({ ...family, aggregator: 'first' }));
-  return AggregatorRegistry.aggregate([kept]).metrics();
+  const joined = new Map<string, MetricFamily>();
+  for (const family of families) {
+    const values = [...(joined.get(family.name)?.values ?? []), ...family.values];
+    if (values.length > 0) joined.set(family.name, { ...family, values });
+  }
+  // A registry only needs `get`. `AggregatorRegistry` works this way too, but is slower.
+  const registry = new Registry();
+  for (const [name, family] of joined)
+    registry.registerMetric({ name, get: () => family } as unknown as Gauge);
+  return registry.metrics();
 }
