@@ -16,7 +16,7 @@ import { dirname, extname, join, relative } from 'node:path';
 import { conformance } from '../../server/dist/docgen/conformance.js';
 import { filesPage } from '../../server/dist/docgen/files-page.js';
 import { numbersPage } from '../../server/dist/docgen/numbers-page.js';
-import { exampleId } from '../../server/playground/build.mjs';
+import { exampleId } from './playground/build.mjs';
 
 const checkout = join(import.meta.dirname, '../..');
 const out = join(import.meta.dirname, 'dist', 'pages');

@@ -1,7 +1,8 @@
 /** Delivers messages to the leaders on this node, and keeps them until a turn handles them. */
+
+import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { Cancel } from '../../../base/doors.ts';
-import { Fifo } from '../../../base/fifo.ts';
 import type { PartitionId, RouterId, Term } from '../../../base/ids.ts';
 import { messageBytes } from '../../../core/partition-leader/message-bytes.ts';
 import type { BetweenLeaders, KeepSession, ToLeader } from '../../../schema/gen/coordination.ts';
@@ -34,8 +35,6 @@ const noEpoch = 0 as Term;
  * no leader here, or its inbox is full, the dispatcher answers itself.
  */
 export class Dispatcher {
-  /** Number of messages rejected because an inbox was full. */
-  refusedCount = 0;
   readonly #parts: Pick<HostParts, 'life' | 'groups' | 'routers' | 'loop'>;
   readonly #peers: Pick<Peers, 'sendLeader'> | undefined;
   /** Messages to leaders on other nodes that wait until `release`. */
@@ -55,10 +54,7 @@ export class Dispatcher {
     if (group === undefined) this.#answerNotLeader(to, from, message);
     else if (this.#parts.life.isServing && group.epoch !== undefined) {
       if (!beginsWork(message) || this.#hasRoom(group, 1)) group.inbox.push(from, message);
-      else {
-        this.refusedCount += 1;
-        group.refuse(from, message);
-      }
+      else group.refuse(from, message);
     } else if (!this.#parts.life.runs) return;
     else group.sayNotLeader(from, message);
     this.#parts.loop.wake(group);
