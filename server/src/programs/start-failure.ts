@@ -135,7 +135,7 @@ function fixOf(error: unknown): string | undefined {
 
 /** These problems are not in the data folder, and their messages contain the fix. */
 const elsewhere: ReadonlySet<StartError['reason']> = new Set([
-  ...(['FLOCK_MISSING', 'CERTIFICATES', 'CERTIFICATE_EARLY', 'JOIN_REFUSED'] as const),
+  ...(['KOFFI_MISSING', 'CERTIFICATES', 'CERTIFICATE_EARLY', 'JOIN_REFUSED'] as const),
 ]);
 
 const replaceNode = 'run `tuplet cluster replace` for this node, and start with an empty folder';

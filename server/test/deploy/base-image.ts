@@ -30,8 +30,6 @@ export function writeBaseImage(folder: string): void {
     mkdirSync(dirname(join(folder, to)), { recursive: true });
     cpSync(from, join(folder, to), { recursive: true, dereference: true });
   };
-  const flock = run('which', ['flock']).trim();
-  copy(flock, '/usr/bin/flock');
   copy(process.execPath, '/usr/bin/node');
   // Native packages need more of libc than Node.js does.
   const libc = run('dpkg', ['-L', 'libc6']).match(/^.*\.so\.\d+$/gm) ?? [];

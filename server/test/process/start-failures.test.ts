@@ -308,16 +308,10 @@ test('a new disk that contains only lost+found counts as an empty folder', async
   t.pass();
 });
 
-test('without the flock command, the error names the package to install', async (t) => {
-  const data = join(temporary(t), 'data');
-  refused(
-    t,
-    await serve(['--data', data, ...free], { env: { PATH: '/nowhere' } }),
-    /^tuplet: cannot serve: the command flock is not in PATH, .*; install the package util-linux/,
-  );
-  const rescue = ['backup', join(data, 'rescue'), '--from-folder', data];
-  const { said } = await runCommand(rescue, { env: { PATH: '/nowhere' } });
-  t.regex(said[0] ?? '', /install the package util-linux/);
+test('a server needs no other program', async (t) => {
+  const started = await ServerProcess.start({ environment: { PATH: '/nowhere' } });
+  t.teardown(() => started.dispose());
+  t.is(await started.stop(), 0);
 });
 
 test('a node that waits for other founders stops cleanly on request', async (t) => {

@@ -211,7 +211,7 @@ export class HostDisk implements Disk {
 
   async lock(): Promise<Cancel> {
     try {
-      return await lockFolder(this.#root);
+      return lockFolder(this.#root);
     } catch (error) {
       if (error instanceof DiskError || error instanceof StartError) throw error;
       return fail(error);

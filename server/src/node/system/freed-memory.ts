@@ -1,8 +1,9 @@
 /** Returns unused memory to the system, and keeps garbage within the memory limit. */
-import { createRequire } from 'node:module';
+
 import { performance } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { libcFunction } from './libc.ts';
 
 /** An idle node returns memory to the system if at least this many bytes are free. */
 const freedBytesMin = 32 * 1_024 * 1_024;
@@ -205,16 +206,10 @@ function collectGarbage(what: 'young' | 'all' | 'compact'): void {
   if (what === 'compact') setFlagsFromString('--no-compact-on-every-full-gc');
 }
 
-/** The part of koffi's interface that is used here. */
-interface Koffi {
-  load(library: null): { func(definition: string): (padBytes: number) => number };
-}
-
-/** glibc's `malloc_trim`. Does nothing with other C libraries, or if koffi is not installed. */
+/** glibc's `malloc_trim`. Does nothing with other C libraries. */
 function heapTrimmer(): () => void {
   try {
-    const koffi = createRequire(import.meta.url)('koffi') as Koffi;
-    const trim = koffi.load(null).func('int malloc_trim(size_t pad)');
+    const trim = libcFunction('int malloc_trim(size_t pad)');
     return () => void trim(0);
   } catch {
     // The memory then stays with the process, which reuses it for later tuples.

@@ -1,50 +1,74 @@
 /**
- * Locks a data folder, so that only one process can use it. Node.js has no flock(2), but such a
- * lock belongs to the open file and not to the process that requested it. So this process opens the
- * file and passes it to the `flock` command (util-linux or busybox), which locks it and exits. The
- * lock lasts until this process closes the file or ends.
+ * Locks a data folder with flock(2), so that only one server can use it. The lock belongs to the
+ * open file: it excludes servers in this process and in other containers, and the kernel releases it
+ * when the process ends. Network file systems without locks offer no protection.
  *
- * A file with a process id would not work: ids mean nothing in another container, they are reused,
- * and two processes that find an outdated file race for it. The kernel's lock avoids all this and
- * also works between containers that share the folder. It has a price: a short process at each
- * start, the `flock` command must be installed, and network file systems without locks offer no
- * protection.
+ * A file with a process id would not work, because ids mean nothing in another container. A lock of
+ * fcntl(2) would not exclude older servers, which hold flock(2): Linux keeps the two kinds apart.
  */
-import { spawn } from 'node:child_process';
 import * as fs from 'node:fs';
+import { constants } from 'node:os';
 import { join } from 'node:path';
+import { getSystemErrorName } from 'node:util';
 import { type Cancel, DiskError } from '../../base/doors.ts';
 import { StartError } from '../groups/recovery/start-error.ts';
+import { libcFunction } from './libc.ts';
 import { fileMode } from './make-folders.ts';
 
-const lockName = 'lock';
-/** Exit code of `flock` if another process holds the lock, both in util-linux and in busybox. */
-const takenCode = 1;
+const openFlags = fs.constants.O_RDWR | fs.constants.O_CREAT;
+/** LOCK_EX | LOCK_NB, on Linux, macOS and the BSDs. */
+const exclusiveNow = 2 | 4;
+/** UV_FS_O_EXLOCK of libuv: Windows rejects every other `open` of the file with EBUSY. */
+const windowsExclusive = 0x1000_0000;
 
 /**
- * Locks a folder. Rejects with DiskError `locked` if another process uses it, and with StartError
- * if the `flock` command is missing.
+ * Locks a folder. Throws DiskError `locked` if another server uses it, and StartError if koffi cannot
+ * be loaded.
  */
-export async function lockFolder(root: string): Promise<Cancel> {
-  const path = join(root, lockName);
-  const descriptor = fs.openSync(path, fs.constants.O_RDWR | fs.constants.O_CREAT, fileMode);
-  try {
-    const code = await flock(descriptor);
-    if (code === takenCode) {
-      const holder = fs.readFileSync(path, 'utf8').trim();
-      throw new DiskError('locked', `another process (pid ${holder}) uses the data folder ${root}`);
-    }
-    if (code !== 0) throw new DiskError('io', `cannot lock ${path}: flock ended with code ${code}`);
-    noteHolder(descriptor);
-  } catch (error) {
-    fs.closeSync(descriptor);
-    throw error;
-  }
+export function lockFolder(root: string): Cancel {
+  const path = join(root, 'lock');
+  const descriptor = process.platform === 'win32' ? openExclusively(path) : openAndLock(path);
+  if (descriptor === undefined)
+    throw new DiskError('locked', `another process${holder(path)} uses the data folder ${root}`);
+  noteHolder(descriptor);
   let held = true;
   return () => {
     if (held) fs.closeSync(descriptor);
     held = false;
   };
+}
+
+/** Returns undefined if the file is locked already. */
+function openAndLock(path: string): number | undefined {
+  const flock = loadFlock();
+  const descriptor = fs.openSync(path, openFlags, fileMode);
+  const errno = flock(descriptor, exclusiveNow);
+  if (errno === 0) return descriptor;
+  fs.closeSync(descriptor);
+  if (errno === constants.errno.EWOULDBLOCK) return undefined;
+  throw new DiskError('io', `cannot lock ${path}: ${getSystemErrorName(-errno)}`);
+}
+
+function openExclusively(path: string): number | undefined {
+  try {
+    return fs.openSync(path, openFlags | windowsExclusive, fileMode);
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EBUSY') return undefined;
+    throw error;
+  }
+}
+
+function loadFlock(): (descriptor: number, operation: number) => number {
+  try {
+    return libcFunction('int flock(int fd, int operation)');
+  } catch (cause) {
+    const message = `cannot lock the data folder, because the package koffi does not load on ${process.platform}-${process.arch}; run npm install on this machine, without --omit=optional`;
+    throw new StartError('KOFFI_MISSING', message, { cause });
+  }
+}
+
+function holder(path: string): string {
+  return process.platform === 'win32' ? '' : ` (pid ${fs.readFileSync(path, 'utf8').trim()})`;
 }
 
 function noteHolder(descriptor: number): void {
@@ -54,20 +78,4 @@ function noteHolder(descriptor: number): void {
   } catch {
     // Only operators read the content, so ignore errors such as a full disk.
   }
-}
-
-function flock(descriptor: number): Promise<number | null> {
-  return new Promise((resolve, reject) => {
-    const child = spawn('flock', ['-n', '-x', '3'], {
-      stdio: ['ignore', 'ignore', 'ignore', descriptor],
-    });
-    child.on('error', (cause: NodeJS.ErrnoException) => {
-      const message =
-        cause.code === 'ENOENT'
-          ? 'the command flock is not in PATH, but the server needs it to lock the data folder; install the package util-linux (macOS: `brew install flock`)'
-          : `cannot run the command flock, which locks the data folder: ${cause.message}`;
-      reject(new StartError('FLOCK_MISSING', message, { cause }));
-    });
-    child.on('close', (code) => resolve(code));
-  });
 }

@@ -30,6 +30,8 @@ export async function makeFolders(folder: string): Promise<boolean> {
 
 /** Makes the file names in a folder durable. */
 export async function syncFolder(folder: string): Promise<void> {
+  // Windows cannot sync a folder that is open for reading. NTFS has a journal for names.
+  if (process.platform === 'win32') return;
   const handle = await open(folder, 'r');
   try {
     await handle.sync();

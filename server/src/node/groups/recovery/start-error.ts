@@ -27,7 +27,7 @@ export class StartError extends Error {
     | 'DATA_LOST'
     | 'FILE_MISSING'
     | 'PROCESS_MISSING'
-    | 'FLOCK_MISSING'
+    | 'KOFFI_MISSING'
     | 'FOLDER_OTHER'
     | 'CERTIFICATES'
     | 'CERTIFICATE_EARLY'

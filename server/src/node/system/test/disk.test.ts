@@ -1,4 +1,4 @@
-import { spawn, spawnSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -164,34 +164,6 @@ test('a file system error keeps its cause', async (t) => {
   const error = await t.throwsAsync(disk.open('nothing'));
   t.true(isDiskError(error, 'missing'));
   t.like(error?.cause, { code: 'ENOENT' });
-});
-
-test('two processes cannot share a folder, and a killed process unlocks it', async (t) => {
-  const root = folder(t);
-  const module = new URL('../disk.js', import.meta.url).href;
-  const script = `const { HostDisk } = await import(${JSON.stringify(module)});
-    await (await HostDisk.open(${JSON.stringify(root)})).lock();
-    console.log('locked');
-    setInterval(() => {}, 1000);`;
-  const child = spawn(process.execPath, ['--input-type=module', '-e', script]);
-  t.teardown(() => child.kill('SIGKILL'));
-  await new Promise((resolve) => child.stdout.once('data', resolve));
-  const disk = await HostDisk.open(root);
-  const error = await t.throwsAsync(disk.lock());
-  t.true(isDiskError(error, 'locked'));
-  t.regex(error?.message ?? '', new RegExp(`pid ${child.pid}`));
-  child.kill('SIGKILL');
-  await new Promise((resolve) => child.once('exit', resolve));
-  (await disk.lock())();
-});
-
-test("a folder is locked even if the full disk cannot store the owner's name", async (t) => {
-  const root = folder(t);
-  // This device rejects every write, like a full disk.
-  fs.symlinkSync('/dev/full', join(root, 'lock'));
-  const disk = await HostDisk.open(root);
-  (await disk.lock())();
-  t.pass();
 });
 
 test('log and snapshots can be read back from a real folder', async (t) => {

@@ -1,0 +1,84 @@
+import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { lockFolder } from '../lock.ts';
+
+function folder(t: ExecutionContext): string {
+  const root = fs.mkdtempSync(join(tmpdir(), 'tuplet-lock-'));
+  t.teardown(() => fs.rmSync(root, { recursive: true, force: true }));
+  return root;
+}
+
+/** A command that locks the folder, prints a line, and runs until its input ends. */
+function holder(root: string): string[] {
+  const script = `import { lockFolder } from '${new URL('../lock.js', import.meta.url)}';
+    lockFolder(${JSON.stringify(root)});
+    console.log('locked');
+    process.stdin.resume();`;
+  return [process.execPath, '--input-type=module', '-e', script];
+}
+
+/** Resolves when the command prints something. */
+async function start(
+  t: ExecutionContext,
+  [command = '', ...args]: string[],
+): Promise<ChildProcess> {
+  const child = spawn(command, args, { stdio: ['pipe', 'pipe', 'inherit'] });
+  t.teardown(() => child.stdin.end());
+  await once(child.stdout, 'readable');
+  return child;
+}
+
+/** Declares a test that is skipped on systems where this command fails. */
+function testWith([command = '', ...args]: string[]): typeof test.skip {
+  return spawnSync(command, args).status === 0 ? test : test.skip;
+}
+
+const locked = { message: /^another process .*uses the data folder/ };
+
+test('two processes cannot share a folder, and a killed process unlocks it', async (t) => {
+  const root = folder(t);
+  const child = await start(t, holder(root));
+  t.throws(() => lockFolder(root), { message: new RegExp(`pid ${child.pid}`) });
+  child.kill('SIGKILL');
+  await once(child, 'exit');
+  t.notThrows(() => lockFolder(root)());
+});
+
+test('two servers in one process cannot share a folder, and a failed attempt keeps the lock', (t) => {
+  const root = folder(t);
+  const unlock = lockFolder(root);
+  t.throws(() => lockFolder(root), locked);
+  t.throws(() => lockFolder(root), locked);
+  unlock();
+  t.notThrows(() => lockFolder(root)());
+});
+
+const container = ['unshare', '--map-root-user', '--pid', '--net', '--mount', '--fork'];
+
+testWith([...container, 'true'])('a server in another container locks the folder', async (t) => {
+  const root = folder(t);
+  await start(t, [...container, ...holder(root)]);
+  t.throws(() => lockFolder(root), { message: /\(pid 1\)/ });
+});
+
+// Servers up to 0.9.0 lock the file with this command.
+testWith(['flock', '--version'])('old and new servers exclude each other', async (t) => {
+  const root = folder(t);
+  const path = join(root, 'lock');
+  const unlock = lockFolder(root);
+  t.is(spawnSync('flock', ['-n', path, 'true']).status, 1);
+  unlock();
+  await start(t, ['flock', '-n', path, 'sh', '-c', 'echo locked; cat']);
+  t.throws(() => lockFolder(root), locked);
+});
+
+test("a folder is locked even if the full disk cannot store the owner's name", (t) => {
+  const root = folder(t);
+  // This device rejects every write, like a full disk.
+  fs.symlinkSync('/dev/full', join(root, 'lock'));
+  t.notThrows(() => lockFolder(root)());
+});
