@@ -53,11 +53,7 @@ const backUpCluster = withClient(
       onWarning: say,
       onGroup: groupTeller(format),
     };
-    const onLoss = lossHandler(
-      given,
-      'the cluster',
-      'keep your earlier backups, start the nodes that are down',
-    );
+    const onLoss = lossHandler(given, 'the cluster', 'keep your earlier backups');
     const manifest = await writeBackup(
       (reader) => readCluster(client, { ...reader, onLoss }),
       options,
