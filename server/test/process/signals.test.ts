@@ -72,7 +72,7 @@ test('SIGHUP recommends a restart only if the server could start with the change
   t.notRegex(heard.text, /client-auth has changed/);
 });
 
-test('a server stops when its terminal is closed', async (t) => {
+test('a server in a terminal prints what to try instead of its log, and stops when the terminal is closed', async (t) => {
   const folder = temporary(t);
   const serve = [process.execPath, tupletCommand, 'serve', '--data', folder, ...small];
   // The shell in between stays alive, like a user's shell.
@@ -80,8 +80,10 @@ test('a server stops when its terminal is closed', async (t) => {
   const terminal = spawn('script', args, { stdio: ['pipe', 'pipe', 'ignore'] });
   const heard = new Heard();
   terminal.stdout.on('data', (chunk: Buffer) => heard.add(chunk.toString()));
-  await heard.until(/serving at/);
+  await heard.until(/Ctrl-C/);
   terminal.kill('SIGKILL');
+  t.regex(heard.text, /^serving at (\S+), data in .*tuplet write -s tuplet:\/\/\1 /ms);
+  t.notRegex(heard.text, /INFO|"level"/);
   t.true(await isReleased(folder));
 });
 

@@ -1,5 +1,6 @@
 /** `tuplet serve`: starts a server, applies changed settings, and stops it. */
 import { resolve } from 'node:path';
+import { isatty } from 'node:tty';
 import { defined } from '@tuplet/tools/defined';
 import { parseCount, parseDuration, parseSize } from '@tuplet/tools/duration';
 import { exitCodes, UsageError } from '@tuplet/tools/exit';
@@ -176,7 +177,11 @@ function addProcessOptions(serving: Command): Command {
 
 function addLogOptions(serving: Command): Command {
   return serving
-    .addOption(logLevelOption('log messages of this level and above').default('info'))
+    .addOption(
+      logLevelOption(
+        'log messages of this level and above; in a terminal, the default is warn',
+      ).default(isatty(2) ? 'warn' : 'info'),
+    )
     .addOption(
       new Option(
         '--log-format <format>',
@@ -382,13 +387,26 @@ function tellServing(
   const ignored = wasRestored ? ` (${restoredBefore})` : '';
   print(`serving at ${address}, data in ${resolve(options.data)}${founded}${ignored}`);
   const server = `${options.clientTlsCert === undefined ? 'tuplet' : 'tuplets'}://${address}`;
-  logger.info(
-    `to see its tuples in a browser, run: tuplet console${address === defaultListen ? '' : ` -s ${server}`}`,
-  );
+  const target = address === defaultListen ? '' : ` -s ${server}`;
+  if (isatty(2)) say(nextSteps(target, options.logLevel));
+  else logger.info(`to see its tuples in a browser, run: tuplet console${target}`);
   if (Number.parseInt(process.versions.node, 10) < 22)
     logger.info(
       `this is Node.js ${process.versions.node}: with Node.js 24, a busy server does 1.33 times as many writes`,
     );
+}
+
+/** What a person at a terminal can do next. `target`: the option that names this server, if needed. */
+function nextSteps(target: string, logLevel: string): string {
+  // npm and npx set this variable. Their users have no `tuplet` in the PATH.
+  const tuplet = process.env['npm_command'] === undefined ? 'tuplet' : 'npx tuplet';
+  return `
+Try it in a second terminal:
+  ${tuplet} write${target} 'hello,world'
+  ${tuplet} take${target} 'hello,*'
+  ${tuplet} console${target}
+
+Press Ctrl-C to stop.${logLevel === 'warn' ? ' To log more than warnings and errors, add --log-level info.' : ''}`;
 }
 
 /**
