@@ -1,7 +1,7 @@
 /** Decides the exit code of a command, and explains its error. */
-import { TupletError } from '@tuplet/client';
+import type { TupletError } from '@tuplet/client';
 import { shortMessage } from '@tuplet/proto';
-import { LanguageError } from './language/language.ts';
+import { LanguageError } from './language/scanner.ts';
 
 /** Exit codes of all commands. `exitCodesHelp` and docs/reference/processes.md explain them. */
 export const exitCodes: Readonly<
@@ -16,7 +16,7 @@ export const exitCodes: Readonly<
   permanent: 78,
 };
 
-/** The last lines of each help text. docs/reference/processes.md lists the same codes. */
+/** The last lines of the help of each command. docs/reference/processes.md lists the same codes. */
 export const exitCodesHelp = `
 Exit codes:
   0   done
@@ -40,6 +40,11 @@ const systemFixes: ReadonlyMap<unknown, string> = new Map([
   ['EADDRINUSE', 'choose another port with --listen'],
 ]);
 
+/** Not `instanceof`, because servers import this file and start faster without the SDK. */
+function isTupletError(error: unknown): error is TupletError {
+  return error instanceof Error && error.name === 'TupletError';
+}
+
 /** Replaces SDK calls in an error message by the matching command. */
 function messageOf({ message, operation }: TupletError): string {
   const text = operation === undefined ? message : message.replace(`${operation}: `, '');
@@ -54,11 +59,11 @@ export function explain(
   error: unknown,
   isInterrupted = false,
 ): { readonly code: number; readonly text: string } {
-  const isUnknown = error instanceof TupletError && !error.definite;
+  const isUnknown = isTupletError(error) && !error.definite;
   if (isInterrupted && !isUnknown) return { code: exitCodes.failed, text: 'interrupted' };
   if (error instanceof LanguageError || error instanceof UsageError)
     return { code: exitCodes.usage, text: shortMessage(error.message) };
-  if (!(error instanceof TupletError)) {
+  if (!isTupletError(error)) {
     const message = error instanceof Error ? error.message : String(error);
     const fix = systemFixes.get(Object(error).code);
     const text = fix === undefined ? message : `${message}; ${fix}`;

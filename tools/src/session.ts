@@ -7,23 +7,7 @@ import { exitCodes, explain } from './exit.ts';
 import { type Format, table } from './output.ts';
 import { whenInterrupted } from './signals.ts';
 import { print, say } from './terminal.ts';
-
-/** Options of client commands, by their environment variables. */
-const optionsByVariable = {
-  TUPLET_SERVER: 'server',
-  TUPLET_SPACE: 'space',
-  TUPLET_CA: 'ca',
-  TUPLET_CERT: 'cert',
-  TUPLET_KEY: 'key',
-  TUPLET_SERVER_NAME: 'serverName',
-  TUPLET_TOKEN_FILE: 'tokenFile',
-} as const;
-
-/** The environment variables that client commands read. */
-export const clientVariables: readonly string[] = [
-  ...Object.keys(optionsByVariable),
-  'TUPLET_TOKEN',
-];
+import { optionsByVariable } from './variables.ts';
 
 /** Options of every client command. */
 export interface ClientOptions {

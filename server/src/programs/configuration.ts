@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { looksSecret, mostSimilar } from '@tuplet/proto';
 import { UsageError } from '@tuplet/tools/exit';
-import { clientVariables } from '@tuplet/tools/session';
+import { clientVariables } from '@tuplet/tools/variables';
 import { type Command, InvalidArgumentError, type Option, type OptionValues } from 'commander';
 
 interface Setting {

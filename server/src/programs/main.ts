@@ -1,11 +1,18 @@
 #!/usr/bin/env node
+/** The first file that the `tuplet` command runs. */
+import module from 'node:module';
+import { fileURLToPath } from 'node:url';
 import { refuseDebugger } from '@tuplet/tools/signals';
 import { print } from '@tuplet/tools/terminal';
-/** The first file that the `tuplet` command runs. */
 import { levels, levelsText } from '../schema/levels.ts';
 import { version } from '../version.ts';
 
 refuseDebugger();
+// Node.js 22 and later can keep compiled code, here if this folder is writable. In the default folder,
+// below /tmp, other users could plant code.
+(module as { enableCompileCache?: (folder: string) => void }).enableCompileCache?.(
+  fileURLToPath(new URL('compile-cache', import.meta.url)),
+);
 const args = process.argv.slice(2);
 if (args.length === 1 && args[0] === '--version') {
   // As for other commands, a closed pipe counts as success.
@@ -20,4 +27,4 @@ else if (args[0] === 'run-process' && process.send !== undefined)
 else if (args[0] === 'serve-process' && process.send !== undefined)
   await (await import('./processes/node-process.ts')).runNodeProcess();
 // Loading the commands takes several times as long as the rest.
-else await (await import('./program.ts')).runTuplet(args);
+else await (await import('./run-tuplet.ts')).runTuplet(args);

@@ -1,5 +1,4 @@
-/** Creates the command line of `tuplet` from its commands, and handles errors of its output. */
-import { shortMessage } from '@tuplet/proto';
+/** All commands of `tuplet`, in the groups of its help. */
 import { addAccessCommands } from '@tuplet/tools/commands/access-commands';
 import { addApply } from '@tuplet/tools/commands/apply-command';
 import { addExplain } from '@tuplet/tools/commands/explain-command';
@@ -18,100 +17,64 @@ import { addTop } from '@tuplet/tools/commands/top-command';
 import { addTupleCommands } from '@tuplet/tools/commands/tuple-commands';
 import { addWaiting } from '@tuplet/tools/commands/waiting-command';
 import { addWork } from '@tuplet/tools/commands/work-command';
-import { exitCodes, exitCodesHelp } from '@tuplet/tools/exit';
-import { clientVariables } from '@tuplet/tools/session';
-import { say } from '@tuplet/tools/terminal';
-import { Command } from 'commander';
-import { version } from '../version.ts';
-import { argumentProblem } from './arguments.ts';
+import type { Command } from 'commander';
 import { addBackup } from './commands/backup-command.ts';
 import { addClusterCommands } from './commands/cluster-commands.ts';
 import { addConsole } from './commands/console-command.ts';
 import { addExportCommands } from './commands/export-commands.ts';
 import { addServe } from './commands/serve.ts';
+import { emptyProgram } from './empty-program.ts';
 
 /** Most commands do not need it, and start faster without. */
 const loadServer = () => import('./server-knowledge.ts');
 
+const examples = `
+Examples:
+  $ tuplet serve
+  $ tuplet write 'job,1'
+  $ tuplet take 'job,?int'
+  $ tuplet help take        # options, examples and exit codes of a command
+  $ tuplet --version`;
+
 /** Creates the command line. Commands run when it parses their arguments. */
 export function tupletProgram(): Command {
-  const program = new Command('tuplet')
-    .description('A durable tuple space: server and command line.')
-    .version(version)
-    // Errors repeat arguments, which may contain control characters, so escape them.
-    .configureOutput({
-      writeErr: (text) => say(text.trimEnd()),
-      outputError: (text, write) => write(shortMessage(text)),
-    })
-    .addHelpText('afterAll', exitCodesHelp)
-    // Commander calls this after `--help` and after an invalid command line.
-    .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? exitCodes.ok : exitCodes.usage));
-  addServe(program);
+  const program = emptyProgram().addHelpText('after', examples);
+
+  program.commandsGroup('Tuples:');
   addTupleCommands(program);
   addNotifyCommand(program);
+  addReaderCommands(program);
+  addExplain(program);
+  addMcp(program);
+
+  program.commandsGroup('Jobs and workers:');
   addWork(program);
   addRun(program);
   addScaler(program);
   addJobsCommands(program);
   addHistory(program);
-  addReaderCommands(program);
   addScheduleCommands(program);
+
+  program.commandsGroup('Spaces and access:');
   addSpaceCommands(program);
-  addConsole(program);
-  addMcp(program);
-  addTop(program);
-  addWaiting(program);
-  addExplain(program);
   addAccessCommands(program);
   addApply(program, loadServer);
+
+  program.commandsGroup('Servers:');
+  addServe(program);
   addClusterCommands(program);
   addBackup(program);
   addExportCommands(program);
   addMirror(program, loadServer);
+
+  program.commandsGroup('Monitoring and help:');
+  addConsole(program);
+  addTop(program);
+  addWaiting(program);
   addSupport(program);
-  return program;
-}
 
-/** Runs the command line with these arguments. */
-export async function runTuplet(args: readonly string[]): Promise<void> {
-  watchOutput();
-  // Treat an empty variable as unset.
-  for (const name of clientVariables) if (process.env[name] === '') delete process.env[name];
-  const problem = argumentProblem(args);
-  if (problem !== undefined) {
-    say(`tuplet: ${problem}`);
-    process.exit(exitCodes.usage);
-  }
-  const program = tupletProgram();
-  await program.parseAsync(withHelp(program, args), { from: 'user' });
-}
-
-/**
- * Handles errors of the standard output. A closed pipe (`| head -1`) counts as success. Any other
- * error is printed once, and the command fails.
- */
-function watchOutput(): void {
-  let isTold = false;
-  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code === 'EPIPE' || isTold) return;
-    isTold = true;
-    say(`tuplet: cannot print: ${error.message}`);
-    // The command may set another exit code later, so set this one last.
-    process.once('exit', () => {
-      process.exitCode = exitCodes.failed;
-    });
-  });
-  // If standard error fails, the error cannot be printed anywhere.
-  process.stderr.on('error', () => undefined);
-}
-
-/** Works around two faults of Commander. */
-function withHelp(program: Command, args: readonly string[]): readonly string[] {
-  const [first, ...rest] = args;
-  const named = first === 'help' ? rest : args;
-  const isKnown = program.commands.some((command) => command.name() === named[0]);
-  // For an unknown command with `--help`, Commander would show the general help.
-  if (!isKnown && /^[^-]/.test(named[0] ?? '')) return named.slice(0, 1);
-  // For `tuplet help space create`, it would show only the help of `space`.
-  return first === 'help' && rest.length > 1 ? [...rest, '--help'] : args;
+  // Set last, because commands would inherit these settings.
+  return program
+    .helpCommand(true)
+    .configureHelp({ subcommandTerm: (command) => command.name(), visibleOptions: () => [] });
 }

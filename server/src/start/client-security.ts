@@ -8,7 +8,7 @@ import {
   type AccessMap,
 } from '../edge/access/access-control.ts';
 import { AdminTokens } from '../edge/access/admin-tokens.ts';
-import { type JsonWebTokenOptions, JsonWebTokens } from '../edge/access/json-web-tokens.ts';
+import type { JsonWebTokenOptions } from '../edge/access/json-web-tokens.ts';
 import type { ClientTls } from '../edge/api/client-port.ts';
 import type { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Router } from '../node/client-calls/router.ts';
@@ -77,13 +77,15 @@ export interface AccessOptions {
 /** The parts of access control that check tokens. Their files were valid when they were loaded. */
 type TokenChecks = Pick<AccessControlOptions, 'adminTokens' | 'webTokens'>;
 
-/** Loads the files for access control. Throws StartError if they are invalid. */
-export function tokenChecksOf(
+/** Loads the files for access control. Rejects with StartError if they are invalid. */
+export async function tokenChecksOf(
   { access }: NodeOptions,
   onProblem: (message: string) => void,
-): TokenChecks | undefined {
+): Promise<TokenChecks | undefined> {
   if (access === undefined) return undefined;
   const { adminTokenFile, webTokens } = access;
+  // Loaded here, so that servers without access control start faster.
+  const { JsonWebTokens } = await import('../edge/access/json-web-tokens.ts');
   return {
     adminTokens: new AdminTokens(adminTokenFile),
     webTokens: webTokens === undefined ? undefined : new JsonWebTokens(webTokens, onProblem),

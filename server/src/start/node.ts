@@ -266,7 +266,7 @@ export async function checkFiles(options: NodeOptions): Promise<void> {
   const logger = pino({ enabled: false });
   const doors = { clock: hostClock, logger, monitor: { certificatesEnd: () => undefined } };
   await clientTlsOf(options, doors);
-  tokenChecksOf(options, () => undefined);
+  await tokenChecksOf(options, () => undefined);
   if (options.cluster !== undefined) await credentialsOf(options.cluster, doors);
   await checkFolder(dataDirOf(options)).catch((error) => {
     // The start creates a missing folder.
@@ -324,7 +324,7 @@ async function startMonitored(
   const { clock, logger, log, monitor } = parts;
   const { random = hostRandom, closeMs = closeMsMax } = options;
   const tls = await clientTlsOf(options, { clock, logger, monitor });
-  const tokenChecks = tokenChecksOf(options, (message) => log.warning(message));
+  const tokenChecks = await tokenChecksOf(options, (message) => log.warning(message));
   const disk = options.disk ?? (await openFolder(dataDirOf(options)));
   const startedMs = clock.monotonicMs();
   const { membership, host } = await openOrRejoin(options, { ...parts, random, disk });

@@ -37,17 +37,12 @@ const defaultStates: Readonly<Record<Action, readonly TupleState[]>> = {
 export const unaskedMax = 10;
 
 export function addChangeCommands(program: Command): void {
-  const redrive =
-    'retry dead tuples, and those that wait for their next attempt, and print how many';
+  const redrive = 'retry dead tuples, and those that wait for their next attempt';
   addForFailed(program, 'redrive', redrive)
     .addOption(statesOption(defaultStates.redrive, 'both'))
     .option('--delay <duration>', 'retry them after this time, such as 5m', parseDuration);
-  addForFailed(program, 'discard', 'delete dead tuples, and print how many; this cannot be undone');
-  changeCommand(
-    program,
-    'cancel',
-    'delete tuples in any state, and print how many; this cannot be undone',
-  )
+  addForFailed(program, 'discard', 'delete dead tuples; this cannot be undone');
+  changeCommand(program, 'cancel', 'delete tuples in any state; this cannot be undone')
     .addOption(statesOption(cancelledStates, 'all'))
     .option('--reason <text>', 'a message for workers and the history; it does not select tuples')
     .addOption(

@@ -37,7 +37,7 @@ export function addExplain(program: Command): void {
   clientCommand(
     program,
     'explain <template>',
-    'show what a template matches, or which of its conditions keep tuples out',
+    'show what a template matches, or which conditions keep tuples out',
     { hasSpace: true },
   )
     .addHelpText(

@@ -38,7 +38,7 @@ const pauseTriesMax = 100;
 export function addScheduleCommands(program: Command): void {
   const schedule = program
     .command('schedule')
-    .description('write tuples at certain times, and list, pause and remove such schedules');
+    .description('write tuples at certain times, and manage such schedules');
   addCreate(schedule);
   clientCommand(schedule, 'list', 'list the schedules of a space', { hasSpace: true })
     .addHelpText('after', examples('schedule list', 'schedule list --space jobs -o json'))

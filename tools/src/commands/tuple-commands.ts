@@ -41,11 +41,7 @@ Kinds:      ${kindNames.join(', ')};
 
 export function addTupleCommands(program: Command): void {
   addWrite(program);
-  addFind(
-    program,
-    'read',
-    'print a matching tuple and keep it in the space; without a template, any tuple',
-  )
+  addFind(program, 'read', 'print a matching tuple, or any tuple, and keep it in the space')
     .addOption(statesOption())
     .addOption(
       new Option('-a, --all', 'print all matching tuples, however many').conflicts(['max', 'wait']),
