@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { lockFolder } from '../lock.ts';
+import { testWith } from './test-with.ts';
 
 function folder(t: ExecutionContext): string {
   const root = fs.mkdtempSync(join(tmpdir(), 'tuplet-lock-'));
@@ -32,11 +33,6 @@ async function start(
   return child;
 }
 
-/** Declares a test that is skipped on systems where this command fails. */
-function testWith([command = '', ...args]: string[]): typeof test.skip {
-  return spawnSync(command, args).status === 0 ? test : test.skip;
-}
-
 const locked = { message: /^another process .*uses the data folder/ };
 
 test('two processes cannot share a folder, and a killed process unlocks it', async (t) => {
@@ -59,14 +55,14 @@ test('two servers in one process cannot share a folder, and a failed attempt kee
 
 const container = ['unshare', '--map-root-user', '--pid', '--net', '--mount', '--fork'];
 
-testWith([...container, 'true'])('a server in another container locks the folder', async (t) => {
+testWith([...container, 'true'], 'a server in another container locks the folder', async (t) => {
   const root = folder(t);
   await start(t, [...container, ...holder(root)]);
   t.throws(() => lockFolder(root), { message: /\(pid 1\)/ });
 });
 
 // Servers up to 0.9.0 lock the file with this command.
-testWith(['flock', '--version'])('old and new servers exclude each other', async (t) => {
+testWith(['flock', '--version'], 'old and new servers exclude each other', async (t) => {
   const root = folder(t);
   const path = join(root, 'lock');
   const unlock = lockFolder(root);
