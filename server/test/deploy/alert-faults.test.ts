@@ -21,13 +21,12 @@ import { version as currentVersion } from '../../src/version.ts';
 import { freePorts } from '../cluster/free-ports.ts';
 import { loseWrites, threeNodes } from '../cluster/old-copies.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
-import { alerts } from '../docs/alerts.ts';
 import { testOnDisk } from '../full-disk/disk-test.ts';
 import { connect } from '../patient-client.ts';
 import { ServerProcess, type ServerProcessOptions } from '../process/server-process.ts';
 import { Authority } from '../transport/authority.ts';
 import { endOf } from '../transport/end-of.ts';
-import { folderOf, Prometheus, rulesFile } from './prometheus.ts';
+import { alerts, folderOf, Prometheus, rulesFile } from './prometheus.ts';
 
 /** `tuplet serve` with a disk and a clock that obey messages. */
 const script = fileURLToPath(new URL('../../torture/server.js', import.meta.url));
@@ -333,6 +332,6 @@ test('each alert has fired in the tests above', (t) => {
   const onDisk = ['TupletDiskFillsUp', 'TupletDiskNearlyFull', 'TupletDiskFull'];
   // The memory is full too soon, and then this alarm ends. `monitoring.test.ts` checks the rule.
   const left = ['TupletMemoryNearlyFull', ...(hasDisk ? [] : onDisk)];
-  const names = alerts.map(({ name }) => name).filter((name) => !left.includes(name));
+  const names = alerts.map(({ alert }) => alert).filter((name) => !left.includes(name));
   t.deepEqual([...fired].sort(), names.sort());
 });

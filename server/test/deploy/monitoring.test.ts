@@ -1,19 +1,35 @@
 /** Checks alerts and dashboard with Prometheus, and with the metrics of real nodes. */
 import { execFileSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
-import { alerts } from '../docs/alerts.ts';
-import { rows } from '../docs/dashboard.ts';
 import { connect } from '../patient-client.ts';
+import { repositoryRoot } from '../repository.ts';
 import { firing } from './alert-examples.ts';
-import { folderOf, Prometheus, rulesFile } from './prometheus.ts';
+import { alerts, folderOf, Prometheus, rulesFile } from './prometheus.ts';
 
-const queries = Object.values(rows).flatMap((row) =>
-  row.flatMap(({ title, queries: each }) => Object.values(each).map((expr) => ({ title, expr }))),
+interface Panel {
+  readonly title: string;
+  readonly targets?: readonly { readonly expr: string }[];
+}
+
+const read = (path: string): string => readFileSync(join(repositoryRoot, path), 'utf8');
+const panels: Panel[] = JSON.parse(read('server/deploy/chart/files/dashboard.json')).panels;
+const queries = panels.flatMap(({ title, targets = [] }) =>
+  targets.map(({ expr }) => ({ title, expr })),
 );
+
+test('each alert links to its section of the guide, and the guide has no other sections', (t) => {
+  const guide = 'docs/guides/alerts.md';
+  t.deepEqual(
+    read(guide).match(/(?<=^## ).*/gm),
+    alerts.map(({ alert }) => alert),
+  );
+  for (const { alert, annotations } of alerts)
+    t.is(annotations.runbook, `${guide}#${alert.toLowerCase()}`);
+});
 
 test('Prometheus accepts the rules', (t) => {
   const output = execFileSync('promtool', ['check', 'rules', rulesFile], { encoding: 'utf8' });
@@ -23,7 +39,7 @@ test('Prometheus accepts the rules', (t) => {
 test('each alert fires on its example, for one object only, and on no other example', (t) => {
   t.deepEqual(
     Object.keys(firing),
-    alerts.map(({ name }) => name),
+    alerts.map(({ alert }) => alert),
   );
   const tests = Object.entries(firing).map(([example, series]) => ({
     interval: '1m',
@@ -74,6 +90,7 @@ test('every dashboard query returns data from a real cluster, and no alert fires
     const results = await Promise.all(queries.map(({ expr }) => ask(expr)));
     empty = queries.filter((_, index) => results[index]?.length === 0);
   }
+  t.not(queries.length, 0);
   t.deepEqual(empty, []);
   t.deepEqual(await prometheus.firing(), []);
   // An alert on a metric that does not exist would never fire.

@@ -1,13 +1,21 @@
 import { spawn } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import { parse } from 'yaml';
 import { freePorts } from '../cluster/free-ports.ts';
 import { repositoryRoot } from '../repository.ts';
 
 /** The alert rules that we publish. */
 export const rulesFile: string = join(repositoryRoot, 'server/deploy/chart/files/alerts.yaml');
+
+/** The rules in that file. */
+export const alerts: readonly {
+  readonly alert: string;
+  readonly expr: string;
+  readonly annotations: { readonly runbook: string };
+}[] = parse(readFileSync(rulesFile, 'utf8')).groups[0].rules;
 
 /** Creates a folder that is removed when the test ends. */
 export function folderOf(t: ExecutionContext): string {

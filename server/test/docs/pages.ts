@@ -1,8 +1,6 @@
 /** The pages that `npm run docs` generates, completely or in part. */
 import { conformance } from '../conformance.ts';
-import { alertRules, alertsPage } from './alerts.ts';
 import { apiPage } from './api-page.ts';
-import { dashboard } from './dashboard.ts';
 import { protocolPage } from './drawings.ts';
 import { errorsPage } from './errors-page.ts';
 import { filesPage } from './files-page.ts';
@@ -27,9 +25,6 @@ export function generatedPages(): Page[] {
     { path: 'docs/development/numbers.md', text: numbersPage() },
     { path: 'docs/reference/protocol.md', text: protocolPage() },
     { path: 'docs/reference/rights.md', text: rightsPage() },
-    { path: 'docs/guides/alerts.md', text: alertsPage() },
-    { path: 'server/deploy/chart/files/alerts.yaml', text: alertRules() },
-    { path: 'server/deploy/chart/files/dashboard.json', text: dashboard() },
     ...pagesWithPrograms(),
   ];
 }

@@ -1,3 +1,9 @@
+# Prometheus rules for Tuplet. Act on a critical alert at once, and on a warning within a day.
+#
+# Each query keeps the labels `namespace` and `job`, which tell clusters apart. The join with
+# `tuplet_node_info` adds the label `name`, so that all processes of one machine cause one alert.
+# A new alert needs a section in docs/guides/alerts.md, and an example in
+# server/test/deploy/alert-examples.ts.
 groups:
   - name: tuplet
     rules:
