@@ -1,8 +1,8 @@
 /**
  * Generates src/gen/contract.ts from the .proto files, and src/gen/errors.ts from errors.json. Each
  * message becomes a readonly interface, a type for encoding it, and a codec based on src/wire.ts.
- * internal.mjs generates the messages between servers. The Python package gets the compiled contract,
- * so that it can be installed without a compiler.
+ * internal.mjs generates the messages between servers. The Python package gets the contract and the
+ * errors as JSON, so that it can be installed without a compiler and without the repository.
  *
  * node tools/generate.mjs           writes the files
  * node tools/generate.mjs --check   exits with code 1 if a file is out of date
@@ -430,8 +430,8 @@ function formatted(text) {
   return execFileSync('npx', args, { cwd: join(home, '..'), input: text, encoding: 'utf8', stdio });
 }
 
-/** The .proto files that Python programs need, as a FileDescriptorSet. */
-function descriptors() {
+/** The .proto files that Python programs need, as a FileDescriptorSet with a line for each message. */
+function pythonContract() {
   const files = [
     'tuplet/v1/space.proto',
     'tuplet/v1/admin.proto',
@@ -439,7 +439,18 @@ function descriptors() {
   ];
   const paths = files.flatMap((file) => ['--path', `proto/${file}`]);
   const args = ['buf', 'build', '--as-file-descriptor-set', '--exclude-source-info', ...paths];
-  return execFileSync('npx', [...args, '-o', '-'], { cwd: join(home, '..') });
+  const json = execFileSync('npx', [...args, '-o', '-#format=json'], { cwd: join(home, '..') });
+  // Protobuf derives the JSON names, and the options are for other languages.
+  const isUnused = (key, value) => key === 'jsonName' || (key === 'options' && !value.mapEntry);
+  const set = JSON.parse(json, (key, value) => (isUnused(key, value) ? undefined : value));
+  return `${JSON.stringify(set).replaceAll(/(?=\{"name":"([A-Z][a-z]|\w+\/))/g, '\n')}\n`;
+}
+
+/** The columns of errors.json that the Python package uses. */
+function pythonErrors() {
+  const rows = JSON.parse(readFileSync(join(home, 'errors.json'), 'utf8'));
+  const columns = ['reason', 'code', 'definite', 'retryable', 'action'];
+  return `[\n${rows.map((row) => JSON.stringify(row, columns)).join(',\n')}\n]\n`;
 }
 
 const all = load([...protoFiles(), ...internalProtos]);
@@ -456,7 +467,8 @@ const texts = {
   ...internalFiles(),
 };
 const files = Object.entries(texts).map(([path, text]) => [path, Buffer.from(formatted(text))]);
-files.push(['client/python/tuplet/contract.bin', descriptors()]);
+files.push(['client/python/tuplet/contract.json', Buffer.from(pythonContract())]);
+files.push(['client/python/tuplet/errors.json', Buffer.from(pythonErrors())]);
 for (const [path, wanted] of files) {
   const target = join(home, '..', path);
   if (!process.argv.includes('--check')) writeFileSync(target, wanted);

@@ -1,4 +1,4 @@
-"""The messages and errors of the gRPC API, which the build takes from proto/."""
+"""The messages and errors of the gRPC API, which `npm run generate` writes to JSON files."""
 
 from __future__ import annotations
 
@@ -9,17 +9,17 @@ from importlib.resources import files
 from typing import Any
 
 import grpc
-from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
+from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 
 # A pool of its own conflicts with no other package that contains google.rpc. And unlike generated
 # classes, descriptors work with every version of protobuf.
 _pool = descriptor_pool.DescriptorPool()
 _package = files("tuplet")
-for _file in descriptor_pb2.FileDescriptorSet.FromString(
-    _package.joinpath("contract.bin").read_bytes()
+for _file in json_format.ParseDict(
+    json.loads(_package.joinpath("contract.json").read_bytes()), descriptor_pb2.FileDescriptorSet()
 ).file:
     _pool.AddSerializedFile(_file.SerializeToString())
-_errors = {row["reason"]: row for row in json.loads(_package.joinpath("errors.json").read_text())}
+_errors = {row["reason"]: row for row in json.loads(_package.joinpath("errors.json").read_bytes())}
 
 
 @functools.cache

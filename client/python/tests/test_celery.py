@@ -1,68 +1,99 @@
-"""Checks the transport and the result backend for Celery, without a worker. Needs TUPLET_SERVER."""
+"""The transport and the result backend for Celery."""
 
 import itertools
-import logging
 import os
 import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
-from unittest import TestCase, mock
+from unittest import mock
 
 import celery
 import kombu
+import pytest
 from celery import Celery, chord, group
 from celery.app.task import Context
 from celery.exceptions import ChordError
 from celery.worker.consumer.mingle import Mingle
 from kombu.exceptions import ConnectionError, EncodeError
+from support import examples
 
 import tuplet.sync
 from tuplet._space import Space
 from tuplet._values import template_of
 from tuplet.celery import _chord, _link
 
-URL = os.environ["TUPLET_SERVER"]
 WAIT = 120
-app = Celery(broker=URL, backend=URL)
-backend = app.backend
-space = tuplet.sync.connect().space("default")
-link = _link.link_to(URL)
-raises = TestCase().assertRaisesRegex
-logging.disable()
 
 
-def check(function):
-    """Runs a check with a queue of its own."""
-    function(f"{uuid.uuid4()} ü/*#")
-    print("ok -", function.__name__.replace("_", " "), flush=True)
+@pytest.fixture(scope="module")
+def url(server, create_space):
+    return f"{server}/{create_space()}"
+
+
+@pytest.fixture(scope="module")
+def app(url):
+    return Celery(broker=url, backend=url)
+
+
+@pytest.fixture(scope="module")
+def backend(app):
+    return app.backend
+
+
+@pytest.fixture(scope="module")
+def link(url):
+    return _link.link_to(url)
+
+
+@pytest.fixture(scope="module")
+def space(server, link):
+    """The space of the app, without asyncio."""
+    with tuplet.sync.connect(server) as client:
+        yield client.space(link.hasty.name)
+
+
+@pytest.fixture
+def name():
+    """A new name, with characters that need escaping."""
+    return f"{uuid.uuid4()} ü/*#"
+
+
+@pytest.fixture
+def queue(name):
+    return name
+
+
+@pytest.fixture
+def task_id(name):
+    return name
 
 
 @contextmanager
-def opened(queue):
-    with kombu.Connection(URL) as connection, connection.SimpleQueue(queue) as simple:
+def opened(url, queue):
+    with kombu.Connection(url) as connection, connection.SimpleQueue(queue) as simple:
         yield simple
 
 
-def start_chord(queue, size):
+def start_chord(app, queue, size):
     """Returns the result of the callback, and the requests of the tasks of the header."""
     header = [app.signature("part", queue=f"{queue}-header") for _ in range(size)]
     result = chord(header, app=app)(app.signature("callback", queue=queue))
-    with opened(f"{queue}-header") as simple:
+    with opened(app.conf.broker_url, f"{queue}-header") as simple:
         messages = [simple.get(timeout=WAIT) for _ in header]
         for message in messages:
             message.ack()
     return result, [Context({**each.headers, **each.payload[2]}) for each in messages]
 
 
-def callbacks(queue):
+def callbacks(url, queue):
     """The arguments of all callbacks that were sent."""
-    with opened(queue) as simple:
+    with opened(url, queue) as simple:
         return [simple.get_nowait().payload[0][0] for _ in range(simple.qsize())]
 
 
-def stored(queue, state):
+def stored(link, queue, state):
     read = link.hasty._call("Read", wait=WAIT, template=template_of((queue, ...)), states=[state])
     return link.wait(read).found
 
@@ -85,11 +116,10 @@ def killed_after(count):
         yield
 
 
-@check
-def a_chord_has_one_callback_wherever_its_last_task_dies(name):
+def test_a_chord_has_one_callback_wherever_its_last_task_dies(url, app, backend, space, name):
     for count in itertools.count():
         queue, has_ended = f"{name}-{count}", False
-        _, (first, last) = start_chord(queue, 2)
+        _, (first, last) = start_chord(app, queue, 2)
         backend.mark_as_done(first.id, 1, first)
         with suppress(Killed), killed_after(count):
             backend.mark_as_done(last.id, 2, last)
@@ -99,80 +129,73 @@ def a_chord_has_one_callback_wherever_its_last_task_dies(name):
             meta = backend._ensure_retryable(backend._get_task_meta_for, last.id, max_retries=3)
             assert meta["status"] != "SUCCESS" or space.count((queue, ...)) == 1, count
         backend.mark_as_done(last.id, 2, last)
-        assert callbacks(queue) == [[1, 2]], count
+        assert callbacks(url, queue) == [[1, 2]], count
         assert space.count(("celery/chord", backend.get_key_for_group(last.group), ...)) == 1
         if has_ended:
             break
     assert count > 8
 
 
-@check
-def tasks_that_return_twice_and_at_once_start_one_callback(queue):
-    result, requests = start_chord(queue, 4)
+def test_tasks_that_return_twice_and_at_once_start_one_callback(url, app, queue):
+    result, requests = start_chord(app, queue, 4)
     twice = [each for each in requests for _ in "12"]
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda r: app.backend.mark_as_done(r.id, r.group_index, r), twice[::-1]))
-    assert callbacks(queue) == [[0, 1, 2, 3]]
+    assert callbacks(url, queue) == [[0, 1, 2, 3]]
     assert result.state == "PENDING"
 
 
-@check
-def a_chord_waits_for_added_tasks_and_needs_no_stored_results(queue):
-    _, (first,) = start_chord(queue, 1)
+def test_a_chord_waits_for_added_tasks_and_needs_no_stored_results(url, app, backend, queue):
+    _, (first,) = start_chord(app, queue, 1)
     added = Context({"id": "added", "group": first.group, "chord": first.chord})
     backend.add_to_chord(first.group, added)
     backend.mark_as_done(first.id, 1, first, store_result=False)
-    assert callbacks(queue) == []
+    assert callbacks(url, queue) == []
     backend.mark_as_done(added.id, 2, added, store_result=False)
-    assert callbacks(queue) == [[1, 2]]
+    assert callbacks(url, queue) == [[1, 2]]
 
 
-@check
-def a_chord_fails_if_a_task_fails_or_the_callback_is_too_large(queue):
-    result, (only,) = start_chord(queue, 1)
+def test_a_chord_fails_if_a_task_fails_or_the_callback_is_too_large(url, app, backend, queue):
+    result, (only,) = start_chord(app, queue, 1)
     fail = partial(backend.mark_as_failure, only.id, KeyError("lost"), request=only)
-    with raises(KeyError, "lost"):
+    with pytest.raises(KeyError, match="lost"):
         result.get(timeout=WAIT, on_interval=fail, interval=0.01)
-    with raises(ChordError, f"{only.id} raised KeyError"):
+    with pytest.raises(ChordError, match=f"{only.id} raised KeyError"):
         app.AsyncResult(result.id).get(timeout=WAIT)
-    result, requests = start_chord(queue, 2)
+    result, requests = start_chord(app, queue, 2)
     for each in requests:
         backend.mark_as_done(each.id, "x" * 600_000, each)
-    with raises(ChordError, "TUPLE_TOO_LARGE"):
+    with pytest.raises(ChordError, match="TUPLE_TOO_LARGE"):
         result.get(timeout=WAIT)
-    assert callbacks(queue) == []
+    assert callbacks(url, queue) == []
 
 
-@check
-def a_result_or_an_exception_that_is_too_large_is_a_failure(task_id):
-    with raises(EncodeError, "TUPLE_TOO_LARGE"):
+def test_a_result_or_an_exception_that_is_too_large_is_a_failure(app, backend, task_id):
+    with pytest.raises(EncodeError, match="TUPLE_TOO_LARGE"):
         backend.mark_as_done(task_id, "x" * 1_100_000)
-    with raises(EncodeError, "REQUEST_TOO_LARGE"):
+    with pytest.raises(EncodeError, match="REQUEST_TOO_LARGE"):
         backend.mark_as_done(task_id, "x" * 20_000_000)
     backend.mark_as_failure(task_id, KeyError("x" * 1_100_000))
-    with raises(EncodeError, "TUPLE_TOO_LARGE"):
+    with pytest.raises(EncodeError, match="TUPLE_TOO_LARGE"):
         app.AsyncResult(task_id).get(timeout=WAIT)
 
 
-@check
-def a_group_reports_a_failure_before_earlier_tasks_have_ended(queue):
+def test_a_group_reports_a_failure_before_earlier_tasks_have_ended(app, backend, queue):
     result = group(app.signature("part", queue=queue) for _ in "12")()
     backend.mark_as_failure(result[1].id, KeyError("second"))
-    with raises(KeyError, "second"):
+    with pytest.raises(KeyError, match="second"):
         result.get(timeout=WAIT)
 
 
-@check
-def a_group_reports_the_failure_of_the_task_before_it(queue):
+def test_a_group_reports_the_failure_of_the_task_before_it(app, backend, queue):
     task = app.signature("part", queue=queue)
     result = (task.clone() | group(task.clone(), task.clone()))()
     backend.mark_as_failure(result.parent.id, KeyError("before"))
-    with raises(KeyError, "before"):
+    with pytest.raises(KeyError, match="before"):
         result.get(timeout=WAIT, interval=0.01)
 
 
-@check
-def get_reports_progress_and_forget_removes_a_result(task_id):
+def test_get_reports_progress_and_forget_removes_a_result(app, backend, task_id):
     states = []
 
     def on_message(meta):
@@ -188,8 +211,7 @@ def get_reports_progress_and_forget_removes_a_result(task_id):
     assert app.AsyncResult(task_id).state == "PENDING"
 
 
-@check
-def a_result_is_stored_after_an_outage(task_id):
+def test_a_result_is_stored_after_an_outage(app, backend, task_id):
     errors, call = [tuplet.TupletError("DEADLINE", "gave up")], Space._call
 
     async def failing(self, method, **kwargs):
@@ -202,18 +224,18 @@ def a_result_is_stored_after_an_outage(task_id):
     assert not errors and app.AsyncResult(task_id).result == 7
 
 
-@check
-def a_task_waits_for_its_eta_in_the_space_and_does_not_vanish_when_it_expires(queue):
+def test_a_task_waits_for_its_eta_in_the_space_and_does_not_vanish_when_it_expires(
+    app, link, queue
+):
     app.send_task("later", queue=queue, countdown=3_600, expires=7_200)
-    task = stored(queue, "TUPLE_STATE_DELAYED")
+    task = stored(link, queue, "TUPLE_STATE_DELAYED")
     assert 3_400 < task.job.due.ToSeconds() - time.time() <= 3_600 + WAIT
     assert not task.HasField("lease_end")
 
 
-@check
-def messages_come_by_priority_and_rejected_or_invalid_ones_are_dead(queue):
+def test_messages_come_by_priority_and_rejected_or_invalid_ones_are_dead(url, space, link, queue):
     space.write((queue, 7, "", "", "no JSON"))
-    with opened(queue) as simple:
+    with opened(url, queue) as simple:
         for priority in (1, 5):
             simple.put(priority, priority=priority)
         simple.get_nowait().requeue()
@@ -223,67 +245,79 @@ def messages_come_by_priority_and_rejected_or_invalid_ones_are_dead(queue):
         assert space.read((queue, 5, ...), states=["dead"], wait=WAIT)
         assert space.read((queue, 7, ...), states=["dead"], wait=WAIT)
         assert simple.get_nowait().payload == 1
-    assert stored(queue, "TUPLE_STATE_READY").failures == 0
+    assert stored(link, queue, "TUPLE_STATE_READY").failures == 0
 
 
-@check
-def a_claim_has_no_timeout_and_the_loss_of_its_session_breaks_the_connection(queue):
-    with opened(queue) as simple:
+def test_a_claim_has_no_timeout_and_the_loss_of_its_session_breaks_the_connection(url, link, queue):
+    with opened(url, queue) as simple:
         simple.put(1)
         simple.get(timeout=WAIT)
-        job = stored(queue, "TUPLE_STATE_CLAIMED").job
+        job = stored(link, queue, "TUPLE_STATE_CLAIMED").job
         assert not job.HasField("due")
         close = simple.channel._session._call(
             "SessionService/CloseSession", session_id=job.session_id
         )
         link.wait(close)
-        with raises(ConnectionError, "claim_timeout"):
+        with pytest.raises(ConnectionError, match="claim_timeout"):
             simple.get(timeout=WAIT)
 
 
-@check
-def a_temporary_queue_can_be_bound_again_and_keeps_its_tasks(name):
+def test_a_temporary_queue_can_be_bound_again_and_keeps_its_tasks(url, space, link, name):
     queue = kombu.Queue(name, kombu.Exchange(name, "fanout"), auto_delete=True)
-    with kombu.Connection(URL) as connection:
+    with kombu.Connection(url) as connection:
         with connection.channel() as channel:
             queue(channel).declare()
         while space.count(("celery/binding", name, ...)):
             time.sleep(0.01)
         queue(connection.default_channel).declare()
         connection.Producer().publish(1, exchange=queue.exchange, headers={"task": "broadcast"})
-        assert stored(name, "TUPLE_STATE_READY").lease_end.ToSeconds() > time.time() + 3_600
+        assert stored(link, name, "TUPLE_STATE_READY").lease_end.ToSeconds() > time.time() + 3_600
 
 
-@check
-def a_consumer_can_have_256_queues(name):
-    with kombu.Connection(URL) as connection:
+def test_a_consumer_can_have_256_queues(url, name):
+    with kombu.Connection(url) as connection:
         channel, got = connection.default_channel, []
         for number in range(256):
             channel.basic_consume(f"{name}{number}", True, got.append, str(number))
-        with raises(ValueError, "256 queues"):
+        with pytest.raises(ValueError, match="256 queues"):
             channel.basic_consume(name, True, got.append, name)
         connection.Producer().publish(1, routing_key=f"{name}255")
         connection.drain_events(timeout=WAIT)
         assert got[0].payload == 1
 
 
-@check
-def the_next_url_of_a_list_names_its_own_server_and_space(_):
-    with kombu.Connection(f"tuplet://localhost:1;{URL}/missing") as connection:
+def test_the_next_url_of_a_list_names_its_own_server_and_space(server):
+    with kombu.Connection(f"tuplet://localhost:1;{server}/missing") as connection:
         connection.switch(connection.alt[1])
-        with raises(Exception, "SPACE_NOT_FOUND"):
+        with pytest.raises(Exception, match="SPACE_NOT_FOUND"):
             connection.connect()
 
 
-@check
-def new_workers_ask_the_others_for_revoked_tasks(_):
+def test_new_workers_ask_the_others_for_revoked_tasks(app):
     assert Mingle.compatible_transport(Mingle, app)
 
 
-@check
-def a_password_that_is_left_from_redis_is_not_shown(_):
+def test_a_password_that_is_left_from_redis_is_not_shown():
     url = "tuplet://:secret@localhost/0"
     other = Celery(broker=url, backend=url, set_as_current=False)
     assert other.connection().as_uri() == other.backend.as_uri() == "tuplet://**@localhost/0"
-    with raises(ValueError, r"no user or password, got 'tuplet://\*\*@localhost'"):
+    with pytest.raises(ValueError, match=r"no user or password, got 'tuplet://\*\*@localhost'"):
         other.connection().connect()
+
+
+def test_the_tasks_of_the_guide_run_and_another_worker_continues_after_a_kill(
+    server, create_space, python, tmp_path
+):
+    code, _ = examples("docs/guides/celery.md", "py")[0]
+    code = code.replace("tuplet://localhost:7447", f"{server}/{create_space()}")
+    (tmp_path / "tasks.py").write_text(code)
+    path = os.pathsep.join([os.path.dirname(__file__), str(tmp_path)])
+    # The second process is forked while the worker is connected.
+    options = ["--concurrency=1", "--max-tasks-per-child=4", "--without-mingle"]
+    worker = ["-m", "celery", "-A", "celery_program", "worker", *options]
+    first = python(*worker, PYTHONPATH=path, HANG="on")
+    calls = python("-c", "import celery_program; celery_program.main()", PYTHONPATH=path)
+    assert "hanging\n" in first.stdout
+    first.kill()
+    python(*worker, PYTHONPATH=path)
+    assert calls.wait() == 0

@@ -29,12 +29,9 @@ def hang():
 
 def main():
     assert add.delay(2, 3).get(timeout=120) == 5
-    print("ok - a task returns its result")
     while not (answers := app.control.broadcast("ping", reply=True, limit=1, timeout=10)):
         pass
     assert list(answers[0].values()) == [{"ok": "pong"}], answers
-    print("ok - a worker answers to remote control")
     later = add.si(0, 1).set(countdown=1)
     header = [later, add.si(0, 0) | group(add.si(1, 1), add.si(1, 2)), hang.si()]
     assert chord(header)(collect.s()).get(timeout=120) == [1, [2, 3], "done"]
-    print("ok - a chord ends although a worker has died in one of its tasks")

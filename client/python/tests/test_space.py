@@ -1,0 +1,112 @@
+"""Writes, takes, events, history and errors."""
+
+import asyncio
+import signal
+from datetime import timedelta
+
+import pytest
+from support import admin
+
+import tuplet
+from tuplet import _notify
+
+
+async def test_a_cancelled_take_loses_no_tuple(space):
+    missing = 0
+    for n in range(40):
+        take = asyncio.create_task(space.take(("n", n)))
+        await asyncio.sleep(n / 4_000)
+        await space.write(("n", n))
+        take.cancel()
+        missing += (await asyncio.gather(take, return_exceptions=True))[0] != ("n", n)
+    # If an answer was on its way, its tuple is claimed for up to 10 s. So are received tuples, until
+    # their receipts have arrived.
+    while await space.count(("n", int), states=["ready", "claimed"]) != missing:
+        await asyncio.sleep(0.05)
+
+
+async def test_a_write_replaces_a_job_that_waits(space):
+    await space.write(("index", "b", 0), delay=60)
+    for version, delay in enumerate((60, 60, 0)):
+        await space.write(("index", "a", version), delay=delay, replaces=("index", "a", int))
+    assert await space.take(("index", str, int), wait=0) == ("index", "a", 2)
+    assert await space.count(("index", str, int), states=["ready", "delayed"]) == 1
+
+
+async def test_events_arrive_in_order(space):
+    events = await space.notify(("event", int), kinds=["written"])
+    for n in range(5):
+        await space.write(("event", n), lease=timedelta(seconds=5))
+    assert [(await anext(events)).tuple[1] for _ in range(5)] == list(range(5))
+
+
+async def test_a_notification_begins_again_with_all_tuples_if_it_missed_events(space, monkeypatch):
+    requests, answers = [], _notify._answers
+
+    async def interrupted(client, request):
+        requests.append(request.WhichOneof("from"))
+        async for answer in answers(client, request):
+            yield answer
+            if answer.synced and len(requests) == 1:
+                raise tuplet.TupletError("CURSOR_COMPACTED", "the next events are gone")
+
+    monkeypatch.setattr(_notify, "_answers", interrupted)
+    await space.write(("seat", 1))
+    events = await space.notify(("seat", int), start="all")
+    whole = [("present", ("seat", 1)), ("synced", ())]
+    for expected in [*whole, ("restarted", ()), *whole]:
+        event = await anext(events)
+        assert (event.kind, event.tuple) == expected, event
+    await space.write(("seat", 2))
+    assert (await anext(events)).tuple == ("seat", 2)
+    assert requests == ["all", "all"]
+
+
+async def test_finished_jobs_are_in_the_history(client, create_space):
+    shop = client.space(create_space(keep_done={"seconds": 86_400}))
+    for number in range(3):
+        await shop.write(("order", number, {"customer": f"c{number}"}))
+        await shop.take(("order", number, dict))
+    newest = await shop.history(("order", ...), since=timedelta(days=1), limit=2)
+    assert [job.tuple[1] for job in newest] == [2, 1], newest
+    [job] = await shop.history(containing="c0", outcomes=["completed"])
+    assert job.tuple == ("order", 0, {"customer": "c0"}), job
+    assert job.written_at <= job.attempts[0].started_at <= job.ended_at, job
+    assert await shop.history(until=job.ended_at) == []
+    assert await shop.remove_history(("order", 1, ...)) == 1
+    assert [job.tuple[1] for job in await shop.history()] == [2, 0]
+
+
+async def test_an_error_says_what_to_do(client):
+    with pytest.raises(tuplet.TupletError) as raised:
+        await client.space("nowhere").write(("n", 1))
+    error = raised.value
+    assert (error.reason, error.code, error.definite) == ("SPACE_NOT_FOUND", "NOT_FOUND", True)
+    assert "nowhere" in error.message and "Create the space" in error.fix
+
+
+async def test_a_paused_program_gets_no_tuple_that_another_one_has_taken(server, space, python):
+    program = f"""
+import asyncio, tuplet
+
+tuplet._space._RECEIPT_SECONDS = 3
+
+async def main():
+    async with tuplet.connect({server!r}) as client:
+        print(await client.space({space.name!r}).take(("n", int)))
+
+asyncio.run(main())
+"""
+    paused = python("-c", program)
+    while not any(
+        calls.space == space.name
+        for calls in admin(server, "DescribeCluster", with_waiting=True).waiting
+    ):
+        await asyncio.sleep(0.05)
+    paused.send_signal(signal.SIGSTOP)
+    await space.write(("n", 1))
+    assert await space.read(("n", 1), states=["claimed"], wait=60)
+    await space.take(("n", 1))  # When the claim of the paused program has timed out.
+    paused.send_signal(signal.SIGCONT)
+    await space.write(("n", 2))
+    assert paused.stdout.read() == "('n', 2)\n"

@@ -1,0 +1,116 @@
+"""The steps of a job, and their limits."""
+
+import asyncio
+import time
+
+import tuplet
+
+
+async def test_a_retry_skips_finished_steps(space):
+    keys = []
+
+    async def charge(key):
+        keys.append(key)
+        return ("paid", 7)
+
+    async def break_off(claim):
+        payment = await claim.step("charge", charge)
+        await claim.step("note", keys.append)
+        await claim.save(("order", "charged", payment))
+        raise tuplet.Failure("a crash", retry_in=0.1)
+
+    def ship(claim):  # In a thread.
+        payment = claim.step("charge", keys.append)
+        claim.step("ship", keys.append)
+        claim.save(("order", "shipped"))
+        return [("done", payment, *claim.tuple)]
+
+    async with space.worker(("order", "new"), break_off):
+        await space.write(("order", "new"))
+        async with space.worker(("order", "charged", list), ship):
+            done = await space.take(("done", ...))
+    assert done == ("done", ["paid", 7], "order", "charged", ["paid", 7])
+    assert [key.split("-")[-1] for key in keys] == ["charge", "note", "ship"], keys
+
+
+async def test_steps_share_a_limit(client, space, create_space):
+    payments = {"tag": {"string_value": "payments"}, "at_once": 1}
+    daily = {"tag": {"string_value": "daily"}, "max": 1, "period": {"seconds": 86_400}}
+    limits = client.space(create_space("limits", take_limits=[payments, daily]))
+    running, counts = [], []
+
+    def call(key):
+        running.append(key)
+        counts.append(len(running))
+        time.sleep(0.05)
+        running.remove(key)
+
+    def plain_handler(claim):
+        claim.step("call", call, limit="payments")
+        return [("paid",)]
+
+    async def handler(claim):
+        await claim.step("call", lambda key: asyncio.to_thread(call, key), limit="payments")
+        return [("paid",)]
+
+    async def hide(claim):
+        try:
+            await claim.step("call", call, limit=claim.tuple[1])
+        except tuplet.TupletError:
+            return [("paid",)]
+
+    async with space.worker(("pay", int), handler, concurrency=2):
+        async with space.worker(("pay", int), plain_handler, concurrency=2):
+            for n in range(6):
+                await space.write(("pay", n))
+            for n in range(6):
+                await space.take(("paid",))
+    # The first limit is not defined, and the second one is used up when the worker stops.
+    await limits.write(("daily",))
+    await limits.take(("daily",))
+    async with space.worker(("hide", str), hide):
+        await space.write(("hide", "missing"))
+        await space.write(("hide", "daily"))
+        while not await limits.count(("daily",), states=["queued"]):
+            await asyncio.sleep(0.01)
+    assert await space.take(("hide", "daily"), wait=0)
+    assert counts == [1] * 6 and await space.count(("paid",)) == 0, counts
+
+
+async def test_a_failed_step_is_repeated_before_others_begin(space):
+    ran = []
+
+    async def travel(claim):
+        async def book(key):
+            name = key.split("-")[-1]
+            ran.append((claim.failures, name))
+            await asyncio.sleep(0)
+            if claim.failures == 0 and name == "hotel":
+                raise RuntimeError("no room")
+            return name != "flight"
+
+        async def eat():
+            await claim.step("lunch", book)
+            await claim.step("dinner", book)
+
+        ends = await asyncio.gather(claim.step("hotel", book), eat(), return_exceptions=True)
+        if isinstance(ends[0], RuntimeError):
+            try:
+                await claim.step("undo", book)
+            except tuplet.TupletError as error:
+                assert error.reason == "STEP_FAILED", error
+                raise tuplet.Failure(str(error), retry_in=0.1) from None
+        assert ends == [True, None], ends
+        if not await claim.step("flight", book):
+            await claim.step("stay", book)
+        return [("travelled", *claim.reasons)]
+
+    async with space.worker(("travel",), travel):
+        await space.write(("travel",))
+        _, reason = await space.take(("travelled", str))
+    assert "step 'undo' cannot begin, because step 'hotel' has failed" in reason, reason
+    assert "RuntimeError: no room" in reason, reason
+    assert ran == [
+        *((0, "hotel"), (0, "lunch")),
+        *((1, "hotel"), (1, "dinner"), (1, "flight"), (1, "stay")),
+    ], ran

@@ -1,0 +1,204 @@
+"""Workers: failures, lost claims, and how they stop."""
+
+import asyncio
+import sys
+import time
+
+import pytest
+
+import tuplet
+import tuplet.sync
+from tuplet import _worker
+
+
+async def test_failures_are_retried_with_their_reason(space):
+    claims = []
+
+    def fail_twice(claim):
+        claims.append(claim)
+        if claim.failures == 0:
+            raise tuplet.Failure("not yet", retry_in=0.1)
+        if claim.failures == 1:
+            raise tuplet.Failure("never", retry=False)
+
+    async with space.worker(("failing",), fail_twice):
+        await space.write(("failing",))
+        while await space.read(("failing",), states=["dead"]) is None:
+            await asyncio.sleep(0.05)
+    assert claims[1].reasons == ["not yet"] and claims[1].token > claims[0].token
+
+
+async def test_the_log_names_a_failed_job_without_its_content(space, caplog):
+    async def fail(claim):
+        raise tuplet.Failure("no server", retry=False)
+
+    async with space.worker(("mail", str), fail):
+        await space.write(("mail", "olga@example.com"))
+        while not caplog.messages:
+            await asyncio.sleep(0.01)
+    assert "(mail)" in caplog.messages[0] and "olga" not in caplog.messages[0]
+
+
+class _Unreadable(Exception):
+    def __str__(self):
+        raise RuntimeError("no text")
+
+
+def _nested():
+    inner = []
+    inner.append(inner)
+    return [("nested", inner)]
+
+
+def _raising(error):
+    def fail(claim):
+        raise error
+
+    async def fail_async(claim):
+        raise error
+
+    def generate(claim):
+        yield ("generated",)
+        raise error
+
+    return fail, fail_async, generate
+
+
+async def test_a_worker_continues_whatever_its_handler_raises(space):
+    kinds = (StopIteration, StopAsyncIteration, GeneratorExit, asyncio.CancelledError)
+    more = (RecursionError, MemoryError, AssertionError, _Unreadable)
+    errors = [kind("why") for kind in (*kinds, *more)]
+    errors.append(OSError("caf\udce9"))  # A file name that is no UTF-8.
+    handlers = [each for error in errors for each in _raising(error)]
+    handlers += [lambda claim: next(iter(())), lambda claim: sys.exit("why")]
+    # These results can never be stored.
+    handlers += [lambda claim: _nested(), lambda claim: [("surrogate", "\udce9")]]
+    for at, handler in enumerate(handlers):
+        async with space.worker(("raises", at, int), handler):
+            # The second tuple shows that the worker still works.
+            await space.write(("raises", at, 1))
+            await space.write(("raises", at, 2))
+            while await space.count(("raises", at, int), states=["delayed", "dead"]) < 2:
+                await asyncio.sleep(0.02)
+    assert await space.count(("raises", ...), states=["dead"]) == 4
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="TaskGroup needs Python 3.11")
+async def test_a_failure_keeps_its_meaning_in_a_group(space):
+    async def pay(claim):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(asyncio.sleep(60))
+            group.create_task(_raising(tuplet.Failure("card refused", retry=False))[1](claim))
+
+    async with space.worker(("payment",), pay):
+        await space.write(("payment",))
+        while await space.read(("payment",), states=["dead"]) is None:
+            await asyncio.sleep(0.05)
+
+
+def test_a_handler_that_exits_ends_the_program_and_returns_its_tuple(server, create_space):
+    name = create_space()
+
+    async def leave(claim):
+        sys.exit(17)
+
+    async def work():
+        async with tuplet.connect(server) as client:
+            space = client.space(name)
+            await space.write(("last",))
+            await space.worker(("last",), leave)
+
+    with pytest.raises(SystemExit, match="17"):
+        asyncio.run(work())
+    with tuplet.sync.connect(server) as client:
+        assert client.space(name).count(("last",), states=["delayed"]) == 1
+
+
+async def test_results_that_cannot_be_stored_are_not_retried(space):
+    async with space.worker(("useless",), lambda claim: ("not", "a", "list")):
+        await space.write(("useless",))
+        while await space.read(("useless",), states=["dead"]) is None:
+            await asyncio.sleep(0.05)
+
+
+async def test_a_blocked_event_loop_keeps_its_claims(space):
+    async def block(claim):
+        time.sleep(3)
+        return [("blocked", claim.failures)]
+
+    # Each attempt takes longer than its timeout, so none would have a result. Usually the first one
+    # has, unless this machine suspends the process for a second.
+    async with space.worker(("block",), block, claim_timeout=1):
+        await space.write(("block",))
+        assert await space.take(("blocked", int))
+
+
+async def test_a_worker_that_hangs_loses_its_claim(space, monkeypatch):
+    async def hang(claim):
+        time.sleep(0 if claim.failures else 2.5)
+        return [("hung", claim.failures)]
+
+    monkeypatch.setattr(_worker, "_STALL_SECONDS", 0.5)
+    async with space.worker(("hang",), hang, claim_timeout=1):
+        await space.write(("hang",))
+        assert (await space.take(("hung", int)))[1] > 0
+    assert await space.count(("hung", int)) == 0
+
+
+async def test_a_cancelled_tuple_cancels_its_handler(space):
+    lost = asyncio.get_running_loop().create_future()
+
+    async def wait(claim):
+        cancel = {"tuple_id": claim.id, "claim": {"reason": "obsolete"}}
+        asyncio.get_running_loop().call_later(
+            0.3, asyncio.ensure_future, space._call("Cancel", **cancel)
+        )
+        try:
+            await asyncio.sleep(60)
+        finally:
+            lost.set_result(claim.lost)
+
+    async with space.worker(("obsolete",), wait):
+        await space.write(("obsolete",))
+        error = await lost
+    assert (error.reason, error.message) == ("TUPLE_CANCELLED", "obsolete"), error
+
+
+async def test_a_stopped_job_is_dead_and_its_worker_continues(space):
+    lost = []
+
+    async def stop(claim):
+        await space._call("Cancel", tuple_id=claim.id, stop={"reason": "enough"})
+        try:
+            await asyncio.sleep(60)
+        finally:
+            lost.append(claim.lost)
+
+    def stop_plain(claim):
+        space._client._run(space._call("Cancel", tuple_id=claim.id, stop={})).result()
+        while not claim.lost:
+            time.sleep(0.01)
+        lost.append(claim.lost)
+
+    # With this timeout, only the worker can end the claims.
+    for handler in (stop, stop_plain):
+        async with space.worker((handler.__name__, int), handler, claim_timeout=3600):
+            for number in range(2):
+                await space.write((handler.__name__, number))
+                assert await space.read((handler.__name__, number), states=["dead"], wait=50)
+    assert {error.reason for error in lost} == {"TUPLE_STOPPED"}, lost
+    assert [error.message for error in lost] == 2 * ["enough"] + 2 * ["the job was stopped"], lost
+
+
+async def test_a_stopped_worker_returns_its_tuple(space):
+    started = asyncio.Event()
+
+    async def work(claim):
+        started.set()
+        await asyncio.sleep(60)
+
+    worker = space.worker(("unfinished",), work)
+    await space.write(("unfinished",))
+    await started.wait()
+    await asyncio.gather(asyncio.wait_for(worker, 0.1), return_exceptions=True)
+    assert await space.take(("unfinished",), wait=20)
