@@ -40,6 +40,15 @@
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
   </properties>
 
+  <dependencies>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter</artifactId>
+      <version>5.14.1</version>
+      <scope>test</scope>
+    </dependency>
+  </dependencies>
+
   <build>
     <pluginManagement>
       <plugins>
@@ -50,6 +59,18 @@
             <parameters>true</parameters>
             <proc>none</proc>
           </configuration>
+          <executions>
+            <execution>
+              <id>default-testCompile</id>
+              <configuration>
+                <compileSourceRoots>
+                  <root>${project.basedir}/src/test/java</root>
+                  <!-- Shared by the tests of both modules. -->
+                  <root>${project.basedir}/../testing</root>
+                </compileSourceRoots>
+              </configuration>
+            </execution>
+          </executions>
         </plugin>
         <plugin>
           <artifactId>maven-resources-plugin</artifactId>
@@ -67,15 +88,16 @@
           </configuration>
         </plugin>
         <plugin>
-          <!-- The tests need servers, so they are in server/test/languages. -->
           <artifactId>maven-surefire-plugin</artifactId>
           <version>3.5.4</version>
-          <executions>
-            <execution>
-              <id>default-test</id>
-              <phase>none</phase>
-            </execution>
-          </executions>
+          <configuration>
+            <!-- A short run needs half the CPU time with these. -->
+            <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmn64m</argLine>
+            <systemPropertyVariables>
+              <junit.jupiter.execution.timeout.default>3m</junit.jupiter.execution.timeout.default>
+              <junit.jupiter.execution.timeout.thread.mode.default>SEPARATE_THREAD</junit.jupiter.execution.timeout.thread.mode.default>
+            </systemPropertyVariables>
+          </configuration>
         </plugin>
         <plugin>
           <artifactId>maven-install-plugin</artifactId>

@@ -1,19 +1,20 @@
-/** The library for Java and Clojure, and the starter for Spring Boot. One run of Maven builds them. */
+/**
+ * The jars for Java, the programs of the guides, and the faults that workers in all languages must
+ * survive. The tests of the library itself are in client/java.
+ */
 import { execFile } from 'node:child_process';
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
-import { connect } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { codeBlocks } from '../code-blocks.ts';
-import { Example, startRealTimeNode } from '../example.ts';
+import { Example } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { checkShop } from './shop.ts';
 import { checkCopy, checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
 
 const project = join(repositoryRoot, 'client', 'java');
-const programs = join(repositoryRoot, 'server', 'test', 'languages', 'java');
 const { version } = JSON.parse(readFileSync(join(repositoryRoot, 'client/package.json'), 'utf8'));
 const readme = readFileSync(join(project, 'README.md'), 'utf8');
 const blocks = codeBlocks('client/java/README.md', readme);
@@ -44,10 +45,8 @@ const built = build();
 /** Builds the jars, and compiles the programs of the tests and of the documentation. */
 async function build(): Promise<void> {
   const classPaths = ['dependency:build-classpath', '-Dmdep.outputFile=target/classpath'];
-  await execute('mvn', ['-B', '-q', '-f', project, 'package', ...classPaths]);
-  const sources = readdirSync(programs)
-    .filter((name) => name.endsWith('.java'))
-    .map((name) => join(programs, name));
+  await execute('mvn', ['-B', '-q', '-f', project, 'package', '-Dmaven.test.skip', ...classPaths]);
+  const sources = [join(repositoryRoot, 'server/test/languages/SquareWorker.java')];
   for (const { language, tags, code } of blocks) {
     if (language !== 'java' || tags.length === 0) continue;
     const file = join(compiled, `${classOf(code)}.java`);
@@ -86,13 +85,12 @@ function classPath(module: keyof typeof artifacts): string {
   return [jar, readFileSync(join(target, 'classpath'), 'utf8'), compiled].join(delimiter);
 }
 
-function java(module: keyof typeof artifacts, ...args: readonly string[]): string[] {
-  return ['java', ...optionsOf(module), '-cp', classPath(module), ...args];
+function java(...args: readonly string[]): string[] {
+  return ['java', ...jvmOptions(), '-cp', classPath('client'), ...args];
 }
 
-function optionsOf(module: keyof typeof artifacts): string[] {
-  const isArchived = module === 'client' && existsSync(archive);
-  return isArchived ? [...quick, `-XX:SharedArchiveFile=${archive}`] : quick;
+function jvmOptions(): string[] {
+  return existsSync(archive) ? [...quick, `-XX:SharedArchiveFile=${archive}`] : quick;
 }
 
 /** Runs a program to its end, and returns what it has printed. */
@@ -120,48 +118,27 @@ test.serial(
   },
 );
 
-// This program loads the most classes. It runs first, and leaves the archive and the compiled namespace.
-test.serial('the Clojure namespace keeps what its docstrings promise', async (t) => {
-  await built;
-  const archiving = [`-XX:ArchiveClassesAtExit=${archive}`, '-Xlog:disable'];
-  const compile = `(binding [*compile-path* ${JSON.stringify(compiled)}] (compile 'tuplet.core))`;
-  const checks = ['clojure.main', '-e', compile, join(programs, 'checks.clj')];
-  const command = java('client', ...archiving, ...checks);
-  t.regex(await outputOf(t, command, await startServer(t)), /\n0 failures, 0 errors/);
-});
-
-test('the Java library passes the test vectors, and keeps what its documentation promises', async (t) => {
-  await built;
-  const url = await startServer(t);
-  await using client = await connect(url);
-  await client.admin.createSpace('vectors');
-  const forgetful = await startRealTimeNode(100);
-  t.teardown(() => forgetful.close());
-  const vectors = join(repositoryRoot, 'proto', 'vectors');
-  const output = await outputOf(
-    t,
-    java('client', 'dev.tuplet.Checks', vectors, forgetful.url),
-    url,
-  );
-  t.true(output.split('\n').length > 20);
-});
-
 test.serial('the programs in Java and Clojure print what their page shows', async (t) => {
   await built;
   const url = await startServer(t);
   const shown = blocks.filter(({ tags }) => tags.includes('run'));
   t.true(shown.length > 3);
-  for (const { language, code, output } of shown) {
-    const clojure = ['clojure.main', '-e', `(do ${code.replace('"tuplet://localhost:7447"', '')})`];
+  // The program in Clojure loads the most classes. It is the last on the page, and runs first, so that
+  // it leaves the archive and the compiled namespace for all later programs.
+  const archiving = [`-XX:ArchiveClassesAtExit=${archive}`, '-Xlog:disable'];
+  const compile = `(binding [*compile-path* ${JSON.stringify(compiled)}] (compile 'tuplet.core) nil)`;
+  for (const { language, code, output } of shown.reverse()) {
+    const program = `(do ${code.replace('"tuplet://localhost:7447"', '')})`;
+    const clojure = [...archiving, 'clojure.main', '-e', compile, '-e', program];
     const args = language === 'java' ? [classOf(code)] : clojure;
-    t.is(await outputOf(t, java('client', ...args), url), output ?? '');
+    t.is(await outputOf(t, java(...args), url), output ?? '');
   }
 });
 
 test.serial('the code for users of Hazelcast prints what its comments say', async (t) => {
   await built;
   const expected = continued.match(/(?<=\/\/ prints ).*\n/g)?.join('');
-  t.is(await outputOf(t, java('client', 'Guide'), await startServer(t)), expected ?? '');
+  t.is(await outputOf(t, java('Guide'), await startServer(t)), expected ?? '');
 });
 
 test.serial(
@@ -169,18 +146,10 @@ test.serial(
   async (t) => {
     await built;
     await checkShop(t, {
-      clojure: java('client', 'clojure.main', join(project, 'examples', 'shop.clj')),
-      java: java('client', 'Shop'),
-      options: [...optionsOf('client'), '-Dclojure.spec.skip-macros=true'],
+      clojure: java('clojure.main', join(project, 'examples', 'shop.clj')),
+      java: java('Shop'),
+      options: [...jvmOptions(), '-Dclojure.spec.skip-macros=true'],
     });
-  },
-);
-
-test.serial(
-  'the starter for Spring Boot runs workers, reports health, and lets handlers finish',
-  async (t) => {
-    await built;
-    t.regex(await outputOf(t, java('spring', 'SpringChecks'), await startServer(t)), /^ok$/m);
   },
 );
 
@@ -191,7 +160,7 @@ for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
       await built;
       await checkWorker(
         t,
-        (url, isFirst) => java('client', 'SquareWorker', url, isFirst ? 'hang' : 'work'),
+        (url, isFirst) => java('SquareWorker', url, isFirst ? 'hang' : 'work'),
         signal,
       );
     },
@@ -200,18 +169,18 @@ for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
 
 test('Java programs with TLS and a token continue when their server has restarted, and do nothing twice', async (t) => {
   await built;
-  await checkRestarts(t, (url, jobs) => java('client', 'SquareWorker', url, jobs));
+  await checkRestarts(t, (url, jobs) => java('SquareWorker', url, jobs));
 });
 
 test.serial(
   'a Java worker keeps results that have no room, and runs no job twice [10.4]',
   async (t) => {
     await built;
-    await checkFullSpace(t, (url) => java('client', 'SquareWorker', url, 'work'));
+    await checkFullSpace(t, (url) => java('SquareWorker', url, 'work'));
   },
 );
 
 test.serial('in Java, the steps of a copy have the keys of its original [3.38]', async (t) => {
   await built;
-  await checkCopy(t, (url) => java('client', 'SquareWorker', url, 'work'));
+  await checkCopy(t, (url) => java('SquareWorker', url, 'work'));
 });

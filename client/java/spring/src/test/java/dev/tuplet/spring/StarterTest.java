@@ -1,24 +1,35 @@
+package dev.tuplet.spring;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
 import dev.tuplet.Claim;
 import dev.tuplet.Failure;
 import dev.tuplet.Space;
 import dev.tuplet.Template;
+import dev.tuplet.TestServer;
 import dev.tuplet.TupletClient;
-import dev.tuplet.spring.TupletWorker;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import org.junit.jupiter.api.Test;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.health.contributor.Status;
 import org.springframework.context.ConfigurableApplicationContext;
 
-/**
- * Checks the starter, and the class Shipping of its README, against the server in TUPLET_SERVER.
- */
-@EnableAutoConfiguration
-public class SpringChecks {
+/** The starter, in real applications of Spring Boot. */
+class StarterTest {
+  private static final TestServer server = new TestServer();
+
+  @EnableAutoConfiguration
+  static class Application {}
+
   record Nap() {}
 
   record Awake(List<String> reasons) {}
@@ -42,48 +53,61 @@ public class SpringChecks {
     }
   }
 
-  public static void main(String[] args) throws Exception {
-    try (var context = start("default", Shipping.class, Napping.class)) {
+  @Test
+  void anAnnotatedMethodIsAWorker() throws Exception {
+    try (var context = start("default", Shipping.class)) {
       var space = context.getBean(Space.class);
       space.write(new Shipping.Order(17, "book"));
-      check(space.take(Template.of(Shipping.Shipped.class)).id() == 17);
+      assertEquals(17, space.take(Template.of(Shipping.Shipped.class)).id());
       while (health(context) != Status.UP) Thread.sleep(100);
-      space.write(new Nap());
+    }
+  }
+
+  @Test
+  void theReadmeShowsTheTestedWorker() throws Exception {
+    var source = Files.readString(Path.of("src/test/java/dev/tuplet/spring/Shipping.java"));
+    var worker = source.substring(source.indexOf("@Component")).replaceAll("\\s", "");
+    assertTrue(Files.readString(Path.of("../README.md")).replaceAll("\\s", "").contains(worker));
+  }
+
+  @Test
+  void handlersCanFinishWhenTheApplicationStops() throws Exception {
+    try (var context = start("default", Napping.class)) {
+      context.getBean(Space.class).write(new Nap());
       context.getBean(Napping.class).running.await();
     }
-    try (var client = TupletClient.connect()) {
-      check(
-          client
-              .space("default")
-              .readMany(Template.of(Awake.class), 9)
-              .equals(List.of(new Awake(List.of("not yet")))));
+    try (var client = TupletClient.builder().url(server.url).connect()) {
+      assertEquals(
+          List.of(new Awake(List.of("not yet"))),
+          client.space("default").readMany(Template.of(Awake.class), 9));
     }
+  }
+
+  @Test
+  void healthIsDownAfterAWorkerHasFailed() throws Exception {
     try (var context = start("nowhere", Shipping.class)) {
       while (health(context) != Status.DOWN) Thread.sleep(100);
     }
-    try {
-      start("default", Early.class).close();
-      check(false);
-    } catch (RuntimeException error) {
-      check(error.getCause().getMessage().contains("must do its work before it returns"));
-    }
-    System.out.println("ok");
+  }
+
+  @Test
+  void aHandlerThatReturnsAFutureIsRejected() {
+    var error = assertThrows(RuntimeException.class, () -> start("default", Early.class).close());
+    assertTrue(error.getCause().getMessage().contains("must do its work before it returns"));
   }
 
   private static ConfigurableApplicationContext start(String space, Class<?>... beans) {
-    var application = new SpringApplication(SpringChecks.class);
+    var application = new SpringApplication(Application.class);
     application.addPrimarySources(List.of(beans));
     return application.run(
+        "--tuplet.server=" + server.url,
         "--tuplet.space=" + space,
         "--spring.main.lazy-initialization=true",
+        "--spring.main.banner-mode=off",
         "--logging.level.root=off");
   }
 
   private static Status health(ConfigurableApplicationContext context) {
     return context.getBean("tupletHealthIndicator", HealthIndicator.class).health().getStatus();
-  }
-
-  private static void check(boolean condition) {
-    if (!condition) throw new AssertionError();
   }
 }

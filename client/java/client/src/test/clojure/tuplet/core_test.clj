@@ -1,10 +1,10 @@
-(ns checks
-  "Checks the Clojure namespace against the server in TUPLET_SERVER."
+(ns tuplet.core-test
+  "Tests of the Clojure namespace. ClojureTest.java runs them."
   (:require [clojure.test :refer [deftest is run-tests successful?]]
             [tuplet.core :as t])
   (:import (java.time Instant)))
 
-(def space (t/space (t/connect nil {:timeout 120000}) "default"))
+(declare space)
 
 (deftest values-and-templates
   (t/write! space [:shop/order 1 :new {:lines [{:n 2N}]} #inst "1970" nil])
@@ -56,9 +56,9 @@
   (t/with-claim [[tag] space [:tick]] [[:tock tag]])
   (is (= [:tock "tick"] (t/read space [:tock any?]))))
 
-;; The process ends only if the hook does not wait for a handler that exits.
-(let [status (if (successful? (run-tests)) 0 1)
-      worker (t/worker space [:exit] (fn [_] (System/exit status)))]
-  (.addShutdownHook (Runtime/getRuntime) (Thread. #(.close worker)))
-  (t/write! space [:exit])
-  (t/await worker))
+(defn run
+  "Runs all tests in an empty space, and returns whether they passed."
+  [url space-name]
+  (with-open [client (t/connect url {:timeout 120000})]
+    (with-redefs [space (t/space client space-name)]
+      (successful? (run-tests 'tuplet.core-test)))))

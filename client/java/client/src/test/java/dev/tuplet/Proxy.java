@@ -8,7 +8,7 @@ import java.net.URI;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 
-/** A way to a server that can lose answers and break. */
+/** A TCP proxy that can drop answers and break connections. */
 final class Proxy {
   volatile boolean losesAnswers;
   private volatile boolean isCut;
@@ -60,7 +60,7 @@ final class Proxy {
     }
   }
 
-  private static void start(Checks.Code code) {
+  private static void start(ServerTestBase.Code code) {
     Sender.daemons("proxy")
         .newThread(
             () -> {

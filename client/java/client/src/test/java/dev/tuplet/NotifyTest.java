@@ -1,0 +1,114 @@
+package dev.tuplet;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+
+/** Subscriptions and views. */
+class NotifyTest extends ServerTestBase {
+  @Test
+  void eventsContinueWithoutGapOrRepetition() throws Exception {
+    var proxy = new Proxy(server.url);
+    var seen = new LinkedBlockingQueue<Long>();
+    try (var own = connect("tuplet://" + proxy.address());
+        var subscription =
+            own.space("default")
+                .notify(
+                    Template.of("event", Long.class),
+                    event -> {
+                      seen.add(event.tuple().getLong(1));
+                      if (event.tuple().getLong(1) == 1)
+                        throw new IllegalStateException("a mistake of the listener");
+                    },
+                    Event.Kind.WRITTEN)) {
+      for (long n = 0; n < 9; n += 3) {
+        space.write(Tuple.of("event", n));
+        assertEquals(n, seen.take());
+        proxy.cut();
+        space.writeMany(List.of(Tuple.of("event", n + 1), Tuple.of("event", n + 2)));
+        proxy.mend();
+        assertEquals(List.of(n + 1, n + 2), List.of(seen.take(), seen.take()));
+      }
+    }
+  }
+
+  @Test
+  void aSubscriptionThatOnlyListsTuplesEnds() throws Exception {
+    var kinds = new ArrayList<Event.Kind>();
+    space.write(Tuple.of("listed"));
+    space
+        .notify(
+            Template.of("listed"),
+            Subscription.From.ALL,
+            event -> kinds.add(event.kind()),
+            Event.Kind.PRESENT)
+        .await();
+    assertEquals(List.of(Event.Kind.PRESENT, Event.Kind.SYNCED), kinds);
+  }
+
+  @Test
+  void aKeyThatIsReplacedInOneStepIsNeverAbsentFromAView() throws Exception {
+    var rates = Template.of("rate", Long.class);
+    var view = new CompletableFuture<View<Integer, Tuple>>();
+    var seen = new LinkedBlockingQueue<List<Tuple>>();
+    space.write(Tuple.of("rate", 1));
+    try (var own = space.view(rates, Tuple::size, (now, old) -> seen.add(view.join().getAll(2)))) {
+      view.complete(own);
+      space.writeReplacing(Tuple.of("rate", 2), rates);
+      assertEquals(List.of(Tuple.of("rate", 2)), seen.take());
+    }
+  }
+
+  record Price(String item, long cents) {}
+
+  @Test
+  void aViewFollowsChangesAlsoIfItHasMissedEvents() throws Exception {
+    var forgetful = new TestServer("--event-age", "100ms");
+    var proxy = new Proxy(forgetful.url);
+    try (forgetful;
+        var direct = connect(forgetful.url);
+        var own = connect("tuplet://" + proxy.address())) {
+      var prices = direct.space("default");
+      var all = Template.of(Price.class);
+      prices.writeMany(List.of(new Price("a", 1), new Price("b", 2), new Price("c", 3)));
+      var changes = new LinkedBlockingQueue<List<Price>>();
+      var cheap = all.where("cents", Match.lessThan(10));
+      var view =
+          own.space("default")
+              .view(cheap, Price::item, (now, old) -> changes.add(Arrays.asList(now, old)));
+      assertEquals(3, view.size());
+      patiently(() -> prices.update(all.where("item", "a"), old -> new Price("a", 5)));
+      assertEquals(List.of(new Price("a", 5), new Price("a", 1)), changes.take());
+      patiently(() -> prices.update(all.where("item", "b"), old -> new Price("b", 50)));
+      assertEquals(Arrays.asList(null, new Price("b", 2)), changes.take());
+      var restarts = new AtomicInteger();
+      own.space("default")
+          .notify(
+              all,
+              Subscription.From.ALL,
+              event -> restarts.addAndGet(event.kind() == Event.Kind.RESTARTED ? 1 : 0));
+      while (restarts.get() == 0) {
+        proxy.cut();
+        prices.take(all.where("item", "c"), Duration.ZERO);
+        for (int count = 0; count < 5; count++) {
+          prices.writeReplacing(new Price("z", 99), all.where("item", "z"));
+          Thread.sleep(300);
+        }
+        proxy.mend();
+        Thread.sleep(2_500);
+      }
+      assertEquals(Arrays.asList(null, new Price("c", 3)), changes.take());
+      assertEquals(
+          List.of(Optional.of(new Price("a", 5)), Optional.empty()),
+          List.of(view.get("a"), view.get("c")));
+    }
+  }
+}

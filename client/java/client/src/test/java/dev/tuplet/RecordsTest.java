@@ -1,0 +1,85 @@
+package dev.tuplet;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import java.math.BigDecimal;
+import java.time.Instant;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.UUID;
+import org.junit.jupiter.api.Test;
+
+/** Records as tuples and templates. */
+class RecordsTest extends ServerTestBase {
+  enum Size {
+    SMALL,
+    LARGE
+  }
+
+  record Line(String item, int count) {}
+
+  @Tag("parcel")
+  record Box(
+      long id,
+      Size size,
+      String note,
+      List<Line> lines,
+      Map<String, Float> weights,
+      Instant at,
+      UUID key,
+      BigDecimal price) {}
+
+  @Test
+  void recordsAreTuplesThatOtherLanguagesCanRead() throws Exception {
+    var key = UUID.randomUUID();
+    var box =
+        new Box(
+            1,
+            Size.LARGE,
+            null,
+            List.of(new Line("a", 2)),
+            Map.of("a", 0.5f),
+            Instant.EPOCH,
+            key,
+            new BigDecimal("1.50"));
+    space.write(box);
+    var fields =
+        Tuple.of(
+            "parcel",
+            1,
+            "LARGE",
+            null,
+            List.of(Map.of("item", "a", "count", 2)),
+            Map.of("a", 0.5),
+            Instant.EPOCH,
+            key.toString(),
+            "1.50");
+    assertEquals(Optional.of(fields), space.readAsync(Template.of("parcel", Match.rest())).get());
+    assertEquals(0L, space.count(Template.of(Box.class).where("size", Size.SMALL)));
+    assertEquals(box, space.take(Template.of(Box.class).where("size", Size.LARGE)));
+    invalid("has no component", () -> Template.of(Box.class).where("name", 1));
+    invalid("expected long", () -> Template.of(Box.class).where("id", "1"));
+    invalid("cannot store a java.lang.Object", () -> Tuple.of("a", new Object()));
+    invalid("surrogate", () -> Tuple.of("\ud800"));
+  }
+
+  @Test
+  void componentsComeBackInTheirDeclaredTypesOrAreRejected() throws Exception {
+    record Scale(float grams, Collection<Integer> marks) {}
+    record Unreadable(List<Runnable> commands) {}
+    space.write(new Scale(0.1f, List.of(1)));
+    assertEquals(
+        Optional.of(new Scale(0.1f, List.of(1))),
+        space.read(Template.of(Scale.class).where("grams", 0.1)));
+    invalid("Unreadable.commands", () -> space.write(new Unreadable(List.of())));
+  }
+
+  @Test
+  void aTupleThatDoesNotFitItsRecordStays() throws Exception {
+    space.write(Tuple.of("line", "a", 1L << 40));
+    invalid("does not fit", () -> space.take(Template.of(Line.class)));
+    assertEquals(1L << 40, space.take(Template.of("line", Match.rest())).getLong(2));
+  }
+}

@@ -1,0 +1,76 @@
+package dev.tuplet;
+
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import org.junit.jupiter.api.function.Executable;
+
+/** One server and client for all tests. They run at the same time, so each uses its own tags. */
+abstract class ServerTestBase {
+  interface Code {
+    void run() throws Exception;
+  }
+
+  static final Duration SHORT = Duration.ofMillis(10);
+  static final TestServer server = new TestServer();
+  static final TupletClient client = connect(server.url);
+  static final Space space = client.space("default");
+
+  static TupletClient connect(String url) {
+    return TupletClient.builder().url(url).timeout(Duration.ofMinutes(2)).connect();
+  }
+
+  static <V> Future<V> background(Callable<V> work) {
+    var task = new FutureTask<>(work);
+    Sender.daemons("test").newThread(task).start();
+    return task;
+  }
+
+  /** The result or the exception. */
+  static Object outcome(Future<?> future) {
+    try {
+      return future.get();
+    } catch (ExecutionException | InterruptedException error) {
+      return error.getCause();
+    }
+  }
+
+  static void until(Callable<Boolean> condition) throws Exception {
+    while (!condition.call()) Thread.sleep(100);
+  }
+
+  /**
+   * Repeats a transaction that has changed nothing, because the machine was too busy or a dead
+   * client has its tuples.
+   */
+  static void patiently(Code transaction) throws Exception {
+    while (true) {
+      try {
+        transaction.run();
+        return;
+      } catch (TupletException error) {
+        if (!List.of("TUPLE_BUSY", "CLAIM_LOST").contains(error.reason())) throw error;
+      }
+    }
+  }
+
+  static TupletException fails(String reason, Executable code) {
+    return throwing(TupletException.class, reason + ":", code);
+  }
+
+  static void invalid(String text, Executable code) {
+    throwing(IllegalArgumentException.class, text, code);
+  }
+
+  static <E extends Exception> E throwing(Class<E> type, String text, Executable code) {
+    var error = assertThrows(type, code);
+    assertTrue(error.toString().contains(text), () -> "expected " + text + " in " + error);
+    return error;
+  }
+}
