@@ -475,7 +475,7 @@ test('the programs of all recipes are killed', (t) => {
     programsOf(page).map(({ tags }) => `${page} ${tags[0]}`),
   );
   t.true(programs.length > 15);
-  // The tests in server/test/database kill this one.
+  // The tests in client/postgres/test kill this one.
   const others = ['database client/examples/database/outbox.ts'];
   t.deepEqual(
     programs.filter((program) => !killed.has(program)),

@@ -11,9 +11,9 @@ import { type Client, connect, t as m } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { FlowProducer, type Job, type Processor, Queue, Worker } from 'bullmq';
 import { Redis } from 'ioredis';
-import { freePorts } from '../cluster/free-ports.ts';
-import { type RealTimeNode, startRealTimeNode } from '../example.ts';
-import { repositoryRoot } from '../repository.ts';
+import { freePorts } from 'tuplet/test/cluster/free-ports';
+import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
+import { repositoryRoot } from 'tuplet/test/repository';
 
 const folder = mkdtempSync(join(tmpdir(), 'tuplet-redis-'));
 const hourMs = 3_600_000;

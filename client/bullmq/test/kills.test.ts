@@ -1,6 +1,6 @@
 /**
  * Jobs of BullMQ, while their workers and the servers are killed. For a longer test:
- * `JOBS=2000 KILLS=8 npx ava server/dist/test/operators/bullmq.test.js`.
+ * `JOBS=2000 KILLS=8 npx ava client/bullmq/dist/test/kills.test.js`.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -8,12 +8,12 @@ import { createTupletBackend } from '@tuplet/bullmq';
 import { t as m } from '@tuplet/client';
 import test from 'ava';
 import { Queue, setDefaultBackendFactory } from 'bullmq';
-import { ServerCluster } from '../cluster/server-cluster.ts';
-import { connect } from '../patient-client.ts';
+import { ServerCluster } from 'tuplet/test/cluster/server-cluster';
+import { connect } from 'tuplet/test/patient-client';
 
 const jobs = Number(process.env['JOBS'] ?? 100);
 const kills = Number(process.env['KILLS'] ?? 1);
-const program = fileURLToPath(new URL('./bullmq-worker.js', import.meta.url));
+const program = fileURLToPath(new URL('./worker.js', import.meta.url));
 
 test('no job is lost or completed twice, although workers and servers are killed', async (t) => {
   t.timeout(120_000 + kills * 20_000);

@@ -2,10 +2,11 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, connect, t as m, metaOf, type Space, Timestamp } from '@tuplet/client';
+import { mirror, pump, type Transfer } from '@tuplet/postgres';
 import test, { type ExecutionContext } from 'ava';
-import { type RealTimeNode, startRealTimeNode } from '../example.ts';
+import { Pool } from 'pg';
+import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
 import { Postgres } from './postgres.ts';
-import { mirror, Pool, pump, type Transfer } from './transfers.ts';
 
 let postgres: Postgres;
 let node: RealTimeNode;

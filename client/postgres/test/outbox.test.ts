@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect, t as m } from '@tuplet/client';
 import test from 'ava';
-import { Example, startRealTimeNode } from '../example.ts';
-import { repositoryRoot } from '../repository.ts';
+import { Example, startRealTimeNode } from 'tuplet/test/example';
+import { repositoryRoot } from 'tuplet/test/repository';
 import { Postgres } from './postgres.ts';
 
 const example = join(repositoryRoot, 'client/examples/database');

@@ -1,18 +1,17 @@
 /**
  * Rows move from a table to a space, and their tuples are copied to another table, while all
- * processes are killed again and again. For a longer test: `KILLS=50 npm run test:database`.
+ * processes are killed again and again. For a longer test, set `KILLS=50`.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
 import { connect, t as m, metaOf } from '@tuplet/client';
 import test from 'ava';
-import { ServerProcess } from '../process/server-process.ts';
-import { repositoryRoot } from '../repository.ts';
+import { ServerProcess } from 'tuplet/test/process/server-process';
 import { Postgres } from './postgres.ts';
 
 const kills = Number(process.env['KILLS'] ?? 3);
-const program = join(repositoryRoot, 'server/dist/test/database/transfers.js');
+const program = fileURLToPath(new URL('./transfers.js', import.meta.url));
 const tables = `
   create table source (n int primary key);
   create table outbox (id bigint generated always as identity primary key, tuple jsonb not null);

@@ -13,7 +13,7 @@ import {
   Worker,
   withBackend,
 } from 'bullmq';
-import { type RealTimeNode, startRealTimeNode } from './example.ts';
+import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
 
 let node: RealTimeNode;
 let client: Client;
