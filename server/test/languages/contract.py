@@ -327,6 +327,7 @@ def main():
         # If this process was suspended for too long, the next session gets the tuple.
         if not short.over:
             break
+        short.closed.set()  # Without keep-alives, it expires.
     check("a session is kept for longer than its lease", held == 1, held)
     acknowledge(spaces, short, sequence, long.found.tuple_id)
     short.close()
