@@ -45,7 +45,7 @@ const built = build();
 /** Builds the jars, and compiles the programs of the tests and of the documentation. */
 async function build(): Promise<void> {
   const classPaths = ['dependency:build-classpath', '-Dmdep.outputFile=target/classpath'];
-  await execute('mvn', ['-B', '-q', '-f', project, 'package', '-Dmaven.test.skip', ...classPaths]);
+  await execute('mvn', ['-B', '-q', '-f', project, 'package', '-DskipTests', ...classPaths]);
   const sources = [join(repositoryRoot, 'server/test/languages/SquareWorker.java')];
   for (const { language, tags, code } of blocks) {
     if (language !== 'java' || tags.length === 0) continue;
