@@ -1,6 +1,4 @@
 /** The pages that `npm run docs` generates, completely or in part. */
-import { alertRules, alertsPage } from '../test/docs/alerts.ts';
-import { dashboard } from '../test/docs/dashboard.ts';
 import { apiPage } from './api-page.ts';
 import { protocolPage } from './drawings.ts';
 import { errorsPage } from './errors-page.ts';
@@ -21,9 +19,6 @@ export function generatedPages(): Page[] {
     { path: 'docs/reference/errors.md', text: errorsPage() },
     { path: 'docs/reference/protocol.md', text: protocolPage() },
     { path: 'docs/reference/rights.md', text: rightsPage() },
-    { path: 'docs/guides/alerts.md', text: alertsPage() },
-    { path: 'server/deploy/chart/files/alerts.yaml', text: alertRules() },
-    { path: 'server/deploy/chart/files/dashboard.json', text: dashboard() },
     ...pagesWithPrograms(),
   ];
 }
