@@ -4,8 +4,9 @@
  * internal.mjs generates the messages between servers. The Python package gets the contract and the
  * errors as JSON, so that it can be installed without a compiler and without the repository.
  *
- * node tools/generate.mjs           writes the files
- * node tools/generate.mjs --check   exits with code 1 if a file is out of date
+ * node tools/generate.mjs           writes the TypeScript, which is not in git. Each build runs this
+ * node tools/generate.mjs --python  also writes the files for Python, which are in git
+ * node tools/generate.mjs --check   exits with code 1 if those are out of date
  * node tools/generate.mjs --next    the messages of a later version, for tests (internal.mjs)
  * node tools/generate.mjs --release also remembers the messages of a new version (released.mjs)
  *
@@ -13,8 +14,9 @@
  * wire format. The hand-written codecs decode them.
  */
 import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import protobuf from 'protobufjs';
 import { internalFiles, internalProtos, levelMax } from './internal.mjs';
 import { camel, descend, doc, home, load, pascal } from './names.mjs';
@@ -425,9 +427,19 @@ export const errorRows: Readonly<Record<ErrorReason, ErrorRow>> = {\n${lines.joi
 
 /** The formatter gets the text through stdin, because it ignores the folder of the generated files. */
 function formatted(text) {
-  const args = ['biome', 'format', '--stdin-file-path=proto/src/generated.ts'];
-  const stdio = ['pipe', 'pipe', 'inherit'];
-  return execFileSync('npx', args, { cwd: join(home, '..'), input: text, encoding: 'utf8', stdio });
+  const cwd = join(home, '..');
+  const biome = join(cwd, 'node_modules/@biomejs/biome/bin/biome');
+  const args = [biome, 'format', '--stdin-file-path=proto/src/generated.ts'];
+  return execFileSync(process.execPath, args, { cwd, input: text, encoding: 'utf8' });
+}
+
+/** Formatting takes most of the time, so the last line of a file has a hash of what it was made from. */
+function writeSource(path, text) {
+  const target = join(home, '..', path);
+  const last = `// ${createHash('sha256').update(text).digest('hex')}\n`;
+  if (existsSync(target) && readFileSync(target, 'utf8').endsWith(last)) return;
+  mkdirSync(dirname(target), { recursive: true });
+  writeFileSync(target, formatted(text) + last);
 }
 
 /** The .proto files that Python programs need, as a FileDescriptorSet with a line for each message. */
@@ -466,13 +478,13 @@ const texts = {
   'proto/src/gen/errors.ts': errorsText(),
   ...internalFiles(),
 };
-const files = Object.entries(texts).map(([path, text]) => [path, Buffer.from(formatted(text))]);
-files.push(['client/python/tuplet/contract.json', Buffer.from(pythonContract())]);
-files.push(['client/python/tuplet/errors.json', Buffer.from(pythonErrors())]);
-for (const [path, wanted] of files) {
+for (const [path, text] of Object.entries(texts)) writeSource(path, text);
+
+for (const [name, textOf] of Object.entries({ contract: pythonContract, errors: pythonErrors })) {
+  const path = `client/python/tuplet/${name}.json`;
   const target = join(home, '..', path);
-  if (!process.argv.includes('--check')) writeFileSync(target, wanted);
-  else if (!readFileSync(target).equals(wanted)) {
+  if (process.argv.includes('--python')) writeFileSync(target, textOf());
+  else if (process.argv.includes('--check') && readFileSync(target, 'utf8') !== textOf()) {
     process.stderr.write(`${path} does not match its sources: run npm run generate\n`);
     process.exitCode = 1;
   }
