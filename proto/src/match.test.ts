@@ -96,7 +96,7 @@ test("a tuple that matches an alternative has the hash of that alternative's sha
   t.true(matched > 1_000, `only ${matched} tuples matched`);
 });
 
-test('what `matching` counts stays the same, because log entries of level 13 depend on it', (t) => {
+test('`matching` counts the work of each comparison', (t) => {
   const [any, long]: [MatcherSpec, string] = [{ kind: 'any' }, 'x'.repeat(99)];
   const actual = (value: Value): MatcherSpec => ({ kind: 'actual', value });
   const formal = (kind: Kind): MatcherSpec => ({ kind: 'formal', formal: kind });

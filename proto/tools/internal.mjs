@@ -239,7 +239,10 @@ class Field {
     }
     if (this.isOwn) return `read${element}(reader)`;
     if (this.isEnum) return `nameOf(names${element}, reader.uint32())`;
-    if (this.isLevel) return `readLevel(reader, ${JSON.stringify(option(this.source, 'called'))})`;
+    if (this.isLevel) {
+      const what = JSON.stringify(option(this.source, 'called'));
+      return `readLevel(reader, ${what}, ${option(this.source, 'least') ?? ''})`;
+    }
     if (type === 'bool') return 'readFlag(reader)';
     if (type === 'bytes' || type === 'string') {
       const value = type === 'bytes' ? 'reader.lengthDelimited()' : 'reader.string()';

@@ -335,9 +335,7 @@ export class Tap {
   }
 
   #textOf(host: PartitionHost, partition: PartitionId, event: SpaceEvent): string {
-    // When the level is lowered, a replica forgets the reasons.
-    const { reason: _, ...rest } = eventOf(partition, this.#nameOf(host, event.space), event);
-    return JSON.stringify(rest);
+    return JSON.stringify(eventOf(partition, this.#nameOf(host, event.space), event));
   }
 
   #nameOf(host: PartitionHost, space: SpaceId): string {

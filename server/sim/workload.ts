@@ -60,11 +60,6 @@ export const bankSpace: SimSpace = {
 /** The spaces of every run. */
 export const allSpaces: readonly SimSpace[] = [...simSpaces, jobSpace, bankSpace];
 
-/** Clusters whose level changes cannot have take limits. */
-export const spacesWithoutLimits: readonly SimSpace[] = allSpaces.map(
-  ({ takeLimit: _, ...space }) => space,
-);
-
 /** The settings with which a space is created. */
 export function spaceSettingsOf(
   { rule, like, failuresMax, takeLimit }: SimSpace,

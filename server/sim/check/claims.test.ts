@@ -1,6 +1,6 @@
 import test from 'ava';
 import { checkLines } from './check.ts';
-import type { ArgumentsJson, EventJson, EventKindJson, FoundJson } from './history.ts';
+import type { ArgumentsJson, EventKindJson, FoundJson } from './history.ts';
 import { any, Story } from './testing-story.ts';
 import type { TupleJson } from './values.ts';
 
@@ -190,26 +190,4 @@ test('a delayed tuple must become ready in time, and not earlier', (t) => {
   t.deepEqual(complaintsOf(1_000), []);
   t.deepEqual(complaintsOf(900), ['delays']);
   t.deepEqual(complaintsOf(3_000), ['late-ready']);
-});
-
-test('only a rise of the level gives a delayed tuple a new revision without an event', (t) => {
-  const complaintsOf = (isLow: boolean, more: Partial<EventJson> = {}): readonly string[] => {
-    const story = new Shift();
-    const { id, revision, ...claimed } = story.claim('w1', story.write('1'));
-    const call = story.invoke('w1', 'fail', { version: { id, revision }, retryMs: 60_000 });
-    const after = isLow ? revision : story.revision + 1;
-    const left: FoundJson = { ...claimed, id, revision: after, deliveries: 1, state: 'delayed' };
-    const failed = story.event('FAILED', left, { state: 'delayed' });
-    story.recorder.complete(call, 'ok', {});
-    const view = story.invoke('n', 'notify', { template: any('a'), from: 'all' });
-    const renewed = ++story.revision;
-    const place = { partition: 1, revision: renewed, position: 0 };
-    const present = { ...failed, ...place, kind: 'WRITTEN', tupleRevision: renewed } as const;
-    story.recorder.event(view, 'n', { ...present, ...more });
-    story.recorder.cursor(view, 'n', [{ ...place, listed: id }]);
-    return story.complaints;
-  };
-  t.deepEqual(complaintsOf(true), []);
-  t.deepEqual(complaintsOf(true, { deliveries: 2 }), ['views']);
-  t.deepEqual(complaintsOf(false), ['views']);
 });

@@ -96,7 +96,6 @@ class Claims {
 
   /** A tuple is dead exactly when its errors or its crashes reach their limit. */
   #countFailures({ events }: Line): void {
-    const isExact = !this.#history.faults.some(({ fault }) => fault === 'level lowered');
     const failures = new Map<string, number>();
     const dead = new Set<number>();
     for (const { event } of events) {
@@ -113,8 +112,7 @@ class Claims {
       const errorsMax = this.#history.spaces.get(space)?.failuresMax ?? failuresMaxDefault;
       const max = what === 'crash' && errorsMax > 1 ? crashesMaxDefault : errorsMax;
       const isLast = max > 0 && count >= max;
-      // A lower level knows no crashes: it counts them as errors.
-      if (!isExact || isLast === (kind === 'DEAD')) continue;
+      if (isLast === (kind === 'DEAD')) continue;
       this.#say(`${kind} of tuple ${id} at ${what} ${count} of ${max}`);
     }
   }

@@ -37,16 +37,14 @@ function shown({ id, tupleRevision, deliveries, tuple, state = 'ready' }: EventJ
 class ViewCheck {
   readonly #stream: Stream;
   readonly #committed: ReadonlyMap<number, readonly Committed[]>;
-  readonly #wasLowered: boolean;
   /** What the client has, by partition. */
   readonly #view = new Map<number, Tuples>();
   /** What the space has, by partition, and the next committed event. */
   readonly #space = new Map<number, { readonly tuples: Tuples; next: number }>();
   readonly violations: Violation[] = [];
 
-  constructor({ committed = new Map(), faults }: History, stream: Stream) {
+  constructor({ committed = new Map() }: History, stream: Stream) {
     this.#committed = committed;
-    this.#wasLowered = faults.some(({ fault }) => fault === 'level lowered');
     this.#stream = stream;
   }
 
@@ -86,23 +84,9 @@ class ViewCheck {
       // The tuples of a session that has ended return one after the other, and no event says when.
       if (seen === undefined && event.state === 'claimed') continue;
       if (seen === undefined) this.#say(`${id} is missing`);
-      else if (shown(seen) !== shown(event) && !this.#isRenewed(seen, event))
-        this.#say(`${shown(seen)} should be ${shown(event)}`);
+      else if (shown(seen) !== shown(event)) this.#say(`${shown(seen)} should be ${shown(event)}`);
     }
     for (const id of view.keys()) if (!space.tuples.has(id)) this.#say(`${id} should be gone`);
-  }
-
-  /**
-   * Whether only the revision differs, because the level rose to 13 while the tuple waited for its
-   * next attempt (`renewFailed`). No event tells this.
-   */
-  #isRenewed(seen: EventJson, event: EventJson): boolean {
-    const { kind, state, revision, tupleRevision } = event;
-    // At a lower level, a tuple that returns keeps the revision of its claim.
-    const wasLow = tupleRevision < revision || this.#wasLowered;
-    const isWaiting = state === 'delayed' && (kind === 'FAILED' || kind === 'RETURNED');
-    if (!wasLow || !isWaiting || seen.tupleRevision <= revision) return false;
-    return shown({ ...seen, tupleRevision }) === shown(event);
   }
 
   #say(message: string): void {

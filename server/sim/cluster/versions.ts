@@ -137,7 +137,6 @@ export class Versions {
   }
 
   #setLevel(level: number): void {
-    if (level < this.#newLevel) this.#record.recorder.fault('level lowered');
     this.#change({ kind: 'set-level', level, held: false }, () =>
       this.#record.count(
         level === this.#newLevel ? 'the level was raised' : 'the level was lowered',

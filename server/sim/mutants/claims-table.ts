@@ -41,7 +41,11 @@ const ends: readonly Mutant[] = [
       replace: 'const isJoined',
     },
     // A tuple that returns gets a new revision, too.
-    { file: changes, find: 'if (state.level >= crashLevel)', replace: 'if (false)' },
+    {
+      file: changes,
+      find: 'state.tuples.rows.setRevision(row, state.appliedIndex);\n  // A job that was stopped',
+      replace: '// A job that was stopped',
+    },
   ),
   one(
     'results of a lost claim are written',

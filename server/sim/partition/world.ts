@@ -17,7 +17,7 @@ import { Scheduler } from '../scheduler.ts';
 import { Shop } from '../shop/shop.ts';
 import { Tap } from '../tap.ts';
 import { PathWatch } from '../watch.ts';
-import { allSpaces, spaceSettingsOf, spacesWithoutLimits } from '../workload.ts';
+import { allSpaces, spaceSettingsOf } from '../workload.ts';
 import type { Changes } from './changes.ts';
 import { Cluster } from './cluster.ts';
 import type { ClusterNode } from './cluster-node.ts';
@@ -281,17 +281,13 @@ export class ClusterWorld {
     this.#meshed?.spaces.change();
   }
 
-  get #spaces(): typeof allSpaces {
-    return this.#meshed === undefined ? allSpaces : spacesWithoutLimits;
-  }
-
   async #course(): Promise<void> {
     const { base } = this.settings;
     const { seed, historyBytesMax } = base;
     this.record.recorder.start({
       seed,
       historyBytesMax,
-      spaces: this.#spaces,
+      spaces: allSpaces,
       partitions: this.settings.partitions,
       wayMs: this.#wayMs(),
     });
@@ -341,11 +337,10 @@ export class ClusterWorld {
   /** Asks the leader of group 0 until every space exists. */
   #makeSpaces(): void {
     const host = this.cluster.leaderOf(0 as GroupId)?.host;
-    for (const space of this.#spaces) {
+    for (const space of allSpaces) {
       const { name } = space;
       if (host === undefined || !host.map.cluster.founded) break;
       if (host.map.cluster.space(name) !== undefined) continue;
-      // The level of a meshed cluster changes.
       const { doneBlockBytes } =
         this.#meshed === undefined ? filingOf(this.settings.base.seed) : noFiling;
       const settings = spaceSettingsOf(space, doneBlockBytes !== undefined);

@@ -2,12 +2,14 @@
 interface FormatFound {
   /** What the data is, such as `log entry` or `snapshot`. */
   readonly what: string;
-  /** Its format, such as `format 2` or `level 14`. */
+  /** Its format, such as `format 2` or `level 18`. */
   readonly found: string;
-  /** The formats that this version reads, such as `levels 12 to 13`. */
+  /** The formats that this version reads, such as `levels 16 to 17`. */
   readonly read: string;
   /** Name of the file in the data folder, if known. */
   readonly file?: string;
+  /** What the operator can do. It becomes part of the message. */
+  readonly fix?: string;
 }
 
 /**
@@ -19,9 +21,10 @@ export class FormatError extends Error {
   readonly format: FormatFound;
 
   constructor(format: FormatFound, options?: ErrorOptions) {
-    const { what, found, read, file } = format;
+    const { what, found, read, file, fix } = format;
     const place = file === undefined ? '' : `${file}: `;
-    super(`${place}the ${what} has ${found}, this version reads ${read}`, options);
+    const advice = fix === undefined ? '' : `; ${fix}`;
+    super(`${place}the ${what} has ${found}, this version reads ${read}${advice}`, options);
     this.format = format;
   }
 }

@@ -317,16 +317,12 @@ assert(
   'settleMany must fit into an entry',
 );
 
-/** The lowest level at which nodes keep large tuples in files. */
-export const filesLevel = 16;
 /**
  * Large tuples can use this much of a node's memory, in bytes, or a sixteenth of its limit if that is
  * less. Above this, the oldest move to files. So jobs that are taken soon never reach a file.
  */
 export const largeMemoryBytesMax: number = 64 * mebibyte;
 
-/** The lowest level at which spaces can have named readers. */
-export const readersLevel = 15;
 /** Maximum number of named readers in a space. Each event of the space is compared with all of them. */
 export const readersMax = 64;
 /** Maximum size of a named reader's template, in bytes. Every partition stores it. */
@@ -338,21 +334,11 @@ export const readerTemplateBytesMax: number = 4 * kibibyte;
 export const readerBytesDefault: number = 32 * mebibyte;
 
 /**
- * From this level on, the budget of a space also limits the events of its named readers, and the steps of
- * tuples count towards the size of an entry that returns them.
- */
-export const budgetLevel = 17;
-/**
  * The budget of a space is its quota of bytes, but at least this many bytes. Idle clients leave their last
  * results behind, and those of several must fit even if the tuples are large.
  */
 export const budgetBytesMin: number = 16 * mebibyte;
 
-/** From this level on, entries leave out or postpone work that grows with the backlog of a space. */
-export const boundedLevel = 17;
-
-/** The lowest level at which the clock of a partition can be set (semantics 4.33). */
-export const setClockLevel = 17;
 /**
  * A new leader counts at most this much time since the last stamp as an outage, in ms: a long weekend.
  * More is probably a wrong date, which would end leases and remove histories.
@@ -361,8 +347,6 @@ export const outageMsMax: number = 4 * 24 * 3_600_000;
 /** An idle partition logs its clock this often, so that it does not look like an outage, in ms. */
 export const idleStampMs = 3_600_000;
 
-/** The lowest level at which a space can have a history. */
-export const keepDoneLevel = 16;
 /** Maximum size of the text that names the client of a claim, in bytes. */
 export const workerBytesMax = 256;
 // Each tuple of a write can go to another take. The other fields of a hand-over have less than 128 bytes.

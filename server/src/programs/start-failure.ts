@@ -120,6 +120,7 @@ const otherFolder = 'choose another folder with --data';
 function fixOf(error: unknown): string | undefined {
   if (error instanceof SnapshotDamaged) return lossAdvice;
   if (error instanceof FormatError) {
+    if (error.format.fix !== undefined) return undefined;
     const other = error.format.found.startsWith('level')
       ? 'lower the level first: `tuplet cluster downgrade`'
       : otherFolder;

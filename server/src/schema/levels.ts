@@ -12,13 +12,50 @@ export interface LevelRange {
   readonly levelMax: number;
 }
 
-/**
- * The levels that this version supports. Earlier versions had other formats, with the numbers up to
- * 11.
- */
-export const levels: LevelRange = { levelMin: 12, levelMax: 17 };
+/** The levels that this version supports. Version 0.8.0 introduced level 16, and 0.9.0 level 17. */
+export const levels: LevelRange = { levelMin: 16, levelMax: 17 };
 /** The simulator changes `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
+
+/**
+ * The level from which each feature is on. Code compares levels only with this table. New fields of
+ * messages have the option `(since)` instead.
+ */
+export const featureLevels = {
+  /** The events of a dropped space lose their content. */
+  blankDroppedEvents: 17,
+  /** Entries leave out or postpone work that grows with the backlog of a space. */
+  boundedEntries: 17,
+  /** There are events of the kind `changed`. */
+  changedEvent: 17,
+  /** A tuple can be a copy of one in another cluster. */
+  copies: 17,
+  /** A SetQuotasCommand can keep some quotas. */
+  keptQuotas: 17,
+  /** Nodes check that they have the data of a node with a damaged log before they admit it again. */
+  rejoin: 17,
+  /** Replicas read each other's files, and remove the tuples that none can read. */
+  repair: 17,
+  /** A ready tuple that a take limit queues again has an event. */
+  requeuedEvent: 17,
+  /** Stored results that contain tuples have a time, after which the tuples are erased. */
+  resultTimes: 17,
+  /** The clock of a partition can be set (semantics 4.33). */
+  setClock: 17,
+  /** The budget of a space also limits the events of its named readers, and the steps of its jobs. */
+  spaceBudgets: 17,
+} as const;
+
+/** What to do with a cluster whose level is below `levels.levelMin`. */
+export const oldClusterAdvice =
+  'first upgrade all nodes to version 0.8.0, and run `tuplet cluster upgrade`';
+/**
+ * What to do with a data folder or a backup that has data of such a level. Raising the level does not
+ * rewrite old entries and snapshots. The restart gives each partition an entry of the new level, at
+ * which its backup is then written.
+ */
+const oldDataAdvice =
+  'open it with version 0.8.0 (or 0.9.0, if you have used that), run `tuplet cluster upgrade`, restart all nodes, run `tuplet backup`, and restore that backup with this version';
 
 /**
  * Thrown if a message needs a higher level than the cluster has. If its data was created before the level
@@ -63,11 +100,18 @@ export function levelProblem<T>(
   }
 }
 
-/** Reads the level of a message. Throws FormatError if this version does not support it. */
-export function readLevel(reader: Reader, what: string): number {
+/** Reads the level of a message, and checks it like `checkLevel`. */
+export function readLevel(reader: Reader, what: string, least?: number): number {
   const level = reader.uint32();
-  if (supports(levels, level)) return level;
-  throw new FormatError({ what, found: `level ${level}`, read: levelsText(levels) });
+  checkLevel(level, what, least);
+  return level;
+}
+
+/** Throws FormatError if a message has a level below `least`, or one that is too new. */
+export function checkLevel(level: number, what: string, least: number = levels.levelMin): void {
+  if (level >= least && level <= levels.levelMax) return;
+  const format = { what, found: `level ${level}`, read: levelsText(levels) };
+  throw new FormatError(level < least ? { ...format, fix: oldDataAdvice } : format);
 }
 
 /** The level of an encoded log entry, which is its first field. */
@@ -82,7 +126,7 @@ export function supports({ levelMin, levelMax }: LevelRange, level: number): boo
   return level >= levelMin && level <= levelMax;
 }
 
-/** Such as `level 12` or `levels 12 to 13`. */
+/** Such as `level 16` or `levels 16 to 17`. */
 export function levelsText({ levelMin, levelMax }: LevelRange): string {
   return levelMin === levelMax ? `level ${levelMin}` : `levels ${levelMin} to ${levelMax}`;
 }

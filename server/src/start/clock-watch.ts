@@ -6,10 +6,11 @@ import { groupsText } from '@tuplet/proto';
 import type { Cancel, Clock } from '../base/doors.ts';
 import { every } from '../base/every.ts';
 import type { NodeId, PartitionId } from '../base/ids.ts';
-import { outageMsMax, setClockLevel } from '../base/limits.ts';
+import { outageMsMax } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
 import type { PartitionHost } from '../node/groups/partition-host.ts';
 import type { NodeStatus } from '../schema/gen/coordination.ts';
+import { featureLevels } from '../schema/levels.ts';
 import type { NodeLog } from './node-log.ts';
 
 /** How often the clocks are compared, in ms. */
@@ -66,7 +67,7 @@ export class ClockWatch {
     if (differences.length === 0) return undefined;
     const { clock, cluster } = this.#options;
     const text = `the system clock shows ${dateText(clock.wallMs())}, but ${this.#text(differences)}`;
-    if (cluster.level >= setClockLevel) return text;
+    if (cluster.level >= featureLevels.setClock) return text;
     return `${text}, which cannot be set before \`tuplet cluster upgrade\``;
   }
 
@@ -90,7 +91,7 @@ export class ClockWatch {
     const nowMs = clock.monotonicMs();
     if (this.#differences().length === 0) this.#sinceMs = nowMs;
     const isDue = this.#hasOutage() || nowMs - this.#sinceMs >= followAfterMs;
-    if (!isDue || cluster.level < setClockLevel) return;
+    if (!isDue || cluster.level < featureLevels.setClock) return;
     this.#sinceMs = nowMs;
     // This node's clock may be the wrong one, so a majority must show the same time.
     const nodes = cluster.nodes().filter(({ state }) => state === 'member' || state === 'draining');

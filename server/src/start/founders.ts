@@ -2,7 +2,6 @@
 
 import type { Clock } from '../base/doors.ts';
 import type { NodeId } from '../base/ids.ts';
-import { machinesLevel } from '../core/cluster/machines.ts';
 import { isNodeName } from '../core/cluster/nodes.ts';
 import type { PeerCredentials } from '../node/connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/connections/peer-links.ts';
@@ -75,13 +74,8 @@ export class Gathering {
       const machine = requestOf(node)?.machine;
       return machine === undefined ? [] : [{ node, machine }];
     });
-    // An older founder would ignore the machines, and so begin with other log entries.
-    const areKnown = [...this.#requests.values()].every(
-      ({ levelMax }) => levelMax >= machinesLevel,
-    );
-    const areNamed = areKnown && machines.length > 0;
     return {
-      joined: { cluster: '', node: self, nodes, ...(areNamed ? { machines } : {}) },
+      joined: { cluster: '', node: self, nodes, ...(machines.length > 0 ? { machines } : {}) },
       founders: nodes.map(({ node }) => ({ node, key: requestOf(node)?.key ?? '' })),
     };
   }

@@ -11,7 +11,7 @@ import type { Cancel, Clock, Disk, Random } from '../base/doors.ts';
 import type { NodeId } from '../base/ids.ts';
 import { raftTickMs } from '../base/limits.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import { machinesLevel, shareMachine } from '../core/cluster/machines.ts';
+import { shareMachine } from '../core/cluster/machines.ts';
 import { numberProblem } from '../core/cluster/nodes.ts';
 import { mapGroup } from '../core/cluster/placements.ts';
 import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
@@ -317,10 +317,6 @@ export class Membership {
     if (start.ifEmpty === 'refuse' && start.seeds.length > 0 && cluster.nodes().length === 1)
       logger.warn(
         'ignoring --join: this node already is a cluster of its own; to join another one, start with an empty data folder',
-      );
-    if (machine !== undefined && cluster.level < machinesLevel)
-      logger.warn(
-        `ignoring --machine while the cluster has level ${cluster.level}: it needs level ${machinesLevel}; upgrade all nodes, then run \`tuplet cluster upgrade\``,
       );
     const reconciler = new Reconciler({
       ...common,

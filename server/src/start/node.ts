@@ -238,8 +238,6 @@ export interface RunningNode {
   readonly record: NodeRecord | undefined;
   /** The nodes that were removed, and no longer have a replica of the map. */
   readonly formerNodes: readonly number[];
-  /** The level of the cluster. */
-  readonly level: number;
   /** Begins to move all replicas away. The node then removes itself, and `onExpelled` is called. */
   retire(): void;
   /**
@@ -611,9 +609,6 @@ function runningNode(parts: {
       const placed = cluster.placement(mapGroup)?.replicas.map(({ node }) => node) ?? [];
       const removed = cluster.nodes().filter(({ state }) => state === 'removed');
       return removed.map(({ id }) => id).filter((id) => !placed.includes(id));
-    },
-    get level() {
-      return host.map.cluster.level;
     },
     retire: () => membership.retire(),
     close: () => {

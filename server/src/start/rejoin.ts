@@ -10,11 +10,9 @@ import type { JoinVerdict } from '../node/connections/peer-server.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
 import { LogDamaged, SnapshotDamaged } from '../node/storage/damage.ts';
 import type { JoinRequest } from '../schema/gen/peer.ts';
+import { featureLevels } from '../schema/levels.ts';
 import { readNodeIdentity, writeNodeIdentity } from './identity.ts';
 import { askAll, type JoinOptions } from './join.ts';
-
-/** Below this level, other nodes would admit the node without checking that they have its data. */
-const rejoinLevel = 17;
 
 /** No node can tell whether the others are only down, so the operator must. */
 const withoutQuorum =
@@ -52,7 +50,7 @@ export async function rejoin(options: JoinOptions, damage: string): Promise<bool
     const replaces = old.node;
     const { joined } = await askAll(
       { ...options, seeds },
-      { key, replaces, levelMin: rejoinLevel },
+      { key, replaces, levelMin: featureLevels.rejoin },
     );
     await writeNodeIdentity(disk, { key, joined, replaces, isBegun: false });
     onWaiting(

@@ -3,7 +3,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Cancel, Clock } from '../base/doors.ts';
 import type { NodeId } from '../base/ids.ts';
 import type { ClusterMap } from '../core/cluster/cluster-map.ts';
-import { machinesLevel } from '../core/cluster/machines.ts';
 import type { MapPort } from '../node/groups/map-port.ts';
 import type { MapCommand, NodeDescription } from '../schema/gen/map.ts';
 import { levels } from '../schema/levels.ts';
@@ -14,7 +13,7 @@ const describeAgainMs = 1_000;
 export interface SelfDescriptionOptions {
   readonly self: NodeId;
   readonly clock: Clock;
-  readonly cluster: Pick<ClusterMap, 'node' | 'nodes' | 'replicaCount' | 'level'>;
+  readonly cluster: Pick<ClusterMap, 'node' | 'nodes' | 'replicaCount'>;
   /** What to publish. Missing values stay unchanged in the map. */
   readonly wanted: Partial<NodeDescription>;
   /** Whether a machine without a name gets the name of this node. */
@@ -39,7 +38,7 @@ export function describeSelf(options: SelfDescriptionOptions): Cancel {
   let isRefused = false;
   const look = (): void => {
     const next = isRefused ? undefined : nextCommand(options);
-    // Never finished: this node's copy of the map may be outdated, and a lower level removes the machine.
+    // Never finished: this node's copy of the map may be outdated.
     cancel = clock.after(describeAgainMs, look);
     if (next === undefined || next === 'unknown') return;
     change(next, (outcome) => {
@@ -64,11 +63,14 @@ function nextCommand({
 }: SelfDescriptionOptions): MapCommand | 'unknown' | undefined {
   const record = cluster.node(self);
   if (record === undefined) return 'unknown';
-  const { machine: named = record.machine, ...belowLevel } = wanted;
+  const { machine: named = record.machine, ...others } = wanted;
   const machine = named ?? (needsMachine ? (wanted.name ?? record.name) : undefined);
-  const isStored = cluster.level >= machinesLevel && machine !== undefined;
-  const storable = isStored ? { ...wanted, machine } : belowLevel;
-  const { id: node, key: _, state: _state, ...described } = { ...record, ...storable, ...levels };
+  const {
+    id: node,
+    key: _,
+    state: _state,
+    ...described
+  } = { ...record, ...others, ...(machine !== undefined && { machine }), ...levels };
   // Other nodes can join only when the map has the address.
   if (!isDeepStrictEqual({ ...record, ...described }, record))
     return { kind: 'describe-node', node, ...described };

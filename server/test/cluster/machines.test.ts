@@ -56,9 +56,6 @@ test('a new cluster has one voter of each group on each machine, and works witho
   await client.admin.createSpace('later');
   const space = client.space('later');
   for (let job = 0; job < 12; job += 1) await space.write([`job ${job}`]);
-  await t.throwsAsync(client.admin.setLevel(15), {
-    message: /founded with several nodes on machine a, which needs level 16/,
-  });
 });
 
 test('the nodes of a single machine share its partitions, with one replica of each [6.15]', async (t) => {
@@ -76,7 +73,6 @@ test('the nodes of a single machine share its partitions, with one replica of ea
   while ((await places()) !== '1 1 2 2') await new Promise((resolve) => setTimeout(resolve, 100));
   for (let job = 0; job < 12; job += 1)
     t.deepEqual(await space.take([`job ${job}`]), [`job ${job}`]);
-  await t.throwsAsync(client.admin.setLevel(15), { message: /machine a has several nodes/ });
 });
 
 test('commands take a machine for all its nodes', async (t) => {

@@ -1,5 +1,5 @@
 /** Cancelling tuples in any state, against a real node (semantics 3.14, 5.17 and 5.18). */
-import { type Claim, t as m, metaOf, TupletError } from '@tuplet/client';
+import { type Claim, t as m, TupletError } from '@tuplet/client';
 import { TupleSpaceService, type TupleVersionInit } from '@tuplet/proto/contract';
 import test from 'ava';
 import { advanceUntil, ifExists, jobs, startHouse } from './house.ts';
@@ -178,17 +178,4 @@ test('a tuple that belongs to a transaction can only be cancelled with its first
   const account = space.take(['account', m.int]);
   await node.advance(2_500);
   t.deepEqual(await account, ['account', 5]);
-});
-
-test('before an upgrade is complete, only claimed tuples cannot be cancelled [5.17]', async (t) => {
-  const { client, space } = await startHouse(t);
-  await client.admin.setLevel(12);
-  const { id } = await space.write(['job', 1]);
-  const claim = await space.claim(job);
-  t.false(claim.signal.aborted);
-  t.like(await t.throwsAsync(space.cancel(job)), { reason: 'NEEDS_UPGRADE' });
-  t.is(await space.cancel(id), false);
-  await claim.release();
-  t.is(await space.cancel(id), true);
-  t.is(metaOf(claim.tuple)?.id, id);
 });

@@ -221,7 +221,6 @@ test('only a change that names the history removes it, and then its files go [13
   t.like(await t.throwsAsync(found(space)), { reason: 'NO_HISTORY' });
   await t.throwsAsync(admin.setSpaceQuotas('shop', { keepDone: 30 }), { message: /'30d'/ });
   await t.throwsAsync(admin.setSpaceQuotas('jobs', { maxDoneBytes: 2 ** 21 }), { message: /30d/ });
-  await t.throwsAsync(admin.setLevel(15), { message: /`tuplet space set shop --keep-done 0`/ });
   await finish(shop, 0, 300, 500);
   await admin.setSpaceQuotas('shop', { maxTuples: 500 });
   await admin.setSpaceQuotas('shop', {});

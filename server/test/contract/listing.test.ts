@@ -236,14 +236,6 @@ test('a view follows its space, and a tuple that no longer matches leaves it [8.
   await prices.done;
 });
 
-test('before its upgrade, a cluster says why it cannot begin with all tuples [10.7]', async (t) => {
-  const { client, space } = await startHouse(t);
-  await client.admin.setLevel(12);
-  const error = await t.throwsAsync(space.readEach(['job', m.int]).next());
-  t.like(error, { reason: 'NEEDS_UPGRADE' });
-  t.regex(error?.message ?? '', /^readEach: .*tuplet cluster upgrade/);
-});
-
 test('a cluster that cannot report steps and stops yet says so to a mirror [10.7]', async (t) => {
   const { client, space } = await startHouse(t);
   await client.admin.setLevel(16);

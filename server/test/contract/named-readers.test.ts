@@ -278,25 +278,17 @@ test('other users cannot read, advance, list or remove a reader [12.8]', async (
   t.true(await admin.space('default').removeReader('billing'));
 });
 
-test.serial(
-  '`tuplet reader` lists and removes readers, which prevent a downgrade [12.7]',
-  async (t) => {
-    const { node, client, space } = await startHouse(t, { partitions: 2 });
-    await create(space);
-    const before = process.exitCode;
-    const run = async (...args: readonly string[]): Promise<typeof process.exitCode> => {
-      const all = ['reader', ...args, '--space', 'jobs', '--server', node.url];
-      await tupletProgram().parseAsync(all, { from: 'user' });
-      return process.exitCode;
-    };
-    await t.throwsAsync(client.admin.setLevel(14), {
-      message: /`tuplet reader remove billing --space jobs`/,
-    });
-    t.is(await run('list'), 0);
-    t.is(await run('remove', 'billing'), 0);
-    t.is(await run('remove', 'billing'), 3, 'there is none');
-    process.exitCode = before;
-    await client.admin.setLevel(14);
-    t.like(await t.throwsAsync(create(space)), { reason: 'NEEDS_UPGRADE' });
-  },
-);
+test.serial('`tuplet reader` lists and removes readers [12.7]', async (t) => {
+  const { node, space } = await startHouse(t, { partitions: 2 });
+  await create(space);
+  const before = process.exitCode;
+  const run = async (...args: readonly string[]): Promise<typeof process.exitCode> => {
+    const all = ['reader', ...args, '--space', 'jobs', '--server', node.url];
+    await tupletProgram().parseAsync(all, { from: 'user' });
+    return process.exitCode;
+  };
+  t.is(await run('list'), 0);
+  t.is(await run('remove', 'billing'), 0);
+  t.is(await run('remove', 'billing'), 3, 'there is none');
+  process.exitCode = before;
+});

@@ -323,23 +323,3 @@ test('`increment` changes any field that cannot move a tuple to another slot or 
     t.like(error, { reason: 'ROUTE_CHANGES' });
   }
 });
-
-test('spaces that keep tags together need level 13, and keep the cluster from going back [10.7]', async (t) => {
-  const { client } = await startHouse(t);
-  const { admin } = client;
-  const tags = { rules: [{ tags: ['a', 'b'], spread: 2, fields: [1] }] };
-  const reasonOf = async (call: Promise<unknown>): Promise<string | undefined> =>
-    (await t.throwsAsync(call, { instanceOf: TupletError })).reason;
-  await admin.setLevel(12);
-  for (const settings of [{ together: true }, tags])
-    t.is(await reasonOf(admin.createSpace('shop', settings)), 'NEEDS_UPGRADE');
-  await admin.createSpace('plain', { together: false });
-  await admin.setLevel(13);
-  for (const settings of [{ together: true }, tags]) {
-    await admin.createSpace('shop', settings);
-    t.is(await reasonOf(admin.setLevel(12)), 'LEVEL_UNSUPPORTED');
-    await admin.dropSpace('shop');
-    t.is(await admin.setLevel(12), 12);
-    await admin.setLevel(13);
-  }
-});

@@ -23,23 +23,17 @@ import type {
 } from '../../schema/gen/map.ts';
 import { levels, levelsText, supports } from '../../schema/levels.ts';
 import { placeFounding } from './founding-places.ts';
-import { foundingLearners, machinesLevel, sharedMachineProblem } from './machines.ts';
+import { foundingLearners } from './machines.ts';
 import { MapResults } from './map-results.ts';
 import { mergeQuotas } from './merge-quotas.ts';
 import { isPresent, type NodeOutcome, Nodes, nodeProblem } from './nodes.ts';
 import { partitionIds } from './partition-ids.ts';
 import { mapGroup, Placements } from './placements.ts';
 import {
-  fairLevel,
   fairProblem,
   historyProblem,
-  joinedTagsLevel,
-  joinsTags,
-  newSpaceProblem,
   readerBytesProblem,
   rulesBytes,
-  sharedLimitsLevel,
-  sharedLimitsOf,
   spaceNameProblem,
   spaceSettingsProblem,
   takeLimitsProblem,
@@ -327,14 +321,14 @@ export class ClusterMap {
       case 'add-node': {
         assert(isNodeKey(command.key), 'a key must have 32 hex digits');
         const known = this.nodes().length;
-        const added = this.#storable(command, entry.level);
+        const added = withoutEmptyMachine(command);
         const outcome = this.#changed(nodeProblem(added) ?? this.#nodes.add(added));
         if (outcome.kind === 'node' && this.nodes().length > known)
           this.#placements.addLearner(outcome.node.id);
         return outcome;
       }
       case 'describe-node': {
-        const described = this.#storable(command, entry.level);
+        const described = withoutEmptyMachine(command);
         return this.#changed(nodeProblem(described) ?? this.#nodes.describe(described));
       }
       case 'set-node':
@@ -354,15 +348,6 @@ export class ClusterMap {
         this.#placementVersion += 1;
         return { kind: 'done' };
     }
-  }
-
-  /**
-   * Leaves out the machine if the entry or a snapshot cannot contain it. The leader applies its own
-   * command, not the decoded entry, and the level can have changed since it was proposed.
-   */
-  #storable<Node extends NodeDescription>(node: Node, level: number): Node {
-    const isKept = Math.min(level, this.#now.level) >= machinesLevel;
-    return { ...node, machine: isKept && node.machine !== '' ? node.machine : undefined };
   }
 
   /** The stored result of a repeated request, if any. */
@@ -423,46 +408,25 @@ export class ClusterMap {
     space: Pick<SpaceRecord, 'settings' | 'rules'>,
     field: string,
   ): MapProblem | undefined {
-    // The level can have been lowered since the leader proposed the command.
-    if ((quotas?.takeLimits?.length ?? 0) > 0 && this.#now.level < joinedTagsLevel) {
-      const message = `for take limits, the cluster needs level ${joinedTagsLevel}`;
-      return { reason: 'NEEDS_UPGRADE', field, message };
-    }
-    if ((quotas?.fair?.length ?? 0) > 0 && this.#now.level < fairLevel) {
-      const message = `for fair rules, the cluster needs level ${fairLevel}`;
-      return { reason: 'NEEDS_UPGRADE', field, message };
-    }
-    if (sharedLimitsOf(quotas).length > 0 && this.#now.level < sharedLimitsLevel) {
-      const message = `for a take limit with several tags, the cluster needs level ${sharedLimitsLevel}`;
-      return { reason: 'NEEDS_UPGRADE', field, message };
-    }
     return (
       takeLimitsProblem(quotas, space, field) ??
       fairProblem(quotas, field) ??
-      readerBytesProblem(quotas, this.#now.level, field) ??
-      historyProblem(quotas, this.#now.level, field)
+      readerBytesProblem(quotas, field) ??
+      historyProblem(quotas, field)
     );
   }
 
   #setLevel({ level, held }: SetLevelCommand): MapOutcome {
-    const { founding } = this.#now;
-    const hasMachines = level >= machinesLevel;
-    const newer =
-      newSpaceProblem(this.spaces(), level) ??
-      (hasMachines ? undefined : sharedMachineProblem(founding.founders, this.nodes()));
-    if (newer !== undefined) {
-      const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message: newer } as const;
+    // Also if the records of all nodes allow it: in an old log, they describe older versions.
+    if (level < levels.levelMin) {
+      const message = `the level must be at least ${levels.levelMin}, got ${level}`;
+      const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
       return { kind: 'refused', problem };
     }
     const unfit = this.nodes().filter((node) => isPresent(node) && !supports(node, level));
     if (unfit.length === 0) {
       this.#now.level = level;
       this.#now.levelHeld = held;
-      if (!hasMachines) {
-        for (const node of this.nodes()) this.#nodes.put(this.#storable(node, level));
-        const founders = founding.founders.map((each) => ({ ...each, machine: undefined }));
-        this.#now.founding = { ...founding, founders };
-      }
       this.#placementVersion += 1;
       return { kind: 'done' };
     }
@@ -502,7 +466,7 @@ export class ClusterMap {
     if (this.founded) return { kind: 'done' };
     assert(partitions >= 1 && partitions <= groupMax, 'the number of partitions must be 1 to 256');
     this.#now.level = level;
-    const founders = command.founders.map((founder) => this.#storable(founder, level));
+    const founders = command.founders.map(withoutEmptyMachine);
     this.#now.clusterId = clusterId;
     this.#now.partitions = partitions;
     this.#now.replicaCount = replicaCount;
@@ -564,11 +528,6 @@ export class ClusterMap {
       const message = `space ${name} is being dropped: not every partition has confirmed it yet`;
       return { reason: 'SPACE_DROPPING', field: 'name', message };
     }
-    // The level can have been lowered since the leader proposed the command.
-    if (joinsTags({ settings }) && this.#now.level < joinedTagsLevel) {
-      const message = `to keep tuples with different tags together, the cluster needs level ${joinedTagsLevel}`;
-      return { reason: 'NEEDS_UPGRADE', field: 'settings', message };
-    }
     const { like } = settings;
     if (like !== undefined && !this.#byName.has(like)) {
       const message = `cannot use the routing rules of space ${like}: it does not exist`;
@@ -622,4 +581,8 @@ function noSpace(name: string): MapOutcome {
 function isSame(one: Uint8Array | undefined, other: Uint8Array | undefined): boolean {
   if (one === undefined || other === undefined) return one === other;
   return equalBytes(one, 0, one.length, other, 0, other.length);
+}
+
+function withoutEmptyMachine<Node extends NodeDescription>(node: Node): Node {
+  return { ...node, machine: node.machine === '' ? undefined : node.machine };
 }

@@ -6,9 +6,6 @@
 import type { NodeId } from '../../base/ids.ts';
 import type { FounderPlace, NodeRecord } from '../../schema/gen/map.ts';
 
-/** From this level on, the map stores the machines of nodes. */
-export const machinesLevel = 16;
-
 /** A node, and its machine if it names one. */
 export type Housed = Pick<FounderPlace, 'id' | 'machine'>;
 
@@ -38,28 +35,7 @@ function hostOf({ peerAddress }: NodeRecord): string {
 
 /** The founders that begin without a vote in group 0: all but the first one of each machine. */
 export function foundingLearners(founders: readonly Housed[]): readonly NodeId[] {
-  return laterOnMachine(founders).map(({ id }) => id);
-}
-
-/**
- * Returns why the cluster cannot do without the machines of its nodes, with the fix. Older versions
- * would put several replicas of a group on one machine.
- */
-export function sharedMachineProblem(
-  founders: readonly Housed[],
-  nodes: readonly NodeRecord[],
-): string | undefined {
-  // Without the machines, nodes would compute other places for the first replicas at their next start.
-  const [founder] = laterOnMachine(founders);
-  if (founder !== undefined)
-    return `the cluster was founded with several nodes on machine ${founder.machine}, which needs level ${machinesLevel}: copy its data to a new cluster with \`tuplet export\` and \`tuplet import\``;
-  const [node] = laterOnMachine(nodes.filter(({ state }) => state !== 'removed'));
-  if (node === undefined) return undefined;
-  // In a command, the name of a machine stands for all its nodes.
-  const called = node.name === node.machine ? node.id : node.name;
-  return `machine ${node.machine} has several nodes, which needs level ${machinesLevel}: start it with \`--processes 1\`, or remove all but one, for example with \`tuplet cluster drain ${called}\` and \`tuplet cluster remove ${called}\``;
-}
-
-function laterOnMachine<Node extends Housed>(nodes: readonly Node[]): readonly Node[] {
-  return nodes.filter((node, at) => nodes.slice(0, at).some((each) => shareMachine(each, node)));
+  return founders
+    .filter((node, at) => founders.slice(0, at).some((each) => shareMachine(each, node)))
+    .map(({ id }) => id);
 }

@@ -4,9 +4,6 @@ import type { MapProblem } from '../../schema/gen/coordination.ts';
 import type { SetQuotasCommand, SpaceQuotas, TakeLimit } from '../../schema/gen/map.ts';
 import { keysOf } from './space-checks.ts';
 
-/** From this level on, a SetQuotasCommand can keep quotas. */
-export const keptQuotasLevel = 17;
-
 const none: SpaceQuotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0 };
 
 /**

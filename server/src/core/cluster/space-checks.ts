@@ -14,13 +14,7 @@ import {
   tagsOfRule,
 } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import {
-  frameBytesMax,
-  keepDoneLevel,
-  nameBytesMax,
-  readersLevel,
-  routingRulesMax,
-} from '../../base/limits.ts';
+import { frameBytesMax, nameBytesMax, routingRulesMax } from '../../base/limits.ts';
 import type { MapProblem } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas, SpaceRecord, SpaceSettings, TakeLimit } from '../../schema/gen/map.ts';
 
@@ -153,17 +147,6 @@ function ruleProblem(
   return `a rule spreads the tag by field ${rule.fields.join(', ')}, so tuples that share the limit can be in several partitions; set fields to [${all}], or use a space without this rule`;
 }
 
-/** The lowest level at which several tags can share a take limit. */
-export const sharedLimitsLevel = 15;
-
-/** The take limits that several tags share. */
-export function sharedLimitsOf(quotas: SpaceQuotas | undefined): readonly TakeLimit[] {
-  return (quotas?.takeLimits ?? []).filter((limit) => tagsOfRule(limit).length > 1);
-}
-
-/** The lowest level at which a space can have fair rules. */
-export const fairLevel = 15;
-
 /** Returns what is wrong with the fair rules of a space, or undefined. `field` names the quotas. */
 export function fairProblem(
   quotas: SpaceQuotas | undefined,
@@ -191,9 +174,6 @@ export function fairProblem(
   return { reason: 'ROUTING_RULE', field: `${field}.fair`, message, limit: routingRulesMax };
 }
 
-/** The lowest level at which a space can have take limits, or different tags in one slot. */
-export const joinedTagsLevel = 13;
-
 /** Whether a space has tuples with different tags in one slot. */
 export function joinsTags({
   settings,
@@ -211,15 +191,10 @@ const readerBytesRange = { least: 2 ** 16, most: 2 ** 30 } as const;
 /** Returns what is wrong with the limit for named readers, or undefined. `field` names the quotas. */
 export function readerBytesProblem(
   quotas: SpaceQuotas | undefined,
-  level: number,
   field: string,
 ): MapProblem | undefined {
   const bytes = quotas?.readerBytesMax;
   if (bytes === undefined) return undefined;
-  if (level < readersLevel) {
-    const message = `for named readers, the cluster needs level ${readersLevel}`;
-    return { reason: 'NEEDS_UPGRADE', field, message };
-  }
   const { least, most } = readerBytesRange;
   if (bytes >= least && bytes <= most) return undefined;
   const message = `must be ${least} to ${most} bytes (64 KiB to 1 GiB), got ${bytes}`;
@@ -248,15 +223,10 @@ export function withHistoryOf(
 /** Returns what is wrong with the limits of a history, or undefined. `field` names the quotas. */
 export function historyProblem(
   quotas: SpaceQuotas | undefined,
-  level: number,
   field: string,
 ): MapProblem | undefined {
   const { keepDoneMs, doneBytesMax } = quotas ?? {};
   if (keepDoneMs === undefined && doneBytesMax === undefined) return undefined;
-  if (level < keepDoneLevel) {
-    const message = `for a history, the cluster needs level ${keepDoneLevel}`;
-    return { reason: 'NEEDS_UPGRADE', field, message };
-  }
   if ((keepDoneMs ?? 0) < keepDoneMsMin) {
     const message = `a history must keep jobs for at least 1 s, got ${keepDoneMs ?? 0} ms; set a time such as 30d`;
     return { reason: 'REQUEST_INVALID', field: `${field}.keep_done`, message };
@@ -266,34 +236,6 @@ export function historyProblem(
     return undefined;
   const message = `must be ${least} to ${most} bytes (1 MiB to 16 GiB), got ${doneBytesMax}`;
   return { reason: 'REQUEST_INVALID', field: `${field}.done_bytes_max`, message, limit: most };
-}
-
-/** Names a space that a level cannot have, and the command that changes that. */
-export function newSpaceProblem(spaces: readonly SpaceRecord[], level: number): string | undefined {
-  for (const space of spaces) {
-    const { name, settings } = space;
-    const { takeLimits = [], fair = [] } = settings.quotas ?? {};
-    const removal = (option: string, rules: readonly { readonly tag: unknown }[]): string => {
-      const tags = rules.map(({ tag }) => (/^[\w.-]+$/.test(String(tag)) ? tag : 'TAG'));
-      const options = tags.map((tag) => `--${option} ${tag}=0`).join(' ');
-      return `remove them with \`tuplet space set ${name} ${options}\``;
-    };
-    if (level < keepDoneLevel && settings.quotas?.keepDoneMs !== undefined)
-      return `space ${name} has a history, which needs level ${keepDoneLevel}: export it with \`tuplet history --space ${name} -o json\`, and remove it with \`tuplet space set ${name} --keep-done 0\``;
-    if (level < fairLevel && fair.length > 0)
-      return `space ${name} has fair rules, which need level ${fairLevel}: ${removal('fair', fair)}`;
-    if (level < readersLevel && settings.quotas?.readerBytesMax !== undefined)
-      return `space ${name} has a limit for named readers, which needs level ${readersLevel}: remove it with \`tuplet space set ${name} --max-reader-bytes 0\``;
-    const shared = sharedLimitsOf(settings.quotas);
-    if (level < sharedLimitsLevel && shared.length > 0)
-      return `space ${name} has take limits for several tags, which need level ${sharedLimitsLevel}: ${removal('take-limit', shared)}`;
-    if (level >= joinedTagsLevel) continue;
-    if (joinsTags(space))
-      return `space ${name} keeps tuples with different tags together, which needs level ${joinedTagsLevel}: move its tuples to another space, and delete it with \`tuplet space drop ${name}\``;
-    if (takeLimits.length > 0)
-      return `space ${name} has take limits, which need level ${joinedTagsLevel}: ${removal('take-limit', takeLimits)}`;
-  }
-  return undefined;
 }
 
 /** After this number of failures a tuple is dead. 0 means never. */

@@ -13,11 +13,6 @@ import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Searches } from './search/searches.ts';
 import { TupleMatcher } from './search/tuple-matcher.ts';
 
-/**
- * From this level on, the first entry of a session in a partition can record that the session is open.
- * Before, that needs an entry of its own.
- */
-export const opensLevel = 14;
 /** How long a log entry that can wait is held back for another one, in ms (semantics 4.19). */
 const proposalWaitMs = 100;
 /** Maximum number of log entries that a leader holds back. */
@@ -79,20 +74,7 @@ export class LeaderContext {
   /** Appends an entry to the log. `settle` receives its outcome if this leader still leads. */
   propose(command: Command, settle: Settle): void {
     if (this.#waiting.length > 0) this.#proposeWaiting();
-    if (this.ports.map.level < opensLevel) this.#knowFirst(command);
     this.ports.propose(command, settle);
-  }
-
-  /**
-   * S1: records the sessions of an entry that cannot do so itself, because the level of the cluster was
-   * lowered since their calls have arrived.
-   */
-  #knowFirst(command: Command): void {
-    const own = 'operation' in command ? command.operation : undefined;
-    const receivers = command.kind === 'write' ? command.handOvers.map(({ to }) => to) : [];
-    for (const operation of [own, ...receivers])
-      if (operation?.kind === 'session' && operation.opens === true)
-        this.ports.propose({ kind: 'know', session: operation.session }, () => undefined);
   }
 
   /**

@@ -4,9 +4,6 @@ import type { TakeLimit } from '../../schema/gen/map.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { MapFacts } from './ports.ts';
 
-/** The lowest level at which spaces can have take limits. */
-const takeLimitsLevel = 13;
-
 /**
  * Logs the take limits of spaces, and the limits of their histories, when the cluster map has others
  * than the partition (semantics 7.8, 13.1). So all replicas know them, and the next leader continues with them.
@@ -24,11 +21,11 @@ export class LimitUpdates {
   /** Call it often, before writes. */
   refresh(): void {
     const { ports, space: view } = this.#context;
-    const { quotas, level, stampMs: mapStampMs } = ports.map;
+    const { quotas, stampMs: mapStampMs } = ports.map;
     const doneBytesMax = ports.doneBytesMax();
     const isSeen = quotas === this.#seen && doneBytesMax === this.#seenDoneBytesMax;
     // Only the applied limits can be compared.
-    if (isSeen || this.#inFlight > 0 || level < takeLimitsLevel) return;
+    if (isSeen || this.#inFlight > 0) return;
     this.#seen = quotas;
     this.#seenDoneBytesMax = doneBytesMax;
     this.#refreshHistories(doneBytesMax);

@@ -1,11 +1,6 @@
 import { unreachable } from '../../base/assert.ts';
 import type { RouterId, SpaceId } from '../../base/ids.ts';
-import {
-  budgetLevel,
-  notifyMessageBytes,
-  readerBytesDefault,
-  readersLevel,
-} from '../../base/limits.ts';
+import { notifyMessageBytes, readerBytesDefault } from '../../base/limits.ts';
 import type {
   AskReader,
   FetchEvents,
@@ -16,6 +11,7 @@ import type {
   WatchEvents,
 } from '../../schema/gen/coordination.ts';
 import type { ReaderChange } from '../../schema/gen/log.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { stampOf } from '../partition/history/event-codec.ts';
 import type { NamedReader } from '../partition/history/named-readers.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -122,7 +118,7 @@ export class ReaderCalls {
     }
     if (view.readers.spaces.size === 0) return;
     const { quotas, level, stampMs } = ports.map;
-    if ((quotas === this.#seenQuotas && level === this.#seenLevel) || level < readersLevel) return;
+    if (quotas === this.#seenQuotas && level === this.#seenLevel) return;
     this.#seenLevel = level;
     this.#seenQuotas = quotas;
     for (const [space, { bytesMax, mapStampMs }] of view.readers.spaces)
@@ -243,7 +239,8 @@ export class ReaderCalls {
 
   #bytesMax(space: SpaceId): number {
     const { budgets, ports } = this.#context;
-    const share = ports.map.level < budgetLevel ? readerBytesDefault : budgets.shareBytes(space);
+    const share =
+      ports.map.level < featureLevels.spaceBudgets ? readerBytesDefault : budgets.shareBytes(space);
     return ports.map.quotas.get(space)?.readerBytesMax ?? Math.min(readerBytesDefault, share);
   }
 

@@ -28,7 +28,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { RequestRefusal } from '../../schema/gen/log.ts';
 import type { HomeSession } from '../partition/sessions.ts';
-import { type LeaderContext, opensLevel } from './leader-context.ts';
+import type { LeaderContext } from './leader-context.ts';
 
 /**
  * Pause before a partition repeats a question to a session's home (S1) or an unconfirmed END (S2),
@@ -58,7 +58,7 @@ interface Asking {
    * `asking`: the home has not answered. `knowing`: it has answered OPEN, and the KNOW entry is in
    * flight. `going`: the session is open, known or has ended, and its requests continue.
    */
-  stage: 'asking' | 'knowing' | 'going';
+  stage: 'asking' | 'going';
 }
 
 /**
@@ -135,13 +135,8 @@ export class Admission {
     if (asking?.stage !== 'asking' || epoch !== asking.question) return;
     const known = Math.max(this.#context.space.sessions.counts.known, this.#open.size);
     if (isOpen && known < this.#context.limits.sessionsMax) {
-      if (this.#context.ports.map.level >= opensLevel) {
-        this.#open.set(session, 'takes');
-        this.goOn(session);
-        return;
-      }
-      asking.stage = 'knowing';
-      this.#context.propose({ kind: 'know', session }, () => this.goOn(session));
+      this.#open.set(session, 'takes');
+      this.goOn(session);
       return;
     }
     const answer: Answer = isOpen
@@ -374,13 +369,12 @@ export class SessionHome {
       });
       return;
     }
-    const { map } = this.#context.ports;
-    const partitions = map.level >= opensLevel ? map.partitions : undefined;
+    const { partitions } = this.#context.ports.map;
     this.#context.propose({ kind: 'open-session', leaseMs, name, owner, partitions }, (outcome) => {
       if (outcome.kind !== 'session-opened') return;
       const { session } = outcome;
       this.#leases.set(session, this.#overMs(outcome.leaseMs));
-      if (partitions !== undefined) this.#served.set(session, new Set());
+      this.#served.set(session, new Set());
       this.#context.answer(from, call, {
         kind: 'session-opened',
         session,

@@ -33,7 +33,6 @@ import type {
 import type { Command, NewTuple } from '../../schema/gen/log.ts';
 import { earlierOf } from '../partition/apply.ts';
 import { tooMuchJoined } from '../partition/claims.ts';
-import { crashLevel, stopLevel } from '../partition/jobs.ts';
 import type { OperationOutcome } from '../partition/outcome.ts';
 import { noRow } from '../partition/tuples/rows.ts';
 import { FairSharing } from './fair-sharing.ts';
@@ -58,9 +57,6 @@ const offerLapseMs = 200;
  * least this long, in ms. More than a round trip.
  */
 const laterStagesMs = 10;
-
-const levelLowered =
-  'the level of the cluster was lowered: run `tuplet cluster upgrade`, and try again';
 
 interface Offer {
   readonly waiter: Waiter;
@@ -96,7 +92,6 @@ export class Takes {
    * with the same entry. Spaces share the numbers.
    */
   readonly #writes = new Int32Array(limits.slotCount);
-  #level = 0;
   readonly #offsets = new FieldOffsets();
 
   constructor(context: LeaderContext) {
@@ -274,23 +269,8 @@ export class Takes {
     return found.isEnough;
   }
 
-  /** Rejects waiting takes whose claims would need a higher level, after the level was lowered. */
-  #refuseNewer(): void {
-    const { level } = this.#context.ports.map;
-    if (level < this.#level) {
-      for (const waiter of [...this.#all]) {
-        const { anchor, endsStopped } = waiter.query.claim ?? {};
-        const isNewer = (anchor && level < crashLevel) || (endsStopped && level < stopLevel);
-        if (!isNewer || waiter.state === 'logged') continue;
-        this.#end(waiter, { kind: 'refused', reason: 'NEEDS_UPGRADE', message: levelLowered });
-      }
-    }
-    this.#level = level;
-  }
-
   /** Call it at each tick. W3: ends offers that were not accepted in time. */
   tick(): void {
-    this.#refuseNewer();
     this.#fair.tick();
     this.stages.tick();
     for (const waiter of this.#held)

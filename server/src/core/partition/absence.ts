@@ -5,7 +5,6 @@
 import {
   FieldOffsets,
   MATCHES,
-  matching,
   matchValue,
   missedBy,
   StoredTag,
@@ -13,16 +12,10 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import type { Absence, Debounce } from '../../schema/gen/log.ts';
-import { crashLevel } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
 import { isComplete } from './tuples/outline.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
-/**
- * From this level on, `bytesToCompare` limits how much an entry compares, so that its result does not depend on
- * how templates are compared. At level 13, it depends on what `matching` counts.
- */
-const sizesLevel = 14;
 /**
  * Maximum size of what an entry compares with a template, in bytes. The most expensive template takes 50 ms
  * for it. Replicas must agree on this number and the next three, so they can only change with a new level.
@@ -81,23 +74,20 @@ export function isUnstarted(
 
 /** The first match that the leader has not compared, or `noRow`. See `isPresent`. */
 function newMatch(
-  { tuples, tupleCounter, stampMs, level }: PartitionState,
+  { tuples, tupleCounter, stampMs }: PartitionState,
   space: SpaceId,
   { template, since, changing }: Absence,
   isWanted?: (row: Row) => boolean,
 ): Row | undefined {
   const { rows } = tuples;
-  const isLevel13 = level >= crashLevel && level < sizesLevel;
-  const end = isLevel13 ? matching.bytes + comparedBytesMax : Number.POSITIVE_INFINITY;
   let bytesLeft = comparedBytesMax;
-  const isOver = (): boolean => bytesLeft < 0 || matching.bytes >= end;
   const isMatch = (row: Row): boolean => {
-    if (row === noRow || rows.space(row) !== space || isOver()) return false;
+    if (row === noRow || rows.space(row) !== space || bytesLeft < 0) return false;
     if (rows.isReady(row) && !rows.visible(row, stampMs)) return false;
     if (isWanted?.(row) === false) return false;
     // What is counted must not depend on whether this replica has the tuple in a file.
     const isFiled = rows.stubBytes(row) > 0;
-    if (isFiled && level >= sizesLevel) {
+    if (isFiled) {
       const bytes = bytesToCompare(template, tuples.scan(row, offsets), offsets);
       if (Number.isFinite(bytes)) {
         bytesLeft -= bytes;
@@ -106,16 +96,16 @@ function newMatch(
     }
     const chunk = isFiled ? tuples.bytesOf(row) : tuples.scan(row, offsets);
     if (isFiled) offsets.scan(chunk);
-    if (level >= sizesLevel) bytesLeft -= bytesToCompare(template, chunk, offsets);
-    return bytesLeft >= 0 && missedBy(template, chunk, offsets, 0, end) === MATCHES;
+    bytesLeft -= bytesToCompare(template, chunk, offsets);
+    return bytesLeft >= 0 && missedBy(template, chunk, offsets) === MATCHES;
   };
-  for (let counter = since + 1; counter <= tupleCounter && !isOver(); counter += 1) {
+  for (let counter = since + 1; counter <= tupleCounter && bytesLeft >= 0; counter += 1) {
     const row = tuples.rowOfCounter(counter);
     if (isMatch(row)) return row;
   }
   const changed = changing.find((id) => isMatch(tuples.rowOf(id)));
   if (changed !== undefined) return tuples.rowOf(changed);
-  return isOver() ? undefined : noRow;
+  return bytesLeft < 0 ? undefined : noRow;
 }
 
 /**

@@ -7,7 +7,6 @@
 
 import { assert, present } from '../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
-import { boundedLevel } from '../../base/limits.ts';
 import type {
   CancelCommand,
   ClaimTerms,
@@ -25,6 +24,7 @@ import type {
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { debouncedRow, isPresent } from './absence.ts';
 import {
   claim,
@@ -42,7 +42,6 @@ import { noClaim } from './jobs.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
 import { newContents } from './replace.ts';
-import { contentsLevel } from './result-contents.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions.ts';
 import { failStopped, stopJob } from './stops.ts';
 import {
@@ -55,9 +54,6 @@ import {
   writeTuple,
 } from './tuple-changes.ts';
 import { noRow, type Row } from './tuples/rows.ts';
-
-/** From this level on, the events of a dropped space lose their content. */
-const blankLevel = 17;
 
 const noRows: readonly Row[] = [];
 
@@ -110,7 +106,8 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
     if (row === noRow || !state.tuples.rows.visible(row, state.stampMs)) return { kind: 'miss' };
     rows.push(row);
   }
-  if (state.level >= boundedLevel && tooMuchJoined(state, command.claim)) return { kind: 'miss' };
+  if (state.level >= featureLevels.boundedEntries && tooMuchJoined(state, command.claim))
+    return { kind: 'miss' };
   if (failStopped(state, rows, command.claim)) return { kind: 'miss' };
   const result = handOver(state, operation, rows, command.claim);
   return { kind: 'result', result };
@@ -239,7 +236,11 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
     const row = state.tuples.rowOf(id);
     if (row === noRow) continue;
     if (rows.deadlineMs(row) > state.stampMs) {
-      if (state.level >= boundedLevel && rows.limitGroup(row) > 0 && rows.state(row) === 'queued')
+      if (
+        state.level >= featureLevels.boundedEntries &&
+        rows.limitGroup(row) > 0 &&
+        rows.state(row) === 'queued'
+      )
         state.takeLimits.changed(row, 'queued', 'queued');
     } else if (rows.isClaimed(row)) claimTimedOut(state, row);
     else if (rows.leaseEndMs(row) > state.stampMs) becomeReady(state, row);
@@ -267,7 +268,9 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
   let bytes = 0;
   const batch: Row[] = [];
   for (const row of droppedRows(state, command.space)) {
-    bytes += tuples.rows.size(row) + (state.level < boundedLevel ? 0 : state.groups.nextBytes(row));
+    bytes +=
+      tuples.rows.size(row) +
+      (state.level < featureLevels.boundedEntries ? 0 : state.groups.nextBytes(row));
     if (batch.length > 0 && bytes > limits.batchBytesMax) break;
     batch.push(row);
     if (batch.length === limits.batchTuplesMax) break;
@@ -278,7 +281,10 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
     removeTuple(state, row);
   }
   // No stream reads the events of the space any more, and snapshots must not keep its data.
-  if (state.level >= blankLevel && droppedRows(state, command.space).next().done === true)
+  if (
+    state.level >= featureLevels.blankDroppedEvents &&
+    droppedRows(state, command.space).next().done === true
+  )
     state.history.blank((space) => space === command.space);
   state.history.forgetCounts(command.space);
   tuples.tags.forget(command.space);
@@ -426,7 +432,7 @@ function finish(
   result: ChangeResult,
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
-    const hasTuples = result.kind === 'replaced' && state.level >= contentsLevel;
+    const hasTuples = result.kind === 'replaced' && state.level >= featureLevels.resultTimes;
     const atMs = hasTuples ? state.stampMs : undefined;
     const record = { handed: noRows, change: result, bytes: resultBytes(result), space, atMs };
     state.sessions.add(operation, record);

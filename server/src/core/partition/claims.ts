@@ -13,7 +13,6 @@ import {
   type SpaceId,
   type TupleId,
 } from '../../base/ids.ts';
-import { keepDoneLevel } from '../../base/limits.ts';
 import type {
   ClaimKey,
   ClaimTerms,
@@ -28,16 +27,7 @@ import type {
   Step,
 } from '../../schema/gen/log.ts';
 import type { ParcelPlace, SettledResult } from '../../schema/gen/results.ts';
-import {
-  crashLevel,
-  noClaim,
-  stepsProblem,
-  traceLevel,
-  unclaimed,
-  withAttempt,
-  withStep,
-} from './jobs.ts';
-import { withoutTrace } from './outbox.ts';
+import { noClaim, stepsProblem, unclaimed, withAttempt, withStep } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
 import { staysInPlace } from './replace.ts';
 import { handedBytes } from './sessions.ts';
@@ -83,10 +73,7 @@ export function claim(
     isDetached: detached || isJoined,
     anchor: isLater ? { ...anchor, revision: noClaimsRevision } : anchor,
     stop: known.stop && { ...known.stop, isEnding: true },
-    // The leader applies the entry as it has proposed it, with fields that the level leaves out.
-    attempts: state.finished.keeps(row)
-      ? withAttempt(known, stampMs, state.level < keepDoneLevel ? '' : worker)
-      : known.attempts,
+    attempts: state.finished.keeps(row) ? withAttempt(known, stampMs, worker) : known.attempts,
   });
   state.history.add('claimed', state, row);
 }
@@ -281,9 +268,7 @@ function complete(
   completeTuples(state, space, rows, tuples);
   const sent = parcels.map(({ partition, tuples: results }) => {
     const completed = elsewhere.delete(partition) ? { claims } : undefined;
-    // The leader applies the entry as it has proposed it, with fields that the level leaves out.
-    const kept = state.level < traceLevel ? results.map(withoutTrace) : results;
-    return state.outbox.add(partition, { space, tuples: kept, completed });
+    return state.outbox.add(partition, { space, tuples: results, completed });
   });
   for (const partition of elsewhere)
     sent.push(state.outbox.add(partition, { space, tuples: [], completed: { claims } }));
@@ -397,10 +382,10 @@ function completeTuple(state: PartitionState, row: Row): void {
 }
 
 /** Whether a tuple has failed, and is dead or waits for its next attempt. */
-function canRevive({ tuples: { rows }, stampMs, level }: PartitionState, row: Row): boolean {
+function canRevive({ tuples: { rows }, stampMs }: PartitionState, row: Row): boolean {
   if (rows.leaseEndMs(row) <= stampMs) return false;
   if (rows.state(row) === 'dead') return true;
-  return level >= crashLevel && rows.state(row) === 'delayed' && rows.failures(row) > 0;
+  return rows.state(row) === 'delayed' && rows.failures(row) > 0;
 }
 
 /**

@@ -11,9 +11,6 @@ import { staysInPlace } from './replace.ts';
 import { becomeReady, finite, writeTuple } from './tuple-changes.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
-/** From this level on, a tuple can be a copy. */
-export const copyLevel = 17;
-
 const never = Number.POSITIVE_INFINITY;
 
 /** An earlier copy keeps its id, and so its place among the other tuples. */

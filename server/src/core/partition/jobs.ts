@@ -35,7 +35,7 @@ export interface Job {
   readonly crashes: number;
   /** Reasons for the last failures, the oldest first. */
   readonly reasons: readonly string[];
-  /** When it has last failed. Undefined if it has not, or below `failedAtLevel`. */
+  /** When it has last failed. Undefined if it has not, or before version 0.8.0. */
   readonly failedAtMs: StampMs | undefined;
   /** The claim that this one has joined. It ends only with that one (protocol J1). */
   readonly anchor: ClaimKey | undefined;
@@ -53,24 +53,12 @@ export interface Job {
   readonly attempts: readonly Attempt[];
 }
 
-/** From this level on, tuples have traces. */
-export const traceLevel = 15;
 /**
  * While so many tuples of a partition have a trace, new ones get none. Unlike tuples, jobs are on the
  * JavaScript heap, and each snapshot lists them in one turn. Replicas must agree, so it can only change
  * with a new level.
  */
 const tracesMax = 50_000;
-
-/**
- * From this level on, crashes have their own limit, a failed tuple can be retried before its pause
- * ends, and events contain the reason of a failure.
- */
-export const crashLevel = 13;
-/** From this level on, jobs can be stopped. */
-export const stopLevel = 15;
-/** From this level on, a job has the time of its last failure. */
-export const failedAtLevel = 16;
 
 /**
  * After this many crashes a tuple is dead by default. Replicas must agree, so it can only change
@@ -285,18 +273,6 @@ export class Jobs {
     return this.#joined;
   }
 
-  /**
-   * The rows whose jobs a level cannot store, because they are stopped, have finished steps or have
-   * joined other claims. What `forgetCrashes` removes is no obstacle.
-   */
-  newRows(level: number): readonly Row[] {
-    return this.rows().filter((row) => {
-      const { steps, anchor, stop } = this.get(row) ?? noClaim;
-      if (level < stopLevel && stop !== undefined) return true;
-      return level < crashLevel && (steps.length > 0 || anchor !== undefined);
-    });
-  }
-
   /** The rows whose claims have joined this one, in no particular order. */
   joinedTo(anchor: ClaimKey): Iterable<Row> {
     return this.#joinedTo.get(textOf(anchor)) ?? noRows;
@@ -372,29 +348,6 @@ export class Jobs {
     const bytes = (sizes.get(space) ?? 0) + by;
     if (bytes > 0) sizes.set(space, bytes);
     else sizes.delete(space);
-  }
-
-  /** Forgets which failures were crashes, and schedules, because lower levels cannot store it. */
-  forgetCrashes(): void {
-    for (const row of this.rows()) {
-      const job = this.#jobs.get(row) as Job;
-      this.set(row, { ...job, crashes: 0, crashesMax: undefined, schedule: undefined });
-    }
-  }
-
-  /** Forgets all traces, because lower levels cannot store them. */
-  forgetTraces(): void {
-    if (this.#traces.size === 0) return;
-    for (const row of this.rows())
-      this.set(row, { ...(this.#jobs.get(row) as Job), trace: undefined });
-  }
-
-  /** Forgets when jobs have failed, because lower levels cannot store it. */
-  forgetFailureTimes(): void {
-    for (const row of this.rows()) {
-      const job = this.#jobs.get(row) as Job;
-      if (job.failedAtMs !== undefined) this.set(row, { ...job, failedAtMs: undefined });
-    }
   }
 
   /** Forgets the attempts and the times of steps in some spaces, because only a history needs them. */

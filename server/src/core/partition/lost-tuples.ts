@@ -7,9 +7,6 @@ import { removeTuple } from './tuple-changes.ts';
 import { placeholderOf } from './tuples/outline.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
-/** From this level on, replicas can read each other's files, and remove the tuples that none can read. */
-export const repairLevel = 17;
-
 /** Events and histories show each tuple as cancelled, with its small fields. */
 export function removeLost(state: PartitionState, ids: readonly TupleId[]): void {
   const { tuples, stampMs } = state;

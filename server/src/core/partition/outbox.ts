@@ -2,7 +2,7 @@ import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
 import type { PartitionId } from '../../base/ids.ts';
 import { groupMax } from '../../base/limits.ts';
-import type { NewTuple, Parcel } from '../../schema/gen/log.ts';
+import type { Parcel } from '../../schema/gen/log.ts';
 import type { ParcelPlace } from '../../schema/gen/results.ts';
 
 /** Approximate memory of a tuple in a parcel without its bytes, and of a claim. */
@@ -65,16 +65,6 @@ export class Outbox {
     else this.#parcels.delete(partition);
   }
 
-  /** Forgets the traces of all tuples, because lower levels cannot store them. */
-  forgetTraces(): void {
-    for (const partition of this.receivers()) {
-      const parcels = this.to(partition);
-      this.delivered(partition, Number.POSITIVE_INFINITY);
-      for (const parcel of parcels)
-        this.load(partition, { ...parcel, tuples: parcel.tuples.map(withoutTrace) });
-    }
-  }
-
   /** Number of the last parcel from another partition that was written here. 0 if there is none. */
   receivedFrom(partition: PartitionId): number {
     return this.#received.get(partition) ?? 0;
@@ -115,11 +105,6 @@ export class Outbox {
       assert(parcels.length > 0, 'a receiver must have parcels');
     }
   }
-}
-
-/** The tuple as levels without traces store it. */
-export function withoutTrace(tuple: NewTuple): NewTuple {
-  return tuple.trace === undefined ? tuple : { ...tuple, trace: undefined };
 }
 
 function placesOf(numbers: NumberMap<number>): ParcelPlace[] {

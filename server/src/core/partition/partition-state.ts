@@ -6,10 +6,10 @@
 
 import { assert, unreachable } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId, StampMs, TupleId } from '../../base/ids.ts';
-import { boundedLevel, limits, type SpaceLimits, setClockLevel } from '../../base/limits.ts';
+import { limits, type SpaceLimits } from '../../base/limits.ts';
 import type { ClaimKey, Command, Entry, OpenSessionCommand } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
-import { levels } from '../../schema/levels.ts';
+import { featureLevels, levels } from '../../schema/levels.ts';
 import {
   applyCancel,
   applyDropSpace,
@@ -26,31 +26,25 @@ import {
   nextSession,
 } from './apply.ts';
 import { deliver } from './claims.ts';
-import { copyLevel } from './copies.ts';
 import { DroppedIds } from './dropped-ids.ts';
 import { PartitionFiles, type ReadRecord } from './files.ts';
 import { FinishedJobs } from './finished/finished-jobs.ts';
-import { changedLevel, EventHistory } from './history/history.ts';
+import { EventHistory } from './history/history.ts';
 import { NamedReaders } from './history/named-readers.ts';
 import { RequestResults } from './history/request-results.ts';
-import { crashLevel, detailBytes, failedAtLevel, Jobs, noClaim, traceLevel } from './jobs.ts';
-import { removeLost, repairLevel } from './lost-tuples.ts';
+import { detailBytes, Jobs, noClaim } from './jobs.ts';
+import { removeLost } from './lost-tuples.ts';
 import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
-import {
-  contentsForgetMs,
-  contentsLevel,
-  forgetOldContents,
-  forgetResultTimes,
-} from './result-contents.ts';
+import { contentsForgetMs, forgetOldContents, forgetResultTimes } from './result-contents.ts';
 import { Returns } from './returns.ts';
 import { allPartitions, handedBytes, Sessions } from './sessions.ts';
 import { setClock } from './set-clock.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
 import { stateHashOf } from './snapshot/state-hash.ts';
 import { TakeLimits } from './take-limits.ts';
-import { admitQueued, forgetLimits, giveBack, renewFailed } from './tuple-changes.ts';
+import { admitQueued, giveBack } from './tuple-changes.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import { TupleStore, type TupleUse } from './tuples/tuple-store.ts';
 
@@ -148,35 +142,27 @@ export class PartitionState {
     this.appliedIndex = index;
     const lastMs = this.stampMs;
     if (entry.stampMs > this.stampMs) this.stampMs = entry.stampMs;
-    if (entry.level < crashLevel && this.level >= crashLevel) {
-      this.jobs.forgetCrashes();
-      this.history.forgetReasons();
-      forgetLimits(this);
-    }
-    if (entry.level < traceLevel && this.level >= traceLevel) {
-      this.jobs.forgetTraces();
-      this.outbox.forgetTraces();
-    }
-    if (entry.level < failedAtLevel && this.level >= failedAtLevel) this.jobs.forgetFailureTimes();
-    if (entry.level < changedLevel && this.level >= changedLevel)
+    if (entry.level < featureLevels.changedEvent && this.level >= featureLevels.changedEvent)
       this.history.blank((_, kind) => kind === 'changed');
-    if (entry.level < repairLevel && this.level >= repairLevel) this.lostTuples = 0;
-    if (entry.level < copyLevel && this.level >= copyLevel) this.tuples.rows.forgetOriginals();
-    if (entry.level < contentsLevel && this.level >= contentsLevel) forgetResultTimes(this);
-    if (entry.level < setClockLevel && this.level >= setClockLevel)
+    if (entry.level < featureLevels.repair && this.level >= featureLevels.repair)
+      this.lostTuples = 0;
+    if (entry.level < featureLevels.copies && this.level >= featureLevels.copies)
+      this.tuples.rows.forgetOriginals();
+    if (entry.level < featureLevels.resultTimes && this.level >= featureLevels.resultTimes)
+      forgetResultTimes(this);
+    if (entry.level < featureLevels.setClock && this.level >= featureLevels.setClock)
       for (const history of this.finished.spaces.values()) history.forgetAges();
-    if (entry.level < boundedLevel && this.level >= boundedLevel) {
+    if (entry.level < featureLevels.boundedEntries && this.level >= featureLevels.boundedEntries) {
       this.takeLimits.endPostponing();
       this.jobs.forgetAttempts((space) => !this.finished.spaces.has(space));
     }
-    if (entry.level >= crashLevel && this.level < crashLevel) renewFailed(this);
     this.level = entry.level;
     this.finished.beginEntry();
     const outcome = applyCommand(this, entry.command);
     if (this.takeLimits.hasChanged) admitQueued(this);
     this.sessions.endEntry(this.stampMs);
     forgetOldContents(this, lastMs);
-    this.requests.endEntry(this);
+    this.requests.endEntry(this.stampMs);
     this.history.endEntry(this.stampMs);
     if (this.files.misses > misses) this.isTainted = true;
     return outcome;

@@ -5,9 +5,6 @@
 import type { PartitionState } from './partition-state.ts';
 import { resultBytes } from './sessions.ts';
 
-/** From this level on, such results have a time. */
-export const contentsLevel = 17;
-
 const noBytes = new Uint8Array();
 
 /**

@@ -2,7 +2,7 @@
  * Stops jobs without removing them, so that a worker can undo their steps (semantics 5.26 and 5.27).
  */
 import type { ClaimTerms } from '../../schema/gen/log.ts';
-import { noClaim, stopLevel } from './jobs.ts';
+import { noClaim } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
 import { becomeReady, failTuple } from './tuple-changes.ts';
 import type { Row } from './tuples/rows.ts';
@@ -31,8 +31,7 @@ export function failStopped(
   rows: readonly Row[],
   terms: ClaimTerms | undefined,
 ): boolean {
-  if (state.jobs.count === 0 || state.level < stopLevel || terms?.endsStopped === true)
-    return false;
+  if (state.jobs.count === 0 || terms?.endsStopped === true) return false;
   let hasDied = false;
   for (const row of rows) {
     const stop = state.jobs.get(row)?.stop;

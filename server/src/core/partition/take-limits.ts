@@ -22,10 +22,10 @@ import {
 import { assert, present } from '../../base/assert.ts';
 import { DeadlineHeap } from '../../base/deadline-heap.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
-import { boundedLevel } from '../../base/limits.ts';
 import type { LimitCommand } from '../../schema/gen/log.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
 import type { RecentTakes, TakesUntil } from '../../schema/gen/snapshot.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { AgeQueue } from './age-queue.ts';
 import type { PartitionState } from './partition-state.ts';
 import { limitGroupsFrom, noRow, type Row } from './tuples/rows.ts';
@@ -135,7 +135,7 @@ export class TakeLimits {
   postponedTuples(): TupleId[] {
     const { tuples, level, limits } = this.#state;
     const ids: TupleId[] = [];
-    if (level < boundedLevel) return ids;
+    if (level < featureLevels.boundedEntries) return ids;
     for (const group of this.#postponed)
       if (ids.push(tuples.idOf(this.firstOf(group))) === limits.batchTuplesMax) break;
     return ids;
@@ -184,7 +184,8 @@ export class TakeLimits {
     const now = this.#sharingOf(space);
     const moved = [...without(sharing, now), ...without(now, sharing)];
     if (moved.length > 0) this.#regroup(space, moved);
-    if (this.#state.level >= boundedLevel && this.#changed.size > turnsMax) this.postponeTurns();
+    if (this.#state.level >= featureLevels.boundedEntries && this.#changed.size > turnsMax)
+      this.postponeTurns();
   }
 
   /** The tags that count as another one. */

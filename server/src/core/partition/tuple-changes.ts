@@ -12,28 +12,16 @@ import {
   type StampMs,
   type TupleId,
 } from '../../base/ids.ts';
-import { budgetLevel } from '../../base/limits.ts';
 import type { FailClaim, HandCommand, NewTuple } from '../../schema/gen/log.ts';
 import type { TupleState, WrittenTuple } from '../../schema/gen/results.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { dueAt, reasonFor } from './history/event-codec.ts';
-import {
-  crashLevel,
-  crashLimitOf,
-  failedAtLevel,
-  failedOf,
-  noClaim,
-  traceLevel,
-  unclaimed,
-  withFailure,
-} from './jobs.ts';
+import { crashLimitOf, failedOf, noClaim, unclaimed, withFailure } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
 import { failuresCounted, noRow, type Row } from './tuples/rows.ts';
 
 /** How many reasons for failures a tuple keeps. Older ones are dropped. */
 export const reasonsMax = 5;
-
-/** From this level on, a ready tuple that is queued again has an event. */
-const requeuedEventLevel = 17;
 
 /** The latest time that a column can store. No real clock reaches it. */
 export const timeMsMax: number = 2 ** 48 - 1;
@@ -88,9 +76,9 @@ export function writeTuple(state: PartitionState, space: SpaceId, tuple: NewTupl
   if (group > 0) groups.join(row);
   const { original } = tuple;
   if (original) state.tuples.rows.setReturns(row, original.deliveries, original.failures);
-  if (tuple.trace !== undefined && state.level >= traceLevel && state.jobs.hasRoomForTrace)
+  if (tuple.trace !== undefined && state.jobs.hasRoomForTrace)
     state.jobs.set(row, { ...noClaim, trace: tuple.trace });
-  const hasDue = newColumns.state === 'delayed' && state.level >= crashLevel;
+  const hasDue = newColumns.state === 'delayed';
   state.history.add('written', state, row, hasDue ? dueAt(newColumns.dueMs) : undefined);
   const id = idIn(state.partition, state.tupleCounter) as TupleId;
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
@@ -174,31 +162,10 @@ export function admitPreferred(
   for (const row of ready) {
     tuples.setState(row, 'queued');
     // Reads no longer find the tuple, so views must learn of it.
-    if (state.level >= requeuedEventLevel) state.history.add('returned', state, row);
+    if (state.level >= featureLevels.requeuedEvent) state.history.add('returned', state, row);
   }
   for (const row of queued) tuples.setState(row, 'ready', stampMs);
   return true;
-}
-
-/** Removes all take limits, because lower levels have none. */
-export function forgetLimits(state: PartitionState): void {
-  const { tuples, takeLimits, stampMs } = state;
-  const { rows } = tuples;
-  const counters: number[] = [];
-  for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row) {
-    if (rows.isFree(row) || rows.limitGroup(row) === 0) continue;
-    if (rows.state(row) === 'queued') counters.push(rows.counter(row));
-    else rows.setLimitGroup(row, 0);
-  }
-  // Replicas have the same tuples in different rows.
-  for (const counter of counters.sort((a, b) => a - b)) {
-    const row = tuples.rowOfCounter(counter);
-    // The deadline of a queued tuple depends on its group, so the group must be cleared later.
-    tuples.setState(row, 'ready', stampMs);
-    rows.setLimitGroup(row, 0);
-    state.history.add('ready', state, row);
-  }
-  takeLimits.clear();
 }
 
 /**
@@ -217,7 +184,7 @@ export function giveBack(state: PartitionState): void {
   // If a tuple dies or expires, the history copies its steps, and the next one of its group has an event.
   const sizeOf = (row: Row): number =>
     tuples.rows.size(row) +
-    (state.level < budgetLevel ? 0 : jobs.stepBytesOf(row) + groups.nextBytes(row));
+    (state.level < featureLevels.spaceBudgets ? 0 : jobs.stepBytesOf(row) + groups.nextBytes(row));
   const next = (): Row => returns.next(appliedIndex, sizeOf);
   for (let row = next(); row !== noRow; row = next()) {
     if (jobs.get(row)?.isLost === true)
@@ -256,16 +223,14 @@ export function failTuple(
   if (removeIfOver(state, row)) return;
   tuples.rows.countReturn(row, true);
   const failures = tuples.rows.failures(row);
-  const countsCrash = isCrash && state.level >= crashLevel;
-  const crashes = Math.min(job.crashes + (countsCrash ? 1 : 0), failures);
+  const crashes = Math.min(job.crashes + (isCrash ? 1 : 0), failures);
   const reasons = [...job.reasons, reason].slice(-reasonsMax);
   const attempts = withFailure(job, state.stampMs, reason);
-  const failedAtMs = state.level < failedAtLevel ? undefined : state.stampMs;
-  jobs.set(row, { ...unclaimed(job), crashes, reasons, failedAtMs, attempts });
-  const count = countsCrash ? crashes : failures - crashes;
-  const countMax = countsCrash ? crashLimitOf(job) : job.failuresMax;
+  jobs.set(row, { ...unclaimed(job), crashes, reasons, failedAtMs: state.stampMs, attempts });
+  const count = isCrash ? crashes : failures - crashes;
+  const countMax = isCrash ? crashLimitOf(job) : job.failuresMax;
   const hasRetry = countMax === 0 || (count < countMax && failures < failuresCounted);
-  const more = state.level >= crashLevel ? reasonFor(reason) : undefined;
+  const more = reasonFor(reason);
   if (hasRetry && !isFinal) {
     retry(state, row, retryMs);
     state.history.add('failed', state, row, more);
@@ -289,22 +254,10 @@ export function endClaim(state: PartitionState, row: Row): void {
 
 function retry(state: PartitionState, row: Row, retryMs: number): void {
   // A late request by its last worker must change nothing.
-  if (state.level >= crashLevel) state.tuples.rows.setRevision(row, state.appliedIndex);
+  state.tuples.rows.setRevision(row, state.appliedIndex);
   // A job that was stopped during its claim must not wait for its end.
   if (retryMs === 0 || state.jobs.get(row)?.stop?.isEnding === false) makeReady(state, row);
   else state.tuples.setState(row, 'delayed', endOf(state.stampMs, retryMs));
-}
-
-/**
- * Gives tuples that wait for their next attempt the revision that they would have got at this level.
- * Otherwise, a late `release` by the last worker would retry them at once. There can be many such
- * tuples, so this adds no events. The next event of each tuple contains the new revision.
- */
-export function renewFailed({ tuples: { rows }, jobs, appliedIndex }: PartitionState): void {
-  for (const row of jobs.rows()) {
-    if (rows.state(row) === 'delayed' && rows.failures(row) > 0)
-      rows.setRevision(row, appliedIndex);
-  }
 }
 
 /** When a tuple returns to the space, removes it if it has expired or the space was dropped. */

@@ -67,19 +67,6 @@ export class AccessBook {
   }
 }
 
-/** Versions that do not support this level cannot read roles with the right to observe. */
-export const observeLevel = 13;
-
-/** Returns the first role with the right to observe, if any. */
-export function observingRole({
-  roles,
-}: contract.Access): { readonly name: string; readonly spaces: string } | undefined {
-  for (const { name, grants } of roles)
-    for (const { rights: granted, spaces } of grants)
-      if (granted.includes(contract.Right.OBSERVE)) return { name, spaces };
-  return undefined;
-}
-
 function grantOf(grant: contract.Grant): Grant {
   const isPrefix = grant.spaces.endsWith('*');
   return {

@@ -24,7 +24,6 @@ import { Delays } from './delays.ts';
 import { DiskSpace } from './disk-space.ts';
 import { Meters } from './meters.ts';
 import { type Metric, metricsText } from './metric.ts';
-import { filedDataIn, newDataIn } from './new-data.ts';
 import { nodeMetrics } from './node-metrics.ts';
 import { notFound, OperatorPort, type Page, type Pages } from './operator-port.ts';
 import { PeerWatch } from './peer-watch.ts';
@@ -216,29 +215,13 @@ export class Monitor {
    * Returns the load of each space and the clients of the requested sessions, both from the
    * partitions that this node leads, and the waiting calls of this node's clients.
    */
-  load({ withSpaces, withWaiting, withNewData, lowerLevel, sessions }: StatusDetails): NodeLoad {
+  load({ withSpaces, withWaiting, sessions }: StatusDetails): NodeLoad {
     const node = this.#node;
     if (node === undefined) return noLoad;
     const totals = withSpaces ? this.#totals?.look() : undefined;
     const nameOf = (id: SpaceId): string => node.host.map.cluster.spaceById(id)?.name ?? '';
     const waiting = withWaiting ? node.router.waitingCalls() : [];
-    const led = node.host.partitions().filter(({ clockMs }) => clockMs !== undefined);
-    const newData =
-      withNewData &&
-      (newDataIn(
-        led.map(({ space }) => space),
-        nameOf,
-        lowerLevel,
-      ) ??
-        filedDataIn(
-          node.host.partitions().map(({ space }) => space),
-          nameOf,
-          // The other half is for snapshots and garbage.
-          (this.#options.memory.bytesMax - this.#options.memory.usage().bytes) / 2,
-          lowerLevel,
-        ));
     return {
-      ...(newData && { newData }),
       spaces: totals === undefined ? [] : loadsOf(totals),
       waiting: waiting.map(({ space, beganMs, ...calls }) => {
         const oldestMs = Math.max(0, Math.floor(this.#options.clock.monotonicMs() - beganMs));

@@ -2,7 +2,13 @@
 import { DecodeError } from '@tuplet/proto';
 import type { NodeId } from '../../base/ids.ts';
 import type { Hello, Welcome } from '../../schema/gen/peer.ts';
-import { type LevelRange, levelsText, supports } from '../../schema/levels.ts';
+import {
+  type LevelRange,
+  levels,
+  levelsText,
+  oldClusterAdvice,
+  supports,
+} from '../../schema/levels.ts';
 
 /** Why a node rejects another. The reason is sent in the trailer `tuplet-refusal`. */
 export const refusalReasons = [
@@ -123,7 +129,11 @@ export function levelRefusal(
     const unfit = [other, self].find((range) => level !== 0 && !supports(range, level));
     if (unfit === undefined) continue;
     const who = unfit === self ? 'this node' : name;
-    const message = `the cluster has level ${level}, but ${who} supports ${levelsText(unfit)}: run a version there that supports level ${level}`;
+    const fix =
+      level < levels.levelMin
+        ? oldClusterAdvice
+        : `run a version there that supports level ${level}`;
+    const message = `the cluster has level ${level}, but ${who} supports ${levelsText(unfit)}: ${fix}`;
     return { reason: 'LEVEL', message };
   }
   return undefined;

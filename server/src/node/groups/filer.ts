@@ -5,12 +5,12 @@
 import { type Clock, DiskError } from '../../base/doors.ts';
 import type { FileAddress } from '../../base/file-address.ts';
 import type { PartitionId } from '../../base/ids.ts';
-import { filesLevel, largeMemoryBytesMax } from '../../base/limits.ts';
+import { largeMemoryBytesMax } from '../../base/limits.ts';
 import type { SpaceHistory } from '../../core/partition/finished/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Row } from '../../core/partition/tuples/rows.ts';
 import { FileDamaged } from '../storage/damage.ts';
-import { FileWriter, packRecord, type StoredFile, unpackRecord } from '../storage/file-store.ts';
+import { FileWriter, packRecord, type StoredFile } from '../storage/file-store.ts';
 import { diskFullRetryMs } from '../storage/segments.ts';
 import { fileBlocks, fullestHistory } from './history-filer.ts';
 import type { HostOptions } from './host-options.ts';
@@ -103,13 +103,6 @@ export class Filer {
     const unneeded = this.#unneeded();
     if (unneeded.length > 0) return this.#remove(unneeded);
     if (this.#clock.monotonicMs() < this.#writeAtMs) return undefined;
-    if (groups.map.map.level < filesLevel) {
-      // This node's map may only be behind.
-      const group = groups.partitions.find(
-        ({ space }) => space.level < filesLevel && space.tuples.filedBytes > 0,
-      );
-      return group === undefined || this.#isMemoryFull ? undefined : this.#bringBack(group);
-    }
     const isFull = storage.reserveState() !== 'ok';
     const freeing = isFull ? undefined : this.#freeMemory();
     if (freeing !== undefined) return freeing;
@@ -126,10 +119,6 @@ export class Filer {
       if (sparse.length > 0) return this.#empty(group, isFull ? sparse.slice(0, 1) : sparse);
     }
     return undefined;
-  }
-
-  get #isMemoryFull(): boolean {
-    return this.#options.isMemoryFull?.() === true;
   }
 
   /** Returns the files that nothing needs, and tells each group what its snapshots alone need. */
@@ -169,8 +158,7 @@ export class Filer {
     let largest: PartitionGroup | undefined;
     let excess = -(this.#options.largeMemoryBytes ?? largeMemoryBytesMax);
     for (const group of this.#parts.groups.partitions) {
-      const { tuples, level } = group.space;
-      if (level < filesLevel) continue;
+      const { tuples } = group.space;
       excess += tuples.largeBytes;
       if (tuples.largeBytes > (largest?.space.tuples.largeBytes ?? 0)) largest = group;
     }
@@ -253,21 +241,11 @@ export class Filer {
       const writer = this.#writerOf(group);
       const append = (): Promise<readonly FileAddress[]> => writer.append(records);
       const addresses = await (batch.usesReserve ? snapshots.withReserve(append) : append());
-      if (!this.#isCurrent(group, space) || space.level < filesLevel) return;
+      if (!this.#isCurrent(group, space)) return;
       for (const [row, at] of positions) tuples.moveOut(row, addresses[at] as FileAddress);
     } finally {
       positions.clear();
     }
-  }
-
-  /** Reads tuples back into memory, because lower levels have no files. */
-  #bringBack(group: PartitionGroup): Promise<void> {
-    const { tuples } = group.space;
-    const isWanted = (row: Row): boolean => tuples.fileOf(row) !== undefined;
-    const { files } = this.#parts.storage;
-    return this.#visit(group, { isWanted, bytesMax: batchBytes }, (row) =>
-      tuples.bringBack(row, unpackRecord(files.record(tuples.addressOf(row) as FileAddress))),
-    );
   }
 
   /**

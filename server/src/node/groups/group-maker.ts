@@ -1,6 +1,6 @@
 import { assert } from '../../base/assert.ts';
 import type { PartitionId } from '../../base/ids.ts';
-import { filesLevel, frameBytesMax, logSegmentBytes } from '../../base/limits.ts';
+import { frameBytesMax, logSegmentBytes } from '../../base/limits.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { type Message, MessageKind } from '../../core/raft/message.ts';
 import type { Role } from '../../core/raft/state.ts';
@@ -142,7 +142,7 @@ export class GroupMaker {
     // Clients that read events from this replica wait for the commit index.
     if (message.kind === MessageKind.appendAnswer) message.forced = group.observers.size > 0;
     // A snapshot for this replica can leave out the large tuples that it has already applied.
-    if (message.kind === MessageKind.heartbeatAnswer && group.stateLevel >= filesLevel) {
+    if (message.kind === MessageKind.heartbeatAnswer) {
       message.index = group.soundIndex;
       message.reject = group.isDamaged;
       message.hint = group.isTainted ? group.appliedIndex : 0;

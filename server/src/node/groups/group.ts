@@ -3,7 +3,7 @@ import { assert, present } from '../../base/assert.ts';
 import { Fifo } from '../../base/fifo.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, StampMs, Term } from '../../base/ids.ts';
-import { outageMsMax, setClockLevel } from '../../base/limits.ts';
+import { outageMsMax } from '../../base/limits.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
 import { votersOf } from '../../core/raft/configuration.ts';
 import { bestSuccessor } from '../../core/raft/membership.ts';
@@ -14,7 +14,7 @@ import {
   MessageKind,
   noBytes,
 } from '../../core/raft/message.ts';
-import { LevelTooLow, levelOfEntry, levels } from '../../schema/levels.ts';
+import { featureLevels, LevelTooLow, levelOfEntry, levels } from '../../schema/levels.ts';
 import type { Payloads } from './loop/payloads.ts';
 import type { Slice } from './loop/slice.ts';
 import type { Replica } from './replica.ts';
@@ -231,11 +231,6 @@ export abstract class Group<Command, Outcome = unknown> {
       .filter(({ payload }) => payload.length > 0)
       .map(({ payload }) => levelOfEntry(payload));
     return Math.max(0, ...levels, ...proposals.map(({ level }) => level));
-  }
-
-  /** Whether the state has tuples in files. */
-  get hasFiles(): boolean {
-    return false;
   }
 
   /** Whether the state is wrong, see `PartitionState.isTainted`. The group then applies nothing more. */
@@ -632,7 +627,7 @@ export abstract class Group<Command, Outcome = unknown> {
     const { stampMs: lastStampMs, level } = this.#logEnd(nowMs);
     const votedMs = this.#votedWallMs(term);
     // If this was an outage after all, `ClockWatch` sets the clock later (semantics 4.33).
-    const canSet = this.clockSetBy !== undefined && level >= setClockLevel;
+    const canSet = this.clockSetBy !== undefined && level >= featureLevels.setClock;
     const wallMs = canSet && votedMs - lastStampMs > outageMsMax ? lastStampMs : votedMs;
     const stamps = new StampClock({ lastStampMs, wallMs, nowMs });
     const leadIndex = Number.MAX_SAFE_INTEGER as LogIndex;

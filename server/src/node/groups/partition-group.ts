@@ -300,10 +300,6 @@ export class PartitionGroup extends Group<Command, Outcome> {
     return this.#space.level;
   }
 
-  override get hasFiles(): boolean {
-    return this.#space.tuples.filedBytes > 0;
-  }
-
   override get stateBytes(): number {
     return this.#space.stateBytes;
   }

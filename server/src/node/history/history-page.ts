@@ -4,15 +4,13 @@ import type { Clock } from '../../base/doors.ts';
 import type { NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import {
-  type FindFinished,
-  type FinishedFound,
-  type HistoryQuery,
-  type NumberedJob,
-  writeQuestion,
+import type {
+  FindFinished,
+  FinishedFound,
+  HistoryQuery,
+  NumberedJob,
 } from '../../schema/gen/coordination.ts';
 import type { FinishedJob } from '../../schema/gen/results.ts';
-import { levelProblem } from '../../schema/levels.ts';
 import { type Failure, isFailure, noLeader } from '../client-calls/failure.ts';
 import type { Questions } from '../questions/questions.ts';
 
@@ -47,7 +45,7 @@ export interface HistoryPage {
 
 export interface PageSources {
   readonly clock: Pick<Clock, 'monotonicMs'>;
-  readonly map: Pick<ClusterMap, 'partitions' | 'level' | 'placement' | 'node'>;
+  readonly map: Pick<ClusterMap, 'partitions' | 'placement' | 'node'>;
   /** The node that leads a partition, if it is known and reachable. */
   readonly leaderOf: (partition: PartitionId) => NodeId | undefined;
   readonly ask: Questions['ask'];
@@ -154,8 +152,6 @@ async function refill(
     applied: undefined,
     ...wanted,
   } as const;
-  const message = levelProblem(writeQuestion, question, map.level);
-  if (message !== undefined) return { reason: 'NEEDS_UPGRADE', message };
   const askOf = (node: NodeId, its: FindFinished): Promise<FinishedFound | undefined> =>
     new Promise((resolve) => ask<'find-finished'>(node, its, resolve));
   const leader = leaderOf(partition);

@@ -2,7 +2,7 @@ import { EncodeError, type ErrorReason } from '@tuplet/proto';
 import { assert, present, unreachable } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/doors.ts';
 import type { GroupId, NodeId, PartitionId, RouterId, Term } from '../../base/ids.ts';
-import { commonLevel, hasLostQuorum } from '../../core/cluster/nodes.ts';
+import { hasLostQuorum } from '../../core/cluster/nodes.ts';
 import { mapGroup, votersOf } from '../../core/cluster/placements.ts';
 import type { LeaderMove } from '../../core/cluster/plan-leaders.ts';
 import type { Message } from '../../core/raft/message.ts';
@@ -293,8 +293,7 @@ export class Messenger implements Peers {
     const { host, questions } = this.#open;
     const own = await host.stateOf(group, snapshot);
     const question = { kind: 'read-group-part', group, snapshot, read: 0 } as const;
-    const canAsk = levelProblem(writeQuestion, question, host.map.cluster.level) === undefined;
-    if (own !== 'not-led' || !canAsk) return own;
+    if (own !== 'not-led') return own;
     return await stateAt((...asked) => questions.ask(...asked), [...this.linked()], question);
   }
 
@@ -555,10 +554,7 @@ export class Messenger implements Peers {
     const leader = this.directory.leaderOf(to);
     // The router resends its calls as soon as a leader is known.
     if (leader === undefined) return;
-    const { cluster } = host.map;
-    let problem = levelProblem(writeToLeader, message, cluster.level);
-    if (problem !== undefined && endsJoined(message))
-      problem = levelProblem(writeToLeader, message, commonLevel(cluster.nodes()));
+    const problem = levelProblem(writeToLeader, message, host.map.cluster.level);
     const refuse = (reason: ErrorReason, text: string): void => {
       const refused = { kind: 'refused', reason, message: text } as const;
       const answer = { ...refused, call: message.call, partition: to, epoch: leader.epoch };
@@ -610,14 +606,4 @@ export class Messenger implements Peers {
     );
     return false;
   }
-}
-
-/**
- * Whether a message ends claims that others have joined. Such claims can exist after the level was
- * lowered, and must still end. So these messages only need a level that all nodes support, even if the
- * cluster's level is lower.
- */
-function endsJoined(message: ToLeader): boolean {
-  if (message.kind !== 'mutate' || message.change.kind !== 'settle') return false;
-  return message.change.claims.some(({ joined }) => joined !== undefined);
 }

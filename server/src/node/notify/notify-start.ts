@@ -5,8 +5,8 @@
 
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyMessageBytes } from '../../base/limits.ts';
-import { changedLevel } from '../../core/partition/history/history.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { type Failure, invalid, isFailure } from '../client-calls/failure.ts';
 import type { SpaceRef } from '../client-calls/request.ts';
 import type { SpaceDirectory } from '../client-calls/routing.ts';
@@ -19,9 +19,6 @@ import {
   NotifyStream,
   type Wanted,
 } from './notify.ts';
-
-/** The first level at which nodes can send each other present tuples, and read the cursors of such a stream. */
-const listingLevel = 13;
 
 /** The request that opens a stream. */
 export interface NotifyRequest {
@@ -96,7 +93,7 @@ export function openNotify(
           'kinds',
           'present tuples only come if the stream begins with all',
         );
-  const failure = refusal ?? tooEarly(histories, lists, kinds);
+  const failure = refusal ?? tooEarly(histories, kinds);
   if (failure !== undefined) {
     opened(failure);
     return;
@@ -120,17 +117,11 @@ function isListing(after: After): boolean {
   return after === 'all' || (typeof after === 'object' && after.listed !== allListed);
 }
 
-/** Why the cluster's level is too low for a stream. `lists`: it begins with all tuples. */
-function tooEarly(
-  histories: Histories,
-  lists: boolean,
-  kinds: ReadonlySet<NotifyKind>,
-): Failure | undefined {
-  let message: string | undefined;
-  if (lists)
-    message = histories.levelProblem(listingLevel, 'a notification that begins with all tuples');
+/** Why the cluster's level is too low for a stream. */
+function tooEarly(histories: Histories, kinds: ReadonlySet<NotifyKind>): Failure | undefined {
   // Otherwise, a mirror would miss stops and steps without an error.
-  if (kinds.has('changed')) message ??= histories.levelProblem(changedLevel, 'the event CHANGED');
+  if (!kinds.has('changed')) return undefined;
+  const message = histories.levelProblem(featureLevels.changedEvent, 'the event CHANGED');
   return message === undefined ? undefined : { reason: 'NEEDS_UPGRADE', message };
 }
 

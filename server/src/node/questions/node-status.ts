@@ -6,7 +6,7 @@ import { version } from '../../version.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 
 /** What a node tells only if it is asked: for example the load of the spaces, and waiting calls. */
-export type NodeLoad = Pick<NodeStatus, 'spaces' | 'waiting' | 'sessions' | 'newData'>;
+export type NodeLoad = Pick<NodeStatus, 'spaces' | 'waiting' | 'sessions'>;
 
 export const noLoad: NodeLoad = { spaces: [], waiting: [], sessions: [] };
 

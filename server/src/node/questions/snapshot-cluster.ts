@@ -3,8 +3,6 @@ import type { Clock } from '../../base/doors.ts';
 import type { NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { writeQuestion } from '../../schema/gen/coordination.ts';
-import { levelProblem } from '../../schema/levels.ts';
 import { type Failure, noLeader } from '../client-calls/failure.ts';
 import type { Found, QuestionOf, Questions } from './questions.ts';
 
@@ -47,8 +45,6 @@ export async function* snapshotCluster(
   // Unique, because node numbers are below 512, and a node refuses a number that it has.
   const snapshot = Math.floor(clock.wallMs()) * 512 + self;
   const question = { kind: 'begin-snapshot', snapshot } as const;
-  const message = levelProblem(writeQuestion, question, map.level);
-  if (message !== undefined) return { reason: 'NEEDS_UPGRADE', message };
   const asked = [...reachable()];
   try {
     const leaders = new Map<PartitionId, NodeId>();

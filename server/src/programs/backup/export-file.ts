@@ -101,7 +101,6 @@ async function writeTuples(
   const { groups } = await readCluster(client, {
     signal,
     progress,
-    onWarning,
     onLoss: (what) => onWarning?.(`the export is incomplete: ${what}`),
     restart: async () => {
       await out.truncate(start);

@@ -88,8 +88,6 @@ export interface ClusterReader {
   readonly progress?: (() => void) | undefined;
   /** Everything that was read is void, and reading begins again. */
   restart?(): Promise<void>;
-  /** Called with a message for the operator if the cluster cannot be read at one instant. */
-  readonly onWarning?: ((message: string) => void) | undefined;
   /** Called if tuples or finished jobs are missing. Can throw. */
   readonly onLoss?: ((what: string) => void) | undefined;
   readonly signal: AbortSignal;
@@ -141,17 +139,13 @@ async function readGroups(
 
 /** A snapshot that the nodes keep until `free`. */
 interface Held {
-  /** Undefined if the cluster cannot take one yet. */
   readonly snapshot: ClusterSnapshot | undefined;
   /** Aborts when the nodes no longer have it. */
   readonly lost: AbortSignal;
   free(): void;
 }
 
-async function holdSnapshot(
-  { admin }: Client,
-  { signal, onWarning }: ClusterReader,
-): Promise<Held> {
+async function holdSnapshot({ admin }: Client, { signal }: ClusterReader): Promise<Held> {
   const lost = new AbortController();
   const freed = new AbortController();
   const begin = async (): Promise<Held> => {
@@ -163,17 +157,7 @@ async function holdSnapshot(
     watch().catch((error: unknown) => lost.abort(error));
     return { snapshot: first.value ?? undefined, lost: lost.signal, free: () => freed.abort() };
   };
-  try {
-    return await persistently(signal, begin);
-  } catch (error) {
-    if (!(error instanceof TupletError)) throw error;
-    const { reason, message } = error;
-    if (reason !== 'NEEDS_UPGRADE') throw error;
-    onWarning?.(
-      `changes during this command can be missing or incomplete in the result: ${message}`,
-    );
-    return { snapshot: undefined, lost: lost.signal, free: () => undefined };
-  }
+  return await persistently(signal, begin);
 }
 
 export async function readMap(

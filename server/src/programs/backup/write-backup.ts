@@ -29,8 +29,6 @@ export interface WriteBackupOptions {
   readonly signal: AbortSignal;
   /** See ClusterReader. */
   readonly progress?: (() => void) | undefined;
-  /** See ClusterReader. */
-  readonly onWarning?: ((message: string) => void) | undefined;
   /** Called after each partition, and after the map. */
   readonly onGroup: (read: GroupRead, partitions: number) => void;
 }
@@ -63,14 +61,13 @@ export async function writeBackup(read: Read, options: WriteBackupOptions): Prom
 /** Writes a file for each group. All of them are durable when it resolves. */
 async function writeGroups(
   read: Read,
-  { folder, signal, progress, onWarning, onGroup }: WriteBackupOptions,
+  { folder, signal, progress, onGroup }: WriteBackupOptions,
 ): Promise<Manifest> {
   let file: FileHandle | undefined;
   try {
     const { map, groups } = await read({
       signal,
       progress,
-      onWarning,
       begin: async (group) => {
         await file?.close();
         file = await open(join(folder, fileOf(group)), 'w', fileMode);

@@ -50,7 +50,6 @@ const backUpCluster = withClient(
       folder: resolve(folder),
       signal,
       progress,
-      onWarning: say,
       onGroup: groupTeller(format),
     };
     const onLoss = lossHandler(

@@ -21,7 +21,7 @@ import { pause } from '@tuplet/tools/pause';
 import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/session';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
-import { levels, levelsText, supports } from '../../schema/levels.ts';
+import { levels, levelsText, oldClusterAdvice, supports } from '../../schema/levels.ts';
 import { version } from '../../version.ts';
 import { addUp } from './cluster-up.ts';
 
@@ -232,7 +232,7 @@ ${examples('cluster upgrade --check     # with the new version, before you insta
           const its = `the cluster has level ${before}, and version ${version} supports ${levelsText(levels)}`;
           const next =
             before < levels.levelMin
-              ? 'upgrade to an earlier version first'
+              ? oldClusterAdvice
               : `use a newer one, or first run \`tuplet cluster downgrade --to ${levels.levelMax}\``;
           show({ fits, level: before, ...levels }, `${its}: ${fits ? 'it fits' : next}`);
           return fits ? exitCodes.ok : exitCodes.failed;
@@ -299,10 +299,7 @@ ${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
     );
 }
 
-/**
- * Lowers the level, and waits until all nodes have written their data at this level. Rejects at once if
- * a space, a role or a tuple needs a higher one.
- */
+/** Lowers the level, and waits until all nodes have written their data at this level. */
 export async function lower(session: Session, to: number): Promise<void> {
   const { admin } = session.client;
   const level = await admin.setLevel(to);
@@ -316,12 +313,7 @@ export async function lower(session: Session, to: number): Promise<void> {
     const names = unitsOf({ nodes }, left).map((unit) =>
       unit.nodes[0].dataLevel === 0 ? `${titleOf(unit)} (which does not answer)` : titleOf(unit),
     );
-    // Names a tuple that was changed just before the level fell.
-    const why = await admin.setLevel(to).then(
-      () => '',
-      ({ message }: Error) => message.replace('setLevel', ''),
-    );
-    const now = `waiting for the data of ${names.join(', ')}${why}`;
+    const now = `waiting for the data of ${names.join(', ')}`;
     if (now !== said) say(now);
     said = now;
     await pause(lookMs, session.signal);

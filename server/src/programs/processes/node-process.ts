@@ -1,7 +1,6 @@
 /** One process of a server with several: runs a node as its supervisor orders. */
 import { resolve } from 'node:path';
 import { exitCodes } from '@tuplet/tools/exit';
-import { machinesLevel } from '../../core/cluster/machines.ts';
 import type { Pages } from '../../edge/monitoring/operator-port.ts';
 import { StartError } from '../../node/groups/recovery/start-error.ts';
 import { memoryTaken } from '../../node/system/memory-room.ts';
@@ -121,10 +120,8 @@ function servingOf(node: RunningNode): Serving {
   const { address, isNew, wasRestored, formerNodes } = node;
   const { name = '', machine = '', state = 'member' } = node.record ?? {};
   const obstacle =
-    node.level < machinesLevel
-      ? `the cluster has level ${node.level}, but they need ${machinesLevel}: run \`tuplet cluster upgrade\``
-      : state === 'draining'
-        ? `${name} is draining: run \`tuplet cluster undrain ${name}\``
-        : undefined;
+    state === 'draining'
+      ? `${name} is draining: run \`tuplet cluster undrain ${name}\``
+      : undefined;
   return { address, isNew, wasRestored, formerNodes, name, machine, obstacle };
 }

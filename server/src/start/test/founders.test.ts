@@ -48,13 +48,11 @@ test('founding begins when all founders are present, each with its latest key', 
   });
 });
 
-test('the founders learn their machines, unless one of them is too old to know what that means', (t) => {
+test('the founders learn their machines', (t) => {
   const at = gathering();
   at.heard({ ...request, founder: 2, key: 'k2', machine: 'b' });
   at.heard({ ...request, founder: 3, key: 'k3' });
   t.deepEqual(at.founded('k1')?.joined.machines, [{ node: two, machine: 'b' }]);
-  at.heard({ ...request, founder: 3, key: 'k3', levelMax: 15 });
-  t.is(at.founded('k1')?.joined.machines, undefined);
   t.like(at.heard({ ...request, founder: 3, key: 'k3', machine: 'a b' }), {
     reason: 'NOT_ADMITTED',
   });

@@ -53,7 +53,7 @@ test('a node publishes its levels again if its copy of the map was outdated at t
   t.is(cluster.map.node(self)?.levelMax, levels.levelMax);
 });
 
-test('a node publishes its machine whenever the level of the cluster allows it', (t) => {
+test('a node publishes its machine once', (t) => {
   const cluster = new PlannedCluster([''], 4, 3);
   const clock = new HandClock();
   const self = 1 as NodeId;
@@ -64,11 +64,7 @@ test('a node publishes its machine whenever the level of the cluster allows it',
   };
   const common = { clock, cluster: cluster.map, change, onRefused: () => undefined };
   t.teardown(describeSelf({ ...common, self, wanted: { machine: 'a' }, replicaCount: undefined }));
-  const machines = [16, 15, 16].map((level) => {
-    cluster.apply({ kind: 'set-level', level, held: true });
-    for (let each = 0; each < 3; each += 1) clock.advance(1_000);
-    return cluster.map.node(self)?.machine;
-  });
-  t.deepEqual(machines, ['a', undefined, 'a']);
-  t.is(asked, 2);
+  for (let each = 0; each < 3; each += 1) clock.advance(1_000);
+  t.is(cluster.map.node(self)?.machine, 'a');
+  t.is(asked, 1);
 });

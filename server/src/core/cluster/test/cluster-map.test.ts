@@ -7,6 +7,7 @@ import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts
 import {
   type FoundCommand,
   type MapCommand,
+  type MapEntry,
   readClusterMapState,
   readMapEntry,
   type SpaceRecord,
@@ -18,6 +19,7 @@ import { levels } from '../../../schema/levels.ts';
 import { ClusterMap } from '../cluster-map.ts';
 import { partitionIds } from '../partition-ids.ts';
 import { spaceNameProblem, spaceSettingsProblem } from '../space-checks.ts';
+import { descriptionOf, PlannedCluster } from './testing-placement.ts';
 
 const plain: SpaceSettings = {
   rules: [],
@@ -295,6 +297,34 @@ test('a map loaded from its snapshot equals the original and behaves the same', 
 test('a node that joins writes at the lowest level until it knows that of the cluster', (t) => {
   t.is(new ClusterMap().level, levels.levelMin);
   t.is(founded().level, levels.levelMax);
+});
+
+test('the log of a cluster of 0.8.0 can begin at level 12, but its founding cannot be that old', (t) => {
+  const read = (level: number, command: MapCommand): MapEntry =>
+    decodeMessage(
+      readMapEntry,
+      encodeMessage(writeMapEntry, { level, stampMs: 1 as StampMs, command }),
+    );
+  t.is(read(12, { kind: 'lead' }).level, 12);
+  const founders = [{ id: 1 as NodeId, ...descriptionOf(1) }];
+  const found = {
+    kind: 'found',
+    clusterId: 'a'.repeat(32),
+    partitions: 1,
+    replicaCount: 1,
+    founders,
+  } as const;
+  t.is(read(16, found).level, 16);
+  t.throws(() => read(15, found), { name: 'FormatError', message: /open it with version 0\.8\.0/ });
+});
+
+test('a level that this version lacks is rejected, even if the records of all nodes have it', (t) => {
+  const cluster = new PlannedCluster([''], 4, 1);
+  const node = 1 as NodeId;
+  cluster.apply({ kind: 'describe-node', node, ...descriptionOf(1), levelMin: 12 });
+  t.like(cluster.apply({ kind: 'set-level', level: 15, held: true }), {
+    problem: { reason: 'LEVEL_UNSUPPORTED', message: 'the level must be at least 16, got 15' },
+  });
 });
 
 test('another version, and missing or extra bytes, are rejected', (t) => {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import type { GroupId, LogIndex, NodeId, StampMs } from '../../../base/ids.ts';
+import type { GroupId, NodeId } from '../../../base/ids.ts';
 import type { NodeState } from '../../../schema/gen/map.ts';
 import { hasLostQuorum, isCutOff } from '../nodes.ts';
 import { mapGroup } from '../placements.ts';
@@ -125,29 +125,4 @@ test('quorum counts machines, so a large one does not outweigh two small ones', 
   ] as [NodeId[], NodeId[], NodeId[]];
   t.deepEqual([isCutOff(nodes, new Set(large)), isCutOff(nodes, new Set(small))], [true, false]);
   t.true(hasLostQuorum(nodes, voters, new Set(large)));
-});
-
-test('a lower level needs one node on each machine, and then forgets the machines', (t) => {
-  const cluster = founded('abc');
-  const { map } = cluster;
-  const lower = () => cluster.apply({ kind: 'set-level', level: 15, held: true });
-  const node = cluster.join('', 'a');
-  t.like(lower(), { problem: { reason: 'LEVEL_UNSUPPORTED' } });
-  set(cluster, 'removed', node);
-  t.is(lower().kind, 'done');
-  // Proposed before the level fell.
-  name(cluster, 2, 'b');
-  const before = map.state();
-  cluster.reload();
-  t.deepEqual([map.state().nodes, map.state().founding], [before.nodes, before.founding]);
-  // Proposed before the level rose: only the leader has the machine.
-  cluster.apply({ kind: 'set-level', level: 16, held: true });
-  const command = {
-    kind: 'describe-node',
-    node: 1 as NodeId,
-    ...descriptionOf(1),
-    machine: 'a',
-  } as const;
-  map.apply((map.appliedIndex + 1) as LogIndex, { level: 15, stampMs: 0 as StampMs, command });
-  t.is(map.node(1 as NodeId)?.machine, undefined);
 });

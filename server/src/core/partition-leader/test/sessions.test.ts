@@ -1,5 +1,12 @@
 import test from 'ava';
-import type { PartitionId, Sequence, SessionId, Term } from '../../../base/ids.ts';
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  type Sequence,
+  type SessionId,
+  type Term,
+} from '../../../base/ids.ts';
 import {
   any,
   deliverBetween,
@@ -29,14 +36,6 @@ interface Pair {
 function pair(): Pair {
   const home = newGroup(1);
   const other = newGroup(2);
-  return { home, other, session: openSession(home) };
-}
-
-/** A cluster that is being upgraded: its log cannot contain what needs level 14. */
-function olderPair(): Pair {
-  const home = newGroup(1);
-  const other = newGroup(2);
-  for (const { map } of [home, other]) map.level = 13;
   return { home, other, session: openSession(home) };
 }
 
@@ -175,8 +174,15 @@ test('S3: a late OPEN does not answer a later question of the same epoch [4.7]',
   t.deepEqual(other.kinds(), ['stop']);
 });
 
-test('S1: below level 14, requests are parked until the home has applied TOUCH and this partition KNOW [4.6]', (t) => {
-  const { home, other, session } = olderPair();
+test('S1: for a session that an old version has opened, the home applies TOUCH before it answers [4.6]', (t) => {
+  const home = newGroup(1);
+  const other = newGroup(2);
+  // Versions before 0.5.0 did not log the number of partitions.
+  const command = { kind: 'open-session', leaseMs: 10_000, name: '' } as const;
+  const index = (home.space.appliedIndex + 1) as LogIndex;
+  home.space.apply(index, { level: 16, stampMs: home.stampMs, command });
+  home.elect(2);
+  const session = idIn(home.partition, home.space.sessionCounter) as SessionId;
   other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
   t.is(other.pending.length, 0);
   t.deepEqual(

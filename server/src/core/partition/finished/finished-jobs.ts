@@ -9,11 +9,11 @@ import {
 } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
-import { boundedLevel } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { KeepDoneCommand, RemoveDoneCommand, Step } from '../../../schema/gen/log.ts';
 import type { JobOutcome } from '../../../schema/gen/results.ts';
 import type { HistoryItem, SavedBlock } from '../../../schema/gen/snapshot.ts';
+import { featureLevels } from '../../../schema/levels.ts';
 import { noClaim } from '../jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { Row } from '../tuples/rows.ts';
@@ -90,7 +90,8 @@ export class FinishedJobs {
     if (history === undefined) return;
     history.clear();
     this.#spaces.delete(space);
-    if (this.#state.level < boundedLevel) this.#state.jobs.forgetAttempts((each) => each === space);
+    if (this.#state.level < featureLevels.boundedEntries)
+      this.#state.jobs.forgetAttempts((each) => each === space);
   }
 
   /** Removes some jobs. Returns false if the leader must read their block again. */

@@ -2,7 +2,6 @@
 import { Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { FileAddress } from '../../../base/file-address.ts';
-import { keepDoneLevel } from '../../../base/limits.ts';
 import type { KeepDoneCommand, RemoveDoneCommand } from '../../../schema/gen/log.ts';
 import { type FinishedJob, writeFinishedJob } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
@@ -300,9 +299,11 @@ function endMs({ lastMs, agesFromMs }: Block): number {
   return agesFromMs ?? lastMs;
 }
 
-/** Blocks are part of the state, so their format must not depend on the version of the server. */
+/** Blocks are part of the state, so their format must not depend on the level of the cluster. */
+const blockFormatLevel = 16;
+
 function newWriter(): Writer {
   const writer = new Writer(256);
-  writer.level = keepDoneLevel;
+  writer.level = blockFormatLevel;
   return writer;
 }

@@ -103,12 +103,6 @@ export function dueAt(dueMs: number): EventMore {
 }
 const nothing = new Uint8Array(0);
 
-/** Returns a view of an event without the reason of its failure. */
-export function withoutReason(record: Uint8Array): Uint8Array {
-  if (!isFailure(labelOf(record).kind)) return record;
-  return record.subarray(0, eventHeadBytes + viewOf(record).getUint32(sizeAt, true));
-}
-
 /** Selects events. */
 export type EventFilter = (space: SpaceId, kind: HistoryKind | undefined) => boolean;
 

@@ -8,6 +8,7 @@ import { assert } from '../../../base/assert.ts';
 import type { LogIndex, Slot, SpaceId, StampMs } from '../../../base/ids.ts';
 import type { SpaceLimits } from '../../../base/limits.ts';
 import type { EventPlace, StoredTuple } from '../../../schema/gen/results.ts';
+import { featureLevels } from '../../../schema/levels.ts';
 import type { Row } from '../tuples/rows.ts';
 import type { TupleStore } from '../tuples/tuple-store.ts';
 import { ByteLog, type ByteLogCut, recordsOf } from './byte-log.ts';
@@ -26,12 +27,8 @@ import {
   putEvent,
   readHead,
   stampOf,
-  withoutReason,
 } from './event-codec.ts';
 import type { NamedReaders } from './named-readers.ts';
-
-/** From this level on, there are events of the kind `changed`. */
-export const changedLevel = 17;
 
 /** What has happened to a tuple. When a space is dropped, its tuples count as cancelled. */
 export type HistoryKind = keyof typeof historyKinds;
@@ -49,7 +46,7 @@ export interface SpaceEvent {
   readonly tuple: StoredTuple;
   /** The tuple before a replacement. */
   readonly old: { readonly revision: LogIndex; readonly bytes: Uint8Array } | undefined;
-  /** Why a claim has failed. Undefined for other events, and for those of a lower level. */
+  /** Why a claim has failed. Undefined for other events, and for those of version 0.3.0. */
   readonly reason: string | undefined;
 }
 
@@ -194,7 +191,7 @@ export class EventHistory {
 
   /** Tells mirrors that a tuple was renewed or stopped, or has a further step. */
   addChanged(state: EventSource & { readonly level: number }, row: Row): void {
-    if (state.level >= changedLevel) this.add('changed', state, row);
+    if (state.level >= featureLevels.changedEvent) this.add('changed', state, row);
   }
 
   /**
@@ -215,11 +212,6 @@ export class EventHistory {
   /** Call it when the clock is set. Events with a date in the future would keep deleted data for too long. */
   cutFuture(nowMs: StampMs): void {
     if (this.#last.stampMs > nowMs + this.#limits.historyMs) this.#cutAll();
-  }
-
-  /** Removes the reasons of failures, because lower levels cannot read them. */
-  forgetReasons(): void {
-    this.#rewrite(withoutReason);
   }
 
   /** Removes the content of some events. Streams pass over them, and their cursors stay valid. */

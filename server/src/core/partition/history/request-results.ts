@@ -24,8 +24,6 @@ type RequestResultLimits = Pick<
   'requestResultMs' | 'requestResultBytesMax' | 'requestResultYoungMs'
 >;
 
-/** From this level on, results are kept for at least `requestResultYoungMs`. */
-const youngLevel = 14;
 /** How much more memory young results can use. */
 const youngFactor = 4;
 
@@ -63,7 +61,7 @@ export class RequestResults {
   readonly #writer = new Writer();
   #bytes = 0;
   /**
-   * The stamp with which the present leader began, from `youngLevel` on. 0 before. The clock of a single
+   * The stamp with which the present leader began. 0: unknown. The clock of a single
    * node can jump there (semantics 4.24), so until the leader has served for long enough, no result is too
    * old.
    */
@@ -124,18 +122,16 @@ export class RequestResults {
    * largest share, so that no user shortens the memory of others. Also removes some of those that
    * are too old.
    */
-  endEntry({ stampMs, level }: { readonly stampMs: StampMs; readonly level: number }): void {
+  endEntry(stampMs: StampMs): void {
     const { requestResultMs, requestResultBytesMax, requestResultYoungMs } = this.#limits;
-    const oldMs = level < youngLevel ? stampMs : stampMs - requestResultYoungMs;
-    const atOnceMax = level < youngLevel ? Number.POSITIVE_INFINITY : forgottenMax;
+    const oldMs = stampMs - requestResultYoungMs;
     for (let each = 0; this.#bytes > requestResultBytesMax; each += 1) {
       const key = this.#largest();
       const isYoung = (this.#shares.get(key)?.oldestStampMs ?? 0) > oldMs;
-      const canStay = isYoung || each >= atOnceMax;
+      const canStay = isYoung || each >= forgottenMax;
       if (canStay && this.#bytes <= requestResultBytesMax * youngFactor) break;
       this.#cutFirst(key);
     }
-    if (level < youngLevel) this.ledSinceMs = 0;
     if (stampMs - this.ledSinceMs < requestResultMs) return;
     for (let each = 0; each < forgottenMax; each += 1) {
       const key = this.#oldest.takeDue(stampMs - requestResultMs);

@@ -8,14 +8,13 @@
 import { Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type TupleId } from '../../../base/ids.ts';
-import { filesLevel, keepDoneLevel, readersLevel } from '../../../base/limits.ts';
 import type {
   ReaderItem,
   OperationRecord as SavedOperation,
   SnapshotJob,
   SnapshotParcel,
 } from '../../../schema/gen/snapshot.ts';
-import { LevelTooLow, levels } from '../../../schema/levels.ts';
+import { levels } from '../../../schema/levels.ts';
 import type { SavedItem } from '../finished/finished-jobs.ts';
 import { type ByteLogCut, recordsOf, runsOf } from '../history/byte-log.ts';
 import type { PartitionState } from '../partition-state.ts';
@@ -90,13 +89,7 @@ export class SnapshotCut {
     this.#state = state;
     this.#jobs = jobItems(state);
     this.#parcels = [...parcelItems(state)];
-    if (level < levels.levelMax) checkLevel(level, jobItems(state), this.#parcels);
-    if (level < readersLevel && state.readers.spaces.size > 0)
-      throw new LevelTooLow('a named reader', readersLevel, level);
-    if (level < keepDoneLevel && state.finished.spaces.size > 0)
-      throw new LevelTooLow('a history', keepDoneLevel, level);
-    if (level < filesLevel && state.files.used.size > 0)
-      throw new LevelTooLow('data in files', filesLevel, level);
+    if (level < levels.levelMax) checkWritable(level, jobItems(state), this.#parcels);
     this.#readers = state.readers.items();
     this.#histories = state.finished.items();
     this.#item((writer) => writeHeader(writer, state, level));
@@ -260,7 +253,7 @@ export function saveKnown(
 }
 
 /** Throws LevelTooLow before any tuples are written, because that can be gigabytes of work. */
-function checkLevel(
+function checkWritable(
   level: number,
   jobs: Iterable<SnapshotJob>,
   parcels: readonly SnapshotParcel[],

@@ -80,13 +80,6 @@ test('large tuples with another tag do not keep a write-if-absent from writing',
   t.is(writeIfAbsent([[actual('lock'), actual('report')]], 5, file), 'written');
 });
 
-test('an entry of level 13 has the result that version 0.4.0 computes', (t) => {
-  const lists = new Array<Value>(64).fill(new Array<number>(1_024).fill(1));
-  const matchers = [each(each({ kind: 'any-of', values: [1, 2] })), actual(2)];
-  const results = [12, 13, 14].map((level) => writeIfAbsent([matchers], 1, [lists, 1], level));
-  t.deepEqual(results, ['written', 'miss', 'written']);
-});
-
 test('a write-if-absent reads tuples from files only if it must compare their large fields', (t) => {
   const file = ['a', 'x'.repeat(300_000)];
   const prefix: MatcherSpec = { kind: 'prefix', prefix: 'y' };

@@ -8,9 +8,8 @@ import type {
   SpaceId,
   TupleId,
 } from '../../../base/ids.ts';
-import type { Command, Settlement } from '../../../schema/gen/log.ts';
+import type { Command } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
-import type { Outcome } from '../outcome.ts';
 import {
   away,
   Driver,
@@ -24,7 +23,6 @@ import {
   templateOf,
   tuple,
 } from './testing-driver.ts';
-import { readEvents } from './testing-events.ts';
 
 test('§2: admit checks in this order: unknown or ended, closed, busy', (t) => {
   const d = new Driver({ sessionOperationsMax: 10 });
@@ -620,7 +618,7 @@ test('the stamp never decreases, whatever an entry contains [4.24]', (t) => {
   t.is(d.space.stampMs, 1_000_100 as never);
 });
 
-test('a job has the time of its last failure, also after a snapshot, but not below level 16 [5.11]', (t) => {
+test('a job has the time of its last failure, also after a snapshot [5.11]', (t) => {
   const d = new Driver();
   const id = d.write('a');
   const claim = { timeoutMs: 10, failuresMax: 3, detached: false };
@@ -633,56 +631,4 @@ test('a job has the time of its last failure, also after a snapshot, but not bel
   for (const sequence of [1, 2]) crash(sequence);
   t.is(failedAtMs(), d.space.stampMs);
   t.is(failedAtMs(loadSpace([d.space.beginSnapshot().next(1e9) as Uint8Array])), d.space.stampMs);
-  d.level = 15;
-  d.do({ kind: 'lead' });
-  t.is(failedAtMs(), undefined);
-  crash(3);
-  t.is(failedAtMs(), undefined);
-});
-
-test('below level 13, a crash counts as an error, and a snapshot has no new fields', (t) => {
-  const d = new Driver();
-  const id = d.write('a');
-  const claim = { timeoutMs: 10, failuresMax: 3, detached: false };
-  const crash = (sequence: number): void => {
-    d.know(away);
-    d.do({ kind: 'hand', operation: op(away, sequence), tuples: [id], claim });
-    d.do({ kind: 'expire', tuples: [id] }, 10);
-  };
-  const row = d.space.tuples.rowOf(id);
-  for (const sequence of [1, 2]) crash(sequence);
-  t.like(d.space.jobs.get(row), { crashes: 2 });
-  const reasons = (): unknown[] => {
-    const events = readEvents(d.space.history, d.space.history.cutPlace, 100, 1e6);
-    return events === 'compacted' ? [] : events.map(({ reason }) => reason).filter(Boolean);
-  };
-  t.is(reasons().length, 2);
-  d.level = 12;
-  crash(3);
-  t.is(d.space.tuples.rows.state(row), 'dead');
-  t.deepEqual(reasons(), []);
-  const cut = d.space.beginSnapshot();
-  t.notThrows(() => loadSpace([cut.next(1e9) as Uint8Array]));
-});
-
-test('a tuple that failed below level 13 ignores a late release by its last worker', (t) => {
-  const d = new Driver();
-  d.level = 12;
-  const id = d.write('a');
-  const row = d.space.tuples.rowOf(id);
-  d.know(away);
-  const claim = { timeoutMs: undefined, failuresMax: 3, detached: false };
-  d.do({ kind: 'hand', operation: op(away, 1), tuples: [id], claim });
-  const revision = d.space.tuples.rows.revision(row);
-  const settle = (settlement: Settlement): Outcome =>
-    d.do({
-      kind: 'settle',
-      space: home,
-      operation: undefined,
-      claims: [{ tuple: id, revision, settlement }],
-    });
-  settle({ kind: 'fail', reason: '', retryMs: 1_000, isFinal: false });
-  d.level = 13;
-  t.like(settle({ kind: 'release', retryMs: 0 }), { result: { lost: [0] } });
-  t.is(d.space.tuples.rows.state(row), 'delayed');
 });

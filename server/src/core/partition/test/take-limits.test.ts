@@ -1,6 +1,6 @@
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import type { Slot, SpaceId, StampMs, TupleId } from '../../../base/ids.ts';
+import type { Slot, StampMs, TupleId } from '../../../base/ids.ts';
 import type { TakeLimit } from '../../../schema/gen/map.ts';
 import { away, Driver, home, loadSpace, op, other, replacing, tuple } from './testing-driver.ts';
 
@@ -121,30 +121,6 @@ test('a queued tuple gets the place of a ready one only if both share a limit [7
   shop.receipt(away, 1, queued, 2);
   t.is(shop.space.tuples.idOf(shop.space.tuples.oldestReady(home)), ready);
   shop.space.verify();
-});
-
-test('below level 13, there are no limits [7.10]', (t) => {
-  const shop = new Shop({ atOnce: 1 });
-  shop.add(3);
-  t.like(shop.space.tuples.counts(home), { ready: 1, queued: 2 });
-  shop.level = 12;
-  shop.do({ kind: 'lead' });
-  t.like(shop.space.tuples.counts(home), { ready: 3, queued: 0 });
-});
-
-test('tuples expire in time after the limits have ended [7.10]', (t) => {
-  const shop = new Shop({ max: 1, perMs: 1_000, fields: [1] });
-  const space = 2 as SpaceId;
-  for (let customer = 0; customer < 40; customer += 1) {
-    shop.add(2, customer);
-    shop.takeAll();
-    shop.write('leased', { leaseMs: 1_000 + ((customer * 1_370) % 3_000), space });
-    shop.do({ kind: 'lead' }, 10);
-  }
-  t.is(shop.space.tuples.counts(home).queued, 40);
-  shop.level = 12;
-  shop.do({ kind: 'lead' });
-  t.is(shop.space.tuples.counts(home).ready, 40);
 });
 
 test('a tuple without a limit cannot be changed into one that has a limit [7.8]', (t) => {

@@ -95,7 +95,7 @@ const makers: readonly Make[] = [
   (_m, c): Command => ({
     ...{ kind: 'open-session', leaseMs: 1_000 + (c.a % 9), name: `n${c.b % 3}` },
     ...(c.a % 2 === 0 ? { owner: `u${c.b % 2}` } : {}),
-    ...(c.d % 3 === 0 && levelOf(c) === levels.levelMax ? { partitions: 3 } : {}),
+    ...(c.d % 3 === 0 ? { partitions: 3 } : {}),
   }),
   (_m, c): Command => ({
     kind: 'touch',
@@ -136,7 +136,7 @@ function sessionOperation(choice: Choice): SessionOperation {
     session: pick(testSessions, choice.b),
     sequence,
     floor: floor as Sequence,
-    ...(choice.d % 4 === 0 && levelOf(choice) === levels.levelMax ? { opens: true } : {}),
+    ...(choice.d % 4 === 0 ? { opens: true } : {}),
   };
 }
 
@@ -169,9 +169,7 @@ function newTuple(by: number): NewTuple {
   };
 }
 
-/** Below its level, the command does not exist. */
 function makeLimit(model: SpaceModel, choice: Choice): Command {
-  if (levelOf(choice) === levels.levelMin) return { kind: 'lead' };
   const { a, b, c, d } = choice;
   const some = [
     { tag: a % 5, fields: b % 3 === 0 ? [1] : [], atOnce: c % 3, max: d % 4, perMs: 1 + (d % 90) },
@@ -202,7 +200,7 @@ function makeWrite(model: SpaceModel, choice: Choice): Command {
   const others = { template: templateOf(choice.d % 5, { kind: 'any' }), since, changing };
   const old = model.tuples.get(anyTuple(model, choice.c));
   const found = old && ({ kind: 'version', tuple: old.id, revision: old.revision } as const);
-  const isDebounced = choice.a % 5 === 1 && levelOf(choice) === levels.levelMax;
+  const isDebounced = choice.a % 5 === 1;
   return {
     kind: 'write',
     operation: operation(choice),
@@ -229,8 +227,8 @@ function claimTerms(choice: Choice): ClaimTerms {
     timeoutMs: choice.b % 3 === 0 ? 1 + (choice.b % 200) : undefined,
     failuresMax: choice.c % 4,
     detached: choice.d % 5 === 0,
-    ...(choice.a % 4 === 1 && levelOf(choice) > levels.levelMin && { crashesMax: choice.d % 4 }),
-    ...(choice.b % 2 === 0 && levelOf(choice) === levels.levelMax && { endsStopped: true }),
+    ...(choice.a % 4 === 1 && { crashesMax: choice.d % 4 }),
+    ...(choice.b % 2 === 0 && { endsStopped: true }),
   };
 }
 
@@ -257,7 +255,7 @@ function makeSettle(model: SpaceModel, choice: Choice): Command {
       { kind: 'fail', reason: 'again', retryMs: 0, isFinal: false },
       { kind: 'release', retryMs: (choice.d % 2) * 20 },
       { kind: 'extend', timeoutMs: 1 + (choice.a % 99) },
-      ...(levelOf(choice) > levels.levelMin ? [stepOf(choice)] : []),
+      stepOf(choice),
     ],
     choice.d,
   );
@@ -322,7 +320,7 @@ function makeReplace(model: SpaceModel, choice: Choice): Command {
   const isOld = choice.b % 5 === 0;
   const isClaimed = model.tuples.get(tuple)?.state === 'claimed';
   const version = {
-    kind: isClaimed && levelOf(choice) > levels.levelMin ? 'claim' : 'version',
+    kind: isClaimed ? 'claim' : 'version',
     tuple,
     revision: (isOld ? revision + 1 : revision) as LogIndex,
   } as const;
@@ -349,8 +347,7 @@ function makeCancel(model: SpaceModel, choice: Choice): Command {
     tuple,
     space: spaceOf(model, tuple, choice),
     reason: choice.b % 2 === 0 ? 'enough' : undefined,
-    stop:
-      choice.b % 4 === 1 && levelOf(choice) === levels.levelMax ? `s${choice.d % 3}` : undefined,
+    stop: choice.b % 4 === 1 ? `s${choice.d % 3}` : undefined,
   };
 }
 

@@ -23,7 +23,6 @@ import type {
   StampMs,
   TupleId,
 } from '../../../base/ids.ts';
-import { boundedLevel } from '../../../base/limits.ts';
 import type {
   Absence,
   CancelCommand,
@@ -57,9 +56,9 @@ import type {
   WriteCommand,
 } from '../../../schema/gen/log.ts';
 import type { Refusal, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import { changedLevel, type SpaceEvent } from '../history/history.ts';
+import { featureLevels } from '../../../schema/levels.ts';
+import type { SpaceEvent } from '../history/history.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
-import { contentsLevel } from '../result-contents.ts';
 
 interface ModelTuple {
   id: TupleId;
@@ -109,12 +108,6 @@ export interface ModelLimits {
 
 const otherLimit = 'the new tuple belongs to another take limit than the old one';
 const perPartition = 2 ** 44;
-/** The level from which on crashes and errors are counted separately. */
-const crashLevel = 13;
-/** From this level on, no request result is too old while its leader is new. */
-const youngLevel = 14;
-const stopLevel = 15;
-const failedAtLevel = 16;
 
 function matches(template: Template, bytes: Uint8Array): boolean {
   return matchTuple(template, bytes, new FieldOffsets().scan(bytes));
@@ -159,8 +152,6 @@ export class SpaceModel {
   readonly #changed = new Set<string>();
   /** Number of tuples that the current entry has returned to the space. */
   #returned = 0;
-  #countsCrashes = false;
-  #lowered = false;
   #level = 0;
 
   constructor(partition: PartitionId, limits: ModelLimits) {
@@ -170,25 +161,16 @@ export class SpaceModel {
 
   apply(index: LogIndex, entry: Entry): Outcome {
     this.index = index;
-    if (entry.level < boundedLevel && this.#level >= boundedLevel)
+    if (entry.level < featureLevels.boundedEntries && this.#level >= featureLevels.boundedEntries)
       for (const { limitGroup } of this.tuples.values())
         if (limitGroup !== undefined) this.#changed.add(limitGroup);
     this.#level = entry.level;
-    if (entry.level < failedAtLevel)
-      for (const tuple of this.tuples.values()) tuple.failedAtMs = undefined;
-    if (this.#countsCrashes && entry.level < crashLevel) {
-      this.#forgetCrashes();
-      this.#lowered = true;
-    }
-    if (!this.#countsCrashes && entry.level >= crashLevel) this.#renewFailed();
-    this.#countsCrashes = entry.level >= crashLevel;
-    this.#hasChanged = entry.level >= changedLevel;
+    this.#hasChanged = entry.level >= featureLevels.changedEvent;
     if (!this.#hasChanged) this.#blank(({ kind }) => kind === 'changed');
     const lastMs = this.stampMs;
     this.stampMs = Math.max(this.stampMs, entry.stampMs) as StampMs;
     const before = this.events.length;
     this.#returned = 0;
-    if (this.#lowered) this.#forgetLimits();
     const outcome = this.#command(entry.command);
     this.#admitQueued();
     const last = this.events.at(-1);
@@ -199,7 +181,6 @@ export class SpaceModel {
     const now = this.stampMs;
     for (const [id, at] of this.ended) if (at + endedMarkMs <= now) this.ended.delete(id);
     this.#forgetContents(lastMs);
-    if (entry.level < youngLevel) this.ledSinceMs = 0;
     if (this.ledSinceMs + requestResultMs <= now)
       this.requests = this.requests.filter((r) => r.stampMs + requestResultMs > now);
     this.events = this.events.filter((e) => e.stampMs + historyMs > now);
@@ -214,7 +195,7 @@ export class SpaceModel {
     const bytes = new Uint8Array();
     for (const { operations } of this.known.values())
       for (const record of operations.values()) {
-        if (this.#level < contentsLevel) record.atMs = undefined;
+        if (this.#level < featureLevels.resultTimes) record.atMs = undefined;
         const { change, atMs = this.stampMs } = record;
         if (!isNewPeriod || Math.max(atMs, this.ledSinceMs) > oldMs) continue;
         if (change?.kind === 'replaced')
@@ -224,17 +205,6 @@ export class SpaceModel {
             new: { ...change.new, bytes },
           };
       }
-  }
-
-  /** The level was lowered. */
-  #forgetCrashes(): void {
-    const forget = (terms: ClaimTerms): ClaimTerms => ({ ...terms, crashesMax: undefined });
-    for (const tuple of this.tuples.values()) {
-      tuple.crashes = 0;
-      tuple.lost = tuple.lost && forget(tuple.lost);
-      tuple.claim = tuple.claim && { ...tuple.claim, terms: forget(tuple.claim.terms) };
-    }
-    this.events = this.events.map((each) => ({ ...each, reason: undefined }));
   }
 
   #blank(isBlanked: (event: SpaceEvent) => boolean): void {
@@ -248,12 +218,6 @@ export class SpaceModel {
     this.events = this.events.map((each) =>
       isBlanked(each) ? { ...each, ...blank, tuple: { ...each.tuple, ...empty } } : each,
     );
-  }
-
-  #renewFailed(): void {
-    for (const tuple of this.tuples.values())
-      if (tuple.state === 'delayed' && tuple.failures !== undefined && tuple.failures > 0)
-        tuple.revision = this.index;
   }
 
   /** The tuples of a space in a given state, or in any state, the oldest first. */
@@ -461,21 +425,6 @@ export class SpaceModel {
     this.#changed.clear();
   }
 
-  /** Lower levels have no limits. */
-  #forgetLimits(): void {
-    this.#lowered = false;
-    this.takeLimits.clear();
-    this.takes.clear();
-    for (const tuple of [...this.tuples.values()].sort((a, b) => a.id - b.id)) {
-      const isQueued = tuple.limitGroup !== undefined && tuple.state === 'queued';
-      tuple.limitGroup = undefined;
-      if (!isQueued) continue;
-      tuple.state = 'ready';
-      tuple.dueMs = Infinity;
-      this.#event('ready', tuple.id);
-    }
-  }
-
   #write(command: WriteCommand): Outcome {
     const { space, absence } = command;
     const early = this.#begin(command.operation);
@@ -617,8 +566,7 @@ export class SpaceModel {
     const isCurrent = tuple?.revision === revision && tuple.space === space;
     const hasFailed =
       isCurrent &&
-      (tuple.state === 'dead' ||
-        (this.#countsCrashes && tuple.state === 'delayed' && tuple.failures !== undefined));
+      (tuple.state === 'dead' || (tuple.state === 'delayed' && tuple.failures !== undefined));
     const revives = hasFailed && !this.#over(tuple) && settlement.kind === 'release';
     if (revives) {
       const others = this.#members(tuple.group).filter((each) => each !== tuple);
@@ -682,14 +630,14 @@ export class SpaceModel {
       ...how
     }: { reason: string; isCrash?: boolean } & Partial<FailClaim>,
   ): void {
-    const isCrash = how.isCrash === true && this.#countsCrashes;
+    const isCrash = how.isCrash === true;
     const { failuresMax = 0, crashesMax } = tuple.claim?.terms ?? tuple.lost ?? {};
     if (this.#removeIfOver(tuple)) return;
     tuple.deliveries += 1;
     tuple.failures = (tuple.failures ?? 0) + 1;
     if (isCrash) tuple.crashes += 1;
     tuple.reasons = [...tuple.reasons, reason].slice(-5);
-    if (this.#level >= failedAtLevel) tuple.failedAtMs = this.stampMs;
+    tuple.failedAtMs = this.stampMs;
     const max = isCrash ? (crashesMax ?? (failuresMax < 2 ? failuresMax : 30)) : failuresMax;
     const count = isCrash ? tuple.crashes : tuple.failures - tuple.crashes;
     if (isFinal || (max > 0 && count >= max)) {
@@ -710,7 +658,7 @@ export class SpaceModel {
   #retry(tuple: ModelTuple, pauseMs: number, kind: SpaceEvent['kind'], reason?: string): void {
     const retryMs = tuple.stop?.isEnding === false ? 0 : pauseMs;
     Object.assign(tuple, { claim: undefined, lost: undefined });
-    if (this.#countsCrashes) tuple.revision = this.index;
+    tuple.revision = this.index;
     tuple.dueMs = retryMs > 0 ? this.stampMs + retryMs : Infinity;
     const whenDue = this.#admits(tuple.limitGroup, true) ? 'ready' : 'queued';
     tuple.state = retryMs > 0 ? 'delayed' : whenDue;
@@ -731,7 +679,7 @@ export class SpaceModel {
     const stopped = command.tuples
       .flatMap((id) => this.tuples.get(id) ?? [])
       .filter(({ stop }) => stop);
-    if (stopped.length > 0 && this.#level >= stopLevel && !command.claim?.endsStopped) {
+    if (stopped.length > 0 && !command.claim?.endsStopped) {
       for (const each of stopped)
         this.#fail(each, { reason: each.stop?.reason ?? '', isFinal: true });
       return { kind: 'miss' };
@@ -895,7 +843,8 @@ export class SpaceModel {
       } else if (tuple.state === 'delayed' && isDue) this.#becomeReady(tuple);
       else if (tuple.state === 'queued' && tuple.limitGroup !== undefined) {
         if (isDue) tuple.dueMs = Infinity;
-        if (isDue || this.#level >= boundedLevel) this.#changed.add(tuple.limitGroup);
+        if (isDue || this.#level >= featureLevels.boundedEntries)
+          this.#changed.add(tuple.limitGroup);
       }
     }
     return { kind: 'done' };
@@ -1121,7 +1070,7 @@ export class SpaceModel {
     const isInPlace = kind === 'replaced' || kind === 'changed';
     const fields = kind === 'changed' && { bytes: new Uint8Array() };
     if (!isInPlace && tuple.limitGroup !== undefined) this.#changed.add(tuple.limitGroup);
-    const hasDue = kind === 'written' && tuple.state === 'delayed' && this.#countsCrashes;
+    const hasDue = kind === 'written' && tuple.state === 'delayed';
     const dueMs = tuple.dueMs as StampMs;
     const due = { session: undefined, claimedAtMs: undefined, dueMs, reasons: [], steps: [] };
     const previous = this.events.at(-1)?.place;
@@ -1135,7 +1084,7 @@ export class SpaceModel {
       slot: tuple.slot,
       tuple: { ...this.stored(id), ...fields, job: hasDue ? due : undefined },
       old,
-      reason: this.#countsCrashes ? reason : undefined,
+      reason,
     });
   }
 }

@@ -27,7 +27,7 @@ test('a group rests when all replicas have the whole log, and wakes up for an en
   t.deepEqual(group.texts(3), ['a', 'b']);
 });
 
-test('a leader does not rest while a follower does not answer, lags or is older', (t) => {
+test('a leader does not rest while a follower does not answer, lags or does not rest', (t) => {
   const group = restingGroup();
   group.cut.add(3);
   // Its host hears that the connection broke.
@@ -42,7 +42,7 @@ test('a leader does not rest while a follower does not answer, lags or is older'
   group.tick(4);
   t.deepEqual(restOf(group), [true, true, true]);
   t.deepEqual(group.texts(3), ['a', 'b']);
-  // Version 0.4.0 does not know that groups can rest, and always answers without the flag.
+  // This follower always answers without the flag.
   group.replica(1).node.wake();
   for (let tick = 0; tick < 5; tick += 1) {
     group.replica(1).tick();

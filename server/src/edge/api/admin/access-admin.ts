@@ -2,13 +2,7 @@
 
 import { rights, timestampOfMs } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { levelProblem, needLevel } from '../../../schema/levels.ts';
-import {
-  accessProblem,
-  accessSizeProblem,
-  observeLevel,
-  observingRole,
-} from '../../access/access-book.ts';
+import { accessProblem, accessSizeProblem } from '../../access/access-book.ts';
 import { RefusedError } from '../decode.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap } from './map-failure.ts';
@@ -25,7 +19,6 @@ export const accessMethods: AdminMethods<'describeAccess' | 'setAccess'> = {
     const encoded = contract.Access.encode(sorted);
     const problem = accessProblem({ roles, users }) ?? accessSizeProblem(encoded);
     if (problem !== undefined) throw new RefusedError(problem);
-    if (observingRole({ roles, users }) !== undefined) needObserveLevel(ports.cluster.map.level);
     const before = contract.Access.decode(ports.map.access ?? new Uint8Array());
     const given = encoded.length === 0 ? {} : { access: encoded };
     await changeMap(ports, { kind: 'set-access', revision, ...given }, 'done');
@@ -33,16 +26,6 @@ export const accessMethods: AdminMethods<'describeAccess' | 'setAccess'> = {
     return {};
   },
 };
-
-/** Throws if nodes may still run a version that does not know the right to observe. */
-function needObserveLevel(level: number): void {
-  const message = levelProblem(
-    (writer) => needLevel(writer, observeLevel, 'the right to observe'),
-    undefined,
-    level,
-  );
-  if (message !== undefined) throw new RefusedError({ reason: 'NEEDS_UPGRADE', message });
-}
 
 /** Maximum number of changes in one line of the log. */
 const changesToldMax = 10;

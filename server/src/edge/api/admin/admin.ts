@@ -11,7 +11,7 @@ import {
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { keptQuotasLevel, mergeQuotas } from '../../../core/cluster/merge-quotas.ts';
+import { mergeQuotas } from '../../../core/cluster/merge-quotas.ts';
 import { failuresMaxOf, withHistoryOf } from '../../../core/cluster/space-checks.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../../node/client-calls/failure.ts';
 import type { Answer } from '../../../node/client-calls/request.ts';
@@ -24,6 +24,7 @@ import type {
   SpaceRecord,
   SpaceSettings,
 } from '../../../schema/gen/map.ts';
+import { featureLevels } from '../../../schema/levels.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { durationMs, RefusedError, receivedBytes, requestIdOf } from '../decode.ts';
@@ -209,14 +210,14 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
 };
 
 /**
- * Below `keptQuotasLevel`, the map cannot merge a change of quotas, so this node does it. As in older
+ * At level 16, the map cannot merge a change of quotas, so this node does it. As in older
  * versions, one of two simultaneous changes can then be lost.
  */
 async function atLevel(command: SetQuotasCommand, ports: AdminPorts): Promise<SetQuotasCommand> {
   const { map, spaces, cluster } = ports;
-  if (command.kept === undefined || cluster.map.level >= keptQuotasLevel) return command;
+  if (command.kept === undefined || cluster.map.level >= featureLevels.keptQuotas) return command;
   await catchUp(spaces);
-  if (cluster.map.level >= keptQuotasLevel) return command;
+  if (cluster.map.level >= featureLevels.keptQuotas) return command;
   const quotas = mergeQuotas(map.space(command.name)?.settings.quotas, command);
   if (quotas !== undefined && 'reason' in quotas) throw new RefusedError(problemFailure(quotas));
   return { ...command, quotas, kept: undefined };

@@ -4,7 +4,7 @@
  */
 
 import { decodeValue, durationOfMs, type ErrorReason, groupsText, manyMax } from '@tuplet/proto';
-import * as contract from '@tuplet/proto/contract';
+import type * as contract from '@tuplet/proto/contract';
 import { ReplicaRole as WireRole, NodeState as WireState } from '@tuplet/proto/contract';
 import type { Clock } from '../../../base/doors.ts';
 import type { GroupId, NodeId, SessionId } from '../../../base/ids.ts';
@@ -16,10 +16,9 @@ import {
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
-import { stopLevel } from '../../../core/partition/jobs.ts';
 import { type Failure, invalid } from '../../../node/client-calls/failure.ts';
 import type { Messenger } from '../../../node/messenger/messenger.ts';
-import { noDetails, type StatusDetails } from '../../../node/questions/answers.ts';
+import type { StatusDetails } from '../../../node/questions/answers.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
 import type {
   GroupPlacement,
@@ -27,15 +26,12 @@ import type {
   NodeState,
   ReplicaRole,
 } from '../../../schema/gen/map.ts';
-import { observeLevel, observingRole } from '../../access/access-book.ts';
 import type { Caller } from '../../access/caller.ts';
 import { summedTags } from '../../monitoring/space-metrics.ts';
 import { RefusedError } from '../decode.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap, problemFailure } from './map-failure.ts';
 
-/** From this level on, tuples can have finished steps and join transactions. */
-const stepsLevel = 13;
 /** How long a status request waits for the answers of the nodes, in ms. */
 const statusWaitMs = 1_000;
 /**
@@ -97,10 +93,6 @@ export const clusterMethods: AdminMethods<
     if (asked === 0 || asked > map.level) checkVersionsKnown(cluster);
     // A node with an older version may have come back after the level was raised.
     const level = asked === 0 ? Math.max(map.level, commonLevel(map.nodes())) : asked;
-    if (level < map.level) checkRolesAt(level, map);
-    // Also if the level is already low: tuples can have changed at the same moment.
-    if (level < stopLevel && map.level >= stopLevel) await checkTuples(cluster, level);
-    else if (asked !== 0 && level < stepsLevel) await checkTuples(cluster);
     // An operator who names a level wants to keep it.
     const held = asked !== 0;
     if (level !== map.level || held !== map.isLevelHeld) {
@@ -152,32 +144,6 @@ function checkVersionsKnown({ map, levelMaxOf }: ClusterPorts): void {
     const message = `${name} supports level ${running}, but the cluster map still has ${levelMax} for it: try again; if the error persists, check the log of ${name}`;
     throw new RefusedError(invalid('NO_LEADER', '', message));
   }
-}
-
-/** Throws if versions that support only this level could not read the roles. */
-function checkRolesAt(level: number, { access }: ClusterMap): void {
-  if (level >= observeLevel) return;
-  const role = observingRole(contract.Access.decode(access ?? new Uint8Array()));
-  if (role === undefined) return;
-  const { name, spaces } = role;
-  const message = `role ${name} has the right to observe, which needs level ${observeLevel}: revoke it with \`tuplet role revoke '${name}' observe '${spaces}'\``;
-  throw new RefusedError(invalid('LEVEL_UNSUPPORTED', 'level', message));
-}
-
-/** Throws if versions that support only a lower level, by default 12, could not read a tuple. */
-async function checkTuples(ports: ClusterPorts, lowerLevel?: number): Promise<void> {
-  // Older versions would not understand the question.
-  const asked = [...ports.messenger.reachable()].filter(
-    (node) => (ports.map.node(node)?.levelMax ?? 0) >= stepsLevel,
-  );
-  const said = await askAll(ports, { ...noDetails, withNewData: true, lowerLevel }, asked);
-  const found = said.flatMap(({ newData }) => newData ?? []);
-  const [first] = found;
-  if (first === undefined) return;
-  const others = found.reduce((sum, { tuples }) => sum + tuples, -1);
-  const more = others <= 0 ? '' : `; the same applies to ${others} more`;
-  const message = `older versions cannot store all data: ${first.example}${more}`;
-  throw new RefusedError(invalid('LEVEL_UNSUPPORTED', 'level', message));
 }
 
 const states: Readonly<Record<NodeState, WireState>> = {
@@ -261,7 +227,6 @@ async function askUntilLed(ports: ClusterPorts, details: StatusDetails): Promise
 async function askAll(
   { clock, messenger, statusOf }: ClusterPorts,
   details: StatusDetails,
-  nodes: readonly NodeId[] = [...messenger.reachable()],
 ): Promise<readonly Said[]> {
   const askedMs = clock.wallMs();
   const ask = (node: NodeId): Promise<Said | undefined> =>
@@ -273,7 +238,7 @@ async function askAll(
       };
       statusOf(node, heard, details, statusWaitMs);
     });
-  const said = await Promise.all(nodes.map(ask));
+  const said = await Promise.all([...messenger.reachable()].map(ask));
   return said.filter((each) => each !== undefined);
 }
 

@@ -276,22 +276,6 @@ test('an observer sees the load of its spaces, but no tuples', async (t) => {
   t.true(reader.waiting.every(({ template }) => Buffer.from(template).includes('secret')));
 });
 
-test('the right to observe needs a level that all nodes can read', async (t) => {
-  const { admin, user } = await start(t);
-  const reasonAt = async (call: Promise<unknown>): Promise<string> => {
-    const error = await t.throwsAsync(call, { instanceOf: TupletError });
-    return `${error?.reason}: ${error?.message}`;
-  };
-  await admin.admin.setLevel(12);
-  t.regex(await reasonAt(user('early', ['observe'])), /^NEEDS_UPGRADE: .*tuplet cluster upgrade/);
-  await admin.admin.setLevel();
-  await user('viewer', ['observe']);
-  t.regex(
-    await reasonAt(admin.admin.setLevel(12)),
-    /^LEVEL_UNSUPPORTED: .*role viewer .*tuplet role revoke/,
-  );
-});
-
 test('errors do not tell a user which other spaces exist', async (t) => {
   const { address, admin, user } = await start(t);
   for (const name of ['mine', 'secret']) await admin.admin.createSpace(name);

@@ -7,10 +7,10 @@ import type { Clock } from '../../../base/doors.ts';
 import { placeAt } from '../../../base/file-address.ts';
 import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import { largeMemoryBytesMax, tickMs } from '../../../base/limits.ts';
-import { repairLevel } from '../../../core/partition/lost-tuples.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
 import { votersOf } from '../../../core/raft/configuration.ts';
 import type { Copy } from '../../../schema/gen/coordination.ts';
+import { featureLevels } from '../../../schema/levels.ts';
 import { FileDamaged } from '../../storage/damage.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
@@ -195,7 +195,8 @@ export class Repairer {
         message: `${what} has lost ${lostJobs} jobs of its histories`,
       });
     if (damage === undefined) return;
-    const upgrade = group.space.level < repairLevel ? ', and for `tuplet cluster upgrade`' : '';
+    const upgrade =
+      group.space.level < featureLevels.repair ? ', and for `tuplet cluster upgrade`' : '';
     const rest = isOpen ? `; waiting for a replica that has the rest${upgrade}` : '';
     onWarning?.(`${what}: ${damage.message}${restored > 0 ? `; ${copied}` : ''}${rest}`);
   }

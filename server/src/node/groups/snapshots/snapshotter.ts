@@ -2,7 +2,7 @@ import { assert } from '../../../base/assert.ts';
 import type { Cancel, Clock } from '../../../base/doors.ts';
 import { DiskError } from '../../../base/doors.ts';
 import type { GroupId } from '../../../base/ids.ts';
-import { filesLevel, snapshotTailShare, tickMs } from '../../../base/limits.ts';
+import { snapshotTailShare, tickMs } from '../../../base/limits.ts';
 import { encodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { type Entry, entriesBytes, noBytes } from '../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../schema/levels.ts';
@@ -317,9 +317,7 @@ export class Snapshotter {
   }
 
   /** Whether a snapshot would let older versions read the group's data again. */
-  #isAboveLevel({ dataLevel, stateLevel, hasFiles }: AnyGroup): boolean {
-    // At a level without files, tuples must return from them first.
-    if (hasFiles && stateLevel < filesLevel) return false;
+  #isAboveLevel({ dataLevel, stateLevel }: AnyGroup): boolean {
     if (this.#clock.monotonicMs() < this.#lowerAtMs) return false;
     const level = this.#level();
     return dataLevel > level && stateLevel <= level;

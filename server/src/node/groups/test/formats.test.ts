@@ -68,14 +68,14 @@ test('an entry of another level is rejected with its file, both levels and a fix
   // All that is known of another level is where its number is.
   const world = await written(entry(partition, Uint8Array.of(0x08, 77, 0xff, 0xff)), partition);
   const told =
-    /^log\/00000000000\d: the log entry has level 77, this version reads levels? 12( to \d+)?$/;
+    /^log\/00000000000\d: the log entry has level 77, this version reads levels? 16( to \d+)?$/;
   await refused(t, world, told);
 });
 
 test('a cluster map entry of another level is rejected the same way', async (t) => {
   const world = await written(entry(map, Uint8Array.of(0x08, 77)), map);
   const told =
-    /^log\/00000000000\d: the cluster map's log entry has level 77, this version reads levels? 12( to \d+)?$/;
+    /^log\/00000000000\d: the cluster map's log entry has level 77, this version reads levels? 16( to \d+)?$/;
   await refused(t, world, told);
 });
 
@@ -87,7 +87,7 @@ test('a snapshot of another level is rejected with its file, both levels and a f
     partition,
   );
   const told =
-    /^snapshots\/001-\d+-\d+8: the snapshot has level 77, this version reads levels? 12( to \d+)?$/;
+    /^snapshots\/001-\d+-\d+8: the snapshot has level 77, this version reads levels? 16( to \d+)?$/;
   await refused(t, world, told);
 });
 
@@ -99,7 +99,7 @@ test('a cluster map snapshot of another level is rejected the same way', async (
     map,
   );
   const told =
-    /^snapshots\/000-\d+-\d+8: the cluster map's snapshot has level 77, this version reads levels? 12( to \d+)?$/;
+    /^snapshots\/000-\d+-\d+8: the cluster map's snapshot has level 77, this version reads levels? 16( to \d+)?$/;
   await refused(t, world, told);
 });
 

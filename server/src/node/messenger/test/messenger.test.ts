@@ -4,7 +4,6 @@ import { stored } from '../../../../test/router/bench.ts';
 import { present } from '../../../base/assert.ts';
 import type {
   GroupId,
-  LogIndex,
   PartitionId,
   RouterId,
   Sequence,
@@ -12,11 +11,9 @@ import type {
   Slot,
   SpaceId,
   Term,
-  TupleId,
 } from '../../../base/ids.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
-import { levels } from '../../../schema/levels.ts';
 import { Lane } from '../../connections/lane.ts';
 import { Bench, one, two } from './testing-messenger.ts';
 
@@ -483,26 +480,4 @@ test('a node that was full gets leaderships again once it has had room for a whi
   t.false(bench.a.mesh.mayLead(move.group, move.to), 'the node might be full again soon');
   bench.clock.advance(5_000);
   t.true(bench.a.mesh.mayLead(move.group, move.to));
-});
-
-test('messages that end joined claims are sent after the level was lowered, but not to older nodes', (t) => {
-  const { bench, router } = linkedRouter();
-  bench.leadsAtB(p1, 3);
-  const claim = { tuple: (2 ** 44 + 1) as TupleId, revision: 5 as LogIndex };
-  const settlement = { kind: 'release', retryMs: 0 } as const;
-  const claims = [{ ...claim, settlement, joined: { claims: [claim] } }];
-  const change = { kind: 'settle', space: 1 as SpaceId, claims } as const;
-  const { levelMin, levelMax } = levels;
-  for (const [call, newest] of [levelMin, levelMax].entries()) {
-    const nodes = (): unknown =>
-      [levelMax, newest].map((each) => ({ state: 'member', levelMax: each }));
-    Object.assign(bench.a.host.map.cluster, { level: levelMin, nodes });
-    bench.a.mesh.partitions().send(p1, 11, { ...write(call), change } as ToLeader);
-    bench.turns();
-  }
-  t.like(router.delivered, [{ call: 0, kind: 'refused', reason: 'NEEDS_UPGRADE' }]);
-  t.deepEqual(
-    bench.b.host.sent.map(({ message }) => message.call),
-    [1],
-  );
 });

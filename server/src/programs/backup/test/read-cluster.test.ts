@@ -76,7 +76,7 @@ async function* snapshotCluster({
   await once(signal, 'abort');
 }
 
-function failure(reason: 'NO_LEADER' | 'SNAPSHOT_ENDED' | 'NEEDS_UPGRADE'): TupletError {
+function failure(reason: 'NO_LEADER' | 'SNAPSHOT_ENDED'): TupletError {
   const { code, definite, retryable } = errorRow(reason);
   const of = { reason, code: code as TupletError['code'], definite, retryable };
   return new TupletError({ ...of, message: reason });
@@ -245,19 +245,6 @@ test('if a node has lost the snapshot, everything is read again from a new one',
   t.is(groups[1]?.tuples, tuples);
   t.is(restarts, 1);
   t.deepEqual(reads, ['1 of 1', '1 of 2', '0 of undefined']);
-});
-
-test('a cluster that has not finished its upgrade is read partition by partition, with a warning', async (t) => {
-  const { client } = clientOf(0);
-  // biome-ignore lint/correctness/useYield: it fails before.
-  const snapshots = async function* (): AsyncGenerator {
-    throw failure('NEEDS_UPGRADE');
-  };
-  Object.assign(client.admin, { snapshotCluster: snapshots });
-  const warnings: string[] = [];
-  const onWarning = (message: string): void => void warnings.push(message);
-  t.is((await readCluster(client, { signal, onWarning })).groups[1]?.tuples, tuples);
-  t.regex(warnings.join(), /can be missing or incomplete in the result: NEEDS_UPGRADE/);
 });
 
 test('an export has each tuple of a transaction once, even while it is on its way [9.6]', async (t) => {

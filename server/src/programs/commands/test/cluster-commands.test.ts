@@ -100,17 +100,11 @@ test.serial(
       said += text;
       return true;
     };
-    // The tuple is changed just before the level falls, and removed later.
-    const obstacles = [undefined, 'setLevel: tuple "job",1 has finished steps', undefined];
-    const dataLevels = [13, 13, 12];
+    const dataLevels = [17, 17, 16];
     const admin = {
-      setLevel: async () => {
-        const obstacle = obstacles.shift();
-        if (obstacle !== undefined) throw new Error(obstacle);
-        return 12;
-      },
+      setLevel: async () => 16,
       describeCluster: async () => ({
-        nodes: [{ name: 'node-1', state: 'member', dataLevel: dataLevels.shift() ?? 12 }],
+        nodes: [{ name: 'node-1', state: 'member', dataLevel: dataLevels.shift() ?? 16 }],
       }),
     };
     const shown: string[] = [];
@@ -120,9 +114,9 @@ test.serial(
       progress: () => undefined,
       show: (_: object, text: string) => shown.push(text),
     };
-    await lower(session as unknown as Session, 12);
-    t.regex(said, /waiting for the data of node-1: tuple "job",1 has finished steps\n/);
-    t.regex(shown.join(), /the cluster has level 12: each node can now run/);
+    await lower(session as unknown as Session, 16);
+    t.regex(said, /waiting for the data of node-1\n/);
+    t.regex(shown.join(), /the cluster has level 16: each node can now run/);
   },
 );
 

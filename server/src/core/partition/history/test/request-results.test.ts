@@ -91,11 +91,6 @@ test('no result is too old until its leader has served for 5 minutes, because th
   t.true(resultIn(d.space, request(1)) !== undefined);
   d.do({ kind: 'expire', tuples: [] }, 1);
   t.is(resultIn(d.space, request(1)), undefined);
-  write(d, request(2));
-  d.do({ kind: 'lead' }, 10 * requestResultMs);
-  d.level = 13;
-  d.do({ kind: 'expire', tuples: [] }, 0);
-  t.is(resultIn(d.space, request(2)), undefined, 'as older versions');
 });
 
 test('beyond the maximum size, the oldest results are forgotten [4.16]', (t) => {
@@ -107,7 +102,7 @@ test('beyond the maximum size, the oldest results are forgotten [4.16]', (t) => 
   t.false(kept.slice(first).includes(false));
 });
 
-test('results of the last 2 minutes can use four times as much memory, from level 14 on [4.16]', (t) => {
+test('results of the last 2 minutes can use four times as much memory [4.16]', (t) => {
   const d = new Driver({ requestResultBytesMax: 4_000 });
   const remembered = (): number => {
     const all = Array.from({ length: 800 }, (_, n) => resultIn(d.space, request(n)));
@@ -124,9 +119,6 @@ test('results of the last 2 minutes can use four times as much memory, from leve
   );
   d.do({ kind: 'expire', tuples: [] }, 120_001);
   d.do({ kind: 'expire', tuples: [] });
-  t.true(d.space.requests.bytes <= 4_000);
-  d.level = 13;
-  for (let n = 0; n < 80; n += 1) write(d, request(n, 2 as SpaceId), 1);
   t.true(d.space.requests.bytes <= 4_000);
 });
 
@@ -243,12 +235,12 @@ test('after a pause, each entry forgets some of the old results, not all at once
   const limits = { requestResultMs: 1_000, requestResultBytesMax: 1e6, requestResultYoungMs: 0 };
   const results = new RequestResults(limits);
   const result = { kind: 'cancelled', found: false } as const;
-  const entry = { level: 12, stampMs: 5 as StampMs };
+  const entry = { level: 16, stampMs: 5 as StampMs };
   for (let n = 0; n < 2_000; n += 1) results.add(request(n), entry, result);
   const later = 1_005 as StampMs;
-  results.endEntry({ stampMs: later, level: 14 });
+  results.endEntry(later);
   t.is(results.count, 2_000 - 256);
-  for (let each = 0; each < 7; each += 1) results.endEntry({ stampMs: later, level: 14 });
+  for (let each = 0; each < 7; each += 1) results.endEntry(later);
   t.is(results.count, 0);
   results.verify();
 });
@@ -261,11 +253,11 @@ test('after a pause, the same applies to results that are no longer young [4.16]
   };
   const results = new RequestResults(limits);
   const result = { kind: 'cancelled', found: false } as const;
-  const entry = { level: 14, stampMs: 5 as StampMs };
+  const entry = { level: 16, stampMs: 5 as StampMs };
   for (let n = 0; n < 2_000; n += 1) results.add(request(n), entry, result);
   const { bytes } = results;
   t.true(bytes > 30_000 && bytes <= 80_000, `${bytes}`);
-  const later = { level: 14, stampMs: 500 as StampMs };
+  const later = 500 as StampMs;
   results.endEntry(later);
   t.is(results.count, 2_000 - 256);
   for (let each = 0; each < 7; each += 1) results.endEntry(later);

@@ -57,7 +57,7 @@ test('a restored space keeps the log index and the stamp, but no sessions, resul
   t.like(d.hand(op(away, 1), (2 ** 44 + 1) as TupleId), { kind: 'stop' });
 });
 
-test('a copy keeps the id of its original in snapshots and backups, until the level is lowered [3.38]', (t) => {
+test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) => {
   const d = new Driver();
   const times = { writtenAtMs: undefined, leaseEndMs: undefined, dueMs: undefined };
   const counts = { deliveries: 0, failures: 0, crashes: 0, isDead: false, isQueued: false };
@@ -170,7 +170,7 @@ test('a job of a restored space is still stopped [5.26]', (t) => {
   t.is(space.described(space.tuples.rowOf(tuple)).job?.stopReason, 'enough');
 });
 
-test('a trace survives a restore and counts towards quotas, until the level is lowered [5.30]', (t) => {
+test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
   const before = new Driver();
   const trace = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`;
   const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
@@ -178,13 +178,9 @@ test('a trace survives a restore and counts towards quotas, until the level is l
   const d = restored(chunksOf(before.space));
   const row = d.space.tuples.rowOf((2 ** 44 + 1) as TupleId);
   t.is(d.space.described(row).trace, trace);
-  const { bytes } = d.space.keptIn(home);
-  d.level = 14;
-  d.know(away);
-  t.is(d.space.described(row).trace, undefined);
-  t.is(d.space.keptIn(home).bytes, bytes - trace.length);
-  d.do({ ...write, space: home, tuples: [{ ...tuple('job'), trace }] });
-  t.is(d.space.jobs.count, 0);
+  const plain = new Driver();
+  plain.do({ ...write, space: home, tuples: [tuple('job')] });
+  t.is(d.space.keptIn(home).bytes, plain.space.keptIn(home).bytes + trace.length);
 });
 
 test('while 50,000 tuples have a trace, new ones get none [5.30]', (t) => {
@@ -200,26 +196,6 @@ test('while 50,000 tuples have a trace, new ones get none [5.30]', (t) => {
   d.do({ kind: 'cancel', operation: undefined, space: home, tuple: (2 ** 44 + 1) as TupleId });
   d.do({ ...write, space: home, tuples });
   t.is(d.space.jobs.count, 50_000);
-});
-
-test('results for other partitions have a trace only at a level that stores it [5.30]', (t) => {
-  const d = new Driver();
-  d.know(away);
-  const partition = 2 as PartitionId;
-  const tuples = [{ ...tuple('result'), trace: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01` }];
-  const completed = (sequence: number): boolean[] => {
-    const id = d.write('job');
-    const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
-    d.do({ kind: 'hand', operation: op(away, sequence), tuples: [id], claim });
-    const revision = d.space.tuples.rows.revision(d.space.tuples.rowOf(id));
-    const settlement = { kind: 'complete', tuples: [], parcels: [{ partition, tuples }] } as const;
-    const claims = [{ tuple: id, revision, settlement }];
-    d.do({ kind: 'settle', operation: undefined, space: home, claims });
-    return d.space.outbox.to(partition).map((parcel) => parcel.tuples[0]?.trace !== undefined);
-  };
-  t.deepEqual(completed(1), [true]);
-  d.level = 14;
-  t.deepEqual(completed(2), [false, false]);
 });
 
 test('tuples of deleted spaces are omitted', (t) => {

@@ -126,7 +126,6 @@ test('a partition that was loaded from a snapshot at a higher level than its las
   }
   d.level = levels.levelMin;
   d.do({ kind: 'give-back' });
-  t.throws(() => d.space.beginSnapshot(), { name: 'LevelTooLow' });
   const copy = new Driver();
   copy.space = loadSpace([d.space.beginSnapshot(levels.levelMax).next(1e9) ?? new Uint8Array(0)]);
   copy.stampMs = d.stampMs;

@@ -6,7 +6,6 @@ import { defaultSpace, HostWorld } from '../../../../../sim/host-world.ts';
 import { HandClock } from '../../../../../test/router/bench.ts';
 import { DiskError } from '../../../../base/doors.ts';
 import type { PartitionId } from '../../../../base/ids.ts';
-import { filesLevel } from '../../../../base/limits.ts';
 import { configurationOf } from '../../../../core/raft/configuration.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes } from '../../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../../schema/levels.ts';
@@ -205,7 +204,6 @@ interface Resting {
   readonly wantsSnapshot?: boolean;
   /** The level of its data, which its state still needs. By default, the cluster has level 1. */
   readonly dataLevel?: number;
-  readonly hasFiles?: boolean;
 }
 
 /** A snapshotter on a full disk, which has room only for snapshots of up to 100 kB. */
@@ -267,7 +265,7 @@ class FullDisk {
 
   #group(group: Resting, stateLevel: number) {
     const { id, appliedIndex = 1, stateBytes = 0, snapshotBytes = 0 } = group;
-    const { wantsSnapshot, dataLevel = 1, hasFiles } = group;
+    const { wantsSnapshot, dataLevel = 1 } = group;
     const replica = {
       installation: undefined,
       log: { isSnapshotWanted: wantsSnapshot },
@@ -287,7 +285,7 @@ class FullDisk {
       end: () => undefined,
     });
     const bytes = { stateBytes, snapshotBytes, drainedBytes: 0, tailBytes: 0, olderTailBytes: 0 };
-    const files = { hasFiles, unusedFileBytes: 0, olderFileBytes: 0 };
+    const files = { unusedFileBytes: 0, olderFileBytes: 0 };
     const all = { id, appliedIndex, replica, cut, stateLevel, dataLevel, ...bytes, ...files };
     return all as unknown as AnyGroup;
   }
@@ -322,12 +320,6 @@ test('data that needs a higher level than the cluster has does not hold up other
     { id: 2, wantsSnapshot: true, dataLevel: 2 },
   ]);
   t.deepEqual(await disk.take(3), ['cut 1', 'cut 2', 'cut 2']);
-});
-
-test('tuples in files delay a snapshot at a lower level only if that level has no files', async (t) => {
-  const group = { id: 1, dataLevel: filesLevel + 1, hasFiles: true };
-  t.deepEqual(await new FullDisk([group], 1, filesLevel).take(1), ['cut 1']);
-  t.deepEqual(await new FullDisk([group], 1, filesLevel - 1).take(1), []);
 });
 
 test('on a full disk, a group can replace a snapshot whose file is smaller than its state', async (t) => {
