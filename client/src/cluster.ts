@@ -216,7 +216,7 @@ export interface SpaceLoad {
   readonly failed: number;
   /**
    * Up to 63 tags, those with the most tuples first. Only texts of up to 64 bytes count as tags here.
-   * Empty without the right to read in the space, and below level 16.
+   * Empty without the right to read in the space.
    */
   readonly tags: readonly TagLoad[];
 }

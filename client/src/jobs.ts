@@ -61,15 +61,9 @@ async function cancelOne(
   tuple: TupleReference,
   options: CancelOptions | undefined,
 ): Promise<boolean> {
-  // Older servers do not know the option for claimed tuples. But only it carries the reason into a history.
-  const hasReason = Boolean(options?.reason);
-  if (!hasReason && (await sendCancel(calls, method, tuple, options))) return true;
-  try {
-    return await sendCancel(calls, method, tuple, options, options?.reason ?? '');
-  } catch (error) {
-    if (TupletError.from(error).reason !== 'NEEDS_UPGRADE') throw error;
-    return hasReason && (await sendCancel(calls, method, tuple, options));
-  }
+  // A request that can remove a claimed tuple always records a reason in the history.
+  if (!options?.reason && (await sendCancel(calls, method, tuple, options))) return true;
+  return await sendCancel(calls, method, tuple, options, options?.reason ?? '');
 }
 
 /** With a reason, also removes a claimed tuple. */
@@ -221,12 +215,8 @@ async function changeEach<Options extends DiscardOptions & Pick<ReadOptions, 'st
     checkOptions(options, checks);
     const { timeoutMs, signal, max: most = Number.POSITIVE_INFINITY, states } = options ?? {};
     const forEach = { timeoutMs, signal } as CallOptions;
-    let found: ReadOptions = { ...forEach, ...among, ...(states && { states }) };
-    const all = await calls.count(method, template, found).catch((error: TupletError) => {
-      if (error.reason !== 'NEEDS_UPGRADE' || states !== undefined) throw error;
-      found = { ...forEach, states: ['dead'] };
-      return calls.count(method, template, found);
-    });
+    const found: ReadOptions = { ...forEach, ...among, ...(states && { states }) };
+    const all = await calls.count(method, template, found);
     const total = Math.min(all, most);
     let max = manyMax;
     /** Ids of tuples that cannot be changed now, for example because of a transaction. */

@@ -77,7 +77,7 @@ export const readChecks: Checks<ReadOptions> = { ...waitChecks, ...countChecks }
 
 /** Options of `read`. */
 export interface ReadOneOptions extends ReadOptions {
-  /** Only the tuple with this id, if it matches. Cannot be combined with `waitMs`. Needs level 16. */
+  /** Only the tuple with this id, if it matches. Cannot be combined with `waitMs`. */
   readonly id?: number;
 }
 export const readOneChecks: Checks<ReadOneOptions> = {

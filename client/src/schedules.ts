@@ -3,7 +3,7 @@
  * server/src/node/schedules/schedules.ts for the form of the tuples. Each change writes a new version, which
  * replaces the old one when a server has started it.
  */
-import { durationMsMax, manyMax, Timestamp, scheduleTag as tag } from '@tuplet/proto';
+import { durationMsMax, manyMax, type Timestamp, scheduleTag as tag } from '@tuplet/proto';
 import { metaOf } from './answers.ts';
 import { TupletError } from './error.ts';
 import { pause } from './grpc/pause.ts';
@@ -94,9 +94,6 @@ export async function schedule(
       ...left(),
       states,
     })) as Row[];
-    // Older servers would store a schedule and never run it. They reject the option `failed`.
-    if (!versions.some((each) => each[6] instanceof Timestamp))
-      await space.count([tag, name, t.rest], { ...left(), states: ['dead'], failed: true });
     const version = Math.max(0, ...versions.map(([, , each]) => each));
     const known = versions.find(([, , each]) => each === version);
     if (ifSame === true) {

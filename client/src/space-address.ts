@@ -11,7 +11,6 @@ import { TupletError } from './error.ts';
 import { onAbort } from './on-abort.ts';
 import { Placement } from './placement.ts';
 import { storedRule } from './space-settings.ts';
-import { withoutTrace } from './trace-field.ts';
 
 const bodies = new BodyWriter();
 
@@ -25,8 +24,6 @@ const lookMs = 2_000;
  * answer in time.
  */
 const lookDoublingsMax = 3;
-/** After a server has rejected a trace, calls have none for this many ms. It may be upgraded soon. */
-const untracedMs = 60_000;
 
 /**
  * The id of a space, and the version of the cluster map that contains it (semantics 6.7). The
@@ -51,8 +48,6 @@ export class SpaceAddress implements SpaceReference {
   #looking: Promise<void> | undefined;
   /** Number of lookups that have failed since the last answer. */
   #failures = 0;
-  /** Until then, by the clock of `performance`, calls have no trace. */
-  #untracedUntilMs = 0;
 
   constructor(name: string, admin: Admin) {
     this.name = name;
@@ -75,17 +70,6 @@ export class SpaceAddress implements SpaceReference {
 
   partitionOf(kind: CallKind, body: Body): number {
     return this.#placement?.partitionOf(kind, body) ?? 0;
-  }
-
-  /** False if a server has recently rejected a trace. */
-  get acceptsTraces(): boolean {
-    return performance.now() >= this.#untracedUntilMs;
-  }
-
-  withoutTrace(kind: CallKind, body: Body): Body | undefined {
-    const plain = withoutTrace(kind, body);
-    if (plain !== undefined) this.#untracedUntilMs = performance.now() + untracedMs;
-    return plain;
   }
 
   refresh(done: (error: TupletError | undefined) => void): void {

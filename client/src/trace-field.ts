@@ -1,7 +1,4 @@
-/**
- * Adds the trace to an encoded request, and removes it for servers that do not know it
- * (semantics 5.30).
- */
+/** Adds the trace to an encoded request, and finds the tags of its tuples (semantics 5.30). */
 import { decodeValue, isTracestate, Reader, Writer } from '@tuplet/proto';
 import { TraceContext } from '@tuplet/proto/contract';
 import type { Trace } from './answers.ts';
@@ -10,8 +7,6 @@ import type { Body } from './engine/operation.ts';
 
 /** The number of the field `trace` in all requests that write, and in Completion. */
 export const traceField = 15;
-/** The fields that lead from a SettleManyRequest to the trace of a Completion. */
-const settlePath = [3, 2, traceField];
 const lengthDelimited = 2;
 /** A larger first field is data rather than a tag. In bytes. */
 const tagBytesMax = 128;
@@ -32,13 +27,6 @@ export function withTrace(body: Body, trace: Uint8Array): Body {
   const field = new Writer(trace.length + 8);
   field.lengthDelimited(trace);
   return bodyOf([bytesOf(body), head, field.bytes.subarray(0, field.position)], body);
-}
-
-/** Returns a copy of a request without its traces. Undefined if it has none. */
-export function withoutTrace(kind: CallKind, body: Body): Body | undefined {
-  if (!kind.writes && kind !== callKinds.settleMany) return undefined;
-  const bytes = without(bytesOf(body), kind.writes ? [traceField] : settlePath);
-  return bytes.length < body.end - body.start ? bodyOf([bytes], body) : undefined;
 }
 
 /** The tags of the tuples in a request that writes. Undefined for a tuple without one. */
@@ -66,23 +54,8 @@ function bodyOf(parts: readonly Uint8Array[], { start, templateEnd }: Body): Bod
   return { bytes, start: 0, end: bytes.length, templateEnd: templateEnd - start };
 }
 
-/** Removes a field of a message, or of the nested messages at the beginning of the path. */
-function without(message: Uint8Array, [first, ...rest]: readonly number[]): Uint8Array {
-  const parts = fieldsOf(message).flatMap(({ number, whole, content }) => {
-    if (number !== first) return [whole];
-    if (rest.length === 0) return [];
-    const writer = new Writer(whole.length);
-    writer.uint32((number << 3) | lengthDelimited);
-    writer.lengthDelimited(without(content, rest));
-    return [writer.bytes.subarray(0, writer.position)];
-  });
-  return Buffer.concat(parts);
-}
-
 interface Field {
   readonly number: number;
-  /** With its tag and length. */
-  readonly whole: Uint8Array;
   /** Empty for a number. */
   readonly content: Uint8Array;
 }
@@ -91,12 +64,11 @@ function fieldsOf(message: Uint8Array): Field[] {
   const fields: Field[] = [];
   const reader = new Reader(message);
   while (reader.position < reader.end) {
-    const start = reader.position;
     const tag = reader.tag();
     let content = message.subarray(0, 0);
     if ((tag & 7) === lengthDelimited) content = reader.lengthDelimited();
     else reader.skip(tag);
-    fields.push({ number: tag >>> 3, whole: message.subarray(start, reader.position), content });
+    fields.push({ number: tag >>> 3, content });
   }
   return fields;
 }

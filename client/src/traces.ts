@@ -160,7 +160,7 @@ export class Traces {
   }
 
   #carried(span: SpanContext | undefined): Uint8Array | undefined {
-    if (span === undefined || !this.#address.acceptsTraces) return undefined;
+    if (span === undefined) return undefined;
     const flags = (span.traceFlags & 0xff).toString(16).padStart(2, '0');
     const traceparent = `00-${span.traceId}-${span.spanId}-${flags}`.toLowerCase();
     if (!isTraceparent(traceparent)) return undefined;

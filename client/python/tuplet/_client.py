@@ -161,8 +161,6 @@ class Client:
             [connect(each, options=options) for _ in "12"] for each in self._addresses
         ]
         self._traces = traces
-        # Until then, calls have no trace, because a server was too old for it.
-        self._untraced_until = 0.0
         self._workers: set[asyncio.Task[None]] = set()
         self._settling: set[Future[None]] = set()
         # The ends of takes whose tuples the program already has.

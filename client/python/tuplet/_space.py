@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 import logging
 import time
 import uuid
@@ -38,8 +37,6 @@ _NO_LIMIT = 0xFFFF_FFFF
 _RECEIPT_SECONDS = 120
 # The servers remember a request id for 5 minutes. A later retry could repeat a change.
 _SETTLE_SECONDS = 240
-# After a server has rejected a trace, calls have none for this time. It may be upgraded soon.
-_UNTRACED_SECONDS = 60
 
 
 class Space:
@@ -351,8 +348,7 @@ class Space:
         **fields: Any,
     ) -> Any:
         request = message(f"tuplet.v1.{method}Request")(space={"name": self.name}, **fields)
-        send = functools.partial(
-            self._client._send,
+        return await self._client._send(
             f"/tuplet.v1.TupleSpaceService/{method}",
             request,
             message(f"tuplet.v1.{method}Response"),
@@ -360,25 +356,6 @@ class Space:
             timeout=timeout,
             unwanted=unwanted,
         )
-        if not fields.get("complete", fields).get("trace"):
-            return await send()
-        traced = request.complete if "complete" in fields else request
-        is_definite = True
-        if time.monotonic() >= self._client._untraced_until:
-            try:
-                return await send()
-            except TupletError as error:
-                if error.reason != "NEEDS_UPGRADE":
-                    raise
-                is_definite = error.definite
-            self._client._untraced_until = time.monotonic() + _UNTRACED_SECONDS
-        # The request keeps its id, because a newer server may have run an earlier attempt.
-        traced.ClearField("trace")
-        try:
-            return await send()
-        except TupletError as error:
-            error.definite = error.definite and is_definite
-            raise
 
 
 def _new_id() -> dict[str, bytes]:

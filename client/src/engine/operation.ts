@@ -25,8 +25,6 @@ export interface SpaceReference {
    * partition only costs an extra network trip. Called only if the cluster has several nodes.
    */
   partitionOf(kind: CallKind, body: Body): number;
-  /** Called if a server is too old for a request. Returns it without its trace, if it has one. */
-  withoutTrace?(kind: CallKind, body: Body): Body | undefined;
 }
 
 /**

@@ -157,7 +157,7 @@ export class Outcomes {
       // It was handed a tuple, but the answer was lost, and the claim has timed out since then.
       operation.mayHaveActed = true;
       this.#takeAgain(operation, 0);
-    } else if (!error.retryable && !dropTrace(operation, error)) this.#giveUp(operation, error);
+    } else if (!error.retryable) this.#giveUp(operation, error);
     else if (operation.kind.handsOver && operation.mayHaveActed)
       this.#takeAgain(operation, this.#pauseAfter(operation, error));
     else this.#backOff(operation, error, nowMs);
@@ -444,15 +444,4 @@ export class Outcomes {
     const hasRoomForOthers = (lane?.queue.size ?? 0) > 0;
     if (session?.retiring || hasRoomForOthers || !this.#parts.isOpen()) this.#parts.wantFlush();
   }
-}
-
-/**
- * Removes the trace of an operation if a server is too old for it. Returns whether it had one. The
- * operation keeps its identity, because a newer server may have run an earlier attempt.
- */
-function dropTrace(operation: Operation, { reason }: TupletError): boolean {
-  if (reason !== 'NEEDS_UPGRADE') return false;
-  const body = operation.space.withoutTrace?.(operation.kind, operation.body);
-  if (body !== undefined) operation.body = body;
-  return body !== undefined;
 }

@@ -19,10 +19,8 @@ import { collectResults, createTupletBackend } from '@tuplet/bullmq';
 import { connect, t as m } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { Queue } from 'bullmq';
-import { ServerCluster } from '../cluster/server-cluster.ts';
 import { blocksToRun, codeBlocks } from '../code-blocks.ts';
 import { Example } from '../example.ts';
-import { commandOf } from '../released/command.ts';
 import { repositoryRoot } from '../repository.ts';
 import { type Exported, recordSpans, treeOf } from '../spans.ts';
 import { checkCopy, checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
@@ -233,19 +231,6 @@ test('an order with retries and killed workers in TypeScript and Python is one t
     blocks.find(({ language }) => language === 'text')?.code ?? '',
   );
   t.notRegex(JSON.stringify(spans), /secret|"events":[1-9]/);
-});
-
-test('a Python program with traces works with a server that knows none [5.31]', async (t) => {
-  await tracingReady;
-  const servers = await ServerCluster.start(1, { script: commandOf('0.6.0') });
-  t.teardown(() => servers.dispose());
-  await using client = await connect(servers.url());
-  const space = client.space('default');
-  await client.admin.createSpace('limits', { takeLimits: [{ tag: 'printer', atOnce: 9 }] });
-  await space.write(['ship', 'x']);
-  await Example.run(t, [tracing, join(scripts, 'traced.py'), servers.url()]);
-  t.deepEqual(await space.take(['sent', m.string]), ['sent', 'secret']);
-  t.is(await space.count(['label', m.string]), 1);
 });
 
 test('the transport and the result backend for Celery keep what the guide promises', async (t) => {

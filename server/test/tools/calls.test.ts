@@ -29,11 +29,11 @@ test('a tuple is found again by its template, however long it is', async (t) => 
   t.is(shown.length, values.length);
   for (const { template, id, fields } of shown) {
     t.true(template.length < 700, template);
-    const found = await calls.tuple({ space, template, id });
+    const found = await calls.tuple({ space, id });
     t.is(found?.id, id, template);
     t.true((found?.fields[1]?.length ?? 0) >= (fields[1]?.length ?? 0) - 1);
   }
-  t.is(await calls.tuple({ space, template: 'job,...', id: 1 }), null);
+  t.is(await calls.tuple({ space, id: 1 }), null);
 });
 
 test('`explain` names the field that keeps a tuple out, and what the template wants', async (t) => {

@@ -280,8 +280,6 @@ export interface ConsoleCalls {
   /** All fields and reasons of a tuple, and why it waits. Null if it is gone. */
   tuple(args: {
     readonly space: string;
-    /** Below level 16, tuples can only be found by a template. */
-    readonly template: string;
     readonly id: number;
   }): Promise<(ShownTuple & { readonly cause: Cause | undefined }) | null>;
   /** The number of matches by state, and the ready tuples that come closest to the template. */

@@ -1,22 +1,14 @@
 /** Answers the pages of `tuplet console`, with the functions behind the other commands. */
-import {
-  type Client,
-  metaOf,
-  type Space,
-  type TupleState,
-  TupletError,
-  t,
-  type Writable,
-} from '@tuplet/client';
+import { type Client, metaOf, type Space, type TupleState, t, type Writable } from '@tuplet/client';
 import { countsOf } from '../commands/explain-command.ts';
 import { scheduleChanges, whenText } from '../commands/schedule-commands.ts';
 import { defined } from '../defined.ts';
 import { UsageError } from '../exit.ts';
 import { causeOfWait } from '../jobs/causes.ts';
-import { changeEach, readAll, readById, readSome, type Version } from '../jobs/find.ts';
+import { changeEach, readAll, readById, type Version } from '../jobs/find.ts';
 import { compared, type Mismatch, mismatchOf } from '../jobs/mismatch.ts';
 import { formatTuple } from '../language/format.ts';
-import { shortened, type Tuple, tupleStates } from '../output.ts';
+import { shortened, type Tuple } from '../output.ts';
 import type { ConsoleCalls } from './api.ts';
 import { codeOf } from './code.ts';
 import { everywhereCalls } from './everywhere.ts';
@@ -100,15 +92,10 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
 async function jobOf(
   client: Client,
   { kinds, workers, spaces }: Known,
-  { space: name, template, id }: Parameters<ConsoleCalls['tuple']>[0],
+  { space: name, id }: Parameters<ConsoleCalls['tuple']>[0],
 ): ReturnType<ConsoleCalls['tuple']> {
   const space = client.space(name);
-  const tuple = await readById(space, id).catch(async (error: unknown) => {
-    // Older servers reject the field for the id.
-    if (!(error instanceof TupletError && error.definite)) throw error;
-    const alike = await readSome(space, templateIn(template), ...tupleStates);
-    return alike.tuples.find((each) => metaOf(each)?.id === id);
-  });
+  const tuple = await readById(space, id);
   if (tuple === undefined) return null;
   const kind = kinds.find((each) => each.space === name && each.tag === tuple[0]);
   const isObserved = spaces.some((each) => each.name === name);
@@ -146,13 +133,7 @@ function scheduleCalls(client: Client): Pick<ConsoleCalls, 'schedules' | 'change
 async function withoutRetried(space: Space, tuples: readonly Version[]): Promise<Version[]> {
   const isRetried = async ({ id, state }: Version): Promise<boolean> => {
     if (state !== 'dead') return false;
-    try {
-      return (await space.read([t.rest], { id, states: ['dead'] })) === undefined;
-    } catch (error) {
-      // Older servers cannot read by id.
-      if (error instanceof TupletError && error.reason === 'NEEDS_UPGRADE') return false;
-      throw error;
-    }
+    return (await space.read([t.rest], { id, states: ['dead'] })) === undefined;
   };
   const retried = await Promise.all(tuples.map(isRetried));
   return tuples.filter((_, at) => !retried[at]);

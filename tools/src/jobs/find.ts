@@ -58,7 +58,7 @@ export async function* readAll(
   yield* isAll ? tuples : (space.readEach(template, options) as AsyncIterable<Tuple>);
 }
 
-/** The tuple with this id, in any state. Rejects with NEEDS_UPGRADE below level 16. */
+/** The tuple with this id, in any state. */
 export async function readById(space: Space, id: number): Promise<Tuple | undefined> {
   return (await space.read([t.rest], { id, states: tupleStates })) as Tuple | undefined;
 }

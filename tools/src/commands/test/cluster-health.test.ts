@@ -15,7 +15,7 @@ function cluster(
   return {
     clusterId: 'a'.repeat(32),
     replicaCount: 3,
-    level: 12,
+    level: 17,
     answeringNode: 1,
     nodes: [1, 2, 3].map((node) => ({
       ...{ node, name: `node-${node}`, zone: '', machine: '', state: 'member', reachable: true },
@@ -27,9 +27,9 @@ function cluster(
         uptimeMs: 90_000,
         alarms: [],
         calls: [],
-        levelMin: 12,
-        levelMax: 12,
-        dataLevel: 12,
+        levelMin: 17,
+        levelMax: 17,
+        dataLevel: 17,
       },
       ...{ memoryUsedBytes: 5e8, memoryLimitBytes: 2e9 },
       ...{ diskAvailableBytes: 4e10, diskSizeBytes: 1e11 },
@@ -102,7 +102,7 @@ test('a cluster without problems is healthy, and any one node can be stopped', (
   );
   const lines = showCluster(cluster(), { all: false }).split('\n');
   t.is(lines[0], 'healthy');
-  t.regex(lines[1] ?? '', /^cluster a+: 16 partitions, 3 replicas of each, level 12$/);
+  t.regex(lines[1] ?? '', /^cluster a+: 16 partitions, 3 replicas of each, level 17$/);
 });
 
 test('full disks and full memory are problems, each with a fix', (t) => {

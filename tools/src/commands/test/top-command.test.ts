@@ -19,7 +19,7 @@ function sample(
   const cluster: ClusterDescription = {
     ...{
       clusterId: 'a',
-      level: 12,
+      level: 17,
       replicaCount: 1,
       answeringNode: 1,
       nodes: [],

@@ -21,7 +21,7 @@ export function TuplePage({
   readonly template: string;
   readonly id: number;
 }): JSX.Element {
-  const { answer: tuple, error, reload } = useCall('tuple', { space, template, id }, sample);
+  const { answer: tuple, error, reload } = useCall('tuple', { space, id }, sample);
   const followed = useEvents({ space, template, id }, { isPast: true, isPaused: false });
   const event = followed.events[0]?.place;
   // While the tuple is read again, further events wait. Otherwise frequent ones would hide every answer.
