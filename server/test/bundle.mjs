@@ -1,14 +1,11 @@
 /**
  * Bundles what tests load hundreds of times: the `tuplet` command, and with `--tests` also the test
- * files. Loading a few large files takes half as much CPU as loading hundreds of small ones. With
- * `--release FILE`, writes the command to one compressed file, so that later versions can test upgrades
- * from it.
+ * files. Loading a few large files takes half as much CPU as loading hundreds of small ones.
  */
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { dirname, relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { brotliCompressSync } from 'node:zlib';
 import { build } from 'esbuild';
 
 const root = fileURLToPath(new URL('../..', import.meta.url)).replace(/\/$/, '');
@@ -24,22 +21,7 @@ const common = {
   logLevel: 'warning',
 };
 
-const [, , mode, target] = process.argv;
-if (mode === '--release') {
-  const { outputFiles } = await build({
-    absWorkingDir: root,
-    platform: 'node',
-    format: 'esm',
-    bundle: true,
-    minify: true,
-    write: false,
-    logLevel: 'warning',
-    entryPoints: ['server/dist/src/programs/main.js'],
-    plugins: [{ name: 'packages of others', setup: keepPackages }],
-  });
-  writeFileSync(target, brotliCompressSync(outputFiles[0].contents));
-  process.exit();
-}
+const [, , mode] = process.argv;
 
 await build({
   ...common,
@@ -160,11 +142,4 @@ function keepPlaces({ onLoad }) {
 async function placed(path) {
   const text = await readFile(path, 'utf8');
   return text.replaceAll('import.meta.url', JSON.stringify(pathToFileURL(path).href));
-}
-
-/** Only the packages of this repository change with its versions. */
-function keepPackages({ onResolve }) {
-  onResolve({ filter: /^[^./]/ }, ({ path, kind }) =>
-    kind === 'entry-point' || /^@tuplet\//.test(path) ? undefined : { path, external: true },
-  );
 }

@@ -2,10 +2,11 @@
  * `npm run torture -- --rounds N`: kills real servers again and again under real clients, and
  * checks the clients' history. See DESIGN.md.
  */
-import { copyFileSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { Command, InvalidArgumentError } from 'commander';
+import { buildRelease } from '../test/upgrade/releases.ts';
 import { runDamages } from './damage.ts';
 import { buildNextVersion } from './next-version.ts';
 import { failuresOf, failureText, RoundTotals, roundLine } from './report.ts';
@@ -28,8 +29,7 @@ Examples:
   $ npm run torture -- --rounds 5 --nodes 3     # nodes are also paused, isolated, lost and drained
   $ npm run torture -- --outages --seconds 120  # no living client may get a tuple twice
   $ npm run torture -- --damage 200             # three nodes repair their files by themselves
-  $ npm run test:upgrade                        # the same as --upgrade --nodes 3 --clients 3
-  $ npm run test:upgrade -- --from ../tuplet-0.3.0    # from a built checkout of that version`;
+  $ npm run torture -- --upgrade --nodes 3 --clients 3 --from 0.8.0`;
 
 interface Options {
   readonly rounds: number;
@@ -67,9 +67,7 @@ async function torture(options: Options): Promise<void> {
   const base = mkdtempSync(join(tmpdir(), 'tuplet-torture-'));
   if (options.damage !== undefined) return await tortureFiles(options.damage, options, base);
   const { rounds, seconds, clients, nodes, seed, outages: hasOutages = false } = options;
-  const script = options.from && resolve(options.from, 'server/dist/torture/server.js');
-  if (script !== undefined && !existsSync(script))
-    throw new Error(`there is no ${script}; build that version with \`npm ci && npm run build\``);
+  const script = options.from && join(buildRelease(options.from), 'server/dist/torture/server.js');
   const next = options.upgrade === true ? nextVersion(options, base) : undefined;
   const totals = new RoundTotals();
   const failures: string[] = [];
@@ -125,7 +123,10 @@ await new Command('torture')
     'instead of rounds: flip bits in files, cut and delete them',
     atLeast(1),
   )
-  .option('--from <folder>', 'a built checkout of an older version: upgrade from it to this build')
+  .option(
+    '--from <version>',
+    'with --upgrade: build a released version, and upgrade from it to this build',
+  )
   .option('--keep', 'also keep data and histories of successful rounds')
   .addHelpText('after', examples)
   .action(torture)

@@ -93,8 +93,9 @@ export async function runRound(settings: RoundSettings): Promise<RoundReport> {
     arguments: [
       '--history-bytes',
       String(historyBytes),
-      // Every large tuple moves to a file. Released versions do not know the option.
-      ...(settings.script === undefined ? ['--large-memory-bytes', '0'] : []),
+      // Every large tuple moves to a file.
+      '--large-memory-bytes',
+      '0',
       ...(settings.nodes > 1 && settings.next === undefined && !settings.hasOutages
         ? ['--replace-after', `${replaceAfterMs}ms`]
         : []),

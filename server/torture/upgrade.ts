@@ -10,7 +10,6 @@ const lookMs = 200;
 const workMs = 3_000;
 /** Milliseconds within which the cluster must be ready for the next step. */
 const waitMsMax = 120_000;
-const transactionsLevel = 13;
 
 /** A cluster whose nodes are restarted. */
 interface RunningCluster {
@@ -27,8 +26,7 @@ export interface UpgradeOptions extends RunningCluster {
 
 /**
  * Restarts one node after the other with the next version. Goes back with one of them before the level
- * is raised. Raises the level, lowers it, and restarts all nodes with the version from before, unless that
- * is 0.3.0.
+ * is raised. Raises the level, lowers it, and restarts all nodes with the version from before.
  */
 export async function upgradeAndBack(options: UpgradeOptions): Promise<void> {
   const { servers, client, next, said } = options;
@@ -42,8 +40,6 @@ export async function upgradeAndBack(options: UpgradeOptions): Promise<void> {
   await pause(workMs);
   said(`level ${await client.admin.setLevel()}`);
   await pause(workMs);
-  // The clients now use transactions all the time, and lower levels cannot store them.
-  if (level < transactionsLevel) return;
   said(`level ${await client.admin.setLevel(level)}`);
   await waitFor(client, ({ nodes }) => {
     const late = nodes.find(({ dataLevel }) => dataLevel === 0 || dataLevel > level);

@@ -1,25 +1,37 @@
-/**
- * Upgrades clusters from released versions, uses every new feature, and goes back. On the way back, it
- * does exactly what the messages say.
- */
+/** Upgrades clusters and data folders with real builds of released versions. */
 import { execFile } from 'node:child_process';
-import { existsSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, type Client, t as f, metaOf, type TupletError } from '@tuplet/client';
+import { type Claim, type Client, t as f, metaOf } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { failuresOf } from '../../torture/report.ts';
+import { runRound, serverScript } from '../../torture/round.ts';
 import { restart } from '../../torture/upgrade.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { tupletCommand } from '../process/command.ts';
-import { commandOf } from '../released/command.ts';
+import { ServerProcess } from '../process/server-process.ts';
 import { recordSpans } from '../spans.ts';
+import { contentsOf } from './contents.ts';
+import { buildRelease, savedContents, unpackData } from './releases.ts';
 
-// All writes have a trace, which no server and no level must reject.
+// All writes have a trace.
 recordSpans();
 
-/** The oldest and the newest released version, with the level of a new cluster. Each takes minutes. */
-const versions = { '0.3.0': 12, '0.8.0': 16 };
+/** The newest version with a lower level than this one. */
+const previous = { version: '0.8.0', level: 16 };
+
+function commandOf(version: string): string {
+  return join(buildRelease(version), 'server/bin/tuplet.js');
+}
+
+function newFolder(t: ExecutionContext): string {
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-upgrade-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  return folder;
+}
 
 interface Ran {
   readonly isDone: boolean;
@@ -37,67 +49,8 @@ function run(line: string, url: string, program: string = tupletCommand): Promis
   });
 }
 
-/** Checks that everything works that older servers know, and what the SDK says about the rest. */
-async function useOldFeatures(t: ExecutionContext, client: Client): Promise<void> {
-  const space = client.space('default');
-  await space.writeMany([
-    ['job', 1],
-    ['job', 2],
-    ['job', 3],
-    ['account', 1],
-  ]);
-  t.deepEqual(await space.read(['job', f.int]), ['job', 1]);
-  t.is(await space.count(['job', f.int]), 3);
-  t.deepEqual(await space.take(['job', 1]), ['job', 1]);
-  await (await space.claim(['job', 2])).complete([['result', 2]]);
-  t.deepEqual(await space.take(['result', f.int]), ['result', 2]);
-  await using worker = space.worker(['job', f.int], ([, number]) => [['result', number]]);
-  t.deepEqual(await space.take(['result', f.int], { waitMs: 60_000 }), ['result', 3]);
-  await worker.stop();
-  await space.write(['held']);
-  const claim = await space.claim(['held']);
-  const tooNew: Readonly<Record<string, () => Promise<unknown>>> = {
-    'read all': async () => {
-      for await (const _ of space.readEach(['account', f.int]));
-    },
-    'notify from all': async () => {
-      for await (const _ of space.notify(['account', f.int], { from: 'all' })) break;
-    },
-    'count failed': () => space.count(['account', f.int], { states: ['delayed'], failed: true }),
-    'redrive delayed': () => space.redrive(['account', f.int], { states: ['delayed'] }),
-    'limit crashes': () => space.claim(['account', f.int], { maxCrashes: 3 }),
-    'cancel claimed': () => space.cancel(['held']),
-    stop: () => space.stop(['held'], 'enough'),
-    debounce: () => space.write(['held'], { replaces: ['held'] }),
-    onDead: () => space.worker(['account', f.int], () => {}, { onDead: () => {} }).done,
-    step: () => claim.step('charge', () => 17),
-    save: () => claim.save(['held', 1]),
-    'take more': () => claim.take(['account', f.int]),
-    schedule: () => space.schedule('report', { every: 3_600_000 }, ['report']),
-    transact: () => space.transact([['account', f.int]], (tuples) => tuples),
-    together: () => client.admin.createSpace('new', { together: true }),
-    tags: () =>
-      client.admin.createSpace('new', { rules: [{ tags: ['a', 'b'], spread: 4, fields: [1] }] }),
-    fair: () => client.admin.createSpace('new', { fair: { tag: 'a', by: 1 } }),
-    'named reader': () => space.notify(['account', f.int], { name: 'audit' }).ready,
-    'list readers': () => space.readers(),
-    'limit readers': () => client.admin.createSpace('new', { maxReaderBytes: 2 ** 20 }),
-    'keep done': () => client.admin.createSpace('new', { keepDone: '1d' }),
-    'take limits': () => client.admin.createSpace('new', { takeLimits: [{ tag: 'a', atOnce: 1 }] }),
-  };
-  for (const [name, call] of Object.entries(tooNew)) {
-    const reason = await call().then(
-      () => 'it works',
-      ({ reason: why }: TupletError) => why,
-    );
-    t.is(reason, 'NEEDS_UPGRADE', name);
-  }
-  await claim.complete();
-  t.is(await space.cancel(['account', f.int]), 1);
-}
-
-/** Uses the features that need a level above 12, and leaves something of each. Returns an open transaction. */
-async function useNewFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
+/** Leaves data of each feature. Returns an open transaction. */
+async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   const { admin } = client;
   await admin.createSpace('limited', { takeLimits: [{ tag: 'call', atOnce: 1 }] });
   await admin.createSpace('fair', { fair: { tag: 'call', by: 1 } });
@@ -178,11 +131,12 @@ const large = Array.from({ length: 30 }, (_, at) => [
   String(at % 10).repeat(1_000_000),
 ]);
 
-for (const [from, level] of Object.entries(versions)) {
-  test(`a cluster goes from version ${from} to this one and back, with the hints of the commands`, async (t) => {
+test.serial(
+  `the data of all features survives the way from version ${previous.version} to this one and back`,
+  async (t) => {
     // On a busy machine, nine starts of nodes take minutes.
     t.timeout(600_000);
-    const old = commandOf(from);
+    const old = commandOf(previous.version);
     const servers = await ServerCluster.start(3, {
       script: old,
       arguments: ['--partitions', '4', '--memory-bytes', '400MB'],
@@ -201,49 +155,19 @@ for (const [from, level] of Object.entries(versions)) {
       ['old', 2],
     ]);
 
-    if (level === 12) await useOldFeatures(t, client);
     await restartAll(undefined);
-    if (level === 12) await useOldFeatures(t, client);
     for (const tuple of large) await client.space('default').write(tuple);
     const hasFiles = ({ folder }: { folder: string }): boolean => existsSync(join(folder, 'files'));
-    if (level === 12) t.false(servers.nodes.some(hasFiles), 'the level allows no files yet');
     t.true((await run('tuplet cluster upgrade', url)).isDone);
-    // A partition uses files from its first entry at the new level on.
-    while (!servers.nodes.every(hasFiles)) {
-      await client.space('default').write(['large'], { leaseMs: 1 });
-      await pause(200);
-    }
-    const transaction = await useNewFeatures(client);
-    // The first client sends no traces for a minute after an old server has rejected one.
-    await using tracing = await connect(url);
-    await tracing.space('default').write(['traced']);
-    t.truthy(metaOf(await tracing.space('default').read(['traced']))?.trace);
+    while (!servers.nodes.every(hasFiles)) await pause(200);
+    const transaction = await useFeatures(client);
+    await client.space('default').write(['traced']);
     t.false(await fits(), 'the old version knows that it cannot run here');
 
-    const hints: string[] = [];
-    for (;;) {
-      const { isDone, text } = await run(`tuplet cluster downgrade --to ${level}`, url);
-      if (isDone) break;
-      t.log(text);
-      t.false(hints.includes(text), 'each hint must remove its obstacle');
-      hints.push(text);
-      const [, command = ''] = /.*`(tuplet [^`]+)`/s.exec(text) ?? [];
-      const followed = await run(command, url);
-      t.true(followed.isDone, `${command}: ${followed.text}`);
-      if (text.includes('is part of a transaction')) await transaction.complete();
-    }
-    // Four spaces, a history, a shared limit, a named reader, a role, two jobs with finished steps, a
-    // stopped one, and a transaction. Level 16 has all of these.
-    t.is(hints.length, level === 12 ? 12 : 0);
-    if (level > 12) await transaction.complete();
+    const lowered = await run(`tuplet cluster downgrade --to ${previous.level}`, url);
+    t.true(lowered.isDone, lowered.text);
+    await transaction.complete();
     t.true(await fits(), 'the old version can run now');
-
-    await tracing.space('default').write(['traced']);
-    const untraced = await tracing.space('default').readMany(['traced']);
-    t.deepEqual(
-      untraced.map((each) => metaOf(each)?.trace !== undefined),
-      [level > 12, level > 12],
-    );
 
     await restartAll(old);
     const shop = client.space('default');
@@ -251,6 +175,54 @@ for (const [from, level] of Object.entries(versions)) {
     for (const tuple of large) t.truthy(await shop.takeIfExists(tuple));
     t.deepEqual(await shop.take(['job', 'saved', f.any]), ['job', 'saved', { progress: 50 }]);
     t.deepEqual(await shop.take(['result', f.any]), ['result', 'done']);
-    t.is(await client.space('limited').count(), 4, 'tuples without limits are ready again');
-  });
-}
+    t.truthy(metaOf(await shop.read(['traced']))?.trace);
+    t.is(await client.space('limited').count(), 4);
+  },
+);
+
+test.serial(
+  `a cluster of version ${previous.version} upgrades under load, and goes back`,
+  async (t) => {
+    t.timeout(600_000);
+    const report = await runRound({
+      ...{ number: 1, seed: 1, seconds: 12, clients: 3, nodes: 3, hasOutages: false },
+      folder: newFolder(t),
+      script: join(buildRelease(previous.version), 'server/dist/torture/server.js'),
+      next: serverScript,
+    });
+    t.deepEqual(failuresOf(report), []);
+  },
+);
+
+test.serial('data from before 0.8.0 is rejected unchanged, with advice that works', async (t) => {
+  const folder = newFolder(t);
+  const backup = join(newFolder(t), 'backup');
+  const old = commandOf('0.8.0');
+  const files = (): unknown =>
+    readdirSync(folder, { recursive: true, withFileTypes: true })
+      .filter((file) => file.isFile() && file.name !== 'lock')
+      .map(({ parentPath, name }) => [name, readFileSync(join(parentPath, name), 'base64')]);
+  const isRejected = async (): Promise<void> => {
+    const before = files();
+    const { text } = await run(`tuplet serve --data '${folder}' --listen 127.0.0.1:0`, '');
+    t.regex(text, /has level 15, .*open it with version 0\.8\.0/);
+    t.deepEqual(files(), before);
+  };
+  const withOldServer = async (line: string): Promise<void> => {
+    const server = await ServerProcess.start({ folder, script: old });
+    t.teardown(() => server.dispose());
+    const { isDone, text } = await run(line, `tuplet://${server.address}`, old);
+    t.true(isDone, text);
+    await server.stop();
+  };
+  unpackData('0.7.0', folder);
+  await isRejected();
+  await withOldServer('tuplet cluster upgrade');
+  // The folder now has level 16, but still its old entries.
+  await isRejected();
+  await withOldServer(`tuplet backup '${backup}'`);
+  const server = await ServerProcess.start({ arguments: ['--restore', backup] });
+  t.teardown(() => server.dispose());
+  await using client = await connect(`tuplet://${server.address}`);
+  t.deepEqual(await contentsOf(client), savedContents('0.7.0'));
+});

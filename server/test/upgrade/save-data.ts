@@ -1,16 +1,11 @@
-/**
- * `npm run release:data`: saves the data folder of a small cluster, and the `tuplet` command, for the
- * tests of later versions. Run it for each release, and commit the result.
- */
-import { execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { brotliCompressSync } from 'node:zlib';
 import { connect } from '@tuplet/client';
 import { version } from '../../src/version.ts';
 import { ServerProcess } from '../process/server-process.ts';
-import { repositoryRoot } from '../repository.ts';
 import { contentsOf, fill } from './contents.ts';
+import { savedFolder } from './releases.ts';
 
 /** Files that a server does not need. */
 const left = new Set(['lock', 'snapshots/reserve']);
@@ -31,7 +26,7 @@ try {
   const contents = await contentsOf(client);
   await client.close();
   await server.stop();
-  const folder = join(repositoryRoot, 'server/test/released', version.split('+')[0] ?? version);
+  const folder = join(savedFolder, version.split('+')[0] ?? version);
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
   writeFileSync(join(folder, 'contents.txt'), `${contents.join('\n')}\n`);
@@ -43,8 +38,6 @@ try {
     mkdirSync(dirname(target), { recursive: true });
     writeFileSync(target, brotliCompressSync(readFileSync(join(server.folder, path))));
   }
-  const bundle = join(repositoryRoot, 'server/test/bundle.mjs');
-  execFileSync(process.execPath, [bundle, '--release', join(folder, 'server.mjs.br')]);
   process.stdout.write(`wrote ${folder}\n`);
 } finally {
   await server.dispose();

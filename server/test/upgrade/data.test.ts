@@ -1,0 +1,39 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { connect } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { levels } from '../../src/schema/levels.ts';
+import { freeClusterPort } from '../cluster/free-ports.ts';
+import { ServerProcess } from '../process/server-process.ts';
+import { contentsOf } from './contents.ts';
+import { releases, savedContents, unpackData } from './releases.ts';
+
+/** Returns a new folder with the data of a version. */
+function unpack(t: ExecutionContext, version: string): string {
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-released-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  unpackData(version, folder);
+  return folder;
+}
+
+for (const version of Object.keys(releases)) {
+  test(`the data of version ${version} can be read`, async (t) => {
+    const server = await ServerProcess.start({ folder: unpack(t, version) });
+    t.teardown(() => server.dispose());
+    await using client = await connect(`tuplet://${server.address}`);
+    t.deepEqual(await contentsOf(client), savedContents(version));
+    await client.space('orders').write(['written by a later version']);
+  });
+}
+
+test('an upgrade right after the start of the new version raises the level', async (t) => {
+  // With a second process, the node accepts clients before the cluster map has a leader.
+  const server = await ServerProcess.start({
+    folder: unpack(t, '0.8.0'),
+    arguments: ['--processes', '2', '--process-ports', String(await freeClusterPort())],
+  });
+  t.teardown(() => server.dispose());
+  await using client = await connect(`tuplet://${server.address}`);
+  t.is(await client.admin.setLevel(), levels.levelMax);
+});

@@ -1,0 +1,73 @@
+/** Builds released versions from their commits, and unpacks their saved data folders. */
+import { execFileSync, spawnSync } from 'node:child_process';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { dirname, join } from 'node:path';
+import { brotliDecompressSync } from 'node:zlib';
+import { repositoryRoot } from '../repository.ts';
+
+/** The commit of each version from which this one can upgrade. */
+export const releases: Readonly<Record<string, string>> = {
+  '0.8.0': '73383f2c0e49e58142990a39b897d23cbed0dd24',
+  '0.9.0': 'f16551e7eaf3618bb050b4f8b7aa20bd318058d4',
+};
+
+/** Has a folder for each version, with `data` and the `contents.txt` that clients see in it. */
+export const savedFolder: string = join(repositoryRoot, 'server/test/upgrade/released');
+
+/** Returns a built checkout of a version. The first call builds it in `build/releases`. */
+export function buildRelease(version: string): string {
+  const commit = releases[version];
+  if (commit === undefined)
+    throw new Error(`unknown version ${version}: use one of ${Object.keys(releases).join(', ')}`);
+  const folder = join(repositoryRoot, 'build/releases', commit);
+  if (existsSync(folder)) return folder;
+  if (spawnSync('git', ['cat-file', '-e', commit], { cwd: repositoryRoot }).status !== 0)
+    throw new Error(
+      `this clone lacks commit ${commit} of version ${version}: run \`git fetch --unshallow\``,
+    );
+  // The folder gets its name last, so that an interrupted build is never used.
+  mkdirSync(dirname(folder), { recursive: true });
+  const unfinished = mkdtempSync(`${folder}-`);
+  try {
+    const archive = join(unfinished, 'source.tar');
+    run(repositoryRoot, 'git', 'archive', '--output', archive, commit);
+    run(unfinished, 'tar', '-xf', archive);
+    run(unfinished, 'npm', 'ci', '--prefer-offline', '--no-audit', '--no-fund');
+    run(unfinished, 'npx', 'tsc', '-b', 'server', '--noCheck');
+    renameSync(unfinished, folder);
+  } finally {
+    rmSync(unfinished, { recursive: true, force: true });
+  }
+  return folder;
+}
+
+function run(cwd: string, program: string, ...args: readonly string[]): void {
+  execFileSync(program, args, { cwd, encoding: 'utf8' });
+}
+
+/** Writes the saved data of a version into a folder. */
+export function unpackData(version: string, folder: string): void {
+  const data = join(savedFolder, version, 'data');
+  for (const path of readdirSync(data, { recursive: true, encoding: 'utf8' })) {
+    if (!path.endsWith('.br')) continue;
+    const target = join(folder, path.slice(0, -'.br'.length));
+    mkdirSync(dirname(target), { recursive: true });
+    writeFileSync(target, brotliDecompressSync(readFileSync(join(data, path))));
+  }
+}
+
+/** What `contentsOf` returned for the saved data of a version. */
+export function savedContents(version: string): string[] {
+  return readFileSync(join(savedFolder, version, 'contents.txt'), 'utf8')
+    .trimEnd()
+    .split('\n');
+}
