@@ -7,7 +7,9 @@ import { repositoryRoot } from './repository.ts';
 /** Every file in a folder, except built, generated and installed ones. */
 function files(folder: string): string[] {
   return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
-    if (['node_modules', 'dist', 'gen', 'target', '.git', 'tuplet-data'].includes(entry.name))
+    if (
+      ['node_modules', 'dist', 'build', 'gen', 'target', '.git', 'tuplet-data'].includes(entry.name)
+    )
       return [];
     const path = join(folder, entry.name);
     return entry.isDirectory() ? files(path) : [path];

@@ -43,7 +43,7 @@ const ends: readonly Mutant[] = [
     // A tuple that returns gets a new revision, too.
     {
       file: changes,
-      find: 'state.tuples.rows.setRevision(row, state.appliedIndex);\n  // A job that was stopped',
+      find: 'state.tuples.rows.setRevision(row, state.appliedIndex);\n    // A job that was stopped',
       replace: '// A job that was stopped',
     },
   ),

@@ -57,12 +57,7 @@ export const clusterMutants: readonly Mutant[] = [
   ),
   focused(
     'machines',
-    one(
-      'all founders of a machine vote on the map',
-      machines,
-      'laterOnMachine(founders).map(({ id }) => id)',
-      '[]',
-    ),
+    one('all founders of a machine vote on the map', machines, 'founders.slice(0, at)', '[]'),
   ),
   focused(
     'machines',

@@ -79,8 +79,8 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a failure removes the trace of a job',
     `${partition}/tuple-changes.js`,
-    'crashes, reasons, failedAtMs, attempts }',
-    'crashes, reasons, failedAtMs, attempts, trace: undefined }',
+    'failedAtMs: state.stampMs, attempts }',
+    'failedAtMs: state.stampMs, attempts, trace: undefined }',
   ),
   one('a copy loses its steps', `${partition}/copies.js`, 'original.steps.map(', '[].map('),
   one(

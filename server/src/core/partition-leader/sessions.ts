@@ -55,8 +55,8 @@ interface Asking {
   readonly question: Term;
   askAtMs: number;
   /**
-   * `asking`: the home has not answered. `knowing`: it has answered OPEN, and the KNOW entry is in
-   * flight. `going`: the session is open, known or has ended, and its requests continue.
+   * `asking`: the home has not answered. `going`: the session is open, known or has ended, and its
+   * requests continue.
    */
   stage: 'asking' | 'going';
 }
