@@ -17,8 +17,7 @@ import { varintSize, Writer } from './wire.ts';
 
 /**
  * How many bytes all matches so far have read of lists, records and other long values. It replaces
- * a clock where code must be deterministic: compare it before and after. Log entries of level 13 depend on
- * it, so what it counts must not change while servers support that level.
+ * a clock where code must be deterministic: compare it before and after.
  */
 export const matching: { bytes: number } = { bytes: 0 };
 /** A match that reads less than this of a value costs nothing extra. A power of two. */

@@ -11,7 +11,7 @@ const space = 'jobs';
 const search = { space, q: '' };
 const all = { search, order: 'oldest', from: 0, max: 100 } as const;
 
-test('a tuple is found again by its template, however long it is', async (t) => {
+test('a tuple has a short template and is found by its id, however long it is', async (t) => {
   const { client, space: jobs } = await startHouse(t);
   const values = [
     '😀'.repeat(1_000),
@@ -33,7 +33,7 @@ test('a tuple is found again by its template, however long it is', async (t) => 
     t.is(found?.id, id, template);
     t.true((found?.fields[1]?.length ?? 0) >= (fields[1]?.length ?? 0) - 1);
   }
-  t.is(await calls.tuple({ space, id: 1 }), null);
+  t.is(await calls.tuple({ space, id: 2 ** 44 + 1_000 }), null);
 });
 
 test('`explain` names the field that keeps a tuple out, and what the template wants', async (t) => {

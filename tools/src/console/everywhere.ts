@@ -1,5 +1,5 @@
 /** Answers the pages that look in all spaces: the search, finished jobs, and failures. */
-import { type Client, metaOf, t, type Writable } from '@tuplet/client';
+import { type Client, metaOf, TupletError, t, type Writable } from '@tuplet/client';
 import { ifDenied } from '../commands/job-command.ts';
 import type { RatedLoad } from '../commands/top-command.ts';
 import { failureGroups } from '../jobs/failures.ts';
@@ -67,7 +67,7 @@ export function everywhereCalls(
         const space = client.space(name);
         const template = templateIn(await searches.templateOf(name, q));
         const options = { states: tupleStates, max: shownMax + 1 };
-        const byId = isId(q) ? await readById(space, Number(q)) : undefined;
+        const byId = isId(q) ? await readById(space, Number(q)).catch(ifRejected) : undefined;
         const matches = await readSomeWith(space, template, options);
         const tuples = [...(byId ? [byId] : []), ...matches.tuples];
         const shown = await shownTuples(client, tuples.slice(0, shownMax), listedLength);
@@ -133,6 +133,12 @@ function bestOf(jobs: readonly ShownJob[], q: string, max: number): ShownJob[] {
 
 function tuplesIn(load: RatedLoad): number {
   return tupleStates.reduce((sum, state) => sum + load[state], 0);
+}
+
+/** The server rejects a number that no tuple can have as its id. Any other failure leaves the answer open. */
+function ifRejected(error: unknown): undefined {
+  if (TupletError.from(error).code === 'INVALID_ARGUMENT') return undefined;
+  throw error;
 }
 
 function isId(text: string): boolean {
