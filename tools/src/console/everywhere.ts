@@ -135,10 +135,9 @@ function tuplesIn(load: RatedLoad): number {
   return tupleStates.reduce((sum, state) => sum + load[state], 0);
 }
 
-/** A cluster of an older level cannot read by id. Any other failure leaves the answer open. */
+/** The server rejects a number that no tuple can have as its id. Any other failure leaves the answer open. */
 function ifRejected(error: unknown): undefined {
-  const { code } = TupletError.from(error);
-  if (code === 'FAILED_PRECONDITION' || code === 'INVALID_ARGUMENT') return undefined;
+  if (TupletError.from(error).code === 'INVALID_ARGUMENT') return undefined;
   throw error;
 }
 

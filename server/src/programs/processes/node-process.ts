@@ -2,7 +2,6 @@
 import { resolve } from 'node:path';
 import { exitCodes } from '@tuplet/tools/exit';
 import { whenOrphaned } from '@tuplet/tools/supervision';
-import { machinesLevel } from '../../core/cluster/machines.ts';
 import type { Pages } from '../../edge/monitoring/operator-port.ts';
 import { StartError } from '../../node/groups/recovery/start-error.ts';
 import { memoryTaken } from '../../node/system/memory-room.ts';
@@ -120,10 +119,8 @@ function servingOf(node: RunningNode): Serving {
   const { address, isNew, wasRestored, formerNodes } = node;
   const { name = '', machine = '', state = 'member' } = node.record ?? {};
   const obstacle =
-    node.level < machinesLevel
-      ? `the cluster has level ${node.level}, but they need ${machinesLevel}: run \`tuplet cluster upgrade\``
-      : state === 'draining'
-        ? `${name} is draining: run \`tuplet cluster undrain ${name}\``
-        : undefined;
+    state === 'draining'
+      ? `${name} is draining: run \`tuplet cluster undrain ${name}\``
+      : undefined;
   return { address, isNew, wasRestored, formerNodes, name, machine, obstacle };
 }
