@@ -227,11 +227,11 @@ export class HostCluster {
     const hosts = nodes.map((node) => this.host(node));
     await this.until(() => {
       if (!hosts.every((host) => host.hasReplica(partition))) return false;
-      const applied = hosts.map((host) => host.spaceOf(partition).appliedIndex);
+      const applied = hosts.map((host) => host.stateOfPartition(partition).appliedIndex);
       const last = hosts.map((host) => host.replicaOf(partition)?.lastIndex);
       return new Set([...applied, ...last]).size === 1;
     }, 'replicas have applied the same');
-    return hosts.map((host) => host.spaceOf(partition).stateHash());
+    return hosts.map((host) => host.stateOfPartition(partition).stateHash());
   }
 
   #serves({ host }: ClusterNode, partition: PartitionId): boolean {

@@ -124,8 +124,8 @@ export class SimNode {
   seen(): Seen | undefined {
     const host = this.#host;
     if (host === undefined) return undefined;
-    const spaceOf = (partition: PartitionId): PartitionState => host.spaceOf(partition);
-    return { map: host.map.cluster, partitions: this.partitionIds(), spaceOf };
+    const stateOfPartition = (partition: PartitionId): PartitionState => host.stateOfPartition(partition);
+    return { map: host.map.cluster, partitions: this.partitionIds(), stateOfPartition };
   }
 
   partitionIds(): PartitionId[] {

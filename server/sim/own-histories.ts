@@ -11,12 +11,12 @@ import type { HistoryHost } from '../src/node/questions/answers.ts';
  * the host leads all partitions.
  */
 export function ownHistories(
-  host: Pick<HistoryHost, 'spaceOf' | 'onApplied' | 'historyBytesMax'>,
+  host: Pick<HistoryHost, 'stateOfPartition' | 'onApplied' | 'historyBytesMax'>,
   clusterId: string,
   clock: Clock,
   // The host answers only after it has applied an entry, so the local index is the end.
   readIndex: HistorySources['readIndex'] = (partition, answer) =>
-    answer(host.spaceOf(partition).appliedIndex),
+    answer(host.stateOfPartition(partition).appliedIndex),
 ): Histories {
   const { historyBytesMax } = host;
   const sources: HistorySources = {
@@ -24,7 +24,7 @@ export function ownHistories(
     host: {
       historyBytesMax,
       hasReplica: () => true,
-      spaceOf: (partition) => host.spaceOf(partition),
+      stateOfPartition: (partition) => host.stateOfPartition(partition),
       onApplied: (partition, run) => host.onApplied(partition, run),
     },
     ask: () => undefined,

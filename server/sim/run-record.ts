@@ -35,7 +35,7 @@ export interface RunListeners {
 export interface Seen {
   readonly map: ClusterMap;
   readonly partitions: readonly PartitionId[];
-  spaceOf(partition: PartitionId): PartitionState;
+  stateOfPartition(partition: PartitionId): PartitionState;
 }
 
 /** The input of the final checks, once all open calls have ended. */
@@ -88,12 +88,12 @@ export class RunRecord {
     if (seen === undefined) this.say('liveness', 'some partitions have no leader at the end');
     else {
       for (const partition of seen.partitions) {
-        const space = seen.spaceOf(partition);
-        space.verify();
-        if (space.outbox.count === 0) continue;
+        const state = seen.stateOfPartition(partition);
+        state.verify();
+        if (state.outbox.count === 0) continue;
         this.say(
           'outbox',
-          `partition ${partition} still has ${space.outbox.count} parcel(s) in its outbox`,
+          `partition ${partition} still has ${state.outbox.count} parcel(s) in its outbox`,
         );
       }
       tap.compare(seen);
@@ -126,7 +126,7 @@ export class RunRecord {
     const id = this.recorder.invoke('judge', 'survey', { space });
     const found: FoundJson[] = [];
     for (const partition of seen.partitions) {
-      const state = seen.spaceOf(partition);
+      const state = seen.stateOfPartition(partition);
       for (let row = state.tuples.oldest(record.id); row >= 0; row = state.tuples.rows.next(row)) {
         const stored = state.tuples.stored(row);
         found.push({

@@ -139,7 +139,7 @@ export class Tap {
    * have applied, or new ones.
    */
   attachReplica(host: PartitionHost, partition: PartitionId): void {
-    let last = host.spaceOf(partition).history.cutPlace;
+    let last = host.stateOfPartition(partition).eventLog.cutPlace;
     const read = (atStart: boolean): void => {
       last = this.#readReplica(host, partition, { last, atStart });
     };
@@ -157,7 +157,7 @@ export class Tap {
   compare(seen: Seen): void {
     for (const partition of seen.partitions) {
       this.#compare(seen, partition);
-      if (!this.isBlind) this.#compareFinished(seen.spaceOf(partition));
+      if (!this.isBlind) this.#compareFinished(seen.stateOfPartition(partition));
     }
   }
 
@@ -183,14 +183,14 @@ export class Tap {
   #compare(seen: Seen, partition: PartitionId): void {
     const { ready } = this.#knownOf(partition);
     if (ready === undefined) return;
-    const space = seen.spaceOf(partition);
+    const state = seen.stateOfPartition(partition);
     let count = 0;
     for (const name of [...this.#streams.keys(), ...this.#followed.keys()]) {
       const id = seen.map.space(name)?.id;
       if (id === undefined) continue;
-      for (let row = space.tuples.oldestReady(id); row >= 0; row = space.tuples.nextReady(row)) {
+      for (let row = state.tuples.oldestReady(id); row >= 0; row = state.tuples.nextReady(row)) {
         count += 1;
-        const stored = space.tuples.stored(row);
+        const stored = state.tuples.stored(row);
         const left = ready.get(stored.id);
         if (left === formOf(stored)) continue;
         const was = left === undefined ? 'not ready' : `ready as ${left}`;
@@ -217,11 +217,11 @@ export class Tap {
   /** All events seen before the restart must still exist, unchanged. */
   #replayed(host: PartitionHost, partition: PartitionId): void {
     const known = this.#knownOf(partition);
-    const { history, stampMs } = host.spaceOf(partition);
-    if (comparePlaces(history.lastPlace, known.last) < 0) {
+    const { eventLog, stampMs } = host.stateOfPartition(partition);
+    if (comparePlaces(eventLog.lastPlace, known.last) < 0) {
       this.#say(`partition ${partition} lost events that it had applied at ${known.last.revision}`);
     }
-    const kept = readEvents(history, history.cutPlace, readMax, readBytesMax);
+    const kept = readEvents(eventLog, eventLog.cutPlace, readMax, readBytesMax);
     const there = new Set<string>();
     for (const event of kept === 'compacted' ? [] : kept) {
       const key = keyOf(event.place);
@@ -247,17 +247,17 @@ export class Tap {
   #read(host: PartitionHost, partition: PartitionId, atStart: boolean): void {
     const known = this.#knownOf(partition);
     const {
-      history,
+      eventLog,
       sessions: { counts: sessionCounts },
-    } = host.spaceOf(partition);
+    } = host.stateOfPartition(partition);
     if (sessionCounts.ended > known.ended) this.#listener.sessionEnded();
     known.ended = sessionCounts.ended;
-    const events = readEvents(history, known.last, readMax, readBytesMax);
+    const events = readEvents(eventLog, known.last, readMax, readBytesMax);
     if (events === 'compacted') {
       if (!atStart && this.#historyBytesMax >= limits.historyBytesMax) {
         this.#say(`partition ${partition} removed events before they could be observed`);
       }
-      this.#lost(known, history.cutPlace);
+      this.#lost(known, eventLog.cutPlace);
       return;
     }
     for (const event of events) this.#enter(host, partition, event);
@@ -269,19 +269,19 @@ export class Tap {
     partition: PartitionId,
     { last, atStart }: { readonly last: EventPlace; readonly atStart: boolean },
   ): EventPlace {
-    if (host.spaceOf(partition).isTainted) return last;
+    if (host.stateOfPartition(partition).isTainted) return last;
     const known = this.#knownOf(partition);
     const {
-      history,
+      eventLog,
       sessions: { counts: sessionCounts },
-    } = host.spaceOf(partition);
+    } = host.stateOfPartition(partition);
     if (sessionCounts.ended > known.ended) this.#listener.sessionEnded();
     known.ended = Math.max(known.ended, sessionCounts.ended);
-    const events = readEvents(history, last, readMax, readBytesMax);
+    const events = readEvents(eventLog, last, readMax, readBytesMax);
     if (events === 'compacted') {
       // A snapshot from the leader has skipped events, or they were removed.
-      if (comparePlaces(known.last, history.cutPlace) < 0) this.#lost(known, history.cutPlace);
-      return this.#readReplica(host, partition, { last: history.cutPlace, atStart });
+      if (comparePlaces(known.last, eventLog.cutPlace) < 0) this.#lost(known, eventLog.cutPlace);
+      return this.#readReplica(host, partition, { last: eventLog.cutPlace, atStart });
     }
     for (const event of events) {
       if (comparePlaces(event.place, known.last) > 0) this.#enter(host, partition, event);
@@ -310,7 +310,7 @@ export class Tap {
     known.last = event.place;
     if (isHidden(event)) {
       const { id } = event.tuple;
-      if (host.spaceOf(partition).tuples.rowOf(id) < 0 && event.space === 0)
+      if (host.stateOfPartition(partition).tuples.rowOf(id) < 0 && event.space === 0)
         known.ready?.delete(id);
       return;
     }
@@ -330,7 +330,7 @@ export class Tap {
     // have forgotten its end.
     this.#listener.event(
       json,
-      (session) => host.spaceOf(partition).sessions.state(session) !== 'known',
+      (session) => host.stateOfPartition(partition).sessions.state(session) !== 'known',
     );
   }
 

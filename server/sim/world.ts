@@ -363,7 +363,7 @@ export class World {
   #hasParcels(): boolean {
     const { host } = this.#node;
     if (host === undefined) return false;
-    return this.#node.partitionIds().some((each) => host.spaceOf(each).outbox.count > 0);
+    return this.#node.partitionIds().some((each) => host.stateOfPartition(each).outbox.count > 0);
   }
 
   #jumpWall(): void {
@@ -462,7 +462,7 @@ export class World {
   #verifyOne(): void {
     if (this.#scheduler.eventsRun % verifyEvery !== 0) return;
     const partition = this.#random.pick(this.#node.partitionIds());
-    this.#node.host?.spaceOf(partition).verify();
+    this.#node.host?.stateOfPartition(partition).verify();
   }
 
   #after(delayMs: number, run: () => void): void {

@@ -71,9 +71,9 @@ export class Backups {
   ): Promise<ReadonlyMap<PartitionId, PartitionState> | undefined> {
     const restored = new Map<PartitionId, PartitionState>();
     for (const partition of this.#partitions) {
-      const space = await this.#restored(snapshot, partition);
-      if (space === undefined) return undefined;
-      restored.set(partition, space);
+      const state = await this.#restored(snapshot, partition);
+      if (state === undefined) return undefined;
+      restored.set(partition, state);
     }
     return restored;
   }
@@ -109,13 +109,13 @@ export class Backups {
     const accounts: TupleJson[] = [];
     const map = this.#cluster.nodes.find(({ host }) => host !== undefined)?.host?.map.cluster;
     const id = map?.space(bankSpace.name)?.id;
-    for (const space of id === undefined ? [] : restored.values())
+    for (const state of id === undefined ? [] : restored.values())
       for (
-        let row = space.tuples.oldest(id as SpaceId);
+        let row = state.tuples.oldest(id as SpaceId);
         row >= 0;
-        row = space.tuples.rows.next(row)
+        row = state.tuples.rows.next(row)
       )
-        accounts.push(tupleOf(space.tuples.bytesOf(row)));
+        accounts.push(tupleOf(state.tuples.bytesOf(row)));
     return accounts;
   }
 }
@@ -127,10 +127,10 @@ function checkParcels(
 ): void {
   for (const [from, { outbox }] of spaces) {
     const sent = new Map(outbox.numbers().sent.map(({ partition, number }) => [partition, number]));
-    for (const [to, space] of spaces) {
+    for (const [to, state] of spaces) {
       const last = (sent.get(to) ?? 0) - restoredIdsSkipped;
       const first = outbox.to(to)[0]?.number ?? last + 1;
-      const received = space.outbox.receivedFrom(from);
+      const received = state.outbox.receivedFrom(from);
       if (received < first - 1 || received > last)
         say(
           `${to} has parcels up to ${received} of ${from}, which has sent ${last} (left: ${first})`,
@@ -144,12 +144,12 @@ function deliverAll(spaces: ReadonlyMap<PartitionId, PartitionState>): number {
   let count = 0;
   for (const [from, { outbox }] of spaces) {
     for (const to of outbox.receivers()) {
-      const space = spaces.get(to);
+      const state = spaces.get(to);
       const parcels = outbox.to(to);
-      if (space === undefined) continue;
-      const { level, stampMs, appliedIndex } = space;
+      if (state === undefined) continue;
+      const { level, stampMs, appliedIndex } = state;
       const command = { kind: 'deliver', from, parcels } as const;
-      space.apply((appliedIndex + 1) as LogIndex, { level, stampMs, command });
+      state.apply((appliedIndex + 1) as LogIndex, { level, stampMs, command });
       count += parcels.length;
     }
   }

@@ -189,7 +189,7 @@ export const clusterMutants: readonly Mutant[] = [
     'a stream silently skips events that another node has compacted',
     answers,
     'outcome: found }',
-    "outcome: found.kind === 'compacted' ? readNext(host.spaceOf(partition), host.spaceOf(partition).history.cutPlace, undefined, [500, bytesMax]) : found }",
+    "outcome: found.kind === 'compacted' ? readNext(host.stateOfPartition(partition), host.stateOfPartition(partition).history.cutPlace, undefined, [500, bytesMax]) : found }",
   ),
   one(
     'a leader waits for a lost snapshot',

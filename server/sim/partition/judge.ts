@@ -30,9 +30,9 @@ function judgePartition(
   const leader = cluster.leaderOf(partition);
   const own = leader?.host?.replicaOf(partition);
   if (leader?.host === undefined || own === undefined) return;
-  const space = leader.host.spaceOf(partition);
-  if (latestMs !== undefined && space.stampMs > latestMs) {
-    const message = `the clock of partition ${partition} is at ${space.stampMs} because one clock jumped, expected at most ${latestMs}`;
+  const state = leader.host.stateOfPartition(partition);
+  if (latestMs !== undefined && state.stampMs > latestMs) {
+    const message = `the clock of partition ${partition} is at ${state.stampMs} because one clock jumped, expected at most ${latestMs}`;
     record.say('one clock', message);
   }
   if (isJoint(own.configuration)) {
@@ -50,12 +50,12 @@ function judgePartition(
       record.say('liveness', `partition ${partition}: member ${member} does not exist`);
       continue;
     }
-    const state = other.spaceOf(partition);
-    if (state.appliedIndex !== space.appliedIndex) {
-      const message = `partition ${partition}: replica ${member} has applied ${state.appliedIndex} of ${space.appliedIndex}`;
+    const theirs = other.stateOfPartition(partition);
+    if (theirs.appliedIndex !== state.appliedIndex) {
+      const message = `partition ${partition}: replica ${member} has applied ${theirs.appliedIndex} of ${state.appliedIndex}`;
       record.say('liveness', message);
-    } else if (state.stateHash() !== space.stateHash()) {
-      const message = `partition ${partition}: replicas ${own.id} and ${member} differ at ${state.appliedIndex}`;
+    } else if (theirs.stateHash() !== state.stateHash()) {
+      const message = `partition ${partition}: replicas ${own.id} and ${member} differ at ${theirs.appliedIndex}`;
       record.say('replicas equal', message);
     }
   }

@@ -448,12 +448,12 @@ export class ClusterWorld {
     for (const partition of this.#partitions) {
       const host = this.cluster.leaderOf(partition)?.host;
       if (host?.epochOf(partition) === undefined) return undefined;
-      spaces.set(partition, host.spaceOf(partition));
+      spaces.set(partition, host.stateOfPartition(partition));
     }
     if (map === undefined) return undefined;
-    const spaceOf = (partition: PartitionId): PartitionState =>
+    const stateOfPartition = (partition: PartitionId): PartitionState =>
       spaces.get(partition) as PartitionState;
-    return { map, partitions: this.#partitions, spaceOf };
+    return { map, partitions: this.#partitions, stateOfPartition };
   }
 
   /** Time that an undisturbed call may take: some late messages and some syncs on three nodes. */

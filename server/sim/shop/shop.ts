@@ -88,7 +88,7 @@ export class Shop {
     const { record, tap } = this.#place;
     const id = seen?.map.space(shopName)?.id;
     if (seen === undefined || id === undefined) return;
-    const states = seen.partitions.map((partition) => seen.spaceOf(partition));
+    const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
     const [books, options] = [this.#books, this.#options];
     checkShop({ books, options, record, states, space: id, hasAllEvents: !tap.isBlind });
   }
@@ -214,11 +214,11 @@ export class Shop {
   async #removeFinished(): Promise<void> {
     const led = this.#led();
     const id = led?.host.map.cluster.space(shopName)?.id;
-    const history = id && led?.space.finished.spaces.get(id);
+    const history = id && led?.state.finished.spaces.get(id);
     if (!led || !id || !history) return;
     const { first, closedAt, size, place } = this.#random.pick([...history.blocks, history.open]);
     const read =
-      place.kind === 'memory' ? place.jobs : place.jobs && led.space.files.read(place.jobs);
+      place.kind === 'memory' ? place.jobs : place.jobs && led.state.files.read(place.jobs);
     const ends: string[] = [];
     const { kept: jobs } = withoutMatches(read ?? new Uint8Array(), (job) => {
       const isMatch = fieldsOf(job.tuple).key === 1;
@@ -241,14 +241,14 @@ export class Shop {
     const led = this.#led();
     if (led === undefined) return;
     const { record } = this.#place;
-    const { tuples, requests } = led.space;
+    const { tuples, requests } = led.state;
     const byMs = this.#random.pick([-1, 1]) * this.#random.between(1, 500);
     const toMs = led.clockMs + byMs;
     const delayed = () =>
       this.#recent
         .map((id) => tuples.rowOf(id))
         .filter((row) => row >= 0 && tuples.rows.state(row) === 'delayed')
-        .map((row) => led.space.described(row));
+        .map((row) => led.state.described(row));
     const before = delayed();
     record.fault('clock set');
     led.host.setClock(led.partition, byMs);

@@ -746,19 +746,19 @@ function adminOf(parts: {
     cluster: membership.admin(),
     changed: (client, change) => log.administered(client, change),
     partitionStates: () =>
-      host.partitions().map(({ partition, space }) => {
+      host.partitions().map(({ partition, state }) => {
         const { waiters, sessions } = host.leaderStats(partition) ?? { waiters: 0, sessions: 0 };
         const term = host.epochOf(partition) ?? 0;
-        const applied = space.appliedIndex;
-        return { partition, term, applied, ...space.tuples.counts(), waiters, sessions };
+        const applied = state.appliedIndex;
+        return { partition, term, applied, ...state.tuples.counts(), waiters, sessions };
       }),
   };
 }
 
 function dataBytesOf(host: PartitionHost): number {
   let bytes = 0;
-  for (const { space } of host.partitions()) {
-    const { tuples, history, requests } = space.heldBytes;
+  for (const { state } of host.partitions()) {
+    const { tuples, history, requests } = state.heldBytes;
     bytes += tuples + history + requests;
   }
   return bytes;

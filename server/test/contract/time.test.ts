@@ -98,12 +98,12 @@ test('snapshots contain results and closed operations [4.14]', (t) => {
   d.giveBack(away, 2);
   const cancelled = d.cancel(b, op(away, 3));
   d.write('c');
-  const cut = d.space.beginSnapshot();
+  const cut = d.state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(64); chunk !== undefined; chunk = cut.next(64))
     chunks.push(chunk.slice());
   const loaded = new Driver();
-  loaded.space = loadSpace(chunks);
+  loaded.state = loadSpace(chunks);
   loaded.stampMs = d.stampMs;
   t.deepEqual(taken(loaded.hand(op(away, 1), a)), ['a'], 'the take has its result');
   t.is(taken(loaded.hand(op(away, 2), a)), 'closed');

@@ -71,28 +71,28 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     this.#world = world;
   }
 
-  before(space: PartitionState, command: Command): void {
+  before(state: PartitionState, command: Command): void {
     this.#handedBefore = new Set();
     for (const to of receiversOf(command)) {
-      if (resultIn(space, to)?.kind === 'handed') this.#handedBefore.add(nameOf(to));
+      if (resultIn(state, to)?.kind === 'handed') this.#handedBefore.add(nameOf(to));
     }
-    this.#isPresentBefore = isPresent(space, command);
+    this.#isPresentBefore = isPresent(state, command);
     if (command.kind === 'receipt') {
       const tuples = command.receipts.map(({ tuple }) => tuple);
-      this.#presentBefore = tuples.filter((tuple) => space.tuples.rowOf(tuple) >= 0);
+      this.#presentBefore = tuples.filter((tuple) => state.tuples.rowOf(tuple) >= 0);
     }
   }
 
-  after(space: PartitionState, command: Command, outcome: Outcome, index: LogIndex): void {
-    this.#world.note(`  p${space.partition} applies ${index} ${command.kind}: ${outcome.kind}`);
+  after(state: PartitionState, command: Command, outcome: Outcome, index: LogIndex): void {
+    this.#world.note(`  p${state.partition} applies ${index} ${command.kind}: ${outcome.kind}`);
     for (const to of receiversOf(command)) {
-      if (resultIn(space, to)?.kind === 'handed' && !this.#handedBefore.has(nameOf(to))) {
+      if (resultIn(state, to)?.kind === 'handed' && !this.#handedBefore.has(nameOf(to))) {
         this.#handedTo(to);
       }
     }
-    if (command.kind === 'receipt') this.#received(space, command);
+    if (command.kind === 'receipt') this.#received(state, command);
     if (outcome.kind === 'result') this.#effect(command, outcome.result, index);
-    this.#lookForEmpty(space);
+    this.#lookForEmpty(state);
     for (const client of this.clients) this.#checkOneTuple(client);
   }
 
@@ -106,7 +106,7 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     const receivers = this.#receivers.get(id) ?? [];
     for (const earlier of receivers) {
       const home = Math.floor(earlier.session / 2 ** 44) as PartitionId;
-      const isOpen = this.#world.group(home).space.sessions.home(earlier.session)?.state === 'open';
+      const isOpen = this.#world.group(home).state.sessions.home(earlier.session)?.state === 'open';
       check(!isOpen, 'I1: a tuple was handed out again while its receiver lives');
     }
     this.#receivers.set(id, [...receivers, client]);
@@ -134,13 +134,13 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
 
   /** At the end: I7 to I9, and that nothing was lost. */
   atRest(): void {
-    for (const { space } of this.#world.groups.values()) {
-      check(space.tuples.counts().handed === 0, 'I7: a tuple stays handed over');
+    for (const { state } of this.#world.groups.values()) {
+      check(state.tuples.counts().handed === 0, 'I7: a tuple stays handed over');
     }
     for (const [content, ids] of this.written) {
       for (const id of ids) {
-        const { space } = this.#world.group(Math.floor(id / 2 ** 44) as PartitionId);
-        if (space.tuples.rowOf(id) >= 0) continue;
+        const { state } = this.#world.group(Math.floor(id / 2 ** 44) as PartitionId);
+        if (state.tuples.rowOf(id) >= 0) continue;
         const had = this.#receivers.get(id) ?? [];
         check(had.length > 0 || content.includes('leased'), 'I7: a tuple is gone that nobody had');
       }
@@ -166,9 +166,9 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
   }
 
   /** I3. */
-  #received(space: PartitionState, command: Extract<Command, { readonly kind: 'receipt' }>): void {
+  #received(state: PartitionState, command: Extract<Command, { readonly kind: 'receipt' }>): void {
     for (const { tuple, sequence } of command.receipts) {
-      if (!this.#presentBefore.includes(tuple) || space.tuples.rowOf(tuple) >= 0) continue;
+      if (!this.#presentBefore.includes(tuple) || state.tuples.rowOf(tuple) >= 0) continue;
       const client = this.clients.find(({ session }) => session === command.session);
       const had = client !== undefined && hasTuple(client, sequence, tuple);
       check(had, 'I3: a tuple went by the receipt of one who never had it');
@@ -209,8 +209,8 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
         ...(this.#gone.get(nameOf({ session, sequence })) ?? []),
       ]);
       const tuples = new Set(gone);
-      for (const { space } of this.#world.groups.values()) {
-        const result = resultIn(space, identity);
+      for (const { state } of this.#world.groups.values()) {
+        const result = resultIn(state, identity);
         if (result?.kind === 'handed') for (const { id } of result.tuples) tuples.add(id);
       }
       check(tuples.size <= 1, 'I2: an operation has two tuples');
@@ -218,18 +218,18 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
   }
 
   /** I5: records partitions whose committed state has no ready match. */
-  #lookForEmpty(space: PartitionState): void {
+  #lookForEmpty(state: PartitionState): void {
     for (const client of this.clients) {
       for (const operation of client.operations) {
         if (operation.state !== 'open' || operation.change !== undefined) continue;
-        if (operation.partitions.includes(space.partition))
-          this.#look(operation, space.partition, space);
+        if (operation.partitions.includes(state.partition))
+          this.#look(operation, state.partition, state);
       }
     }
   }
 
-  #look(operation: SimOperation, partition: PartitionId, space?: PartitionState): void {
-    const committed = space ?? this.#world.group(partition).space;
+  #look(operation: SimOperation, partition: PartitionId, state?: PartitionState): void {
+    const committed = state ?? this.#world.group(partition).state;
     if (!hasReadyMatch(committed, operation)) operation.emptySeen.add(partition);
   }
 
@@ -242,20 +242,20 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     check(!isWaitEnded, 'I9: a take whose wait ended is not answered');
     check(!isCancelled, 'I9: a take that was cancelled is not answered');
     for (const partition of partitions) {
-      const { space } = this.#world.group(partition);
-      check(!hasReadyMatch(space, operation), 'I8: a take waits while a match is ready');
+      const committed = this.#world.group(partition).state;
+      check(!hasReadyMatch(committed, operation), 'I8: a take waits while a match is ready');
     }
   }
 }
 
-function hasReadyMatch(space: PartitionState, { query }: SimOperation): boolean {
+function hasReadyMatch(state: PartitionState, { query }: SimOperation): boolean {
   for (
-    let row = space.tuples.oldestReady(query.space);
+    let row = state.tuples.oldestReady(query.space);
     row >= 0;
-    row = space.tuples.nextReady(row)
+    row = state.tuples.nextReady(row)
   ) {
-    if (!space.tuples.rows.visible(row, space.stampMs)) continue;
-    const bytes = space.tuples.bytesOf(row);
+    if (!state.tuples.rows.visible(row, state.stampMs)) continue;
+    const bytes = state.tuples.bytesOf(row);
     if (matchTuple(query.template, bytes, offsets.scan(bytes))) return true;
   }
   return false;
@@ -271,12 +271,12 @@ function nameOf({ session, sequence }: Pick<SessionOperation, 'session' | 'seque
 }
 
 /** Whether the entry is a write-if-absent, but a tuple matches, in any state (semantics 3.17). */
-function isPresent(space: PartitionState, command: Command): boolean {
+function isPresent(state: PartitionState, command: Command): boolean {
   if (command.kind !== 'write' || command.absence === undefined) return false;
   const { template } = command.absence;
-  for (let row = space.tuples.oldest(command.space); row >= 0; row = space.tuples.rows.next(row)) {
-    const bytes = space.tuples.bytesOf(row);
-    const isOver = space.tuples.rows.isReady(row) && !space.tuples.rows.visible(row, space.stampMs);
+  for (let row = state.tuples.oldest(command.space); row >= 0; row = state.tuples.rows.next(row)) {
+    const bytes = state.tuples.bytesOf(row);
+    const isOver = state.tuples.rows.isReady(row) && !state.tuples.rows.visible(row, state.stampMs);
     if (!isOver && matchTuple(template, bytes, offsets.scan(bytes))) return true;
   }
   return false;

@@ -482,7 +482,7 @@ class Simulation {
     for (const client of this.#clients) {
       if (client.isGivenUp) {
         const home = Math.floor(client.session / 2 ** 44) as PartitionId;
-        if (this.#world.group(home).space.sessions.home(client.session)?.state === 'open')
+        if (this.#world.group(home).state.sessions.home(client.session)?.state === 'open')
           client.close();
         continue;
       }
@@ -525,7 +525,7 @@ class Simulation {
     return this.#clients.every((client) => {
       if (client.isGivenUp) {
         const home = Math.floor(client.session / 2 ** 44) as PartitionId;
-        return this.#world.group(home).space.sessions.home(client.session) === undefined;
+        return this.#world.group(home).state.sessions.home(client.session) === undefined;
       }
       if (client.returning.size > 0) return false;
       return client.operations.every((operation) => {

@@ -29,8 +29,8 @@ export interface Event {
 
 /** Checks that run at each applied entry. */
 export interface ApplyWatcher {
-  before(space: PartitionState, command: Command): void;
-  after(space: PartitionState, command: Command, outcome: Outcome, index: LogIndex): void;
+  before(state: PartitionState, command: Command): void;
+  after(state: PartitionState, command: Command, outcome: Outcome, index: LogIndex): void;
 }
 
 /** Partitions with even numbers share jobs fairly, which must keep all invariants. */
@@ -38,7 +38,7 @@ const fairQuotas = new Map([[testSpace, { ...noQuotas, fair: [{ tag: 'job', by: 
 const plainQuotas = new Map<never, never>();
 
 interface Replica {
-  readonly space: PartitionState;
+  readonly state: PartitionState;
   readonly leader: Leader;
   readonly epoch: Term;
 }
@@ -165,8 +165,8 @@ export class SimGroup {
   }
 
   /** The committed state. */
-  get space(): PartitionState {
-    return this.present.space;
+  get state(): PartitionState {
+    return this.present.state;
   }
 
   get epoch(): Term {
@@ -191,11 +191,11 @@ export class SimGroup {
   }
 
   commit(count: number): void {
-    const { leader, space } = this.present;
+    const { leader, state } = this.present;
     for (let left = count; left > 0; left -= 1) {
       const entry = this.pending.shift();
       if (entry === undefined) break;
-      const { index, outcome } = this.#apply(space, entry);
+      const { index, outcome } = this.#apply(state, entry);
       leader.applied(index, entry, outcome);
     }
     leader.flush();
@@ -241,33 +241,33 @@ export class SimGroup {
   #lead(epoch: Term, found: readonly Entry[]): Replica {
     // With 0, every search needs several turns.
     const comparedBytesMax = epoch % 2 === 0 ? 0 : limits.comparedBytesMax;
-    const space = new PartitionState({
+    const state = new PartitionState({
       partition: this.partition,
       limits: { batchTuplesMax: 1, comparedBytesMax },
     });
-    for (const entry of this.#log) space.apply((space.appliedIndex + 1) as LogIndex, entry);
-    for (const entry of found) this.#apply(space, entry);
+    for (const entry of this.#log) state.apply((state.appliedIndex + 1) as LogIndex, entry);
+    for (const entry of found) this.#apply(state, entry);
     const entry: Entry = {
       level: levels.levelMax,
-      stampMs: this.#stampMs(space),
+      stampMs: this.#stampMs(state),
       command: { kind: 'lead' },
     };
     this.#log.push(entry);
-    space.apply((space.appliedIndex + 1) as LogIndex, entry);
+    state.apply((state.appliedIndex + 1) as LogIndex, entry);
     let unapplied = 0;
     const world = this.#world;
     const leader = new Leader({
       partition: this.partition,
       epoch,
-      space,
+      state,
       ports: {
         propose: (command, settle) => {
-          const made = { level: levels.levelMax, stampMs: this.#stampMs(space), command, settle };
+          const made = { level: levels.levelMax, stampMs: this.#stampMs(state), command, settle };
           const isPresent = this.present.leader === leader;
           if (isPresent) this.pending.push(made);
           else unapplied += 1;
           const ahead = isPresent ? this.pending.length : unapplied + 1_000;
-          return (space.appliedIndex + ahead) as LogIndex;
+          return (state.appliedIndex + ahead) as LogIndex;
         },
         send: (to, message) => world.fromLeader(this.partition, to, message),
         sendLeader: (to, message) => world.betweenLeaders(to, message),
@@ -290,7 +290,7 @@ export class SimGroup {
         },
         hasRoom: () => true,
         nowMs: () => world.nowMs,
-        stampMs: () => this.#stampMs(space),
+        stampMs: () => this.#stampMs(state),
         confirm: (run) =>
           world.bag.push({
             name: `p${this.partition} e${epoch} confirms itself`,
@@ -299,22 +299,22 @@ export class SimGroup {
           }),
       },
     });
-    const replica = { space, leader, epoch };
+    const replica = { state, leader, epoch };
     this.present = replica;
     leader.serve();
     return replica;
   }
 
-  #apply(space: PartitionState, entry: Entry): { index: LogIndex; outcome: Outcome } {
-    const index = (space.appliedIndex + 1) as LogIndex;
-    this.#world.watcher?.before(space, entry.command);
-    const outcome = space.apply(index, entry);
+  #apply(state: PartitionState, entry: Entry): { index: LogIndex; outcome: Outcome } {
+    const index = (state.appliedIndex + 1) as LogIndex;
+    this.#world.watcher?.before(state, entry.command);
+    const outcome = state.apply(index, entry);
     this.#log.push(entry);
-    this.#world.watcher?.after(space, entry.command, outcome, index);
+    this.#world.watcher?.after(state, entry.command, outcome, index);
     return { index, outcome };
   }
 
-  #stampMs(space: PartitionState): StampMs {
-    return Math.max(space.stampMs, this.#world.nowMs) as StampMs;
+  #stampMs(state: PartitionState): StampMs {
+    return Math.max(state.stampMs, this.#world.nowMs) as StampMs;
   }
 }

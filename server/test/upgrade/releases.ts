@@ -42,6 +42,9 @@ export function buildRelease(version: string): string {
     run(repositoryRoot, 'git', 'archive', '--output', archive, commit);
     run(unfinished, 'tar', '-xf', archive);
     run(unfinished, 'npm', 'ci', '--prefer-offline', '--no-audit', '--no-fund');
+    // Versions up to 0.9.0 have their generated code in git.
+    if (!existsSync(join(unfinished, 'proto/src/gen')))
+      run(unfinished, 'node', 'proto/tools/generate.mjs');
     run(unfinished, 'npx', 'tsc', '-b', 'server', '--noCheck');
     renameSync(unfinished, folder);
   } finally {

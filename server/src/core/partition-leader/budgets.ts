@@ -50,7 +50,7 @@ export class Budgets {
    * size of the tuples in its result, if known.
    */
   refusal({ operation, change }: Mutate, tupleBytes = 0): RequestRefusal | undefined {
-    const { space: state, ports } = this.#context;
+    const { state, ports } = this.#context;
     const { space } = change;
     const budget = this.#budgetBytes(space);
     const held = budget === Number.POSITIVE_INFINITY ? 0 : ports.heldFor(space);
@@ -80,7 +80,7 @@ export class Budgets {
    */
   makeRoom({ operation: request }: Mutate): void {
     if (request?.kind !== 'request' || this.#forgetting.has(request.space)) return;
-    const { space: state, ports } = this.#context;
+    const { state, ports } = this.#context;
     const { space } = request;
     if (state.requests.heldFor(space) < this.shareBytes(space)) return;
     if (ports.requestBytesFor(space) < this.#budgetBytes(space)) return;
@@ -109,7 +109,7 @@ export class Budgets {
   #resultBytes(change: Change): number {
     if (change.kind === 'write') return change.tuples.length * writtenTupleBytes;
     if (change.kind !== 'settle') return 0;
-    return 8 * change.claims.filter((claim) => !this.#context.space.isClaimed(claim)).length;
+    return 8 * change.claims.filter((claim) => !this.#context.state.isClaimed(claim)).length;
   }
 }
 

@@ -52,11 +52,11 @@ export class ClaimWatches implements RowObserver {
     const watches = this.#watches.get(tuple) ?? new Map<string, Watch>();
     this.#watches.set(tuple, watches.set(`${from} ${call}`, { from, message }));
     this.#count += 1;
-    this.#context.space.tuples.observers.add(this);
+    this.#context.state.tuples.observers.add(this);
   }
 
   changed(row: Row): void {
-    const tuple = this.#context.space.tuples.idOf(row);
+    const tuple = this.#context.state.tuples.idOf(row);
     if (this.#watches.has(tuple)) this.#changed.add(tuple);
   }
 
@@ -104,9 +104,9 @@ export class ClaimWatches implements RowObserver {
   }
 
   #exists({ space, tuple, revision }: WatchClaim): boolean {
-    const { space: view } = this.#context;
-    const { rows } = view.tuples;
-    return view.isClaimed({ tuple, revision }) && rows.space(view.tuples.rowOf(tuple)) === space;
+    const { state } = this.#context;
+    const { rows } = state.tuples;
+    return state.isClaimed({ tuple, revision }) && rows.space(state.tuples.rowOf(tuple)) === space;
   }
 
   #hasNews(message: WatchClaim): boolean {
@@ -115,7 +115,7 @@ export class ClaimWatches implements RowObserver {
 
   /** Why the job of an existing claim was stopped. Undefined if its worker has claimed it to end it. */
   #stopReason({ tuple }: WatchClaim): string | undefined {
-    const { tuples, jobs } = this.#context.space;
+    const { tuples, jobs } = this.#context.state;
     const stop = jobs.get(tuples.rowOf(tuple))?.stop;
     return stop?.isEnding === false ? stop.reason : undefined;
   }
@@ -149,7 +149,7 @@ export class ClaimWatches implements RowObserver {
     if (watches?.delete(`${from} ${call}`) !== true) return;
     this.#count -= 1;
     if (watches.size === 0) this.#watches.delete(tuple);
-    if (this.#count === 0) this.#context.space.tuples.observers.delete(this);
+    if (this.#count === 0) this.#context.state.tuples.observers.delete(this);
   }
 }
 

@@ -70,8 +70,8 @@ export class FairSharing implements RowObserver {
   choose(query: Query, template: Template, found: readonly TupleId[]): readonly TupleId[] {
     const rules = this.#rulesOf(query.space);
     if (rules.length === 0) return found;
-    const { space, limits } = this.#context;
-    const { tuples } = space;
+    const { state, limits } = this.#context;
+    const { tuples } = state;
     // Leaves half of this piece of work to others. Calls that find none left must search in later turns.
     const end = work.comparedEnd - limits.comparedBytesMax / 2;
     const lines = new Map<FairTag | undefined, FairLine | undefined>();
@@ -94,7 +94,7 @@ export class FairSharing implements RowObserver {
       if (row === noRow) row = own;
       while (chosen.has(row)) row = oldest[spare++] as Row;
       this.#begin(row);
-      bytes += space.answerBytes(row);
+      bytes += state.answerBytes(row);
       if (bytes > shared.messageBytesMax && chosen.size > 0) {
         this.#giveBack(row);
         break;
@@ -112,13 +112,13 @@ export class FairSharing implements RowObserver {
   /** Call it when a tuple was unlocked. */
   unlocked(tuple: TupleId): void {
     if (this.#lines.length === 0 || this.#context.locks.isLocked(tuple)) return;
-    const row = this.#context.space.tuples.rowOf(tuple);
+    const row = this.#context.state.tuples.rowOf(tuple);
     if (row !== noRow) this.#giveBack(row);
   }
 
   /** The lines of a rule agree on the customer, so that it need not be hashed for each. */
   #begin(row: Row): void {
-    const space = this.#context.space.tuples.rows.space(row);
+    const space = this.#context.state.tuples.rows.space(row);
     let rule: FairTag | undefined;
     let customer: number | undefined;
     for (const { line } of this.#lines) {
@@ -129,17 +129,17 @@ export class FairSharing implements RowObserver {
   }
 
   #giveBack(row: Row): void {
-    const space = this.#context.space.tuples.rows.space(row);
+    const space = this.#context.state.tuples.rows.space(row);
     for (const { line } of this.#lines) if (line.rule.space === space) line.unlocked(row);
   }
 
   changed(row: Row): void {
-    const space = this.#context.space.tuples.rows.space(row);
+    const space = this.#context.state.tuples.rows.space(row);
     for (const { line } of this.#lines) if (line.rule.space === space) line.changed(row);
   }
 
   removed(row: Row): void {
-    const space = this.#context.space.tuples.rows.space(row);
+    const space = this.#context.state.tuples.rows.space(row);
     for (const { line } of this.#lines) if (line.rule.space === space) line.removed(row);
   }
 
@@ -195,9 +195,9 @@ export class FairSharing implements RowObserver {
     if (line === undefined) {
       if (!this.#hasChoice(rule, { ...query, template }, count) || !this.#makeRoom(rule))
         return undefined;
-      line = new FairLine(this.#context.space, rule, template);
+      line = new FairLine(this.#context.state, rule, template);
       this.#lines = [...this.#lines, { line, rank }];
-      this.#context.space.tuples.observers.add(this);
+      this.#context.state.tuples.observers.add(this);
     }
     line.usedMs = this.#context.nowMs;
     return line;

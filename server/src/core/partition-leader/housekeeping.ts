@@ -21,19 +21,19 @@ export class Housekeeping {
    */
   tick(): void {
     if (this.#isExpiring) return;
-    const { space, ports } = this.#context;
-    if (space.level > ports.map.level) {
+    const { state, ports } = this.#context;
+    if (state.level > ports.map.level) {
       this.#expire([]);
       return;
     }
-    const forgetMs = Math.min(space.nextForgetMs(), space.stampMs + idleStampMs);
-    const nextMs = Math.min(space.tuples.deadlines.nextMs, forgetMs);
+    const forgetMs = Math.min(state.nextForgetMs(), state.stampMs + idleStampMs);
+    const nextMs = Math.min(state.tuples.deadlines.nextMs, forgetMs);
     const stampMs = ports.stampMs();
-    const postponed = space.takeLimits.postponedTuples();
+    const postponed = state.takeLimits.postponedTuples();
     if (nextMs > stampMs && postponed.length === 0) return;
     // The limit of `expiredRows` leaves out steps, which a history copies.
-    const [due] = batches(space, space.expiredRows(stampMs), (tuple) => [tuple]);
-    const tuples = [...new Set([...due, ...postponed])].slice(0, space.limits.batchTuplesMax);
+    const [due] = batches(state, state.expiredRows(stampMs), (tuple) => [tuple]);
+    const tuples = [...new Set([...due, ...postponed])].slice(0, state.limits.batchTuplesMax);
     if (tuples.length === 0 && forgetMs > stampMs) return;
     this.#expire(tuples);
   }

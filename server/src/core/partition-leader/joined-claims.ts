@@ -33,8 +33,8 @@ export class JoinedClaims {
   }
 
   tick(): void {
-    const { space, nowMs, partition: from, ports } = this.#context;
-    if (space.jobs.joined.size === 0 || nowMs < this.#lookAtMs) return;
+    const { state, nowMs, partition: from, ports } = this.#context;
+    if (state.jobs.joined.size === 0 || nowMs < this.#lookAtMs) return;
     this.#lookAtMs = nowMs + lookMs;
     this.#stepsLeft = stepsMax;
     for (const [partition, claims] of this.#claimsToCheck()) {
@@ -45,10 +45,10 @@ export class JoinedClaims {
 
   /** The next ones, at most `manyMax`, by the partition of the claims that they have joined. */
   #claimsToCheck(): Map<PartitionId, JoinedClaim[]> {
-    const { space, ports } = this.#context;
+    const { state, ports } = this.#context;
     const checked: JoinedClaim[] = [];
     const beforeMs = ports.stampMs() - youngMs;
-    const { joined } = space.jobs;
+    const { joined } = state.jobs;
     for (let left = Math.min(joined.size, manyMax); left > 0; left -= 1) {
       let next = this.#rows.next();
       if (next.done === true) {
@@ -56,9 +56,9 @@ export class JoinedClaims {
         next = this.#rows.next();
       }
       const row = next.value as Row;
-      const { anchor, claimedAtMs = 0 } = space.jobs.get(row) ?? {};
+      const { anchor, claimedAtMs = 0 } = state.jobs.get(row) ?? {};
       if (anchor === undefined || claimedAtMs > beforeMs) continue;
-      const claim = { tuple: space.tuples.idOf(row), revision: space.tuples.rows.revision(row) };
+      const claim = { tuple: state.tuples.idOf(row), revision: state.tuples.rows.revision(row) };
       checked.push({ claim, anchor });
     }
     return byPartition(checked);
@@ -67,10 +67,10 @@ export class JoinedClaims {
   /** Answers only if some have ended. An outdated leader may not know the latest claims (L2). */
   asked({ from, claims }: AskClaims): void {
     this.#context.ports.confirm(() => {
-      const { space, partition, ports } = this.#context;
+      const { state, partition, ports } = this.#context;
       const ended = this.#ended(from, claims);
       if (ended.length === 0) return;
-      const number = space.outbox.to(from).at(-1)?.number ?? 0;
+      const number = state.outbox.to(from).at(-1)?.number ?? 0;
       ports.sendLeader(from, { kind: 'claims-ended', from: partition, number, claims: ended });
     });
   }
@@ -98,10 +98,10 @@ export class JoinedClaims {
    * tuple goes all the way round.
    */
   #lastAnchor(claim: ClaimKey, anchor: ClaimKey): ClaimKey | 'open' | 'none' {
-    const { space, partition } = this.#context;
+    const { state, partition } = this.#context;
     for (let last = anchor; ; ) {
-      if (!space.isClaimed(last)) return 'none';
-      const next = space.jobs.get(space.tuples.rowOf(last.tuple))?.anchor;
+      if (!state.isClaimed(last)) return 'none';
+      const next = state.jobs.get(state.tuples.rowOf(last.tuple))?.anchor;
       if (next?.tuple === claim.tuple && next.revision === claim.revision) return 'none';
       if (next === undefined || this.#stepsLeft === 0) return 'open';
       this.#stepsLeft -= 1;
@@ -112,26 +112,26 @@ export class JoinedClaims {
 
   /** A parcel that is still on its way may complete these claims. */
   ended({ from, number, claims }: ClaimsEnded): void {
-    if (this.#context.space.outbox.receivedFrom(from) >= number) this.#release(claims);
+    if (this.#context.state.outbox.receivedFrom(from) >= number) this.#release(claims);
   }
 
   /** Returns the tuples. The entry checks that the claims have not ended meanwhile. */
   #release(claims: readonly ClaimKey[]): void {
-    const { space: view } = this.#context;
+    const { state } = this.#context;
     const bySpace = new Map<SpaceId, SettledClaim[]>();
     for (const claimed of claims) {
-      const row = view.tuples.rowOf(claimed.tuple);
-      const anchor = view.isClaimed(claimed) ? view.jobs.get(row)?.anchor : undefined;
+      const row = state.tuples.rowOf(claimed.tuple);
+      const anchor = state.isClaimed(claimed) ? state.jobs.get(row)?.anchor : undefined;
       if (anchor === undefined) continue;
       const settlement = { kind: 'release', retryMs: 0 } as const;
       const ended = { ...anchor, settlement, joined: { claims: [claimed] } };
-      const space = view.tuples.rows.space(row);
+      const space = state.tuples.rows.space(row);
       const others = bySpace.get(space);
       if (others === undefined) bySpace.set(space, [ended]);
       else others.push(ended);
     }
     for (const [space, ended] of bySpace) {
-      for (const batch of batches(view, ended, endedBy)) {
+      for (const batch of batches(state, ended, endedBy)) {
         const command = { kind: 'settle', operation: undefined, space, claims: batch } as const;
         this.#context.propose(command, () => undefined);
       }

@@ -43,21 +43,21 @@ export class LaterStages {
   /** Call it for each request that settles claims, even if it is then rejected. */
   observe(id: SpaceId, claims: readonly SettledClaim[]): void {
     if (!this.#isLimited(id)) return;
-    const { space } = this.#context;
-    const { rows } = space.tuples;
+    const { state } = this.#context;
+    const { rows } = state.tuples;
     for (const claim of claims) {
       const { settlement } = claim;
-      if (settlement.kind !== 'complete' || !space.isClaimed(claim)) continue;
-      const row = space.tuples.rowOf(claim.tuple);
+      if (settlement.kind !== 'complete' || !state.isClaimed(claim)) continue;
+      const row = state.tuples.rowOf(claim.tuple);
       const all = [settlement, ...settlement.parcels].flatMap(({ tuples }) => tuples);
       if (all.length < 2 && (all[0]?.bytes.length ?? 0) <= rows.size(row)) continue;
-      const pipelines = this.#spaces.get(id) ?? { stages: new Map(), counter: space.tupleCounter };
+      const pipelines = this.#spaces.get(id) ?? { stages: new Map(), counter: state.tupleCounter };
       this.#spaces.set(id, pipelines);
       const { stages } = pipelines;
       const samples = all.filter((_, at) => at % Math.ceil(all.length / resultsMax) === 0);
       stages.delete(rows.slot(row));
       stages.set(rows.slot(row), {
-        job: space.tuples.outline(row).slice(),
+        job: state.tuples.outline(row).slice(),
         results: samples.map(({ bytes }) => outlineOf(bytes).slice()),
       });
       if (stages.size > stagesMax) stages.delete(stages.keys().next().value);
@@ -73,14 +73,14 @@ export class LaterStages {
     const { claim, template } = query;
     if (pipelines === undefined || claim === undefined || claim.anchor !== undefined)
       return undefined;
-    const { ports, space, limits } = this.#context;
+    const { ports, state, limits } = this.#context;
     if (!ports.exceedsQuota(query.space)) {
       if (ports.full() === undefined) {
-        pipelines.counter = space.tupleCounter;
+        pipelines.counter = state.tupleCounter;
         return undefined;
       }
       // The other half has room for the largest results of a job.
-      const usedBytes = ports.usedReserveBytes() + space.outbox.bytes;
+      const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
       if (usedBytes <= limits.workReserveBytes / 2) return undefined;
     }
     const matches = (outline: Uint8Array): boolean =>

@@ -25,7 +25,7 @@ const waitingProposalsMax = 16;
 export class LeaderContext {
   readonly partition: PartitionId;
   readonly epoch: Term;
-  readonly space: PartitionState;
+  readonly state: PartitionState;
   readonly ports: LeaderPorts;
   readonly limits: SpaceLimits;
   readonly locks: Locks;
@@ -48,16 +48,16 @@ export class LeaderContext {
   #keptBytes = 0;
   #serials = 0;
 
-  constructor({ partition, epoch, space, ports }: LeaderOptions) {
+  constructor({ partition, epoch, state, ports }: LeaderOptions) {
     this.partition = partition;
     this.epoch = epoch;
-    this.space = space;
+    this.state = state;
     this.ports = ports;
-    this.limits = space.limits;
+    this.limits = state.limits;
     this.locks = new Locks(this);
-    this.matcher = new TupleMatcher(space, 'ready');
-    this.allMatcher = new TupleMatcher(space, 'all');
-    this.searches = new Searches(space.tuples.observers);
+    this.matcher = new TupleMatcher(state, 'ready');
+    this.allMatcher = new TupleMatcher(state, 'all');
+    this.searches = new Searches(state.tuples.observers);
   }
 
   /** Monotonic time of the current message, entry or tick, in ms. */

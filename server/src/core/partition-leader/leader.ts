@@ -83,14 +83,14 @@ export class Leader implements RowObserver {
 
   /** Call it first. From now on, the leader observes the space. */
   serve(): void {
-    this.#context.space.tuples.observers.add(this);
+    this.#context.state.tuples.observers.add(this);
     this.#home.load();
     this.#readers.load();
   }
 
   /** Call it last, and then discard this leader. */
   stepDown(): void {
-    this.#context.space.tuples.observers.clear();
+    this.#context.state.tuples.observers.clear();
   }
 
   /** Handles a message from a router. */
@@ -172,8 +172,8 @@ export class Leader implements RowObserver {
    */
   flush(): void {
     this.#settle();
-    const { space, matcher, allMatcher, searches, limits } = this.#context;
-    if (space.returns.count > 0) this.#housekeeping.giveBack();
+    const { state, matcher, allMatcher, searches, limits } = this.#context;
+    if (state.returns.count > 0) this.#housekeeping.giveBack();
     this.#readers.flush();
     this.#reads.forgetCopies();
     if (!this.hasSlices) return;
@@ -190,8 +190,8 @@ export class Leader implements RowObserver {
    * waited long enough. Infinity if neither is known. Everything else can wait for a regular tick.
    */
   dueInMs(): number {
-    const { space, ports, waitEndMs, nowMs } = this.#context;
-    const deadlineMs = space.tuples.deadlines.nextMs;
+    const { state, ports, waitEndMs, nowMs } = this.#context;
+    const deadlineMs = state.tuples.deadlines.nextMs;
     const waitMs = waitEndMs - nowMs;
     if (deadlineMs === Number.POSITIVE_INFINITY) return waitMs;
     const leftMs = deadlineMs - ports.stampMs();
@@ -204,7 +204,7 @@ export class Leader implements RowObserver {
    * is then enough.
    */
   get rests(): boolean {
-    const { sessions, outbox, jobs } = this.#context.space;
+    const { sessions, outbox, jobs } = this.#context.state;
     const { known, home } = sessions.counts;
     const calls = this.#takes.count + this.#reads.count + this.#admission.parkedCount;
     return known + home + calls + jobs.joined.size + outbox.receivers().length === 0;
@@ -272,19 +272,19 @@ export class Leader implements RowObserver {
   // The space calls the following methods from `apply`.
 
   changed(row: Row): void {
-    const { tuples } = this.#context.space;
+    const { tuples } = this.#context.state;
     if (!tuples.rows.isReady(row)) this.removed(row);
     // Only calls that already wait must learn about the tuple. Later calls find it in the state.
     else if (this.#takes.isWaiting) this.#context.freed.push(tuples.idOf(row));
   }
 
   renewed(row: Row): void {
-    this.#context.locks.release(this.#context.space.tuples.idOf(row));
+    this.#context.locks.release(this.#context.state.tuples.idOf(row));
   }
 
   /** The tuple may have been ready until now. */
   removed(row: Row): void {
-    this.#context.locks.gone(this.#context.space.tuples.idOf(row));
+    this.#context.locks.gone(this.#context.state.tuples.idOf(row));
   }
 
   /**
@@ -320,7 +320,7 @@ export class Leader implements RowObserver {
         return true;
     }
     if (session === undefined) return true;
-    const isUnknown = mustBeKnown && this.#context.space.sessions.state(session) === 'unknown';
+    const isUnknown = mustBeKnown && this.#context.state.sessions.state(session) === 'unknown';
     const isWaiting = this.#admission.isWaiting(session);
     if (!isUnknown && !isWaiting) return true;
     if (!isWaiting && this.#admission.isOpen(session))
@@ -389,7 +389,7 @@ export class Leader implements RowObserver {
   /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */
   #acknowledge(from: RouterId, message: Acknowledge): void {
     const { call, session, floor, receipts, returned, canWait } = message;
-    const parts = batches(this.#context.space, receipts, ({ tuple }) => [tuple]);
+    const parts = batches(this.#context.state, receipts, ({ tuple }) => [tuple]);
     const last = parts.pop() ?? [];
     const command: Command = { kind: 'receipt', session, floor, receipts: last, returned };
     // Only the last entry raises the floor. Otherwise the tuples of later ones would return to the space.
@@ -408,7 +408,7 @@ export class Leader implements RowObserver {
 
   /** Whether others of an ordered group or take limit may wait until one of these tuples is removed. */
   #holdsOthersUp(receipts: Acknowledge['receipts']): boolean {
-    const { tuples } = this.#context.space;
+    const { tuples } = this.#context.state;
     return receipts.some(({ tuple }) => {
       const row = tuples.rowOf(tuple);
       return row !== noRow && tuples.rows.hasGroup(row);
@@ -425,7 +425,7 @@ export class Leader implements RowObserver {
 
   /** Whether only tuples are left that were handed over. They are removed when they return. */
   #isEmpty(space: SpaceId): boolean {
-    const counts = this.#context.space.tuples.counts(space);
+    const counts = this.#context.state.tuples.counts(space);
     return totalOf(counts) === counts.handed;
   }
 

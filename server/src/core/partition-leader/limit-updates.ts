@@ -20,7 +20,7 @@ export class LimitUpdates {
 
   /** Call it often, before writes. */
   refresh(): void {
-    const { ports, space: view } = this.#context;
+    const { ports, state } = this.#context;
     const { quotas, stampMs: mapStampMs } = ports.map;
     const doneBytesMax = ports.doneBytesMax();
     const isSeen = quotas === this.#seen && doneBytesMax === this.#seenDoneBytesMax;
@@ -29,8 +29,8 @@ export class LimitUpdates {
     this.#seen = quotas;
     this.#seenDoneBytesMax = doneBytesMax;
     this.#refreshHistories(doneBytesMax);
-    for (const space of new Set([...quotas.keys(), ...view.takeLimits.spaces()])) {
-      const known = view.takeLimits.of(space);
+    for (const space of new Set([...quotas.keys(), ...state.takeLimits.spaces()])) {
+      const known = state.takeLimits.of(space);
       const takeLimits = quotas.get(space)?.takeLimits ?? [];
       // Most spaces with quotas have no take limits.
       if (known === undefined && takeLimits.length === 0) continue;
@@ -45,10 +45,10 @@ export class LimitUpdates {
 
   /** `fittingBytes` lowers the limits of all histories while the disk is full (semantics 13.3). */
   #refreshHistories(fittingBytes: number): void {
-    const { ports, space: view } = this.#context;
+    const { ports, state } = this.#context;
     const { quotas, stampMs: mapStampMs } = ports.map;
-    for (const space of new Set([...quotas.keys(), ...view.finished.spaces.keys()])) {
-      const known = view.finished.spaces.get(space)?.terms;
+    for (const space of new Set([...quotas.keys(), ...state.finished.spaces.keys()])) {
+      const known = state.finished.spaces.get(space)?.terms;
       const { keepDoneMs: keepMs = 0, doneBytesMax = doneBytesDefault } = quotas.get(space) ?? {};
       const bytesMax = Math.min(doneBytesMax, fittingBytes);
       if (known === undefined ? keepMs === 0 : known.mapStampMs > mapStampMs) continue;
@@ -62,7 +62,7 @@ export class LimitUpdates {
 
   /** Whether a new tuple may have to wait for a take limit. */
   mayQueue(space: SpaceId, tuple: Uint8Array): boolean {
-    return this.#inFlight > 0 || this.#context.space.takeLimits.groupOf(space, tuple) > 0;
+    return this.#inFlight > 0 || this.#context.state.takeLimits.groupOf(space, tuple) > 0;
   }
 }
 

@@ -82,7 +82,7 @@ export class Mutations {
         this.#replaces.begin(sent, change);
         return;
       case 'settle': {
-        const tooMuch = tooMuchToSettle(this.#context.space, change.claims);
+        const tooMuch = tooMuchToSettle(this.#context.state, change.claims);
         if (tooMuch !== undefined) {
           this.logUnchanged(sent, tooMuch);
           return;
@@ -133,7 +133,7 @@ export class Mutations {
   /** Rejects a change before it is logged. If it already has a result, answers with that. */
   refuse(sent: SentChange, { reason, message }: RequestRefusal): void {
     const { operation, call } = sent.message;
-    const earlier = operation && earlierOf(this.#context.space, operation);
+    const earlier = operation && earlierOf(this.#context.state, operation);
     if (earlier !== undefined) this.settle(sent, earlier);
     else this.#context.answer(sent.from, call, { kind: 'refused', reason, message });
   }
@@ -166,14 +166,14 @@ export class Mutations {
    * with the matches.
    */
   searchFirst(sent: SentChange, matcher: TupleMatcher, space: SpaceId, template: Template): void {
-    const { searches, limits, space: view } = this.#context;
+    const { searches, limits, state } = this.#context;
     // Searches can take long, so they leave room for changes that wait for a tuple.
     const refusal = this.#context.keep(sent.message, limits.parkedBytesMax / 2);
     if (refusal !== undefined) {
       this.refuse(sent, refusal);
       return;
     }
-    const search = new Search(view, matcher, {
+    const search = new Search(state, matcher, {
       space,
       template,
       states: matcher.states,
@@ -189,10 +189,10 @@ export class Mutations {
   #withPause(claim: SettledClaim): SettledClaim {
     const { tuple, settlement } = claim;
     if (settlement.kind !== 'fail' || settlement.retryMs !== undefined) return claim;
-    const { space } = this.#context;
-    const row = space.tuples.rowOf(tuple);
+    const { state } = this.#context;
+    const row = state.tuples.rowOf(tuple);
     const errors =
-      row < 0 ? 0 : space.tuples.rows.failures(row) - (space.jobs.get(row)?.crashes ?? 0);
+      row < 0 ? 0 : state.tuples.rows.failures(row) - (state.jobs.get(row)?.crashes ?? 0);
     return { ...claim, settlement: { ...settlement, retryMs: retryPauseMs(tuple, errors) } };
   }
 
@@ -244,7 +244,7 @@ export class Mutations {
     else if (isPresent) this.logUnchanged(sent);
     else if (!this.refusesGrowth(sent, [])) {
       const changing = this.#changing(tuple.slot);
-      const since = this.#context.space.tupleCounter;
+      const since = this.#context.state.tupleCounter;
       this.#write(sent, space, [tuple], { absence: { template, since, changing } });
     }
   }
@@ -256,9 +256,9 @@ export class Mutations {
     tuples: readonly NewTuple[],
     template: Template,
   ): void {
-    const { allMatcher, space: view } = this.#context;
+    const { allMatcher, state } = this.#context;
     const walk = allMatcher.walk(space, template);
-    const row = walk.next((each) => isUnstarted(view, each));
+    const row = walk.next((each) => isUnstarted(state, each));
     if (row === noRow && !walk.isOver) {
       this.searchFirst(sent, allMatcher, space, template);
       return;
@@ -268,11 +268,11 @@ export class Mutations {
         ? undefined
         : {
             kind: 'version',
-            tuple: view.tuples.idOf(row),
-            revision: view.tuples.rows.revision(row),
+            tuple: state.tuples.idOf(row),
+            revision: state.tuples.rows.revision(row),
           };
     const changing = tuples.flatMap(({ slot }) => this.#changing(slot));
-    const others = { template, since: view.tupleCounter, changing };
+    const others = { template, since: state.tupleCounter, changing };
     this.#write(sent, space, tuples, { absence: undefined, debounce: { found, others } });
   }
 
@@ -281,20 +281,20 @@ export class Mutations {
    * one turn.
    */
   #isPresent({ space, absent }: WriteIfAbsent): boolean | undefined {
-    const { allMatcher, space: view } = this.#context;
-    const { rows } = view.tuples;
+    const { allMatcher, state } = this.#context;
+    const { rows } = state.tuples;
     const walk = allMatcher.walk(space, absent);
     for (let row = walk.next(); row !== noRow; row = walk.next())
-      if (!rows.isReady(row) || rows.visible(row, view.stampMs)) return true;
+      if (!rows.isReady(row) || rows.visible(row, state.stampMs)) return true;
     return walk.isOver ? false : undefined;
   }
 
   /** The tuples of a slot that changes in flight name. */
   #changing(slot: Slot): readonly TupleId[] {
-    const { locks, space } = this.#context;
+    const { locks, state } = this.#context;
     return locks.changing().filter((tuple) => {
-      const row = space.tuples.rowOf(tuple);
-      return row !== noRow && space.tuples.rows.slot(row) === slot;
+      const row = state.tuples.rowOf(tuple);
+      return row !== noRow && state.tuples.rows.slot(row) === slot;
     });
   }
 

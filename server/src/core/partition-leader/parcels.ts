@@ -63,17 +63,17 @@ export class Parcels {
 
   /** Resends parcels without an answer, including those of an earlier leader. */
   tick(): void {
-    for (const partition of this.#context.space.outbox.receivers()) this.#send(partition);
+    for (const partition of this.#context.state.outbox.receivers()) this.#send(partition);
   }
 
   /** D1: writes parcels from another partition, then confirms them. */
   receive({ from, parcels }: Deliver): void {
-    const { space, ports } = this.#context;
-    const received = space.outbox.receivedFrom(from);
+    const { state, ports } = this.#context;
+    const received = state.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
     const unwritten = parcels.filter(({ number }) => number > writing);
     // The sender does not know the size of the tuples whose claims end here. It sends the rest again.
-    const [fresh] = batches(space, unwritten, ({ completed, returned }) =>
+    const [fresh] = batches(state, unwritten, ({ completed, returned }) =>
       [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple),
     );
     if (fresh.length === 0) {
@@ -105,19 +105,19 @@ export class Parcels {
   }
 
   #confirm(to: PartitionId): void {
-    const { space, partition: from, ports } = this.#context;
-    ports.sendLeader(to, { kind: 'delivered', from, number: space.outbox.receivedFrom(to) });
+    const { state, partition: from, ports } = this.#context;
+    ports.sendLeader(to, { kind: 'delivered', from, number: state.outbox.receivedFrom(to) });
   }
 
   /** Sends the next parcels to a partition, unless others are on their way to it. */
   #send(partition: PartitionId): void {
-    const { space, limits, nowMs, partition: from, ports } = this.#context;
+    const { state, limits, nowMs, partition: from, ports } = this.#context;
     const delivery = this.#delivery(partition);
     if (delivery.againAtMs > nowMs) return;
     const parcels: Parcel[] = [];
     let tuples = 0;
     let bytes = 0;
-    for (const parcel of space.outbox.to(partition)) {
+    for (const parcel of state.outbox.to(partition)) {
       if (parcel.number <= delivery.written) continue;
       tuples += parcel.tuples.length + (parcel.completed?.claims.length ?? 0);
       for (const tuple of parcel.tuples) bytes += tuple.bytes.length;
@@ -133,7 +133,7 @@ export class Parcels {
   /** Whether the receiver has certainly written a parcel. */
   #isWritten({ partition, number }: ParcelPlace): boolean {
     if (number <= this.#delivery(partition).written) return true;
-    const oldest = this.#context.space.outbox.to(partition)[0]?.number;
+    const oldest = this.#context.state.outbox.to(partition)[0]?.number;
     return oldest === undefined || number < oldest;
   }
 
@@ -148,7 +148,7 @@ export class Parcels {
 
   /** Whether a parcel writes more tuples than it removes. */
   #addsTuples({ tuples, completed }: Parcel): boolean {
-    const removed = completed?.claims.filter((claimed) => this.#context.space.isClaimed(claimed));
+    const removed = completed?.claims.filter((claimed) => this.#context.state.isClaimed(claimed));
     return tuples.length > (removed?.length ?? 0);
   }
 

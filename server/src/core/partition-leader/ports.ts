@@ -81,6 +81,6 @@ export interface LeaderPorts {
 export interface LeaderOptions {
   readonly partition: PartitionId;
   readonly epoch: Term;
-  readonly space: PartitionState;
+  readonly state: PartitionState;
   readonly ports: LeaderPorts;
 }

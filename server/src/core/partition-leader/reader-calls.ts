@@ -65,7 +65,7 @@ export class ReaderCalls {
   /** Call it when the leader begins to serve. */
   load(): void {
     const hold = { consumer: undefined, endMs: this.#context.nowMs + takeOverMs };
-    for (const [space, { readers }] of this.#context.space.readers.spaces)
+    for (const [space, { readers }] of this.#context.state.readers.spaces)
       for (const reader of readers.values())
         if (reader.count > 0) this.#uses.set(reader, { ...unused(space), hold });
   }
@@ -85,7 +85,7 @@ export class ReaderCalls {
         return;
       case 'create': {
         const { name, id } = question.terms;
-        const known = this.#context.space.readers.get(space, name);
+        const known = this.#context.state.readers.get(space, name);
         const full = lackOfRoom(this.#context);
         if (known !== undefined && known.terms.id >= id) this.#confirmed(asked);
         else if (full) this.#context.answer(from, message.call, { ...full, kind: 'refused' });
@@ -102,7 +102,7 @@ export class ReaderCalls {
 
   /** Call it at the end of each turn. Answers the waiting calls of readers that have changed. */
   flush(): void {
-    const { changes } = this.#context.space.readers;
+    const { changes } = this.#context.state.readers;
     if (changes === this.#seenChanges) return;
     this.#seenChanges = changes;
     for (const [reader, use] of this.#uses) this.#wake(reader, use);
@@ -110,18 +110,18 @@ export class ReaderCalls {
 
   /** Ends holds that have timed out, and logs limits that have changed. */
   tick(): void {
-    const { ports, space: view } = this.#context;
+    const { ports, state } = this.#context;
     for (const [reader, use] of this.#uses) {
       if (use.hold === undefined || use.hold.endMs > this.#context.nowMs) continue;
       use.hold = undefined;
       this.#wake(reader, use);
     }
-    if (view.readers.spaces.size === 0) return;
+    if (state.readers.spaces.size === 0) return;
     const { quotas, level, stampMs } = ports.map;
     if (quotas === this.#seenQuotas && level === this.#seenLevel) return;
     this.#seenLevel = level;
     this.#seenQuotas = quotas;
-    for (const [space, { bytesMax, mapStampMs }] of view.readers.spaces)
+    for (const [space, { bytesMax, mapStampMs }] of state.readers.spaces)
       if (bytesMax !== this.#bytesMax(space) && mapStampMs <= stampMs)
         this.#log(space, undefined, () => undefined);
   }
@@ -135,7 +135,7 @@ export class ReaderCalls {
 
   #use(asked: Asked, question: WatchEvents | FetchEvents | FinishEvents): void {
     const { space, user } = asked.message;
-    const reader = this.#context.space.readers.get(space, question.name);
+    const reader = this.#context.state.readers.get(space, question.name);
     if (reader?.terms.id !== question.id || reader.overflowed || !canUse(user, reader)) {
       // The answer shows the router what is wrong.
       this.#confirmed(asked);
@@ -202,7 +202,7 @@ export class ReaderCalls {
 
   /** Answers the waiting calls if the reader has free events, or cannot be used any more. */
   #wake(reader: NamedReader, use: Use): void {
-    const isGone = this.#context.space.readers.get(use.space, reader.terms.name) !== reader;
+    const isGone = this.#context.state.readers.get(use.space, reader.terms.name) !== reader;
     const isOver = isGone || reader.overflowed;
     if (isOver) this.#uses.delete(reader);
     else if (reader.count === 0 || use.hold !== undefined || use.toldTurn === use.turn) return;
@@ -222,7 +222,7 @@ export class ReaderCalls {
 
   /** Drops a waiting call that has ended, or that its router has sent again. */
   #forget(asked: Asked, { name }: WatchEvents): void {
-    const reader = this.#context.space.readers.get(asked.message.space, name);
+    const reader = this.#context.state.readers.get(asked.message.space, name);
     const use = reader && this.#uses.get(reader);
     if (use?.waiting.delete(keyOf(asked)) === true) this.#waitingCount -= 1;
   }
@@ -251,7 +251,7 @@ export class ReaderCalls {
 
   #answer({ from, message }: Asked, more: Partial<ReadersAnswer> = {}): void {
     const { call, space, user, question } = message;
-    const kept = this.#context.space.readers.spaces.get(space);
+    const kept = this.#context.state.readers.spaces.get(space);
     const found =
       question.kind === 'list'
         ? [...(kept?.readers.values() ?? [])].filter((reader) => canUse(user, reader))

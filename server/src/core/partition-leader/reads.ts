@@ -89,23 +89,23 @@ export class Reads implements RowObserver {
   }
 
   #readOne(from: RouterId, { call, query, states }: Read, id: TupleId): void {
-    const { space } = this.#context;
-    const { rows } = space.tuples;
-    const row = space.tuples.rowOf(id);
+    const { state } = this.#context;
+    const { rows } = state.tuples;
+    const row = state.tuples.rowOf(id);
     const isFound =
       row !== noRow &&
       rows.space(row) === query.space &&
       states.includes(rows.state(row)) &&
-      (!rows.isReady(row) || rows.leaseEndMs(row) > space.stampMs) &&
+      (!rows.isReady(row) || rows.leaseEndMs(row) > state.stampMs) &&
       (query.failed !== true || rows.failures(row) > 0) &&
-      space.tuples.matches(row, query.template);
+      state.tuples.matches(row, query.template);
     const tuples = isFound ? [this.#described(row)] : undefined;
     this.#confirmed(from, call, tuples ? { kind: 'found', tuples } : { kind: 'nothing' });
   }
 
   tally(from: RouterId, message: Count): void {
     const { call, space, template, states, failed, explains = false } = message;
-    const { tuples, stampMs } = this.#context.space;
+    const { tuples, stampMs } = this.#context.state;
     if (template === undefined) {
       const counts = tuples.counts(space);
       let count = states.includes('ready') ? -tuples.expiredIn(space, stampMs) : 0;
@@ -135,14 +135,14 @@ export class Reads implements RowObserver {
 
   /** Wakes all matching reads. */
   changed(row: Row): void {
-    const { space } = this.#context;
-    const { rows } = space.tuples;
+    const { state } = this.#context;
+    const { rows } = state.tuples;
     // The end of a session changes all its claimed tuples in one entry.
     if (rows.stubBytes(row) > 0) {
       if (!this.#waiting.wantsTuple(rows.space(row))) return;
       matching.bytes += rows.size(row);
     }
-    const bytes = space.tuples.bytesOf(row);
+    const bytes = state.tuples.bytesOf(row);
     let stored: StoredTuple | undefined;
     for (const waiting of this.#waiting.all(rows.space(row), bytes, this.#offsets.scan(bytes))) {
       if (!waiting.states.includes(rows.state(row))) continue;
@@ -151,7 +151,7 @@ export class Reads implements RowObserver {
       if (waiting.search !== undefined) continue;
       waiting.lacking -= 1;
       if (waiting.lacking > 0 || waiting.woken !== undefined) continue;
-      stored ??= space.described(row);
+      stored ??= state.described(row);
       waiting.woken = stored;
       this.#awake.add(waiting);
     }
@@ -230,7 +230,7 @@ export class Reads implements RowObserver {
       return false;
     }
     this.#waiting.add(waiting);
-    this.#context.space.tuples.observers.add(this);
+    this.#context.state.tuples.observers.add(this);
     const calls = this.#calls.get(router);
     if (calls === undefined) this.#calls.set(router, new Map([[call, waiting]]));
     else calls.set(call, waiting);
@@ -240,25 +240,25 @@ export class Reads implements RowObserver {
   #remove(waiting: WaitingRead): void {
     if (waiting.search !== undefined) this.#context.searches.drop(waiting.search);
     this.#waiting.remove(waiting);
-    if (this.#waiting.count === 0) this.#context.space.tuples.observers.delete(this);
+    if (this.#waiting.count === 0) this.#context.state.tuples.observers.delete(this);
     const calls = this.#calls.get(waiting.router);
     calls?.delete(waiting.call);
     if (calls?.size === 0) this.#calls.delete(waiting.router);
   }
 
   #searchFor(query: SearchQuery): Search {
-    const { space, matcher, allMatcher, limits } = this.#context;
-    const counts = space.tuples.counts(query.space);
+    const { state, matcher, allMatcher, limits } = this.#context;
+    const counts = state.tuples.counts(query.space);
     const others = query.states.filter((state) => state !== 'ready');
     const hasFewClaims =
-      others.length < query.states.length && space.jobs.claimed.size < limits.searchSliceRows / 2;
+      others.length < query.states.length && state.jobs.claimed.size < limits.searchSliceRows / 2;
     // An index of all tuples costs more, for example if millions are delayed. So it is only used if the
     // space has tuples in other states. The search compares a few claimed ones without an index.
     const isReadyEnough = others.every(
       (state) => counts[state] === 0 || (state === 'claimed' && hasFewClaims),
     );
     const now = isReadyEnough ? matcher : allMatcher;
-    return new Search(space, others.length === 0 ? matcher : allMatcher, query, now);
+    return new Search(state, others.length === 0 ? matcher : allMatcher, query, now);
   }
 
   /** How much a search compares in the turn of its call. */
@@ -267,12 +267,12 @@ export class Reads implements RowObserver {
   }
 
   #found({ max }: Query, rows: readonly Row[]): Found {
-    const { space } = this.#context;
+    const { state } = this.#context;
     const tuples: StoredTuple[] = [];
     let bytes = 0;
     for (const row of rows) {
       if (tuples.length === max) break;
-      bytes += space.answerBytes(row);
+      bytes += state.answerBytes(row);
       if (bytes > answerTupleBytesMax && tuples.length > 0) return { tuples, isTooLarge: true };
       tuples.push(this.#described(row));
     }
@@ -280,13 +280,13 @@ export class Reads implements RowObserver {
   }
 
   #described(row: Row): StoredTuple {
-    const { space } = this.#context;
-    const { rows } = space.tuples;
+    const { state } = this.#context;
+    const { rows } = state.tuples;
     // A copy from a file can be the placeholder for a damaged one.
-    if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return space.described(row);
-    if (this.#copiedAt !== space.appliedIndex) this.forgetCopies();
-    this.#copiedAt = space.appliedIndex;
-    const copy = this.#copies.get(row) ?? space.described(row);
+    if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return state.described(row);
+    if (this.#copiedAt !== state.appliedIndex) this.forgetCopies();
+    this.#copiedAt = state.appliedIndex;
+    const copy = this.#copies.get(row) ?? state.described(row);
     this.#copies.set(row, copy);
     return copy;
   }

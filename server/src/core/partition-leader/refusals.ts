@@ -64,16 +64,16 @@ function lackOfRoomFor(
   change: Change,
   replaced: readonly Row[],
 ): RequestRefusal | undefined {
-  const { ports, space, limits } = context;
+  const { ports, state, limits } = context;
   const full = ports.full();
   if (full === undefined) return undefined;
   let growth = addedBytes(change);
   if (growth === 0) return undefined;
-  const { rows } = space.tuples;
+  const { rows } = state.tuples;
   // A file is only removed after all its tuples, so a full disk gains nothing from one of them.
   for (const row of replaced)
     growth -= tupleOverheadBytes + ((full === 'disk' && rows.stubBytes(row)) || rows.size(row));
-  const usedBytes = ports.usedReserveBytes() + space.outbox.bytes;
+  const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
   const leftBytes = settledOf(change).length > 0 ? limits.workReserveBytes - usedBytes : 0;
   const fits = Number.isFinite(usedBytes) && growth <= Math.max(0, leftBytes);
   return fits ? undefined : lackOfRoom(context);
@@ -99,10 +99,10 @@ function addedBytes(change: Change): number {
  * be outdated.
  */
 export function isDropped(
-  { space, ports }: Pick<LeaderContext, 'space' | 'ports'>,
+  { state, ports }: Pick<LeaderContext, 'state' | 'ports'>,
   id: SpaceId,
 ): boolean {
-  return space.dropped.has(id) || ports.map.wasDropped(id);
+  return state.dropped.has(id) || ports.map.wasDropped(id);
 }
 
 /** Returns why a change cannot be logged now, or undefined. */
@@ -110,17 +110,17 @@ export function refusalOfChange(
   context: LeaderContext,
   { operation, change }: Mutate,
 ): RequestRefusal | undefined {
-  const { ports, space } = context;
+  const { ports, state } = context;
   if (change.kind !== 'cancel' && change.kind !== 'renew') {
     // Claims in a dropped space cannot be settled.
     if (isDropped(context, change.space)) return spaceDropped;
-    const joined = settledOf(change).find((claimed) => hasJoined(space, claimed));
+    const joined = settledOf(change).find((claimed) => hasJoined(state, claimed));
     if (joined !== undefined) return endsOnlyWithOther(joined);
   }
   // The others may find nothing to do. Then they need no room.
   const mustFit = change.kind === 'write' || change.kind === 'settle';
   if (mustFit && (ports.full() !== undefined || ports.map.quotas.has(change.space))) {
-    const replaced = change.kind === 'settle' ? completedRows(space, change.claims) : [];
+    const replaced = change.kind === 'settle' ? completedRows(state, change.claims) : [];
     const refusal = refusalOfGrowth(context, change, replaced);
     if (refusal !== undefined) return refusal;
   }
@@ -136,11 +136,11 @@ export function refusalOfGrowth(
   change: Change,
   replaced: readonly Row[],
 ): RequestRefusal | undefined {
-  const { ports, space } = context;
+  const { ports, state } = context;
   // The results of lost claims are not written, and their worker must not wait for room.
-  const isLost = change.kind === 'settle' && !change.claims.some((each) => space.isClaimed(each));
+  const isLost = change.kind === 'settle' && !change.claims.some((each) => state.isClaimed(each));
   if (isLost && Number.isFinite(ports.usedReserveBytes())) return undefined;
-  const replacedBytes = replaced.reduce((sum, row) => sum + space.tuples.rows.size(row), 0);
+  const replacedBytes = replaced.reduce((sum, row) => sum + state.tuples.rows.size(row), 0);
   return lackOfRoomFor(context, change, replaced) ?? ports.overQuota(change, replacedBytes);
 }
 
@@ -150,8 +150,8 @@ function settledOf(change: Change): readonly ClaimKey[] {
   return change.kind === 'replace' && change.target.kind === 'claim' ? [change.target] : [];
 }
 
-function hasJoined(space: PartitionState, claimed: ClaimKey): boolean {
-  return space.isClaimed(claimed) && space.jobs.joined.has(space.tuples.rowOf(claimed.tuple));
+function hasJoined(state: PartitionState, claimed: ClaimKey): boolean {
+  return state.isClaimed(claimed) && state.jobs.joined.has(state.tuples.rowOf(claimed.tuple));
 }
 
 /** J1. */
@@ -161,14 +161,14 @@ function endsOnlyWithOther({ tuple }: ClaimKey): RequestRefusal {
 }
 
 /** The tuples of this partition that completed claims remove. A request can name a claim repeatedly. */
-function completedRows(space: PartitionState, claims: readonly SettledClaim[]): readonly Row[] {
+function completedRows(state: PartitionState, claims: readonly SettledClaim[]): readonly Row[] {
   const removed = new Set<Row>();
   for (const { tuple, revision, settlement, joined, returned } of claims) {
     if (settlement.kind !== 'complete') continue;
     const kept = new Set(returned?.claims.map((each) => each.tuple));
     for (const claimed of [{ tuple, revision }, ...(joined?.claims ?? [])])
-      if (!kept.has(claimed.tuple) && space.isClaimed(claimed))
-        removed.add(space.tuples.rowOf(claimed.tuple));
+      if (!kept.has(claimed.tuple) && state.isClaimed(claimed))
+        removed.add(state.tuples.rowOf(claimed.tuple));
   }
   return [...removed];
 }
@@ -178,13 +178,13 @@ export function refusalOfTake(
   context: LeaderContext,
   { operation, query }: Take,
 ): BusyRefusal | undefined {
-  const { space, limits } = context;
+  const { state, limits } = context;
   // "Nothing found" would be wrong, because a new space may have the name.
   if (isDropped(context, query.space)) return spaceDropped;
-  const tooMuch = tooMuchJoined(space, query.claim);
+  const tooMuch = tooMuchJoined(state, query.claim);
   if (tooMuch !== undefined) return { kind: 'refused', ...tooMuch };
   // Semantics 4.17.
-  const claims = query.claim === undefined ? 0 : space.jobs.claimsOf(operation.session);
+  const claims = query.claim === undefined ? 0 : state.jobs.claimsOf(operation.session);
   if (claims < limits.sessionClaimsMax) return sessionBusy(context, operation);
   const message = `the session has ${claims} claims in this partition, limit ${limits.sessionClaimsMax}`;
   return { kind: 'refused', reason: 'SESSION_BUSY', message };
@@ -192,12 +192,12 @@ export function refusalOfTake(
 
 /** Semantics 4.17: returns why a session cannot start another operation here, or undefined. */
 function sessionBusy(
-  { space, limits }: LeaderContext,
+  { state, limits }: LeaderContext,
   { session, floor }: SessionOperation,
 ): BusyRefusal | undefined {
   // Computing the load above a floor scans all operations, so do it only if the session is full.
-  if (space.sessions.bytesOf(session) < limits.sessionBytesMax) return undefined;
-  const bytes = space.sessions.bytesOf(session, floor);
+  if (state.sessions.bytesOf(session) < limits.sessionBytesMax) return undefined;
+  const bytes = state.sessions.bytesOf(session, floor);
   if (bytes < limits.sessionBytesMax) return undefined;
   const message = `the session has ${bytes} bytes of results and unacknowledged tuples in this partition, limit ${limits.sessionBytesMax}`;
   return { kind: 'refused', reason: 'SESSION_BUSY', message };

@@ -33,7 +33,7 @@ export class Replaces {
 
   /** The entry checks whether the tuple still has the client's revision. */
   #changeNamed(sent: SentChange, change: ContentChange, tuple: TupleId): void {
-    const row = this.#context.space.tuples.rowOf(tuple);
+    const row = this.#context.state.tuples.rowOf(tuple);
     // Do not lock a missing tuple: a client may have guessed the id of a future one.
     if (row === noRow) this.#mutations.logUnchanged(sent, revisionChanged);
     else if (this.#isFree(row)) this.#log(sent, change, row);
@@ -42,16 +42,16 @@ export class Replaces {
 
   /** Changes the oldest match that is free. If all matches are locked, waits for the oldest. */
   #changeOldest(sent: SentChange, change: ContentChange, template: Template): void {
-    const { matcher, space } = this.#context;
+    const { matcher, state } = this.#context;
     const walk = matcher.walk(change.space, template);
     let locked: TupleId | undefined;
     for (let row = walk.next(); row >= 0; row = walk.next()) {
-      if (!space.tuples.rows.visible(row, space.stampMs)) continue;
+      if (!state.tuples.rows.visible(row, state.stampMs)) continue;
       if (this.#isFree(row, template)) {
         this.#log(sent, change, row);
         return;
       }
-      locked ??= space.tuples.idOf(row);
+      locked ??= state.tuples.idOf(row);
     }
     if (!walk.isOver) this.#mutations.searchFirst(sent, matcher, change.space, template);
     else if (locked === undefined) this.#mutations.logUnchanged(sent);
@@ -66,13 +66,13 @@ export class Replaces {
    * changing it would keep it locked, and the call would wait forever.
    */
   #isFree(row: Row, template?: Template): boolean {
-    const { locks, space } = this.#context;
-    const tuple = space.tuples.idOf(row);
+    const { locks, state } = this.#context;
+    const tuple = state.tuples.idOf(row);
     const changes = locks.changesOf(tuple);
     if (changes === undefined) return !locks.isLocked(tuple);
     if (locks.isAwaited(tuple)) return false;
-    const now = space.tuples.bytesOf(row);
-    if (this.#takes.isWanted(space.tuples.rows.space(row), now, this.#offsets.scan(now)))
+    const now = state.tuples.bytesOf(row);
+    if (this.#takes.isWanted(state.tuples.rows.space(row), now, this.#offsets.scan(now)))
       return false;
     const { bytes } = changes;
     if (bytes === undefined || template === undefined) return true;
@@ -80,9 +80,9 @@ export class Replaces {
   }
 
   #log(sent: SentChange, change: ContentChange, row: Row): void {
-    const { budgets, locks, space } = this.#context;
+    const { budgets, locks, state } = this.#context;
     const { operation } = sent.message;
-    const oldBytes = space.tuples.rows.size(row);
+    const oldBytes = state.tuples.rows.size(row);
     if (this.#mutations.refusesGrowth(sent, [row])) return;
     // A session keeps the old and the new tuple as the result, however small the request is.
     const newBytes = change.kind === 'replace' ? change.bytes.length : oldBytes;
@@ -93,8 +93,8 @@ export class Replaces {
       return;
     }
     budgets.reserve(change.space, resultBytes);
-    const tuple = space.tuples.idOf(row);
-    const slot = space.tuples.rows.slot(row);
+    const tuple = state.tuples.idOf(row);
+    const slot = state.tuples.rows.slot(row);
     this.#takes.countWrite(slot, 1);
     locks.enterChange(tuple, change.kind === 'replace' ? change.bytes : undefined);
     this.#context.propose({ kind: 'replace', operation, tuple, change }, (outcome) => {

@@ -99,11 +99,11 @@ export class Admission {
   /** S1: parks a request, and asks the session's home about it. */
   park(parked: Parked): void {
     const { from, message, session } = parked;
-    const { space, limits } = this.#context;
+    const { state, limits } = this.#context;
     const known = this.#asking.get(session);
     // Each session that a home opens here leaves a mark when it ends. So do not ask about more
     // sessions than marks are allowed.
-    const { ended } = space.sessions.counts;
+    const { ended } = state.sessions.counts;
     const isFull = known === undefined && ended + this.#asking.size >= limits.endedSessionsMax;
     const refusal = isFull ? tooManyEnded(ended) : this.#context.keep(message);
     if (refusal !== undefined) {
@@ -133,7 +133,7 @@ export class Admission {
   answered({ session, epoch, isOpen }: SessionState): void {
     const asking = this.#asking.get(session);
     if (asking?.stage !== 'asking' || epoch !== asking.question) return;
-    const known = Math.max(this.#context.space.sessions.counts.known, this.#open.size);
+    const known = Math.max(this.#context.state.sessions.counts.known, this.#open.size);
     if (isOpen && known < this.#context.limits.sessionsMax) {
       this.#open.set(session, 'takes');
       this.goOn(session);
@@ -167,7 +167,7 @@ export class Admission {
   opening<Message extends ToLeader>(message: Message): Message {
     const session = sessionOf(message);
     if (session === undefined || !this.#open.has(session)) return message;
-    if (this.#context.space.sessions.state(session) !== 'unknown') return message;
+    if (this.#context.state.sessions.state(session) !== 'unknown') return message;
     if (message.kind === 'take' || message.kind === 'mutate') {
       if (message.kind === 'mutate') this.#open.set(session, 'changes');
       return { ...message, operation: { ...message.operation, opens: true } };
@@ -187,17 +187,17 @@ export class Admission {
    * entry. Later requests of the session ask its home again.
    */
   deliverEnd(session: SessionId, dropTakes: (session: SessionId) => boolean): void {
-    const { space, partition, ports } = this.#context;
+    const { state, partition, ports } = this.#context;
     const home = partitionOf(session);
     const confirm = (): void =>
       this.#context.ports.sendLeader(home, { kind: 'end-applied', session, from: partition });
-    if (space.sessions.state(session) === 'ended') {
+    if (state.sessions.state(session) === 'ended') {
       confirm();
       return;
     }
     if (this.#ending.has(session)) return;
     const mayHaveEntry =
-      space.sessions.state(session) === 'known' ||
+      state.sessions.state(session) === 'known' ||
       this.#asking.has(session) ||
       this.#open.get(session) === 'changes';
     if (!mayHaveEntry && dropTakes(session)) {
@@ -353,19 +353,19 @@ export class SessionHome {
    * continues to report ended sessions.
    */
   load(): void {
-    for (const { id: session, state, leaseMs } of this.#context.space.sessions.allHome()) {
+    for (const { id: session, state, leaseMs } of this.#context.state.sessions.allHome()) {
       if (state === 'open') this.#leases.set(session, this.#overMs(leaseMs));
       else this.#deliver(session);
     }
   }
 
   open(from: RouterId, { call, leaseMs, name, owner }: OpenSession): void {
-    const { space, limits } = this.#context;
-    if (space.sessions.counts.home >= limits.sessionsMax) {
+    const { state, limits } = this.#context;
+    if (state.sessions.counts.home >= limits.sessionsMax) {
       this.#context.answer(from, call, {
         kind: 'refused',
         reason: 'SESSIONS_EXHAUSTED',
-        message: `this partition already manages ${space.sessions.counts.home} sessions, which is the limit`,
+        message: `this partition already manages ${state.sessions.counts.home} sessions, which is the limit`,
       });
       return;
     }
@@ -429,12 +429,12 @@ export class SessionHome {
 
   /** Returns undefined if the session does not exist or belongs to another user. */
   #ownedBy(owner: string | undefined, session: SessionId): HomeSession | undefined {
-    const home = this.#context.space.sessions.home(session);
+    const home = this.#context.state.sessions.home(session);
     return owner === undefined || home?.owner === owner ? home : undefined;
   }
 
   #isOpen(session: SessionId): boolean {
-    const home = this.#context.space.sessions.home(session);
+    const home = this.#context.state.sessions.home(session);
     return home?.state === 'open' && this.#leases.has(session);
   }
 
@@ -443,8 +443,8 @@ export class SessionHome {
    * needs a TOUCH entry for that.
    */
   askOpen({ session, from: partition, epoch }: AskOpen): void {
-    const { ports, space } = this.#context;
-    if (!this.#isOpen(session) || space.sessions.home(session)?.touched.has(partition)) {
+    const { ports, state } = this.#context;
+    if (!this.#isOpen(session) || state.sessions.home(session)?.touched.has(partition)) {
       ports.confirm(() => {
         // It may have ended since the question.
         const isOpen = this.#isOpen(session);
@@ -485,7 +485,7 @@ export class SessionHome {
    * already applied it.
    */
   #deliver(session: SessionId): void {
-    const home = this.#context.space.sessions.home(session);
+    const home = this.#context.state.sessions.home(session);
     if (home === undefined || this.#ending.has(session)) return;
     const left = new Set(this.#served.get(session) ?? home.touched);
     this.#served.delete(session);
@@ -516,7 +516,7 @@ export class SessionHome {
 
   /** Checks all sessions while no entry is in flight. For tests. */
   verify(): void {
-    for (const { id, state } of this.#context.space.sessions.allHome())
+    for (const { id, state } of this.#context.state.sessions.allHome())
       if (state === 'open') assert(this.#leases.has(id), 'an open session must have a lease');
       else assert(this.#ending.has(id), 'partitions must learn that a session has ended');
   }

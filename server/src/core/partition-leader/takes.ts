@@ -121,7 +121,7 @@ export class Takes {
   /** C1: a take begins, or registers again after it has declined or missed an offer. */
   take(from: RouterId, message: Take): void {
     const { call, operation, waitEnded } = message;
-    const earlier = earlierOf(this.#context.space, operation);
+    const earlier = earlierOf(this.#context.state, operation);
     if (earlier !== undefined) {
       this.#context.answer(from, call, earlier);
       return;
@@ -163,7 +163,7 @@ export class Takes {
 
   /** W4: the take accepts its offer. The offer may have expired, or belong to an earlier leader. */
   accept(from: RouterId, { call, operation, epoch, offer }: Accept): void {
-    const { space } = this.#context;
+    const { state } = this.#context;
     if (epoch > this.#context.epoch) {
       this.#context.answer(from, call, { kind: 'not-leader', definite: true });
       return;
@@ -172,8 +172,8 @@ export class Takes {
     const isCurrent = epoch === this.#context.epoch && offer === waiter?.offer;
     if (isCurrent && waiter.state === 'logged') return;
     // The partition may not know the session yet. Then the take has no result here.
-    const isKnown = space.sessions.state(operation.session) !== 'unknown';
-    const earlier = isKnown ? earlierOf(space, operation) : undefined;
+    const isKnown = state.sessions.state(operation.session) !== 'unknown';
+    const earlier = isKnown ? earlierOf(state, operation) : undefined;
     if (earlier !== undefined) {
       if (waiter !== undefined) this.#drop(waiter);
       this.#context.answer(from, call, earlier);
@@ -194,15 +194,15 @@ export class Takes {
     const {
       tuples: { rows },
       stampMs,
-    } = this.#context.space;
-    const row = this.#context.space.tuples.rowOf(tuple);
+    } = this.#context.state;
+    const row = this.#context.state.tuples.rowOf(tuple);
     return row >= 0 && rows.visible(row, stampMs);
   }
 
   #isFreeMatch(tuple: TupleId, template: Waiter['query']['template']): boolean {
     if (!this.#isVisible(tuple) || this.#context.locks.isLocked(tuple)) return false;
     // The tuple may have been replaced since the offer expired.
-    const bytes = this.#context.space.tuples.bytesOf(this.#context.space.tuples.rowOf(tuple));
+    const bytes = this.#context.state.tuples.bytesOf(this.#context.state.tuples.rowOf(tuple));
     return matchTuple(template, bytes, this.#offsets.scan(bytes));
   }
 
@@ -236,13 +236,13 @@ export class Takes {
 
   /** Whether the first matching take got other tuples, so that this one may still be free. */
   #hasGivenOthers(tuple: TupleId): boolean {
-    const view = this.#context.space;
-    const row = view.tuples.rowOf(tuple);
-    if (row < 0 || !view.tuples.rows.visible(row, view.stampMs) || !this.#finder.isFree(row))
+    const state = this.#context.state;
+    const row = state.tuples.rowOf(tuple);
+    if (row < 0 || !state.tuples.rows.visible(row, state.stampMs) || !this.#finder.isFree(row))
       return false;
-    const bytes = view.tuples.bytesOf(row);
+    const bytes = state.tuples.bytesOf(row);
     const waiter = this.#queue.first(
-      view.tuples.rows.space(row),
+      state.tuples.rows.space(row),
       bytes,
       this.#offsets.scan(bytes),
       (each) => each.query.min <= 1 || this.#hasEnough(each),
@@ -373,11 +373,11 @@ export class Takes {
    * same slot together with its write, and a write-if-absent also checks the tuples that it replaces.
    */
   logResults(command: Command, tuples: readonly NewTuple[], settle: Settle): void {
-    const { locks, space } = this.#context;
-    const { rows } = space.tuples;
+    const { locks, state } = this.#context;
+    const { rows } = state.tuples;
     const replaced = tuples.flatMap(({ replaces }) => {
-      const row = replaces === undefined ? noRow : space.tuples.rowOf(replaces);
-      return row !== noRow && rows.isClaimed(row) ? [space.tuples.idOf(row)] : [];
+      const row = replaces === undefined ? noRow : state.tuples.rowOf(replaces);
+      return row !== noRow && rows.isClaimed(row) ? [state.tuples.idOf(row)] : [];
     });
     for (const { slot } of tuples) this.countWrite(slot, 1);
     for (const tuple of replaced) locks.enterChange(tuple, undefined);
@@ -450,11 +450,11 @@ export class Takes {
    */
   #search(waiter: Waiter, rank = 0): void {
     const { query, router } = waiter;
-    const { space, matcher } = this.#context;
+    const { state, matcher } = this.#context;
     this.#enter(waiter, 'paused');
     const template = query.template.ranked?.[rank] ?? query.template;
     const { states } = matcher;
-    const search = new Search(space, matcher, {
+    const search = new Search(state, matcher, {
       space: query.space,
       template,
       states,
@@ -538,7 +538,7 @@ export class Takes {
     this.#enter(waiter, 'paused');
     this.#context.awake.push(() => {
       if (waiter.state !== 'paused') return;
-      const tooMuch = tooMuchJoined(this.#context.space, waiter.query.claim);
+      const tooMuch = tooMuchJoined(this.#context.state, waiter.query.claim);
       if (tooMuch === undefined) this.#match(waiter);
       else this.#end(waiter, { kind: 'refused', ...tooMuch });
     });

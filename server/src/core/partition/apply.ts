@@ -71,7 +71,7 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   const replaced = command.debounce ? debouncedRow(state, space, command.debounce) : noRow;
   if (replaced === undefined) return { kind: 'miss' };
   if (replaced !== noRow) {
-    state.history.add('cancelled', state, replaced);
+    state.eventLog.add('cancelled', state, replaced);
     state.finished.add(replaced, 'cancelled', 'a newer tuple has replaced it');
     removeTuple(state, replaced);
   }
@@ -159,7 +159,7 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   }
   const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(stampMs, leaseMs);
   tuples.replace(row, { revision, bytes, leaseEndMs });
-  state.history.add('replaced', state, row, old);
+  state.eventLog.add('replaced', state, row, old);
   return finish(state, changed, { kind: 'replaced', old, new: tuples.kept(row) });
 }
 
@@ -184,7 +184,7 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
       (rows.isClaimed(row) && command.reason !== undefined && !state.jobs.joined.has(row)));
   if (found) {
     forgetTake(state, row);
-    state.history.add('cancelled', state, row);
+    state.eventLog.add('cancelled', state, row);
     if (command.isCopy === true) state.finished.skip(row);
     else state.finished.add(row, 'cancelled', command.reason);
     removeTuple(state, row);
@@ -202,7 +202,7 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
     row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.stampMs;
   if (found) {
     state.tuples.renew(row, endOf(state.stampMs, command.leaseMs));
-    state.history.addChanged(state, row);
+    state.eventLog.addChanged(state, row);
   }
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
   return finish(state, command, { kind: 'renewed', found, leaseEndMs });
@@ -245,7 +245,7 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
     } else if (rows.isClaimed(row)) claimTimedOut(state, row);
     else if (rows.leaseEndMs(row) > state.stampMs) becomeReady(state, row);
     else {
-      state.history.add('expired', state, row);
+      state.eventLog.add('expired', state, row);
       state.finished.add(row, 'expired');
       removeTuple(state, row);
     }
@@ -277,7 +277,7 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
   }
   for (const row of batch) {
     forgetTake(state, row);
-    state.history.add('cancelled', state, row);
+    state.eventLog.add('cancelled', state, row);
     removeTuple(state, row);
   }
   // No stream reads the events of the space any more, and snapshots must not keep its data.
@@ -285,8 +285,8 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
     state.level >= featureLevels.blankDroppedEvents &&
     droppedRows(state, command.space).next().done === true
   )
-    state.history.blank((space) => space === command.space);
-  state.history.forgetCounts(command.space);
+    state.eventLog.blank((space) => space === command.space);
+  state.eventLog.forgetCounts(command.space);
   tuples.tags.forget(command.space);
   return { kind: 'done' };
 }
@@ -452,7 +452,7 @@ function handOver(
   for (const row of rows) {
     if (terms === undefined) {
       tuples.setState(row, 'handed');
-      state.history.add('taken', state, row);
+      state.eventLog.add('taken', state, row);
     } else claim(state, row, operation, terms);
     bytes += handedBytes(tuples.rows.size(row));
     handed.push(handedTuple(state, row));

@@ -75,7 +75,7 @@ export function claim(
     stop: known.stop && { ...known.stop, isEnding: true },
     attempts: state.finished.keeps(row) ? withAttempt(known, stampMs, worker) : known.attempts,
   });
-  state.history.add('claimed', state, row);
+  state.eventLog.add('claimed', state, row);
 }
 
 /**
@@ -212,7 +212,7 @@ function settleOne(
       return nothingSent;
     case 'step':
       keepStep(state, row, settlement);
-      state.history.addChanged(state, row);
+      state.eventLog.addChanged(state, row);
       return nothingSent;
     default:
       return unreachable(settlement);
@@ -363,7 +363,7 @@ function replaceClaimed(
   const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(stampMs, leaseMs);
   forgetTake(state, row);
   tuples.replace(row, { revision: state.appliedIndex, bytes, leaseEndMs });
-  state.history.add('replaced', state, row, old);
+  state.eventLog.add('replaced', state, row, old);
   releaseTuple(state, row, delayMs);
 }
 
@@ -376,7 +376,7 @@ function releaseJoined(state: PartitionState, space: SpaceId, claims: readonly C
 
 function completeTuple(state: PartitionState, row: Row): void {
   forgetTake(state, row);
-  state.history.add('completed', state, row);
+  state.eventLog.add('completed', state, row);
   state.finished.add(row, 'completed');
   removeTuple(state, row);
 }
@@ -406,7 +406,7 @@ function revive(state: PartitionState, row: Row, retryMs: number): void {
   const dueMs = endOf(state.stampMs, retryMs === 0 && mustWait ? undefined : retryMs);
   tuples.setState(row, mustWait ? 'queued' : next, dueMs);
   if (group > 0) groups.join(row);
-  state.history.add('returned', state, row);
+  state.eventLog.add('returned', state, row);
 }
 
 /** The claim ends, so the take that claimed the tuple needs no receipt any more. */

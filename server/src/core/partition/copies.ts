@@ -34,7 +34,7 @@ export function writeCopy(
     const old = tuples.kept(row);
     tuples.replace(row, { revision, bytes: tuple.bytes, leaseEndMs });
     tuples.rows.setReturns(row, deliveries, failures);
-    state.history.add('replaced', state, row, old);
+    state.eventLog.add('replaced', state, row, old);
   }
   // Copy the results, because the memory of the entry is reused.
   const steps = original.steps.map((step) => ({ ...step, result: step.result?.slice() }));
@@ -62,7 +62,7 @@ function makeDead(state: PartitionState, row: Row): void {
   if (tuples.rows.state(row) === 'dead') return;
   const next = tuples.rows.group(row) > 0 ? groups.leave(row) : noRow;
   tuples.setState(row, 'dead');
-  state.history.add('dead', state, row);
+  state.eventLog.add('dead', state, row);
   if (next !== noRow) becomeReady(state, next);
 }
 
@@ -82,7 +82,7 @@ function makeFirst(state: PartitionState, row: Row): void {
 function holdBack(state: PartitionState, row: Row, to: 'queued' | 'delayed', dueMs: number): void {
   const wasReady = state.tuples.rows.isReady(row);
   state.tuples.setState(row, to, dueMs);
-  if (wasReady) state.history.add('returned', state, row);
+  if (wasReady) state.eventLog.add('returned', state, row);
 }
 
 /** The ordered groups and take limits of this space decide whether the copy is queued. */

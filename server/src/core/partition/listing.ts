@@ -23,60 +23,60 @@ const nothingYet: NextRead = { kind: 'events', records: [] };
  * bytes but at least one.
  */
 export function readNext(
-  space: PartitionState,
+  state: PartitionState,
   after: EventPlace,
   listing: Listing | undefined,
   [countMax, bytesMax]: readonly [number, number],
 ): NextRead {
-  if (space.isTainted) return nothingYet;
+  if (state.isTainted) return nothingYet;
   // Before its first tuple, a stream needs no events.
   const needsEvents = listing === undefined || (listing.follows && listing.after > 0);
-  const records = needsEvents ? space.history.records(after, countMax, bytesMax) : [];
+  const records = needsEvents ? state.eventLog.records(after, countMax, bytesMax) : [];
   if (records === 'compacted') return { kind: records };
   // A replica that lags would show the tuples as they were before.
-  const isBehind = space.appliedIndex < after.revision;
+  const isBehind = state.appliedIndex < after.revision;
   if (records.length > 0 || listing === undefined || isBehind) return { kind: 'events', records };
-  const { misses } = space.files;
-  const slice = sliceOf(space, listing, [countMax, bytesMax]);
-  return space.files.misses === misses ? slice : nothingYet;
+  const { misses } = state.files;
+  const slice = sliceOf(state, listing, [countMax, bytesMax]);
+  return state.files.misses === misses ? slice : nothingYet;
 }
 
 function sliceOf(
-  space: PartitionState,
+  state: PartitionState,
   listing: Listing,
   [tuplesMax, bytesMax]: readonly [number, number],
 ): TupleSlice {
-  const { appliedIndex: revision } = space;
+  const { appliedIndex: revision } = state;
   const kind = 'tuples';
   const tuples: StoredTuple[] = [];
   const comparedEnd = matching.bytes + comparedMax;
   let bytes = 0;
   let last = listing.after;
-  let row = space.tuples.after(listing.space, last);
+  let row = state.tuples.after(listing.space, last);
   for (let left = rowsMax; row !== noRow; left -= 1) {
     const isFull = tuples.length === tuplesMax || bytes >= bytesMax;
     if (isFull || left === 0 || matching.bytes >= comparedEnd)
       return { kind, revision, tuples, last };
-    last = space.tuples.idOf(row);
-    if (isWanted(space, listing, row)) {
-      bytes += space.answerBytes(row);
-      tuples.push(space.described(row));
+    last = state.tuples.idOf(row);
+    if (isWanted(state, listing, row)) {
+      bytes += state.answerBytes(row);
+      tuples.push(state.described(row));
     }
-    row = space.tuples.rows.next(row);
+    row = state.tuples.rows.next(row);
   }
   return { kind, revision, tuples, last: undefined };
 }
 
 function isWanted(
-  space: PartitionState,
+  state: PartitionState,
   { template, states, failed, follows }: Listing,
   row: Row,
 ): boolean {
   const {
     tuples: { rows },
-  } = space;
+  } = state;
   if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
   // A stream with events reports the end of the lease, but others must not return the tuple (4.25).
-  if (!follows && rows.leaseEndMs(row) <= space.stampMs) return false;
-  return template === undefined || space.tuples.matches(row, template);
+  if (!follows && rows.leaseEndMs(row) <= state.stampMs) return false;
+  return template === undefined || state.tuples.matches(row, template);
 }

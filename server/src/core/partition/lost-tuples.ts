@@ -27,7 +27,7 @@ export function removeLost(state: PartitionState, ids: readonly TupleId[]): void
     tuples.replace(row, { revision: rows.revision(row), bytes, leaseEndMs: stampMs });
     // Its worker has the contents, and can still complete the job. If it does not, the tuple expires.
     if (rows.isClaimed(row)) continue;
-    state.history.add('cancelled', state, row);
+    state.eventLog.add('cancelled', state, row);
     state.finished.add(row, 'cancelled', 'its file was damaged, and no replica had a copy');
     removeTuple(state, row);
   }

@@ -86,7 +86,7 @@ export class PartitionState {
   readonly sessions: Sessions;
   readonly requests: RequestResults;
   /** The events for notify (semantics §8). */
-  readonly history: EventHistory;
+  readonly eventLog: EventHistory;
   /** The events that named readers still need (semantics §12). */
   readonly readers: NamedReaders = new NamedReaders();
   /** The histories of spaces (semantics §13). */
@@ -128,7 +128,7 @@ export class PartitionState {
     this.tuples = new TupleStore(partition, this.files, this.limits.largeBytesMin);
     this.sessions = new Sessions(partition, this.limits);
     this.requests = new RequestResults(this.limits);
-    this.history = new EventHistory(this.limits);
+    this.eventLog = new EventHistory(this.limits);
     this.returns = new Returns(this.limits);
     this.groups = new OrderedGroups(this.tuples);
     this.jobs = new Jobs(this.tuples.rows);
@@ -143,7 +143,7 @@ export class PartitionState {
     const lastMs = this.stampMs;
     if (entry.stampMs > this.stampMs) this.stampMs = entry.stampMs;
     if (entry.level < featureLevels.changedEvent && this.level >= featureLevels.changedEvent)
-      this.history.blank((_, kind) => kind === 'changed');
+      this.eventLog.blank((_, kind) => kind === 'changed');
     if (entry.level < featureLevels.repair && this.level >= featureLevels.repair)
       this.lostTuples = 0;
     if (entry.level < featureLevels.copies && this.level >= featureLevels.copies)
@@ -163,7 +163,7 @@ export class PartitionState {
     this.sessions.endEntry(this.stampMs);
     forgetOldContents(this, lastMs);
     this.requests.endEntry(this.stampMs);
-    this.history.endEntry(this.stampMs);
+    this.eventLog.endEntry(this.stampMs);
     if (this.files.misses > misses) this.isTainted = true;
     return outcome;
   }
@@ -192,7 +192,7 @@ export class PartitionState {
    */
   nextForgetMs(): number {
     return Math.min(
-      this.history.forgetMs(this.stampMs),
+      this.eventLog.forgetMs(this.stampMs),
       this.requests.forgetMs,
       contentsForgetMs(this),
       this.finished.dueMs,
@@ -248,10 +248,10 @@ export class PartitionState {
     readonly history: number;
     readonly requests: number;
   } {
-    const { tuples, history, requests } = this;
+    const { tuples, eventLog, requests } = this;
     return {
       tuples: tuples.heldBytes,
-      history: history.heldBytes + this.readers.bytes + this.finished.bytes,
+      history: eventLog.heldBytes + this.readers.bytes + this.finished.bytes,
       requests: requests.heldBytes,
     };
   }
@@ -260,7 +260,7 @@ export class PartitionState {
    * Approximate size of a snapshot now, in bytes. Must be cheap, because it is read at each tick.
    */
   get stateBytes(): number {
-    return this.#tupleBytes + this.history.bytes + this.#otherBytes;
+    return this.#tupleBytes + this.eventLog.bytes + this.#otherBytes;
   }
 
   /**
@@ -268,9 +268,9 @@ export class PartitionState {
    * named readers up to their limits.
    */
   get drainedBytes(): number {
-    const { history, limits } = this;
+    const { eventLog, limits } = this;
     const tupleBytes = this.#tupleBytes + this.tuples.filedBytes;
-    const events = Math.min(limits.historyBytesMax, history.bytes + tupleBytes);
+    const events = Math.min(limits.historyBytesMax, eventLog.bytes + tupleBytes);
     return events + Math.min(this.readers.roomBytes, tupleBytes) + this.#otherBytes;
   }
 
@@ -305,7 +305,7 @@ export class PartitionState {
 
   /** Checks the whole state. Expensive, for tests and the simulator. */
   verify(): void {
-    const { tuples, sessions, requests, history, stampMs, dropped, returns } = this;
+    const { tuples, sessions, requests, eventLog, stampMs, dropped, returns } = this;
     const { jobs, groups, outbox, takeLimits } = this;
     tuples.verify();
     for (const space of tuples.spaces()) if (!dropped.has(space)) tuples.tags.verify(space);
@@ -317,7 +317,7 @@ export class PartitionState {
     this.finished.verify();
     sessions.verify((row) => handedBytes(tuples.rows.size(row)));
     requests.verify();
-    history.verify(stampMs);
+    eventLog.verify(stampMs);
     dropped.verify();
     const handed = new Set<Row>();
     for (const session of sessions.allKnown()) {

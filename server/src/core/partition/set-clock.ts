@@ -26,7 +26,7 @@ export function setClock(state: PartitionState, nowMs: StampMs): void {
   state.takeLimits.moveTimes(moved);
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);
-  state.history.cutFuture(nowMs);
+  state.eventLog.cutFuture(nowMs);
   state.requests.ledSinceMs = nowMs;
   state.stampMs = nowMs;
 }

@@ -14,7 +14,7 @@ export function stopJob(state: PartitionState, row: Row, reason: string): void {
   const job = jobs.get(row) ?? noClaim;
   if (job.stop !== undefined) return;
   jobs.set(row, { ...job, stop: { reason, isEnding: false } });
-  state.history.addChanged(state, row);
+  state.eventLog.addChanged(state, row);
   // In an ordered group, the delay of a tuple can last beyond its turn.
   if (rows.state(row) === 'queued' && rows.group(row) > 0) tuples.setState(row, 'queued');
   if (rows.state(row) !== 'delayed') return;

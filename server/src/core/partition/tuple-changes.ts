@@ -79,7 +79,7 @@ export function writeTuple(state: PartitionState, space: SpaceId, tuple: NewTupl
   if (tuple.trace !== undefined && state.jobs.hasRoomForTrace)
     state.jobs.set(row, { ...noClaim, trace: tuple.trace });
   const hasDue = newColumns.state === 'delayed';
-  state.history.add('written', state, row, hasDue ? dueAt(newColumns.dueMs) : undefined);
+  state.eventLog.add('written', state, row, hasDue ? dueAt(newColumns.dueMs) : undefined);
   const id = idIn(state.partition, state.tupleCounter) as TupleId;
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
 }
@@ -101,7 +101,7 @@ export function becomeReady(state: PartitionState, row: Row): void {
     tuples.setState(row, 'delayed', dueMs);
     return;
   }
-  if (makeReady(state, row)) state.history.add('ready', state, row);
+  if (makeReady(state, row)) state.eventLog.add('ready', state, row);
 }
 
 /** Makes a tuple ready, or queues it if its take limit is reached. Returns whether it is ready. */
@@ -128,7 +128,7 @@ export function admitQueued(state: PartitionState): void {
       tuplesLeft -= 1;
       bytesLeft -= tuples.rows.size(row);
       tuples.setState(row, 'ready', stampMs);
-      state.history.add('ready', state, row);
+      state.eventLog.add('ready', state, row);
       row = takeLimits.firstOf(group);
     }
     if (row === noRow) continue;
@@ -162,7 +162,7 @@ export function admitPreferred(
   for (const row of ready) {
     tuples.setState(row, 'queued');
     // Reads no longer find the tuple, so views must learn of it.
-    if (state.level >= featureLevels.requeuedEvent) state.history.add('returned', state, row);
+    if (state.level >= featureLevels.requeuedEvent) state.eventLog.add('returned', state, row);
   }
   for (const row of queued) tuples.setState(row, 'ready', stampMs);
   return true;
@@ -202,7 +202,7 @@ export function releaseTuple(state: PartitionState, row: Row, retryMs: number): 
   state.tuples.rows.countReturn(row, false);
   endClaim(state, row);
   retry(state, row, retryMs);
-  state.history.add('returned', state, row);
+  state.eventLog.add('returned', state, row);
 }
 
 /** How a claim has failed. Without `retryMs`, the tuple has no delay. */
@@ -233,14 +233,14 @@ export function failTuple(
   const more = reasonFor(reason);
   if (hasRetry && !isFinal) {
     retry(state, row, retryMs);
-    state.history.add('failed', state, row, more);
+    state.eventLog.add('failed', state, row, more);
     return;
   }
   const next = tuples.rows.group(row) > 0 ? groups.leave(row) : noRow;
   // A late request by its last worker must not revive the tuple.
   tuples.rows.setRevision(row, state.appliedIndex);
   tuples.setState(row, 'dead');
-  state.history.add('dead', state, row, more);
+  state.eventLog.add('dead', state, row, more);
   state.finished.add(row, 'dead', reason);
   if (next !== noRow) becomeReady(state, next);
 }
@@ -265,7 +265,7 @@ function removeIfOver(state: PartitionState, row: Row): boolean {
   const { rows } = state.tuples;
   const isOver = rows.leaseEndMs(row) <= state.stampMs;
   if (!isOver && !state.dropped.has(rows.space(row))) return false;
-  state.history.add(isOver ? 'expired' : 'cancelled', state, row);
+  state.eventLog.add(isOver ? 'expired' : 'cancelled', state, row);
   if (isOver) state.finished.add(row, 'expired');
   removeTuple(state, row);
   return true;

@@ -232,7 +232,7 @@ export class Monitor {
         // The caller can send any number, also one that belongs to group 0.
         if (!node.host.hasReplica(partition) || node.host.replicaOf(partition)?.leads !== true)
           return [];
-        const home = node.host.spaceOf(partition).sessions.home(sessionId);
+        const home = node.host.stateOfPartition(partition).sessions.home(sessionId);
         return home === undefined ? [] : [{ sessionId, name: home.name }];
       }),
     };
@@ -314,7 +314,7 @@ export class Monitor {
     const { share } = this.#options.memory.usage();
     this.#memoryShares = [...this.#memoryShares, share].slice(-memoryAlarmLooks);
     const isKnown = this.#memoryShares.length === memoryAlarmLooks;
-    const states = host.partitions().map(({ space }) => space);
+    const states = host.partitions().map(({ state }) => state);
     return {
       leaderless: watch.leaderless,
       clockStepMs: watch.clockStepMs,

@@ -25,9 +25,9 @@ export interface SpaceSources {
   readonly partitions: () => readonly {
     readonly partition: PartitionId;
     readonly clockMs: number | undefined;
-    readonly space: Pick<
+    readonly state: Pick<
       PartitionState,
-      'tuples' | 'readySinceMs' | 'history' | 'readers' | 'finished'
+      'tuples' | 'readySinceMs' | 'eventLog' | 'readers' | 'finished'
     >;
   }[];
   /** Returns the number of waiting calls from this node's clients, by space. */
@@ -90,19 +90,19 @@ export class SpaceTotals {
       });
     }
     for (const id of this.#events.keys()) if (!found.has(id)) this.#events.delete(id);
-    for (const { partition, clockMs, space } of partitions()) {
+    for (const { partition, clockMs, state } of partitions()) {
       const before = this.#seen.get(partition);
       const seen = new Map<SpaceId, readonly number[]>();
       this.#seen.set(partition, seen);
       for (const [id, totals] of found) {
-        const counts = space.history.countsOf(id);
+        const counts = state.eventLog.countsOf(id);
         if (counts !== undefined) seen.set(id, [...counts]);
         if (clockMs === undefined) continue;
         if (counts !== undefined) addEvents(totals, counts, before?.get(id));
-        addTuples(totals, space, id, clockMs);
-        totals.tags.push(() => space.tuples.tags.loads(id, clockMs));
-        addReaders(totals, space.readers.spaces.get(id));
-        addHistory(totals, space.finished.spaces.get(id), clockMs);
+        addTuples(totals, state, id, clockMs);
+        totals.tags.push(() => state.tuples.tags.loads(id, clockMs));
+        addReaders(totals, state.readers.spaces.get(id));
+        addHistory(totals, state.finished.spaces.get(id), clockMs);
       }
     }
     return new Map(cluster.spaces().map(({ id, name }) => [name, found.get(id) as Totals]));
@@ -144,16 +144,16 @@ function addHistory(totals: Totals, history: SpaceHistory | undefined, clockMs: 
 
 function addTuples(
   totals: Totals,
-  space: Pick<PartitionState, 'tuples' | 'readySinceMs'>,
+  state: Pick<PartitionState, 'tuples' | 'readySinceMs'>,
   id: SpaceId,
   clockMs: number,
 ): void {
-  const bytes = space.tuples.bytesIn(id);
+  const bytes = state.tuples.bytesIn(id);
   if (bytes === 0) return;
-  const counts = space.tuples.counts(id);
+  const counts = state.tuples.counts(id);
   for (const state of states) totals.tuples[state] += counts[state];
   totals.bytes += bytes;
-  const readyMs = clockMs - space.readySinceMs(id);
+  const readyMs = clockMs - state.readySinceMs(id);
   totals.oldestReadyMs = Math.max(totals.oldestReadyMs, Math.floor(readyMs));
 }
 

@@ -72,7 +72,7 @@ export class Eraser {
   /** The numbers of the files that must go, but that the state of a group still uses. */
   filesToEmpty({ id }: AnyGroup): readonly number[] {
     if (this.#files.size === 0) return [];
-    const used = this.#parts.groups.partition(id as PartitionId)?.space.files.used;
+    const used = this.#parts.groups.partition(id as PartitionId)?.state.files.used;
     return [...(used?.keys() ?? [])].filter((number) => this.isStale(number));
   }
 
@@ -91,14 +91,14 @@ export class Eraser {
    * `Repairer`.
    */
   async copyBlocks(
-    { space }: PartitionGroup,
+    { state }: PartitionGroup,
     number: number,
     append: FileWriter['append'],
   ): Promise<void> {
     const { files } = this.#parts.storage;
     const isThere = ({ place }: Block): boolean =>
       addressesOf(place).some((address) => placeAt(address).file === number);
-    for (const history of space.finished.spaces.values()) {
+    for (const history of state.finished.spaces.values()) {
       const blocks = history.blocks.filter(isThere).slice(0, batchBlocks);
       if (blocks.length === 0) continue;
       const records = blocks.flatMap(({ place }) =>
@@ -139,7 +139,7 @@ export class Eraser {
       this.#erased.set(group, group.changedIndex);
     }
     for (const file of storage.files.all.values()) {
-      const used = groups.partition(file.group as PartitionId)?.space.files.used;
+      const used = groups.partition(file.group as PartitionId)?.state.files.used;
       if ((used?.get(file.number) ?? 0) < file.bytes) this.#files.add(file);
     }
   }

@@ -125,7 +125,7 @@ export class Filer {
   #unneeded(): readonly StoredFile[] {
     const { groups, storage } = this.#parts;
     for (const [group, writer] of this.#writers) {
-      const { used } = group.space.files;
+      const { used } = group.state.files;
       const isUsed = ({ number, bytes }: StoredFile): boolean =>
         !group.isRemoved &&
         !this.#parts.eraser.isStale(number) &&
@@ -139,7 +139,7 @@ export class Filer {
     const unneeded: StoredFile[] = [];
     for (const file of storage.files.all.values()) {
       const group = groups.partition(file.group as PartitionId);
-      if (group?.space.files.used.has(file.number) === true) continue;
+      if (group?.state.files.used.has(file.number) === true) continue;
       const namedBy = storage.snapshots.naming(file);
       if (namedBy === undefined) {
         if (!storage.files.isHeld(file.number)) unneeded.push(file);
@@ -158,12 +158,12 @@ export class Filer {
     let largest: PartitionGroup | undefined;
     let excess = -(this.#options.largeMemoryBytes ?? largeMemoryBytesMax);
     for (const group of this.#parts.groups.partitions) {
-      const { tuples } = group.space;
+      const { tuples } = group.state;
       excess += tuples.largeBytes;
-      if (tuples.largeBytes > (largest?.space.tuples.largeBytes ?? 0)) largest = group;
+      if (tuples.largeBytes > (largest?.state.tuples.largeBytes ?? 0)) largest = group;
     }
     if (largest === undefined || excess <= 0) return undefined;
-    const { tuples } = largest.space;
+    const { tuples } = largest.state;
     return this.#write(largest, {
       isWanted: (row) => tuples.isLarge(row),
       // The newer half may be taken soon.
@@ -174,11 +174,11 @@ export class Filer {
   }
 
   #fileBlocks(group: PartitionGroup, history: SpaceHistory): Promise<void> {
-    const { space } = group;
+    const { state } = group;
     const append: FileWriter['append'] = (records) => this.#writerOf(group).append(records);
     const pause = async (): Promise<boolean> => {
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
-      return this.#isCurrent(group, space);
+      return this.#isCurrent(group, state);
     };
     return fileBlocks(history, append, this.#parts.storage.files.checksum, pause);
   }
@@ -186,34 +186,34 @@ export class Filer {
   /** If too little of a partition's files is used: those that it should empty, the emptiest first. */
   #sparse(group: PartitionGroup, isFull: boolean): readonly number[] {
     const { files } = this.#parts.storage;
-    const { used } = group.space.files;
+    const { used } = group.state.files;
     const isTidy = isFull || this.#clock.monotonicMs() - group.restsSinceMs >= restMs;
     const shareMin = isTidy ? tidyShareMin : usedShareMin;
     const shareOf = (number: number): number =>
       (used.get(number) ?? 0) / (files.all.get(number)?.bytes ?? 0);
     let usedBytes = 0;
     let bytes = 0;
-    for (const number of group.space.tuples.fileNumbers) {
+    for (const number of group.state.tuples.fileNumbers) {
       usedBytes += used.get(number) ?? 0;
       bytes += files.all.get(number)?.bytes ?? 0;
     }
     // A queue empties its oldest file by itself.
     const unusedMax = files.fileBytes * (isTidy ? 1 / 32 : 2);
     if (usedBytes >= shareMin * bytes || bytes - usedBytes <= unusedMax) return [];
-    const sparse = [...group.space.tuples.fileNumbers].filter((each) => shareOf(each) < shareMin);
+    const sparse = [...group.state.tuples.fileNumbers].filter((each) => shareOf(each) < shareMin);
     return sparse.sort((one, other) => shareOf(one) - shareOf(other));
   }
 
   /** Copies some tuples or finished jobs out of files that contain deleted data. */
   #erase(group: PartitionGroup, numbers: readonly number[]): Promise<void> {
     const [number] = numbers as [number];
-    if ([...group.space.tuples.fileNumbers].includes(number)) return this.#empty(group, numbers);
+    if ([...group.state.tuples.fileNumbers].includes(number)) return this.#empty(group, numbers);
     return this.#parts.eraser.copyBlocks(group, number, (all) => this.#writerOf(group).append(all));
   }
 
   /** Copies tuples of these files to another one. */
   #empty(group: PartitionGroup, numbers: readonly number[]): Promise<void> {
-    const { tuples } = group.space;
+    const { tuples } = group.state;
     const sparse = new Set<number | undefined>(numbers);
     const isWanted = (row: Row): boolean => sparse.has(tuples.fileOf(row));
     return this.#write(group, { isWanted, bytesMax: batchBytes, usesReserve: sparse.size === 1 });
@@ -221,8 +221,8 @@ export class Filer {
 
   /** Writes tuples to a file. When they are durable there, frees their memory or their old records. */
   async #write(group: PartitionGroup, batch: Batch): Promise<void> {
-    const { space } = group;
-    const { tuples } = space;
+    const { state } = group;
+    const { tuples } = state;
     const { files, snapshots } = this.#parts.storage;
     const records: Uint8Array[] = [];
     const positions = tuples.leaving;
@@ -237,11 +237,11 @@ export class Filer {
             : packRecord(0, tuples.bytesOf(row), files.checksum),
         );
       });
-      if (!this.#isCurrent(group, space)) return;
+      if (!this.#isCurrent(group, state)) return;
       const writer = this.#writerOf(group);
       const append = (): Promise<readonly FileAddress[]> => writer.append(records);
       const addresses = await (batch.usesReserve ? snapshots.withReserve(append) : append());
-      if (!this.#isCurrent(group, space)) return;
+      if (!this.#isCurrent(group, state)) return;
       for (const [row, at] of positions) tuples.moveOut(row, addresses[at] as FileAddress);
     } finally {
       positions.clear();
@@ -257,10 +257,10 @@ export class Filer {
     { isWanted, bytesMax, slices = 1 }: Batch,
     see: (row: Row) => void,
   ): Promise<void> {
-    const { space } = group;
-    const { rows } = space.tuples;
+    const { state } = group;
+    const { rows } = state.tuples;
     const { rowCount } = rows;
-    const first = this.#nextRows.get(space) ?? 0;
+    const first = this.#nextRows.get(state) ?? 0;
     let bytes = 0;
     let done = 0;
     for (let count = 0; count < rowCount && bytes < bytesMax; count += 1) {
@@ -268,19 +268,19 @@ export class Filer {
       if (isWanted(row)) {
         bytes += rows.size(row);
         done += rows.size(row) / sliceBytes;
-        this.#nextRows.set(space, row + 1);
+        this.#nextRows.set(state, row + 1);
         see(row);
       }
       done += 1 / sliceRows;
       if (done < slices) continue;
       done = 0;
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
-      if (!this.#isCurrent(group, space)) return;
+      if (!this.#isCurrent(group, state)) return;
     }
   }
 
-  #isCurrent(group: PartitionGroup, space: PartitionState): boolean {
-    return !this.#isStopping && !group.isRemoved && group.space === space && this.#parts.life.runs;
+  #isCurrent(group: PartitionGroup, state: PartitionState): boolean {
+    return !this.#isStopping && !group.isRemoved && group.state === state && this.#parts.life.runs;
   }
 
   #writerOf(group: PartitionGroup): FileWriter {

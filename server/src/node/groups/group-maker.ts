@@ -104,7 +104,7 @@ export class GroupMaker {
     const group: PartitionGroup = new PartitionGroup({
       replica: this.#replica(start, () => group),
       around: this.#around(),
-      space: this.#recovered.spaceOf(partition),
+      state: this.#recovered.stateOfPartition(partition),
       past,
       hooks: this.#hooks,
       pipeline: { entries: inFlightEntriesMax, bytes: inFlightBytesMax },

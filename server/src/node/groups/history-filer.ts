@@ -27,7 +27,7 @@ export function fullestHistory(
 ): readonly [PartitionGroup, SpaceHistory] | undefined {
   let fullest: readonly [PartitionGroup, SpaceHistory] | undefined;
   for (const group of groups)
-    for (const history of group.space.finished.spaces.values())
+    for (const history of group.state.finished.spaces.values())
       if (history.unfiledBytes > (fullest?.[1].unfiledBytes ?? 0)) fullest = [group, history];
   return fullest;
 }

@@ -93,7 +93,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     logRoomBytes: () => storage.log.roomBytes(),
     segmentBytes,
     groups: () => groups.all,
-    states: () => groups.partitions.map(({ space }) => space),
+    states: () => groups.partitions.map(({ state }) => state),
     peers,
     onWarning,
   });

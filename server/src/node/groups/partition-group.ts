@@ -91,7 +91,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   readonly #hooks: PartitionHooks;
   readonly #pipeline: PipelineLimits;
   readonly #hashesCuts: boolean;
-  #space: PartitionState;
+  #state: PartitionState;
   #leader: Leader | undefined;
   /** The entries after `from` up to `to` have only logged the clock. */
   #idle = { from: 0, to: 0 };
@@ -100,7 +100,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   constructor(options: {
     replica: Replica;
     around: GroupSurroundings;
-    space: PartitionState;
+    state: PartitionState;
     past: GroupPast;
     hooks: PartitionHooks;
     pipeline: PipelineLimits;
@@ -110,7 +110,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }) {
     super(options.replica, options.past, options.around);
     this.partition = options.replica.group as PartitionId;
-    this.#space = options.space;
+    this.#state = options.state;
     this.inbox = new Inbox(options.inboxTotal);
     this.#hooks = options.hooks;
     this.#pipeline = options.pipeline;
@@ -121,32 +121,32 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** A state can be loaded before the node knows the number of partitions, on which this limit depends. */
   #limitEvents(): void {
     const historyBytesMax = this.#hooks.historyBytesMax?.();
-    if (historyBytesMax !== undefined) Object.assign(this.#space.limits, { historyBytesMax });
+    if (historyBytesMax !== undefined) Object.assign(this.#state.limits, { historyBytesMax });
   }
 
   /** The replicated state. A snapshot from the leader replaces this object. */
-  get space(): PartitionState {
-    return this.#space;
+  get state(): PartitionState {
+    return this.#state;
   }
 
   override get appliedIndex(): LogIndex {
-    return this.#space.appliedIndex;
+    return this.#state.appliedIndex;
   }
 
   override get isTainted(): boolean {
-    return this.#space.isTainted;
+    return this.#state.isTainted;
   }
 
   override get isDamaged(): boolean {
-    return this.#space.isTainted || this.#hooks.damaged.has(this.id);
+    return this.#state.isTainted || this.#hooks.damaged.has(this.id);
   }
 
   protected override acceptTaint(): void {
-    this.#space.isTainted = false;
+    this.#state.isTainted = false;
   }
 
   protected override get leadCommand(): LeadCommand {
-    const tuples = this.lost.slice(0, this.#space.limits.batchTuplesMax);
+    const tuples = this.lost.slice(0, this.#state.limits.batchTuplesMax);
     return tuples.length === 0 ? { kind: 'lead' } : { kind: 'lead', lost: { tuples } };
   }
 
@@ -296,37 +296,37 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   override get stateLevel(): number {
-    return this.#space.level;
+    return this.#state.level;
   }
 
   override get stateBytes(): number {
-    return this.#space.stateBytes;
+    return this.#state.stateBytes;
   }
 
   override get drainedBytes(): number {
-    return this.#space.drainedBytes;
+    return this.#state.drainedBytes;
   }
 
   override cut(level: number): GroupCut {
-    const index = this.#space.appliedIndex;
-    const cut = this.#space.beginSnapshot(level);
+    const index = this.#state.appliedIndex;
+    const cut = this.#state.beginSnapshot(level);
     // The hash includes the level.
-    const stateHash = this.#hashesCuts && level === this.stateLevel ? this.#space.stateHash() : 0n;
+    const stateHash = this.#hashesCuts && level === this.stateLevel ? this.#state.stateHash() : 0n;
     return {
       index,
       term: this.appliedTerm as Term,
       stateBytes: this.stateBytes,
       stateHash: this.isDamaged ? 0n : stateHash,
-      files: [...this.#space.files.used.keys()],
+      files: [...this.#state.files.used.keys()],
       next: (bytesMax) => cut.next(bytesMax),
-      isHeldTooLong: () => this.#space.tuples.slabs.isHeldTooLong,
+      isHeldTooLong: () => this.#state.tuples.slabs.isHeldTooLong,
       end: () => cut.abort(),
     };
   }
 
   /** Replaces the state with a snapshot from the leader. */
-  replaceState(space: PartitionState, past: GroupPast): void {
-    this.#space = space;
+  replaceState(state: PartitionState, past: GroupPast): void {
+    this.#state = state;
     this.#limitEvents();
     this.lost = [];
     this.stateReplaced(past);
@@ -343,9 +343,9 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Whether the next entry removes nothing, not even old events or results. */
   #isIdleStamp({ command, stampMs }: GroupEntry<Command, Outcome>): boolean {
     if (command.kind !== 'expire' || command.tuples.length > 0) return false;
-    const { history, requests, sessions, finished } = this.#space;
+    const { eventLog, requests, sessions, finished } = this.#state;
     const dueMs = Math.min(requests.forgetMs, sessions.oldestResultMs);
-    return history.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > stampMs;
+    return eventLog.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > stampMs;
   }
 
   protected override applyCommand(
@@ -358,8 +358,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (entry.command.kind === 'lead' && entry.command.lost) this.#lose(entry.command.lost.tuples);
     if (entry.command.kind === 'drop-space') this.hasDropped = true;
     if (this.#isIdleStamp(entry)) this.#idle = { from: this.changedIndex, to: index };
-    beginWork(this.#space.limits);
-    const outcome = this.#space.apply(index, entry);
+    beginWork(this.#state.limits);
+    const outcome = this.#state.apply(index, entry);
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);
     if (!this.isDamaged) this.#leader?.applied(index, entry, outcome);
   }
@@ -369,13 +369,13 @@ export class PartitionGroup extends Group<Command, Outcome> {
    * home partition reports it.
    */
   #tellOfEnd(session: SessionId): void {
-    const home = this.replica.leads ? this.#space.sessions.home(session) : undefined;
+    const home = this.replica.leads ? this.#state.sessions.home(session) : undefined;
     if (home?.state === 'open') this.#hooks.sessionEnded?.(this.partition, session, home.name);
   }
 
   /** Names the tuples that an entry is about to remove as lost. */
   #lose(ids: readonly TupleId[]): void {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     const removed = new Set(ids);
     this.lost = this.lost.filter((id) => !removed.has(id));
     for (const id of ids) {
@@ -385,17 +385,17 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   protected override pass(index: LogIndex): void {
-    this.#space.pass(index);
+    this.#state.pass(index);
   }
 
   protected override get stateStampMs(): StampMs {
-    return this.#space.stampMs;
+    return this.#state.stampMs;
   }
 
   protected override beginServing(): void {
     const { partition } = this;
     const epoch = this.replica.term;
-    this.#leader = new Leader({ partition, epoch, space: this.#space, ports: this.#ports() });
+    this.#leader = new Leader({ partition, epoch, state: this.#state, ports: this.#ports() });
     this.#leader.serve();
     this.#hooks.serving(partition, epoch);
   }
@@ -444,7 +444,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
    * it would taint the state.
    */
   #readAhead(command: Command): void {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     for (const id of tuplesNamedBy(command)) {
       const row = tuples.rowOf(id);
       if (row !== noRow && tuples.fileOf(row) !== undefined) tuples.bytesOf(row);
@@ -454,7 +454,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** After a leader has read a damaged tuple, its decisions are wrong. So none of them leaves it. */
   #ports(): LeaderPorts {
     const { send, sendLeader, map, room } = this.#hooks;
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     const { slabs } = tuples;
     return {
       send: (to, message) => {
@@ -477,7 +477,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       memoryText: this.#hooks.memoryText,
       mayGetRoom: () => slabs.hasRoom && room.mayGetRoom(this, this.#nowMs),
       usedReserveBytes: () =>
-        slabs.hasRoom ? room.usedReserveBytes : this.#space.limits.workReserveBytes,
+        slabs.hasRoom ? room.usedReserveBytes : this.#state.limits.workReserveBytes,
       doneBytesMax: () =>
         room.fullFor(this) === 'disk' ? room.doneBytesMax : Number.POSITIVE_INFINITY,
       overQuota: (change, replacedBytes) => this.#hooks.quotas?.refusalOf(change, replacedBytes),

@@ -346,13 +346,13 @@ export class PartitionHost {
   partitions(): readonly {
     readonly partition: PartitionId;
     readonly clockMs: StampMs | undefined;
-    readonly space: PartitionState;
+    readonly state: PartitionState;
   }[] {
     const { nowMs } = this.#parts.loop;
     return this.#parts.groups.partitions.map((group) => ({
       partition: group.partition,
       clockMs: group.epoch === undefined ? undefined : group.stampMs(nowMs),
-      space: group.space,
+      state: group.state,
     }));
   }
 
@@ -378,8 +378,8 @@ export class PartitionHost {
 
   /** This replica's copies, for the repair of another one. Undefined if the node has no replica. */
   copiesOf(partition: PartitionId, keys: readonly CopyKey[]): readonly Copy[] | undefined {
-    const space = this.#parts.groups.partition(partition)?.space;
-    return space && keys.map((key) => copyOf(space, this.#parts.storage.files, key));
+    const state = this.#parts.groups.partition(partition)?.state;
+    return state && keys.map((key) => copyOf(state, this.#parts.storage.files, key));
   }
 
   /** See `PartitionGroup.logCommand`. */
@@ -451,8 +451,8 @@ export class PartitionHost {
   }
 
   /** Returns the state of a partition. Read it only between turns, and never change it. */
-  spaceOf(partition: PartitionId): PartitionState {
-    return this.#parts.groups.present(partition).space;
+  stateOfPartition(partition: PartitionId): PartitionState {
+    return this.#parts.groups.present(partition).state;
   }
 
   /** Calls `run` after entries of a partition were applied, at most once per turn. */

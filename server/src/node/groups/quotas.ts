@@ -29,7 +29,7 @@ interface QuotaGroup {
   readonly partition: PartitionId;
   /** The epoch of the leadership. Undefined if this node does not lead the partition. */
   readonly epoch: number | undefined;
-  readonly space: {
+  readonly state: {
     keptIn(space: SpaceId): TupleUse;
     heldFor(space: SpaceId): number;
     readonly requests: { heldFor(space: SpaceId): number };
@@ -99,15 +99,15 @@ export class Quotas {
   /** The memory of all replicas on this node that counts towards the budget of a space, in bytes. */
   heldFor(id: SpaceId): number {
     let bytes = 0;
-    for (const { space, leader } of this.#options.groups())
-      bytes += space.heldFor(id) + (leader?.reservedFor(id) ?? 0);
+    for (const { state, leader } of this.#options.groups())
+      bytes += state.heldFor(id) + (leader?.reservedFor(id) ?? 0);
     return bytes;
   }
 
   /** The same for the results of request ids, which have their own amount. */
   requestBytesFor(id: SpaceId): number {
     let bytes = 0;
-    for (const { space } of this.#options.groups()) bytes += space.requests.heldFor(id);
+    for (const { state } of this.#options.groups()) bytes += state.requests.heldFor(id);
     return bytes;
   }
 
@@ -164,7 +164,7 @@ export class Quotas {
     if (growth.tuples + growth.bytes === 0) return undefined;
     const use = this.#useOf(id);
     const groups = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
-    const handed = sumOf(groups.map(({ space }) => space.tuples.handedIn(id)));
+    const handed = sumOf(groups.map(({ state }) => state.tuples.handedIn(id)));
     const parts = [
       { unit: 'tuples', option: '--max-tuples', max: tuplesMax } as const,
       { unit: 'bytes', option: '--max-bytes', max: bytesMax } as const,
@@ -271,8 +271,8 @@ function sumOf(uses: readonly TupleUse[]): TupleUse {
 /**
  * The tuples of a space in a partition that this node leads, including those of entries in flight.
  */
-function useIn({ space, proposed }: QuotaGroup, id: SpaceId): TupleUse {
-  const kept = space.keptIn(id);
+function useIn({ state, proposed }: QuotaGroup, id: SpaceId): TupleUse {
+  const kept = state.keptIn(id);
   const { tuples, bytes } = proposed?.of(id) ?? nothing;
   return { tuples: kept.tuples + tuples, bytes: kept.bytes + bytes };
 }

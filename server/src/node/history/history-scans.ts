@@ -31,7 +31,7 @@ const removeMs = 2_000;
 
 export type ScanHost = Pick<
   PartitionHost,
-  'hasReplica' | 'spaceOf' | 'readIndex' | 'onApplied' | 'loadRecords' | 'logCommand'
+  'hasReplica' | 'stateOfPartition' | 'readIndex' | 'onApplied' | 'loadRecords' | 'logCommand'
 >;
 
 type Answer = (found: FinishedFound | undefined) => void;
@@ -63,7 +63,7 @@ export class HistoryScans {
   #whenApplied(partition: PartitionId, index: LogIndex, done: (isSo: boolean) => void): void {
     const host = this.#host;
     const isSo = (): boolean =>
-      host.hasReplica(partition) && host.spaceOf(partition).appliedIndex >= index;
+      host.hasReplica(partition) && host.stateOfPartition(partition).appliedIndex >= index;
     if (!host.hasReplica(partition) || isSo()) {
       done(isSo());
       return;
@@ -100,12 +100,12 @@ export class HistoryScans {
   async #scan(question: FindFinished): Promise<FinishedFound | undefined> {
     const { partition, query } = question;
     const [host, clock] = [this.#host, this.#clock];
-    const state = host.spaceOf(partition);
+    const state = host.stateOfPartition(partition);
     const history = state.finished.spaces.get(query.space);
     const scan = history && new Scan(host, clock, question, history);
     const found = (await scan?.run()) ?? nothing;
     // A replica that was replaced or removed has lost its files.
-    if (!host.hasReplica(partition) || host.spaceOf(partition) !== state) return undefined;
+    if (!host.hasReplica(partition) || host.stateOfPartition(partition) !== state) return undefined;
     return {
       kind: 'find-finished',
       ...found,

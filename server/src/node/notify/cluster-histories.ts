@@ -30,7 +30,7 @@ export class ClusterHistories {
     this.ages = new ReplicaAges({
       clock,
       replicas: () => partitionIds(host.map.cluster.partitions).filter((id) => host.isObserved(id)),
-      spaceOf: (partition) => host.spaceOf(partition),
+      stateOfPartition: (partition) => host.stateOfPartition(partition),
       ask: (partition, answer) => this.#readIndex(partition, answer),
     });
   }

@@ -85,7 +85,7 @@ export class ClusterHistoryReader implements HistoryReader {
   bounds(after: EventPlace | undefined, answer: (bounds: HistoryBounds | undefined) => void): void {
     const own = this.#own();
     if (own !== undefined && after !== undefined && after.revision <= own.appliedIndex) {
-      answer(boundsUpTo(own.appliedIndex, own.history.cutPlace));
+      answer(boundsUpTo(own.appliedIndex, own.eventLog.cutPlace));
     } else this.#decided(after, answer);
   }
 
@@ -123,7 +123,7 @@ export class ClusterHistoryReader implements HistoryReader {
   #cut(answer: (cut: EventPlace | undefined) => void): void {
     const own = this.#own();
     if (own !== undefined) {
-      answer(own.history.cutPlace);
+      answer(own.eventLog.cutPlace);
       return;
     }
     this.#ask(undefined, (outcome) => {
@@ -156,13 +156,13 @@ export class ClusterHistoryReader implements HistoryReader {
   }
 
   /** The local replica, if it can be read. Subscribes to its changes. */
-  #own(): ReturnType<HistoryHost['spaceOf']> | undefined {
+  #own(): ReturnType<HistoryHost['stateOfPartition']> | undefined {
     const { host, isOwn } = this.#sources;
     const partition = this.#partition;
     if (!isOwn(partition) || !host.hasReplica(partition)) return undefined;
     this.#cancelOwn ??= host.onApplied(partition, this.#wake);
     this.#silentSinceMs = undefined;
-    return host.spaceOf(partition);
+    return host.stateOfPartition(partition);
   }
 
   get #isUnavailable(): boolean {

@@ -22,7 +22,7 @@ interface ReplicaAgesOptions {
   /** Partitions whose local replica is being read. Questions about others would wake idle groups. */
   readonly replicas: () => Iterable<PartitionId>;
   /** The applied state of a local replica. */
-  readonly spaceOf: (partition: PartitionId) => { readonly appliedIndex: LogIndex };
+  readonly stateOfPartition: (partition: PartitionId) => { readonly appliedIndex: LogIndex };
   /** Asks the partition's leader for its committed index (ReadIndex). */
   readonly ask: (partition: PartitionId, answer: IndexAnswer) => void;
 }
@@ -84,7 +84,7 @@ export class ReplicaAges {
   /** Ignores a proof from a previous replica that had applied more than the current one. */
   #provenOf(partition: PartitionId): Proof | undefined {
     const proven = this.#proven.get(partition);
-    const { appliedIndex } = this.#options.spaceOf(partition);
+    const { appliedIndex } = this.#options.stateOfPartition(partition);
     return (proven?.index ?? appliedIndex + 1) <= appliedIndex ? proven : undefined;
   }
 
@@ -103,7 +103,7 @@ export class ReplicaAges {
   #settle(partition: PartitionId): void {
     const asked = this.#asked.get(partition);
     if (asked?.index === undefined) return;
-    if (asked.index > this.#options.spaceOf(partition).appliedIndex) return;
+    if (asked.index > this.#options.stateOfPartition(partition).appliedIndex) return;
     this.#asked.delete(partition);
     this.#proven.set(partition, asked);
   }

@@ -18,7 +18,7 @@ const historyWaitMs = 5_000;
 /** Functions of the node's host that are needed to read recent events. */
 export type HistoryHost = Pick<
   PartitionHost,
-  'hasReplica' | 'spaceOf' | 'onApplied' | 'historyBytesMax'
+  'hasReplica' | 'stateOfPartition' | 'onApplied' | 'historyBytesMax'
 >;
 
 /** Functions of the node's host that answer questions. */
@@ -122,7 +122,7 @@ function answerHistory(
   answer: AnswerTo<'read-history'>,
 ): void {
   if (after === undefined) {
-    const place = host.spaceOf(partition).history.cutPlace;
+    const place = host.stateOfPartition(partition).eventLog.cutPlace;
     answer({ kind: 'read-history', outcome: { kind: 'cut', place } });
     return;
   }
@@ -132,7 +132,7 @@ function answerHistory(
       answer(undefined);
       return true;
     }
-    const found = readNext(host.spaceOf(partition), after, listing, [notifyEventsMax, bytes]);
+    const found = readNext(host.stateOfPartition(partition), after, listing, [notifyEventsMax, bytes]);
     if (found.kind === 'events' && found.records.length === 0 && !isLast) return false;
     answer({ kind: 'read-history', outcome: found });
     return true;

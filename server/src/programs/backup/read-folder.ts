@@ -85,14 +85,14 @@ async function readGroups(
   const groups: GroupRead[] = [];
   let homeless = 0;
   for (const partition of partitionIds(partitions)) {
-    const state = await load(partition);
-    const space = state.spaces.get(partition) ?? emptySpace(partition, epoch);
+    const recovered = await load(partition);
+    const state = recovered.states.get(partition) ?? emptySpace(partition, epoch);
     // After the level was lowered, some of the data can still need the higher one.
-    const level = Math.max(space.level, state.pastOf(partition).dataLevel);
+    const level = Math.max(state.level, recovered.pastOf(partition).dataLevel);
     const files = filesOf(partition);
-    const loss = removeDamaged(space, files);
+    const loss = removeDamaged(state, files);
     if (loss !== undefined) onLoss(loss);
-    const chunks = withRecords(chunksOf(space, level, reader.signal), files);
+    const chunks = withRecords(chunksOf(state, level, reader.signal), files);
     const read = await readPartition(partition, chunks, { ...reader, onLoss });
     await reader.end?.(read, partitions);
     groups.push(read);
@@ -145,10 +145,10 @@ function inDataFolders<Result>(
 }
 
 /** Removes what cannot be read from the files. Returns a text about the tuples, if there are any. */
-function removeDamaged(space: PartitionState, files: FileStore): string | undefined {
+function removeDamaged(state: PartitionState, files: FileStore): string | undefined {
   let count = 0;
   let first: FileDamaged | undefined;
-  for (const filed of filedIn(space)) {
+  for (const filed of filedIn(state)) {
     const records = filed?.addresses.map((address) => files.peek(address)) ?? [];
     const damage = records.find((record) => record instanceof FileDamaged);
     if (filed === undefined || damage === undefined) continue;
@@ -159,10 +159,10 @@ function removeDamaged(space: PartitionState, files: FileStore): string | undefi
     else {
       first ??= damage;
       count += 1;
-      removeTuple(space, space.tuples.rowOf(filed.key.id as TupleId));
+      removeTuple(state, state.tuples.rowOf(filed.key.id as TupleId));
     }
   }
-  return first && `partition ${space.partition} has lost ${count} of its tuples: ${first.message}`;
+  return first && `partition ${state.partition} has lost ${count} of its tuples: ${first.message}`;
 }
 
 /** Locks a data folder while `run` uses it. Rejects if the folder is missing or in use. */
@@ -185,11 +185,11 @@ async function inDataFolder<Result>(
 }
 
 function* chunksOf(
-  space: PartitionState,
+  state: PartitionState,
   level: number,
   signal: AbortSignal,
 ): Generator<Uint8Array> {
-  const cut = space.beginSnapshot(level);
+  const cut = state.beginSnapshot(level);
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) {
     signal.throwIfAborted();
     yield chunk;
@@ -202,11 +202,11 @@ function* chunksOf(
  * raises them and the epoch by `restoredIdsSkipped`.
  */
 function emptySpace(partition: PartitionId, epoch: number): PartitionState {
-  const space = new PartitionState({ partition });
+  const state = new PartitionState({ partition });
   // The log of a restored partition continues at this index, so it cannot be 0.
-  space.appliedIndex = 1 as LogIndex;
-  space.tupleCounter = epoch;
-  space.sessionCounter = epoch;
-  space.outbox.skipNumbers(epoch);
-  return space;
+  state.appliedIndex = 1 as LogIndex;
+  state.tupleCounter = epoch;
+  state.sessionCounter = epoch;
+  state.outbox.skipNumbers(epoch);
+  return state;
 }

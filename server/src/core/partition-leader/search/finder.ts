@@ -40,7 +40,7 @@ export class Finder {
   #stampMs = 0;
   /** Whether the tuple is neither locked nor about to expire. */
   readonly #passes: RowFilter = (row) => {
-    const { tuples } = this.#context.space;
+    const { tuples } = this.#context.state;
     if (tuples.rows.leaseEndMs(row) <= this.#stampMs) return false;
     return !this.#context.locks.isLocked(tuples.idOf(row));
   };
@@ -64,7 +64,7 @@ export class Finder {
    */
   free(query: Query): Found | undefined {
     // Most takes that wait for work find no ready tuple in the space.
-    if (this.#context.space.tuples.counts(query.space).ready === 0) return nothing;
+    if (this.#context.state.tuples.counts(query.space).ready === 0) return nothing;
     for (const template of query.template.ranked ?? []) {
       const found = this.oldest({ ...query, template });
       if (found === undefined || found.isEnough) return found;
@@ -75,7 +75,7 @@ export class Finder {
   /** Like `free`, but ignores the order of alternatives. */
   oldest(query: Query): Found | undefined {
     const { space, template, min, max } = query;
-    const view = this.#context.space;
+    const state = this.#context.state;
     this.#stampMs = this.#context.ports.stampMs();
     const walk = this.#context.matcher.walk(space, template);
     const tuples: TupleId[] = [];
@@ -84,10 +84,10 @@ export class Finder {
     // Skip locked tuples without comparing them. Takes in flight lock the oldest matches, and every
     // search would compare them again.
     for (let row = walk.next(this.#passes); row >= 0; row = walk.next(this.#passes)) {
-      bytes += view.answerBytes(row);
+      bytes += state.answerBytes(row);
       isFull = bytes > shared.messageBytesMax && tuples.length > 0;
       if (isFull) break;
-      tuples.push(view.tuples.idOf(row));
+      tuples.push(state.tuples.idOf(row));
       if (tuples.length === max) break;
     }
     if (isFull || tuples.length === max) return enough(tuples, template);
@@ -101,10 +101,10 @@ export class Finder {
 
   /** Finds the newest unlocked matches whose ids have a higher counter. Undefined if there are too few. */
   newest(query: Query, counter: number): readonly TupleId[] | undefined {
-    const { space, matcher } = this.#context;
-    const { rows } = space.tuples;
-    let next = space.tuples.list(query.space)?.youngest ?? noRow;
-    const walk: Walk = new Walk(space.tuples, query.template, () => {
+    const { state, matcher } = this.#context;
+    const { rows } = state.tuples;
+    let next = state.tuples.list(query.space)?.youngest ?? noRow;
+    const walk: Walk = new Walk(state.tuples, query.template, () => {
       const row = next;
       if (row === noRow || rows.counter(row) <= counter || walk.looked === newestRowsMax)
         return noRow;
@@ -132,7 +132,7 @@ export class Finder {
   preferred({ space, template }: Query, found: readonly TupleId[]): Preferred | undefined {
     const { ranked } = template;
     if (ranked === undefined) return undefined;
-    const { tuples } = this.#context.space;
+    const { tuples } = this.#context.state;
     const requeued: TupleId[] = [];
     const chosen = new Set(found);
     for (const id of found) {
@@ -156,21 +156,21 @@ export class Finder {
     ready: Row,
     chosen: ReadonlySet<TupleId>,
   ): TupleId | undefined {
-    const view = this.#context.space;
-    const { rows } = view.tuples;
+    const state = this.#context.state;
+    const { rows } = state.tuples;
     const group = rows.limitGroup(ready);
-    const bytesMax = chosen.size === 1 ? Number.POSITIVE_INFINITY : view.answerBytes(ready);
+    const bytesMax = chosen.size === 1 ? Number.POSITIVE_INFINITY : state.answerBytes(ready);
     const canReplace = (row: Row): boolean =>
       rows.limitGroup(row) === group &&
       rows.state(row) === 'queued' &&
-      view.answerBytes(row) <= bytesMax &&
-      !chosen.has(view.tuples.idOf(row)) &&
+      state.answerBytes(row) <= bytesMax &&
+      !chosen.has(state.tuples.idOf(row)) &&
       this.#passes(row);
     for (const template of ranked) {
-      if (view.tuples.matches(ready, template)) return undefined;
+      if (state.tuples.matches(ready, template)) return undefined;
       const walk = this.#context.allMatcher.walk(space, template);
       const row = walk.next(canReplace);
-      if (row >= 0) return view.tuples.idOf(row);
+      if (row >= 0) return state.tuples.idOf(row);
       if (!walk.isOver) return undefined;
     }
     return undefined;
@@ -181,17 +181,17 @@ export class Finder {
    * locked, returns the oldest expiring one, because expired tuples are removed together.
    */
   #hidden({ space, template }: Query): Hidden | undefined {
-    const view = this.#context.space;
+    const state = this.#context.state;
     const walk = this.#context.matcher.walk(space, template);
     let locked: TupleId | 0 = 0;
     let expired: TupleId | 0 = 0;
     let count = 0;
     // Filter before comparing: after an outage, a million expired tuples may not be removed yet.
     const leftOut = (row: Row): boolean =>
-      view.tuples.rows.visible(row, view.stampMs) && !this.#passes(row);
+      state.tuples.rows.visible(row, state.stampMs) && !this.#passes(row);
     for (let row = walk.next(leftOut); row >= 0; row = walk.next(leftOut)) {
-      if (view.tuples.rows.leaseEndMs(row) > this.#stampMs) locked = view.tuples.idOf(row);
-      else if (expired === 0) expired = view.tuples.idOf(row);
+      if (state.tuples.rows.leaseEndMs(row) > this.#stampMs) locked = state.tuples.idOf(row);
+      else if (expired === 0) expired = state.tuples.idOf(row);
       count += 1;
     }
     if (!walk.isOver) return undefined;

@@ -31,7 +31,7 @@ export interface SearchQuery {
  * it notes the row, and reads it again in its next turn.
  */
 export class Search implements RowObserver {
-  readonly #space: PartitionState;
+  readonly #state: PartitionState;
   readonly #matcher: TupleMatcher;
   readonly #matcherNow: TupleMatcher;
   readonly #query: SearchQuery;
@@ -61,12 +61,12 @@ export class Search implements RowObserver {
    * adds the claimed ones.
    */
   constructor(
-    space: PartitionState,
+    state: PartitionState,
     matcher: TupleMatcher,
     query: SearchQuery,
     matcherNow: TupleMatcher = matcher,
   ) {
-    this.#space = space;
+    this.#state = state;
     this.#matcher = matcher;
     this.#matcherNow = matcherNow;
     this.#query = query;
@@ -88,7 +88,7 @@ export class Search implements RowObserver {
    */
   rows(): readonly Row[] {
     if (this.#rows !== undefined) return this.#rows;
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     const rows: Row[] = [];
     for (let row = this.#found.indexOf(1); row >= 0; row = this.#found.indexOf(1, row + 1))
       rows.push(row as Row);
@@ -135,7 +135,7 @@ export class Search implements RowObserver {
   #addClaimed(rows: Row[], end: number): boolean {
     const { space, template, states } = this.#query;
     if (!states.includes('claimed') || this.#matcherNow.states.includes('claimed')) return true;
-    const { tuples, jobs } = this.#space;
+    const { tuples, jobs } = this.#state;
     const { length } = rows;
     for (const row of jobs.claimed) {
       if (matching.bytes >= end) return false;
@@ -153,7 +153,7 @@ export class Search implements RowObserver {
   /** Reads more tuples, for about `bytesMax`. Returns whether the search has ended. */
   goOn(bytesMax: number): boolean {
     const { space, template, max } = this.#query;
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     const chains = this.#matcher.chains(space, template);
     this.#fields = chains?.[0]?.index.fields ?? [];
     const begin = matching.bytes;
@@ -179,7 +179,7 @@ export class Search implements RowObserver {
   }
 
   changed(row: Row): void {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     if (tuples.idOf(row) > this.#last || tuples.rows.space(row) !== this.#query.space) return;
     this.#changed.push(row);
     if (row === this.#unfinished) this.#unfinished = noRow;
@@ -204,12 +204,12 @@ export class Search implements RowObserver {
    * are usually among the oldest.
    */
   get #wanted(): number {
-    const counts = this.#space.tuples.counts(this.#query.space);
+    const counts = this.#state.tuples.counts(this.#query.space);
     return this.#query.states.reduce((sum, state) => sum + counts[state], 0);
   }
 
   #read(row: Row, chains: readonly Chain[] | undefined, end: number): void {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     const { template } = this.#query;
     // The row may be free by now, or have a newer tuple, which the search will reach later.
     const isSeen =
@@ -233,15 +233,15 @@ export class Search implements RowObserver {
 
   /** Whether the tuple has one of the states, and its lease is not over (semantics 4.25). */
   #isWanted(row: Row): boolean {
-    const { rows } = this.#space.tuples;
+    const { rows } = this.#state.tuples;
     const { states, failed = false } = this.#query;
     if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
-    return !rows.isReady(row) || rows.leaseEndMs(row) > this.#space.stampMs;
+    return !rows.isReady(row) || rows.leaseEndMs(row) > this.#state.stampMs;
   }
 
   /** A lease can end without a change of its tuple. */
   #dropExpired(): void {
-    const { tuples, stampMs } = this.#space;
+    const { tuples, stampMs } = this.#state;
     tuples.deadlines.visit(stampMs, (row) => {
       matching.bytes += skippedRowBytes;
       if (tuples.rows.isReady(row)) this.#mark(row, 0);
@@ -253,7 +253,7 @@ export class Search implements RowObserver {
     const before = this.#found[row] ?? 0;
     if (before === to) return;
     if (row >= this.#found.length) {
-      const found = new Uint8Array(Math.max(row + 1, this.#space.tuples.rows.rowCount));
+      const found = new Uint8Array(Math.max(row + 1, this.#state.tuples.rows.rowCount));
       found.set(this.#found);
       this.#found = found;
     }

@@ -39,7 +39,7 @@ interface Build {
  * tuples by age.
  */
 export class TupleMatcher implements RowObserver {
-  readonly #space: PartitionState;
+  readonly #state: PartitionState;
   /** The states of the tuples that it finds. */
   readonly states: readonly TupleState[];
   readonly #isForReady: boolean;
@@ -51,8 +51,8 @@ export class TupleMatcher implements RowObserver {
   #uses = 0;
   #known: { readonly template: Template; readonly rows: readonly Row[] } | undefined;
 
-  constructor(space: PartitionState, finds: 'ready' | 'all') {
-    this.#space = space;
+  constructor(state: PartitionState, finds: 'ready' | 'all') {
+    this.#state = state;
     this.#isForReady = finds === 'ready';
     this.states = this.#isForReady ? ['ready'] : namesTupleState;
   }
@@ -61,7 +61,7 @@ export class TupleMatcher implements RowObserver {
    * Returns the matching tuples of a space one by one, the oldest first, including expired ones.
    */
   walk(space: SpaceId, template: Template): Walk {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     if (this.#known?.template === template) {
       const known = this.#known.rows.values();
       return new Walk(tuples, undefined, () => known.next().value ?? noRow);
@@ -99,7 +99,7 @@ export class TupleMatcher implements RowObserver {
   }
 
   changed(row: Row): void {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     if (this.#isForReady && !tuples.rows.isReady(row)) {
       this.removed(row);
       return;
@@ -120,7 +120,7 @@ export class TupleMatcher implements RowObserver {
   }
 
   #insert(index: TupleIndex, row: Row): void {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     if (tuples.rows.space(row) !== index.space || index.has(row)) return;
     index.insert(row, tuples.scan(row, this.#offsets), this.#offsets);
   }
@@ -140,12 +140,12 @@ export class TupleMatcher implements RowObserver {
   }
 
   #after(row: Row): Row {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     return this.#isForReady ? tuples.nextReady(row) : tuples.rows.next(row);
   }
 
   #oldest(space: SpaceId): Row {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     return this.#isForReady ? tuples.oldestReady(space) : tuples.oldest(space);
   }
 
@@ -163,7 +163,7 @@ export class TupleMatcher implements RowObserver {
    * of them.
    */
   #nextOf(chains: readonly Chain[]): Row {
-    const { tuples } = this.#space;
+    const { tuples } = this.#state;
     let oldest = noRow;
     for (const { row } of chains)
       if (row !== noRow && (oldest === noRow || tuples.idOf(row) < tuples.idOf(oldest)))
@@ -218,19 +218,19 @@ export class TupleMatcher implements RowObserver {
   #begin(name: string, space: SpaceId, fields: readonly number[]): void {
     if (this.#builds.some((build) => build.name === name)) return;
     if (!this.#isWorthwhile(space) || !this.#makeRoom(name)) return;
-    this.#space.tuples.observers.add(this);
-    const index = new TupleIndex(this.#space.tuples, space, fields, this.#countOf(space));
+    this.#state.tuples.observers.add(this);
+    const index = new TupleIndex(this.#state.tuples, space, fields, this.#countOf(space));
     this.#builds.push({ name, index, next: this.#oldest(space) });
   }
 
   #countOf(space: SpaceId): number {
-    const counts = this.#space.tuples.counts(space);
+    const counts = this.#state.tuples.counts(space);
     return this.#isForReady ? counts.ready : totalOf(counts);
   }
 
   /** With few tuples in a space, an index costs more than it saves. */
   #isWorthwhile(space: SpaceId): boolean {
-    return this.#countOf(space) >= this.#space.limits.tupleIndexRowsMin;
+    return this.#countOf(space) >= this.#state.limits.tupleIndexRowsMin;
   }
 
   /**
@@ -239,7 +239,7 @@ export class TupleMatcher implements RowObserver {
    */
   #makeRoom(name: string): boolean {
     const count = this.#indexes.size + this.#builds.length;
-    if (count < this.#space.limits.tupleIndexesMax || this.#indexes.has(name)) return true;
+    if (count < this.#state.limits.tupleIndexesMax || this.#indexes.has(name)) return true;
     if (this.isBuilding) return false;
     let oldest: string | undefined;
     let lastUse = Number.POSITIVE_INFINITY;

@@ -66,7 +66,7 @@ test('one request cannot end claims whose tuples are too large together [5.12]',
   t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
   t.is(settle(group, keys, { kind: 'extend', timeoutMs: 1_000 }), 'settled');
   t.is(settle(group, keys.slice(0, 3), complete), 'settled');
-  t.is(group.space.tuples.count, 7);
+  t.is(group.state.tuples.count, 7);
 });
 
 test('receipts for large tuples use several entries, and no tuple returns', (t) => {
@@ -78,7 +78,7 @@ test('receipts for large tuples use several entries, and no tuple returns', (t) 
   t.is(group.proposed.length, 4);
   group.settle();
   t.deepEqual(group.kinds(), ['done']);
-  t.is(group.space.tuples.count, 0);
+  t.is(group.state.tuples.count, 0);
 });
 
 test('joined claims of large tuples end in several entries', (t) => {
@@ -93,12 +93,12 @@ test('joined claims of large tuples end in several entries', (t) => {
   }));
   group.receiveLeader({ kind: 'deliver', from, parcels });
   group.settle();
-  t.is(group.space.tuples.count, 7);
+  t.is(group.state.tuples.count, 7);
   t.like(group.between, [{ message: { kind: 'delivered', number: 3 } }]);
   group.receiveLeader({ kind: 'claims-ended', from, number: 0, claims: keys });
   t.is(group.proposed.length, 3);
   group.settle();
-  t.is(group.space.tuples.counts().ready, 7);
+  t.is(group.state.tuples.counts().ready, 7);
 });
 
 for (const cause of ['their claims time out', 'their session ends'])
@@ -106,7 +106,7 @@ for (const cause of ['their claims time out', 'their session ends'])
     const { group, session, keys } = held({ ...terms, timeoutMs: 50 }, newTuple('job', 1));
     settle(group, keys, { kind: 'step', name: 'load', result: job.bytes });
     const ready: number[] = [];
-    group.onApplied = () => ready.push(group.space.tuples.counts().ready);
+    group.onApplied = () => ready.push(group.state.tuples.counts().ready);
     if (cause === 'their session ends') applyDirectly(group, { kind: 'end', session });
     else group.pass(50);
     group.settle();
@@ -115,7 +115,7 @@ for (const cause of ['their claims time out', 'their session ends'])
 
 test('the end of a session does not read all its tuples from files for a waiting read', (t) => {
   const { group, session, keys } = held(terms);
-  const { tuples, files } = group.space;
+  const { tuples, files } = group.state;
   const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
   for (const { tuple } of keys) tuples.moveOut(tuples.rowOf(tuple), address);
   group.receive(1, read(5, jobs, { query: query(jobs, { min: 10, max: 10 }) }));
@@ -159,7 +159,7 @@ for (const when of ['after', 'before'])
     t.deepEqual(reasons, new Array(3).fill('REQUEST_TOO_LARGE'));
     join(7, { ...anchor, revision: 3 } as ClaimKey);
     group.settle();
-    t.is(group.space.tuples.counts().claimed, 4);
+    t.is(group.state.tuples.counts().claimed, 4);
   });
 
 for (const end of ['they are completed', 'their session ends', 'their space is dropped'])
@@ -176,7 +176,7 @@ for (const end of ['they are completed', 'their session ends', 'their space is d
       .flatMap(handed)
       .map(({ id, revision }) => ({ tuple: id, revision }));
     const ready: number[] = [];
-    group.onApplied = () => ready.push(group.space.tuples.counts().ready);
+    group.onApplied = () => ready.push(group.state.tuples.counts().ready);
     if (end === 'they are completed')
       t.is(settle(group, keys, { kind: 'complete', tuples: [], parcels: [] }), 'REQUEST_TOO_LARGE');
     else {

@@ -20,7 +20,7 @@ const many = 100;
 
 /** Counts the rows that searches look at. */
 function countLooks({
-  space: {
+  state: {
     tuples: { rows },
   },
 }: TestingPartition): { count: number } {

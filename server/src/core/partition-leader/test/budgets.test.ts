@@ -61,13 +61,13 @@ test('the results of all sessions, also those in flight, share the budget of a s
     new Set(group.take('refused').map(({ reason }) => reason)),
     new Set(['SESSION_BUSY']),
   );
-  const cut = group.space.beginSnapshot();
+  const cut = group.state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(mebibyte); chunk !== undefined; chunk = cut.next(mebibyte))
     chunks.push(chunk.slice());
-  t.is(loadSpace(chunks).heldFor(testSpace), group.space.heldFor(testSpace));
+  t.is(loadSpace(chunks).heldFor(testSpace), group.state.heldFor(testSpace));
   for (const session of sessions) applyDirectly(group, { kind: 'end', session });
-  t.is(group.space.heldFor(testSpace), 0);
+  t.is(group.state.heldFor(testSpace), 0);
 });
 
 test('over the budget, each session can still make one small change at a time [10.13]', (t) => {
@@ -96,7 +96,7 @@ test('results in other partitions leave a partition its share, which failed sear
 
 test('steps and failures that fill the budget do not block large changes [10.13]', (t) => {
   const group = limitedGroup();
-  const { jobs, tuples } = group.space;
+  const { jobs, tuples } = group.state;
   const steps = [{ kind: 'step', name: 'render', result: new Uint8Array(budget) } as const];
   jobs.set(tuples.oldest(testSpace), { ...noClaim, steps });
   t.is(send(group, [withSession(group), 1, 1], increment('large')), 'result');
@@ -134,11 +134,11 @@ test('far over the budget, jobs can be claimed, failed and completed, but not gr
     first.settle({ kind: 'fail', reason: 'x'.repeat(500), retryMs: 0, isFinal: false }),
     'result',
   );
-  t.true(group.space.jobs.heldFor(testSpace) > 0);
+  t.true(group.state.jobs.heldFor(testSpace) > 0);
   const second = claimJob();
   t.deepEqual(second.reasons, [`${'x'.repeat(16)}...`]);
   t.is(second.settle({ kind: 'complete', tuples: [], parcels: [] }), 'result');
-  t.is(group.space.jobs.heldFor(testSpace), 0);
+  t.is(group.state.jobs.heldFor(testSpace), 0);
 });
 
 test('beyond the budget, a user loses the oldest results of its request ids, and no change fails [4.16]', (t) => {
@@ -157,13 +157,13 @@ test('beyond the budget, a user loses the oldest results of its request ids, and
     group.settle();
   };
   const isKept = (id: number, user: string): boolean =>
-    group.space.requests.get(requestOf(id, user)) !== undefined;
+    group.state.requests.get(requestOf(id, user)) !== undefined;
   // The rest of the budget is in other partitions.
   group.map.partitions = 256;
   group.otherRequestBytes = budget;
   sendWithId(0, quiet);
   for (let id = 0; id < 1_000; id += 1) sendWithId(id, busy);
   t.deepEqual(group.take('refused'), []);
-  t.true(group.space.requests.heldFor(testSpace) < budget / 256 + 1_000);
+  t.true(group.state.requests.heldFor(testSpace) < budget / 256 + 1_000);
   t.deepEqual([isKept(0, busy), isKept(999, busy), isKept(0, quiet)], [false, true, true]);
 });

@@ -100,7 +100,7 @@ function complete(...tuples: ReturnType<typeof newTuple>[]): Settlement {
 
 /** The tuples in a state, as their last field. */
 function found(group: TestingPartition, ...states: StoredTuple['state'][]): number {
-  return states.reduce((sum, state) => sum + group.space.tuples.counts(testSpace)[state], 0);
+  return states.reduce((sum, state) => sum + group.state.tuples.counts(testSpace)[state], 0);
 }
 
 test('a claimed tuple stays until its worker completes it, and no other worker gets it', (t) => {
@@ -129,7 +129,7 @@ test('a claim can be completed before its receipt arrives', (t) => {
   t.is(settle(group, tuple, complete()), undefined);
   acknowledge(group, session, 1, tuple.id);
   t.is(found(group, 'ready', 'handed', 'claimed'), 0);
-  group.space.verify();
+  group.state.verify();
 });
 
 test('a worker whose session has ended loses its claims, which counts as a failure', (t) => {
@@ -305,18 +305,18 @@ test('results for another partition arrive once, even if every message is lost o
   }
   // The first messages are lost. Later ones arrive twice.
   here.between.splice(0);
-  t.is(there.space.tuples.counts(testSpace).ready, 0);
+  t.is(there.state.tuples.counts(testSpace).ready, 0);
   pass(here, 300);
   here.between.push(...here.between);
   deliverBetween(here, there);
-  t.is(there.space.tuples.counts(testSpace).ready, 2);
+  t.is(there.state.tuples.counts(testSpace).ready, 2);
   t.is(
     here.take('result').length,
     2,
     'both workers get their answers after the results are written',
   );
   pass(here, 100);
-  t.is(here.space.outbox.count, 0);
+  t.is(here.state.outbox.count, 0);
 });
 
 test('a take gets the oldest match of a completion, even if an earlier take could need it', (t) => {
@@ -329,7 +329,7 @@ test('a take gets the oldest match of a completion, even if an earlier take coul
   group.receive(1, take(group, operation(session, 2), template('near', 1), { query: several }));
   group.receive(1, take(group, operation(session, 3), template('near', any)));
   settle(group, tuple, complete(newTuple('near', 1), newTuple('near', 2)));
-  t.deepEqual(decodeTuple(group.space.tuples.bytesOf(group.space.tuples.oldestReady(testSpace))), [
+  t.deepEqual(decodeTuple(group.state.tuples.bytesOf(group.state.tuples.oldestReady(testSpace))), [
     'near',
     2,
   ]);
@@ -362,9 +362,9 @@ test('a new leader delivers the pending results of the old one, and repeats none
   there.elect();
   pass(here, 300);
   deliverBetween(here, there);
-  t.is(there.space.tuples.counts(testSpace).ready, 1);
+  t.is(there.state.tuples.counts(testSpace).ready, 1);
   pass(here, 100);
-  t.is(here.space.outbox.count, 0);
+  t.is(here.state.outbox.count, 0);
 });
 
 test('while a receiver is down, few calls can wait for it, and no result is lost', (t) => {
@@ -390,7 +390,7 @@ test('while a receiver is down, few calls can wait for it, and no result is lost
     here.take('result').map(({ call }) => call),
     [1, 2],
   );
-  t.is(there.space.tuples.counts(testSpace).ready, 2);
+  t.is(there.state.tuples.counts(testSpace).ready, 2);
 });
 
 test('a repeated call whose results have arrived is answered, however many calls wait [9.3]', (t) => {
@@ -533,7 +533,7 @@ test('a tuple can have about 1,000 small steps, because each new one costs time 
   t.is(store(0, 1_000), 'settled');
   t.is(store(1_000, 100), 'unchanged');
   t.is(store(0, 1_000), 'settled', 'they can be replaced');
-  group.space.verify();
+  group.state.verify();
 });
 
 test('a full receiver writes results while less than twice its reserve is used [9.1]', (t) => {
@@ -546,11 +546,11 @@ test('a full receiver writes results while less than twice its reserve is used [
   there.usedReserveBytes = 2 * limits.workReserveBytes;
   settle(here, claimed(here), { kind: 'complete', tuples: [], parcels });
   deliverBetween(here, there);
-  t.is(there.space.tuples.counts(testSpace).ready, 0);
+  t.is(there.state.tuples.counts(testSpace).ready, 0);
   there.usedReserveBytes = limits.workReserveBytes;
   pass(here, 300);
   deliverBetween(here, there);
-  t.is(there.space.tuples.counts(testSpace).ready, 1);
+  t.is(there.state.tuples.counts(testSpace).ready, 1);
 });
 
 test('results of a dropped space are dropped too, and their sender is notified [9.4]', (t) => {
@@ -563,9 +563,9 @@ test('results of a dropped space are dropped too, and their sender is notified [
   there.settle();
   settle(here, claimed(here), { kind: 'complete', tuples: [], parcels });
   deliverBetween(here, there);
-  t.is(there.space.tuples.counts(testSpace).ready, 0);
+  t.is(there.state.tuples.counts(testSpace).ready, 0);
   pass(here, 100);
-  t.is(here.space.outbox.count, 0);
+  t.is(here.state.outbox.count, 0);
 });
 
 test('settling a claim of a dropped space fails, and is not logged repeatedly', (t) => {
@@ -650,9 +650,9 @@ test('J1: a joined claim is completed with its anchor, in one entry of its parti
   there.receiveLeader({ kind: 'deliver-end', session, home: 1 as PartitionId });
   there.settle();
   t.is(found(there, 'claimed'), 1);
-  const { appliedIndex } = there.space;
+  const { appliedIndex } = there.state;
   deliverBetween(here, there);
-  t.is(there.space.appliedIndex - appliedIndex, 1);
+  t.is(there.state.appliedIndex - appliedIndex, 1);
   t.deepEqual([found(there, 'ready'), found(there, 'claimed')], [1, 0]);
 });
 
@@ -698,7 +698,7 @@ test('J1: a result cannot replace a tuple of another space', (t) => {
   const joined = claimed(group);
   const result = { ...newTuple('stock', 1_000), replaces: joined.id };
   t.is(settle(group, anchor, complete(result), joined), 'CLAIM_LOST');
-  t.deepEqual(group.space.tuples.stored(group.space.tuples.rowOf(joined.id)).bytes, joined.bytes);
+  t.deepEqual(group.state.tuples.stored(group.state.tuples.rowOf(joined.id)).bytes, joined.bytes);
 });
 
 test('a write-if-absent finds a tuple that a result in flight replaces [3.17]', (t) => {
@@ -740,7 +740,7 @@ test('J2: a tuple that has joined one which is not claimed returns', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const [tuple] = put(group, newTuple('ready', 1)) as [TupleId];
-  const { revision } = group.space.tuples.stored(group.space.tuples.rowOf(tuple));
+  const { revision } = group.state.tuples.stored(group.state.tuples.rowOf(tuple));
   put(group, newTuple('job', 1));
   claim(group, session, 1, job, { anchor: { tuple, revision } });
   t.is(found(group, 'claimed'), 1);
@@ -752,9 +752,9 @@ test('J2: claims that have joined each other, or themselves, return', (t) => {
   const group = newGroup();
   const session = withSession(group);
   const [tuple] = put(group, newTuple('job', 1)) as [TupleId];
-  const next = (each: TestingPartition): LogIndex => (each.space.appliedIndex + 1) as LogIndex;
+  const next = (each: TestingPartition): LogIndex => (each.state.appliedIndex + 1) as LogIndex;
   claim(group, session, 1, job, { anchor: { tuple, revision: next(group) } });
-  t.is(claimed(group).revision, group.space.appliedIndex);
+  t.is(claimed(group).revision, group.state.appliedIndex);
   pass(group, 2_000);
   t.is(found(group, 'ready'), 1);
 
@@ -790,12 +790,12 @@ test('J2: claims that have joined each other in a ring through several partition
     // The first claim joins the last one, which does not exist yet.
     const last = ring.at(-1) as TestingPartition;
     const entries = ring.filter((group) => group === last).length;
-    const revision = (last.space.appliedIndex + entries) as LogIndex;
+    const revision = (last.state.appliedIndex + entries) as LogIndex;
     const closing: ClaimKey = { tuple: tuples.at(-1) as TupleId, revision };
     let anchor = closing;
     for (const [at, group] of ring.entries()) {
       claim(group, session, at + 1, template('job', at), { anchor });
-      anchor = { tuple: tuples[at] as TupleId, revision: group.space.appliedIndex };
+      anchor = { tuple: tuples[at] as TupleId, revision: group.state.appliedIndex };
     }
     t.deepEqual(anchor, closing);
     for (let round = 0; round < 6; round += 1) {

@@ -102,7 +102,7 @@ test('a tuple that is replaced while it waits counts with its new content [7.11]
   bed.add('a', 5, 'new');
   for (const customer of ['b', 'c', 'd']) bed.add(customer, 1, 'new');
   t.is(bed.run(1, { wanted }), 'a');
-  const { tuples } = bed.group.space;
+  const { tuples } = bed.group.state;
   const replace = (age: number, ...fields: Value[]): void => {
     const tuple = tuples.idOf(tuples.rowOfCounter(age));
     const target = { kind: 'template', template: jobs } as const;

@@ -24,7 +24,7 @@ function limited(limit: TakeLimit): TestingPartition['map']['quotas'] {
 }
 
 function limits(group: TestingPartition): readonly TakeLimit[] | undefined {
-  return group.space.takeLimits.of(testSpace)?.takeLimits;
+  return group.state.takeLimits.of(testSpace)?.takeLimits;
 }
 
 test('the leader logs the take limits of its map once, and the next leader keeps them [7.8]', (t) => {
@@ -71,7 +71,7 @@ test('a waiting take does not get a limited tuple with its write [7.8]', (t) => 
   for (const job of [1, 2]) group.receive(1, write(group, undefined, newTuple('job', job)));
   group.settle();
   t.is(group.take('result').filter(({ result }) => result.kind === 'handed').length, 1);
-  t.like(group.space.tuples.counts(testSpace), { handed: 1, queued: 1 });
+  t.like(group.state.tuples.counts(testSpace), { handed: 1, queued: 1 });
 });
 
 test('a new leader continues a change of a limit that concerns many groups [7.10]', (t) => {
@@ -82,9 +82,9 @@ test('a new leader continues a change of a limit that concerns many groups [7.10
   group.map.quotas = limited({ ...one, fields: [1], atOnce: 2 });
   group.pass(10);
   group.settle();
-  t.is(group.space.tuples.counts().queued, 1_200);
+  t.is(group.state.tuples.counts().queued, 1_200);
   group.elect();
   group.pass(10);
   group.settle();
-  t.is(group.space.tuples.counts().queued, 0);
+  t.is(group.state.tuples.counts().queued, 0);
 });

@@ -33,11 +33,11 @@ const offsets = new FieldOffsets();
 
 /** Whether a read of up to 1,000 finds the same tuples as a scan. */
 function agrees(group: TestingPartition, matching: ReturnType<typeof template>): boolean {
-  const { space } = group;
+  const { state } = group;
   const expected: TupleId[] = [];
-  for (let row = space.tuples.oldestReady(testSpace); row >= 0; row = space.tuples.nextReady(row)) {
-    const bytes = space.tuples.bytesOf(row);
-    if (matchTuple(matching, bytes, offsets.scan(bytes))) expected.push(space.tuples.idOf(row));
+  for (let row = state.tuples.oldestReady(testSpace); row >= 0; row = state.tuples.nextReady(row)) {
+    const bytes = state.tuples.bytesOf(row);
+    if (matchTuple(matching, bytes, offsets.scan(bytes))) expected.push(state.tuples.idOf(row));
   }
   const wanted = { query: query(matching, { max: 1_000 }), waitEnded: true };
   group.receive(5, read(77, matching, wanted));
@@ -102,8 +102,8 @@ test('an index finds the same tuples as a scan, oldest first, under any changes 
 /** Counts every step through the tuples by age, both for searches and for building indexes. */
 function countSteps(group: TestingPartition): { count: number } {
   const steps = { count: 0 };
-  const next = group.space.tuples.nextReady.bind(group.space.tuples);
-  group.space.tuples.nextReady = (row) => {
+  const next = group.state.tuples.nextReady.bind(group.state.tuples);
+  group.state.tuples.nextReady = (row) => {
     steps.count += 1;
     return next(row);
   };
@@ -183,22 +183,22 @@ class Standing implements Waiting {
 test('tuples that a session gives back are inserted into an index in a few steps each', (t) => {
   const group = newGroup();
   for (let value = 0; value < 6_000; value += 1) put(group, newTuple(value % 2, value));
-  const { space } = group;
+  const { state } = group;
   const rows: Row[] = [];
-  for (let row = space.tuples.oldestReady(testSpace); row >= 0; row = space.tuples.nextReady(row))
+  for (let row = state.tuples.oldestReady(testSpace); row >= 0; row = state.tuples.nextReady(row))
     rows.push(row);
   let looks = 0;
-  const counting: TupleStore = Object.create(space.tuples, {
+  const counting: TupleStore = Object.create(state.tuples, {
     idOf: {
       value: (row: Row) => {
         looks += 1;
-        return space.tuples.idOf(row);
+        return state.tuples.idOf(row);
       },
     },
   });
   const index = new TupleIndex(counting, testSpace, [0], rows.length);
   const insert = (row: Row): void => {
-    const bytes = space.tuples.bytesOf(row);
+    const bytes = state.tuples.bytesOf(row);
     index.insert(row, bytes, offsets.scan(bytes));
   };
   for (const row of rows) insert(row);

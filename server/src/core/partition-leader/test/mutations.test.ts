@@ -75,7 +75,7 @@ test('a resent write gets its first outcome', (t) => {
   group.settle();
   const results = group.take('result').map(({ result }) => result);
   t.deepEqual(results[0], results[1]);
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('a request that was answered "nothing" never acts later, even under a new leader [4.16]', (t) => {
@@ -108,18 +108,18 @@ test('a request that was answered "nothing" never acts later, even under a new l
     ['unchanged', 'written', 'unchanged', 'unchanged'],
   );
   t.like(first[3], { refusal: { reason: 'FIELD_NOT_NUMERIC' } });
-  const row = group.space.tuples.oldest(testSpace);
-  send('05', { kind: 'cancel', space: testSpace, tuple: group.space.tuples.idOf(row) });
+  const row = group.state.tuples.oldest(testSpace);
+  send('05', { kind: 'cancel', space: testSpace, tuple: group.state.tuples.idOf(row) });
   group.take('result');
   group.elect();
   send('03', absent);
-  t.is(group.space.tuples.counts().ready, 0);
+  t.is(group.state.tuples.counts().ready, 0);
   send('06', absent);
   send('01', { ...sum, field: 1 });
   send('04', { ...sum, field: 1 });
   const later = group.take('result').map(({ result }) => result);
   t.deepEqual([later[0], later[2], later[3]], [first[2], first[0], first[3]]);
-  const left = group.space.tuples.bytesOf(group.space.tuples.oldest(testSpace));
+  const left = group.state.tuples.bytesOf(group.state.tuples.oldest(testSpace));
   t.deepEqual(decodeTuple(left), ['lock', 1]);
 });
 
@@ -131,7 +131,7 @@ test('of two writes-if-absent in one turn, the second finds the tuple of the fir
   t.is(group.pending.length, 2);
   group.settle();
   t.deepEqual(results(group), ['written', 'unchanged']);
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('concurrent sends of one request id all get the first outcome [4.16]', (t) => {
@@ -153,11 +153,11 @@ test('concurrent sends of one request id all get the first outcome [4.16]', (t) 
   };
   const tuple = newTuple('lock', 1);
   again('0a', { kind: 'write-if-absent', space: testSpace, tuple, absent: lock });
-  const [row] = [group.space.tuples.oldest(testSpace)];
+  const [row] = [group.state.tuples.oldest(testSpace)];
   const version = {
     kind: 'version',
-    tuple: group.space.tuples.idOf(row),
-    revision: group.space.tuples.rows.revision(row),
+    tuple: group.state.tuples.idOf(row),
+    revision: group.state.tuples.rows.revision(row),
   } as const;
   const form = { space: testSpace, slot: testSlot, leaseMs: undefined } as const;
   again('0b', { kind: 'replace', target: version, bytes: newTuple('lock', 2).bytes, ...form });
@@ -166,7 +166,7 @@ test('concurrent sends of one request id all get the first outcome [4.16]', (t) 
   const three = template('lock', 3);
   const delta = storedInt(1);
   again('0d', { kind: 'increment', space: testSpace, template: three, field: 1, delta });
-  t.deepEqual(decodeTuple(group.space.tuples.bytesOf(row)), ['lock', 4]);
+  t.deepEqual(decodeTuple(group.state.tuples.bytesOf(row)), ['lock', 4]);
 });
 
 test('a full disk rejects new data before it is logged [10.2]', (t) => {
@@ -186,7 +186,7 @@ test('a full disk rejects new data before it is logged [10.2]', (t) => {
     ['DISK_FULL'],
   );
   // Changes that free space or add no data still work.
-  const tuple = group.space.tuples.idOf(group.space.tuples.oldest(testSpace));
+  const tuple = group.state.tuples.idOf(group.state.tuples.oldest(testSpace));
   const cancel = { kind: 'cancel', space: testSpace, tuple } as const;
   group.receive(1, mutate(group, operation(session, 9), cancel));
   group.settle();
@@ -210,7 +210,7 @@ test('a write-if-absent in a full space finds a match [10.10]', (t) => {
   };
   t.deepEqual(send(1, lock), ['unchanged']);
   t.deepEqual(send(3, template('lock', 2)), ['refused']);
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('without free memory, writes are rejected and takes continue [10.2]', (t) => {
@@ -254,7 +254,7 @@ test("a write after its space's drop in the log is rejected, even if the node's 
   t.like(group.take('refused')[0], { reason: 'STALE_MAP' });
   group.receive(1, take(group, operation(session, 2), template('job', any)));
   t.like(group.take('refused')[0], { reason: 'STALE_MAP' });
-  t.is(group.space.tuples.counts(testSpace).ready, 0);
+  t.is(group.state.tuples.counts(testSpace).ready, 0);
 });
 
 test('while a replica with room may take over, a full disk only asks for a retry', (t) => {
@@ -364,7 +364,7 @@ test('a tuple whose renewal is in flight stays, even if its old lease ends meanw
   group.receive(1, take(group, operation(session, 2), lock));
   group.settle();
   t.deepEqual(results(group), ['renewed', 'unchanged', 'handed']);
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
 });
 
 test('a second renewal also takes effect if the lease seemed over when it was sent', (t) => {
@@ -382,7 +382,7 @@ test('a second renewal also takes effect if the lease seemed over when it was se
   ifAbsent(group, operation(session, 1));
   group.settle();
   t.deepEqual(results(group), ['renewed', 'unchanged']);
-  t.true(group.space.tuples.rows.isReady(group.space.tuples.rowOf(tuple)));
+  t.true(group.state.tuples.rows.isReady(group.state.tuples.rowOf(tuple)));
 });
 
 test('a tuple whose renewal is in flight is handed to the take that was offered it', (t) => {
@@ -403,7 +403,7 @@ test('a tuple whose renewal is in flight is handed to the take that was offered 
   group.receive(1, { ...accept, epoch: offer.epoch, offer: offer.offer });
   group.settle();
   t.deepEqual(group.take('miss'), []);
-  t.false(group.space.tuples.rows.isReady(group.space.tuples.rowOf(tuple as TupleId)));
+  t.false(group.state.tuples.rows.isReady(group.state.tuples.rowOf(tuple as TupleId)));
 });
 
 test('a take that arrives while the oldest match is being renewed gets that tuple', (t) => {
@@ -415,7 +415,7 @@ test('a take that arrives while the oldest match is being renewed gets that tupl
   group.receive(1, mutate(group, undefined, renewal));
   group.receive(1, take(group, operation(session, 1), lock));
   group.settle();
-  t.true(group.space.tuples.rows.isHeld(group.space.tuples.rowOf(tuple)));
+  t.true(group.state.tuples.rows.isHeld(group.state.tuples.rowOf(tuple)));
 });
 
 test('of two increments in one turn, the second builds on the first', (t) => {
@@ -470,8 +470,8 @@ test('a repeated increment in flight does not disturb later ones', (t) => {
   for (const sequence of [1, 1, 2, 3]) increment(group, operation(session, sequence));
   t.is(group.commit(), 4);
   t.deepEqual(results(group), ['replaced', 'replaced', 'replaced', 'replaced']);
-  const row = group.space.tuples.rowOf(tuple as TupleId);
-  t.deepEqual(decodeTuple(group.space.tuples.bytesOf(row)), ['counter', 8]);
+  const row = group.state.tuples.rowOf(tuple as TupleId);
+  t.deepEqual(decodeTuple(group.state.tuples.bytesOf(row)), ['counter', 8]);
 });
 
 test('concurrent replaces of a template take different tuples if the new ones do not match', (t) => {
@@ -557,7 +557,7 @@ test('replace by version keeps id and position, and an outdated revision is reje
   const group = newGroup();
   const [tuple] = put(group, newTuple('counter', 5));
   if (tuple === undefined) return;
-  const revision = group.space.tuples.rows.revision(group.space.tuples.rowOf(tuple));
+  const revision = group.state.tuples.rows.revision(group.state.tuples.rowOf(tuple));
   const change = {
     kind: 'replace',
     space: testSpace,
@@ -602,7 +602,7 @@ test('a replaced tuple wakes the calls that match its new form', (t) => {
   increment(group, operation(session, 2));
   group.settle();
   t.is(group.take('result').length, 2);
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
 });
 
 test('§3: increment adds ints and floats by their rules, and rejects other kinds', (t) => {
@@ -659,7 +659,7 @@ test('cancel and renew do not find a tuple of another space', (t) => {
     group.take('result').map(({ result }) => result),
     [{ kind: 'cancelled', found: false }],
   );
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('when a tuple becomes free, the calls that wait for it continue as the pipeline has room', (t) => {
@@ -694,8 +694,8 @@ test('a tuple whose hand-over is in flight counts as present, even if its lease 
   ifAbsent(group, operation(session, 2));
   group.settle();
   t.deepEqual(results(group), ['written', 'handed', 'unchanged']);
-  t.is(group.space.tuples.counts().handed, 1);
-  t.is(group.space.tuples.counts().ready, 0);
+  t.is(group.state.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().ready, 0);
 });
 
 test('changes that wait for locked tuples are rejected beyond a limit', (t) => {

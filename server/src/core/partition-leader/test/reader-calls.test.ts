@@ -25,7 +25,7 @@ test('a full node creates no reader, but opens and removes those that exist [12.
   ask(group, { kind: 'delete', name: 'old', id: 1 });
   group.settle();
   t.deepEqual(group.kinds(), ['readers', 'readers']);
-  t.is(group.space.readers.spaces.size, 0);
+  t.is(group.state.readers.spaces.size, 0);
 });
 
 test('a limit that is changed back while its entry is in flight is not lost [12.6]', (t) => {
@@ -42,7 +42,7 @@ test('a limit that is changed back while its entry is in flight is not lost [12.
   group.settle();
   group.pass(10);
   group.settle();
-  t.is(group.space.readers.spaces.get(testSpace)?.bytesMax, 2 ** 30);
+  t.is(group.state.readers.spaces.get(testSpace)?.bytesMax, 2 ** 30);
 });
 
 test('from level 17 on, the readers of a space with a quota get a share of its budget [12.6]', (t) => {
@@ -55,7 +55,7 @@ test('from level 17 on, the readers of a space with a quota get a share of its b
     group.commit();
     group.pass(10);
     group.commit();
-    return group.space.readers.spaces.get(testSpace)?.bytesMax;
+    return group.state.readers.spaces.get(testSpace)?.bytesMax;
   };
   t.is(limit(), 32 * 2 ** 20);
   group.map.level = 17;

@@ -28,7 +28,7 @@ test('a read returns the oldest match and leaves it, even if an offer has reserv
     group.take('found').flatMap(({ tuples }) => tuples.map((each) => each.id)),
     [id],
   );
-  t.is(group.space.tuples.counts().ready, 2);
+  t.is(group.state.tuples.counts().ready, 2);
 });
 
 test('calls to a dropped space find nothing: its name may belong to another space [6.7]', (t) => {
@@ -63,7 +63,7 @@ test('one written tuple wakes all matching reads and one take [3.27]', (t) => {
       .sort(),
     [1, 2, 3],
   );
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
   t.is(group.leader?.stats().waiters, 2);
 });
 
@@ -194,7 +194,7 @@ test('a count without a template omits tuples whose lease is over [4.25]', (t) =
   group.nowMs += 60;
   put(group, newTuple('other', 1));
   t.deepEqual(counts(), [2, 1, 3], 'an expired tuple is still there, but not counted');
-  t.is(group.space.tuples.counts().ready, 3);
+  t.is(group.state.tuples.counts().ready, 3);
   group.pass(10);
   group.settle();
   t.deepEqual(counts(), [2, 1, 3]);
@@ -214,7 +214,7 @@ test('dropping a space removes all its tuples, in as many entries as needed, and
   group.receive(2, { kind: 'drop-space', call: 1, space: testSpace });
   group.settle();
   t.deepEqual(group.kinds(), ['done']);
-  t.is(group.space.tuples.counts(testSpace).ready, 0);
+  t.is(group.state.tuples.counts(testSpace).ready, 0);
 });
 
 test('a read is answered at once, although many tuples are delayed and another one is claimed [3.16]', (t) => {
@@ -246,8 +246,8 @@ test('reads of a large tuple in one turn share a copy of it', (t) => {
   const group = newGroup();
   put(group, newTuple('job', new Uint8Array(20_000)));
   const copies = new Set<Uint8Array>();
-  const described = group.space.described.bind(group.space);
-  group.space.described = (row) => {
+  const described = group.state.described.bind(group.state);
+  group.state.described = (row) => {
     const tuple = described(row);
     copies.add(tuple.bytes);
     return tuple;

@@ -48,7 +48,7 @@ test('L1: entries that a leader finds in its log are applied without an answer',
   group.receive(1, write(group, operation(session, 1), newTuple('job', 1)));
   group.settle();
   t.deepEqual(group.kinds(), ['result']);
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('S1: a waiting take costs no entry, and its hand-over also records the session [3.23]', (t) => {
@@ -76,14 +76,14 @@ test('S1: a waiting take costs no entry, and its hand-over also records the sess
   });
   other.settle();
   t.deepEqual(entries, ['write', 'hand']);
-  t.like(other.space.tuples.counts(), { ready: 0, handed: 2 });
-  t.is(other.space.sessions.state(session), 'known');
+  t.like(other.state.tuples.counts(), { ready: 0, handed: 2 });
+  t.is(other.state.sessions.state(session), 'known');
   // The next leader finds the session in the log.
   other.elect();
   home.receive(98, { kind: 'close-session', call: 2, session });
   deliverBetween(home, other);
-  t.like(other.space.tuples.counts(), { ready: 2, handed: 0 });
-  t.is(home.space.sessions.home(session), undefined);
+  t.like(other.state.tuples.counts(), { ready: 2, handed: 0 });
+  t.is(home.state.sessions.home(session), undefined);
 });
 
 test('C3: an offer that is accepted at the next leader is missed, even if its session is unknown there', (t) => {
@@ -108,16 +108,16 @@ test('S2: the end of a session without an entry needs none, but a confirmed lead
   home.receive(98, { kind: 'close-session', call: 2, session });
   deliverBetween(home, other);
   t.deepEqual(other.kinds(), ['stop']);
-  t.is(other.space.sessions.state(session), 'unknown');
-  t.is(home.space.sessions.home(session)?.state, 'ended', 'a newer leader may serve the session');
+  t.is(other.state.sessions.state(session), 'unknown');
+  t.is(home.state.sessions.home(session)?.state, 'ended', 'a newer leader may serve the session');
   for (const confirm of other.confirmations) confirm();
   deliverBetween(home, other);
-  t.is(home.space.sessions.home(session), undefined);
+  t.is(home.state.sessions.home(session), undefined);
   // A late copy of the take.
   other.receive(1, take(other, operation(session, 1), job));
   put(other, newTuple('job', 1));
   deliverBetween(home, other);
-  t.like(other.space.tuples.counts(), { ready: 1, handed: 0 });
+  t.like(other.state.tuples.counts(), { ready: 1, handed: 0 });
 });
 
 test('S2: the end of a session is logged if its first entry is in flight [4.7]', (t) => {
@@ -133,8 +133,8 @@ test('S2: the end of a session is logged if its first entry is in flight [4.7]',
     other.receiveLeader({ kind: 'deliver-end', session, home: home.partition });
     t.deepEqual(other.between, []);
     other.settle();
-    t.is(other.space.sessions.state(session), 'ended');
-    t.like(other.space.tuples.counts(), { ready: 1, handed: 0 });
+    t.is(other.state.sessions.state(session), 'ended');
+    t.like(other.state.tuples.counts(), { ready: 1, handed: 0 });
   }
 });
 
@@ -150,12 +150,12 @@ test('S2: a partition without a leader does not keep the sessions that it has no
     deliverBetween(home, other);
     home.receive(98, { kind: 'close-session', call: 2, session });
     deliverBetween(home, other);
-    t.is(other.space.sessions.state(session), 'ended');
+    t.is(other.state.sessions.state(session), 'ended');
     // A new leader does not know which partitions have served the session.
-    t.is(home.space.sessions.home(session)?.state, isNewLeader ? 'ended' : undefined);
+    t.is(home.state.sessions.home(session)?.state, isNewLeader ? 'ended' : undefined);
     home.pass(1_000);
     deliverBetween(home, away, other);
-    t.is(home.space.sessions.home(session), undefined);
+    t.is(home.state.sessions.home(session), undefined);
   }
 });
 
@@ -179,10 +179,10 @@ test('S1: for a session that an old version has opened, the home applies TOUCH b
   const other = newGroup(2);
   // Versions before 0.5.0 did not log the number of partitions.
   const command = { kind: 'open-session', leaseMs: 10_000, name: '' } as const;
-  const index = (home.space.appliedIndex + 1) as LogIndex;
-  home.space.apply(index, { level: 16, stampMs: home.stampMs, command });
+  const index = (home.state.appliedIndex + 1) as LogIndex;
+  home.state.apply(index, { level: 16, stampMs: home.stampMs, command });
   home.elect(2);
-  const session = idIn(home.partition, home.space.sessionCounter) as SessionId;
+  const session = idIn(home.partition, home.state.sessionCounter) as SessionId;
   other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
   t.is(other.pending.length, 0);
   t.deepEqual(
@@ -193,7 +193,7 @@ test('S1: for a session that an old version has opened, the home applies TOUCH b
   if (ask !== undefined) home.receiveLeader(ask.message);
   t.deepEqual(home.between, [], 'the home answers OPEN after it has applied TOUCH');
   home.commit();
-  t.true(home.space.sessions.home(session)?.touched.has(other.partition));
+  t.true(home.state.sessions.home(session)?.touched.has(other.partition));
   t.deepEqual(
     home.between.map(({ message }) => message.kind),
     ['session-state'],
@@ -217,8 +217,8 @@ test('I4: a take that is closed while parked gets nothing when its session becom
     returned: [],
   });
   deliverBetween(home, other);
-  t.is(other.space.sessions.state(session), 'known');
-  t.is(other.space.tuples.counts().ready, 1);
+  t.is(other.state.sessions.state(session), 'known');
+  t.is(other.state.tuples.counts().ready, 1);
 });
 
 test('I4: a take that arrives after the floor has closed it gets nothing, even if its session was unknown', (t) => {
@@ -238,12 +238,12 @@ test('I4: a take that arrives after the floor has closed it gets nothing, even i
   t.deepEqual(other.kinds(), ['done']);
   other.receive(1, take(other, operation(session, 1), job));
   deliverBetween(home, other);
-  t.like(other.space.tuples.counts(), { ready: 1, handed: 0 });
+  t.like(other.state.tuples.counts(), { ready: 1, handed: 0 });
   // The next leader remembers nothing, and finds the floor in the log.
   other.elect();
   other.receive(1, take(other, operation(session, 1), job));
   deliverBetween(home, other);
-  t.like(other.space.tuples.counts(), { ready: 1, handed: 0 });
+  t.like(other.state.tuples.counts(), { ready: 1, handed: 0 });
 });
 
 test('S1: the floor of an ended session is confirmed', (t) => {
@@ -296,7 +296,7 @@ test('S1: a session becomes known at its own home in the same way', (t) => {
   group.receive(1, write(group, operation(session, 1), newTuple('job', 1)));
   deliverBetween(group);
   t.deepEqual(group.kinds(), ['result']);
-  t.true(group.space.sessions.home(session)?.touched.has(group.partition));
+  t.true(group.state.sessions.home(session)?.touched.has(group.partition));
 });
 
 test('unknown session ids leave nothing in memory, whichever ids callers send', (t) => {
@@ -332,7 +332,7 @@ test('unknown session ids leave nothing in memory, whichever ids callers send', 
   receipt(ended);
   other.receive(1, write(other, operation(ended, 2), newTuple('job', 2)));
   deliverBetween(home, other);
-  t.deepEqual(other.space.sessions.counts, { known: 0, home: 0, ended: 0 });
+  t.deepEqual(other.state.sessions.counts, { known: 0, home: 0, ended: 0 });
 });
 
 test('C5: a take that ends before its session is known here leaves no waiter', (t) => {
@@ -407,10 +407,10 @@ test("S3: an OPEN that arrives after the session's end is ignored because of the
   const [open] = home.between.splice(0);
   home.receive(98, { kind: 'close-session', call: 2, session });
   deliverBetween(home, other);
-  t.is(other.space.sessions.state(session), 'ended');
+  t.is(other.state.sessions.state(session), 'ended');
   if (open !== undefined) other.receiveLeader(open.message);
   other.settle();
-  t.is(other.space.sessions.state(session), 'ended');
+  t.is(other.state.sessions.state(session), 'ended');
   t.deepEqual(
     other.take('stop').map(({ why }) => why),
     ['ended'],
@@ -442,7 +442,7 @@ test('S2: a new leader of the home starts every session with its full lease [4.8
   t.is(home.pending.length, 0);
   home.pass(1);
   home.settle();
-  t.is(home.space.sessions.home(session)?.state, 'ended');
+  t.is(home.state.sessions.home(session)?.state, 'ended');
 });
 
 test('S2: a lease does not run while the process of the leader stands still [4.8]', (t) => {
@@ -456,7 +456,7 @@ test('S2: a lease does not run while the process of the leader stands still [4.8
   t.is(home.pending.length, 0);
   home.pass(10);
   home.settle();
-  t.is(home.space.sessions.home(session), undefined);
+  t.is(home.state.sessions.home(session), undefined);
 });
 
 test('S2: a keep-alive is confirmed, or rejected if the end of the session is in flight', (t) => {
@@ -478,7 +478,7 @@ test('S2: END is resent to each touched partition until it is applied there, the
   put(other, newTuple('job', 1));
   other.receive(1, take(other, operation(session, 1), job));
   deliverBetween(home, other);
-  t.is(other.space.tuples.counts().handed, 1);
+  t.is(other.state.tuples.counts().handed, 1);
   home.receive(98, { kind: 'close-session', call: 2, session });
   home.settle();
   t.deepEqual(home.kinds(), ['done']);
@@ -489,10 +489,10 @@ test('S2: END is resent to each touched partition until it is applied there, the
   home.pass(190);
   t.deepEqual(home.between.splice(0), []);
   home.pass(30);
-  t.is(home.space.sessions.home(session)?.state, 'ended');
+  t.is(home.state.sessions.home(session)?.state, 'ended');
   deliverBetween(home, other);
-  t.is(other.space.tuples.counts().ready, 1, 'E4: the tuple is given back');
-  t.is(home.space.sessions.home(session), undefined);
+  t.is(other.state.tuples.counts().ready, 1, 'E4: the tuple is given back');
+  t.is(home.state.sessions.home(session), undefined);
 });
 
 test('S2: a new leader of the home continues to deliver ends', (t) => {
@@ -504,8 +504,8 @@ test('S2: a new leader of the home continues to deliver ends', (t) => {
   home.between.length = 0;
   home.elect();
   deliverBetween(home, other);
-  t.is(other.space.sessions.state(session), 'ended');
-  t.is(home.space.sessions.home(session), undefined);
+  t.is(other.state.sessions.state(session), 'ended');
+  t.is(home.state.sessions.home(session), undefined);
 });
 
 test('S2: an end that is already applied is confirmed again without an entry', (t) => {
@@ -555,33 +555,33 @@ test('E4: the tuples of a large session are given back in several entries, also 
     );
     group.settle();
   }
-  t.like(group.space.tuples.counts(), { ready: 0, handed: 3_000 });
+  t.like(group.state.tuples.counts(), { ready: 0, handed: 3_000 });
   group.receive(1, take(group, operation(other, 1), job));
   group.receiveLeader({ kind: 'deliver-end', session, home: 9 as PartitionId });
   group.kinds();
   group.between.length = 0;
   group.commit(1);
-  t.is(group.space.sessions.state(session), 'ended');
+  t.is(group.state.sessions.state(session), 'ended');
   t.deepEqual(
     group.between.map(({ message }) => message.kind),
     ['end-applied'],
   );
-  t.like(group.space.tuples.counts(), { ready: 1_000, handed: 2_000 });
+  t.like(group.state.tuples.counts(), { ready: 1_000, handed: 2_000 });
   // Waiting calls get the available tuples, and the ended session gets nothing more.
   t.deepEqual(group.proposed.map(({ kind }) => kind).sort(), ['give-back', 'hand']);
   group.receive(1, take(group, operation(session, 9), job));
   t.deepEqual(group.kinds(), ['stop']);
   group.elect();
-  t.is(group.space.returns.count, 2_000);
+  t.is(group.state.returns.count, 2_000);
   group.pass(10);
   t.deepEqual(
     group.proposed.map(({ kind }) => kind),
     ['give-back'],
   );
   group.commit(1);
-  t.like(group.space.tuples.counts(), { ready: 2_000, handed: 1_000 });
+  t.like(group.state.tuples.counts(), { ready: 2_000, handed: 1_000 });
   group.settle();
-  t.like(group.space.tuples.counts(), { ready: 3_000, handed: 0 });
+  t.like(group.state.tuples.counts(), { ready: 3_000, handed: 0 });
   t.deepEqual(group.proposed, []);
 });
 
@@ -607,7 +607,7 @@ test('E3: a receipt is always an entry, and RECEIVED is sent when it is applied'
   t.deepEqual(group.kinds(), []);
   group.commit();
   t.deepEqual(group.kinds(), ['done']);
-  t.is(group.space.tuples.counts().handed, 0);
+  t.is(group.state.tuples.counts().handed, 0);
 });
 
 test('a partition at its limit of ended sessions does not ask any home about new ones', (t) => {
@@ -622,7 +622,7 @@ test('a partition at its limit of ended sessions does not ask any home about new
     home.receive(98, { kind: 'close-session', call: 2, session });
     deliverBetween(home, other);
   }
-  t.deepEqual(other.space.sessions.counts, { known: 0, home: 0, ended: 2 });
+  t.deepEqual(other.state.sessions.counts, { known: 0, home: 0, ended: 2 });
   other.kinds();
   const third = openSession(home);
   send(third);

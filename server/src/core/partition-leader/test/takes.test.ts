@@ -86,7 +86,7 @@ test('W1: waiters are served in order of arrival, direct or not [3.26]', (t) => 
     ['offer'],
   );
   put(group, newTuple('job', 2));
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
 });
 
 test('W1: a call that waited elsewhere before keeps its place in line [3.26]', (t) => {
@@ -183,7 +183,7 @@ test('W4: accepting a lapsed offer is a MISS if its tuple no longer matches', (t
   accept(group, op, offer);
   group.settle();
   t.deepEqual(group.take('miss').length, 1);
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('W4: accepting a lapsed offer is a MISS if another call holds its tuple', (t) => {
@@ -302,7 +302,7 @@ test('when a router disconnects, its waiters and offers are removed, but logged 
   t.is(group.leader?.stats().waiters, 1);
   group.commit();
   t.is(group.leader?.stats().waiters, 0);
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
 });
 
 test('while memory is full, few takes and reads can wait, and the waiting ones still get tuples [10.2]', (t) => {
@@ -389,7 +389,7 @@ test("E2: if the first waiter is direct, the write's own entry hands over the tu
       .sort(),
     [1, 2],
   );
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
 });
 
 test('E2: if the first waiter needs an offer, the write hands over nothing and the tuple is offered', (t) => {
@@ -416,7 +416,7 @@ test('E2: an older matching write in flight comes first', (t) => {
     tuples.map(({ revision }) => revision),
     [3 as (typeof tuples)[0]['revision']],
   );
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
 });
 
 test('E2: two writes in one turn go to two waiters, in order', (t) => {
@@ -427,7 +427,7 @@ test('E2: two writes in one turn go to two waiters, in order', (t) => {
   group.receive(2, write(group, undefined, newTuple('job', 1), newTuple('job', 2)));
   t.is(group.pending.length, 1);
   group.commit();
-  t.is(group.space.tuples.counts().handed, 2);
+  t.is(group.state.tuples.counts().handed, 2);
 });
 
 test('E2: if a hand-over is void when applied, the tuple is ready for the next waiter', (t) => {
@@ -544,13 +544,13 @@ test('E3: a receipt that can wait is logged with the next entry, or after 100 ms
   acknowledge(1);
   t.is(group.pending.length, 0);
   put(group, newTuple('other'));
-  t.is(group.space.tuples.counts().handed, 0);
+  t.is(group.state.tuples.counts().handed, 0);
   acknowledge(2);
   group.pass(99);
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
   group.pass(1);
   group.settle();
-  t.is(group.space.tuples.counts().handed, 0);
+  t.is(group.state.tuples.counts().handed, 0);
 });
 
 test('E3: a receipt does not wait if it lets the next tuple of an ordered group out [4.19, 7.4]', (t) => {
@@ -585,9 +585,9 @@ test('E3: a returned take gives its tuple back, and can get no other', (t) => {
   put(group, newTuple('job', 1));
   group.receive(1, take(group, first, job));
   group.settle();
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
   giveBack(first);
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
   group.receive(1, take(group, second, template('other')));
   giveBack(second);
   t.is(group.leader?.stats().waiters, 0);
@@ -608,7 +608,7 @@ test('L2: NOTHING is sent only after the leadership is confirmed, and nothing is
   t.deepEqual(group.kinds(), []);
   group.receive(2, write(group, undefined, newTuple('job', 1)));
   group.commit();
-  t.is(group.space.tuples.counts().ready, 1);
+  t.is(group.state.tuples.counts().ready, 1);
   for (const run of group.confirmations) run();
   t.true(group.kinds().includes('nothing'));
 });
@@ -627,7 +627,7 @@ test('L2: a take that is sent again before its NOTHING is confirmed gets no tupl
   t.deepEqual(group.kinds(), []);
   for (const run of group.confirmations) run();
   t.deepEqual(group.kinds(), ['nothing']);
-  t.like(group.space.tuples.counts(), { ready: 1, handed: 0 });
+  t.like(group.state.tuples.counts(), { ready: 1, handed: 0 });
 });
 
 test('a take of many waits until `min` match, and does not keep others from the available tuples', (t) => {
@@ -675,7 +675,7 @@ test('an operation too far above the floor of its session is busy, and the sessi
     group.take('stop').map(({ why }) => why),
     ['busy'],
   );
-  t.is(group.space.tuples.counts().handed, 2);
+  t.is(group.state.tuples.counts().handed, 2);
 });
 
 test('SESSION_BUSY: small unacknowledged tuples count too [4.17]', (t) => {
@@ -718,7 +718,7 @@ test('E5: tuples expire within 100 ms of their deadline, up to a thousand per en
   const [command] = group.proposed;
   t.is(command?.kind === 'expire' ? command.tuples.length : 0, 1_000);
   group.settle();
-  t.is(group.space.tuples.counts().ready, 0);
+  t.is(group.state.tuples.counts().ready, 0);
 });
 
 test('an idle partition removes its old events with a single entry [8.8]', (t) => {
@@ -729,7 +729,7 @@ test('an idle partition removes its old events with a single entry [8.8]', (t) =
   group.pass(20);
   t.deepEqual(group.proposed, [{ kind: 'expire', tuples: [] }]);
   group.settle();
-  t.is(group.space.history.count, 0);
+  t.is(group.state.eventLog.count, 0);
   group.pass(3 * limits.historyMs);
   t.deepEqual(group.proposed, []);
 });

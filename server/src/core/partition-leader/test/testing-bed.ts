@@ -65,7 +65,7 @@ export type Said<K extends FromLeader['kind']> = FromLeader & { readonly kind: K
 /** A partition with its space, its leader and its log, and the messages that were sent. */
 export class TestingPartition {
   readonly partition: PartitionId;
-  readonly space: PartitionState;
+  readonly state: PartitionState;
   epoch: Term = 0 as Term;
   leader: Leader | undefined;
   /** Proposed entries that are not applied yet, in log order. */
@@ -105,12 +105,12 @@ export class TestingPartition {
 
   constructor(partition: number, limits: Partial<SpaceLimits> = {}) {
     this.partition = partition as PartitionId;
-    this.space = new PartitionState({ partition: this.partition, limits });
+    this.state = new PartitionState({ partition: this.partition, limits });
   }
 
   /** The stamp of an entry that is proposed now. All clocks in the test agree. */
   get stampMs(): StampMs {
-    return Math.max(this.space.stampMs, this.nowMs) as StampMs;
+    return Math.max(this.state.stampMs, this.nowMs) as StampMs;
   }
 
   /**
@@ -126,7 +126,7 @@ export class TestingPartition {
     const leader = new Leader({
       partition: this.partition,
       epoch: this.epoch,
-      space: this.space,
+      state: this.state,
       ports: this.#ports(this.epoch),
     });
     this.leader = leader;
@@ -135,7 +135,7 @@ export class TestingPartition {
       stampMs: this.stampMs,
       command: { kind: 'lead' },
     } satisfies Entry;
-    this.#apply((this.space.appliedIndex + 1) as LogIndex, lead);
+    this.#apply((this.state.appliedIndex + 1) as LogIndex, lead);
     leader.serve();
   }
 
@@ -206,8 +206,8 @@ export class TestingPartition {
   }
 
   #apply(index: LogIndex, entry: Entry): ReturnType<PartitionState['apply']> {
-    beginWork(this.space.limits);
-    const outcome = this.space.apply(index, entry);
+    beginWork(this.state.limits);
+    const outcome = this.state.apply(index, entry);
     this.onApplied?.(entry.command);
     return outcome;
   }
@@ -216,7 +216,7 @@ export class TestingPartition {
     return {
       propose: (command, settle) => {
         assert(epoch === this.epoch, 'only the current leader proposes');
-        const index = (this.space.appliedIndex + this.pending.length + 1) as LogIndex;
+        const index = (this.state.appliedIndex + this.pending.length + 1) as LogIndex;
         this.pending.push({
           index,
           entry: { level: levels.levelMax, stampMs: this.stampMs, command },
@@ -230,14 +230,14 @@ export class TestingPartition {
       usedReserveBytes: () => this.usedReserveBytes,
       doneBytesMax: () => Number.POSITIVE_INFINITY,
       mayGetRoom: () => this.mayGetRoom,
-      requestBytesFor: (space) => this.space.requests.heldFor(space) + this.otherRequestBytes,
+      requestBytesFor: (space) => this.state.requests.heldFor(space) + this.otherRequestBytes,
       exceedsQuota: () => false,
       overQuota: (_, replacedBytes) => {
         this.replacedBytes = replacedBytes;
         return this.overQuota;
       },
       heldFor: (space) =>
-        this.heldElsewhere + this.space.heldFor(space) + (this.leader?.reservedFor(space) ?? 0),
+        this.heldElsewhere + this.state.heldFor(space) + (this.leader?.reservedFor(space) ?? 0),
       map: this.map,
       hasRoom: () => this.pending.length < this.inFlightMax,
       nowMs: () => this.nowMs,
@@ -287,7 +287,7 @@ export function deliverBetween(...groups: readonly TestingPartition[]): void {
 
 /** Adds an entry to the log that no call has requested. */
 export function applyDirectly(group: TestingPartition, command: Command): void {
-  const index = (group.space.appliedIndex + group.pending.length + 1) as LogIndex;
+  const index = (group.state.appliedIndex + group.pending.length + 1) as LogIndex;
   group.pending.push({ index, entry: { level: levels.levelMax, stampMs: group.stampMs, command } });
   group.settle();
 }

@@ -294,9 +294,9 @@ test('no call scans very many tuples in one turn, in whatever state they are [2.
   const session = withSession(group);
   const none = union([['job', range(-1, -1)]]);
   let looks = 0;
-  const { space } = group;
-  const scan = space.tuples.scan.bind(space.tuples);
-  space.tuples.scan = (row, fields) => {
+  const { state } = group;
+  const scan = state.tuples.scan.bind(state.tuples);
+  state.tuples.scan = (row, fields) => {
     looks += 1;
     return scan(row, fields);
   };

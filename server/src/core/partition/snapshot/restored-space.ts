@@ -99,8 +99,8 @@ export class RestoredSpace {
     state.dropped.load([]);
     // The backup exists only because an operator has accepted the loss.
     state.lostTuples = 0;
-    const { lastPlace } = state.history;
-    state.history.loadPlaces(lastPlace, lastPlace);
+    const { lastPlace } = state.eventLog;
+    state.eventLog.loadPlaces(lastPlace, lastPlace);
     // The old cluster may have assigned more ids after the snapshot, and clients may know them.
     // Never use those again.
     state.tupleCounter += restoredIdsSkipped;

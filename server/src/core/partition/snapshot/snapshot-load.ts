@@ -138,7 +138,7 @@ export class SnapshotLoader {
       state.requests.load(rest(reader));
       this.#counts.requests += 1;
     } else if (field === ItemField.events) {
-      this.#counts.events += state.history.load(reader);
+      this.#counts.events += state.eventLog.load(reader);
     } else if (field === ItemField.returning) this.#loadReturning(reader, state);
     else if (field === ItemField.job) this.#loadJob(reader, state);
     else if (field === ItemField.parcel) {
@@ -245,7 +245,7 @@ export function readHeader(
   state.sessionCounter = header.sessionCounter;
   state.requests.ledSinceMs = header.ledSinceMs ?? 0;
   state.lostTuples = header.lostTuples ?? 0;
-  state.history.loadPlaces(header.cut, header.last);
+  state.eventLog.loadPlaces(header.cut, header.last);
   state.outbox.loadNumbers(header.sent, header.received);
   if (!state.takeLimits.load(header.takeLimits ?? [], header.recentTakes ?? []))
     throw malformed('recent takes have no limit');

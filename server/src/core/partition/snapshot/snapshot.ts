@@ -104,7 +104,7 @@ export class SnapshotCut {
     this.#endedIds = Float64Array.from(state.sessions.allEnded().keys());
     this.#endedStamps = Float64Array.from(state.sessions.allEnded().values());
     this.#requests = state.requests.cut();
-    this.#history = state.history.cut();
+    this.#history = state.eventLog.cut();
     this.#returning = [...returningItems(state)];
     this.#items = this.#write();
   }

@@ -73,7 +73,7 @@ export function stateHashOf(state: PartitionState): bigint {
     sum.add(position, (writer) => writer.lengthDelimited(record));
     position += 1;
   }
-  for (const record of recordsOf(state.history.cut())) {
+  for (const record of recordsOf(state.eventLog.cut())) {
     sum.add(position, (writer) => writer.lengthDelimited(record));
     position += 1;
   }

@@ -43,7 +43,7 @@ function writeIfAbsent(
   const tuple: NewTuple = { slot: 0 as Slot, bytes: encodeTuple(fields), leaseMs: undefined };
   d.do({ ...write, tuples: new Array<NewTuple>(count).fill(tuple), absence: undefined });
   if (onRead !== undefined) {
-    const { tuples, files } = d.space;
+    const { tuples, files } = d.state;
     const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
     for (let counter = 1; counter <= count; counter += 1)
       tuples.moveOut(tuples.rowOfCounter(counter), address);

@@ -26,22 +26,22 @@ import {
 
 test('§2: admit checks in this order: unknown or ended, closed, busy', (t) => {
   const d = new Driver({ sessionOperationsMax: 10 });
-  t.is(d.space.sessions.admit(op(away, 5)), 'unknown-session');
+  t.is(d.state.sessions.admit(op(away, 5)), 'unknown-session');
   d.know(away);
-  t.is(d.space.sessions.admit(op(away, 5)), 'ok');
-  t.is(d.space.sessions.admit(op(away, 10)), 'ok');
-  t.is(d.space.sessions.admit(op(away, 11)), 'busy');
-  t.is(d.space.sessions.admit(op(away, 11, 2)), 'ok', 'its own floor counts');
+  t.is(d.state.sessions.admit(op(away, 5)), 'ok');
+  t.is(d.state.sessions.admit(op(away, 10)), 'ok');
+  t.is(d.state.sessions.admit(op(away, 11)), 'busy');
+  t.is(d.state.sessions.admit(op(away, 11, 2)), 'ok', 'its own floor counts');
   d.giveBack(away, 5);
-  t.is(d.space.sessions.admit(op(away, 5)), 'closed');
+  t.is(d.state.sessions.admit(op(away, 5)), 'closed');
   d.giveBack(away, 9, 6);
   t.deepEqual(
-    [5, 6, 7, 8, 9, 15, 16].map((sequence) => d.space.sessions.admit(op(away, sequence))),
+    [5, 6, 7, 8, 9, 15, 16].map((sequence) => d.state.sessions.admit(op(away, sequence))),
     ['closed', 'ok', 'ok', 'ok', 'closed', 'ok', 'busy'],
   );
-  t.is(d.space.sessions.admit(op(away, 8, 9)), 'closed');
+  t.is(d.state.sessions.admit(op(away, 8, 9)), 'closed');
   d.end(away);
-  t.is(d.space.sessions.admit(op(away, 5)), 'ended');
+  t.is(d.state.sessions.admit(op(away, 5)), 'ended');
 });
 
 test('E1: a tuple is handed over once, and its operation gets it again until the receipt', (t) => {
@@ -52,10 +52,10 @@ test('E1: a tuple is handed over once, and its operation gets it again until the
   t.deepEqual(taken(d.hand(op(away, 1), id)), ['a']);
   t.is(taken(d.hand(op(other, 1), id)), 'miss');
   t.deepEqual(taken(d.hand(op(away, 1), id)), ['a']);
-  t.like(d.space.tuples.counts(), { ready: 0, handed: 1 });
+  t.like(d.state.tuples.counts(), { ready: 0, handed: 1 });
   t.deepEqual(d.receipt(away, 1, id), { kind: 'received' });
-  t.is(resultIn(d.space, op(away, 1)), undefined);
-  t.is(d.space.tuples.rowOf(id), -1 as never);
+  t.is(resultIn(d.state, op(away, 1)), undefined);
+  t.is(d.state.tuples.rowOf(id), -1 as never);
 });
 
 test('E1: a hand-over includes all its tuples or none', (t) => {
@@ -66,7 +66,7 @@ test('E1: a hand-over includes all its tuples or none', (t) => {
   d.do({ kind: 'lead' }, 10);
   t.is(taken(d.hand(op(away, 1), a, b)), 'miss');
   t.deepEqual(d.ready(), ['a', 'b']);
-  t.is(resultIn(d.space, op(away, 1)), undefined);
+  t.is(resultIn(d.state, op(away, 1)), undefined);
 });
 
 test('E1: an operation that is closed or of an ended session gets nothing', (t) => {
@@ -139,8 +139,8 @@ test('E2: a write that is not admitted hands over nothing', (t) => {
     handOvers: [{ tuple: 0, to: op(other, 1) }],
   });
   t.deepEqual(outcome, { kind: 'stop', why: 'unknown-session' });
-  t.is(resultIn(d.space, op(other, 1)), undefined);
-  t.like(d.space.tuples.counts(), { ready: 0, handed: 0 });
+  t.is(resultIn(d.state, op(other, 1)), undefined);
+  t.like(d.state.tuples.counts(), { ready: 0, handed: 0 });
 });
 
 test('E2: a write-if-absent compares only tuples that are newer than the decision, or may have changed', (t) => {
@@ -159,7 +159,7 @@ test('E2: a write-if-absent compares only tuples that are newer than the decisio
     return outcome.kind === 'result' ? outcome.result.kind : outcome.kind;
   };
   t.is(write(1, 0), 'written');
-  const first = d.space.tuples.idOf(d.space.tuples.oldest(home));
+  const first = d.state.tuples.idOf(d.state.tuples.oldest(home));
   t.is(write(2, 0), 'unchanged');
   t.is(write(3, 1), 'written');
   t.is(write(4, 2, [first]), 'unchanged');
@@ -177,7 +177,7 @@ test('increments of one tuple in flight build on each other, and a changed tuple
   const tuples = [{ slot: 0 as Slot, bytes, leaseMs: undefined }];
   const write = { kind: 'write', operation: undefined, space: home, absence: undefined } as const;
   d.do({ ...write, tuples, handOvers: [] });
-  const id = d.space.tuples.idOf(d.space.tuples.oldest(home));
+  const id = d.state.tuples.idOf(d.state.tuples.oldest(home));
   const increment = (template: Template, delta: number) => {
     const change = {
       kind: 'increment',
@@ -202,7 +202,7 @@ test('E3: a returned take gives its tuples back, and can get no others [4.13]', 
   for (let times = 0; times < 2; times += 1) {
     t.deepEqual(d.giveBack(away, 2), { kind: 'received' });
     t.deepEqual(d.ready(), ['a', 'b']);
-    t.is(d.space.tuples.stored(d.space.tuples.rowOf(a)).deliveries, 1);
+    t.is(d.state.tuples.stored(d.state.tuples.rowOf(a)).deliveries, 1);
   }
   t.is(taken(d.hand(op(away, 2), a)), 'closed');
 });
@@ -252,7 +252,7 @@ test('E3: a receipt counts even if its own message raises the floor past it', (t
   const id = d.write('a');
   d.hand(op(away, 1), id);
   d.receipt(away, 1, id, 2);
-  t.like(d.space.tuples.counts(), { ready: 0, handed: 0 });
+  t.like(d.state.tuples.counts(), { ready: 0, handed: 0 });
   t.deepEqual(d.events(), ['written a', 'taken a']);
 });
 
@@ -266,8 +266,8 @@ test('§2: every entry of a session raises its floor, and unacknowledged tuples 
   d.receipt(away, 9, c, 3);
   t.deepEqual(d.ready(), ['a', 'b', 'c']);
   t.deepEqual(d.events().slice(-2), ['returned a', 'returned b']);
-  t.is(d.space.tuples.stored(d.space.tuples.rowOf(a)).deliveries, 1);
-  t.is(d.space.sessions.admit(op(away, 2)), 'closed');
+  t.is(d.state.tuples.stored(d.state.tuples.rowOf(a)).deliveries, 1);
+  t.is(d.state.sessions.admit(op(away, 2)), 'closed');
   // A hand-over within another session's write also raises the receiver's floor.
   d.do({
     kind: 'write',
@@ -277,7 +277,7 @@ test('§2: every entry of a session raises its floor, and unacknowledged tuples 
     absence: undefined,
     handOvers: [{ tuple: 0, to: op(away, 5, 4) }],
   });
-  t.is(d.space.sessions.admit(op(away, 3)), 'closed');
+  t.is(d.state.sessions.admit(op(away, 3)), 'closed');
 });
 
 test('S1: a partition is recorded as touched only while the session is open at its home [4.6]', (t) => {
@@ -290,12 +290,12 @@ test('S1: a partition is recorded as touched only while the session is open at i
   t.deepEqual(touch(4), { kind: 'session', open: true });
   t.deepEqual(touch(4), { kind: 'session', open: true });
   d.do({ kind: 'forget-session', session });
-  t.is(d.space.sessions.home(session)?.state, 'open');
+  t.is(d.state.sessions.home(session)?.state, 'open');
   d.end(session);
   t.deepEqual(touch(5), { kind: 'session', open: false });
-  t.deepEqual([...(d.space.sessions.home(session)?.touched ?? [])], [4]);
+  t.deepEqual([...(d.state.sessions.home(session)?.touched ?? [])], [4]);
   d.do({ kind: 'forget-session', session });
-  t.is(d.space.sessions.home(session), undefined);
+  t.is(d.state.sessions.home(session), undefined);
   t.deepEqual(touch(6), { kind: 'session', open: false });
   const next = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
   t.deepEqual(next, { kind: 'session-opened', session: session + 1, leaseMs: 5_000 } as never);
@@ -305,11 +305,11 @@ test('S1, S3: an ended session cannot become known again while its mark exists [
   const d = new Driver({ endedMarkMs: 600_000 });
   d.end(away);
   t.deepEqual(d.do({ kind: 'know', session: away }), { kind: 'session', open: false });
-  t.is(d.space.sessions.state(away), 'ended');
+  t.is(d.state.sessions.state(away), 'ended');
   d.do({ kind: 'lead' }, 599_999);
-  t.is(d.space.sessions.state(away), 'ended');
+  t.is(d.state.sessions.state(away), 'ended');
   d.do({ kind: 'lead' }, 1);
-  t.is(d.space.sessions.state(away), 'unknown');
+  t.is(d.state.sessions.state(away), 'unknown');
 });
 
 test('S3: a session leaves a mark at its home only if it touched that partition [4.7]', (t) => {
@@ -323,14 +323,14 @@ test('S3: a session leaves a mark at its home only if it touched that partition 
   d.do({ kind: 'touch', session: far, partition: 2 as PartitionId });
   for (const session of [near, far, lone]) {
     d.end(session);
-    t.is(d.space.sessions.home(session)?.state, 'ended');
+    t.is(d.state.sessions.home(session)?.state, 'ended');
   }
-  t.is(d.space.sessions.state(near), 'ended', 'an OPEN may still arrive here');
+  t.is(d.state.sessions.state(near), 'ended', 'an OPEN may still arrive here');
   t.deepEqual(
-    [far, lone].map((session) => d.space.sessions.state(session)),
+    [far, lone].map((session) => d.state.sessions.state(session)),
     ['unknown', 'unknown'],
   );
-  t.deepEqual(d.space.sessions.counts, { known: 0, home: 3, ended: 1 });
+  t.deepEqual(d.state.sessions.counts, { known: 0, home: 3, ended: 1 });
   d.do({ kind: 'forget-session', session: near });
   t.is(taken(d.hand(op(near, 1), d.write('a'))), 'ended');
   t.is(taken(d.hand(op(lone, 1), d.write('b'))), 'unknown-session');
@@ -349,10 +349,10 @@ test('E4: the end of a session gives back its tuples in their old places, and fo
   t.deepEqual(d.end(away), { kind: 'done' });
   t.deepEqual(d.ready(), ['a', 'c', 'd', 'e']);
   t.deepEqual(d.events().slice(-3), ['returned e', 'returned a', 'returned c']);
-  t.is(resultIn(d.space, op(away, 4)), undefined);
-  t.is(d.space.sessions.state(away), 'ended');
+  t.is(resultIn(d.state, op(away, 4)), undefined);
+  t.is(d.state.sessions.state(away), 'ended');
   t.deepEqual(d.end(away), { kind: 'done' });
-  t.is(d.space.tuples.stored(d.space.tuples.rowOf(a)).deliveries, 1);
+  t.is(d.state.tuples.stored(d.state.tuples.rowOf(a)).deliveries, 1);
 });
 
 test('E4: each entry gives back a batch, and the rest stays reserved until GIVE-BACK, in order [4.20]', (t) => {
@@ -365,23 +365,23 @@ test('E4: each entry gives back a batch, and the rest stays reserved until GIVE-
   d.hand(op(away, 1), f);
   d.hand(op(other, 1), e);
   d.end(away);
-  t.is(d.space.sessions.state(away), 'ended');
+  t.is(d.state.sessions.state(away), 'ended');
   t.deepEqual(d.ready(), ['a', 'e']);
-  t.is(d.space.returns.count, 2);
+  t.is(d.state.returns.count, 2);
   // It is still handed over, but has no owner: no receipt removes it, and no other take gets it.
   d.receipt(away, 2, b);
   d.receipt(other, 1, b);
   t.is(taken(d.hand(op(other, 2), b)), 'miss');
   t.is(taken(d.hand(op(away, 3), a)), 'ended');
-  t.like(d.space.tuples.counts(), { ready: 2, handed: 3 });
+  t.like(d.state.tuples.counts(), { ready: 2, handed: 3 });
   // Tuples that are released in the meantime come after it, and their entry gives back the first
   // ones.
   d.end(other);
   t.deepEqual(d.events().slice(-2), ['returned b', 'returned c']);
-  t.is(d.space.returns.count, 1);
+  t.is(d.state.returns.count, 1);
   d.do({ kind: 'give-back' });
   t.deepEqual(d.ready(), ['a', 'b', 'c', 'd', 'e']);
-  t.is(d.space.tuples.stored(d.space.tuples.rowOf(e)).deliveries, 1);
+  t.is(d.state.tuples.stored(d.state.tuples.rowOf(e)).deliveries, 1);
   const { length } = d.events();
   d.do({ kind: 'give-back' });
   t.is(d.events().length, length);
@@ -394,17 +394,17 @@ test('a raised floor gives back one batch per entry, whatever else the entry doe
   d.hand(op(away, 1), ...ids);
   d.giveBack(away, 9, 5);
   t.deepEqual(d.ready(), ['a', 'b']);
-  t.is(d.space.sessions.admit(op(away, 1)), 'closed');
-  t.is(resultIn(d.space, op(away, 1)), undefined);
+  t.is(d.state.sessions.admit(op(away, 1)), 'closed');
+  t.is(resultIn(d.state, op(away, 1)), undefined);
   d.receipt(away, 1, ids[3] as TupleId, 6);
   t.is(
-    d.space.returns.count,
+    d.state.returns.count,
     2,
     'a receipt below the floor does not count, and a floor adds nothing',
   );
   d.do({ kind: 'give-back' });
   t.deepEqual(d.ready(), ['a', 'b', 'c', 'd']);
-  t.is(d.space.sessions.bytesOf(away), 0);
+  t.is(d.state.sessions.bytesOf(away), 0);
 });
 
 test('an entry gives back at most 1 MiB, or one tuple, always in order [4.20]', (t) => {
@@ -429,25 +429,25 @@ test('E5: only ready tuples whose lease is over expire [4.28]', (t) => {
     d.write('c', { leaseMs: 10 }),
   ];
   d.hand(op(away, 1), c);
-  t.deepEqual(d.space.expiredRows((d.stampMs + 9) as never), []);
+  t.deepEqual(d.state.expiredRows((d.stampMs + 9) as never), []);
   d.do({ kind: 'lead' }, 10);
-  t.deepEqual(d.space.expiredRows(d.space.stampMs), [a]);
+  t.deepEqual(d.state.expiredRows(d.state.stampMs), [a]);
   d.do({ kind: 'expire', tuples: [a, b, c] });
   t.deepEqual(d.ready(), ['b']);
-  t.like(d.space.tuples.counts(), { ready: 1, handed: 1 });
+  t.like(d.state.tuples.counts(), { ready: 1, handed: 1 });
   // An expired tuple stays handed over. When it is given back, it expires.
   d.end(away);
   t.deepEqual(d.events().slice(-2), ['expired a', 'expired c']);
-  t.is(d.space.tuples.rowOf(c), -1 as never);
+  t.is(d.state.tuples.rowOf(c), -1 as never);
 });
 
 test('a tuple whose deadline equals the stamp is invisible forever [4.25]', (t) => {
   const d = new Driver();
   d.know(away);
   const id = d.write('a', { leaseMs: 10 });
-  const { revision } = d.space.tuples.stored(d.space.tuples.rowOf(id));
+  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(id));
   d.do({ kind: 'lead' }, 10);
-  t.false(d.space.tuples.rows.visible(d.space.tuples.rowOf(id), d.space.stampMs));
+  t.false(d.state.tuples.rows.visible(d.state.tuples.rowOf(id), d.state.stampMs));
   t.is(taken(d.hand(op(away, 1), id)), 'miss');
   t.like(d.do(replacing(id, revision, 'A', { leaseMs: 99 })), {
     result: { kind: 'unchanged', refusal: { reason: 'REVISION_CHANGED' } },
@@ -467,30 +467,30 @@ test("a lease starts at the entry's stamp, and a renewal replaces it, even while
   const d = new Driver();
   d.know(away);
   const id = d.write('a', { leaseMs: 10 });
-  t.is(d.space.tuples.deadlines.nextMs, d.stampMs + 10);
+  t.is(d.state.tuples.deadlines.nextMs, d.stampMs + 10);
   d.hand(op(away, 1), id);
-  t.is(d.space.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
+  t.is(d.state.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
   d.do({ kind: 'renew', operation: undefined, tuple: id, leaseMs: 100, space: home }, 5);
   d.end(away);
-  t.is(d.space.tuples.deadlines.nextMs, d.stampMs + 100);
+  t.is(d.state.tuples.deadlines.nextMs, d.stampMs + 100);
   d.do({ kind: 'renew', operation: undefined, tuple: id, leaseMs: undefined, space: home });
-  t.is(d.space.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
+  t.is(d.state.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
 });
 
 test('a replacement keeps id, age and lease, and its revision is its log position [3.8, 3.15]', (t) => {
   const d = new Driver();
   const id = d.write('a', { leaseMs: 50 });
   d.write('b');
-  const before = d.space.tuples.stored(d.space.tuples.rowOf(id));
+  const before = d.state.tuples.stored(d.state.tuples.rowOf(id));
   t.like(d.do(replacing(id, 99, 'A')), { result: { kind: 'unchanged' } });
   d.do(replacing(id, before.revision, 'A'), 7);
-  const after = d.space.tuples.stored(d.space.tuples.rowOf(id));
+  const after = d.state.tuples.stored(d.state.tuples.rowOf(id));
   t.deepEqual(d.ready(), ['A', 'b']);
   t.is(after.leaseEndMs, before.leaseEndMs);
   t.is(after.writtenAtMs, before.writtenAtMs);
-  t.is(after.revision, d.space.appliedIndex);
+  t.is(after.revision, d.state.appliedIndex);
   d.do(replacing(id, after.revision, 'A', { leaseMs: 5 }));
-  t.is(d.space.tuples.stored(d.space.tuples.rowOf(id)).leaseEndMs, (d.stampMs + 5) as never);
+  t.is(d.state.tuples.stored(d.state.tuples.rowOf(id)).leaseEndMs, (d.stampMs + 5) as never);
   const [event] = d.allEvents().slice(-1);
   t.is(event?.kind, 'replaced');
   t.deepEqual(event?.old, { revision: after.revision, bytes: new Uint8Array(Buffer.from('A')) });
@@ -500,9 +500,9 @@ test('a remembered replacement keeps no other memory alive', (t) => {
   const d = new Driver();
   d.know(away);
   const id = d.write('a');
-  const { revision } = d.space.tuples.stored(d.space.tuples.rowOf(id));
+  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(id));
   d.do(replacing(id, revision, 'A', { operation: op(away, 1) }));
-  const result = resultIn(d.space, op(away, 1));
+  const result = resultIn(d.state, op(away, 1));
   if (result?.kind !== 'replaced') return t.fail(result?.kind);
   t.deepEqual([result.old.bytes.buffer.byteLength, result.new.bytes.buffer.byteLength], [1, 1]);
 });
@@ -518,13 +518,13 @@ test('a dropped space loses its ready tuples in batches, and the others when the
   drop();
   t.deepEqual(d.ready(), ['e']);
   drop();
-  t.like(d.space.tuples.counts(home), { ready: 0, handed: 2 });
+  t.like(d.state.tuples.counts(home), { ready: 0, handed: 2 });
   t.deepEqual(taken(d.hand(op(away, 1), elsewhere)), ['a', 'd']);
   d.receipt(away, 1, ids[3] as TupleId);
   d.end(away);
-  t.like(d.space.tuples.counts(), { ready: 1, handed: 0 });
+  t.like(d.state.tuples.counts(), { ready: 1, handed: 0 });
   t.deepEqual(d.events().slice(-1), ['cancelled a']);
-  t.deepEqual([...d.space.tuples.spaces()], [2 as SpaceId]);
+  t.deepEqual([...d.state.tuples.spaces()], [2 as SpaceId]);
 });
 
 test('a dropped space accepts no writes, even after a snapshot, but resent ones get their answer', (t) => {
@@ -540,22 +540,22 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
   t.is(d.do(write(1)).kind, 'result');
   // The space is empty and stays empty.
   for (let i = 0; i < 2; i += 1) d.do({ kind: 'drop-space', space: home });
-  const cut = d.space.beginSnapshot();
+  const cut = d.state.beginSnapshot();
   const chunks = [cut.next(1e9) as Uint8Array];
   cut.abort();
   const loaded = loadSpace(chunks);
-  for (const space of [d.space, loaded]) {
-    t.true(space.dropped.has(home));
-    t.false(space.dropped.has(2 as SpaceId));
+  for (const state of [d.state, loaded]) {
+    t.true(state.dropped.has(home));
+    t.false(state.dropped.has(2 as SpaceId));
     const apply = (command: Command): string =>
-      space.apply((space.appliedIndex + 1) as LogIndex, {
+      state.apply((state.appliedIndex + 1) as LogIndex, {
         level: levels.levelMax,
-        stampMs: space.stampMs,
+        stampMs: state.stampMs,
         command,
       }).kind;
     t.is(apply(write(2)), 'miss');
     t.is(apply(write(1)), 'result');
-    t.is(space.tuples.counts(home).ready, 0);
+    t.is(state.tuples.counts(home).ready, 0);
   }
 });
 
@@ -566,13 +566,13 @@ test('a dropped space loses an ordered group in one batch, including its claims'
   const write = { kind: 'write', operation: undefined, space: home, tuples } as const;
   d.do({ ...write, absence: undefined, handOvers: [] });
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
-  const [id] = [d.space.tuples.idOf(d.space.tuples.oldestReady(home))];
+  const [id] = [d.state.tuples.idOf(d.state.tuples.oldestReady(home))];
   d.do({ kind: 'hand', operation: op(away, 1), tuples: [id], claim });
   d.do({ kind: 'drop-space', space: home });
-  t.like(d.space.tuples.counts(home), { ready: 0, queued: 0, claimed: 0 });
-  t.is(d.space.sessions.bytesOf(away), 0);
+  t.like(d.state.tuples.counts(home), { ready: 0, queued: 0, claimed: 0 });
+  t.is(d.state.sessions.bytesOf(away), 0);
   d.end(away);
-  t.deepEqual([...d.space.tuples.spaces()], []);
+  t.deepEqual([...d.state.tuples.spaces()], []);
 });
 
 test('a batch of a dropped space is limited in bytes, but has at least one tuple', (t) => {
@@ -588,15 +588,15 @@ test('the results and tuples of a session are counted until its floor passes the
   const d = new Driver();
   d.know(away);
   const id = d.write('twelve bytes');
-  t.is(d.space.sessions.bytesOf(away), 0);
+  t.is(d.state.sessions.bytesOf(away), 0);
   d.hand(op(away, 1), id);
-  t.is(d.space.sessions.bytesOf(away), 12 + 512);
+  t.is(d.state.sessions.bytesOf(away), 12 + 512);
   d.cancel(d.write('b'), op(away, 3));
-  t.is(d.space.sessions.bytesOf(away), 12 + 512 + 16);
-  t.is(d.space.sessions.bytesOf(away, op(away, 2).sequence), 16);
+  t.is(d.state.sessions.bytesOf(away), 12 + 512 + 16);
+  t.is(d.state.sessions.bytesOf(away, op(away, 2).sequence), 16);
   d.receipt(away, 1, id, 4);
-  t.is(d.space.sessions.bytesOf(away), 0);
-  d.space.verify();
+  t.is(d.state.sessions.bytesOf(away), 0);
+  d.state.verify();
 });
 
 test('entries are applied in order, and each once', (t) => {
@@ -604,18 +604,18 @@ test('entries are applied in order, and each once', (t) => {
   d.write('a');
   const lead = {
     level: levels.levelMax,
-    stampMs: d.space.stampMs,
+    stampMs: d.state.stampMs,
     command: { kind: 'lead' },
   } as const;
-  t.throws(() => d.space.apply(1 as LogIndex, lead), { message: /in order/ });
-  t.throws(() => d.space.apply(3 as LogIndex, lead), { message: /in order/ });
+  t.throws(() => d.state.apply(1 as LogIndex, lead), { message: /in order/ });
+  t.throws(() => d.state.apply(3 as LogIndex, lead), { message: /in order/ });
 });
 
 test('the stamp never decreases, whatever an entry contains [4.24]', (t) => {
   const d = new Driver();
   d.do({ kind: 'lead' }, 100);
   d.do({ kind: 'lead' }, -500);
-  t.is(d.space.stampMs, 1_000_100 as never);
+  t.is(d.state.stampMs, 1_000_100 as never);
 });
 
 test('a job has the time of its last failure, also after a snapshot [5.11]', (t) => {
@@ -627,8 +627,8 @@ test('a job has the time of its last failure, also after a snapshot [5.11]', (t)
     d.do({ kind: 'hand', operation: op(away, sequence), tuples: [id], claim });
     d.do({ kind: 'expire', tuples: [id] }, 10);
   };
-  const failedAtMs = (space = d.space) => space.described(space.tuples.rowOf(id)).job?.failedAtMs;
+  const failedAtMs = (state = d.state) => state.described(state.tuples.rowOf(id)).job?.failedAtMs;
   for (const sequence of [1, 2]) crash(sequence);
-  t.is(failedAtMs(), d.space.stampMs);
-  t.is(failedAtMs(loadSpace([d.space.beginSnapshot().next(1e9) as Uint8Array])), d.space.stampMs);
+  t.is(failedAtMs(), d.state.stampMs);
+  t.is(failedAtMs(loadSpace([d.state.beginSnapshot().next(1e9) as Uint8Array])), d.state.stampMs);
 });

@@ -31,16 +31,16 @@ const numRuns = Number(TUPLET_SPACE_RUNS);
 const limits = { ...testLimits, historyBytesMax: 1e9, batchBytesMax: 1e9 };
 
 /** Compares everything that is visible of a space with the model. */
-function compare(space: PartitionState, model: SpaceModel): void {
-  strictEqual(space.appliedIndex, model.index);
-  strictEqual(space.stampMs, model.stampMs);
-  for (const id of testSpaces) compareLists(space, model, id);
+function compare(state: PartitionState, model: SpaceModel): void {
+  strictEqual(state.appliedIndex, model.index);
+  strictEqual(state.stampMs, model.stampMs);
+  for (const id of testSpaces) compareLists(state, model, id);
   for (const [id, tuple] of model.tuples) {
-    const row = space.tuples.rowOf(id);
-    deepStrictEqual(space.tuples.stored(row), model.stored(id));
-    deepStrictEqual(Buffer.from(space.tuples.bytesOf(row)), Buffer.from(tuple.bytes));
-    strictEqual(space.tuples.rows.space(row), tuple.space);
-    strictEqual(space.tuples.rows.slot(row), tuple.slot);
+    const row = state.tuples.rowOf(id);
+    deepStrictEqual(state.tuples.stored(row), model.stored(id));
+    deepStrictEqual(Buffer.from(state.tuples.bytesOf(row)), Buffer.from(tuple.bytes));
+    strictEqual(state.tuples.rows.space(row), tuple.space);
+    strictEqual(state.tuples.rows.slot(row), tuple.slot);
   }
   const timed = [...model.tuples.values()].map((tuple) => {
     const { id, state, leaseEndMs = Infinity, dueMs, limitGroup } = tuple;
@@ -51,58 +51,58 @@ function compare(space: PartitionState, model: SpaceModel): void {
     return { id, endMs: waits ? Math.min(leaseEndMs, dueMs) : leaseEndMs };
   });
   strictEqual(
-    space.tuples.deadlines.nextMs,
+    state.tuples.deadlines.nextMs,
     Math.min(Infinity, ...timed.map(({ endMs }) => endMs)),
   );
   const over = timed.filter(({ endMs }) => endMs <= model.stampMs).map(({ id }) => id);
-  const expired = space.expiredRows(model.stampMs);
+  const expired = state.expiredRows(model.stampMs);
   if (over.length <= limits.batchTuplesMax) deepStrictEqual(new Set(expired), new Set(over));
-  for (const { id, state, claim, reasons, dueMs, steps } of model.tuples.values()) {
-    const { job } = space.described(space.tuples.rowOf(id));
+  for (const { id, state: tupleState, claim, reasons, dueMs, steps } of model.tuples.values()) {
+    const { job } = state.described(state.tuples.rowOf(id));
     strictEqual(job?.session, claim?.session || undefined);
-    strictEqual(job?.claimedAtMs !== undefined, state === 'claimed');
+    strictEqual(job?.claimedAtMs !== undefined, tupleState === 'claimed');
     strictEqual(job?.dueMs ?? Infinity, dueMs);
     deepStrictEqual(job?.reasons ?? [], reasons);
     deepStrictEqual(job?.steps ?? [], steps);
   }
-  const parcels = space.outbox.receivers().flatMap((to) => space.outbox.to(to));
+  const parcels = state.outbox.receivers().flatMap((to) => state.outbox.to(to));
   deepStrictEqual(
     parcels.map(({ number, tuples }) => [number, tuples.map(valuesOf)]),
     model.outbox
       .toSorted((a, b) => a.to - b.to || a.number - b.number)
       .map(({ number, tuples }) => [number, tuples.map(valuesOf)]),
   );
-  compareSessions(space, model);
-  compareHistory(space, model);
+  compareSessions(state, model);
+  compareHistory(state, model);
 }
 
 function valuesOf({ slot, bytes, leaseMs, delayMs, group }: NewTuple): readonly unknown[] {
   return [slot, Buffer.from(bytes), leaseMs, delayMs, group];
 }
 
-function compareLists(space: PartitionState, model: SpaceModel, id: SpaceId): void {
+function compareLists(state: PartitionState, model: SpaceModel, id: SpaceId): void {
   const all: TupleId[] = [];
-  for (let row = space.tuples.oldest(id); row >= 0; row = space.tuples.rows.next(row))
-    all.push(space.tuples.idOf(row));
+  for (let row = state.tuples.oldest(id); row >= 0; row = state.tuples.rows.next(row))
+    all.push(state.tuples.idOf(row));
   deepStrictEqual(all, model.listed(id));
   const ready: TupleId[] = [];
-  for (let row = space.tuples.oldestReady(id); row >= 0; row = space.tuples.nextReady(row)) {
-    ready.push(space.tuples.idOf(row));
+  for (let row = state.tuples.oldestReady(id); row >= 0; row = state.tuples.nextReady(row)) {
+    ready.push(state.tuples.idOf(row));
   }
   deepStrictEqual(ready, model.listed(id, 'ready'));
-  for (const [state, count] of Object.entries(space.tuples.counts(id)))
-    strictEqual(count, model.listed(id, state as TupleState).length);
+  for (const [tupleState, count] of Object.entries(state.tuples.counts(id)))
+    strictEqual(count, model.listed(id, tupleState as TupleState).length);
 }
 
-function compareSessions(space: PartitionState, model: SpaceModel): void {
+function compareSessions(state: PartitionState, model: SpaceModel): void {
   for (const session of testSessions) {
     const expected = model.known.has(session)
       ? 'known'
       : model.ended.has(session)
         ? 'ended'
         : 'unknown';
-    strictEqual(space.sessions.state(session), expected);
-    const home = space.sessions.home(session);
+    strictEqual(state.sessions.state(session), expected);
+    const home = state.sessions.home(session);
     const seen = home && {
       leaseMs: home.leaseMs,
       name: home.name,
@@ -118,39 +118,39 @@ function compareSessions(space: PartitionState, model: SpaceModel): void {
         sequence,
         floor: 1 as Sequence,
       };
-      compareOperation(space, model, operation);
-      strictEqual(space.sessions.admit(operation), model.admit(operation));
+      compareOperation(state, model, operation);
+      strictEqual(state.sessions.admit(operation), model.admit(operation));
     }
   }
   for (const requestId of testRequests) {
     for (const user of testUsers) {
       for (const id of testSpaces)
-        compareOperation(space, model, { kind: 'request', requestId, space: id, user });
+        compareOperation(state, model, { kind: 'request', requestId, space: id, user });
     }
   }
 }
 
-function compareOperation(space: PartitionState, model: SpaceModel, operation: Operation): void {
-  deepStrictEqual(resultIn(space, operation), model.result(operation));
+function compareOperation(state: PartitionState, model: SpaceModel, operation: Operation): void {
+  deepStrictEqual(resultIn(state, operation), model.result(operation));
 }
 
-function compareHistory(space: PartitionState, model: SpaceModel): void {
-  const events = readEvents(space.history, space.history.cutPlace, 1e6, 1e9);
+function compareHistory(state: PartitionState, model: SpaceModel): void {
+  const events = readEvents(state.eventLog, state.eventLog.cutPlace, 1e6, 1e9);
   deepStrictEqual(events, model.events);
 }
 
 /** An observer that builds a copy of the state from its notifications. */
-function mirror(space: PartitionState): { ready: Map<Row, TupleId>; present: Map<Row, string> } {
+function mirror(state: PartitionState): { ready: Map<Row, TupleId>; present: Map<Row, string> } {
   const heard = { ready: new Map<Row, TupleId>(), present: new Map<Row, string>() };
   const text = (row: Row) =>
-    `${space.tuples.idOf(row)} ${Buffer.from(space.tuples.bytesOf(row)).toString('hex')}`;
-  space.tuples.observers.add({
+    `${state.tuples.idOf(row)} ${Buffer.from(state.tuples.bytesOf(row)).toString('hex')}`;
+  state.tuples.observers.add({
     changed: (row) => {
       heard.present.set(row, text(row));
-      if (space.tuples.rows.isReady(row)) heard.ready.set(row, space.tuples.idOf(row));
+      if (state.tuples.rows.isReady(row)) heard.ready.set(row, state.tuples.idOf(row));
       else heard.ready.delete(row);
     },
-    renewed: (row) => strictEqual(heard.ready.get(row), space.tuples.idOf(row)),
+    renewed: (row) => strictEqual(heard.ready.get(row), state.tuples.idOf(row)),
     removed: (row) => {
       strictEqual(heard.present.get(row), text(row));
       heard.present.delete(row);
@@ -161,19 +161,19 @@ function mirror(space: PartitionState): { ready: Map<Row, TupleId>; present: Map
 }
 
 function behavesLikeModel(history: readonly Choice[]): void {
-  const space = new PartitionState({ partition: testPartition, limits });
+  const state = new PartitionState({ partition: testPartition, limits });
   const model = new SpaceModel(testPartition, testLimits);
-  const heard = mirror(space);
+  const heard = mirror(state);
   for (const [i, choice] of history.entries()) {
     const entry = entryOf(model, choice);
     const index = (i + 1) as LogIndex;
-    deepStrictEqual(space.apply(index, entry), model.apply(index, entry));
-    if (choice.d % 10 === 0) compare(space, model);
-    if (choice.d % 15 === 0) space.verify();
-    if (choice.d % 5 === 0) space.tuples.compactSlice(10);
+    deepStrictEqual(state.apply(index, entry), model.apply(index, entry));
+    if (choice.d % 10 === 0) compare(state, model);
+    if (choice.d % 15 === 0) state.verify();
+    if (choice.d % 5 === 0) state.tuples.compactSlice(10);
   }
-  compare(space, model);
-  space.verify();
+  compare(state, model);
+  state.verify();
   deepStrictEqual(
     new Set(heard.ready.values()),
     new Set(testSpaces.flatMap((s) => model.listed(s, 'ready'))),
@@ -213,7 +213,7 @@ test('a snapshot that is cut while entries continue equals the state at its inde
     choices(60),
     fc.nat({ max: 400 }),
     (before, during, after, size) => {
-      const space = new PartitionState({ partition: testPartition, limits });
+      const state = new PartitionState({ partition: testPartition, limits });
       const model = new SpaceModel(testPartition, testLimits);
       const twin = new SpaceModel(testPartition, testLimits);
       const during2: { index: LogIndex; entry: ReturnType<typeof entryOf> }[] = [];
@@ -222,7 +222,7 @@ test('a snapshot that is cut while entries continue equals the state at its inde
         index += 1;
         const entry = entryOf(model, choice);
         deepStrictEqual(
-          space.apply(index as LogIndex, entry),
+          state.apply(index as LogIndex, entry),
           model.apply(index as LogIndex, entry),
         );
         return { index: index as LogIndex, entry };
@@ -237,15 +237,15 @@ test('a snapshot that is cut while entries continue equals the state at its inde
         ({ steps, stop }) => steps.length > 0 || stop,
       );
       if (isNewer) first({ kind: 0, a: 0, b: 0, c: 1, d: 0, stepMs: 0 });
-      const hash = space.stateHash();
-      const cut = space.beginSnapshot();
+      const hash = state.stateHash();
+      const cut = state.beginSnapshot();
       strictEqual(cut.appliedIndex, index);
       const chunks: Uint8Array[] = [];
       for (const choice of during) {
         during2.push(step(choice));
         const chunk = cut.next(size + 1);
         if (chunk !== undefined) chunks.push(chunk);
-        space.tuples.compactSlice(50);
+        state.tuples.compactSlice(50);
       }
       for (let chunk = cut.next(size + 1); chunk !== undefined; chunk = cut.next(size + 1)) {
         chunks.push(chunk);
@@ -257,16 +257,16 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       for (const { index: at, entry } of during2) {
         deepStrictEqual(loaded.apply(at, entry), twin.apply(at, entry));
       }
-      strictEqual(loaded.stateHash(), space.stateHash());
+      strictEqual(loaded.stateHash(), state.stateHash());
       for (const choice of after) {
         const { index: at, entry } = step(choice);
         deepStrictEqual(loaded.apply(at, entry), twin.apply(at, entry));
       }
       compare(loaded, model);
-      compare(space, model);
-      space.verify();
+      compare(state, model);
+      state.verify();
       loaded.verify();
-      strictEqual(loaded.stateHash(), space.stateHash());
+      strictEqual(loaded.stateHash(), state.stateHash());
     },
   );
   fc.assert(property, { numRuns: Math.ceil(numRuns / 3) });

@@ -10,13 +10,13 @@ test('leases end in order after some have kept their dates and others have not [
   for (const leaseMs of leases) d.write('older', { leaseMs });
   d.stampMs += 10_000;
   for (const leaseMs of leases) d.write('newer', { leaseMs: leaseMs - 5_000 });
-  const hash = d.space.stateHash();
-  const cut = d.space.beginSnapshot();
+  const hash = d.state.stateHash();
+  const cut = d.state.beginSnapshot();
   d.do({ kind: 'set-clock', toMs });
   for (const afterMs of [16_000, 22_000, 27_000]) {
     const due = leases.filter((ms) => ms <= afterMs).length;
     const dueNewer = leases.filter((ms) => ms - 5_000 <= afterMs).length;
-    t.is(d.space.expiredRows((toMs + afterMs) as StampMs).length, due + dueNewer);
+    t.is(d.state.expiredRows((toMs + afterMs) as StampMs).length, due + dueNewer);
   }
   t.is(loadSpace([cut.next(1e9) as Uint8Array]).stateHash(), hash, 'a snapshot keeps its times');
 });
@@ -24,8 +24,8 @@ test('leases end in order after some have kept their dates and others have not [
 test('a replica that was loaded from a snapshot keeps the same events if the clock is set [4.33]', (t) => {
   const d = new Driver();
   const sameAfter = (command: Command, afterMs = 0): void => {
-    const space = loadSpace([d.space.beginSnapshot().next(1e9) as Uint8Array]);
-    const loaded = Object.assign(new Driver(), { space, stampMs: d.stampMs });
+    const state = loadSpace([d.state.beginSnapshot().next(1e9) as Uint8Array]);
+    const loaded = Object.assign(new Driver(), { state, stampMs: d.stampMs });
     for (const each of [d, loaded]) each.do(command, afterMs);
     t.deepEqual(loaded.events(), d.events());
   };
@@ -33,5 +33,5 @@ test('a replica that was loaded from a snapshot keeps the same events if the clo
   sameAfter({ kind: 'set-clock', toMs: (d.stampMs - 60_000) as StampMs });
   d.stampMs -= 60_000;
   d.write('after');
-  sameAfter({ kind: 'lead' }, d.space.limits.historyMs);
+  sameAfter({ kind: 'lead' }, d.state.limits.historyMs);
 });

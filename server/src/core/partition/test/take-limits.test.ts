@@ -32,11 +32,11 @@ class Shop extends Driver {
   takeAll(): number {
     let count = 0;
     for (
-      let row = this.space.tuples.oldestReady(home);
+      let row = this.state.tuples.oldestReady(home);
       row >= 0;
-      row = this.space.tuples.oldestReady(home)
+      row = this.state.tuples.oldestReady(home)
     ) {
-      const id: TupleId = this.space.tuples.idOf(row);
+      const id: TupleId = this.state.tuples.idOf(row);
       this.#sequence += 1;
       this.hand(op(away, this.#sequence, this.#sequence), id);
       this.receipt(away, this.#sequence, id, this.#sequence);
@@ -48,7 +48,7 @@ class Shop extends Driver {
   /** Does what is due, as the leader would. */
   tick(afterMs: number): void {
     const stampMs = (this.stampMs + afterMs) as StampMs;
-    this.do({ kind: 'expire', tuples: this.space.expiredRows(stampMs) }, afterMs);
+    this.do({ kind: 'expire', tuples: this.state.expiredRows(stampMs) }, afterMs);
   }
 }
 
@@ -82,18 +82,18 @@ test('no period has more takes than its limit, and hardly fewer [7.9]', (t) => {
 test('a limit also applies to the first tuple with a long tag [7.8]', (t) => {
   const shop = new Shop({ atOnce: 1 }, '\0'.repeat(1_000));
   shop.add(2);
-  t.like(shop.space.tuples.counts(home), { ready: 1, queued: 1 });
+  t.like(shop.state.tuples.counts(home), { ready: 1, queued: 1 });
 });
 
 test('a tuple that returns and is taken again counts twice [7.9]', (t) => {
   const shop = new Shop({ max: 2, perMs: 1_000 });
   shop.add(2);
-  const id = shop.space.tuples.idOf(shop.space.tuples.oldestReady(home));
+  const id = shop.state.tuples.idOf(shop.state.tuples.oldestReady(home));
   shop.hand(op(away, 1), id);
   shop.giveBack(away, 1);
-  t.is(shop.space.tuples.counts(home).ready, 1, 'one of two takes is left');
+  t.is(shop.state.tuples.counts(home).ready, 1, 'one of two takes is left');
   shop.tick(1_000);
-  t.is(shop.space.tuples.counts(home).ready, 2);
+  t.is(shop.state.tuples.counts(home).ready, 2);
 });
 
 test('a queued tuple gets the place of a ready one only if both share a limit [7.9]', (t) => {
@@ -101,7 +101,7 @@ test('a queued tuple gets the place of a ready one only if both share a limit [7
   shop.add(2, 1);
   shop.add(2, 2);
   const [ready, queued, otherReady] = [1, 2, 3].map((counter) =>
-    shop.space.tuples.idOf(shop.space.tuples.rowOfCounter(counter)),
+    shop.state.tuples.idOf(shop.state.tuples.rowOfCounter(counter)),
   ) as [TupleId, TupleId, TupleId];
   const hand = (tuples: readonly TupleId[], requeued: readonly TupleId[]) => {
     const command = { kind: 'hand', operation: op(away, 1), tuples, claim: undefined } as const;
@@ -114,13 +114,13 @@ test('a queued tuple gets the place of a ready one only if both share a limit [7
     hand([queued], [ready, otherReady]),
   ])
     t.like(wrong, { kind: 'miss' });
-  t.like(shop.space.tuples.counts(home), { ready: 2, queued: 2 });
+  t.like(shop.state.tuples.counts(home), { ready: 2, queued: 2 });
   t.like(hand([queued], [ready]), { kind: 'result' });
-  t.like(shop.space.tuples.counts(home), { ready: 1, queued: 2, handed: 1 });
-  shop.space.verify();
+  t.like(shop.state.tuples.counts(home), { ready: 1, queued: 2, handed: 1 });
+  shop.state.verify();
   shop.receipt(away, 1, queued, 2);
-  t.is(shop.space.tuples.idOf(shop.space.tuples.oldestReady(home)), ready);
-  shop.space.verify();
+  t.is(shop.state.tuples.idOf(shop.state.tuples.oldestReady(home)), ready);
+  shop.state.verify();
 });
 
 test('a tuple without a limit cannot be changed into one that has a limit [7.8]', (t) => {
@@ -128,7 +128,7 @@ test('a tuple without a limit cannot be changed into one that has a limit [7.8]'
   const changed = (from: string, to: string): string => {
     // Different tags can have the same slot.
     const id = shop.write(Buffer.from(encodeTuple([from])).toString('latin1'));
-    const { revision } = shop.space.tuples.stored(shop.space.tuples.rowOf(id));
+    const { revision } = shop.state.tuples.stored(shop.state.tuples.rowOf(id));
     const outcome = shop.do(replacing(id, revision, encodeTuple([to])));
     return outcome.kind === 'result' && outcome.result.kind === 'replaced'
       ? 'replaced'
@@ -161,26 +161,26 @@ test('tuples follow their tag when it begins or ceases to share a limit, also af
       set(before);
       for (const tag of 'babababa')
         shop.write(Buffer.from(encodeTuple([tag, 1])).toString('latin1'));
-      const first = shop.space.tuples.idOf(shop.space.tuples.oldestReady(home));
+      const first = shop.state.tuples.idOf(shop.state.tuples.oldestReady(home));
       shop.hand(op(away, 1), first);
       const restored = new Shop({ atOnce: 1 });
-      restored.space = loadSpace([shop.space.beginSnapshot().next(1e9) as Uint8Array]);
+      restored.state = loadSpace([shop.state.beginSnapshot().next(1e9) as Uint8Array]);
       set(after);
       restored.do({
         kind: 'limit',
-        ...(shop.space.takeLimits.of(home) ?? {
+        ...(shop.state.takeLimits.of(home) ?? {
           space: home,
           mapStampMs: 2 as StampMs,
           takeLimits: [],
         }),
       });
       const label = `${before} -> ${after}`;
-      t.deepEqual(restored.space.tuples.counts(home), shop.space.tuples.counts(home), label);
+      t.deepEqual(restored.state.tuples.counts(home), shop.state.tuples.counts(home), label);
       // The limit of `b` is used up. A ready `a` stays ready.
       const [ofA, ofB] = ['a', 'b'].map((tag) => after.find((tags) => tags.includes(tag)));
       const wasApart = !before.some((tags) => tags.includes('a') && tags.includes('b'));
       const readyA = ofA === undefined ? 4 : Number(ofA !== ofB || wasApart);
-      t.like(shop.space.tuples.counts(home), { ready: readyA + (ofB ? 0 : 3) }, label);
+      t.like(shop.state.tuples.counts(home), { ready: readyA + (ofB ? 0 : 3) }, label);
     }
 });
 
@@ -188,7 +188,7 @@ test('a preferred tuple that returns to a long queue is in it only once [7.9]', 
   const shop = new Shop({ atOnce: 1 });
   for (let count = 0; count < 3; count += 1) shop.add(400);
   const idOf = (counter: number): TupleId =>
-    shop.space.tuples.idOf(shop.space.tuples.rowOfCounter(counter));
+    shop.state.tuples.idOf(shop.state.tuples.rowOfCounter(counter));
   const requeued = { tuples: [idOf(1)] };
   shop.know(other);
   shop.do({ kind: 'hand', operation: op(other, 1), tuples: [idOf(1_200)], requeued });
@@ -217,18 +217,18 @@ function raised(level?: number): Shop {
 
 test('a change of a limit leaves many groups to later entries, also after a snapshot [7.10]', (t) => {
   const shop = raised();
-  const loaded = loadSpace([shop.space.beginSnapshot().next(1e9) as Uint8Array]);
-  const queued = [shop.space.tuples.counts().queued];
+  const loaded = loadSpace([shop.state.beginSnapshot().next(1e9) as Uint8Array]);
+  const queued = [shop.state.tuples.counts().queued];
   for (let entries = 0; entries < 3; entries += 1) {
     const command = { kind: 'expire', tuples: loaded.takeLimits.postponedTuples() } as const;
     shop.do(command);
-    const { appliedIndex, level, stampMs } = shop.space;
+    const { appliedIndex, level, stampMs } = shop.state;
     loaded.apply(appliedIndex, { level, stampMs, command });
-    queued.push(shop.space.tuples.counts().queued);
+    queued.push(shop.state.tuples.counts().queued);
   }
   t.deepEqual(queued, [2_500, 1_500, 500, 0]);
-  t.is(loaded.stateHash(), shop.space.stateHash());
-  t.deepEqual(shop.space.takeLimits.postponedTuples(), []);
+  t.is(loaded.stateHash(), shop.state.stateHash());
+  t.deepEqual(shop.state.takeLimits.postponedTuples(), []);
 });
 
 test('at level 16, all groups have their turn in the entry that changes their limit [7.10]', (t) => {
@@ -236,8 +236,8 @@ test('at level 16, all groups have their turn in the entry that changes their li
   lowered.level = 16;
   lowered.do({ kind: 'lead' });
   for (const shop of [lowered, raised(16)]) {
-    t.is(shop.space.tuples.counts().queued, 1_500);
+    t.is(shop.state.tuples.counts().queued, 1_500);
     shop.tick(0);
-    t.is(shop.space.tuples.counts().queued, 500);
+    t.is(shop.state.tuples.counts().queued, 500);
   }
 });

@@ -65,25 +65,25 @@ export function loadSpace(
 
 /** A space and its clock. */
 export class Driver {
-  space: PartitionState;
+  state: PartitionState;
   stampMs = 1_000_000;
   /** The level of the next entries. */
   level: number = levels.levelMax;
 
   constructor(limits: Partial<SpaceLimits> = {}) {
-    this.space = new PartitionState({ partition: 1 as PartitionId, limits });
+    this.state = new PartitionState({ partition: 1 as PartitionId, limits });
   }
 
   /** Applies a command after some ms and checks the whole state. */
   do(command: Command, afterMs = 0): Outcome {
     this.stampMs += afterMs;
-    const index = (this.space.appliedIndex + 1) as LogIndex;
-    const outcome = this.space.apply(index, {
+    const index = (this.state.appliedIndex + 1) as LogIndex;
+    const outcome = this.state.apply(index, {
       level: this.level,
       stampMs: this.stampMs as StampMs,
       command,
     });
-    this.space.verify();
+    this.state.verify();
     return outcome;
   }
 
@@ -133,11 +133,11 @@ export class Driver {
   ready(space: SpaceId = home): string[] {
     const found: string[] = [];
     for (
-      let row = this.space.tuples.oldestReady(space);
+      let row = this.state.tuples.oldestReady(space);
       row >= 0;
-      row = this.space.tuples.nextReady(row)
+      row = this.state.tuples.nextReady(row)
     ) {
-      found.push(Buffer.from(this.space.tuples.bytesOf(row)).toString());
+      found.push(Buffer.from(this.state.tuples.bytesOf(row)).toString());
     }
     return found;
   }
@@ -148,7 +148,7 @@ export class Driver {
   }
 
   allEvents(): readonly SpaceEvent[] {
-    const events = readEvents(this.space.history, this.space.history.cutPlace, 1e6, 1e9);
+    const events = readEvents(this.state.eventLog, this.state.eventLog.cutPlace, 1e6, 1e9);
     assert(events !== 'compacted', 'the events were not removed');
     return events;
   }
@@ -197,7 +197,7 @@ export function taken(outcome: Outcome): string[] | Refusal | Outcome['kind'] {
 }
 
 /** The stored result of an operation. Undefined if there is none. */
-export function resultIn(space: PartitionState, operation: Operation): Result | undefined {
-  const earlier = earlierOf(space, operation);
+export function resultIn(state: PartitionState, operation: Operation): Result | undefined {
+  const earlier = earlierOf(state, operation);
   return earlier?.kind === 'result' ? earlier.result : undefined;
 }

@@ -8,9 +8,9 @@ export const beforeAllEvents: EventPlace = { revision: 0 as LogIndex, position: 
 
 /** Like `EventHistory.records`, but returns decoded events. */
 export function readEvents(
-  history: EventHistory,
+  eventLog: EventHistory,
   ...limits: Parameters<EventHistory['records']>
 ): readonly SpaceEvent[] | 'compacted' {
-  const records = history.records(...limits);
+  const records = eventLog.records(...limits);
   return records === 'compacted' ? records : records.map(decodeEvent);
 }

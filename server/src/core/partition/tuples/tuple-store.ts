@@ -424,7 +424,7 @@ export class TupleStore {
   setState(row: Row, to: TupleState, dueMs: number = Number.POSITIVE_INFINITY): void {
     const { rows } = this;
     const from = rows.state(row);
-    const tuples = this.#spaceOf(row);
+    const tuples = this.#stateOfPartition(row);
     const { list } = tuples;
     this.deadlines.remove(row);
     if (from !== 'ready' && to === 'ready') list.show(row);
@@ -443,7 +443,7 @@ export class TupleStore {
   remove(row: Row): void {
     const { rows } = this;
     const space = rows.space(row);
-    const tuples = this.#spaceOf(row);
+    const tuples = this.#stateOfPartition(row);
     const { list } = tuples;
     tuples.bytes -= rows.size(row);
     this.deadlines.remove(row);
@@ -465,7 +465,7 @@ export class TupleStore {
     this.deadlines.remove(row);
     for (const observer of this.observers) observer.removed?.(row);
     this.#dropBytes(row);
-    this.#spaceOf(row).bytes += form.bytes.length - this.rows.size(row);
+    this.#stateOfPartition(row).bytes += form.bytes.length - this.rows.size(row);
     const place = this.slabs.add(form.bytes);
     this.rows.setForm(row, form.revision, place, form.bytes.length);
     this.#countLarge(form.bytes.length);
@@ -669,7 +669,7 @@ export class TupleStore {
     for (const observer of this.observers) observer.changed(row);
   }
 
-  #spaceOf(row: Row): SpaceTuples {
+  #stateOfPartition(row: Row): SpaceTuples {
     return present(
       this.#spaces.get(this.rows.space(row)),
       'a tuple must be in the list of its space',

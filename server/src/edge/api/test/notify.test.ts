@@ -254,7 +254,7 @@ test('a consumer that does not read has at most one message in flight [8.10]', (
   for (let each = 0; each < 10; each += 1) written.write('x'.repeat(100_000));
   const { clock, taken, stream, wake } = follow(t, (after) => {
     reads += 1;
-    return readNext(written.space, after, undefined, [1, 1]);
+    return readNext(written.state, after, undefined, [1, 1]);
   });
   for (let each = 0; each < 100; each += 1) {
     wake();
@@ -279,7 +279,7 @@ test('a heartbeat that waits for the rest of a revision does not cause a busy lo
   let reads = 0;
   const { clock, taken, stream } = follow(t, (after) => {
     reads += 1;
-    return after.revision === 0 ? readNext(written.space, after, undefined, [1, 1]) : nothing;
+    return after.revision === 0 ? readNext(written.state, after, undefined, [1, 1]) : nothing;
   });
   taken[0]?.();
   clock.advance(5_000);

@@ -17,7 +17,7 @@ function bench() {
     [1, true],
     [2, true],
   ]);
-  const spaceOf = (partition: number) => ({
+  const stateOfPartition = (partition: number) => ({
     history: {
       countsOf: () => {
         const counts = new Array(12).fill(0);
@@ -49,7 +49,7 @@ function bench() {
       [1, 2].map((partition) => ({
         partition: partition as PartitionId,
         clockMs: leads.get(partition) === true ? 9_000 : undefined,
-        space: spaceOf(partition),
+        space: stateOfPartition(partition),
       })),
     waiting: () => new Map([[2 as SpaceId, 3]]),
     reads: () => new Map([[2 as SpaceId, 7]]),

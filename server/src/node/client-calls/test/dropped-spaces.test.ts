@@ -101,7 +101,7 @@ async function spread(cluster: HostCluster, partitions: readonly PartitionId[]):
 function left(cluster: HostCluster, partition: PartitionId, space: SpaceId): number[] {
   return cluster.nodes
     .filter(({ host }) => host !== undefined)
-    .map((node) => cluster.host(node).spaceOf(partition).tuples.counts(space).ready);
+    .map((node) => cluster.host(node).stateOfPartition(partition).tuples.counts(space).ready);
 }
 
 test("only the map's leader asks the leaders of all partitions to drop a space", async (t) => {

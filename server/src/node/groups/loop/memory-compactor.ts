@@ -20,7 +20,7 @@ assert(compactPieceRows <= compactRows, 'a tick must compact at least one piece'
 
 /** A partition whose removed tuples still use memory. */
 interface Compactable {
-  readonly space: {
+  readonly state: {
     readonly tuples: {
       /**
        * Examines up to `budgetRows` rows. Returns whether there is more to do. Does nothing while a
@@ -57,7 +57,7 @@ export class MemoryCompactor {
   /** Compacts the current partition, for at most `compactMs` and `compactRows`. */
   tick(): void {
     if (this.#at >= this.#groups.length) this.#at = 0;
-    const space = this.#groups[this.#at]?.space;
+    const space = this.#groups[this.#at]?.state;
     if (space === undefined) return;
     this.#slice.begin(compactMs);
     for (let rows = 0; rows < compactRows; rows += compactPieceRows) {

@@ -204,7 +204,7 @@ export class Bootstrap {
       const founders = this.#foundersOf(partition);
       const restored = await restorePartition({ partition, replica, founders }, around);
       if (restored === undefined || isEnding()) return;
-      this.#recovered.spaces.set(partition, restored.space);
+      this.#recovered.states.set(partition, restored.state);
       const group = this.#parts.replicas.add(restored);
       if (this.#isAlone) group.replica.campaign();
       this.#parts.loop.wakeAll();
@@ -234,7 +234,7 @@ export class Bootstrap {
    * state machine.
    */
   #passFounding(group: MapGroup | PartitionGroup): void {
-    const state = group instanceof MapGroup ? group.map : group.space;
+    const state = group instanceof MapGroup ? group.map : group.state;
     for (const at of this.#foundersOf(group.id).keys()) state.pass((at + 1) as LogIndex);
   }
 

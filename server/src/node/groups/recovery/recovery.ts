@@ -47,7 +47,7 @@ export interface OpenedData {
 /** The state of all groups after the recovery. */
 export class RecoveredState {
   map: ClusterMap = new ClusterMap();
-  readonly spaces: Map<PartitionId, PartitionState> = new Map();
+  readonly states: Map<PartitionId, PartitionState> = new Map();
   readonly pasts: Map<GroupId, GroupPast> = new Map();
   /** The replicas on this node. */
   readonly replicas: Map<GroupId, ReplicaStart> = new Map();
@@ -67,14 +67,14 @@ export class RecoveredState {
   }
 
   /** The recovered state of a partition, or an empty one. The caller may change it. */
-  spaceOf(partition: PartitionId): PartitionState {
+  stateOfPartition(partition: PartitionId): PartitionState {
     const { limits, read } = this;
-    return this.spaces.get(partition) ?? new PartitionState({ partition, limits, read });
+    return this.states.get(partition) ?? new PartitionState({ partition, limits, read });
   }
 
   /** Drops the reference to a recovered state, so that its memory can be freed. */
   forget(group: GroupId): void {
-    this.spaces.delete(group as PartitionId);
+    this.states.delete(group as PartitionId);
     this.pasts.delete(group);
     this.replicas.delete(group);
   }
@@ -123,7 +123,7 @@ export async function openData(
         const one = present(loading.get(id), 'the snapshot must be complete');
         inFile(snapshotName(summary.mark), () => one.finish(state, summary));
       } else if (id !== mapGroup)
-        state.spaces.set(id as PartitionId, state.spaceOf(id as PartitionId));
+        state.states.set(id as PartitionId, state.stateOfPartition(id as PartitionId));
       loading.delete(id);
       await replay({
         group,
@@ -164,7 +164,7 @@ export async function loadLastCopy(
     );
     one.finish(state, summary);
   } else if (group !== mapGroup)
-    state.spaces.set(group as PartitionId, state.spaceOf(group as PartitionId));
+    state.states.set(group as PartitionId, state.stateOfPartition(group as PartitionId));
   const apply = applierOf(state, group);
   let dataLevel = levelOf(state, group);
   for (const entry of entries)
@@ -214,19 +214,19 @@ class LoadingMap implements LoadingGroup {
 class LoadingSpace implements LoadingGroup {
   readonly #loader: SnapshotLoader;
 
-  constructor(state: RecoveredState) {
-    this.#loader = new SnapshotLoader(state.limits, (address) => state.read(address));
+  constructor(recovered: RecoveredState) {
+    this.#loader = new SnapshotLoader(recovered.limits, (address) => recovered.read(address));
   }
 
   add(chunk: Uint8Array): void {
     this.#loader.add(chunk);
   }
 
-  finish(state: RecoveredState, { mark, stateHash }: SnapshotSummary): void {
-    const space = this.#loader.finish();
-    const loaded = stateHash === 0n ? 0n : space.stateHash();
-    if (space.files.misses === 0) checkHash(mark.group, stateHash, loaded);
-    state.spaces.set(mark.group as PartitionId, space);
+  finish(recovered: RecoveredState, { mark, stateHash }: SnapshotSummary): void {
+    const state = this.#loader.finish();
+    const loaded = stateHash === 0n ? 0n : state.stateHash();
+    if (state.files.misses === 0) checkHash(mark.group, stateHash, loaded);
+    recovered.states.set(mark.group as PartitionId, state);
   }
 }
 
@@ -256,7 +256,7 @@ async function replay(options: {
   const snapshot =
     summary === undefined ? null : inFile(snapshotName(summary.mark), () => snapshotOf(summary));
   const snapshotBytes =
-    id === mapGroup ? (summary?.bytes ?? 0) : state.spaceOf(id as PartitionId).stateBytes;
+    id === mapGroup ? (summary?.bytes ?? 0) : state.stateOfPartition(id as PartitionId).stateBytes;
   let configuration = snapshot?.configuration ?? emptyConfiguration;
   let tailBytes = 0;
   let applied = 0;
@@ -265,7 +265,7 @@ async function replay(options: {
     // If the replica is alone in its group, its whole log is committed, even beyond the saved
     // commit index.
     if (entry.index > hardState.commit && !isAlone(configuration, replica)) break;
-    if (state.spaces.get(id as PartitionId)?.isTainted) break;
+    if (state.states.get(id as PartitionId)?.isTainted) break;
     try {
       if (entry.kind === 1) configuration = configurationAfter(configuration, entry);
       if (isNothing(entry)) apply(entry.index, undefined);
@@ -314,7 +314,7 @@ function configurationAfter(before: Configuration, { payload }: Entry): Configur
   return outcome.configuration;
 }
 
-function levelOf({ map, spaces }: RecoveredState, group: GroupId): number {
+function levelOf({ map, states }: RecoveredState, group: GroupId): number {
   return group === mapGroup ? map.level : (spaces.get(group as PartitionId)?.snapshotLevel ?? 0);
 }
 
@@ -327,7 +327,7 @@ function applierOf(
   group: GroupId,
 ): (index: LogIndex, payload: Uint8Array | undefined) => number {
   const isMap = group === mapGroup;
-  const machine = isMap ? state.map : state.spaceOf(group as PartitionId);
+  const machine = isMap ? state.map : state.stateOfPartition(group as PartitionId);
   return (index, payload) => {
     if (payload === undefined) {
       machine.pass(index);
@@ -353,11 +353,11 @@ function isNothing({ kind, payload }: Entry): boolean {
  * one exception: the entry that creates the cluster may not be committed here yet. The leader will
  * send it.
  */
-function checkComplete({ map, replicas, spaces }: RecoveredState): void {
+function checkComplete({ map, replicas, states }: RecoveredState): void {
   const start = replicas.get(mapGroup);
   const isShared = start !== undefined && !isAlone(start.configuration, start.id);
   if (!map.founded && isShared) return;
-  for (const partition of spaces.keys()) {
+  for (const partition of states.keys()) {
     if (partition <= map.partitions) continue;
     const message = map.founded
       ? `the data folder has partition ${partition}, but the cluster map has only ${map.partitions}`
@@ -370,8 +370,8 @@ function checkComplete({ map, replicas, spaces }: RecoveredState): void {
  * Throws if a file is missing that has the only copies of tuples. An operator may only have forgotten to
  * move it, and the node would remove these tuples for good.
  */
-function checkOnlyCopies({ replicas, spaces }: RecoveredState, files: FileStore): void {
-  for (const [partition, { tuples }] of spaces) {
+function checkOnlyCopies({ replicas, states }: RecoveredState, files: FileStore): void {
+  for (const [partition, { tuples }] of states) {
     const start = replicas.get(partition);
     if (start === undefined || !isAlone(start.configuration, start.id)) continue;
     for (const number of tuples.fileNumbers) {

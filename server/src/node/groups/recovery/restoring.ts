@@ -36,7 +36,7 @@ export interface Restore {
 
 /** A partition whose restored state is on disk. */
 interface RestoredPartition {
-  readonly space: PartitionState;
+  readonly state: PartitionState;
   readonly start: ReplicaStart;
   readonly past: GroupPast;
 }
@@ -113,19 +113,19 @@ async function restoreWith(
     if (around.isEnding()) return undefined;
     restoring.add(chunk);
   }
-  const space = restoring.finish();
+  const state = restoring.finish();
   const configuration = configurationOf(founders);
-  const index = space.appliedIndex;
+  const index = state.appliedIndex;
   const mark: SnapshotMark = { group: partition, index, term: foundingTerm };
-  const files = storage.files.named(space.files.used.keys());
+  const files = storage.files.named(state.files.used.keys());
   const origin = { replica, context: encodeConfiguration(configuration), files };
-  const bytes = await writeSnapshot(space, mark, { origin, around });
+  const bytes = await writeSnapshot(state, mark, { origin, around });
   if (bytes === undefined) return undefined;
   const hardState = { term: foundingTerm, vote: 0, commit: index };
   await storage.log.save({ group: partition, mark, hardState });
   const snapshot = { index, term: foundingTerm, configuration, payload: noBytes };
   return {
-    space,
+    state,
     start: {
       group: partition,
       id: replica,
@@ -141,9 +141,9 @@ async function restoreWith(
     },
     past: {
       ...noPast,
-      snapshotBytes: space.stateBytes,
+      snapshotBytes: state.stateBytes,
       appliedTerm: foundingTerm,
-      dataLevel: space.level,
+      dataLevel: state.level,
     },
   };
 }
@@ -169,7 +169,7 @@ interface Surroundings {
  * was stopped.
  */
 async function writeSnapshot(
-  space: PartitionState,
+  state: PartitionState,
   mark: SnapshotMark,
   {
     origin,
@@ -180,7 +180,7 @@ async function writeSnapshot(
   },
 ): Promise<number | undefined> {
   const writer = await storage.snapshots.begin(mark, origin);
-  const cut = space.beginSnapshot();
+  const cut = state.beginSnapshot();
   try {
     for (;;) {
       const chunk = isEnding() ? 'ending' : cut.next();
@@ -193,7 +193,7 @@ async function writeSnapshot(
       await new Promise<void>((resolve) => clock.soon(resolve));
     }
     // With a hash, the next start would read all files.
-    return (await writer.finish(space.files.used.size > 0 ? 0n : space.stateHash())).bytes;
+    return (await writer.finish(state.files.used.size > 0 ? 0n : state.stateHash())).bytes;
   } finally {
     cut.abort();
   }

@@ -87,7 +87,7 @@ export class Repairer {
       wake(group);
     }
     const counts = { lostTuples: [], lostJobs: 0, restored: 0, isOpen: false };
-    const attempt: Attempt = { group, state: group.space, ...counts };
+    const attempt: Attempt = { group, state: group.state, ...counts };
     for await (const batch of this.#damagedIn(attempt, damages)) await this.#fetch(attempt, batch);
     if (!this.#isCurrent(attempt)) return;
     if (attempt.isOpen) this.#againAtMs.set(group, this.#clock.monotonicMs() + againMs);
@@ -199,12 +199,12 @@ export class Repairer {
       });
     if (damage === undefined) return;
     const upgrade =
-      group.space.level < featureLevels.repair ? ', and for `tuplet cluster upgrade`' : '';
+      group.state.level < featureLevels.repair ? ', and for `tuplet cluster upgrade`' : '';
     const rest = isOpen ? `; waiting for a replica that has the rest${upgrade}` : '';
     onWarning?.(`${what}: ${damage.message}${restored > 0 ? `; ${copied}` : ''}${rest}`);
   }
 
   #isCurrent({ group, state }: Attempt): boolean {
-    return this.#parts.life.runs && !group.isRemoved && group.space === state;
+    return this.#parts.life.runs && !group.isRemoved && group.state === state;
   }
 }

@@ -113,10 +113,10 @@ export class Scrubber {
 
   *#recordsOf(group: PartitionGroup): Generator<number> {
     const { storage, loop, repairer } = this.#parts;
-    const { space } = group;
+    const { state } = group;
     let hasLostBlock = false;
-    for (const filed of filedIn(space)) {
-      if (group.isRemoved || group.space !== space) return;
+    for (const filed of filedIn(state)) {
+      if (group.isRemoved || group.state !== state) return;
       hasLostBlock ||= filed?.addresses.length === 0;
       let bytes = listedBytes;
       for (const address of filed?.addresses ?? []) {

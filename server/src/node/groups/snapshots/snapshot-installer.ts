@@ -98,7 +98,7 @@ export class SnapshotInstaller {
       const stored =
         group instanceof MapGroup || !isUseful
           ? open
-          : withAddresses(open, records, this.#storage, () => group.space);
+          : withAddresses(open, records, this.#storage, () => group.state);
       for await (const chunk of stored) {
         if (this.#isStopping) throw new Error('the node is shutting down');
         if (isUseful) chunks.push(chunk);

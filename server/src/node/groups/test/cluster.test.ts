@@ -30,7 +30,7 @@ const p2 = 2 as PartitionId;
 
 /** The number of ready tuples in a node's own replica. */
 function readyCount(node: ClusterNode, partition = p1): number {
-  return node.host?.spaceOf(partition).tuples.counts(defaultSpace).ready ?? -1;
+  return node.host?.stateOfPartition(partition).tuples.counts(defaultSpace).ready ?? -1;
 }
 
 /** Writes one tuple in a session. */
@@ -221,7 +221,7 @@ test('a read index comes from the current leader, and never from a deposed one',
     cluster.host(node).readIndex(p1, (index) => told.push(index));
   ask(old);
   await cluster.until(() => told.length === 1, 'the leader answers');
-  t.is(told[0], old.host?.spaceOf(p1).appliedIndex);
+  t.is(told[0], old.host?.stateOfPartition(p1).appliedIndex);
   const [follower] = cluster.others(old);
   if (follower === undefined) return t.fail();
   ask(follower);
@@ -236,7 +236,7 @@ test('a read index comes from the current leader, and never from a deposed one',
   t.deepEqual(told, [undefined]);
   ask(next);
   await cluster.until(() => told.length === 2, 'the next leader answers');
-  t.is(told[1], next.host?.spaceOf(p1).appliedIndex);
+  t.is(told[1], next.host?.stateOfPartition(p1).appliedIndex);
 });
 
 test('a deposed leader answers no read, even if it does not know that it was deposed (L2)', async (t) => {
@@ -491,7 +491,7 @@ test('a joining node founds nothing, and the commit index is written in time', a
   await cluster.boot(...cluster.nodes.slice(0, 2));
   // Before any election, the commit index is read from disk.
   for (const node of cluster.nodes.slice(0, 2)) {
-    t.is(node.host?.spaceOf(p1).appliedIndex, committed[0] as LogIndex);
+    t.is(node.host?.stateOfPartition(p1).appliedIndex, committed[0] as LogIndex);
   }
 });
 
@@ -502,7 +502,7 @@ test("a leadership's stamps start at the median of the voters' clocks [4.24]", a
     const leader = await cluster.leaderOf(p1);
     const router = cluster.router(leader);
     await cluster.answer(router, router.write(p1, [life]));
-    const stampMs = leader.host?.spaceOf(p1).stampMs ?? 0;
+    const stampMs = leader.host?.stateOfPartition(p1).stampMs ?? 0;
     const trueMs = base + cluster.scheduler.nowMs;
     t.true(stampMs > trueMs - 5_000, `${stampMs - trueMs}`);
     t.true(stampMs < trueMs + 5_000, `${stampMs - trueMs}`);
@@ -752,8 +752,8 @@ test('a follower from which events are read applies committed entries quickly, w
   read?.onApplied(p1, () => undefined);
   const call = router.write(p1, ['a']);
   await cluster.answer(router, call);
-  const index = cluster.host(leader).spaceOf(p1).appliedIndex;
-  const applied = () => [read, other].map((host) => host?.spaceOf(p1).appliedIndex === index);
+  const index = cluster.host(leader).stateOfPartition(p1).appliedIndex;
+  const applied = () => [read, other].map((host) => host?.stateOfPartition(p1).appliedIndex === index);
   t.deepEqual(applied(), [false, false]);
   await cluster.run(12);
   t.deepEqual(applied(), [true, false]);

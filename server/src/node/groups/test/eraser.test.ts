@@ -60,7 +60,7 @@ test('deleted tuples leave the log, the snapshots and the files of a quiet node 
   await world.time.run(boundMs + 5_000);
   for (const name of ['old', 'expired', 'new']) t.deepEqual(filesWith(world.disk, name), [], name);
   world.crash();
-  const { tuples } = (await world.start(options)).spaceOf(p1);
+  const { tuples } = (await world.start(options)).stateOfPartition(p1);
   t.is(tuples.count, 20);
   t.deepEqual(decodeTuple(tuples.bytesOf(tuples.oldest(defaultSpace)))[1], secret('kept 0'));
 });
@@ -96,7 +96,7 @@ test('a job that was removed from a history leaves its file, and the others stay
   for (let at = 0; at < 12; at += 1) ids.push(await write(`job ${at}`, { space }));
   for (const id of ids) await cancel(id, space);
   await world.time.run(boundMs);
-  const { finished, files } = host.spaceOf(p1);
+  const { finished, files } = host.stateOfPartition(p1);
   const { place, first, closedAt, size } = present(finished.spaces.get(space)?.blocks[0], 'block');
   const all = { space, template: undefined, sinceMs: 0, untilMs: 2 ** 50, reason: '' };
   const isMatch = jobTestOf({ ...all, outcomes: [], values: [], tuple: ids[0] ?? 0 });
@@ -115,7 +115,7 @@ test('a session that stays open does not keep the tuple that it has replaced [4.
   const tuple = await write('before');
   const opened = await world.answer(router, router.openSession(p1, 3_600_000));
   if (opened.kind !== 'session-opened') throw new Error(opened.kind);
-  const { tuples } = host.spaceOf(p1);
+  const { tuples } = host.stateOfPartition(p1);
   const [sequence, row] = [1 as Sequence, tuples.rowOf(tuple)];
   const target = { kind: 'version', tuple, revision: tuples.rows.revision(row) } as const;
   const after = { slot: tuples.rows.slot(row), bytes: encodeTuple(['job']), leaseMs: undefined };

@@ -23,12 +23,12 @@ test('large tuples leave the memory, and a start does not read them [4.30]', asy
   const host = await world.start(options);
   await write(world, world.router(host), 200);
   await world.time.run(3_000);
-  t.true(host.spaceOf(p1).tuples.slabs.liveBytes < 200 * 50);
+  t.true(host.stateOfPartition(p1).tuples.slabs.liveBytes < 200 * 50);
   world.crash();
   const readNow = world.disk.readNow.bind(world.disk);
   world.disk.readNow = () => t.fail('a file was read');
   const again = await world.start(options);
-  t.true(again.spaceOf(p1).tuples.filedBytes > 190 * tupleBytes);
+  t.true(again.stateOfPartition(p1).tuples.filedBytes > 190 * tupleBytes);
   world.disk.readNow = readNow;
   t.is(jobsIn(again).length, 200);
   await world.close(again);
@@ -43,7 +43,7 @@ test('a start counts the longest tag of a tuple in a file', async (t) => {
   await world.time.run(3_000);
   world.crash();
   const host = await world.start(small);
-  const loads = host.spaceOf(p1).tuples.tags.loads(defaultSpace, 0);
+  const loads = host.stateOfPartition(p1).tuples.tags.loads(defaultSpace, 0);
   t.deepEqual(
     loads.map((load) => [decodeValue(load.tag), load.ready]),
     [[tag, 30]],
@@ -53,7 +53,7 @@ test('a start counts the longest tag of a tuple in a file', async (t) => {
 
 test('reading a field from a file counts as work, so that a search pauses in time', async (t) => {
   const { world, host } = await backlog(2);
-  const { tuples } = host.spaceOf(p1);
+  const { tuples } = host.stateOfPartition(p1);
   const workFor = (field: number): number => {
     const before = matching.bytes;
     tuples.bytesWith(tuples.oldest(defaultSpace), [field]);

@@ -123,7 +123,7 @@ test('a history loses its oldest jobs if it keeps the disk full, but not while t
   };
   const finish = (tuple: TupleId): Promise<unknown> =>
     world.answer(router, router.mutate(partition, { kind: 'cancel', space, tuple }));
-  const history = () => host.spaceOf(partition)?.finished.spaces.get(space);
+  const history = () => host.stateOfPartition(partition)?.finished.spaces.get(space);
   const tuples: TupleId[] = [];
   for (let tuple = await write(); tuple !== undefined; tuple = await write()) tuples.push(tuple);
   for (const tuple of tuples.splice(0, 20)) await finish(tuple);

@@ -18,9 +18,9 @@ const group = 1 as GroupId;
 async function replicaOf(jobs: number, filed: number) {
   const files = await FileStore.open(new MemoryDisk(), { checksum });
   const driver = new Driver();
-  const { partition } = driver.space;
+  const { partition } = driver.state;
   const state = new PartitionState({ partition, limits, read: (address) => files.read(address) });
-  driver.space = state;
+  driver.state = state;
   const terms = { space: home, mapStampMs: 1 as StampMs, keepMs: 60_000, bytesMax: 2 ** 20 };
   driver.do({ kind: 'keep-done', ...terms });
   const writer = new FileWriter(files, group);

@@ -68,7 +68,7 @@ test('a node that was away while the level was lowered gets no data of the highe
   let highest = 0;
   await cluster.until(() => {
     highest = Math.max(highest, host?.dataLevel ?? 0);
-    const applied = cluster.nodes.map((node) => node.host?.spaceOf(p1).appliedIndex);
+    const applied = cluster.nodes.map((node) => node.host?.stateOfPartition(p1).appliedIndex);
     return new Set(applied).size === 1;
   }, 'the node has caught up');
   t.is(highest, low);
@@ -103,8 +103,8 @@ test('a single node applies its own entries at a lower level, although their buf
     for (const size of [each, 1]) router.write(p1, ['x'.repeat(size)]);
     await world.time.run(0.1);
   }
-  while (host.spaceOf(p1).tuples.counts().ready < 200) await world.time.run(1);
-  const { tuples } = host.spaceOf(p1);
+  while (host.stateOfPartition(p1).tuples.counts().ready < 200) await world.time.run(1);
+  const { tuples } = host.stateOfPartition(p1);
   const sizes = Array.from({ length: 200 }, (_, at) =>
     tuples.rows.size(tuples.rowOf((2 ** 44 + at + 1) as TupleId)),
   );

@@ -40,7 +40,7 @@ class Fixture {
   /** Why there is no room, if there is none. */
   full: Full | undefined;
   readonly slice = new Slice(clock);
-  readonly #space = new PartitionState({ partition });
+  readonly #state = new PartitionState({ partition });
   readonly #replica = new Replica(
     foundingStart(partition, 1, [1]),
     { send: () => undefined },
@@ -53,7 +53,7 @@ class Fixture {
       wallMs: () => 1_000,
       map: { level: levels.levelMax },
     },
-    space: this.#space,
+    state: this.#state,
     past: { tailBytes: 0, olderTailBytes: 0, snapshotBytes: 0, appliedTerm: 0, dataLevel: 0 },
     hooks: {
       send: (_to, message) => this.sent.push(message),
@@ -73,7 +73,7 @@ class Fixture {
   });
   /** Elects the only replica. The first entries of its term wait for the disk. */
   lead(): void {
-    this.#space.pass(1 as LogIndex);
+    this.#state.pass(1 as LogIndex);
     this.slice.begin(1);
     this.#replica.campaign();
     while (this.group.leadTerm === undefined) this.#writeAll();
@@ -242,8 +242,8 @@ test('a rejection never names an older leadership than the one that was asked', 
 /** Three replicas of a partition. Their answers go to `sent`. */
 function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
   const make: MakeGroup<PartitionGroup> = (replica, around, passed, past) => {
-    const space = new PartitionState({ partition });
-    for (let index = 1; index <= passed; index += 1) space.pass(index as LogIndex);
+    const state = new PartitionState({ partition });
+    for (let index = 1; index <= passed; index += 1) state.pass(index as LogIndex);
     const hooks = {
       send: (_to: unknown, message: FromLeader) => void sent.push(message),
       sendLeader: () => undefined,
@@ -258,7 +258,7 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
     };
     const pipeline = { entries: 100, bytes: 100_000 };
     const inboxTotal = { bytes: 0 };
-    const parts = { replica, around, space, past, hooks, pipeline, inboxTotal };
+    const parts = { replica, around, state, past, hooks, pipeline, inboxTotal };
     return new PartitionGroup({ ...parts, hashesCuts: false });
   };
   return new Members<PartitionGroup>(3, make);
@@ -280,7 +280,7 @@ test('a new leader continues with a clock that was set back, even if it has not 
   members.of(2).isApplyHeld = false;
   members.tick(1);
   t.true(next.takesWork);
-  t.true(next.space.stampMs < 60_000);
+  t.true(next.state.stampMs < 60_000);
 });
 
 test('a leader does not search while other replicas may have applied more (I5)', (t) => {
@@ -302,8 +302,8 @@ test('a leader does not search while other replicas may have applied more (I5)',
   leader.isDiskHeld = true;
   members.exchange();
   members.tick(1);
-  t.is(members.of(2).group.space.tuples.counts(defaultSpace).ready, 1);
-  t.is(group.space.tuples.counts(defaultSpace).ready, 0);
+  t.is(members.of(2).group.state.tuples.counts(defaultSpace).ready, 1);
+  t.is(group.state.tuples.counts(defaultSpace).ready, 0);
   group.inbox.push(1, { ...count, call: 2, states: ['ready'] });
   t.false(group.wantsDrain);
   t.is(group.waitingCount, 1, 'it waits');

@@ -77,7 +77,7 @@ test('an entry that cannot be encoded fails its call, and the node continues [10
   });
   const written = await world.answer(router, router.write(p1, ['a']));
   t.like(written, { kind: 'result', result: { kind: 'written' } });
-  t.is(host.spaceOf(p1).tuples.count, 1);
+  t.is(host.stateOfPartition(p1).tuples.count, 1);
   await world.close(host);
 });
 
@@ -90,14 +90,14 @@ test('a restarted node without history rejects cursors, even those from its prev
   const first = await world.start({ partitions: 1 });
   await write(first);
   await write(first);
-  const { history } = first.spaceOf(p1);
-  t.is(history.count, 2);
-  const place = history.lastPlace;
+  const { eventLog } = first.stateOfPartition(p1);
+  t.is(eventLog.count, 2);
+  const place = eventLog.lastPlace;
   await world.close(first);
 
   const without = await world.start({ spaceLimits: { historyBytesMax: 0 } });
   await write(without);
-  const none = without.spaceOf(p1).history;
+  const none = without.stateOfPartition(p1).eventLog;
   t.is(none.count, 0);
   t.is(none.records(place, 10, 1_000), 'compacted');
   t.deepEqual(none.records(none.lastPlace, 10, 1_000), []);
@@ -111,7 +111,7 @@ test('all partitions share one limit for events, also after a restart [8.8]', as
     const router = world.router(host);
     for (let job = 0; job < 50; job += 1)
       await world.answer(router, router.write(p1, ['job', job]));
-    const { bytes } = host.spaceOf(p1).history;
+    const { bytes } = host.stateOfPartition(p1).eventLog;
     t.true(bytes > 800 && bytes < 1_100, `${bytes} bytes`);
     await world.close(host);
   }
@@ -266,17 +266,17 @@ test('stamps never decrease, even if the wall clock jumps back between two start
   const router = world.router(first);
   await world.time.run(5_000);
   await world.answer(router, router.write(p1, ['a']));
-  const { stampMs } = first.spaceOf(p1);
+  const { stampMs } = first.stateOfPartition(p1);
   t.true(stampMs >= world.wallFromMs + 5_000);
   await world.close(first);
   world.wallFromMs -= 86_400_000;
   const second = await world.start({ partitions: 1 });
-  t.true(second.spaceOf(p1).stampMs >= stampMs);
-  const before = second.spaceOf(p1).stampMs;
+  t.true(second.stateOfPartition(p1).stampMs >= stampMs);
+  const before = second.stateOfPartition(p1).stampMs;
   await world.time.run(1_000);
   const again = world.router(second);
   await world.answer(again, again.write(p1, ['b']));
-  const passed = second.spaceOf(p1).stampMs - before;
+  const passed = second.stateOfPartition(p1).stampMs - before;
   t.true(passed >= 1_000 && passed < 1_100, `the clock continues: ${passed} ms`);
   await world.close(second);
 });
@@ -286,10 +286,10 @@ test('stamps do not follow a wall clock that jumps while the node runs (§4: tim
   const host = await world.start({ partitions: 1 });
   const router = world.router(host);
   await world.answer(router, router.write(p1, ['a']));
-  const before = host.spaceOf(p1).stampMs;
+  const before = host.stateOfPartition(p1).stampMs;
   world.wallFromMs += 3_600_000;
   await world.answer(router, router.write(p1, ['b']));
-  t.true(host.spaceOf(p1).stampMs - before < 100);
+  t.true(host.stateOfPartition(p1).stampMs - before < 100);
   await world.close(host);
 });
 
@@ -298,7 +298,7 @@ test('stamps advance to a wall clock that is ahead at the start (§4: time)', as
   await world.close(await world.start({ partitions: 1 }));
   world.wallFromMs += 3_600_000;
   const host = await world.start({ partitions: 1 });
-  t.true(host.spaceOf(p1).stampMs >= world.wallFromMs);
+  t.true(host.stateOfPartition(p1).stampMs >= world.wallFromMs);
   await world.close(host);
 });
 
@@ -330,7 +330,7 @@ test('after any crash, every acknowledged write exists exactly once (§4) [4.1]'
     }
     const host = await world.start();
     for (const partition of [1, 2, 3] as PartitionId[]) {
-      const { ready } = host.spaceOf(partition).tuples.counts(defaultSpace);
+      const { ready } = host.stateOfPartition(partition).tuples.counts(defaultSpace);
       t.true(ready >= (kept.get(partition) ?? 0), `seed ${seed}`);
       t.true(ready <= (sent.get(partition) ?? 0), `seed ${seed}`);
     }
@@ -352,7 +352,7 @@ test('a closing host admits nothing new, and stores and answers all admitted cal
   t.true(refused?.kind === 'not-leader' && refused.definite);
   world.crash();
   const again = await world.start();
-  t.is(again.spaceOf(p1).tuples.counts(defaultSpace).ready, 100);
+  t.is(again.stateOfPartition(p1).tuples.counts(defaultSpace).ready, 100);
   await world.close(again);
 });
 
@@ -461,7 +461,7 @@ test('a detached router gets no more answers, but its sent changes take effect',
   router.detach();
   await world.time.run(100);
   t.deepEqual(router.kinds(call), []);
-  t.is(host.spaceOf(p1).tuples.counts(defaultSpace).ready, 1);
+  t.is(host.stateOfPartition(p1).tuples.counts(defaultSpace).ready, 1);
   await world.close(host);
 });
 
@@ -524,8 +524,8 @@ test('the tuples of a dropped space are removed from every partition, then the m
   t.deepEqual(host.map.cluster.dropped(), [space]);
   await world.time.run(200);
   for (const partition of partitions) {
-    t.is(host.spaceOf(partition).tuples.counts(space).ready, 0);
-    t.is(host.spaceOf(partition).tuples.counts(defaultSpace).ready, 1);
+    t.is(host.stateOfPartition(partition).tuples.counts(space).ready, 0);
+    t.is(host.stateOfPartition(partition).tuples.counts(defaultSpace).ready, 1);
   }
   t.deepEqual(host.map.cluster.dropped(), []);
   await world.close(host);
@@ -540,7 +540,7 @@ test('a write to a dropped space is rejected, not silently lost [6.7]', async (t
   await world.dropSpace(host, 'orders');
   const answer = await world.answer(router, router.write(p1, ['late'], { space }));
   t.like(answer, { kind: 'refused', reason: 'STALE_MAP' });
-  t.is(host.spaceOf(p1).tuples.counts(space).ready, 0);
+  t.is(host.stateOfPartition(p1).tuples.counts(space).ready, 0);
   await world.close(host);
 });
 
@@ -555,9 +555,9 @@ test('a drop continues after a restart until every partition has confirmed it', 
   world.crash();
   const again = await world.start();
   t.deepEqual(again.map.cluster.dropped(), [space]);
-  t.is(again.spaceOf(p2).tuples.counts(space).ready, 1);
+  t.is(again.stateOfPartition(p2).tuples.counts(space).ready, 1);
   await world.time.run(2_000);
-  t.is(again.spaceOf(p2).tuples.counts(space).ready, 0);
+  t.is(again.stateOfPartition(p2).tuples.counts(space).ready, 0);
   t.deepEqual(again.map.cluster.dropped(), []);
   await world.close(again);
 });
@@ -593,7 +593,7 @@ test('a full disk rejects writes as definite, and accepts them again once it has
   await world.time.run(3_000);
   t.is((await world.answer(router, router.mutate(p1, change))).kind, 'result');
   t.is(host.full, undefined);
-  t.is(host.spaceOf(p1).tuples.counts(defaultSpace).ready, written + 1);
+  t.is(host.stateOfPartition(p1).tuples.counts(defaultSpace).ready, written + 1);
   t.deepEqual(world.warnings, [
     'the disk is full: rejecting writes, accepting takes',
     'the disk has room again: accepting writes',
@@ -634,7 +634,7 @@ test('proposals between turns are logged unchanged, whatever a tick writes befor
   for (let each = 1; each <= count; each += 1) {
     t.truthy(again.map.cluster.space(`space-${each}`), `space-${each}`);
   }
-  t.is(again.spaceOf(p1).tuples.counts(defaultSpace).ready, count);
+  t.is(again.stateOfPartition(p1).tuples.counts(defaultSpace).ready, count);
   await world.close(again);
 });
 

@@ -63,7 +63,7 @@ test('the tuples on all nodes count, and none count twice when leaders change [1
   cluster.host(cluster.node(1)).handOver(p1, 3);
   await cluster.leaderOf(p1, [cluster.node(3)]);
   t.is(await write(cluster, p3, 5), 1);
-  t.is(cluster.host(cluster.node(3)).spaceOf(p1).tuples.counts(defaultSpace).ready, 59);
+  t.is(cluster.host(cluster.node(3)).stateOfPartition(p1).tuples.counts(defaultSpace).ready, 59);
 });
 
 test('writes on several nodes exceed the rate for about a second, and then keep it [10.11]', async (t) => {

@@ -83,9 +83,9 @@ test('a snapshot plus the later entries gives the original state (same hash)', a
     const options = { ...world.hostOptions(), segmentBytes: 64 * 1024, reserveBytesMin: 16 * 1024 };
     const data = await world.time.until(openData(world.disk, world.clock, options));
     for (const partition of [p1, p2]) {
-      const space = data.recovered.spaceOf(partition);
-      t.is(space.appliedIndex, host.spaceOf(partition).appliedIndex);
-      t.is(space.stateHash(), host.spaceOf(partition).stateHash());
+      const state = data.recovered.stateOfPartition(partition);
+      t.is(state.appliedIndex, host.stateOfPartition(partition).appliedIndex);
+      t.is(state.stateHash(), host.stateOfPartition(partition).stateHash());
     }
     t.deepEqual(data.recovered.map.state(), host.map.cluster.state());
   }
@@ -111,7 +111,7 @@ test('a power cut at any point of a snapshot loses nothing', async (t) => {
     const kept = calls.filter((call) => router.last(call)?.kind === 'result').length;
     world.crash();
     const again = await world.start(often);
-    const { ready } = again.spaceOf(p1).tuples.counts(defaultSpace);
+    const { ready } = again.stateOfPartition(p1).tuples.counts(defaultSpace);
     t.true(
       ready >= kept && ready <= calls.length,
       `seed ${seed}: ${kept} of ${calls.length}, ${ready}`,
@@ -131,7 +131,7 @@ test('if the newest snapshot is damaged, the older one and the log after it are 
   t.is(names.length, 2);
   world.disk.flipBit(names[1] ?? '', 1_000, 3);
   const again = await world.start(often);
-  t.is(again.spaceOf(p1).tuples.counts(defaultSpace).ready, count);
+  t.is(again.stateOfPartition(p1).tuples.counts(defaultSpace).ready, count);
   t.regex(world.warnings.join(), /damaged/);
   await world.close(again);
 });
@@ -159,7 +159,7 @@ test('idle groups also write snapshots, so that old log segments can be deleted'
   for (const group of [0, 2, 3, 4]) t.true(snapshotsOf(world, group).length > 0, `group ${group}`);
   await world.close(host);
   const again = await world.start(often);
-  t.is(again.spaceOf(p2).tuples.counts(defaultSpace).ready, 1);
+  t.is(again.stateOfPartition(p2).tuples.counts(defaultSpace).ready, 1);
   t.truthy(again.map.cluster.space('default'));
   await world.close(again);
 });

@@ -58,7 +58,7 @@ export async function remove(
 
 /** The numbers of the jobs, oldest first. Throws if one has a wrong content. */
 export function jobsIn(host: PartitionHost): number[] {
-  const { tuples } = host.spaceOf(p1);
+  const { tuples } = host.stateOfPartition(p1);
   const numbers: number[] = [];
   for (let row = tuples.oldest(defaultSpace); row >= 0; row = tuples.rows.next(row)) {
     const [, number, content] = decodeTuple(tuples.bytesOf(row)) as [string, number, Uint8Array];

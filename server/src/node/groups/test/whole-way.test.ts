@@ -36,8 +36,8 @@ test('a take in a session with a remote home gets the tuple, and its receipt rem
   const answer = await world.answer(router, router.take(p2, operationOf(me, 1), 'job'));
   const { id, fields } = taken(answer);
   t.deepEqual([...fields], ['job', 42]);
-  t.like(host.spaceOf(p2).tuples.counts(defaultSpace), { ready: 0, handed: 1 });
-  t.true(host.spaceOf(p1).sessions.home(me)?.touched.has(p2));
+  t.like(host.stateOfPartition(p2).tuples.counts(defaultSpace), { ready: 0, handed: 1 });
+  t.true(host.stateOfPartition(p1).sessions.home(me)?.touched.has(p2));
   const receipts = [{ sequence: operationOf(me, 1).sequence, tuple: id }];
   const { floor } = operationOf(me, 2);
   const call = router.send(p2, {
@@ -49,7 +49,7 @@ test('a take in a session with a remote home gets the tuple, and its receipt rem
     returned: [],
   });
   t.is((await world.answer(router, call)).kind, 'done');
-  t.like(host.spaceOf(p2).tuples.counts(defaultSpace), { ready: 0, handed: 0 });
+  t.like(host.stateOfPartition(p2).tuples.counts(defaultSpace), { ready: 0, handed: 0 });
   await world.close(host);
 });
 
@@ -91,9 +91,9 @@ test('a session that expires gives back its handed-over tuples in all partitions
   await world.answer(router, router.write(p2, ['job', 1]));
   await world.answer(router, router.take(p2, operationOf(me, 1), 'job'));
   await world.time.run(9_000);
-  t.is(host.spaceOf(p2).tuples.counts(defaultSpace).handed, 1);
+  t.is(host.stateOfPartition(p2).tuples.counts(defaultSpace).handed, 1);
   await world.time.run(2_000);
-  t.like(host.spaceOf(p2).tuples.counts(defaultSpace), { ready: 1, handed: 0 });
+  t.like(host.stateOfPartition(p2).tuples.counts(defaultSpace), { ready: 1, handed: 0 });
   await world.close(host);
 });
 
@@ -103,9 +103,9 @@ test('a tuple expires within 100 ms of the end of its lease, even on an idle nod
   const router = world.router(host);
   await world.answer(router, router.write(p1, ['short'], { leaseMs: 5_000 }));
   await world.time.run(4_900);
-  t.is(host.spaceOf(p1).tuples.counts(defaultSpace).ready, 1);
+  t.is(host.stateOfPartition(p1).tuples.counts(defaultSpace).ready, 1);
   await world.time.run(200);
-  t.is(host.spaceOf(p1).tuples.counts(defaultSpace).ready, 0);
+  t.is(host.stateOfPartition(p1).tuples.counts(defaultSpace).ready, 0);
   await world.close(host);
 });
 

@@ -27,7 +27,7 @@ class Holder {
   readonly host: HistoryHost = {
     historyBytesMax: limits.historyBytesMax,
     hasReplica: () => this.hasReplica,
-    spaceOf: () => this.driver.space,
+    stateOfPartition: () => this.driver.state,
     onApplied: (_partition, run) => {
       this.#observers.add(run);
       return () => void this.#observers.delete(run);
@@ -258,9 +258,9 @@ test('without a leader for a long time, no stream starts, even with a local repl
 test('a new stream starts after all answered operations, even if the local replica lags', (t) => {
   const bench = new Bench();
   bench.moves(true);
-  const { history } = bench.own.driver.space;
+  const { eventLog } = bench.own.driver.state;
   bench.write('old');
-  const written = history.lastPlace.revision;
+  const written = eventLog.lastPlace.revision;
   let begin: EventPlace = beforeAllEvents;
   const ask = (): void =>
     bench.reader.bounds(undefined, (bounds) => {
@@ -338,7 +338,7 @@ test('a stream continues after the last event applied here, even without a leade
   bench.write('a');
   bench.moves(true);
   let bounds: unknown;
-  bench.reader.bounds(bench.own.driver.space.history.lastPlace, (answer) => {
+  bench.reader.bounds(bench.own.driver.state.eventLog.lastPlace, (answer) => {
     bounds = answer;
   });
   t.like(bounds, { cut: beforeAllEvents });

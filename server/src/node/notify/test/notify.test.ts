@@ -38,10 +38,10 @@ class Bench {
 
   /** Writes `count` tuples in one revision. Each tuple ends with `last`. */
   write(partition: number, count = 1, last: Value = 0): void {
-    const space = this.#space(partition);
+    const state = this.#space(partition);
     const slot = 0 as Slot;
     const bytes = tuple('job', last);
-    space.apply((space.appliedIndex + 1) as LogIndex, {
+    state.apply((state.appliedIndex + 1) as LogIndex, {
       level: levels.levelMax,
       stampMs: 0 as StampMs,
       command: {
@@ -83,7 +83,7 @@ class Bench {
   #histories(): Histories {
     const host = {
       historyBytesMax: this.#historyBytesMax,
-      spaceOf: (partition: PartitionId) => this.#space(partition),
+      stateOfPartition: (partition: PartitionId) => this.#space(partition),
       onApplied: (partition: PartitionId, run: () => void) => {
         this.#observers.set(partition, run);
         return () => undefined;
@@ -109,9 +109,9 @@ class Bench {
   }
 
   #space(partition: number): PartitionState {
-    const space = this.spaces[partition - 1];
-    if (space === undefined) throw new Error('there is none');
-    return space;
+    const state = this.spaces[partition - 1];
+    if (state === undefined) throw new Error('there is none');
+    return state;
   }
 }
 
@@ -214,7 +214,7 @@ test('a client resumes after more non-matching events than a partition keeps [8.
     pullAll();
   }
   t.true(
-    (bench.spaces[1]?.history.count ?? 0) < 500,
+    (bench.spaces[1]?.eventLog.count ?? 0) < 500,
     'the partition has removed more than half of the events',
   );
   t.true(cursors < 50, `${cursors} cursors`);

@@ -14,7 +14,7 @@ class Bench {
   readonly ages = new ReplicaAges({
     clock: this.clock,
     replicas: () => [p1],
-    spaceOf: () => this.space,
+    stateOfPartition: () => this.space,
     ask: (_partition, answer) => this.asked.push(answer),
   });
 

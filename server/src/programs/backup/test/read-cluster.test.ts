@@ -59,8 +59,8 @@ function partitionState(): Uint8Array {
   return stateOf(d);
 }
 
-function stateOf({ space }: Driver): Uint8Array {
-  const cut = space.beginSnapshot();
+function stateOf({ state }: Driver): Uint8Array {
+  const cut = state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) chunks.push(chunk);
   return Buffer.concat(chunks);
@@ -251,7 +251,7 @@ test('an export has each tuple of a transaction once, even while it is on its wa
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-read-'));
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   const jobs = new Driver();
-  jobs.space = new PartitionState({ partition: 2 as PartitionId });
+  jobs.state = new PartitionState({ partition: 2 as PartitionId });
   const stock = new Driver();
   const texts = (...values: string[]): Uint8Array => encodeTuple(values);
   const written = (bytes: Uint8Array): NewTuple => ({ slot: 0 as Slot, bytes, leaseMs: 60_000 });
@@ -259,10 +259,10 @@ test('an export has each tuple of a transaction once, even while it is on its wa
     d.know(away);
     const conditions = { operation: undefined, absence: undefined, handOvers: [] };
     d.do({ kind: 'write', space: home, tuples: [written(texts(text))], ...conditions });
-    const tuple = d.space.tuples.idOf(d.space.tuples.oldestReady(home));
+    const tuple = d.state.tuples.idOf(d.state.tuples.oldestReady(home));
     const claim = { timeoutMs: undefined, failuresMax: 0, detached: false, anchor };
-    d.do({ kind: 'hand', operation: op(away, d.space.appliedIndex), tuples: [tuple], claim });
-    return { tuple, revision: d.space.appliedIndex };
+    d.do({ kind: 'hand', operation: op(away, d.state.appliedIndex), tuples: [tuple], claim });
+    return { tuple, revision: d.state.appliedIndex };
   };
   const done = claimed(jobs, 'job');
   const open = claimed(jobs, 'open job');
@@ -276,7 +276,7 @@ test('an export has each tuple of a transaction once, even while it is on its wa
 
   const exported = async (): Promise<readonly string[]> => {
     const { client } = clientOf(0, true, [stock, jobs].map(stateOf));
-    const file = join(folder, `${stock.space.appliedIndex}.ndjson`);
+    const file = join(folder, `${stock.state.appliedIndex}.ndjson`);
     const count = await exportCluster(client, { file, space: undefined, signal, onGroup });
     const [, ...lines] = readFileSync(file, 'utf8').trimEnd().split('\n');
     t.is(lines.length, count);
@@ -285,7 +285,7 @@ test('an export has each tuple of a transaction once, even while it is on its wa
   };
   t.deepEqual(await exported(), ['money', 'open job', 'stock 4']);
   // The receiver has written the parcel, but not confirmed it yet.
-  const sent = jobs.space.outbox.to(1 as PartitionId);
+  const sent = jobs.state.outbox.to(1 as PartitionId);
   stock.do({ kind: 'deliver', from: 2 as PartitionId, parcels: sent });
   t.deepEqual(await exported(), ['money', 'open job', 'stock 4']);
 });

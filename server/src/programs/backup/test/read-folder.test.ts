@@ -113,13 +113,13 @@ test('a backup from a folder has the newest snapshot and all entries, and change
     for (const group of [map, first, 2 as GroupId]) await append(foundingWrite(group, 1, founders));
     await append(founded());
     for (const index of [4, 5]) await append(written(index));
-    const space = new PartitionState({ partition: first });
-    for (const index of [1, 2, 3]) space.pass(index as LogIndex);
+    const state = new PartitionState({ partition: first });
+    for (const index of [1, 2, 3]) state.pass(index as LogIndex);
     const mark = { group: first, index: 3 as LogIndex, term: foundingTerm };
     const writer = await storage.snapshots.begin(mark, { replica: 1, context: new Uint8Array(0) });
-    const cut = space.beginSnapshot();
+    const cut = state.beginSnapshot();
     for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) await writer.add(chunk);
-    await storage.complete(writer, space.stateHash());
+    await storage.complete(writer, state.stateHash());
   });
   const files = (): readonly (readonly [string, string])[] =>
     (readdirSync(data, { recursive: true }) as string[])

@@ -32,13 +32,13 @@ const offsets = new FieldOffsets();
 const upTo = (value: number): Template => template(any, range(0, value));
 
 /** The currently visible matches, oldest first, found by a full scan. */
-function visibleMatches({ space }: TestingPartition, matching: Template | undefined): TupleId[] {
+function visibleMatches({ state }: TestingPartition, matching: Template | undefined): TupleId[] {
   const ids: TupleId[] = [];
-  for (let row = space.tuples.oldestReady(testSpace); row >= 0; row = space.tuples.nextReady(row)) {
-    if (!space.tuples.rows.visible(row, space.stampMs)) continue;
-    const bytes = space.tuples.bytesOf(row);
+  for (let row = state.tuples.oldestReady(testSpace); row >= 0; row = state.tuples.nextReady(row)) {
+    if (!state.tuples.rows.visible(row, state.stampMs)) continue;
+    const bytes = state.tuples.bytesOf(row);
     if (matching !== undefined && !matchTuple(matching, bytes, offsets.scan(bytes))) continue;
-    ids.push(space.tuples.idOf(row));
+    ids.push(state.tuples.idOf(row));
   }
   return ids;
 }
@@ -167,7 +167,7 @@ class Schedule {
     group.receiveLeader({ kind: 'deliver-end', session: this.#session, home: group.partition });
     this.#sessions += 1;
     const session = (9 * 2 ** 44 + this.#sessions) as SessionId;
-    const index = group.space.appliedIndex + group.pending.length + 1;
+    const index = group.state.appliedIndex + group.pending.length + 1;
     group.pending.push({
       index: index as never,
       entry: { level: levels.levelMax, stampMs: group.stampMs, command: { kind: 'know', session } },
@@ -283,7 +283,7 @@ test('a count excludes tuples whose leases end during its search [4.25]', (t) =>
   count(group, 1, upTo(99));
   group.nowMs += 100;
   put(group, newTuple('job', 20));
-  t.is(group.space.tuples.counts().ready, 921, 'the expired tuples are still stored');
+  t.is(group.state.tuples.counts().ready, 921, 'the expired tuples are still stored');
   while (group.leader?.hasSlices === true) group.leader.flush();
   t.deepEqual(
     group.take('counted').map((said) => said.count),
@@ -325,7 +325,7 @@ test('a read that has finished its search waits for new tuples, not for those th
   group.receive(1, take(group, operation(session, 1), template('job', 1)));
   group.commit();
   group.commit();
-  t.is(group.space.tuples.counts().handed, 1);
+  t.is(group.state.tuples.counts().handed, 1);
   t.is(turnsUntil(group, 'found'), Number.POSITIVE_INFINITY);
   t.is(group.leader?.stats().waiters, 1);
   group.receive(2, write(group, undefined, newTuple('job', 2)));

@@ -27,15 +27,15 @@ function write(driver: Driver, afterMs = 0): TupleId {
   };
   const command = { operation: undefined, space: home, absence: undefined, handOvers: [] };
   driver.do({ kind: 'write', ...command, tuples: [tuple] }, afterMs);
-  return (2 ** 44 + driver.space.tupleCounter) as TupleId;
+  return (2 ** 44 + driver.state.tupleCounter) as TupleId;
 }
 
 function finish(driver: Driver, count: number, everyMs = 0): void {
   for (let each = 0; each < count; each += 1) driver.cancel(write(driver, everyMs));
 }
 
-function historyOf({ space }: Driver): SpaceHistory {
-  return space.finished.spaces.get(home) as SpaceHistory;
+function historyOf({ state }: Driver): SpaceHistory {
+  return state.finished.spaces.get(home) as SpaceHistory;
 }
 
 function chunksOf(cut: ReturnType<PartitionState['beginSnapshot']>): Uint8Array[] {
@@ -50,14 +50,14 @@ test('a job stays for its time, and at most an eighth longer, also in an idle pa
   const beganMs = driver.stampMs;
   finish(driver, 20, hourMs / 10);
   for (let count = 20; count > 0; count = historyOf(driver).count) {
-    driver.do({ kind: 'expire', tuples: [] }, driver.space.finished.dueMs - driver.stampMs);
+    driver.do({ kind: 'expire', tuples: [] }, driver.state.finished.dueMs - driver.stampMs);
     const removed = 20 - historyOf(driver).count;
     const ageOf = (job: number): number => driver.stampMs - beganMs - (job * hourMs) / 10;
     t.true(removed === 0 || ageOf(removed) >= 8 * hourMs, 'none is removed early');
     t.true(ageOf(21 - count) <= 9 * hourMs, 'none is removed late');
   }
   t.false(historyOf(driver).isCut(driver.stampMs));
-  t.is(driver.space.finished.dueMs, Number.POSITIVE_INFINITY);
+  t.is(driver.state.finished.dueMs, Number.POSITIVE_INFINITY);
 });
 
 test('jobs keep their age when the clock is set, also in a snapshot [13.3, 4.33]', (t) => {
@@ -68,8 +68,8 @@ test('jobs keep their age when the clock is set, also in a snapshot [13.3, 4.33]
     finish(driver, 3);
     driver.do({ kind: 'set-clock', toMs: (driver.stampMs + byMs) as StampMs });
     driver.stampMs += byMs;
-    t.is(driver.space.history.bytes, 0, 'no event keeps a tuple until a date in the future');
-    driver.space = loadSpace(chunksOf(driver.space.beginSnapshot()));
+    t.is(driver.state.eventLog.bytes, 0, 'no event keeps a tuple until a date in the future');
+    driver.state = loadSpace(chunksOf(driver.state.beginSnapshot()));
     driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
     t.is(historyOf(driver).count, 3);
     driver.do({ kind: 'expire', tuples: [] }, 1);
@@ -86,7 +86,7 @@ test('after the clock was set, a history can go back to level 16, and keeps its 
   driver.level = 16;
   driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
   t.is(historyOf(driver).count, 3);
-  t.notThrows(() => chunksOf(driver.space.beginSnapshot()));
+  t.notThrows(() => chunksOf(driver.state.beginSnapshot()));
 });
 
 test('the size limit removes the oldest jobs, and says so until they would be too old [13.3]', (t) => {
@@ -105,21 +105,21 @@ test('the size limit removes the oldest jobs, and says so until they would be to
 test('a snapshot has the history and the attempts of its beginning [13.6]', (t) => {
   const driver = new Driver(limits);
   keep(driver, hourMs, 3_000);
-  t.is(loadSpace(chunksOf(driver.space.beginSnapshot())).finished.spaces.get(home)?.count, 0);
+  t.is(loadSpace(chunksOf(driver.state.beginSnapshot())).finished.spaces.get(home)?.count, 0);
   finish(driver, 14, 1);
   driver.know(away);
   const claim = { timeoutMs: undefined, failuresMax: 1, detached: false, worker: 'ann' };
   driver.do({ kind: 'hand', operation: op(away, 1), tuples: [write(driver)], claim });
-  const [hash, { stampMs }] = [driver.space.stateHash(), driver];
-  const cut = driver.space.beginSnapshot();
+  const [hash, { stampMs }] = [driver.state.stateHash(), driver];
+  const cut = driver.state.beginSnapshot();
   const continued = (its: Driver): bigint => {
     its.end(away);
     finish(its, 10, 1);
-    return its.space.stateHash();
+    return its.state.stateHash();
   };
   const later = continued(driver);
-  const other = Object.assign(new Driver(), { space: loadSpace(chunksOf(cut), limits), stampMs });
-  t.is(other.space.stateHash(), hash);
+  const other = Object.assign(new Driver(), { state: loadSpace(chunksOf(cut), limits), stampMs });
+  t.is(other.state.stateHash(), hash);
   t.is(continued(other), later);
 });
 
@@ -134,8 +134,8 @@ test('neither an older map nor a lower level removes a history, only its own com
   keep(driver, 0, 0, 4);
   t.is(historyOf(driver).count, 10);
   keep(driver, 0, 0, 6);
-  t.is(loadSpace(chunksOf(driver.space.beginSnapshot())).stateHash(), driver.space.stateHash());
-  t.is(driver.space.finished.spaces.size, 0);
+  t.is(loadSpace(chunksOf(driver.state.beginSnapshot())).stateHash(), driver.state.stateHash());
+  t.is(driver.state.finished.spaces.size, 0);
 });
 
 test('the entry that removes a history leaves the attempts of jobs, until the level is lowered', (t) => {
@@ -145,7 +145,7 @@ test('the entry that removes a history leaves the attempts of jobs, until the le
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   const tuple = write(driver);
   driver.do({ kind: 'hand', operation: op(away, 1), tuples: [tuple], claim });
-  const attempts = () => driver.space.jobs.get(driver.space.tuples.rowOf(tuple))?.attempts.length;
+  const attempts = () => driver.state.jobs.get(driver.state.tuples.rowOf(tuple))?.attempts.length;
   keep(driver, 0, 0, 6);
   t.is(attempts(), 1);
   driver.level = 16;
@@ -160,7 +160,7 @@ test('a job ends although its last step has a result that is not a value', (t) =
   const tuple = write(driver);
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   driver.do({ kind: 'hand', operation: op(away, 1), tuples: [tuple], claim });
-  const revision = driver.space.appliedIndex;
+  const revision = driver.state.appliedIndex;
   const settlements: Settlement[] = [
     { kind: 'step', name: 'tuplet/end', result: Uint8Array.of(0xff) },
     { kind: 'complete', tuples: [], parcels: [] },

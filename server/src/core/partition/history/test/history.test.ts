@@ -49,76 +49,76 @@ test('each kind of event appears in commit order, and the last one of an entry i
 test('reading can start at any position, and returns at least one event up to a limit', (t) => {
   const d = new Driver();
   for (let i = 0; i < 300; i += 1) d.write(`tuple ${i} ${'x'.repeat(i % 200)}`);
-  const { history } = d.space;
+  const { eventLog } = d.state;
   for (const from of [0, 1, 137, 299]) {
-    const events = readEvents(history, place(from, 0), 1e6, 1e9);
+    const events = readEvents(eventLog, place(from, 0), 1e6, 1e9);
     t.deepEqual(
       events === 'compacted' ? [] : events.map((e) => e.place.revision as number),
       Array.from({ length: 300 - from }, (_, i) => from + 1 + i),
     );
   }
-  t.is(readEvents(history, beforeAllEvents, 7, 1e9).length, 7);
-  t.is(readEvents(history, beforeAllEvents, 7, 1).length, 1);
-  t.deepEqual(readEvents(history, history.lastPlace, 7, 1e9), []);
-  t.deepEqual(readEvents(history, place(999, 0), 7, 1e9), []);
+  t.is(readEvents(eventLog, beforeAllEvents, 7, 1e9).length, 7);
+  t.is(readEvents(eventLog, beforeAllEvents, 7, 1).length, 1);
+  t.deepEqual(readEvents(eventLog, eventLog.lastPlace, 7, 1e9), []);
+  t.deepEqual(readEvents(eventLog, place(999, 0), 7, 1e9), []);
 });
 
 test('the history is cut by size and by age, and older positions are reported as compacted [8.8, 8.9]', (t) => {
   const d = new Driver({ historyBytesMax: 1_000, historyMs: 600_000 });
   for (let i = 0; i < 50; i += 1) d.write('x'.repeat(60));
-  const { history } = d.space;
-  t.true(history.bytes <= 1_000);
-  t.true(history.bytes > 800);
-  const { cutPlace } = history;
-  t.is(readEvents(history, place(cutPlace.revision - 1, 0), 1, 1e9), 'compacted');
-  t.is((readEvents(history, cutPlace, 1_000, 1e9) as readonly unknown[]).length, history.count);
+  const { eventLog } = d.state;
+  t.true(eventLog.bytes <= 1_000);
+  t.true(eventLog.bytes > 800);
+  const { cutPlace } = eventLog;
+  t.is(readEvents(eventLog, place(cutPlace.revision - 1, 0), 1, 1e9), 'compacted');
+  t.is((readEvents(eventLog, cutPlace, 1_000, 1e9) as readonly unknown[]).length, eventLog.count);
   d.do({ kind: 'lead' }, 599_999);
-  t.true(history.count > 0);
+  t.true(eventLog.count > 0);
   d.do({ kind: 'lead' }, 1);
-  t.is(history.count, 0);
-  t.deepEqual(history.cutPlace, history.lastPlace);
-  t.deepEqual(readEvents(history, history.lastPlace, 1, 1e9), []);
-  t.is(readEvents(history, cutPlace, 1, 1e9), 'compacted');
+  t.is(eventLog.count, 0);
+  t.deepEqual(eventLog.cutPlace, eventLog.lastPlace);
+  t.deepEqual(readEvents(eventLog, eventLog.lastPlace, 1, 1e9), []);
+  t.is(readEvents(eventLog, cutPlace, 1, 1e9), 'compacted');
 });
 
 test('after a pause, a single entry cuts the whole history, even in a loaded space [8.8]', (t) => {
   const d = new Driver();
   for (let i = 0; i < 5; i += 1) d.write('a');
-  const { history } = d.space;
-  const { lastPlace } = history;
-  t.is(d.space.nextForgetMs(), d.space.stampMs + limits.historyMs);
-  const cut = d.space.beginSnapshot();
+  const { eventLog } = d.state;
+  const { lastPlace } = eventLog;
+  t.is(d.state.nextForgetMs(), d.state.stampMs + limits.historyMs);
+  const cut = d.state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) chunks.push(chunk);
   const loaded = loadSpace(chunks);
-  for (const space of [d.space, loaded]) {
-    space.apply((space.appliedIndex + 1) as LogIndex, {
+  for (const state of [d.state, loaded]) {
+    state.apply((state.appliedIndex + 1) as LogIndex, {
       level: levels.levelMax,
-      stampMs: (space.stampMs + limits.historyMs) as StampMs,
+      stampMs: (state.stampMs + limits.historyMs) as StampMs,
       command: { kind: 'expire', tuples: [] },
     });
-    space.verify();
-    t.is(space.heldBytes.history, 0);
-    t.deepEqual(space.history.cutPlace, lastPlace);
-    t.is(space.nextForgetMs(), Number.POSITIVE_INFINITY);
+    state.verify();
+    t.is(state.heldBytes.history, 0);
+    t.deepEqual(state.eventLog.cutPlace, lastPlace);
+    t.is(state.nextForgetMs(), Number.POSITIVE_INFINITY);
   }
 });
 
 test('a disabled history keeps nothing, and always reports it', (t) => {
   const d = new Driver({ historyBytesMax: 0 });
-  const before = d.space.history.lastPlace;
+  const before = d.state.eventLog.lastPlace;
   d.write('a');
-  t.is(d.space.history.count, 0);
-  t.is(readEvents(d.space.history, before, 1, 1e9), 'compacted');
-  t.deepEqual(readEvents(d.space.history, d.space.history.lastPlace, 1, 1e9), []);
+  t.is(d.state.eventLog.count, 0);
+  t.is(readEvents(d.state.eventLog, before, 1, 1e9), 'compacted');
+  t.deepEqual(readEvents(d.state.eventLog, d.state.eventLog.lastPlace, 1, 1e9), []);
 });
 
 test('memory blocks are freed when all their events are cut', (t) => {
   const d = new Driver({ historyBytesMax: 100_000 });
   for (let i = 0; i < 3_000; i += 1) {
-    d.space.apply((d.space.appliedIndex + 1) as LogIndex, {
+    d.state.apply((d.state.appliedIndex + 1) as LogIndex, {
       level: levels.levelMax,
-      stampMs: d.space.stampMs,
+      stampMs: d.state.stampMs,
       command: {
         kind: 'write',
         operation: undefined,
@@ -129,6 +129,6 @@ test('memory blocks are freed when all their events are cut', (t) => {
       },
     });
   }
-  t.true(d.space.heldBytes.history < 300_000);
-  d.space.verify();
+  t.true(d.state.heldBytes.history < 300_000);
+  d.state.verify();
 });

@@ -45,9 +45,9 @@ test('a reader keeps the events of its space, kinds and slots for weeks, also wi
   d.write('b');
   d.write('c', { slot: 7, space: 2 });
   d.do({ kind: 'expire', tuples: [] }, 30 * 86_400_000);
-  t.deepEqual(eventsOf(d.space, 'all'), ['1 a', '2 b']);
-  t.deepEqual(eventsOf(d.space, 'seven'), ['1 a']);
-  t.is(d.space.readers.bytes, 2 * eventBytes + 8);
+  t.deepEqual(eventsOf(d.state, 'all'), ['1 a', '2 b']);
+  t.deepEqual(eventsOf(d.state, 'seven'), ['1 a']);
+  t.is(d.state.readers.bytes, 2 * eventBytes + 8);
 });
 
 test('repeated and late entries neither lose events nor bring them back [12.2, 12.7]', (t) => {
@@ -60,16 +60,16 @@ test('repeated and late entries neither lose events nor bring them back [12.2, 1
   change(d, { kind: 'advance', name: 'it', id: 5, through: 1 });
   change(d, { kind: 'advance', name: 'it', id: 4, through: 3 });
   change(d, { kind: 'delete', name: 'it', id: 4 });
-  t.deepEqual(eventsOf(d.space, 'it'), ['3 c']);
+  t.deepEqual(eventsOf(d.state, 'it'), ['3 c']);
   change(d, { kind: 'advance', name: 'it', id: 5, through: 99 });
   d.write('d');
-  t.deepEqual(eventsOf(loadSpace(chunksOf(d.space.beginSnapshot())), 'it'), ['4 d']);
+  t.deepEqual(eventsOf(loadSpace(chunksOf(d.state.beginSnapshot())), 'it'), ['4 d']);
   create(d, 'it', 6);
-  t.deepEqual(eventsOf(d.space, 'it'), [], 'a new reader replaces what a removal has left');
+  t.deepEqual(eventsOf(d.state, 'it'), [], 'a new reader replaces what a removal has left');
   d.write('e');
   d.do({ kind: 'drop-space', space: home });
   create(d, 'it', 7);
-  t.is(d.space.readers.spaces.size, 0);
+  t.is(d.state.readers.spaces.size, 0);
 });
 
 test('the reader with the most bytes overflows, and an older map changes no limit [12.6]', (t) => {
@@ -80,11 +80,11 @@ test('the reader with the most bytes overflows, and an older map changes no limi
   change(d, undefined, 1, 5);
   d.write('a', { slot: 7 });
   for (const text of 'bc') d.write(text);
-  t.deepEqual(eventsOf(d.space, 'forgotten'), ['1 a', '2 b', '3 c']);
+  t.deepEqual(eventsOf(d.state, 'forgotten'), ['1 a', '2 b', '3 c']);
   for (const text of 'def') d.write(text);
-  t.is(eventsOf(loadSpace(chunksOf(d.space.beginSnapshot())), 'forgotten'), 'overflowed');
-  t.deepEqual(eventsOf(d.space, 'rare'), ['1 a']);
-  t.is(d.space.readers.bytes, eventBytes);
+  t.is(eventsOf(loadSpace(chunksOf(d.state.beginSnapshot())), 'forgotten'), 'overflowed');
+  t.deepEqual(eventsOf(d.state, 'rare'), ['1 a']);
+  t.is(d.state.readers.bytes, eventBytes);
 });
 
 test('snapshots and backups have the readers as they were at their start [12.4]', (t) => {
@@ -93,9 +93,9 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   create(d, 'fast', 2);
   for (const text of 'abc') d.write(text);
   change(d, { kind: 'advance', name: 'fast', id: 2, through: 2 });
-  t.throws(() => d.space.beginSnapshot(14), { instanceOf: LevelTooLow });
-  const hash = d.space.stateHash();
-  const cut = d.space.beginSnapshot();
+  t.throws(() => d.state.beginSnapshot(14), { instanceOf: LevelTooLow });
+  const hash = d.state.stateHash();
+  const cut = d.state.beginSnapshot();
   change(d, { kind: 'advance', name: 'slow', id: 1, through: 3 });
   d.write('d');
   const chunks = [...chunksOf(cut)];
@@ -112,13 +112,13 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   };
   t.is(eventsOf(restore(), 'slow'), 'none');
   const again = new Driver();
-  again.space = restore(home);
+  again.state = restore(home);
   again.stampMs = d.stampMs;
   again.write('x');
   // A client of the old cluster has handled "d".
   change(again, { kind: 'advance', name: 'fast', id: 2, through: 4 });
-  t.deepEqual(eventsOf(again.space, 'fast'), [`${2 ** 32 + 4} x`]);
-  t.is(eventsOf(again.space, 'slow').length, 4);
+  t.deepEqual(eventsOf(again.state, 'fast'), [`${2 ** 32 + 4} x`]);
+  t.is(eventsOf(again.state, 'slow').length, 4);
 });
 
 test('the readers of one user cannot make a smaller backlog of another user overflow [12.6]', (t) => {
@@ -131,26 +131,26 @@ test('the readers of one user cannot make a smaller backlog of another user over
   for (let slot = 1; slot < 9; slot += 1) owned('bob', slot);
   for (const text of 'ab') d.write(text, { slot: 0 });
   for (let slot = 1; slot < 9; slot += 1) d.write('x', { slot });
-  t.deepEqual(eventsOf(d.space, 'ann0'), ['1 a', '2 b']);
-  t.is(eventsOf(d.space, 'bob1'), 'overflowed');
+  t.deepEqual(eventsOf(d.state, 'ann0'), ['1 a', '2 b']);
+  t.is(eventsOf(d.state, 'bob1'), 'overflowed');
 });
 
 test('the limit counts the memory that each further reader of an event needs [12.6]', (t) => {
   const d = new Driver();
   for (const name of 'abc') create(d, name, 1);
   d.write('x');
-  t.is(d.space.readers.bytes, eventBytes + 16);
-  t.is(loadSpace(chunksOf(d.space.beginSnapshot())).readers.bytes, eventBytes + 16);
+  t.is(d.state.readers.bytes, eventBytes + 16);
+  t.is(loadSpace(chunksOf(d.state.beginSnapshot())).readers.bytes, eventBytes + 16);
   change(d, { kind: 'delete', name: 'a', id: 1 });
-  t.is(d.space.readers.bytes, eventBytes + 8);
+  t.is(d.state.readers.bytes, eventBytes + 8);
 });
 
 test('the reserve on the disk has room for the events that takes will give to readers', (t) => {
   const d = new Driver({ historyBytesMax: 0 });
   d.write('x'.repeat(50_000));
-  const without = d.space.drainedBytes;
+  const without = d.state.drainedBytes;
   create(d, 'it', 1, undefined, 1 << historyKinds.taken);
-  t.true(d.space.drainedBytes >= without + 50_000);
+  t.true(d.state.drainedBytes >= without + 50_000);
 });
 
 test('a restored reader does not share memory with the Buffer that its backup was read into', (t) => {
@@ -159,7 +159,7 @@ test('a restored reader does not share memory with the Buffer that its backup wa
   const terms = { name: 'it', id: 1, owner: undefined, template, kinds: written };
   change(d, { kind: 'create', terms, slots: undefined });
   d.write('a');
-  const chunk = Buffer.concat([...chunksOf(d.space.beginSnapshot())]);
+  const chunk = Buffer.concat([...chunksOf(d.state.beginSnapshot())]);
   const restoring = new RestoredSpace(new Set([home]));
   restoring.add(chunk);
   chunk.fill(0);

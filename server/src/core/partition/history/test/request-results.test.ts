@@ -24,8 +24,8 @@ function write(d: Driver, operation: Operation, afterMs = 0) {
   );
 }
 
-function chunksOf(space: PartitionState): Uint8Array[] {
-  const cut = space.beginSnapshot();
+function chunksOf(state: PartitionState): Uint8Array[] {
+  const cut = state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) chunks.push(chunk);
   return chunks;
@@ -37,7 +37,7 @@ test('the result of a request is remembered for 5 minutes [4.16]', (t) => {
   write(d, request(1), 299_999);
   t.is(d.ready().length, 1);
   write(d, request(2), 1);
-  t.is(resultIn(d.space, request(1)), undefined);
+  t.is(resultIn(d.state, request(1)), undefined);
   write(d, request(1));
   t.is(d.ready().length, 3);
 });
@@ -52,51 +52,51 @@ test('requests whose ids have the same hash have their own results [4.16]', (t) 
   write(d, first);
   write(d, second);
   t.is(d.ready().length, 2);
-  const loaded = loadSpace(chunksOf(d.space));
-  for (const space of [d.space, loaded]) {
-    space.verify();
-    t.notDeepEqual(resultIn(space, first), resultIn(space, second));
+  const loaded = loadSpace(chunksOf(d.state));
+  for (const state of [d.state, loaded]) {
+    state.verify();
+    t.notDeepEqual(resultIn(state, first), resultIn(state, second));
   }
   write(d, request(1), 299_000);
-  t.is(resultIn(d.space, first), undefined);
+  t.is(resultIn(d.state, first), undefined);
   write(d, first);
   write(d, second);
   t.is(d.ready().length, 4);
-  d.space.verify();
+  d.state.verify();
 });
 
 test('an idle partition forgets its results with later entries [4.16]', (t) => {
   const d = new Driver({ historyBytesMax: 0 });
   for (let n = 0; n < 600; n += 1) write(d, request(n));
-  t.is(d.space.nextForgetMs(), d.stampMs + 600_000);
+  t.is(d.state.nextForgetMs(), d.stampMs + 600_000);
   d.stampMs += 600_000;
   for (let entries = 0; entries < 3; entries += 1) {
-    t.true(d.space.nextForgetMs() <= d.stampMs);
+    t.true(d.state.nextForgetMs() <= d.stampMs);
     d.do({ kind: 'expire', tuples: [] });
   }
-  t.is(d.space.nextForgetMs(), Number.POSITIVE_INFINITY);
-  t.is(resultIn(d.space, request(599)), undefined);
+  t.is(d.state.nextForgetMs(), Number.POSITIVE_INFINITY);
+  t.is(resultIn(d.state, request(599)), undefined);
 });
 
 test('no result is too old until its leader has served for 5 minutes, because the clock can jump before [4.16]', (t) => {
   const d = new Driver({ historyBytesMax: 0 });
-  const { requestResultMs } = d.space.limits;
+  const { requestResultMs } = d.state.limits;
   write(d, request(1));
   d.do({ kind: 'lead' }, 10 * requestResultMs);
-  t.true(resultIn(d.space, request(1)) !== undefined);
-  t.is(d.space.nextForgetMs(), d.stampMs + requestResultMs);
-  const copy = loadSpace(chunksOf(d.space));
-  for (const space of [d.space, copy]) t.is(d.stampMs, space.requests.ledSinceMs);
+  t.true(resultIn(d.state, request(1)) !== undefined);
+  t.is(d.state.nextForgetMs(), d.stampMs + requestResultMs);
+  const copy = loadSpace(chunksOf(d.state));
+  for (const state of [d.state, copy]) t.is(d.stampMs, state.requests.ledSinceMs);
   d.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
-  t.true(resultIn(d.space, request(1)) !== undefined);
+  t.true(resultIn(d.state, request(1)) !== undefined);
   d.do({ kind: 'expire', tuples: [] }, 1);
-  t.is(resultIn(d.space, request(1)), undefined);
+  t.is(resultIn(d.state, request(1)), undefined);
 });
 
 test('beyond the maximum size, the oldest results are forgotten [4.16]', (t) => {
   const d = new Driver({ requestResultBytesMax: 2_000, requestResultYoungMs: 0 });
   for (let n = 0; n < 100; n += 1) write(d, request(n));
-  const kept = Array.from({ length: 100 }, (_, n) => resultIn(d.space, request(n)) !== undefined);
+  const kept = Array.from({ length: 100 }, (_, n) => resultIn(d.state, request(n)) !== undefined);
   const first = kept.indexOf(true);
   t.true(first > 10 && first < 90);
   t.false(kept.slice(first).includes(false));
@@ -105,21 +105,21 @@ test('beyond the maximum size, the oldest results are forgotten [4.16]', (t) => 
 test('results of the last 2 minutes can use four times as much memory [4.16]', (t) => {
   const d = new Driver({ requestResultBytesMax: 4_000 });
   const remembered = (): number => {
-    const all = Array.from({ length: 800 }, (_, n) => resultIn(d.space, request(n)));
+    const all = Array.from({ length: 800 }, (_, n) => resultIn(d.state, request(n)));
     return all.filter((result) => result !== undefined).length;
   };
   for (let n = 0; n < 300; n += 1) write(d, request(n), 1);
   t.is(remembered(), 300);
-  t.true(d.space.requests.bytes > 4_000);
+  t.true(d.state.requests.bytes > 4_000);
   for (let n = 300; n < 800; n += 1) write(d, request(n), 1);
-  d.space.verify();
+  d.state.verify();
   t.true(
-    d.space.requests.bytes > 14_000 && d.space.requests.bytes <= 16_000,
-    `${d.space.requests.bytes}`,
+    d.state.requests.bytes > 14_000 && d.state.requests.bytes <= 16_000,
+    `${d.state.requests.bytes}`,
   );
   d.do({ kind: 'expire', tuples: [] }, 120_001);
   d.do({ kind: 'expire', tuples: [] });
-  t.true(d.space.requests.bytes <= 4_000);
+  t.true(d.state.requests.bytes <= 4_000);
 });
 
 test('a user with many requests does not shorten the memory of other users and spaces [4.16]', (t) => {
@@ -129,9 +129,9 @@ test('a user with many requests does not shorten the memory of other users and s
   for (const each of others) write(d, each);
   const busy = (n: number): Operation => ({ ...request(n), user: '00000002000000cc' });
   for (let n = 0; n < 1_000; n += 1) write(d, busy(n), 1);
-  for (const each of others) t.like(resultIn(d.space, each), { kind: 'written' });
-  t.is(resultIn(d.space, busy(900)), undefined);
-  t.like(resultIn(d.space, busy(999)), { kind: 'written' });
+  for (const each of others) t.like(resultIn(d.state, each), { kind: 'written' });
+  t.is(resultIn(d.state, busy(900)), undefined);
+  t.like(resultIn(d.state, busy(999)), { kind: 'written' });
 });
 
 test('changes of a large tuple do not shorten the memory of requests [4.16]', (t) => {
@@ -139,16 +139,16 @@ test('changes of a large tuple do not shorten the memory of requests [4.16]', (t
   write(d, request(0));
   const tuple = d.write('a');
   const change = (n: number, size: number) => {
-    const { revision } = d.space.tuples.stored(d.space.tuples.rowOf(tuple));
+    const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(tuple));
     const bytes = new Uint8Array(size).fill(n);
     return d.do(replacing(tuple, revision, bytes, { operation: request(n) }));
   };
   const first = change(1, 100);
   for (let n = 2; n <= 20; n += 1) change(n, 1_000_000);
-  t.like(resultIn(d.space, request(0)), { kind: 'written' });
+  t.like(resultIn(d.state, request(0)), { kind: 'written' });
   t.deepEqual(change(1, 9), first, 'a small tuple is remembered');
   const contentOf = (n: number) => {
-    const result = resultIn(d.space, request(n));
+    const result = resultIn(d.state, request(n));
     return result?.kind === 'replaced' ? result.new.bytes : undefined;
   };
   t.deepEqual(contentOf(20), new Uint8Array(1_000_000).fill(20), 'the tuple is still there');
@@ -162,8 +162,8 @@ test('a replica with a snapshot forgets the same results as the others', (t) => 
     const user = `0000000${(n * n) % 7}000000aa`;
     for (const driver of [d, restored])
       write(driver, { ...request(n, (1 + (n % 3)) as SpaceId), user }, n % 11);
-    if (n % 50 === 0) restored.space = loadSpace(chunksOf(restored.space), limits);
-    t.is(restored.space.stateHash(), d.space.stateHash());
+    if (n % 50 === 0) restored.state = loadSpace(chunksOf(restored.state), limits);
+    t.is(restored.state.stateHash(), d.state.stateHash());
   }
 });
 
@@ -179,7 +179,7 @@ test('renewals, cancels and replacements are remembered like writes', (t) => {
   } as const;
   const first = d.do(renew, 5);
   t.deepEqual(d.do(renew, 50), first);
-  const { revision } = d.space.tuples.stored(d.space.tuples.rowOf(a));
+  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(a));
   const replaced = d.do(replacing(a, revision, 'B', { operation: request(2) }));
   t.like(replaced, { result: { kind: 'replaced' } });
   t.deepEqual(d.do(replacing(a, revision, 'C', { operation: request(2) })), replaced);
@@ -193,16 +193,16 @@ test('a request id counts only in its own space, even after a snapshot [4.16]', 
   const d = new Driver();
   const there = 2 as SpaceId;
   write(d, request(1));
-  t.is(resultIn(d.space, request(1, there)), undefined);
+  t.is(resultIn(d.state, request(1, there)), undefined);
   t.like(d.cancel(9 as TupleId, request(1, there)), { result: { kind: 'cancelled' } });
   for (let n = 2; n < 300; n += 1) write(d, request(n, n % 2 === 0 ? home : there));
-  const loaded = loadSpace(chunksOf(d.space));
+  const loaded = loadSpace(chunksOf(d.state));
   loaded.verify();
-  t.is(loaded.stateHash(), d.space.stateHash());
-  for (const space of [d.space, loaded]) {
-    t.like(resultIn(space, request(1)), { kind: 'written' });
-    t.like(resultIn(space, request(1, there)), { kind: 'cancelled' });
-    t.is(resultIn(space, request(2, there)), undefined);
+  t.is(loaded.stateHash(), d.state.stateHash());
+  for (const state of [d.state, loaded]) {
+    t.like(resultIn(state, request(1)), { kind: 'written' });
+    t.like(resultIn(state, request(1, there)), { kind: 'cancelled' });
+    t.is(resultIn(state, request(2, there)), undefined);
   }
 });
 

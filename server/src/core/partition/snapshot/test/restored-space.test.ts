@@ -8,8 +8,8 @@ import { RestoredSpace } from '../restored-space.ts';
 const second = 2 as SpaceId;
 const both: ReadonlySet<SpaceId> = new Set([home, second]);
 
-function chunksOf(space: PartitionState, size = 1e9): Uint8Array[] {
-  const cut = space.beginSnapshot();
+function chunksOf(state: PartitionState, size = 1e9): Uint8Array[] {
+  const cut = state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(size); chunk !== undefined; chunk = cut.next(size)) chunks.push(chunk);
   return chunks;
@@ -19,8 +19,8 @@ function restored(chunks: readonly Uint8Array[], spaces = both): Driver {
   const restoring = new RestoredSpace(spaces);
   for (const chunk of chunks) restoring.add(chunk);
   const d = new Driver();
-  d.space = restoring.finish();
-  d.space.verify();
+  d.state = restoring.finish();
+  d.state.verify();
   return d;
 }
 
@@ -37,23 +37,23 @@ function held(): Driver {
 }
 
 test('a handed-over tuple is given back in its old place, with one more delivery', (t) => {
-  const d = restored(chunksOf(held().space));
+  const d = restored(chunksOf(held().state));
   t.deepEqual(d.ready(), ['a', 'b', 'c']);
   t.deepEqual(d.ready(second), ['x']);
-  t.like(d.space.tuples.counts(), { ready: 4, handed: 0 });
-  const b = d.space.tuples.stored(d.space.tuples.rowOf((2 ** 44 + 2) as TupleId));
+  t.like(d.state.tuples.counts(), { ready: 4, handed: 0 });
+  const b = d.state.tuples.stored(d.state.tuples.rowOf((2 ** 44 + 2) as TupleId));
   t.like(b, { deliveries: 1, leaseEndMs: 1_060_000, state: 'ready' });
-  t.is(d.space.tuples.stored(d.space.tuples.rowOf((2 ** 44 + 1) as TupleId)).deliveries, 0);
+  t.is(d.state.tuples.stored(d.state.tuples.rowOf((2 ** 44 + 1) as TupleId)).deliveries, 0);
 });
 
 test('a restored space keeps the log index and the stamp, but no sessions, results or events', (t) => {
   const before = held();
   before.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
-  const d = restored(chunksOf(before.space));
-  t.is(d.space.appliedIndex, before.space.appliedIndex);
-  t.is(d.space.stampMs, before.space.stampMs);
+  const d = restored(chunksOf(before.state));
+  t.is(d.state.appliedIndex, before.state.appliedIndex);
+  t.is(d.state.stampMs, before.state.stampMs);
   t.deepEqual(d.events(), []);
-  t.is(d.space.sessions.state(away), 'unknown');
+  t.is(d.state.sessions.state(away), 'unknown');
   t.like(d.hand(op(away, 1), (2 ** 44 + 1) as TupleId), { kind: 'stop' });
 });
 
@@ -67,20 +67,20 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   const originalIn = ({ tuples }: PartitionState): unknown =>
     tuples.stored(tuples.oldest(home)).originalId;
   d.do({ ...write, space: home, tuples });
-  t.is(originalIn(loadSpace(chunksOf(d.space))), 77);
-  t.is(originalIn(restored(chunksOf(d.space)).space), 77);
-  d.cancel(d.space.tuples.idOf(d.space.tuples.oldest(home)));
+  t.is(originalIn(loadSpace(chunksOf(d.state))), 77);
+  t.is(originalIn(restored(chunksOf(d.state)).state), 77);
+  d.cancel(d.state.tuples.idOf(d.state.tuples.oldest(home)));
   const own = d.write('b');
-  t.is(originalIn(d.space), undefined, 'the row is reused');
+  t.is(originalIn(d.state), undefined, 'the row is reused');
   d.do({ ...write, space: home, tuples });
   d.level = 16;
   d.cancel(own);
-  t.is(originalIn(loadSpace(chunksOf(d.space))), undefined);
+  t.is(originalIn(loadSpace(chunksOf(d.state))), undefined);
 });
 
 test('a restored space skips the ids that the original cluster may have used since', (t) => {
   const before = held();
-  const d = restored(chunksOf(before.space));
+  const d = restored(chunksOf(before.state));
   const since = Array.from({ length: 100 }, () => before.write('y'));
   t.true(d.write('z') > Math.max(...since));
   const opened = d.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
@@ -102,7 +102,7 @@ test('results on their way to another partition continue, with numbers that no r
       claims: [
         {
           tuple: id,
-          revision: before.space.tuples.rows.revision(before.space.tuples.rowOf(id)),
+          revision: before.state.tuples.rows.revision(before.state.tuples.rowOf(id)),
           settlement: {
             kind: 'complete',
             tuples: [],
@@ -113,13 +113,13 @@ test('results on their way to another partition continue, with numbers that no r
     });
   };
   complete(50, 'a');
-  const d = restored(chunksOf(before.space));
-  const sent = (space: PartitionState): number[] =>
-    space.outbox.to(7 as PartitionId).map(({ number }) => number);
-  t.deepEqual(sent(d.space), [1]);
+  const d = restored(chunksOf(before.state));
+  const sent = (state: PartitionState): number[] =>
+    state.outbox.to(7 as PartitionId).map(({ number }) => number);
+  t.deepEqual(sent(d.state), [1]);
   for (let sequence = 51; sequence < 60; sequence += 1) complete(sequence, 'b');
-  const { sent: given } = d.space.outbox.numbers();
-  const [newest] = sent(before.space).slice(-1);
+  const { sent: given } = d.state.outbox.numbers();
+  const [newest] = sent(before.state).slice(-1);
   t.true((given.find(({ partition }) => partition === 7)?.number ?? 0) > (newest ?? 0));
 });
 
@@ -133,9 +133,9 @@ test('a claim that has joined another one continues, so that a parcel can comple
   const hand = { kind: 'hand', claim: { ...terms, anchor }, tuples: [joined] } as const;
   before.do({ ...hand, operation: op(away, 1) });
   before.do({ ...hand, operation: op(away, 2), tuples: [worked], claim: terms });
-  const d = restored(chunksOf(before.space));
+  const d = restored(chunksOf(before.state));
   t.deepEqual(d.ready(), ['job']);
-  const { revision } = d.space.tuples.stored(d.space.tuples.rowOf(joined));
+  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(joined));
   const completed = { claims: [anchor, { tuple: joined, revision }] };
   const parcel = {
     number: 1,
@@ -146,7 +146,7 @@ test('a claim that has joined another one continues, so that a parcel can comple
   };
   d.do({ kind: 'deliver', from: 2 as PartitionId, parcels: [parcel] });
   t.deepEqual(d.ready(), ['job', 'less']);
-  t.like(d.space.tuples.counts(), { ready: 2, claimed: 0 });
+  t.like(d.state.tuples.counts(), { ready: 2, claimed: 0 });
 });
 
 test('a job of a restored space keeps its finished steps [5.20]', (t) => {
@@ -154,20 +154,20 @@ test('a job of a restored space keeps its finished steps [5.20]', (t) => {
   const id = before.write('job');
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   before.do({ kind: 'hand', operation: op(away, 9), tuples: [id], claim });
-  const revision = before.space.tuples.rows.revision(before.space.tuples.rowOf(id));
+  const revision = before.state.tuples.rows.revision(before.state.tuples.rowOf(id));
   const step = { kind: 'step', name: 'charge', result: undefined, atMs: undefined } as const;
   const claims = [{ tuple: id, revision, settlement: step }];
   before.do({ kind: 'settle', operation: undefined, space: home, claims });
-  const { space } = restored(chunksOf(before.space));
-  t.deepEqual(space.described(space.tuples.rowOf(id)).job?.steps, [step]);
+  const { state } = restored(chunksOf(before.state));
+  t.deepEqual(state.described(state.tuples.rowOf(id)).job?.steps, [step]);
 });
 
 test('a job of a restored space is still stopped [5.26]', (t) => {
   const before = held();
   const tuple = before.write('job');
   before.do({ kind: 'cancel', operation: undefined, space: home, tuple, stop: 'enough' });
-  const { space } = restored(chunksOf(before.space));
-  t.is(space.described(space.tuples.rowOf(tuple)).job?.stopReason, 'enough');
+  const { state } = restored(chunksOf(before.state));
+  t.is(state.described(state.tuples.rowOf(tuple)).job?.stopReason, 'enough');
 });
 
 test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
@@ -175,35 +175,35 @@ test('a trace survives a restore and counts towards quotas [5.30]', (t) => {
   const trace = `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`;
   const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
   before.do({ ...write, space: home, tuples: [{ ...tuple('job'), trace }] });
-  const d = restored(chunksOf(before.space));
-  const row = d.space.tuples.rowOf((2 ** 44 + 1) as TupleId);
-  t.is(d.space.described(row).trace, trace);
+  const d = restored(chunksOf(before.state));
+  const row = d.state.tuples.rowOf((2 ** 44 + 1) as TupleId);
+  t.is(d.state.described(row).trace, trace);
   const plain = new Driver();
   plain.do({ ...write, space: home, tuples: [tuple('job')] });
-  t.is(d.space.keptIn(home).bytes, plain.space.keptIn(home).bytes + trace.length);
+  t.is(d.state.keptIn(home).bytes, plain.state.keptIn(home).bytes + trace.length);
 });
 
 test('while 50,000 tuples have a trace, new ones get none [5.30]', (t) => {
   const d = new Driver();
   // The driver would verify all tuples after each entry.
-  d.space.verify = () => {};
+  d.state.verify = () => {};
   const traced = { ...tuple('job'), trace: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01` };
   const write = { kind: 'write', operation: undefined, absence: undefined, handOvers: [] } as const;
   const tuples = Array.from({ length: 1_000 }, () => traced);
   for (let count = 0; count < 51; count += 1) d.do({ ...write, space: home, tuples });
-  t.is(d.space.keptIn(home).tuples, 51_000);
-  t.is(d.space.jobs.count, 50_000);
+  t.is(d.state.keptIn(home).tuples, 51_000);
+  t.is(d.state.jobs.count, 50_000);
   d.do({ kind: 'cancel', operation: undefined, space: home, tuple: (2 ** 44 + 1) as TupleId });
   d.do({ ...write, space: home, tuples });
-  t.is(d.space.jobs.count, 50_000);
+  t.is(d.state.jobs.count, 50_000);
 });
 
 test('tuples of deleted spaces are omitted', (t) => {
   const before = held();
   before.do({ kind: 'drop-space', space: home });
-  t.like(before.space.tuples.counts(), { ready: 1, handed: 1 });
-  const d = restored(chunksOf(before.space), new Set([second]));
-  t.like(d.space.tuples.counts(), { ready: 1, handed: 0 });
+  t.like(before.state.tuples.counts(), { ready: 1, handed: 1 });
+  const d = restored(chunksOf(before.state), new Set([second]));
+  t.like(d.state.tuples.counts(), { ready: 1, handed: 0 });
   t.deepEqual(d.ready(second), ['x']);
   // Tuples can use the space's id again.
   d.write('new');
@@ -211,24 +211,24 @@ test('tuples of deleted spaces are omitted', (t) => {
 });
 
 test('the result does not depend on chunk sizes, and is reproducible', (t) => {
-  const chunks = chunksOf(held().space);
-  const { space } = restored(chunks);
+  const chunks = chunksOf(held().state);
+  const { state } = restored(chunks);
   for (const size of [1, 7, 64]) {
-    const again = restored(chunksOf(held().space, size));
-    t.is(again.space.stateHash(), space.stateHash());
+    const again = restored(chunksOf(held().state, size));
+    t.is(again.state.stateHash(), state.stateHash());
   }
-  t.not(space.stateHash(), held().space.stateHash());
+  t.not(state.stateHash(), held().state.stateHash());
 });
 
 test('missing or extra bytes are rejected', (t) => {
-  const whole = Buffer.concat(chunksOf(held().space));
+  const whole = Buffer.concat(chunksOf(held().state));
   for (const bytes of [whole.subarray(0, -1), whole.subarray(0, 40), Buffer.concat([whole, whole])])
     t.throws(() => restored([bytes]), { instanceOf: DecodeError });
   t.throws(() => restored([]), { instanceOf: DecodeError });
 });
 
 test('a snapshot that omits a tuple is detected', (t) => {
-  const whole = Buffer.concat(chunksOf(held().space));
+  const whole = Buffer.concat(chunksOf(held().state));
   const reader = new Reader(whole);
   const ends = [0];
   while (reader.position < reader.end) {

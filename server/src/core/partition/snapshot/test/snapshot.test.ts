@@ -52,7 +52,7 @@ function full(): Driver {
   const [a, b, c, e] = ids as [TupleId, TupleId, TupleId, TupleId];
   d.hand(op(away, 2), c, a);
   d.giveBack(away, 3);
-  const { revision } = d.space.tuples.stored(d.space.tuples.rowOf(b));
+  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(b));
   d.do(replacing(b, revision, 'B', { operation: op(session, 1) }));
   d.do({
     kind: 'renew',
@@ -80,8 +80,8 @@ function full(): Driver {
   return d;
 }
 
-function chunksOf(space: PartitionState, size: number): Uint8Array[] {
-  const cut = space.beginSnapshot();
+function chunksOf(state: PartitionState, size: number): Uint8Array[] {
+  const cut = state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(size); chunk !== undefined; chunk = cut.next(size)) chunks.push(chunk);
   return chunks;
@@ -89,25 +89,25 @@ function chunksOf(space: PartitionState, size: number): Uint8Array[] {
 
 test('chunks of any size load the same space', (t) => {
   const d = full();
-  const whole = Buffer.concat(chunksOf(d.space, 1e9));
+  const whole = Buffer.concat(chunksOf(d.state, 1e9));
   for (const size of [1, 2, 3, 7, 64, 1_000, 1e6]) {
-    const chunks = chunksOf(d.space, size);
+    const chunks = chunksOf(d.state, size);
     t.true(chunks.slice(0, -1).every((chunk) => chunk.length === size));
     t.true(Buffer.concat(chunks).equals(whole));
     const copy = loadSpace(chunks);
     copy.verify();
-    t.is(copy.stateHash(), d.space.stateHash());
+    t.is(copy.stateHash(), d.state.stateHash());
   }
 });
 
 test('a snapshot at a lower level has the same content, also the results of requests', (t) => {
-  const { space } = full();
-  const cut = space.beginSnapshot(levels.levelMin);
+  const { state } = full();
+  const cut = state.beginSnapshot(levels.levelMin);
   const copy = loadSpace([cut.next(1e9) ?? new Uint8Array(0)]);
   t.is(copy.level, levels.levelMin);
   const request = { kind: 'request', requestId: 'cc', space: home } as const;
   t.truthy(resultIn(copy, request));
-  t.deepEqual(resultIn(copy, request), resultIn(space, request));
+  t.deepEqual(resultIn(copy, request), resultIn(state, request));
 });
 
 test('a partition that was loaded from a snapshot at a higher level than its last entry continues like the others', (t) => {
@@ -116,7 +116,7 @@ test('a partition that was loaded from a snapshot at a higher level than its las
   const job = d.write('job');
   const claim = { timeoutMs: undefined, failuresMax: 0, detached: false };
   d.do({ kind: 'hand', operation: op(away, 1), tuples: [job], claim });
-  const { revision } = d.space.tuples.stored(d.space.tuples.rowOf(job));
+  const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(job));
   for (const settlement of [
     { kind: 'step', name: 'a', result: new Uint8Array([1]) },
     { kind: 'fail', reason: 'b', retryMs: 60_000, isFinal: false },
@@ -127,20 +127,20 @@ test('a partition that was loaded from a snapshot at a higher level than its las
   d.level = levels.levelMin;
   d.do({ kind: 'give-back' });
   const copy = new Driver();
-  copy.space = loadSpace([d.space.beginSnapshot(levels.levelMax).next(1e9) ?? new Uint8Array(0)]);
+  copy.state = loadSpace([d.state.beginSnapshot(levels.levelMax).next(1e9) ?? new Uint8Array(0)]);
   copy.stampMs = d.stampMs;
-  t.is(copy.space.snapshotLevel, levels.levelMax);
+  t.is(copy.state.snapshotLevel, levels.levelMax);
   for (const level of [levels.levelMax, levels.levelMin, levels.levelMax]) {
     for (const each of [d, copy]) {
       each.level = level;
       each.do({ kind: 'give-back' });
     }
-    t.is(copy.space.stateHash(), d.space.stateHash());
+    t.is(copy.state.stateHash(), d.state.stateHash());
   }
 });
 
 test('the protobufjs runtime reads every item, and writes the same bytes', (t) => {
-  const reader = new Reader(Buffer.concat(chunksOf(full().space, 1e9)));
+  const reader = new Reader(Buffer.concat(chunksOf(full().state, 1e9)));
   const kinds = new Set<string>();
   let events = 0;
   while (reader.position < reader.end) {
@@ -188,14 +188,14 @@ function eventsOf(run: Buffer): Buffer[] {
 
 test('an empty space survives its snapshot', (t) => {
   const d = new Driver();
-  const copy = loadSpace(chunksOf(d.space, 100));
-  t.is(copy.stateHash(), d.space.stateHash());
-  t.is(copy.partition, d.space.partition);
+  const copy = loadSpace(chunksOf(d.state, 100));
+  t.is(copy.stateHash(), d.state.stateHash());
+  t.is(copy.partition, d.state.partition);
 });
 
 test('a snapshot that is truncated or has extra bytes is rejected', (t) => {
   const d = full();
-  const whole = Buffer.concat(chunksOf(d.space, 1e9));
+  const whole = Buffer.concat(chunksOf(d.state, 1e9));
   for (let size = 0; size < whole.length; size += 13) {
     t.throws(() => loadSpace([whole.subarray(0, size)]), { instanceOf: DecodeError });
   }
@@ -205,8 +205,8 @@ test('a snapshot that is truncated or has extra bytes is rejected', (t) => {
 
 test('a snapshot with a modified byte never loads as the same state', (t) => {
   const d = full();
-  const whole = Buffer.concat(chunksOf(d.space, 1e9));
-  const hash = d.space.stateHash();
+  const whole = Buffer.concat(chunksOf(d.state, 1e9));
+  const hash = d.state.stateHash();
   let refused = 0;
   for (let at = 0; at < whole.length; at += 1) {
     const changed = Buffer.from(whole);
@@ -223,14 +223,14 @@ test('a snapshot with a modified byte never loads as the same state', (t) => {
 
 test('only one snapshot is cut at a time, and abandoning it frees its memory', (t) => {
   const d = full();
-  const cut = d.space.beginSnapshot();
+  const cut = d.state.beginSnapshot();
   cut.next(10);
-  t.throws(() => d.space.beginSnapshot(), { message: /one snapshot/ });
+  t.throws(() => d.state.beginSnapshot(), { message: /one snapshot/ });
   cut.abort();
   cut.abort();
   d.write('z', { space: 3 });
-  const copy = loadSpace(chunksOf(d.space, 50));
-  t.is(copy.stateHash(), d.space.stateHash());
+  const copy = loadSpace(chunksOf(d.state, 50));
+  t.is(copy.stateHash(), d.state.stateHash());
 });
 
 test('a space keeps no reference to a finished snapshot', async (t) => {
@@ -238,7 +238,7 @@ test('a space keeps no reference to a finished snapshot', async (t) => {
   const collect = runInNewContext('gc') as () => void;
   const d = full();
   const begin = (): WeakRef<object> => {
-    const cut = d.space.beginSnapshot();
+    const cut = d.state.beginSnapshot();
     while (cut.next() !== undefined);
     return new WeakRef(cut);
   };
@@ -247,7 +247,7 @@ test('a space keeps no reference to a finished snapshot', async (t) => {
   await new Promise(setImmediate);
   collect();
   t.is(cut.deref(), undefined);
-  t.true(d.space.appliedIndex > 0);
+  t.true(d.state.appliedIndex > 0);
 });
 
 test('states that differ in a single detail have different hashes', (t) => {
@@ -255,8 +255,8 @@ test('states that differ in a single detail have different hashes', (t) => {
   const add = (change: (d: Driver) => void) => {
     const d = full();
     change(d);
-    t.false(seen.has(d.space.stateHash()));
-    seen.add(d.space.stateHash());
+    t.false(seen.has(d.state.stateHash()));
+    seen.add(d.state.stateHash());
   };
   add(() => {});
   add((d) => d.do({ kind: 'lead' }));
@@ -274,22 +274,22 @@ test('states that differ in a single detail have different hashes', (t) => {
 test('a loaded space assigns new ids, remembers requests, and gives back unacknowledged tuples [4.14]', (t) => {
   const d = full();
   const twin = new Driver();
-  twin.space = loadSpace(chunksOf(d.space, 500), bounds);
+  twin.state = loadSpace(chunksOf(d.state, 500), bounds);
   twin.stampMs = d.stampMs;
   for (const driver of [d, twin]) {
     driver.write('new', { space: 3 });
     driver.end(away);
-    t.is(driver.space.returns.count, 1);
+    t.is(driver.state.returns.count, 1);
     driver.do({ kind: 'give-back' });
     driver.cancel(1 as TupleId, { kind: 'request', requestId: 'cc', space: home });
-    t.like(resultIn(driver.space, { kind: 'request', requestId: 'cc', space: home }), {
+    t.like(resultIn(driver.state, { kind: 'request', requestId: 'cc', space: home }), {
       kind: 'cancelled',
       found: true,
     });
   }
   t.deepEqual(twin.events(), d.events());
   t.deepEqual(twin.ready(), d.ready());
-  t.is(twin.space.stateHash(), d.space.stateHash());
+  t.is(twin.state.stateHash(), d.state.stateHash());
 });
 
 test('tuples of 3 MiB and their replacements fit in a snapshot with small chunks', (t) => {
@@ -305,7 +305,7 @@ test('tuples of 3 MiB and their replacements fit in a snapshot with small chunks
   });
   const id = (2 ** 44 + 1) as TupleId;
   d.do(replacing(id, 1, big.slice(1)));
-  const chunks = chunksOf(d.space, 262_144);
+  const chunks = chunksOf(d.state, 262_144);
   t.true(chunks.every((chunk) => chunk.length <= 262_144));
-  t.is(loadSpace(chunks).stateHash(), d.space.stateHash());
+  t.is(loadSpace(chunks).stateHash(), d.state.stateHash());
 });

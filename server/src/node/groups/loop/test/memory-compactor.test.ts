@@ -6,10 +6,10 @@ import { MemoryCompactor } from '../memory-compactor.ts';
 
 const p1 = 1 as PartitionId;
 
-/** A space with `rowsLeft` rows to check. Each check takes some time. */
+/** A state with `rowsLeft` rows to check. Each check takes some time. */
 class Scattered {
   rowsLeft: number;
-  readonly space = {
+  readonly state = {
     tuples: {
       compactSlice: (budgetRows: number): boolean => {
         this.looks += 1;
@@ -39,20 +39,20 @@ function clockOf(time: { ms: number }): Clock {
 
 test('each tick compacts until its time is over, and the next one continues', (t) => {
   const time = { ms: 0 };
-  const space = new Scattered(time, 6_400, 0.25);
-  const compactor = new MemoryCompactor(clockOf(time), [space]);
+  const state = new Scattered(time, 6_400, 0.25);
+  const compactor = new MemoryCompactor(clockOf(time), [state]);
   for (let ticks = 1; ticks <= 25; ticks += 1) {
     compactor.tick();
-    t.is(space.looks, 4 * ticks);
+    t.is(state.looks, 4 * ticks);
   }
-  t.is(space.rowsLeft, 0);
+  t.is(state.rowsLeft, 0);
 });
 
 test('a tick looks at a limited number of rows, whatever the clock says', (t) => {
   const time = { ms: 0 };
-  const space = new Scattered(time, 100_000);
-  new MemoryCompactor(clockOf(time), [space]).tick();
-  t.is(space.rowsLeft, 100_000 - 16_384);
+  const state = new Scattered(time, 100_000);
+  new MemoryCompactor(clockOf(time), [state]).tick();
+  t.is(state.rowsLeft, 100_000 - 16_384);
 });
 
 test('partitions take turns, and one without work costs one check', (t) => {
@@ -92,16 +92,16 @@ test('memory shrinks after a peak even if a few of its tuples remain, and their 
     call = router.write(p1, ['job', each, 'x'.repeat(1_000)], lease);
     if (each % 100 === 99) await world.answer(router, call);
   }
-  const space = host.spaceOf(p1);
-  t.is(space.tuples.counts().ready, 4_000);
-  const peakBytes = space.heldBytes.tuples;
+  const state = host.stateOfPartition(p1);
+  t.is(state.tuples.counts().ready, 4_000);
+  const peakBytes = state.heldBytes.tuples;
   t.true(peakBytes > 4_000_000);
   await world.time.run(5_200);
-  t.is(space.tuples.counts().ready, 400, 'the other tuples expired');
+  t.is(state.tuples.counts().ready, 400, 'the other tuples expired');
   await world.time.run(2_000);
-  const { tuples } = space.heldBytes;
+  const { tuples } = state.heldBytes;
   t.true(tuples < 400 * 1_100 + 524_288 + 300_000, `${tuples} of ${peakBytes} bytes`);
-  space.verify();
+  state.verify();
   const counted = await world.answer(router, router.count(p1));
   t.is(counted.kind === 'counted' ? counted.count : -1, 400);
   await world.close(host);

@@ -75,14 +75,14 @@ function restoreOf(
 
 /** The first fields of a partition's ready tuples, oldest first. */
 function words(host: PartitionHost, partition: PartitionId): unknown[] {
-  const space = host.spaceOf(partition);
+  const state = host.stateOfPartition(partition);
   const found: unknown[] = [];
   for (
-    let row = space.tuples.oldestReady(defaultSpace);
+    let row = state.tuples.oldestReady(defaultSpace);
     row >= 0;
-    row = space.tuples.nextReady(row)
+    row = state.tuples.nextReady(row)
   )
-    found.push(decodeTuple(space.tuples.bytesOf(row))[0]);
+    found.push(decodeTuple(state.tuples.bytesOf(row))[0]);
   return found;
 }
 

@@ -46,7 +46,7 @@ function keepHistory(host: PartitionHost): void {
 
 /** How many blocks of the history have no contents. */
 function lostBlocks(host: PartitionHost): number {
-  const blocks = host.spaceOf(p1).finished.spaces.get(defaultSpace)?.blocks ?? [];
+  const blocks = host.stateOfPartition(p1).finished.spaces.get(defaultSpace)?.blocks ?? [];
   return blocks.filter(({ place }) => place.jobs === undefined).length;
 }
 
@@ -98,7 +98,7 @@ test('a tuple that is lost while a client has not confirmed it leaves its take [
   damageJob(world.disk, 0);
   const again = await restart();
   t.deepEqual(jobsIn(again), numbers(1, 100));
-  t.notThrows(() => again.spaceOf(p1).verify());
+  t.notThrows(() => again.stateOfPartition(p1).verify());
 });
 
 test('a single node starts although its log needs a damaged tuple that is gone [4.31]', async (t) => {
@@ -246,7 +246,7 @@ test('a tuple that is damaged on all replicas is lost, but not while one of them
   for (const { disk } of cluster.nodes) damageJob(disk, 0);
   followers[0].crash(true);
   await cluster.run(tourMs);
-  t.is(cluster.host(leader).spaceOf(p1).tuples.count, 60);
+  t.is(cluster.host(leader).stateOfPartition(p1).tuples.count, 60);
   await cluster.boot(followers[0]);
   await cluster.run(tourMs);
   await checkWhole(t, cluster, numbers(1, 60));
@@ -255,7 +255,7 @@ test('a tuple that is damaged on all replicas is lost, but not while one of them
 test('all replicas count a lost tuple, also in their snapshots, until the loss is accepted [4.31]', async (t) => {
   const { cluster } = await three();
   const counts = (): number[] =>
-    cluster.nodes.map((node) => cluster.host(node).spaceOf(p1).lostTuples);
+    cluster.nodes.map((node) => cluster.host(node).stateOfPartition(p1).lostTuples);
   for (const { disk } of cluster.nodes) damageJob(disk, 0);
   await cluster.run(tourMs);
   // So many writes that snapshots replace the entry of the loss.
@@ -278,7 +278,7 @@ test('a node that starts without its files gets its tuples and its history back 
   await removeAnywhere(cluster, ids.slice(0, 20));
   await cluster.run(3_000);
   const [node] = followers;
-  t.is(cluster.host(node).spaceOf(p1).finished.spaces.get(defaultSpace)?.blocks.length, 20);
+  t.is(cluster.host(node).stateOfPartition(p1).finished.spaces.get(defaultSpace)?.blocks.length, 20);
   node.crash(true);
   for (const name of filesOn(node.disk)) node.disk.loseFile(name);
   await cluster.boot(node);

@@ -48,19 +48,19 @@ async function contentOf(count: number): Promise<Content> {
   for (let each = 0; each < count; each += 1)
     call = router.write(p2, ['job', each, 'x'.repeat(100)]);
   await world.answer(router, call);
-  const content = contentIn(host.spaceOf(p2));
+  const content = contentIn(host.stateOfPartition(p2));
   await world.close(host);
   return content;
 }
 
-function contentIn(space: PartitionState): Content {
-  const cut = space.beginSnapshot();
+function contentIn(state: PartitionState): Content {
+  const cut = state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(4_096); chunk !== undefined; chunk = cut.next(4_096))
     chunks.push(chunk);
   const configuration = configurationOf([leader], [replica]);
-  const snapshot = { index: space.appliedIndex, term: 2, configuration, payload: noBytes };
-  return { snapshot, chunks, stateHash: space.stateHash() };
+  const snapshot = { index: state.appliedIndex, term: 2, configuration, payload: noBytes };
+  return { snapshot, chunks, stateHash: state.stateHash() };
 }
 
 /** A node with its own map, and an empty replica of a partition with a remote leader. */
@@ -165,7 +165,7 @@ class Receiver extends HostWorld {
 test.serial(
   'a large snapshot from a leader is loaded in slices, including its lists',
   async (t) => {
-    const space = new PartitionState({ partition: p2 });
+    const state = new PartitionState({ partition: p2 });
     const tuple = { slot: 0 as Slot, bytes: new Uint8Array([1]), leaseMs: undefined };
     const tuples = new Array<typeof tuple>(1_000).fill(tuple);
     const write = {
@@ -176,9 +176,9 @@ test.serial(
     } as const;
     for (let index = 1; index <= 10; index += 1) {
       const command = { ...write, space: 1 as SpaceId, tuples };
-      space.apply(index as LogIndex, { level: levels.levelMax, stampMs: 1 as StampMs, command });
+      state.apply(index as LogIndex, { level: levels.levelMax, stampMs: 1 as StampMs, command });
     }
-    const content = contentIn(space);
+    const content = contentIn(state);
     const world = new Receiver(1);
     const host = await world.joined();
     const { append } = AgeList.prototype;
@@ -207,7 +207,7 @@ test('a snapshot from a leader replaces the state, is acknowledged, and survives
   const host = await world.joined();
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.spaceOf(p2).stateHash(), content.stateHash);
+  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
   t.deepEqual(host.replicaOf(p2)?.configuration, content.snapshot.configuration);
   t.is(world.snapshotFiles().length, 1);
   // The log continues after the snapshot.
@@ -222,8 +222,8 @@ test('a snapshot from a leader replaces the state, is acknowledged, and survives
   world.crash();
   const again = await world.life();
   t.is(again.replicaOf(p2)?.lastIndex, (index + 1) as LogIndex);
-  t.is(again.spaceOf(p2).stateHash(), content.stateHash);
-  t.is(again.spaceOf(p2).appliedIndex, content.snapshot.index as LogIndex);
+  t.is(again.stateOfPartition(p2).stateHash(), content.stateHash);
+  t.is(again.stateOfPartition(p2).appliedIndex, content.snapshot.index as LogIndex);
   t.deepEqual(again.replicaOf(p2)?.configuration, content.snapshot.configuration);
   t.is(again.replicaOf(p2)?.term, leaderTerm as never, 'the snapshot has the term');
   t.deepEqual(world.fatal, []);
@@ -250,9 +250,9 @@ test('a power cut at any step leaves the old or the new state, and the new one i
     const wasAcknowledged = world.hasAcknowledged(content.snapshot.index);
     world.crash();
     const again = await world.life();
-    const space = again.spaceOf(p2);
+    const state = again.stateOfPartition(p2);
     const { index } = content.snapshot;
-    if (space.appliedIndex === 0) {
+    if (state.appliedIndex === 0) {
       seen.old += 1;
       t.false(wasAcknowledged, `cut ${cut}`);
       t.deepEqual(world.snapshotFiles(), [], 'the unfinished snapshot is gone');
@@ -262,14 +262,14 @@ test('a power cut at any step leaves the old or the new state, and the new one i
     } else {
       seen.whole += 1;
       if (wasAcknowledged) seen.acknowledged += 1;
-      t.is(space.appliedIndex, index as LogIndex, `cut ${cut}`);
+      t.is(state.appliedIndex, index as LogIndex, `cut ${cut}`);
       t.is(
         again.replicaOf(p2)?.term,
         leaderTerm as never,
         "the term is at least that of the log's last entry",
       );
     }
-    t.is(again.spaceOf(p2).stateHash(), content.stateHash, `cut ${cut}`);
+    t.is(again.stateOfPartition(p2).stateHash(), content.stateHash, `cut ${cut}`);
     t.deepEqual(again.replicaOf(p2)?.configuration, content.snapshot.configuration);
     again.replicaOf(p2)?.verify();
     t.deepEqual(world.fatal, []);
@@ -312,7 +312,7 @@ test('copies of a snapshot can arrive at any time during its installation', asyn
   }
   t.deepEqual(world.fatal, []);
   t.is(host.installedCount(p2), 1);
-  t.is(host.spaceOf(p2).stateHash(), content.stateHash);
+  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
 });
 
 test('a snapshot from a new leader replaces the unfinished one from the old leader', async (t) => {
@@ -326,7 +326,7 @@ test('a snapshot from a new leader replaces the unfinished one from the old lead
   host.receiveRaft(p2, heartbeat);
   receiver.receive(host, content, leaderTerm + 1);
   await receiver.untilInstalled(host, content);
-  t.is(host.spaceOf(p2).stateHash(), content.stateHash);
+  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
   await receiver.close(host);
 });
 
@@ -350,7 +350,7 @@ test('a snapshot is abandoned if there is no room, and accepted when it is resen
   t.deepEqual(world.fatal, [], 'the node continues');
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.spaceOf(p2).stateHash(), content.stateHash);
+  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
   t.is(world.snapshotFiles().length, 1);
 });
 
@@ -388,7 +388,7 @@ test('an installation does not wait for the snapshots that other groups write', 
   t.is(host.stats().snapshots, 0, 'a snapshot is waiting for the disk');
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.spaceOf(p2).stateHash(), content.stateHash);
+  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
 });
 
 test('a snapshot that the replica no longer needs leaves no files', async (t) => {
@@ -428,7 +428,7 @@ test('an unreadable snapshot is reported, and the existing data stays intact', a
   t.regex(world.warnings.join(), /cannot read a snapshot from the leader of group 2: /);
   world.receive(host, content);
   await world.untilInstalled(host, content);
-  t.is(host.spaceOf(p2).stateHash(), content.stateHash);
+  t.is(host.stateOfPartition(p2).stateHash(), content.stateHash);
 });
 
 /** An append of one empty entry after an index, initially 0. */
@@ -495,7 +495,7 @@ for (const waitMs of [0, 0.05, 0.5, 1, 1.5, 2, 3]) {
     );
     world.time.forget();
     const again = await world.life();
-    const { appliedIndex } = again.spaceOf(p2);
+    const { appliedIndex } = again.stateOfPartition(p2);
     t.true([0, content.snapshot.index].includes(appliedIndex), `${appliedIndex}`);
     t.is(again.replicaOf(p2)?.committed, appliedIndex, 'no other entry is committed');
   });

@@ -15,10 +15,10 @@ async function words(host: PartitionHost, snapshot: number, partition = p1): Pro
   if (typeof chunks === 'string') return chunks;
   const restoring = new RestoredSpace(new Set([defaultSpace]));
   for await (const chunk of chunks) restoring.add(chunk);
-  const space = restoring.finish();
+  const state = restoring.finish();
   const found: unknown[] = [];
-  for (let row = space.tuples.oldest(defaultSpace); row >= 0; row = space.tuples.rows.next(row))
-    found.push(decodeTuple(space.tuples.bytesOf(row))[0]);
+  for (let row = state.tuples.oldest(defaultSpace); row >= 0; row = state.tuples.rows.next(row))
+    found.push(decodeTuple(state.tuples.bytesOf(row))[0]);
   return found;
 }
 

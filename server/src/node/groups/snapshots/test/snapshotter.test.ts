@@ -108,7 +108,7 @@ for (const applied of [0, 9]) {
     const host = await world.following();
     host.receiveRaft(followed, append(0, 10, applied));
     await world.churn(host);
-    t.is(host.spaceOf(followed).appliedIndex as number, applied);
+    t.is(host.stateOfPartition(followed).appliedIndex as number, applied);
     t.true(world.segments().length <= 12, world.segments().join());
     t.not(world.segments()[0], 'log/000000000001');
     t.is(world.snapshotsOf(followed).length, applied === 0 ? 0 : 1, 'no snapshot covers it');
@@ -121,10 +121,10 @@ for (const applied of [0, 9]) {
     // The entry survives a power cut, and is applied once it is committed.
     world.crash();
     const again = await world.startAgain();
-    t.is(again.spaceOf(followed).appliedIndex as number, applied);
+    t.is(again.stateOfPartition(followed).appliedIndex as number, applied);
     again.receiveRaft(followed, append(10, 0, 10));
     await world.time.run(1_000);
-    t.is(again.spaceOf(followed).appliedIndex as number, 10);
+    t.is(again.stateOfPartition(followed).appliedIndex as number, 10);
     t.deepEqual(world.fatal, []);
     await world.close(again);
   });
