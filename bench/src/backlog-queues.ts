@@ -43,10 +43,10 @@ export async function tupletQueue(
   { nodes, limitBytes, content: kind }: QueueOptions,
 ): Promise<BacklogQueue> {
   const ports = await freePorts(nodes);
-  const founders = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
+  const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
   let servers: readonly MeasuredServer[] = [];
   const startNode = (node: number): Promise<MeasuredServer> => {
-    const cluster = nodes > 1 ? ['--node', `${node}`, '--founders', founders, '--insecure'] : [];
+    const cluster = nodes > 1 ? ['--node', `${node}`, '--initial-members', initialMembers, '--insecure'] : [];
     const data = join(folder, `node-${node}`);
     return MeasuredServer.start(folder, {
       data,

@@ -159,12 +159,12 @@ function repeated(numbers: readonly number[]): Set<number> {
 async function startNodes(folder: string): Promise<Servers> {
   const addresses = (await freePorts(6)).map((port) => `127.0.0.1:${port}`);
   const [listens, peers] = [addresses.slice(0, 3), addresses.slice(3)];
-  const founders = peers.map((address, at) => `${at + 1}=${address}`).join(',');
+  const initialMembers = peers.map((address, at) => `${at + 1}=${address}`).join(',');
   const start = (at: number): Promise<MeasuredServer> =>
     MeasuredServer.start(folder, {
       data: join(folder, `node-${at + 1}`),
       arguments: [
-        ...['--listen', `${listens[at]}`, '--node', `${at + 1}`, '--founders', founders],
+        ...['--listen', `${listens[at]}`, '--node', `${at + 1}`, '--initial-members', initialMembers],
         ...['--insecure', '--log-level', 'error'],
       ],
     });

@@ -10,7 +10,7 @@ import { median } from './latency.ts';
 import { startRedis } from './redis.ts';
 import { calibrationLine, say } from './report.ts';
 import { type Case, type CasePace, type CaseResult, type Row, runCase } from './rounds.ts';
-import type { Door, Target } from './target.ts';
+import type { Protocol, Target } from './target.ts';
 import { beforeName, secureName, startSecureTuplet, startTuplet } from './tuplet.ts';
 
 /** The options of a comparison. */
@@ -18,7 +18,7 @@ export interface ComparisonOptions {
   readonly cases: readonly Case[];
   readonly rounds: number;
   readonly pace: CasePace;
-  readonly door: Door;
+  readonly protocol: Protocol;
   readonly peer: 'redis' | 'none';
   /** Whether to measure a server with TLS and access control too. */
   readonly secure: boolean;
@@ -43,7 +43,7 @@ export async function compare(
   folder: string,
   options: ComparisonOptions,
 ): Promise<ComparisonResult> {
-  const { cases, rounds, pace, door, peer } = options;
+  const { cases, rounds, pace, protocol, peer } = options;
   const calibrations: Calibration[] = [await calibrate(folder)];
   const rows: Row[] = [];
   const targets = await startTargets(folder, options);
@@ -53,7 +53,7 @@ export async function compare(
   for (let round = warmUpRound; round <= rounds; round++) {
     for (const target of targets) await target.clear();
     for (const one of cases) {
-      for (const target of targets.filter(({ name }) => belongs(one, name, door))) {
+      for (const target of targets.filter(({ name }) => belongs(one, name, protocol))) {
         const result = await runCase(one, target, pace);
         if (round > warmUpRound)
           rows.push({ round, workload: one.name, target: target.name, ...result });
@@ -71,14 +71,14 @@ export async function compare(
 
 async function startTargets(
   folder: string,
-  { cases, door, peer, secure, before }: ComparisonOptions,
+  { cases, protocol, peer, secure, before }: ComparisonOptions,
 ): Promise<Target[]> {
   const targets: Target[] = [];
   const besideEcho = cases.some((one) => one.isUnaryBesideEcho === true);
   const besidePeer = cases.some((one) => one.isUnaryBesideEcho !== true);
   if (besidePeer) {
-    targets.push(await startTuplet(folder, door));
-    if (before !== undefined) targets.push(await startTuplet(folder, door, before));
+    targets.push(await startTuplet(folder, protocol));
+    if (before !== undefined) targets.push(await startTuplet(folder, protocol, before));
     if (secure) targets.push(await startSecureTuplet(folder));
     const redis = peer === 'redis' ? await startRedis(folder) : undefined;
     if (redis !== undefined) targets.push(redis);
@@ -91,8 +91,8 @@ async function startTargets(
   return targets;
 }
 
-function belongs(one: Case, target: string, door: Door): boolean {
-  const ownName = door === 'unary' ? 'tuplet unary' : 'tuplet';
+function belongs(one: Case, target: string, protocol: Protocol): boolean {
+  const ownName = protocol === 'unary' ? 'tuplet unary' : 'tuplet';
   return one.isUnaryBesideEcho === true
     ? target === 'tuplet unary' || target === 'bare echo'
     : [ownName, beforeName, secureName, 'redis always'].includes(target);

@@ -43,23 +43,23 @@ class EchoClient implements TargetClient {
   }
 
   takeAny(): Promise<void> {
-    return refuse();
+    return reject();
   }
 
   send(): Promise<void> {
-    return refuse();
+    return reject();
   }
 
   receive(): Promise<number> {
-    return refuse();
+    return reject();
   }
 
   put(): Promise<void> {
-    return refuse();
+    return reject();
   }
 
   readKey(): Promise<void> {
-    return refuse();
+    return reject();
   }
 
   close(): Promise<void> {
@@ -68,6 +68,6 @@ class EchoClient implements TargetClient {
   }
 }
 
-function refuse(): Promise<never> {
+function reject(): Promise<never> {
   return Promise.reject(new Error('an echo holds no tuples'));
 }

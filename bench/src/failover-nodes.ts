@@ -54,7 +54,7 @@ export class FailoverNodes {
 
   /** Starts a node, and resolves when it serves. */
   async start(node: number): Promise<void> {
-    const founders = this.all.map((each) => `${each}=${this.network.host(each)}:${peerPort}`);
+    const initialMembers = this.all.map((each) => `${each}=${this.network.host(each)}:${peerPort}`);
     const [program = process.execPath, ...args] = [
       ...this.network.prefix(node),
       process.execPath,
@@ -62,7 +62,7 @@ export class FailoverNodes {
       'serve',
       ...['--listen', `${this.network.host(node)}:${clientPort}`],
       ...['--data', join(this.#folder, `node-${node}`)],
-      ...['--node', String(node), '--founders', founders.join(','), '--insecure'],
+      ...['--node', String(node), '--initial-members', initialMembers.join(','), '--insecure'],
       ...['--log-level', 'error'],
     ];
     const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });

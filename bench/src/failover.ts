@@ -147,7 +147,7 @@ class FailoverRun {
     await Promise.all(writers.map((writer) => writer.end()));
     for (const [at, place] of places.entries()) {
       const [writer, into] = [writers[at], figures.get(place)];
-      if (writer !== undefined && into !== undefined) look(writer, { faultMs, target, lost, into });
+      if (writer !== undefined && into !== undefined) poll(writer, { faultMs, target, lost, into });
     }
     this.#echoes.record(echoes.usual, faultMs - usualMs, faultMs);
     this.#echoes.record(echoes.during, faultMs, overMs);
@@ -186,7 +186,7 @@ async function over(
   while (!isServed() && performance.now() < faultMs + giveUpMs) await later(10);
 }
 
-function look(
+function poll(
   writer: FailoverWriter,
   what: {
     readonly faultMs: number;

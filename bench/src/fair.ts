@@ -1,4 +1,4 @@
-/** Fair sharing: what it costs, and how long a new customer waits behind a large backlog. */
+/** Fair sharing: what it costs, and how long a new tenant waits behind a large backlog. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect, type Space, t } from '@tuplet/client';
 import { addTuples, workOff } from './jobs.ts';
@@ -8,14 +8,14 @@ import { say } from './report.ts';
 import { MeasuredServer } from './server-process.ts';
 import { filler } from './target.ts';
 
-/** The customers beside the large one, and the jobs of each. */
-const small = { customers: 10_000, jobs: 10 };
+/** The tenants beside the large one, and the jobs of each. */
+const small = { tenants: 10_000, jobs: 10 };
 /** Each space is worked off in this many parts, in turn with the other. */
 const parts = 10;
-/** The worker that new customers wait for, and their number. */
+/** The worker that new tenants wait for, and their number. */
 const slow = { concurrency: 16, jobMs: 100, newcomers: 30 };
 
-/** Works off the same jobs with and without a fair rule. One customer has `backlog` of them. */
+/** Works off the same jobs with and without a fair rule. One tenant has `backlog` of them. */
 export async function fair(folder: string, backlog: number): Promise<unknown> {
   const server = await MeasuredServer.start(folder);
   try {
@@ -26,27 +26,27 @@ export async function fair(folder: string, backlog: number): Promise<unknown> {
       space,
       cpuUs: 0,
     }));
-    const count = backlog + small.customers * small.jobs;
+    const count = backlog + small.tenants * small.jobs;
     for (const { space } of runs)
       await addTuples(space, count, (at) => [
         'job',
-        at < backlog ? 0 : 1 + (at % small.customers),
+        at < backlog ? 0 : 1 + (at % small.tenants),
         filler,
       ]);
-    // Leaves jobs for the new customers to compete with, and for workers that take a few too many.
+    // Leaves jobs for the new tenants to compete with, and for workers that take a few too many.
     const part = Math.floor((0.95 * count) / parts);
     let newcomers: unknown;
     for (let round = 1; round <= parts; round += 1) {
       for (const run of round % 2 === 0 ? runs : runs.toReversed()) {
         const beforeUs = processCpuUs(server.pid);
-        await workOff(run.space, round === 1 ? Math.min(part, 5 * small.customers) : part);
+        await workOff(run.space, round === 1 ? Math.min(part, 5 * small.tenants) : part);
         run.cpuUs += processCpuUs(server.pid) - beforeUs;
       }
       say(`part ${round} of ${parts}`);
-      // The small customers still have half of their jobs.
-      if (round === 1) newcomers = await newCustomers(client.space('fair'));
+      // The small tenants still have half of their jobs.
+      if (round === 1) newcomers = await newTenants(client.space('fair'));
     }
-    const done = Math.min(part, 5 * small.customers) + (parts - 1) * part;
+    const done = Math.min(part, 5 * small.tenants) + (parts - 1) * part;
     const [plainUs = 0, fairUs = 0] = runs.map(({ cpuUs }) => cpuUs / done);
     say(
       `server CPU per job: ${fairUs.toFixed(1)} µs with the rule, ${plainUs.toFixed(1)} µs without: ${(fairUs / plainUs).toFixed(2)} times`,
@@ -57,15 +57,15 @@ export async function fair(folder: string, backlog: number): Promise<unknown> {
   }
 }
 
-async function newCustomers(space: Space): Promise<unknown> {
+async function newTenants(space: Space): Promise<unknown> {
   const waits = new Latency();
   let started: (() => void) | undefined;
   let busyMs = 0;
   const beganMs = performance.now();
   const worker = space.worker(
     ['job', t.rest],
-    async ([, customer]) => {
-      if (typeof customer === 'string') started?.();
+    async ([, tenant]) => {
+      if (typeof tenant === 'string') started?.();
       const startMs = performance.now();
       await delay(slow.jobMs);
       busyMs += performance.now() - startMs;
@@ -85,7 +85,7 @@ async function newCustomers(space: Space): Promise<unknown> {
   const busyPercent = (100 * busyMs) / (slow.concurrency * (performance.now() - beganMs));
   const [medianMs, maxMs] = [waits.percentile(50), waits.maxMs];
   say(
-    `jobs of ${slow.jobMs} ms: a new customer waits ${medianMs.toFixed(0)} ms (at most ${maxMs.toFixed(0)}); workers are ${busyPercent.toFixed(0)}% busy`,
+    `jobs of ${slow.jobMs} ms: a new tenant waits ${medianMs.toFixed(0)} ms (at most ${maxMs.toFixed(0)}); workers are ${busyPercent.toFixed(0)}% busy`,
   );
   return { ...slow, medianMs, maxMs, busyPercent };
 }

@@ -5,7 +5,7 @@ import { processCpuUs } from './process-cpu.ts';
 import { MeasuredServer } from './server-process.ts';
 
 /** Milliseconds between two checks of the cluster, and the time limit of each wait. */
-const lookMs = 500;
+const pollMs = 500;
 const giveUpMs = 180_000;
 
 /** The distribution of partitions and leaderships, and the open moves. */
@@ -36,24 +36,24 @@ export class GrowthNodes {
     this.#client = client;
   }
 
-  /** Founds a cluster of `count` nodes with these options of `tuplet serve`. */
+  /** Bootstraps a cluster of `count` nodes with these options of `tuplet serve`. */
   static async found(
     folder: string,
     count: number,
     options: readonly string[] = [],
   ): Promise<GrowthNodes> {
     const ports = await freePorts(count);
-    const founders = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
-    const founding = ['--founders', founders, '--insecure', ...options];
+    const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
+    const bootstrap = ['--initial-members', initialMembers, '--insecure', ...options];
     const processes = await Promise.all(
       ports.map((_port, at) =>
-        MeasuredServer.start(folder, { arguments: ['--node', `${at + 1}`, ...founding] }),
+        MeasuredServer.start(folder, { arguments: ['--node', `${at + 1}`, ...bootstrap] }),
       ),
     );
     return new GrowthNodes(folder, ports, processes, await connect(urlOf(processes)));
   }
 
-  /** The URL of the founders. */
+  /** The URL of the initial members. */
   get url(): string {
     return urlOf(this.#processes.slice(0, this.#ports.length));
   }
@@ -96,7 +96,7 @@ export class GrowthNodes {
   async #until(isSo: (described: ClusterDescription) => boolean): Promise<void> {
     for (const until = performance.now() + giveUpMs; performance.now() < until; ) {
       if (isSo(await this.#client.admin.describeCluster())) return;
-      await delay(lookMs);
+      await delay(pollMs);
     }
   }
 }

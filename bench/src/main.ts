@@ -31,7 +31,7 @@ import { calibrated, jsonRows, machine } from './report.ts';
 import { restart } from './restart.ts';
 import { cases } from './rounds.ts';
 import { start } from './start.ts';
-import type { Door } from './target.ts';
+import type { Protocol } from './target.ts';
 import { transactions } from './transactions/comparison.ts';
 import { turns } from './turns.ts';
 import { waiters } from './waiters.ts';
@@ -44,7 +44,7 @@ interface Options {
   readonly peer: 'redis' | 'none';
   readonly peers: ClusterPeer[];
   readonly profiles?: string;
-  readonly door: Door;
+  readonly protocol: Protocol;
   readonly secure: boolean;
   readonly before?: string;
   readonly rate?: number;
@@ -357,8 +357,8 @@ async function comparison(
   const pace = { seconds, ...(rate === undefined ? {} : { rate }) };
   const older = options.before === undefined ? {} : { before: options.before };
   if (nodes === undefined) {
-    const { door, peer, secure } = options;
-    return compare(folder, { cases: chosen, rounds, pace, door, peer, secure, ...older });
+    const { protocol, peer, secure } = options;
+    return compare(folder, { cases: chosen, rounds, pace, protocol, peer, secure, ...older });
   }
   const { peer, profiles } = options;
   const peers = peer === 'none' ? [] : options.peers;

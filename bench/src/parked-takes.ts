@@ -14,8 +14,8 @@ type Stream = ClientDuplexStream<ExchangeRequestInit, ExchangeResponse>;
 const { exchange } = TupleSpaceService.methods;
 const leaseMs = 60_000;
 const callsPerMessage = 250;
-/** These takes hold back the floor of their session, because the first one stays open. */
-const floor = 1;
+/** These takes hold back the low watermark of their session, because the first one stays open. */
+const lowWatermark = 1;
 
 /**
  * One session on one Exchange stream that parks takes, using grpc-js and the contract's codecs. The
@@ -91,7 +91,7 @@ export class ParkedTakes {
   ): { readonly callId: number; readonly request: CallRequestInit } {
     this.#lastSequence += 1;
     const sequence = this.#lastSequence;
-    const identity = { sessionId: this.#session, sequence, attempt: 1, floor };
+    const identity = { sessionId: this.#session, sequence, attempt: 1, lowWatermark };
     const callId = this.#expect((response) => {
       if (response.kind !== 'take' || response.value.outcome !== Outcome.FOUND) {
         this.#failed(new Error(`a parked take ended: ${describe(response)}`));
@@ -100,7 +100,7 @@ export class ParkedTakes {
       found();
       const tupleId = response.value.found?.tupleId ?? 0;
       const receipts = [{ sequence, tupleId }];
-      this.#send({ kind: 'acknowledge', value: { sessionId: this.#session, floor, receipts } });
+      this.#send({ kind: 'acknowledge', value: { sessionId: this.#session, lowWatermark, receipts } });
     });
     const request: CallRequestInit = {
       kind: 'take',

@@ -101,7 +101,7 @@ async function startServers(
   const common = ['--processes', String(count)];
   if (machines === 1) return [await MeasuredServer.start(folder, { arguments: common })];
   const ports = await freePorts(machines);
-  const founders = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
+  const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
   return await Promise.all(
     ports.map((_port, at) => {
       const own = [
@@ -111,7 +111,7 @@ async function startServers(
         String(17_000 + 500 * count + 100 * at),
       ];
       // Elections must not disturb the figures when twelve processes share few cores.
-      const cluster = ['--founders', founders, '--insecure', '--heartbeat', '500ms'];
+      const cluster = ['--initial-members', initialMembers, '--insecure', '--heartbeat', '500ms'];
       return MeasuredServer.start(folder, { arguments: [...common, ...own, ...cluster] });
     }),
   );

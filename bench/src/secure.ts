@@ -28,13 +28,13 @@ export async function startSecure(
   const administrator = createToken();
   writeFileSync(file, administrator.token);
   const tls = ['--client-tls-cert', cert, '--client-tls-key', key];
-  const founders = (await freePorts(count)).map((port, at) => `${at + 1}=127.0.0.1:${port}`);
-  const founding = (at: number): string[] =>
-    count === 1 ? [] : ['--node', `${at + 1}`, '--founders', founders.join(','), '--insecure'];
+  const initialMembers = (await freePorts(count)).map((port, at) => `${at + 1}=127.0.0.1:${port}`);
+  const bootstrap = (at: number): string[] =>
+    count === 1 ? [] : ['--node', `${at + 1}`, '--initial-members', initialMembers.join(','), '--insecure'];
   const servers = await Promise.all(
-    founders.map((_founder, at) =>
+    initialMembers.map((_initialMember, at) =>
       MeasuredServer.start(folder, {
-        arguments: [...tls, '--admin-token-file', file, ...founding(at)],
+        arguments: [...tls, '--admin-token-file', file, ...bootstrap(at)],
       }),
     ),
   );

@@ -14,7 +14,7 @@ export interface Target {
  * How Tuplet is used: `exchange` is the SDK with its default options, `unary` one gRPC call per
  * operation, without sessions.
  */
-export type Door = 'exchange' | 'unary';
+export type Protocol = 'exchange' | 'unary';
 
 /** One connection. Tuples (or their equivalents) have 100 bytes. */
 export interface TargetClient {

@@ -2,7 +2,7 @@ import { type Client, connect, type Space, t } from '@tuplet/client';
 import { processCpuUs } from './process-cpu.ts';
 import { startSecure } from './secure.ts';
 import { MeasuredServer } from './server-process.ts';
-import { type Door, filler, type Target, type TargetClient } from './target.ts';
+import { type Protocol, filler, type Target, type TargetClient } from './target.ts';
 import { UnaryTarget } from './unary.ts';
 
 /** The name of another checkout's server in a comparison. */
@@ -14,17 +14,17 @@ export const secureName = 'secure';
  * Starts `tuplet serve` with its default options in its own folder. `before` is the root of another
  * checkout whose server to start. It is used with this checkout's client.
  */
-export async function startTuplet(folder: string, door: Door, before?: string): Promise<Target> {
+export async function startTuplet(folder: string, protocol: Protocol, before?: string): Promise<Target> {
   const server = await MeasuredServer.start(
     folder,
     before === undefined ? {} : { checkout: before },
   );
-  const name = door === 'exchange' ? 'tuplet' : 'tuplet unary';
+  const name = protocol === 'exchange' ? 'tuplet' : 'tuplet unary';
   const url = `tuplet://${server.address}`;
   return targetOf(before === undefined ? name : beforeName, server, {
     admin: () => connect(url),
     open: async (space) =>
-      door === 'exchange'
+      protocol === 'exchange'
         ? new TupletTarget(await connect(url), space)
         : new UnaryTarget(server.address, space),
   });

@@ -97,10 +97,10 @@ func main() {
 	go keep(sessions, session.SessionId)
 
 	sequence := uint64(0)
-	// The floor tells the server that all earlier operations are finished.
-	next := func(floor uint64) *tuplet.OperationId {
+	// The low watermark tells the server that all earlier operations are finished.
+	next := func(lowWatermark uint64) *tuplet.OperationId {
 		sequence++
-		operation := &tuplet.SessionOperation{SessionId: session.SessionId, Sequence: sequence, Floor: floor}
+		operation := &tuplet.SessionOperation{SessionId: session.SessionId, Sequence: sequence, LowWatermark: lowWatermark}
 		return &tuplet.OperationId{Kind: &tuplet.OperationId_Session{Session: operation}}
 	}
 	for {
@@ -108,10 +108,10 @@ func main() {
 			Space: space, Operation: next(sequence + 1), Template: jobs, Claim: &tuplet.ClaimOptions{},
 		})
 		if status.Code(err) == codes.Unavailable {
-			// The lost answer may have contained a job. A higher floor returns it.
+			// The lost answer may have contained a job. A higher low watermark returns it.
 			err = retry(func() error {
 				_, err := spaces.Acknowledge(ctx, &tuplet.AcknowledgeRequest{
-					SessionId: session.SessionId, Floor: sequence + 1,
+					SessionId: session.SessionId, LowWatermark: sequence + 1,
 				})
 				return err
 			})
@@ -123,7 +123,7 @@ func main() {
 			log.Fatal(err)
 		}
 		job := answer.Found
-		// The take stays open until its claim has ended, so the floor is the same.
+		// The take stays open until its claim has ended, so the low watermark is the same.
 		settle := &tuplet.SettleRequest{
 			Space: space, Operation: next(sequence),
 			Claim: &tuplet.TupleVersion{TupleId: job.TupleId, Revision: job.Revision},

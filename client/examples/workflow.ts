@@ -29,7 +29,7 @@ const ship = (item: string, claim: Claim) => claim.step('ship', (key) => call('s
 const worker = space.worker(
   ['order', t.string],
   async ([, item], claim) => {
-    if (!(await charge(item, claim))) throw new Failure('card refused', { retry: false });
+    if (!(await charge(item, claim))) throw new Failure('card rejected', { retry: false });
     if (!(await ship(item, claim))) throw new Failure('out of stock', { retry: false });
     return [['ended', item, 'shipped']];
   },
@@ -51,7 +51,7 @@ await worker.done;
 
 /**
  * Stands for a request to another system, which ignores a key that it has already seen. Resolves with
- * null if that system refuses. Throws if it does not answer: then a retry asks again.
+ * null if that system rejects. Throws if it does not answer: then a retry asks again.
  */
 async function call(action: string, what: string, key: string): Promise<string | null> {
   await pause(200);

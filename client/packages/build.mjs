@@ -29,7 +29,7 @@ const packages = [
   {
     folder: 'client',
     entries: { '.': 'index' },
-    threads: { './keeper-thread': 'grpc/keeper-thread' },
+    threads: { './heartbeat-thread': 'heartbeat/heartbeat-thread' },
   },
   { folder: 'client/bullmq', entries: { '.': 'index' }, programs: ['move/main'], files: ['bin'] },
   { folder: 'client/postgres', entries: { '.': 'index' } },

@@ -207,7 +207,7 @@ try {
     const path = join(built, archive);
     check(`publint ${archive}`, 'publint', [path, '--strict'], base);
     // Bundlers copy the file of this thread. Programs do not import it.
-    check(`attw ${archive}`, 'attw', [path, '--exclude-entrypoints', 'keeper-thread'], base);
+    check(`attw ${archive}`, 'attw', [path, '--exclude-entrypoints', 'heartbeat-thread'], base);
   }
 } finally {
   rmSync(base, { recursive: true, force: true });

@@ -15,7 +15,7 @@ import {
   checkFlag,
   checkOptions,
   numbersOf,
-  refuseOption,
+  rejectOption,
   unchecked,
 } from './options.ts';
 
@@ -106,7 +106,7 @@ export function accessOf(answer: Uint8Array): {
 export function setAccessRequest(wanted: Access, revision: number): Uint8Array {
   const given = Object(wanted) as Partial<Access>;
   if (!Array.isArray(given.roles) || !Array.isArray(given.users))
-    return refuseOption('access', wanted, 'an object with the lists roles and users');
+    return rejectOption('access', wanted, 'an object with the lists roles and users');
   const { roles, users } = wanted;
   // Otherwise a token with a misspelled `expiresAt` would never expire.
   for (const role of roles) {

@@ -54,7 +54,7 @@ import {
   checkFlag,
   checkOptions,
   failureLimit,
-  refuseOption,
+  rejectOption,
   timeoutOf,
   unchecked,
 } from './options.ts';
@@ -172,7 +172,7 @@ export interface ReadNodeOptions {
 }
 const readNodeChecks: Checks<ReadNodeOptions> = {
   address: (name, address) => {
-    if (typeof address !== 'string') refuseOption(name, address, 'host:port');
+    if (typeof address !== 'string') rejectOption(name, address, 'host:port');
   },
   signal: callChecks.signal,
 };

@@ -11,7 +11,7 @@ import { type Claim, hasOpenStep } from './claim.ts';
 import { messageOf } from './error.ts';
 import { Failure, Interruption, Postponement } from './failure.ts';
 import { pause } from './grpc/pause.ts';
-import { refuseOption } from './options.ts';
+import { rejectOption } from './options.ts';
 import type { WritableTuple } from './typed.ts';
 import type { Handler, Results, Returned } from './worker-options.ts';
 
@@ -45,7 +45,7 @@ const shrinking = 4;
 /** A batch waits up to this many ms until the jobs that do not fit into it have returned. */
 const releaseMsMax = 1_000;
 /** How often an interrupted batch checks whether its steps have ended, in ms. */
-const stepLookMs = 50;
+const stepPollMs = 50;
 
 /** The jobs of one call of the handler. */
 export class Batch<Tuple, Result> {
@@ -120,11 +120,11 @@ async function handled<Tuple, Result>(
     const endings = await Promise.all(all.map((each) => endingOf(() => resultsOf<Result>(each))));
     if (endings.length === claims.length) return endings;
     const wanted = `a list with one outcome for each of the ${claims.length} jobs`;
-    return refuseOption('what the handler returns', outcomes, wanted);
+    return rejectOption('what the handler returns', outcomes, wanted);
   } catch (error) {
     const isInterrupted = types.isNativeError(error) && error instanceof Interruption;
     // The steps of the other jobs would run again if these jobs returned now.
-    while (isInterrupted && claims.some(hasOpenStep)) await pause(stepLookMs);
+    while (isInterrupted && claims.some(hasOpenStep)) await pause(stepPollMs);
     if (claims.length === 1 || isInterrupted)
       return claims.map(() => ({ status: 'rejected', reason: error }));
     const message = `a batch of ${claims.length} jobs has failed, and is retried in smaller ones: ${messageOf(error)}`;

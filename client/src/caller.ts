@@ -59,7 +59,7 @@ export async function failed(error: TupletError, from: Method | Caller): Promise
 }
 
 /** Rejects with an error in the arguments of `method`. */
-export function refused(error: unknown, method: Method): Promise<never> {
+export function rejected(error: unknown, method: Method): Promise<never> {
   return failed(invalidArgument(error), method);
 }
 

@@ -1,7 +1,7 @@
 /** Sends the requests that claim tuples, for `Space.claim`, workers and transactions. */
 import { BodyWriter } from './body.ts';
 import { Call, type CallInput, FindCall, type Pick } from './call.ts';
-import { type Method, refused } from './caller.ts';
+import { type Method, rejected } from './caller.ts';
 import { type Anchor, Claim, type ClaimParts, type WatchClaim, writeVersion } from './claim.ts';
 import { callKinds } from './engine/calls.ts';
 import { type Body, type Decoded, nothingHanded } from './engine/operation.ts';
@@ -76,7 +76,7 @@ export class ClaimCalls {
         timeoutMs: claimTimeoutMs,
         settler,
         traces,
-        keeper: host.keeper,
+        heartbeatThread: host.heartbeatThread,
         permits: host.permits,
         stopping,
         stallTimeoutMs,
@@ -89,7 +89,7 @@ export class ClaimCalls {
       const call = new ClaimCall(input, this.#calls.converter(prepared), pick, parts);
       return this.#calls.start(call as Call<Result>, options?.signal);
     } catch (error) {
-      return refused(error, method);
+      return rejected(error, method);
     }
   }
 

@@ -8,7 +8,7 @@ test('a session needs no claim that has joined a lost one', async (t) => {
   const claims = new Set<() => void>();
   const parts = {
     session: { claims, id: 1 },
-    keeper: { claimed: () => undefined },
+    heartbeatThread: { claimed: () => undefined },
     settler: { settle: () => Promise.reject(claimLost()) },
     watch: () => Promise.resolve(undefined),
     join: () => Promise.resolve(new Claim([2], parts)),

@@ -1,6 +1,6 @@
 /**
  * What a program can do with a claimed tuple (semantics §5): complete, fail, release or extend the
- * claim, save progress, and take further tuples.
+ * claim, save progress, and take joined tuples.
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { encodeValue, timerMsMax } from '@tuplet/proto';
@@ -11,9 +11,9 @@ import { claimLost, inStep } from './engine/reasons.ts';
 import type { Session } from './engine/session.ts';
 import { TupletError } from './error.ts';
 import { Failure } from './failure.ts';
-import { FurtherTuples } from './further-tuples.ts';
+import { JoinedTuples } from './further-tuples.ts';
 import { pause } from './grpc/pause.ts';
-import type { Keeper } from './keeper.ts';
+import type { HeartbeatThread } from './keeper.ts';
 import {
   type CallOptions,
   type Checks,
@@ -24,7 +24,7 @@ import {
   type FailOptions,
   failChecks,
   type RetryOptions,
-  refuseOption,
+  rejectOption,
   retryChecks,
   timesOfEach,
   type WaitOptions,
@@ -88,7 +88,7 @@ export interface Anchor {
 
 /** What a claim needs from its space. */
 export interface ClaimParts {
-  /** Claims a further tuple for this claim. Resolves with undefined if there is none in time. */
+  /** Claims a joined tuple for this claim. Resolves with undefined if there is none in time. */
   readonly join: (
     template: unknown,
     anchor: Anchor,
@@ -108,7 +108,7 @@ export interface ClaimParts {
   readonly timeoutMs: number | undefined;
   readonly settler: Settler;
   readonly traces?: Traces;
-  readonly keeper: Keeper;
+  readonly heartbeatThread: HeartbeatThread;
   readonly watch: WatchClaim;
   readonly permits: Permits;
   /** Aborts when the worker of the claim stops. */
@@ -118,7 +118,7 @@ export interface ClaimParts {
 }
 
 /** Decides when the job of a claim ends early: see job-end.ts. */
-export interface Overseer {
+export interface TerminationGuard {
   /** Aborts when the handler must stop. */
   readonly signal: AbortSignal;
   /** A client has stopped the job. */
@@ -136,7 +136,7 @@ export interface Overseer {
 }
 
 /** Call it before the program gets the claim. */
-export let oversee: (claim: Claim<unknown, unknown>, overseer: Overseer) => void;
+export let guardTermination: (claim: Claim<unknown, unknown>, termination: TerminationGuard) => void;
 /** Stores a step of the SDK, or replaces it. */
 export let storeOwnStep: (
   claim: Claim<unknown, unknown>,
@@ -155,8 +155,8 @@ export let isCancelled: (claim: Claim<unknown, unknown>) => boolean;
 export let hasOpenStep: (claim: Claim<unknown, unknown>) => boolean;
 /** Whether a result of the claim was rejected, and is sent again until there is room. */
 export let waitsForRoom: (claim: Claim<unknown, unknown>) => boolean;
-/** The further tuples of a claim. */
-export let furtherOf: (claim: Claim) => FurtherTuples<Claim>;
+/** The joined tuples of a claim. */
+export let joinedTuplesOf: (claim: Claim) => JoinedTuples<Claim>;
 
 /**
  * A claimed tuple. It stays in the space, but no other call gets it. End the claim with `complete`,
@@ -195,7 +195,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   readonly #lose = (): void => {
     this.#forget();
     this.#isLost = true;
-    for (const joined of this.#further?.joined ?? []) joined.#lose();
+    for (const joined of this.#joinedChanges?.joined ?? []) joined.#lose();
     // Abort later, because listeners of the signal must not run inside the engine.
     if (this.#lost !== undefined)
       queueMicrotask(() => this.#lost?.abort(this.#cancelled ?? claimLost()));
@@ -211,12 +211,12 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   #timer: NodeJS.Timeout | undefined;
   #isSettled = false;
   /** Created when it is first needed. */
-  #further: FurtherTuples<Claim> | undefined;
+  #joinedChanges: JoinedTuples<Claim> | undefined;
   /** Whether the function of a step is just being called. */
   #isInStep = false;
   #steps: Steps | undefined;
   #limited: LimitedSteps | undefined;
-  #overseer: Overseer | undefined;
+  #termination: TerminationGuard | undefined;
   /** Aborts when the claim is lost or its overseer stops the handler. */
   #stopSignal: AbortSignal | undefined;
   /** Why a client has stopped the job. */
@@ -227,15 +227,15 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   #waitingResults = 0;
 
   static {
-    oversee = (claim, overseer) => {
-      claim.#overseer = overseer;
-      if (claim.#stopReason !== undefined) overseer.stop(claim.#stopReason);
-      if (claim.#isLost) overseer.close();
+    guardTermination = (claim, termination) => {
+      claim.#termination = termination;
+      if (claim.#stopReason !== undefined) termination.stop(claim.#stopReason);
+      if (claim.#isLost) termination.close();
     };
     storeOwnStep = (claim, name, result) => claim.#storeOwnStep(name, result);
     stopOf = (claim) => {
-      if (!(#overseer in claim)) return 'none';
-      if (!(claim.#overseer?.signal.aborted ?? claim.#stopReason !== undefined)) return 'none';
+      if (!(#termination in claim)) return 'none';
+      if (!(claim.#termination?.signal.aborted ?? claim.#stopReason !== undefined)) return 'none';
       return claim.#canSeeStop ? 'seen' : 'requested';
     };
     watchForStop = (claim) => {
@@ -250,7 +250,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     isCancelled = (claim) => #cancelled in claim && claim.#isLost && claim.#cancelled !== undefined;
     hasOpenStep = (claim) => !claim.#isSettled && !claim.#isLost && (claim.#steps?.open ?? 0) > 0;
     waitsForRoom = (claim) => #waitingResults in claim && claim.#waitingResults > 0;
-    furtherOf = (claim) => claim.#furtherTuples;
+    joinedTuplesOf = (claim) => claim.#joinedTuples;
   }
 
   /** Use `Space.claim`. */
@@ -266,7 +266,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     this.#stopReason = job?.stopReason;
     this.#parts = parts;
     parts.session.claims.add(this.#lose);
-    parts.keeper.claimed(parts.session.id, parts.stallTimeoutMs);
+    parts.heartbeatThread.claimed(parts.session.id, parts.stallTimeoutMs);
     if (parts.timeoutMs !== undefined) this.#endAt(performance.now() + parts.timeoutMs);
   }
 
@@ -280,8 +280,8 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    */
   get signal(): AbortSignal {
     this.#canSeeStop = true;
-    if (this.#overseer === undefined) return this.#lostSignal;
-    this.#stopSignal ??= AbortSignal.any([this.#lostSignal, this.#overseer.signal]);
+    if (this.#termination === undefined) return this.#lostSignal;
+    this.#stopSignal ??= AbortSignal.any([this.#lostSignal, this.#termination.signal]);
     return this.#stopSignal;
   }
 
@@ -337,9 +337,10 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   }
 
   /**
-   * Changes a further tuple, such as a stock or an account, together with this work. `change` gets the
-   * tuple and returns the new one. No other call can take or change it until the claim ends. It then
-   * has the new content if the work is completed. Otherwise it is unchanged, also if `change` throws.
+   * Changes a joined tuple, such as a stock or an account, together with this work. `change` gets
+   * the tuple and returns the new one. No other call can take or change it until the claim ends. It
+   * then has the new content if the work is completed. Otherwise it is unchanged, also if `change`
+   * throws.
    *
    * Resolves with the tuple as it was:
    *
@@ -366,7 +367,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   ): Promise<unknown> {
     const { update } = methods;
     if (this.#isInStep) return failed(inStep(), update);
-    return this.#furtherTuples.update(update, template, change, options);
+    return this.#joinedTuples.update(update, template, change, options);
   }
 
   /**
@@ -381,13 +382,13 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * ```
    */
   undo(): void {
-    this.#further?.undo();
+    this.#joinedChanges?.undo();
   }
 
   /**
-   * Uses up a further tuple for this work, from any partition: `complete` removes it, in one step with
-   * everything else. If the claim ends in another way, the tuple returns unchanged. To change a tuple
-   * instead, use `update`.
+   * Uses up a joined tuple for this work, from any partition: `complete` removes it, in one step
+   * with everything else. If the claim ends in another way, the tuple returns unchanged. To change
+   * a tuple instead, use `update`.
    *
    * Waits up to 5 s and then rejects with TUPLE_BUSY or TUPLE_MISSING. With `waitMs`, resolves with
    * undefined instead.
@@ -408,15 +409,15 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   take(template: unknown, options?: WaitOptions): Promise<unknown> {
     const { take } = methods;
     if (this.#isInStep) return failed(inStep(), take);
-    return this.#furtherTuples.take(take, template, options);
+    return this.#joinedTuples.take(take, template, options);
   }
 
-  get #furtherTuples(): FurtherTuples<Claim> {
+  get #joinedTuples(): JoinedTuples<Claim> {
     const { join, exists } = this.#parts;
     const isSettled = (): boolean => this.#isSettled;
     const isLost = (): boolean => this.#isLost;
     const { id, token, tuple } = this;
-    this.#further ??= new FurtherTuples({
+    this.#joinedChanges ??= new JoinedTuples({
       id,
       token,
       tuple,
@@ -434,7 +435,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
         return joined;
       },
     });
-    return this.#further;
+    return this.#joinedChanges;
   }
 
   /**
@@ -466,10 +467,10 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     const { step } = methods;
     try {
       if (typeof name !== 'string' || name.length < 1 || name.length > stepNameMax)
-        refuseOption('name', name, `a text of 1 to ${stepNameMax} characters`);
+        rejectOption('name', name, `a text of 1 to ${stepNameMax} characters`);
       if (name.startsWith(ownStepPrefix))
-        refuseOption('name', name, `a text that does not begin with ${ownStepPrefix}`);
-      if (typeof run !== 'function') refuseOption('run', run, 'a function');
+        rejectOption('name', name, `a text that does not begin with ${ownStepPrefix}`);
+      if (typeof run !== 'function') rejectOption('run', run, 'a function');
       checkOptions(options, stepChecks);
       if (this.#isSettled || this.#isLost) throw claimLost();
     } catch (error) {
@@ -490,19 +491,19 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     };
     const { traces } = this.#parts;
     const called = traces?.isOn ? (): unknown => traces.step(this, name, plain) : plain;
-    const overseer = this.#overseer;
+    const termination = this.#termination;
     const overseen = async (): Promise<unknown> => {
-      await overseer?.beginStep(name);
+      await termination?.beginStep(name);
       // A parallel step may have ended the job meanwhile.
       if (this.#isSettled || this.#isLost) return failed(claimLost(), step);
       return await called();
     };
-    const body = overseer === undefined ? called : overseen;
+    const body = termination === undefined ? called : overseen;
     const limit = options?.limit;
     // The limit comes first, or `onDead` would believe that a waiting step has begun.
     const limited = limit === undefined ? body : () => this.#limitedSteps.run(limit, body);
     const result = await this.#steps.run(step, name, limited);
-    overseer?.endStep(name);
+    termination?.endStep(name);
     return result as StepResult<StepReturn>;
   }
 
@@ -513,7 +514,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
       permits,
       stallTimeoutMs,
       stopping,
-      ending: () => this.#overseer?.signal ?? this.#lostSignal,
+      ending: () => this.#termination?.signal ?? this.#lostSignal,
       leftMs: () => this.#endMs - performance.now(),
       openSteps: () => this.#steps?.open ?? 0,
     });
@@ -584,7 +585,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
       () => {
         checkTuples('results', results);
         const all = (results as readonly WritableTuple[]).map(toStoredFields);
-        const further = this.#further?.changes(results);
+        const joinedChanges = this.#joinedChanges?.changes(results);
         const times = timesOfEach(options, all.length);
         const { traces } = this.#parts;
         const trace = all.length > 0 && traces?.isOn ? traces.ofResults(this) : undefined;
@@ -596,12 +597,12 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
                 item.tuple(1, fields).duration(2, leaseMs).duration(3, delayMs),
               );
             }
-            for (const [id, bytes] of further?.changed ?? [])
+            for (const [id, bytes] of joinedChanges?.changed ?? [])
               completion.message(1, (item) => item.bytes(1, bytes).number(4, id));
             if (trace !== undefined) completion.bytes(traceField, trace);
           })
-          .messages(6, further?.joined ?? [], writeVersion)
-          .messages(8, further?.returned ?? [], writeVersion)
+          .messages(6, joinedChanges?.joined ?? [], writeVersion)
+          .messages(8, joinedChanges?.returned ?? [], writeVersion)
           .finish();
       },
       options,
@@ -620,17 +621,17 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * `onDead`, that function runs instead.
    */
   fail(reason: string, options?: FailOptions): Promise<void> {
-    if (this.#overseer === undefined || this.#isSettled) return this.#fail(reason, options);
-    return this.#failOverseen(this.#overseer, reason, options);
+    if (this.#termination === undefined || this.#isSettled) return this.#fail(reason, options);
+    return this.#failOverseen(this.#termination, reason, options);
   }
 
-  async #failOverseen(overseer: Overseer, reason: string, wanted?: FailOptions): Promise<void> {
+  async #failOverseen(termination: TerminationGuard, reason: string, wanted?: FailOptions): Promise<void> {
     let options: FailOptions | undefined;
     this.#isSettled = true;
     try {
-      if (typeof reason !== 'string') refuseOption('reason', reason, 'a string');
+      if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
       checkOptions(wanted, failChecks);
-      options = await overseer.failing(reason, wanted);
+      options = await termination.failing(reason, wanted);
     } catch (error) {
       this.#isSettled = this.#isLost;
       return failed(TupletError.from(error), methods.fail);
@@ -640,7 +641,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
 
   #fail(reason: string, options: FailOptions | undefined): Promise<void> {
     const encode = (): Uint8Array => {
-      if (typeof reason !== 'string') refuseOption('reason', reason, 'a string');
+      if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
       const text = shortReason(reason);
       const { retryInMs, retry } = options ?? {};
       return settlementOf(this.id, this.token)
@@ -650,7 +651,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
             .duration(2, retryInMs)
             .number(3, retry === false),
         )
-        .messages(6, this.#further?.joined ?? [], writeVersion)
+        .messages(6, this.#joinedChanges?.joined ?? [], writeVersion)
         .finish();
     };
     return this.#settle(methods.fail, encode, options, failChecks);
@@ -662,8 +663,8 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   release(options?: RetryOptions): Promise<void> {
     const encode = (): Uint8Array => {
       const wantedMs = options?.retryInMs;
-      const pauseMs = wantedMs && (this.#overseer?.pauseMs(wantedMs) ?? wantedMs);
-      return releaseOf(this.id, this.token, pauseMs, this.#further?.joined);
+      const pauseMs = wantedMs && (this.#termination?.pauseMs(wantedMs) ?? wantedMs);
+      return releaseOf(this.id, this.token, pauseMs, this.#joinedChanges?.joined);
     };
     return this.#settle(methods.release, encode, options, retryChecks);
   }
@@ -681,7 +682,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     let isValid = false;
     const encode = (): Uint8Array => {
       if (checkedDuration('ms', ms, 1) === undefined)
-        refuseOption('ms', ms, 'a number of milliseconds');
+        rejectOption('ms', ms, 'a number of milliseconds');
       isValid = true;
       // Until the answer arrives, the old or the new timeout can apply.
       this.#endAt(Number.POSITIVE_INFINITY);
@@ -707,9 +708,9 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     this.#isSettled = true;
     try {
       // The server limits the number of joined claims in a request in the same way.
-      await this.#send(encode, options, checks, results + (this.#further?.joined.length ?? 0));
+      await this.#send(encode, options, checks, results + (this.#joinedChanges?.joined.length ?? 0));
       this.#settled();
-      for (const joined of this.#further?.joined ?? []) joined.#settled();
+      for (const joined of this.#joinedChanges?.joined ?? []) joined.#settled();
     } catch (error) {
       const failure = await this.#failure(error);
       this.#isSettled = hasEnded(failure);
@@ -743,13 +744,13 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     if (why?.reason === 'TUPLE_CANCELLED') this.#cancelled = why;
     if (why?.reason !== 'TUPLE_STOPPED') return;
     this.#stopReason = why.message;
-    this.#overseer?.stop(why.message);
+    this.#termination?.stop(why.message);
     this.#abortIfStopped();
   }
 
   /** An overseer has its own signal, because a stop must not interrupt `onDead`. */
   #abortIfStopped(): void {
-    if (this.#stopReason !== undefined && this.#overseer === undefined)
+    if (this.#stopReason !== undefined && this.#termination === undefined)
       this.#lost?.abort(new Failure(this.#stopReason, { retry: false }));
   }
 
@@ -840,7 +841,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   #forget(): void {
     clearTimeout(this.#timer);
     this.#unwatch?.();
-    this.#overseer?.close();
+    this.#termination?.close();
     this.#parts.session.claims.delete(this.#lose);
   }
 }

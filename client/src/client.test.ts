@@ -231,27 +231,27 @@ test('`connect` can wait longer than the longest timer of Node.js', async (t) =>
 test('an invalid option is rejected with its name, limit and value', async (t) => {
   const { client, fake } = await start(t);
   const jobs = client.space('jobs');
-  const refused = async (call: () => unknown, field: string, message: RegExp) => {
+  const rejected = async (call: () => unknown, field: string, message: RegExp) => {
     const error = await t.throwsAsync(async () => await call(), { instanceOf: TupletError });
     t.like(error, { code: 'INVALID_ARGUMENT', definite: true, field });
     t.regex(error.message, message);
   };
   const wrong = (options: object) => () => connect(fake.url, options);
-  await refused(
+  await rejected(
     wrong({ connections: 65 }),
     'connections',
     /^connect: connections must be .*1 to 64, got 65$/,
   );
-  await refused(wrong({ sessionLeaseMs: 999 }), 'sessionLeaseMs', /from 1000 to 3600000, got 999$/);
-  await refused(wrong({ sessionLeaseMs: '5s' }), 'sessionLeaseMs', /got '5s'$/);
-  await refused(wrong({ connectTimeoutMs: Number.NaN }), 'connectTimeoutMs', /1 or more, got NaN$/);
-  await refused(wrong({ name: 'x'.repeat(129) }), 'name', /up to 128 bytes/);
-  await refused(wrong({ onUnconfirmed: true }), 'onUnconfirmed', /a function, got true$/);
-  await refused(() => jobs.take(['a'], 5_000 as never), 'options', /an object .*, got 5000$/);
-  await refused(() => jobs.takeIfExists(['a'], 5_000 as never), 'options', /got 5000$/);
-  await refused(() => jobs.claimMany(['a'], 0), 'max', /from 1 to 1000, got 0$/);
-  await refused(() => jobs.takeMany(['a'], { max: 1_001 }), 'max', /from 1 to 1000, got 1001$/);
-  await refused(() => jobs.readMany(['a'], { max: 2, min: 3 }), 'min', /from 1 to 2, got 3$/);
+  await rejected(wrong({ sessionLeaseMs: 999 }), 'sessionLeaseMs', /from 1000 to 3600000, got 999$/);
+  await rejected(wrong({ sessionLeaseMs: '5s' }), 'sessionLeaseMs', /got '5s'$/);
+  await rejected(wrong({ connectTimeoutMs: Number.NaN }), 'connectTimeoutMs', /1 or more, got NaN$/);
+  await rejected(wrong({ name: 'x'.repeat(129) }), 'name', /up to 128 bytes/);
+  await rejected(wrong({ onUnconfirmed: true }), 'onUnconfirmed', /a function, got true$/);
+  await rejected(() => jobs.take(['a'], 5_000 as never), 'options', /an object .*, got 5000$/);
+  await rejected(() => jobs.takeIfExists(['a'], 5_000 as never), 'options', /got 5000$/);
+  await rejected(() => jobs.claimMany(['a'], 0), 'max', /from 1 to 1000, got 0$/);
+  await rejected(() => jobs.takeMany(['a'], { max: 1_001 }), 'max', /from 1 to 1000, got 1001$/);
+  await rejected(() => jobs.readMany(['a'], { max: 2, min: 3 }), 'min', /from 1 to 2, got 3$/);
   const signal = new AbortController() as never;
   for (const call of [
     () => jobs.write(['a'], { signal }),
@@ -259,7 +259,7 @@ test('an invalid option is rejected with its name, limit and value', async (t) =
     () => client.admin.listSpaces({ signal }),
     () => client.admin.readGroup(1, { signal }).next(),
   ])
-    await refused(call, 'signal', /: signal must be an AbortSignal, got AbortController/);
+    await rejected(call, 'signal', /: signal must be an AbortSignal, got AbortController/);
 });
 
 test('arguments of the wrong type are rejected with INVALID_ARGUMENT, and nothing is sent', async (t) => {
@@ -537,7 +537,7 @@ test('a waiting take survives the answers of a proxy or another service', async 
   t.deepEqual(await taking, ['job', 1]);
 });
 
-test('`connect` tries the next address if one refuses the connection', async (t) => {
+test('`connect` tries the next address if one rejects the connection', async (t) => {
   const fake = await startGrpcFake();
   t.teardown(() => fake.stop());
   const client = await connect(fake.url.replace('//', '//127.0.0.1:1,'));
@@ -576,14 +576,14 @@ test('a closed client rejects calls, also to spaces that it has not looked up', 
   const { client } = await start(t);
   await client.space('jobs').write(['a']);
   await client.close();
-  const refused = [
+  const rejected = [
     client.space('jobs').write(['a']),
     client.space('other').write(['a']),
     client.space('jobs').notify().next(),
     client.space('other').notify().next(),
     client.admin.listSpaces(),
   ];
-  for (const call of refused) {
+  for (const call of rejected) {
     t.like(await t.throwsAsync(call), { reason: 'CLIENT_CLOSED', definite: true });
   }
 });

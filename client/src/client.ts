@@ -11,7 +11,7 @@ import type { Operation } from './engine/operation.ts';
 import { TupletError } from './error.ts';
 import type { Connection } from './grpc/connection.ts';
 import { pause } from './grpc/pause.ts';
-import type { Keeper } from './keeper.ts';
+import type { HeartbeatThread } from './keeper.ts';
 import type { NotifyHost } from './notify.ts';
 import {
   type Checks,
@@ -21,7 +21,7 @@ import {
   checkedName,
   checkFlag,
   checkOptions,
-  refuseOption,
+  rejectOption,
 } from './options.ts';
 import { SpacePermits } from './permits.ts';
 import { connectionsMax, Pool } from './pool.ts';
@@ -167,13 +167,13 @@ const connectChecks: Checks<ConnectOptions> = {
   sessionLeaseMs: (name, ms) => checkedMs(name, ms, [1_000, 3_600_000]),
   name: (name, text) => {
     if (typeof text !== 'string' || Buffer.byteLength(text) > nameBytesMax)
-      refuseOption(name, text, `a string of up to ${nameBytesMax} bytes`);
+      rejectOption(name, text, `a string of up to ${nameBytesMax} bytes`);
   },
   connections: (name, count) => checkedCount(name, count, [1, connectionsMax]),
   connectTimeoutMs: (name, ms) => checkedMs(name, ms, [1, Number.POSITIVE_INFINITY]),
   queuedMax: (name, count) => {
     if (!(typeof count === 'number' && count >= 1))
-      refuseOption(name, count, 'a number of calls, 1 or more');
+      rejectOption(name, count, 'a number of calls, 1 or more');
   },
   exactValues: checkFlag,
   traces: checkFlag,
@@ -184,7 +184,7 @@ const connectChecks: Checks<ConnectOptions> = {
 class GrpcTuplet implements Client, SpaceHost {
   readonly admin: Admin;
   readonly notifyHost: NotifyHost;
-  readonly keeper: Keeper;
+  readonly heartbeatThread: HeartbeatThread;
   readonly permits: Permits;
   readonly onUnconfirmed: ConnectOptions['onUnconfirmed'];
   readonly exactValues: boolean;
@@ -206,7 +206,7 @@ class GrpcTuplet implements Client, SpaceHost {
     this.#lastState = lastState;
     this.#pool = pool;
     this.#onStatus = onStatus;
-    this.keeper = pool.keeper;
+    this.heartbeatThread = pool.heartbeatThread;
     this.soon = pool.soon;
     this.onUnconfirmed = onUnconfirmed;
     this.exactValues = exactValues;
@@ -358,7 +358,7 @@ async function open(url: string, options: ConnectOptions): Promise<Client> {
   let state: ClientStatus['state'] = 'connected';
   const tell = (): void => {
     state = 'connecting';
-    const { address, obstacle: reason } = pool;
+    const { address, blocker: reason } = pool;
     if (options.onStatus !== undefined) options.onStatus({ state, address, reason });
     else process.emitWarning(`still connecting to ${address}: ${reason}`, 'TupletWarning');
   };

@@ -55,7 +55,7 @@ export interface ClusterNode {
    * `DISK_FULL` or `MEMORY_FULL` if the node rejects writes. Empty if it accepts them or is
    * unreachable.
    */
-  readonly writesRefused: string;
+  readonly writesRejected: string;
   /** Version of the server. Empty if the node did not answer. */
   readonly version: string;
   /**

@@ -4,7 +4,7 @@ import { CancelResponse, type StoredTupleInit, WriteItem } from '@tuplet/proto/c
 import type { Job, TupleMeta } from './answers.ts';
 import { BodyWriter } from './body.ts';
 import { WriteManyCall } from './call.ts';
-import { type Method, refused } from './caller.ts';
+import { type Method, rejected } from './caller.ts';
 import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
 import type { WriteOutcome } from './error.ts';
@@ -45,7 +45,7 @@ export async function writeCopies(
     checkOptions(options, callChecks);
     encoded = copies.map(encodeCopy);
   } catch (error) {
-    return refused(error, method);
+    return rejected(error, method);
   }
   const outcomes: WriteOutcome[] = [];
   for (const items of batchesOf(encoded)) {

@@ -42,7 +42,7 @@ export function codeOf(number: number): Code {
 export type Reason = ErrorReason | Code | 'CLIENT_CLOSED' | 'ANSWER_UNREADABLE';
 
 /** The properties of a new TupletError. */
-export interface TupletErrorFacts {
+export interface TupletErrorInfo {
   /** See `TupletError.reason`. */
   readonly reason: Reason;
   /** See `TupletError.code`. */
@@ -104,19 +104,19 @@ export class TupletError extends Error {
   /** The outcome of each tuple, in order, if `writeMany` did not write all of them. */
   declare readonly outcomes?: readonly WriteOutcome[];
 
-  constructor(facts: TupletErrorFacts) {
+  constructor(info: TupletErrorInfo) {
     super(
-      shortMessage(facts.message),
-      facts.cause === undefined ? undefined : { cause: facts.cause },
+      shortMessage(info.message),
+      info.cause === undefined ? undefined : { cause: info.cause },
     );
-    this.reason = facts.reason;
-    this.code = facts.code;
-    this.definite = facts.definite;
-    this.retryable = facts.retryable;
-    if (facts.field !== undefined) this.field = facts.field;
-    if (facts.retryAfterMs !== undefined) this.retryAfterMs = facts.retryAfterMs;
-    if (facts.operation !== undefined) this.operation = facts.operation;
-    if (facts.outcomes !== undefined) this.outcomes = facts.outcomes;
+    this.reason = info.reason;
+    this.code = info.code;
+    this.definite = info.definite;
+    this.retryable = info.retryable;
+    if (info.field !== undefined) this.field = info.field;
+    if (info.retryAfterMs !== undefined) this.retryAfterMs = info.retryAfterMs;
+    if (info.operation !== undefined) this.operation = info.operation;
+    if (info.outcomes !== undefined) this.outcomes = info.outcomes;
   }
 
   /** Returns a TupletError unchanged. Wraps any other error: it is a bug in this client. */
@@ -166,7 +166,7 @@ export class TupletError extends Error {
     return this.#with({ message });
   }
 
-  #with(changes: Partial<TupletErrorFacts>): TupletError {
+  #with(changes: Partial<TupletErrorInfo>): TupletError {
     const { message, cause } = this;
     return new TupletError({ ...this, message, cause, ...changes });
   }

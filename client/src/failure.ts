@@ -1,5 +1,5 @@
 /** `Failure`, which a handler throws to choose how its job is retried. */
-import { type Checks, checkOptions, failChecks, refuseOption, unchecked } from './options.ts';
+import { type Checks, checkOptions, failChecks, rejectOption, unchecked } from './options.ts';
 
 /** Options of `Failure`. */
 export interface FailureOptions {
@@ -35,7 +35,7 @@ export class Failure extends Error {
 
   /** `reason` is a text for operators and `onDead`. The server stores 500 characters of it. */
   constructor(reason: string, options?: FailureOptions) {
-    if (typeof reason !== 'string') refuseOption('reason', reason, 'a string');
+    if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
     checkOptions(options, failureChecks);
     super(reason, options?.cause === undefined ? undefined : { cause: options.cause });
     this.retry = options?.retry ?? true;

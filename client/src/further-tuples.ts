@@ -1,4 +1,4 @@
-/** The further tuples that a job or a transaction takes and updates together with its own one. */
+/** The joined tuples that a job or a transaction takes and updates together with its own one. */
 import {
   compileTemplate,
   encodeTemplate,
@@ -17,7 +17,7 @@ import {
   busyMsMax,
   type CallOptions,
   checkOptions,
-  refuseOption,
+  rejectOption,
   shown,
   type WaitOptions,
   waitChecks,
@@ -61,13 +61,13 @@ interface Changes<Joined> {
 interface Owner<Joined> extends Claimed {
   readonly isSettled: boolean;
   readonly isLost: boolean;
-  /** Claims a further tuple. Resolves with undefined if there is none in time. */
+  /** Claims a joined tuple. Resolves with undefined if there is none in time. */
   join(template: unknown, options: WaitOptions): Promise<Joined | undefined>;
   /** Whether there is a matching tuple, which other claims may have. */
   exists(template: unknown, options: CallOptions): Promise<boolean>;
 }
 
-export class FurtherTuples<Joined extends Claimed> {
+export class JoinedTuples<Joined extends Claimed> {
   /** The claims of these tuples. */
   readonly joined: Joined[] = [];
   readonly #owner: Owner<Joined>;
@@ -145,9 +145,9 @@ export class FurtherTuples<Joined extends Claimed> {
     next: unknown,
     expected: string,
   ): void {
-    if (!Array.isArray(next)) refuseOption('change', next, expected);
+    if (!Array.isArray(next)) rejectOption('change', next, expected);
     if (next.some((value, at) => Number.isNaN(value) && !Number.isNaN(tuple[at])))
-      refuseOption('change', next, `${expected} without NaN`);
+      rejectOption('change', next, `${expected} without NaN`);
     this.#kept.set(id, { old, bytes: encoded(next) });
   }
 
@@ -176,7 +176,7 @@ export class FurtherTuples<Joined extends Claimed> {
     );
     for (const [at, result] of kept.length === 0 ? [] : results.entries())
       if (kept.some(({ bytes }) => Buffer.compare(bytes, encoded(result)) === 0))
-        refuseOption(`results[${at}]`, result, 'another tuple, because an update keeps this one');
+        rejectOption(`results[${at}]`, result, 'another tuple, because an update keeps this one');
     return { joined, returned, changed };
   }
 

@@ -29,7 +29,7 @@ import {
   checkOptions,
   checkText,
   numbersOf,
-  refuseOption,
+  rejectOption,
 } from './options.ts';
 import { ownStepPrefix } from './steps.ts';
 import type { Converter, PreparedTemplate } from './template.ts';
@@ -274,13 +274,13 @@ function timeOf(name: string, time: HistoryTime): SecondsAndNanos {
   if (time instanceof Timestamp) return time;
   const agoMs = typeof time === 'string' ? msOfText(time) : undefined;
   const ms = time instanceof Date ? time.getTime() : Date.now() - (agoMs ?? Number.NaN);
-  if (Number.isNaN(ms)) refuseOption(name, time, "a Date, or how long ago, such as '12h' or '7d'");
+  if (Number.isNaN(ms)) rejectOption(name, time, "a Date, or how long ago, such as '12h' or '7d'");
   return timestampOfMs(Math.max(0, Math.floor(ms)));
 }
 
 /** An empty list would mean no condition to the server, but no job to its author. */
 function checkedList<Item>(name: string, list: readonly Item[]): readonly Item[] {
   if (!Array.isArray(list) || list.length === 0)
-    refuseOption(name, list, 'a list with at least one element');
+    rejectOption(name, list, 'a list with at least one element');
   return list;
 }

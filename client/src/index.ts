@@ -54,7 +54,7 @@ export type {
 } from './cluster.ts';
 export type { Copy, Original } from './copies.ts';
 export type { WriteOutcome } from './error.ts';
-export { type Code, type Reason, TupletError, type TupletErrorFacts } from './error.ts';
+export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
 export { Failure, type FailureOptions } from './failure.ts';
 export {
   type Attempt,

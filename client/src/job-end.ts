@@ -13,14 +13,14 @@ import type { BasicSpace } from './basic-space.ts';
 import {
   askForStop,
   type Claim,
-  type Overseer,
-  oversee,
+  type TerminationGuard,
+  guardTermination,
   shortReason,
   storeOwnStep,
 } from './claim.ts';
 import { messageOf, TupletError } from './error.ts';
 import { Failure, Postponement } from './failure.ts';
-import { type ClaimOptions, type FailOptions, refuseOption } from './options.ts';
+import { type ClaimOptions, type FailOptions, rejectOption } from './options.ts';
 import { begunStep, endStep } from './steps.ts';
 import { type Template, t } from './template.ts';
 import type { BatchOptions, Handler, WorkerOptions } from './worker-options.ts';
@@ -43,22 +43,22 @@ interface End {
 }
 
 /** The space of a worker. */
-export interface EndHost {
+export interface TerminationHost {
   readonly space: BasicSpace;
   /** The limit of the space for errors. Known when a tuple has been claimed. */
   maxFailures(): number;
 }
 
 /** Returns how the jobs of a worker end. Undefined if the server alone decides that. */
-export function jobEndsOf<Tuple, Result>(
-  host: EndHost | undefined,
+export function terminationRulesOf<Tuple, Result>(
+  host: TerminationHost | undefined,
   options: WorkerOptions<Tuple, Result>,
-): JobEnds<Tuple, Result> | undefined {
+): TerminationRules<Tuple, Result> | undefined {
   const { onDead, onDeadline, deadlineMs } = options;
   if (onDeadline !== undefined && deadlineMs === undefined)
-    refuseOption('deadlineMs', deadlineMs, 'a number of milliseconds if onDeadline is set');
+    rejectOption('deadlineMs', deadlineMs, 'a number of milliseconds if onDeadline is set');
   if (host === undefined || (onDead === undefined && deadlineMs === undefined)) return undefined;
-  return new JobEnds(host, options);
+  return new TerminationRules(host, options);
 }
 
 /** After how many errors and crashes a job is dead. 0 means never. */
@@ -107,13 +107,13 @@ function noHandlerFor({ kind, reason }: End): Postponement {
 }
 
 /** The rules of one worker. */
-export class JobEnds<Tuple, Result> {
-  readonly #host: EndHost;
+export class TerminationRules<Tuple, Result> {
+  readonly #host: TerminationHost;
   readonly #options: WorkerOptions<Tuple, Result>;
   /** The clock of the servers is at least this many ms ahead of that of `performance`. */
   #clockOffsetMs = Number.NEGATIVE_INFINITY;
 
-  constructor(host: EndHost, options: WorkerOptions<Tuple, Result>) {
+  constructor(host: TerminationHost, options: WorkerOptions<Tuple, Result>) {
     this.#host = host;
     this.#options = options;
   }
@@ -124,7 +124,7 @@ export class JobEnds<Tuple, Result> {
    */
   async begin(claim: Claim<Tuple, Result>): Promise<Handler<Tuple, Result> | undefined> {
     const attempt = new Attempt(this, claim);
-    oversee(claim, attempt);
+    guardTermination(claim, attempt);
     try {
       attempt.setDeadline(await this.#deadlineOf(claim));
     } catch (error) {
@@ -198,10 +198,10 @@ function isSmall(field: unknown): boolean {
 }
 
 /** One claim of a job. */
-class Attempt<Tuple, Result> implements Overseer {
+class Attempt<Tuple, Result> implements TerminationGuard {
   /** Why the handler must stop. */
   requested: End | undefined;
-  readonly #ends: JobEnds<Tuple, Result>;
+  readonly #ends: TerminationRules<Tuple, Result>;
   readonly #claim: Claim<Tuple, Result>;
   readonly #stopping = new AbortController();
   #timer: NodeJS.Timeout | undefined;
@@ -214,7 +214,7 @@ class Attempt<Tuple, Result> implements Overseer {
   /** Each list of these steps replaces the last one, so they must be stored in order. */
   #storing: Promise<void> = Promise.resolve();
 
-  constructor(ends: JobEnds<Tuple, Result>, claim: Claim<Tuple, Result>) {
+  constructor(ends: TerminationRules<Tuple, Result>, claim: Claim<Tuple, Result>) {
     this.#ends = ends;
     this.#claim = claim;
     const unfinished = [...claim.steps].filter(([, { isDone }]) => !isDone);

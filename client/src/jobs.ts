@@ -24,7 +24,7 @@ import {
   type ReadOptions,
   type RedriveOptions,
   redriveChecks,
-  refuseOption,
+  rejectOption,
 } from './options.ts';
 import type { SpaceCalls } from './space-calls.ts';
 import { type Template, Union } from './template.ts';
@@ -102,7 +102,7 @@ export async function stop(
   let stopped = 0;
   try {
     checkOptions(options, callChecks);
-    if (typeof reason !== 'string') refuseOption('reason', reason, 'a string');
+    if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
     if (!isTemplate(target)) return await stopOne(target as TupleReference);
     const ids = await idsOf(space, target, options);
     for (let at = 0; at < ids.length; at += manyMax) {
@@ -224,10 +224,10 @@ async function changeEach<Options extends DiscardOptions & Pick<ReadOptions, 'st
     const total = Math.min(all, most);
     let max = manyMax;
     /** Ids of tuples that cannot be changed now, for example because of a transaction. */
-    const refused = new Set<unknown>();
+    const rejected = new Set<unknown>();
     while (changed < total) {
-      // The oldest ones can be refused, so it has to look behind them.
-      const wanted = { ...found, max: Math.min(max, total - changed + refused.size) };
+      // The oldest ones can be rejected, so it has to look behind them.
+      const wanted = { ...found, max: Math.min(max, total - changed + rejected.size) };
       const reading = calls.find<unknown[][]>('readMany', method, template, wanted);
       const tuples = await reading.catch((error: TupletError) => {
         if (error.reason !== 'REQUEST_TOO_LARGE' || max === 1) throw error;
@@ -235,14 +235,14 @@ async function changeEach<Options extends DiscardOptions & Pick<ReadOptions, 'st
       });
       if (tuples === undefined) continue;
       const next = tuples
-        .filter((tuple) => !refused.has(metaOf(tuple)?.id))
+        .filter((tuple) => !rejected.has(metaOf(tuple)?.id))
         .slice(0, total - changed);
       if (next.length === 0) break;
       const changes = await Promise.allSettled(next.map((tuple) => change(tuple, total, forEach)));
       changed += changes.filter((each) => each.status === 'fulfilled' && each.value).length;
       for (const [at, each] of changes.entries()) {
         if (each.status === 'rejected') throw each.reason;
-        if (!each.value) refused.add(metaOf(next[at])?.id);
+        if (!each.value) rejected.add(metaOf(next[at])?.id);
       }
     }
     return changed;

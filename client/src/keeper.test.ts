@@ -1,15 +1,15 @@
 import test from 'ava';
-import { KeeperMemory } from './grpc/keeper-memory.ts';
-import { Keeper } from './keeper.ts';
+import { HeartbeatMemory } from './grpc/keeper-memory.ts';
+import { HeartbeatThread } from './keeper.ts';
 
 // Serial, because both tests count the threads of this process.
 test.serial(
   'the thread starts once a claim has lasted a moment, not because of many short ones',
   async (t) => {
-    // Each short claim ends before the keeper looks again.
+    // Each short claim ends before the heartbeat thread looks again.
     let lasting: object | undefined;
     let looks = 0;
-    const keeper = new Keeper({
+    const heartbeatThread = new HeartbeatThread({
       leaseMs: 1_000,
       security: { tls: undefined },
       addresses: () => ['127.0.0.1:1'],
@@ -18,14 +18,14 @@ test.serial(
         return [{ session: 7, leaseMs: 1_000, leftMs: 1_000, oldestClaim: lasting ?? {} }];
       },
     });
-    t.teardown(() => keeper.close());
+    t.teardown(() => heartbeatThread.close());
     let threads = 0;
     const count = (): void => {
       threads += 1;
     };
     process.on('worker', count);
     t.teardown(() => process.off('worker', count));
-    keeper.claimed(7);
+    heartbeatThread.claimed(7);
     while (looks < 5) await new Promise(setImmediate);
     t.is(threads, 0);
     lasting = {};
@@ -50,10 +50,10 @@ test.serial(
     };
     process.on('worker', count);
     t.teardown(() => process.off('worker', count));
-    const keeper = new Keeper(host);
-    t.teardown(() => keeper.close());
-    await Promise.all([keeper.start(), keeper.start()]);
-    const closed = new Keeper(host);
+    const heartbeatThread = new HeartbeatThread(host);
+    t.teardown(() => heartbeatThread.close());
+    await Promise.all([heartbeatThread.start(), heartbeatThread.start()]);
+    const closed = new HeartbeatThread(host);
     closed.close();
     await closed.start();
     await new Promise(setImmediate);
@@ -62,8 +62,8 @@ test.serial(
 );
 
 test('the main thread learns which leases the other thread has renewed', (t) => {
-  const main = new KeeperMemory();
-  const thread = new KeeperMemory(main.buffer);
+  const main = new HeartbeatMemory();
+  const thread = new HeartbeatMemory(main.buffer);
   main.turned(
     [
       { session: 7, leaseMs: 10_000, leftMs: 4_000, oldestClaim: undefined },

@@ -1,24 +1,24 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { Worker } from 'node:worker_threads';
 import type { Lease } from './engine/engine.ts';
-import { KeeperMemory } from './grpc/keeper-memory.ts';
+import { HeartbeatMemory } from './grpc/keeper-memory.ts';
 import type { Security } from './security.ts';
 
 /**
- * How often the keeper's threads check each other, in ms, if the lease does not require more
- * (`keeper.ts`).
+ * How often the heartbeat thread's threads check each other, in ms, if the lease does not require
+ * more (`keeper.ts`).
  */
-const keeperTickMs = 1_000;
+const heartbeatTickMs = 1_000;
 /**
- * In a client without a worker, the keeper starts its thread when a claim has existed for this
- * many ms.
+ * In a client without a worker, the heartbeat thread starts its thread when a claim has existed for
+ * this many ms.
  */
-const keeperMomentMs = 50;
+const heartbeatMomentMs = 50;
 /** Default time after which a blocked event loop counts as hung, in ms. */
 const stallTimeoutDefaultMs = 60_000;
 
-/** Functions of the client that the keeper uses. */
-interface KeeperHost {
+/** Functions of the client that the heartbeat thread uses. */
+interface HeartbeatHost {
   /** The session lease that the client requests. */
   readonly leaseMs: number;
   readonly security: Security;
@@ -37,24 +37,24 @@ interface KeeperHost {
  * starts only when a claim has existed for a moment, so that programs with short claims never need
  * it. If such a program blocks the event loop earlier, its claims can be lost.
  */
-export class Keeper {
-  readonly #host: KeeperHost;
+export class HeartbeatThread {
+  readonly #host: HeartbeatHost;
   readonly #tickMs: number;
-  readonly #memory = new KeeperMemory();
+  readonly #memory = new HeartbeatMemory();
   #thread: Worker | undefined;
   #state: 'idle' | 'started' | 'closed' = 'idle';
   /** Resolves when the thread can work without the event loop. */
   #started: Promise<void> | undefined;
-  /** Calls `#look` regularly. Undefined while there are no claims. */
+  /** Calls `#poll` regularly. Undefined while there are no claims. */
   #timer: NodeJS.Timeout | undefined;
-  /** The leases when `#look` last ran. */
+  /** The leases when `#poll` last ran. */
   #leases: readonly Lease[] = [];
   /** The longest `stallTimeoutMs` of all claims since the client last had none. */
   #stallTimeoutMs = 0;
 
-  constructor(host: KeeperHost) {
+  constructor(host: HeartbeatHost) {
     this.#host = host;
-    this.#tickMs = Math.min(keeperTickMs, host.leaseMs / 10);
+    this.#tickMs = Math.min(heartbeatTickMs, host.leaseMs / 10);
   }
 
   /**
@@ -73,14 +73,14 @@ export class Keeper {
     // next.
     const isKnown =
       this.#thread === undefined || this.#leases.some((each) => each.session === session);
-    if (this.#timer === undefined || !isKnown) this.#look();
+    if (this.#timer === undefined || !isKnown) this.#poll();
   }
 
   /**
    * Tells the thread that the event loop is running. Starts the thread if a claim has existed long
    * enough.
    */
-  #look(): void {
+  #poll(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const last = this.#leases;
@@ -94,8 +94,8 @@ export class Keeper {
     const hasLasted = ({ oldestClaim }: Lease): boolean =>
       oldestClaim !== undefined && last.some((each) => each.oldestClaim === oldestClaim);
     if (this.#state === 'idle' && this.#leases.some(hasLasted)) void this.start();
-    const pauseMs = this.#state === 'idle' ? keeperMomentMs : this.#tickMs;
-    this.#timer = setTimeout(() => this.#look(), pauseMs).unref();
+    const pauseMs = this.#state === 'idle' ? heartbeatMomentMs : this.#tickMs;
+    this.#timer = setTimeout(() => this.#poll(), pauseMs).unref();
   }
 
   async #start(): Promise<void> {
@@ -103,9 +103,9 @@ export class Keeper {
     this.#state = 'started';
     try {
       // Imported here because it takes a millisecond, and most programs do not need it.
-      const { startKeeperThread } = await import('./grpc/keeper-start.ts');
+      const { startHeartbeatThread } = await import('./grpc/keeper-start.ts');
       if (this.#state !== 'started') return;
-      this.#thread = startKeeperThread({
+      this.#thread = startHeartbeatThread({
         memory: this.#memory.buffer,
         addresses: this.#host.addresses(),
         security: this.#host.security,

@@ -27,7 +27,7 @@ import {
   callChecks,
   checkOptions,
   numbersOf,
-  refuseOption,
+  rejectOption,
   timeoutOf,
 } from './options.ts';
 import type { PreparedTemplate } from './template.ts';
@@ -304,7 +304,7 @@ export class NamedSubscription<Tuple, Kind extends EventKind = EventKind>
 const left = Symbol('left');
 
 function checkName(option: string, name: unknown): void {
-  if (typeof name !== 'string') refuseOption(option, name, 'a string such as "billing"');
+  if (typeof name !== 'string') rejectOption(option, name, 'a string such as "billing"');
 }
 
 /** See `Space.readers`. */
@@ -355,9 +355,9 @@ export async function unary<Request, Init, Response, ResponseInit>(
   } catch (error) {
     if (!signal.aborted) throw error;
     if (!late.aborted) throw TupletError.cancelled(signal.reason).asIndefinite();
-    const facts = { code: 'DEADLINE_EXCEEDED', definite: false, retryable: true } as const;
+    const info = { code: 'DEADLINE_EXCEEDED', definite: false, retryable: true } as const;
     const message = 'no server answered in time; see `tuplet cluster status`';
-    throw new TupletError({ reason: 'DEADLINE', ...facts, message });
+    throw new TupletError({ reason: 'DEADLINE', ...info, message });
   }
 }
 
@@ -417,6 +417,6 @@ async function* streamed(
 }
 
 function endedEarly(): TupletError {
-  const facts = { code: 'UNAVAILABLE', definite: false, retryable: true } as const;
-  return new TupletError({ reason: 'CONNECTION_LOST', ...facts, message: 'the stream has ended' });
+  const info = { code: 'UNAVAILABLE', definite: false, retryable: true } as const;
+  return new TupletError({ reason: 'CONNECTION_LOST', ...info, message: 'the stream has ended' });
 }

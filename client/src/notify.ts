@@ -27,7 +27,7 @@ import {
   callChecks,
   checkOptions,
   numbersOf,
-  refuseOption,
+  rejectOption,
   stateNumbers,
   type TupleState,
 } from './options.ts';
@@ -146,7 +146,7 @@ const notifyChecks: Checks<NotifyOptions> = {
   kinds: (name, kinds) => numbersOf(name, kinds, kindNumbers),
   from: (name, from) => {
     if (from !== 'oldest' && from !== 'all' && positionIn(from) === undefined)
-      refuseOption(name, from, "'all', 'oldest', or the position of an earlier notification");
+      rejectOption(name, from, "'all', 'oldest', or the position of an earlier notification");
   },
   signal: callChecks.signal,
 };

@@ -244,7 +244,7 @@ export const manyChecks: Checks<ManyOptions> = {
 };
 
 /** Throws INVALID_ARGUMENT for an option. `wanted` describes the valid values. */
-export function refuseOption(field: string, value: unknown, wanted: string): never {
+export function rejectOption(field: string, value: unknown, wanted: string): never {
   throw new TupletError({
     reason: 'VALUE_OUT_OF_RANGE',
     code: 'INVALID_ARGUMENT',
@@ -258,7 +258,7 @@ export function refuseOption(field: string, value: unknown, wanted: string): nev
 /** Rejects anything but a list of tuples. Passing a single tuple is a common mistake. */
 export function checkTuples(field: string, tuples: readonly unknown[]): void {
   if (Array.isArray(tuples) && tuples.every((tuple) => Array.isArray(tuple))) return;
-  refuseOption(field, tuples, 'a list of tuples, such as [["done", 1]]');
+  rejectOption(field, tuples, 'a list of tuples, such as [["done", 1]]');
 }
 
 /** Formats a value as one line of at most 200 characters, with the data of nested objects. */
@@ -279,15 +279,15 @@ export function checkOptions<Options extends object>(
 ): void {
   if (options === undefined) return;
   if (typeof options !== 'object' || options === null)
-    refuseOption(what, options, `an object with ${Object.keys(checks).join(', ')}`);
+    rejectOption(what, options, `an object with ${Object.keys(checks).join(', ')}`);
   for (const name in options) {
     const value: unknown = options[name];
-    if (!Object.hasOwn(checks, name)) refuseName(name, Object.keys(checks));
+    if (!Object.hasOwn(checks, name)) rejectName(name, Object.keys(checks));
     if (value !== undefined) checks[name](name, value as never);
   }
 }
 
-function refuseName(name: string, known: readonly string[]): never {
+function rejectName(name: string, known: readonly string[]): never {
   const similar = mostSimilar(name, known);
   const advice = similar === undefined ? `use ${known.join(', ')}` : `did you mean ${similar}?`;
   throw new TupletError({
@@ -304,27 +304,27 @@ function refuseName(name: string, known: readonly string[]): never {
 function checkSignal(name: string, signal: AbortSignal): void {
   const { aborted, addEventListener } = Object(signal) as Partial<AbortSignal>;
   if (typeof aborted !== 'boolean' || typeof addEventListener !== 'function')
-    refuseOption(name, signal, 'an AbortSignal');
+    rejectOption(name, signal, 'an AbortSignal');
 }
 
 /** Accepts a boolean. The text 'false' would count as true. */
 export function checkFlag(name: string, flag: boolean): void {
-  if (typeof flag !== 'boolean') refuseOption(name, flag, 'true or false');
+  if (typeof flag !== 'boolean') rejectOption(name, flag, 'true or false');
 }
 
 export function checkText(name: string, text: string): void {
-  if (typeof text !== 'string') refuseOption(name, text, 'a string');
+  if (typeof text !== 'string') rejectOption(name, text, 'a string');
 }
 
 /** Checks that a name is a string. The server checks its characters. */
 export function checkedName(name: string): string {
-  return typeof name === 'string' ? name : refuseOption('name', name, "a space's name");
+  return typeof name === 'string' ? name : rejectOption('name', name, "a space's name");
 }
 
 /** Accepts a function or undefined. */
 export function checkedFunction<Type>(field: string, value: Type): Type {
   if (value === undefined || typeof value === 'function') return value;
-  return refuseOption(field, value, 'a function');
+  return rejectOption(field, value, 'a function');
 }
 
 /** Converts names to their numbers in the contract. Throws INVALID_ARGUMENT for an unknown name. */
@@ -335,9 +335,9 @@ export function numbersOf<Name extends string, Value extends number>(
 ): readonly Value[] {
   if (names === undefined) return [];
   const wanted = `a list of ${Object.keys(numbers).join(', ')}`;
-  if (!Array.isArray(names)) return refuseOption(field, names, wanted);
+  if (!Array.isArray(names)) return rejectOption(field, names, wanted);
   return names.map((name: Name) =>
-    Object.hasOwn(numbers, name) ? numbers[name] : refuseOption(field, names, wanted),
+    Object.hasOwn(numbers, name) ? numbers[name] : rejectOption(field, names, wanted),
   );
 }
 
@@ -349,7 +349,7 @@ export function checkedCount(
 ): number | undefined {
   if (count === undefined) return undefined;
   if (Number.isInteger(count) && count >= least && count <= most) return count;
-  return refuseOption(field, count, `a whole number from ${least} to ${most}`);
+  return rejectOption(field, count, `a whole number from ${least} to ${most}`);
 }
 
 /** Accepts undefined or a time in ms. Infinity is valid if there is no upper limit. */
@@ -360,14 +360,14 @@ export function checkedMs(
 ): number | undefined {
   if (ms === undefined || (typeof ms === 'number' && ms >= least && ms <= most)) return ms;
   const range = most === Number.POSITIVE_INFINITY ? `${least} or more` : `from ${least} to ${most}`;
-  return refuseOption(field, ms, `a number of milliseconds, ${range}`);
+  return rejectOption(field, ms, `a number of milliseconds, ${range}`);
 }
 
 /** Checks the lease of a tuple, in ms. Undefined means that the tuple never expires. */
 export function checkedLease(name: string, ms: number | undefined): number | undefined {
   if (ms === undefined || (typeof ms === 'number' && ms > 0 && ms <= durationMsMax)) return ms;
   const wanted = `a number of milliseconds, more than 0 and up to ${durationMsMax} (100 years)`;
-  return refuseOption(name, ms, `${wanted}, or omitted if the tuple should never expire`);
+  return rejectOption(name, ms, `${wanted}, or omitted if the tuple should never expire`);
 }
 
 /** Checks one value for all tuples, or each value of a list. */
@@ -385,7 +385,7 @@ export function timesOfEach(
   const { leaseMs, delayMs } = options ?? {};
   for (const [name, times] of Object.entries({ leaseMs, delayMs }))
     if (Array.isArray(times) && times.length !== count)
-      refuseOption(name, times, `one number, or a list with one for each of the ${count} tuples`);
+      rejectOption(name, times, `one number, or a list with one for each of the ${count} tuples`);
   return (at) => ({ leaseMs: timeAt(leaseMs, at), delayMs: timeAt(delayMs, at) });
 }
 

@@ -11,7 +11,7 @@ import type { Admin } from './admin.ts';
 import { TupletError } from './error.ts';
 import type { Space } from './space.ts';
 import { orAborted } from './space-address.ts';
-import { canHeal, type Permit, type Permits } from './step-limits.ts';
+import { isRetryable, type Permit, type Permits } from './step-limits.ts';
 
 /** A permit expires after this many ms, unless it is claimed. */
 const permitLeaseMs = 10_000;
@@ -48,7 +48,7 @@ export class SpacePermits implements Permits {
     let failure: unknown;
     const renewals = setInterval(() => {
       write().catch((error: unknown) => {
-        if (canHeal(error)) return;
+        if (isRetryable(error)) return;
         failure = error;
         end();
       });
@@ -68,7 +68,7 @@ export class SpacePermits implements Permits {
   #check(limit: string, signal: AbortSignal): Promise<void> {
     let lookup = this.#lookups.get(limit);
     if (lookup === undefined) {
-      lookup = this.#look(limit);
+      lookup = this.#poll(limit);
       this.#lookups.set(limit, lookup);
       const forget = (): boolean => this.#lookups.delete(limit);
       lookup.then(() => setTimeout(forget, definedMs).unref(), forget);
@@ -76,7 +76,7 @@ export class SpacePermits implements Permits {
     return orAborted(lookup, signal);
   }
 
-  async #look(limit: string): Promise<void> {
+  async #poll(limit: string): Promise<void> {
     const { name, tag } = placeOf(limit);
     const space = await this.#client.admin.describeSpace(name).catch((error: unknown) => {
       if (TupletError.from(error).reason !== 'SPACE_NOT_FOUND') throw error;

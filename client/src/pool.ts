@@ -5,7 +5,7 @@ import { Engine, type EngineOptions } from './engine/engine.ts';
 import type { Operation } from './engine/operation.ts';
 import { nodeClock, patientClock } from './grpc/clock.ts';
 import type { Connection } from './grpc/connection.ts';
-import { Keeper } from './keeper.ts';
+import { HeartbeatThread } from './keeper.ts';
 import type { Security } from './security.ts';
 
 /**
@@ -34,7 +34,7 @@ interface PoolOptions {
  */
 export class Pool {
   /** Keeps the claims of all connections while the event loop is blocked. */
-  readonly keeper: Keeper;
+  readonly heartbeatThread: HeartbeatThread;
   readonly #options: PoolOptions;
   readonly #clock: ReturnType<typeof nodeClock>;
   readonly #connections: Connection[] = [];
@@ -45,7 +45,7 @@ export class Pool {
 
   constructor(options: PoolOptions) {
     this.#options = options;
-    this.keeper = new Keeper({
+    this.heartbeatThread = new HeartbeatThread({
       leaseMs: options.engine.leaseMs ?? limits.sessionLeaseMsDefault,
       security: options.security,
       addresses: () => [...new Set([...options.addresses, ...this.#nodes])],
@@ -61,8 +61,8 @@ export class Pool {
   }
 
   /** Why `ready` still waits. */
-  get obstacle(): string {
-    return at(this.#connections, 0).obstacle;
+  get blocker(): string {
+    return at(this.#connections, 0).blocker;
   }
 
   /** See `Connection.isConnected`. */
@@ -109,13 +109,13 @@ export class Pool {
     const learned = (addresses: readonly string[]): void => {
       this.#nodes = addresses;
       connection.learned(addresses);
-      this.keeper.moved();
+      this.heartbeatThread.moved();
     };
-    const { leaseLeftMs } = this.keeper;
+    const { leaseLeftMs } = this.heartbeatThread;
     const connect = connection.exchange;
     const requestId = (): Uint8Array => randomBytes(16);
-    const doors = { clock: this.#clock, random, connect, requestId, learned, leaseLeftMs };
-    const engine = new Engine(doors, options);
+    const environment = { clock: this.#clock, random, connect, requestId, learned, leaseLeftMs };
+    const engine = new Engine(environment, options);
     this.#connections.push(connection);
     this.#engines.push(engine);
     return engine;
@@ -123,7 +123,7 @@ export class Pool {
 
   /** Closes all engines, then their connections. */
   async close(): Promise<void> {
-    this.keeper.close();
+    this.heartbeatThread.close();
     for (const connection of this.#connections) connection.leave();
     await Promise.all(
       this.#engines.map((engine) => new Promise<void>((done) => engine.close(done))),

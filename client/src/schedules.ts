@@ -15,7 +15,7 @@ import {
   checkFlag,
   checkOptions,
   checkTuples,
-  refuseOption,
+  rejectOption,
   stateNumbers,
   type TupleState,
 } from './options.ts';
@@ -56,7 +56,7 @@ export interface Schedule<Tuple = unknown[]> {
 const scheduleChecks: Checks<ScheduleOptions> = {
   ...callChecks,
   timeZone: (name, zone) => {
-    if (typeof zone !== 'string') refuseOption(name, zone, 'a time zone such as "Europe/Berlin"');
+    if (typeof zone !== 'string') rejectOption(name, zone, 'a time zone such as "Europe/Berlin"');
   },
   paused: checkFlag,
   ifSame: checkFlag,
@@ -90,10 +90,10 @@ export async function schedule(
   options: ScheduleOptions = {},
 ): Promise<Timestamp | undefined> {
   checkOptions(options, scheduleChecks);
-  if (typeof name !== 'string') refuseOption('name', name, 'a string such as "sales"');
+  if (typeof name !== 'string') rejectOption('name', name, 'a string such as "sales"');
   const interval = typeof when === 'object' ? when?.every : undefined;
   if (typeof when !== 'string' && typeof interval !== 'number')
-    refuseOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
+    rejectOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
   checkTuples('tuple', [tuple]);
   const { timeZone = 'UTC', paused, ifSame, ...calls } = options;
   const left = timeLeft(calls);

@@ -4,7 +4,7 @@
  */
 import { isIP } from 'node:net';
 import type { Servers } from './address.ts';
-import { type Checks, checkFlag, checkOptions, refuseOption, unchecked } from './options.ts';
+import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from './options.ts';
 
 /**
  * A file with a certificate, key or token. The client reads it again for each new connection, so
@@ -68,7 +68,7 @@ export const securityChecks: Checks<SecurityOptions> = {
   tls: (_, tls) => {
     // Errors must not show the value, which may be a key.
     if (typeof tls !== 'object' || tls === null)
-      refuseOption('tls', typeof tls, "an object such as { ca: { file: 'ca.crt' } }");
+      rejectOption('tls', typeof tls, "an object such as { ca: { file: 'ca.crt' } }");
     checkOptions(tls, tlsChecks);
   },
   token: unchecked,
@@ -89,7 +89,7 @@ export function securityOf(
   const security = { tls: tlsOf(options.tls, isEncrypted, environment), token, isTokenExposed };
   const exposed = addresses.find((address) => !mayDial(security, address));
   if (exposed === undefined) return security;
-  return refuseOption(
+  return rejectOption(
     'url',
     `tuplet://${exposed}`,
     'tuplets://… if you use a token, because others could read it on the way; or set exposeToken in a network that encrypts connections',
@@ -124,7 +124,7 @@ function tokenOf(
   if (typeof token === 'object' && typeof token?.file === 'string') return token;
   if (typeof token === 'string' && isToken(token)) return token;
   // Do not show the value. It may be a token with a typing error.
-  return refuseOption('token', typeof token, 'a text without spaces, or { file }');
+  return rejectOption('token', typeof token, 'a text without spaces, or { file }');
 }
 
 function tlsOf(
@@ -133,9 +133,9 @@ function tlsOf(
   environment: NodeJS.ProcessEnv,
 ): TlsOptions | undefined {
   if (tls === undefined) return isEncrypted ? environmentTls(environment) : undefined;
-  if (!isEncrypted) refuseOption('url', 'tuplet://…', 'tuplets://… if you set tls');
+  if (!isEncrypted) rejectOption('url', 'tuplet://…', 'tuplets://… if you set tls');
   if ((tls.cert === undefined) !== (tls.key === undefined))
-    refuseOption('tls', Object.keys(tls), 'an object with both cert and key, or with neither');
+    rejectOption('tls', Object.keys(tls), 'an object with both cert and key, or with neither');
   return tls;
 }
 
@@ -146,7 +146,7 @@ function environmentTls({
   TUPLET_SERVER_NAME,
 }: NodeJS.ProcessEnv): TlsOptions {
   if (!TUPLET_CERT !== !TUPLET_KEY)
-    refuseOption(
+    rejectOption(
       TUPLET_CERT ? 'TUPLET_KEY' : 'TUPLET_CERT',
       undefined,
       'set, too: a certificate and its key belong together',

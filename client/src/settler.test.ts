@@ -66,8 +66,8 @@ test('an invalid item does not keep the others from being settled', async (t) =>
 test('claims whose tuples are too large together are settled in halves [5.12]', async (t) => {
   const { requests, settle } = settlerWith((items) => {
     if (items.length <= 2) return [];
-    const facts = { code: 'INVALID_ARGUMENT', definite: false, retryable: false } as const;
-    throw new TupletError({ reason: 'REQUEST_TOO_LARGE', message: 'too large', ...facts });
+    const info = { code: 'INVALID_ARGUMENT', definite: false, retryable: false } as const;
+    throw new TupletError({ reason: 'REQUEST_TOO_LARGE', message: 'too large', ...info });
   });
   const outcomes = await Promise.all([1, 2, 3, 4].map((item) => settle(idIn(1, item), item)));
   t.deepEqual(new Set(outcomes), new Set(['settled']));

@@ -19,8 +19,8 @@ test('a deleted space is addressed by name again, in case it is recreated', asyn
   const address = new SpaceAddress('jobs', { describeSpace: () => answer() } as unknown as Admin);
   const named = address.encoded;
   await address.resolve();
-  const facts = { code: 'NOT_FOUND', definite: true, retryable: false, message: 'gone' } as const;
-  answer = () => Promise.reject(new TupletError({ reason: 'SPACE_NOT_FOUND', ...facts }));
+  const info = { code: 'NOT_FOUND', definite: true, retryable: false, message: 'gone' } as const;
+  answer = () => Promise.reject(new TupletError({ reason: 'SPACE_NOT_FOUND', ...info }));
   await t.throwsAsync(address.resolve(), { instanceOf: TupletError });
   t.deepEqual(address.encoded, named);
   t.false(address.isKnown);

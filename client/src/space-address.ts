@@ -18,12 +18,12 @@ const bodies = new BodyWriter();
  * Timeout of the first lookup, in ms. The caller repeats it until the timeout of the call is over.
  * If this were longer, a call that times out could not say why.
  */
-const lookMs = 2_000;
+const pollMs = 2_000;
 /**
  * The timeout doubles after each failure, at most this often. Otherwise a busy server would never
  * answer in time.
  */
-const lookDoublingsMax = 3;
+const pollDoublingsMax = 3;
 
 /**
  * The id of a space, and the version of the cluster map that contains it (semantics 6.7). The
@@ -61,7 +61,7 @@ export class SpaceAddress implements SpaceReference {
 
   /** Looks up id and map version. Rejects with NOT_FOUND if the space does not exist. */
   resolve(signal?: AbortSignal): Promise<void> {
-    this.#looking ??= this.#look().finally(() => {
+    this.#looking ??= this.#poll().finally(() => {
       this.#looking = undefined;
     });
     if (signal === undefined) return this.#looking;
@@ -79,7 +79,7 @@ export class SpaceAddress implements SpaceReference {
     );
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const described = await this.#describe();
     const { id, mapEpoch, routingName, rules, together, partitions } = described;
     this.maxFailures = described.maxFailures;
@@ -94,7 +94,7 @@ export class SpaceAddress implements SpaceReference {
   }
 
   async #describe(): ReturnType<Admin['describeSpace']> {
-    const timeoutMs = lookMs * 2 ** Math.min(this.#failures, lookDoublingsMax);
+    const timeoutMs = pollMs * 2 ** Math.min(this.#failures, pollDoublingsMax);
     this.#failures += 1;
     try {
       const space = await this.#admin.describeSpace(this.name, { timeoutMs });

@@ -11,11 +11,11 @@ import {
   type ReadAnswer,
   type UnconfirmedListener,
 } from './call.ts';
-import { type Method, refused } from './caller.ts';
+import { type Method, rejected } from './caller.ts';
 import { type CallKind, callKinds } from './engine/calls.ts';
 import type { Engine } from './engine/engine.ts';
 import type { Body, Operation } from './engine/operation.ts';
-import type { Keeper } from './keeper.ts';
+import type { HeartbeatThread } from './keeper.ts';
 import type { NotifyHost } from './notify.ts';
 import {
   type CallOptions,
@@ -60,7 +60,7 @@ export interface SpaceHost {
   engineFor(call: Operation): Engine;
   readonly notifyHost: NotifyHost;
   /** Keeps claims while a handler blocks the event loop. */
-  readonly keeper: Keeper;
+  readonly heartbeatThread: HeartbeatThread;
   /** For steps with a limit. */
   readonly permits: Permits;
   readonly onUnconfirmed: UnconfirmedListener | undefined;
@@ -107,7 +107,7 @@ export class SpaceCalls {
       checkOptions(options, checks);
       return this.send(name, method, encode(), read, options);
     } catch (error) {
-      return refused(error, method);
+      return rejected(error, method);
     }
   }
 
@@ -165,7 +165,7 @@ export class SpaceCalls {
       const call = new FindCall<Result>(input, converter, pick, this.host.onUnconfirmed);
       return this.start(call, options?.signal);
     } catch (error) {
-      return refused(error, method);
+      return rejected(error, method);
     }
   }
 

@@ -32,7 +32,7 @@ import {
   checkFailures,
   checkFlag,
   checkOptions,
-  refuseOption,
+  rejectOption,
   shown,
   unchecked,
 } from './options.ts';
@@ -61,7 +61,7 @@ export interface RoutingRule {
 const ruleChecks: Checks<RoutingRule> = {
   tag: unchecked,
   tags: (name, tags: readonly Writable[]) => {
-    if (!Array.isArray(tags) || tags.length === 0) refuseOption(name, tags, 'a list of tags');
+    if (!Array.isArray(tags) || tags.length === 0) rejectOption(name, tags, 'a list of tags');
   },
   spread: unchecked,
   fields: unchecked,
@@ -109,14 +109,14 @@ function checkTakes(name: string, count: number): void {
 }
 
 /**
- * Shares workers fairly: the next take gets the oldest tuple of the customer with the least work in
+ * Shares workers fairly: the next take gets the oldest tuple of the tenant with the least work in
  * progress (semantics 7.11). The rule never leaves a worker idle. If the tag has a take limit, its
  * `fields` must contain `by`.
  */
 export interface FairRule {
   /** The first field of the tuples that the rule applies to. */
   readonly tag: Writable;
-  /** The position of the field that names the customer, from 1 to 63. */
+  /** The position of the field that names the tenant, from 1 to 63. */
   readonly by: number;
 }
 
@@ -168,14 +168,14 @@ const quotaChecks: Checks<SpaceQuotas> = {
   keepDone: (_, time) => keepDoneMsOf(time),
   maxDoneBytes: (name, size) => checkedCount(name, size, [1, Number.MAX_SAFE_INTEGER]),
   takeLimits: (name, limits: readonly TakeLimit[]) => {
-    if (!Array.isArray(limits)) refuseOption(name, limits, 'a list of limits');
+    if (!Array.isArray(limits)) rejectOption(name, limits, 'a list of limits');
     for (const limit of limits) {
       checkOptions(limit, takeLimitChecks, 'limit');
       const { tag, tags, atOnce, max, perMs } = limit;
       if ((tag === undefined) === (tags === undefined))
-        refuseOption('limit', limit, 'an object with either tag or tags');
+        rejectOption('limit', limit, 'an object with either tag or tags');
       if ((max === undefined) !== (perMs === undefined) || (atOnce ?? max) === undefined)
-        refuseOption(
+        rejectOption(
           'limit',
           limit,
           'an object with atOnce, or with max and perMs, or all of them',
@@ -185,7 +185,7 @@ const quotaChecks: Checks<SpaceQuotas> = {
   fair: (name, fair) => {
     for (const rule of fairRulesOf({ fair })) {
       if (rule?.tag === undefined || rule.by === undefined)
-        refuseOption(name, rule, "a rule such as { tag: 'job', by: 1 }");
+        rejectOption(name, rule, "a rule such as { tag: 'job', by: 1 }");
       checkOptions(rule, fairChecks, name);
     }
   },
@@ -227,11 +227,11 @@ export interface SpaceSettings extends SpaceQuotas {
 export const settingsChecks: Checks<SpaceSettings> = {
   ...quotaChecks,
   rules: (name, rules: readonly RoutingRule[]) => {
-    if (!Array.isArray(rules)) refuseOption(name, rules, 'a list of rules');
+    if (!Array.isArray(rules)) rejectOption(name, rules, 'a list of rules');
     for (const rule of rules) {
       checkOptions(rule, ruleChecks, 'rule');
       if ((rule.tag === undefined) === (rule.tags === undefined))
-        refuseOption('rule', rule, 'an object with either tag or tags');
+        rejectOption('rule', rule, 'an object with either tag or tags');
     }
   },
   like: (_, name) => checkedName(name),
@@ -338,7 +338,7 @@ function keepDoneMsOf(time: string | number): number {
   const ms = typeof time === 'string' ? msOfText(time) : time;
   // A number of days or seconds must not pass for ms, because it would remove all older jobs.
   if (typeof ms === 'number' && (ms === 0 || (ms >= 1_000 && ms <= durationMsMax))) return ms;
-  return refuseOption('keepDone', time, "a time from 1 s to 100 years such as '30d', or 0");
+  return rejectOption('keepDone', time, "a time from 1 s to 100 years such as '30d', or 0");
 }
 
 /** Returns undefined if there are none. */

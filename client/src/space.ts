@@ -19,7 +19,7 @@ import type { BasicSpace } from './basic-space.ts';
 import { BodyWriter } from './body.ts';
 import { changeWhenFree } from './busy.ts';
 import { type ReadAnswer, WriteManyCall } from './call.ts';
-import { callerOf, failed, type Method, refused, thrown } from './caller.ts';
+import { callerOf, failed, type Method, rejected, thrown } from './caller.ts';
 import type { Claim } from './claim.ts';
 import { ClaimCalls } from './claim-calls.ts';
 import { type Copy, removeCopy, writeCopies } from './copies.ts';
@@ -173,7 +173,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       const body = (old === undefined ? writer : writer.template(7, old)).body(false);
       return this.#calls.send('write', methods.write, body, readSureWrite, options);
     } catch (error) {
-      return refused(error, methods.write);
+      return rejected(error, methods.write);
     }
   }
 
@@ -212,7 +212,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       );
       return this.#calls.start(new WriteManyCall(input), options?.signal);
     } catch (error) {
-      return refused(error, methods.writeMany);
+      return rejected(error, methods.writeMany);
     }
   }
 
@@ -259,10 +259,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       const removals = (): Subscription<unknown> =>
         new Subscription(this.#host.notifyHost, this.name, template, kinds, caller);
       return writeOnceAbsent(attempt, removals, waitMs, options).catch((error) =>
-        refused(error, method),
+        rejected(error, method),
       );
     } catch (error) {
-      return refused(error, method);
+      return rejected(error, method);
     }
   }
 
@@ -380,7 +380,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     try {
       checkedCount('max', max ?? 0, [1, manyMax]);
     } catch (error) {
-      return refused(error, methods.claimMany);
+      return rejected(error, methods.claimMany);
     }
     return this.#claims.claim(methods.claimMany, template, options, max);
   }
@@ -388,7 +388,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   /**
    * Changes several tuples in one step, wherever they are. Takes a match of each template and calls
    * `change` with these tuples. It returns what each of them becomes, in the same order: a tuple, or
-   * null to remove it. Further tuples are new. Everything happens or nothing: if `change` throws, or
+   * null to remove it. Joined tuples are new. Everything happens or nothing: if `change` throws, or
    * this process dies, all tuples stay unchanged.
    *
    * Resolves with what `change` has returned. If a template has no free match for `waitMs` (default:
@@ -451,7 +451,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   ): Worker {
     const host: WorkerHost<Found<Tuple, From>, ResultFor<Tuple>> = {
       // The first handler may block the event loop at once.
-      ready: () => this.#host.keeper.start(),
+      ready: () => this.#host.heartbeatThread.start(),
       claim: async (max, signal, waitMs = Number.POSITIVE_INFINITY) => {
         const address = this.#address;
         if (options.batch !== undefined && !address.isKnown) await address.resolve(signal);
@@ -603,7 +603,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
         this.#calls.send('increment', increment, body, read, left);
       return changeWhenFree(change, this.#calls, increment, template, options);
     } catch (error) {
-      return refused(error, methods.increment);
+      return rejected(error, methods.increment);
     }
   }
 
@@ -749,7 +749,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   ): Promise<Timestamp | undefined> {
     const { schedule: method } = methods;
     return schedule(this as BasicSpace, name, when, tuple as WritableTuple, options).catch(
-      (error) => refused(error, method),
+      (error) => rejected(error, method),
     );
   }
 
@@ -757,13 +757,13 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   schedules(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
     const { schedules: method } = methods;
     const found = schedules(this as BasicSpace, options) as Promise<Schedule<ReturnedFor<Tuple>>[]>;
-    return found.catch((error) => refused(error, method));
+    return found.catch((error) => rejected(error, method));
   }
 
   /** Removes a schedule. Resolves with false if there is none with this name. */
   unschedule(name: string, options?: CallOptions): Promise<boolean> {
     const { unschedule: method } = methods;
-    return unschedule(this as BasicSpace, name, options).catch((error) => refused(error, method));
+    return unschedule(this as BasicSpace, name, options).catch((error) => rejected(error, method));
   }
 
   /**
@@ -862,7 +862,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   /** Returns the named readers of the space, and how far behind they are. Users get only their own. */
   readers(options?: CallOptions): Promise<ReaderDescription[]> {
     const found = listReaders(this.#host.notifyHost, this.name, options);
-    return found.catch((error) => refused(error, methods.readers));
+    return found.catch((error) => rejected(error, methods.readers));
   }
 
   /**
@@ -871,7 +871,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    */
   removeReader(name: string, options?: CallOptions): Promise<boolean> {
     const found = removeReader(this.#host.notifyHost, this.name, name, options);
-    return found.catch((error) => refused(error, methods.removeReader));
+    return found.catch((error) => rejected(error, methods.removeReader));
   }
 
   #follow(
@@ -915,7 +915,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
         options,
       );
     } catch (error) {
-      return refused(error, method);
+      return rejected(error, method);
     }
   }
 }

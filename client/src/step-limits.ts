@@ -4,7 +4,7 @@ import { claimLost } from './engine/reasons.ts';
 import { messageOf, TupletError } from './error.ts';
 import { Interruption, Postponement } from './failure.ts';
 import { pause } from './grpc/pause.ts';
-import { type Checks, refuseOption } from './options.ts';
+import { type Checks, rejectOption } from './options.ts';
 
 /** Options of `Claim.step`. */
 export interface StepOptions {
@@ -19,7 +19,7 @@ export interface StepOptions {
 export const stepChecks: Checks<StepOptions> = {
   limit: (name, limit) => {
     if (typeof limit !== 'string' || !/^(?:[a-z\d][\w./-]{0,99}\/)?[a-z][\w.-]{0,99}$/i.test(limit))
-      refuseOption(name, limit, "the name of a limit, such as 'payments'");
+      rejectOption(name, limit, "the name of a limit, such as 'payments'");
   },
 };
 
@@ -106,9 +106,9 @@ export class LimitedSteps {
     const timeout = this.#pauseTimeout();
     const graceEndMs = performance.now() + graceMs;
     const check = (): void => {
-      const obstacle = performance.now() < graceEndMs ? this.#end() : this.#obstacle();
-      if (obstacle === undefined) timeout.check();
-      else waiting.abort(obstacle);
+      const blocker = performance.now() < graceEndMs ? this.#end() : this.#blocker();
+      if (blocker === undefined) timeout.check();
+      else waiting.abort(blocker);
     };
     const checks = setInterval(check, checkMs);
     this.#waiting += 1;
@@ -121,9 +121,9 @@ export class LimitedSteps {
           void endPermit(permit);
           check();
         } catch (error) {
-          if (!canHeal(error)) check();
+          if (!isRetryable(error)) check();
           // A failure would let all jobs die, although the mistake is not theirs.
-          if (!canHeal(error)) {
+          if (!isRetryable(error)) {
             const message = `cannot use the limit ${limit}: ${messageOf(error)}`;
             waiting.abort(new Postponement(message, postponeMs));
           }
@@ -161,7 +161,7 @@ export class LimitedSteps {
   }
 
   /** Why a step must stop waiting, if it must. */
-  #obstacle(): unknown {
+  #blocker(): unknown {
     const { stopping, openSteps } = this.#host;
     // Other steps must store their results before the job returns.
     const isStopped = stopping?.aborted && openSteps() === this.#waiting;
@@ -193,12 +193,12 @@ async function endPermit(permit: Permit): Promise<void> {
     try {
       return await permit.complete();
     } catch (error) {
-      if (!canHeal(error)) return;
+      if (!isRetryable(error)) return;
     }
     await pause(retryMs);
   }
 }
 
-export function canHeal(error: unknown): boolean {
+export function isRetryable(error: unknown): boolean {
   return error instanceof TupletError && error.retryable;
 }

@@ -187,7 +187,7 @@ function range<Bound extends Orderable>(
 function matcherOf(field: Matcher<unknown> | Writable): Matcher<unknown> {
   if (field instanceof Matcher) return field;
   if (typeof field === 'string') return new Matcher({ kind: 'actual', value: field });
-  if (field === undefined || field instanceof Union || field instanceof Rest) refuseField(field);
+  if (field === undefined || field instanceof Union || field instanceof Rest) rejectField(field);
   const number = field instanceof Float ? field.value : field;
   const convert =
     typeof number === 'bigint'
@@ -199,7 +199,7 @@ function matcherOf(field: Matcher<unknown> | Writable): Matcher<unknown> {
 }
 
 /** The compiler does not find these mistakes, because to TypeScript the object is a record. */
-function refuseField(field: Union<unknown> | Rest | undefined): never {
+function rejectField(field: Union<unknown> | Rest | undefined): never {
   const message =
     field === undefined
       ? 'a template cannot contain undefined; correct the name of the matcher, or use t.any'

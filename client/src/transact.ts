@@ -4,7 +4,7 @@
  */
 import { metaOf } from './answers.ts';
 import { BodyWriter } from './body.ts';
-import { type Claim, furtherOf } from './claim.ts';
+import { type Claim, joinedTuplesOf } from './claim.ts';
 import { noneJoined } from './engine/reasons.ts';
 import { TupletError } from './error.ts';
 import { encoded } from './further-tuples.ts';
@@ -12,7 +12,7 @@ import {
   busyMsMax,
   type CallOptions,
   type ClaimOptions,
-  refuseOption,
+  rejectOption,
   shown,
   type WaitOptions,
 } from './options.ts';
@@ -27,7 +27,7 @@ const bodies = new BodyWriter();
 
 /**
  * Gets the tuples of a transaction. Returns what each of them becomes, in the same order: a tuple, or
- * null to remove it. Further tuples are new.
+ * null to remove it. Joined tuples are new.
  */
 export type Change<
   Tuple extends readonly unknown[],
@@ -57,7 +57,7 @@ export async function transact<Result>(
   options: WaitOptions = {},
 ): Promise<readonly Result[]> {
   if (!Array.isArray(templates) || templates.length < 1 || templates.length > templatesMax)
-    refuseOption('templates', templates, `a list of 1 to ${templatesMax} templates`);
+    rejectOption('templates', templates, `a list of 1 to ${templatesMax} templates`);
   const { waitMs = busyMsMax, ...callOptions } = options;
   const left = timeLeft(callOptions);
   const endMs = performance.now() + waitMs;
@@ -66,7 +66,7 @@ export async function transact<Result>(
   if (claim === undefined)
     throw noneJoined(shown(templates[first]), await calls.exists(templates[first], left()), waitMs);
   ignoreTraceOf(claim);
-  const further = furtherOf(claim);
+  const joinedTuples = joinedTuplesOf(claim);
   try {
     const tuples: unknown[][] = [];
     const ids: number[] = [];
@@ -75,7 +75,7 @@ export async function transact<Result>(
     for (const at of others) {
       const waiting = { ...left(), waitMs: Math.max(0, endMs - performance.now()) };
       const tuple = (await claim.take(templates[at] as never, waiting)) as unknown[] | undefined;
-      if (tuple === undefined) throw await further.busy(templates[at], waitMs, left());
+      if (tuple === undefined) throw await joinedTuples.busy(templates[at], waitMs, left());
       tuples[at] = tuple;
       ids[at] = metaOf(tuple)?.id ?? 0;
     }
@@ -83,12 +83,12 @@ export async function transact<Result>(
     const results = await change(tuples);
     const isComplete = Array.isArray(results) && results.length >= tuples.length;
     if (!isComplete)
-      refuseOption('change', results, `a function that returns ${tuples.length} tuples or nulls`);
+      rejectOption('change', results, `a function that returns ${tuples.length} tuples or nulls`);
     for (const [at, bytes] of old.entries()) {
       const result = results[at];
       if (result === null) continue;
       const expected = 'a function that returns tuples or nulls';
-      further.keep(ids[at] as number, bytes, tuples[at] as unknown[], result, expected);
+      joinedTuples.keep(ids[at] as number, bytes, tuples[at] as unknown[], result, expected);
     }
     const added = results.slice(tuples.length);
     await claim.complete(added as never, left());

@@ -49,7 +49,7 @@ export function float(value: number): Float {
   return new Float(value);
 }
 
-function refuse(
+function reject(
   reason: 'VALUE_WITHOUT_KIND' | 'NESTED_TOO_DEEP' | 'TIMESTAMP_OUT_OF_RANGE',
   message: string,
 ): never {
@@ -64,15 +64,15 @@ export function toStored(value: Writable, depth = 0): StoredValue {
   if (isUint8Array(value)) return ownBytes(value);
   if (isDate(value)) {
     const ms = value.getTime();
-    if (Number.isNaN(ms)) refuse('TIMESTAMP_OUT_OF_RANGE', 'cannot store an invalid Date');
+    if (Number.isNaN(ms)) reject('TIMESTAMP_OUT_OF_RANGE', 'cannot store an invalid Date');
     return Timestamp.fromMilliseconds(ms);
   }
   // Without this limit, an object that contains itself would cause an endless loop.
   if (depth >= limits.valueDepthMax) {
-    refuse('NESTED_TOO_DEEP', `value nests deeper than ${limits.valueDepthMax} levels`);
+    reject('NESTED_TOO_DEEP', `value nests deeper than ${limits.valueDepthMax} levels`);
   }
   if (isList(value)) return value.map((element) => toStored(element, depth + 1));
-  refuseInstance(value);
+  rejectInstance(value);
   const entries = new Map<string, StoredValue>();
   for (const [key, inner] of Object.entries(value))
     if (inner !== undefined) entries.set(key, toStored(inner, depth + 1));
@@ -90,12 +90,12 @@ function ownBytes(bytes: Uint8Array): Uint8Array {
  * Rejects instances of classes. The prototype of a plain object is null or the `Object.prototype`
  * of any realm.
  */
-function refuseInstance(value: object): void {
+function rejectInstance(value: object): void {
   const prototype: object | null = Object.getPrototypeOf(value);
   if (prototype === null || Object.getPrototypeOf(prototype) === null) return;
   const name: unknown = prototype.constructor?.name;
-  if (name === 'Promise') refuse('VALUE_WITHOUT_KIND', 'cannot store a Promise; await it first');
-  refuse('VALUE_WITHOUT_KIND', `cannot store an instance of ${name}; use a plain object`);
+  if (name === 'Promise') reject('VALUE_WITHOUT_KIND', 'cannot store a Promise; await it first');
+  reject('VALUE_WITHOUT_KIND', `cannot store an instance of ${name}; use a plain object`);
 }
 
 function isList(value: object): value is readonly Writable[] {
@@ -105,7 +105,7 @@ function isList(value: object): value is readonly Writable[] {
 /** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */
 export function toStoredFields(fields: readonly Writable[]): readonly StoredValue[] {
   // Without this check, a string would count as a list of its characters.
-  if (!Array.isArray(fields)) refuse('VALUE_WITHOUT_KIND', 'a tuple must be a list of values');
+  if (!Array.isArray(fields)) reject('VALUE_WITHOUT_KIND', 'a tuple must be a list of values');
   for (let i = 0; i < fields.length; i += 1) {
     const field = fields[i];
     if (typeof field === 'object' && field !== null) return convertFields(fields);
@@ -155,13 +155,13 @@ export function fromStored(value: StoredValue, isExact = false): Value {
 /** Returns the error for invalid arguments. The client has sent nothing. */
 export function invalidArgument(error: unknown): TupletError {
   if (error instanceof TupletError) return error;
-  const facts = { code: 'INVALID_ARGUMENT', definite: true, retryable: false } as const;
+  const info = { code: 'INVALID_ARGUMENT', definite: true, retryable: false } as const;
   if (error instanceof EncodeError) {
     const { reason, field } = error.problem;
     const { message } = error;
-    return new TupletError({ ...facts, reason, message, field: field === '' ? undefined : field });
+    return new TupletError({ ...info, reason, message, field: field === '' ? undefined : field });
   }
   // An argument has the wrong type, or a getter in it has thrown.
   const message = `invalid argument: ${error}`;
-  return new TupletError({ ...facts, reason: 'REQUEST_INVALID', message, cause: error });
+  return new TupletError({ ...info, reason: 'REQUEST_INVALID', message, cause: error });
 }

@@ -182,10 +182,10 @@ test('a worker ends when more handlers hang for a minute than may run', async (t
   const { setInterval: startTimer } = globalThis;
   let looks = 0;
   // Checks every 10 ms instead of every second.
-  globalThis.setInterval = ((look: () => void) =>
+  globalThis.setInterval = ((poll: () => void) =>
     startTimer(() => {
       looks += 1;
-      look();
+      poll();
     }, 10)) as typeof setInterval;
   const worker = new ClaimingWorker(
     hostOf(async () => [hangs()]),

@@ -12,7 +12,7 @@ import { handlerHangs, tooManyHang } from './engine/reasons.ts';
 import { messageOf, TupletError } from './error.ts';
 import { Failure, Interruption, Postponement } from './failure.ts';
 import { pause } from './grpc/pause.ts';
-import { checkNotEnded, type EndHost, jobEndsOf } from './job-end.ts';
+import { checkNotEnded, type TerminationHost, terminationRulesOf } from './job-end.ts';
 import {
   type Checks,
   checkedCount,
@@ -20,7 +20,7 @@ import {
   checkedFunction,
   checkOptions,
   claimChecks,
-  refuseOption,
+  rejectOption,
 } from './options.ts';
 import { tagOf } from './trace-field.ts';
 import type { Traces } from './traces.ts';
@@ -99,10 +99,10 @@ const turnsToSend = 4;
  * A handler whose claim is lost should end soon, because `claim.signal` has aborted. After this
  * many checks, one per second, the worker no longer waits for it.
  */
-const lostLooksMax = 5;
+const lostPollsMax = 5;
 /** After this many checks, such a handler counts as hanging for good. */
-const hungLooksMax = 60;
-const lostLookMs = 1_000;
+const hungPollsMax = 60;
+const lostPollMs = 1_000;
 /**
  * If the worker was stopped or the client was closed, the waiting request for tuples ends with one
  * of these reasons.
@@ -133,7 +133,7 @@ export interface WorkerHost<Tuple, Result = WritableTuple> {
   /** The program's call that started the worker. */
   readonly caller?: Caller;
   /** For `onDead` and `deadlineMs`. */
-  readonly ends?: EndHost;
+  readonly ends?: TerminationHost;
   readonly traces?: Traces;
 }
 
@@ -202,17 +202,17 @@ export class ClaimingWorker<
     checkOptions(options, workerChecks);
     this.#host = host;
     this.#concurrency = options.concurrency ?? 1;
-    if (typeof handler !== 'function') refuseOption('handler', handler, 'a function');
+    if (typeof handler !== 'function') rejectOption('handler', handler, 'a function');
     const { batch, waitMs } = options;
     if (batch === undefined && waitMs !== undefined)
-      refuseOption('batch', batch, 'the size of a batch if waitMs is set');
+      rejectOption('batch', batch, 'the size of a batch if waitMs is set');
     const collecting = { claim: host.claim, release: this.#release.bind(this) };
     this.#collector =
       batch === undefined ? undefined : new Collector(collecting, batch, waitMs ?? 0);
     // Several requests would share the jobs, so that no batch is full.
     this.#requestsMax = batch === undefined ? requestsMax : 1;
     started += 1;
-    const ends = jobEndsOf(host.ends, options);
+    const ends = terminationRulesOf(host.ends, options);
     const begin = async (
       claim: Claim<Tuple, Result>,
     ): Promise<Handler<Tuple, Result> | undefined> => {
@@ -247,7 +247,7 @@ export class ClaimingWorker<
       for (const work of this.#running.keys())
         for (const each of claimsOf(work)) watchForStop(each);
       for (const each of this.#collector?.waiting ?? []) watchForStop(each);
-    }, lostLookMs).unref();
+    }, lostPollMs).unref();
     void host.ready().then(() => this.#next());
   }
 
@@ -376,7 +376,7 @@ export class ClaimingWorker<
       if (this.#collector !== undefined) this.#waiting.push(await this.#collector.collect(signal));
       else for (const claim of await this.#host.claim(max, signal)) this.#waiting.push(claim);
     } catch (error) {
-      if (canHeal(error)) await pause(retryMs, signal);
+      if (isRetryable(error)) await pause(retryMs, signal);
       else {
         this.#stopping.abort();
         if (!stopReasons.has(TupletError.from(error).reason)) this.#fail(this.#blamed(error));
@@ -420,7 +420,7 @@ export class ClaimingWorker<
         // `if (claim.signal.aborted) return` must not look as if the work were done.
         if (stopOf(claim) === 'seen' && !results?.length)
           await this.#failed(claim, claim.signal.reason);
-        else if (!claim.isSettled) await this.#insist(claim, () => claim.complete(results ?? []));
+        else if (!claim.isSettled) await this.#retry(claim, () => claim.complete(results ?? []));
       } catch (error) {
         await this.#failed(claim, this.#blamed(error));
       }
@@ -440,7 +440,7 @@ export class ClaimingWorker<
       if (!work.isLost) continue;
       this.#running.set(work, looks + 1);
       const isFull = this.#abandoned >= this.#concurrency;
-      if (looks < (isFull ? hungLooksMax : lostLooksMax)) continue;
+      if (looks < (isFull ? hungPollsMax : lostPollsMax)) continue;
       this.#running.delete(work);
       this.#abandoned += 1;
       const error = this.#blamed(handlerHangs());
@@ -469,7 +469,7 @@ export class ClaimingWorker<
     if (claim.isSettled) return;
     const reason = messageOf(isStopped ? claim.signal.reason : error);
     // This fails if the claim is lost. Then there is nothing left to do.
-    await this.#insist(claim, () => {
+    await this.#retry(claim, () => {
       // The pause is random, so that two jobs do not wait for each other again.
       if (isBusy) return claim.release({ retryInMs: Math.ceil(Math.random() * busyRetryMs) });
       if (error instanceof Postponement) return claim.release({ retryInMs: error.retryInMs });
@@ -491,7 +491,7 @@ export class ClaimingWorker<
 
   async #release(claim: Claim<Tuple, Result>): Promise<void> {
     this.#settling.add(claim);
-    await this.#insist(claim, () => claim.release()).catch(() => {});
+    await this.#retry(claim, () => claim.release()).catch(() => {});
     this.#settling.delete(claim);
     this.#next();
   }
@@ -501,7 +501,7 @@ export class ClaimingWorker<
    * until this client closes. Retrying is safe, because a claim can only be settled once. `stop`
    * waits for one attempt. Further ones follow in the background.
    */
-  async #insist(claim: Claim<Tuple, Result>, settle: () => Promise<void>): Promise<void> {
+  async #retry(claim: Claim<Tuple, Result>, settle: () => Promise<void>): Promise<void> {
     const { signal } = this.#stopping;
     let doubt: unknown;
     for (;;) {
@@ -510,7 +510,7 @@ export class ClaimingWorker<
         await settle();
         return;
       } catch (error) {
-        if (!canHeal(error)) throw doubt ?? error;
+        if (!isRetryable(error)) throw doubt ?? error;
         // If the retry fails with CLAIM_LOST, this attempt may have settled the claim.
         if (!error.definite) doubt = error;
       }
@@ -528,7 +528,7 @@ export class ClaimingWorker<
  * count as a failure.
  */
 function lacksRoom(error: unknown): boolean {
-  return hasRefusedResults(error) && fullReasons.has(error.reason);
+  return hasRejectedResults(error) && fullReasons.has(error.reason);
 }
 
 /**
@@ -536,10 +536,10 @@ function lacksRoom(error: unknown): boolean {
  * contain a Promise. Then a retry would only repeat the work.
  */
 function isUseless(error: unknown): boolean {
-  return hasRefusedResults(error) && error.code === 'INVALID_ARGUMENT';
+  return hasRejectedResults(error) && error.code === 'INVALID_ARGUMENT';
 }
 
-function hasRefusedResults(error: unknown): error is TupletError {
+function hasRejectedResults(error: unknown): error is TupletError {
   return error instanceof TupletError && storing.has(error.operation);
 }
 
@@ -597,6 +597,6 @@ function isAbort(error: unknown, { reason }: AbortSignal): boolean {
   }
 }
 
-function canHeal(error: unknown): error is TupletError {
+function isRetryable(error: unknown): error is TupletError {
   return error instanceof TupletError && error.retryable;
 }

@@ -67,9 +67,9 @@ test('temporary failures are resent as the same operation, and finished writes a
 
 test('remaining failures are reported at the timeout, as not definite if it may have written', async (t) => {
   const failing = Array.from({ length: 100 }, (): Said[] => [1, 'NO_LEADER']);
-  const refused = makeWorld();
-  const sure = start(refused, failing);
-  refused.clock.advance(30_000);
+  const rejected = makeWorld();
+  const sure = start(rejected, failing);
+  rejected.clock.advance(30_000);
   t.deepEqual(summaryOf(await sure), [1, ['NO_LEADER', true]]);
   const silent = makeWorld();
   const unsure = start(silent, failing.slice(0, 2));

@@ -64,7 +64,7 @@ export function durationOf(bytes: Uint8Array): number {
 export interface Identity {
   readonly session: number;
   readonly sequence: number;
-  readonly floor: number;
+  readonly lowWatermark: number;
 }
 
 /** One call as sent to the server. */
@@ -91,7 +91,7 @@ function identityOf(name: string, fields: Fields): Identity | undefined {
   return {
     session: numberIn(identity, 1),
     sequence: numberIn(identity, 2),
-    floor: numberIn(identity, 4),
+    lowWatermark: numberIn(identity, 4),
   };
 }
 

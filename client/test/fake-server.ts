@@ -1,7 +1,7 @@
 /**
  * A tiny tuple space behind Exchange: one partition, matching by scan, sessions with leases on the
- * virtual clock, results, returned takes, floors and receipts as in the protocol. Tests judge the engine by
- * its effect on the tuples. They can hold replies back or replace them.
+ * virtual clock, results, returned takes, low watermarks and receipts as in the protocol. Tests
+ * judge the engine by its effect on the tuples. They can hold replies back or replace them.
  */
 import {
   compileTemplate,
@@ -39,7 +39,7 @@ interface Held {
 
 interface ServedSession {
   endsAtMs: number;
-  floor: number;
+  lowWatermark: number;
 }
 
 interface Waiter {
@@ -62,7 +62,7 @@ export class FakeConnection implements Channel {
   /** The address that the client asked for; undefined: any server. */
   readonly address: string | undefined;
   /** The server never gets the messages. */
-  isRefused = false;
+  isRejected = false;
   /** All calls received on this connection, in order. */
   readonly calls: SeenCall[] = [];
 
@@ -75,7 +75,7 @@ export class FakeConnection implements Channel {
   send(bytes: Uint8Array): boolean {
     if (!this.isOpen) return false;
     this.messageSizes.push(bytes.length);
-    if (this.isRefused) return this.accepts;
+    if (this.isRejected) return this.accepts;
     if (numberIn(fieldsOf(bytes), 2) === 1) this.#server.toldOf(this);
     for (const call of readCalls(bytes)) {
       this.calls.push(call);
@@ -146,7 +146,7 @@ export class FakeServer {
       [2, 1],
     ]);
   /** Whether connection attempts fail. */
-  refuses: boolean | ((connection: FakeConnection) => boolean) = false;
+  rejects: boolean | ((connection: FakeConnection) => boolean) = false;
   /** The next ids. */
   nextTuple = 1;
   nextSession = 7;
@@ -162,9 +162,9 @@ export class FakeServer {
   readonly connect = (events: ChannelEvents, address?: string): Channel => {
     const connection = new FakeConnection(this, events, address);
     this.connections.push(connection);
-    const { refuses } = this;
-    if (typeof refuses === 'boolean' ? refuses : refuses(connection)) {
-      connection.isRefused = true;
+    const { rejects } = this;
+    if (typeof rejects === 'boolean' ? rejects : rejects(connection)) {
+      connection.isRejected = true;
       this.clock.soon(() => connection.break(true, true));
     }
     return connection;
@@ -220,12 +220,12 @@ export class FakeServer {
 
   /** The server is killed, and restarts after `forMs`. Then each session has its full lease (S2). */
   outage(clock: VirtualClock, forMs: number): void {
-    const { refuses } = this;
-    this.refuses = true;
+    const { rejects } = this;
+    this.rejects = true;
     for (const connection of this.connections) if (connection.isOpen) connection.break();
     clock.advance(forMs);
     for (const session of this.sessions.values()) session.endsAtMs = clock.nowMs() + this.leaseMs;
-    this.refuses = refuses;
+    this.rejects = rejects;
   }
 
   /** Ends expired sessions, and gives back the tuples that they had not acknowledged. */
@@ -251,8 +251,8 @@ export class FakeServer {
   }
 
   /**
-   * Admission (protocol E1): session, floor, returned takes; then an earlier result. False if there
-   * is nothing to do.
+   * Admission (protocol E1): session, low watermark, returned takes; then an earlier result. False
+   * if there is nothing to do.
    */
   #admit(connection: FakeConnection, call: SeenCall, identity: Identity): boolean {
     const session = this.sessions.get(identity.session);
@@ -260,8 +260,8 @@ export class FakeServer {
       this.#send(connection, call, 2, status(9, 'SESSION_EXPIRED'));
       return false;
     }
-    this.#raiseFloor(identity.session, session, identity.floor);
-    if (identity.sequence < session.floor) return false;
+    this.#raiseLowWatermark(identity.session, session, identity.lowWatermark);
+    if (identity.sequence < session.lowWatermark) return false;
     const key = `${identity.session}/${identity.sequence}`;
     if (this.#closed.has(key)) return false;
     this.#waiters = this.#waiters.filter(
@@ -275,12 +275,12 @@ export class FakeServer {
     return false;
   }
 
-  #raiseFloor(id: number, session: ServedSession, floor: number): void {
-    if (floor <= session.floor) return;
-    session.floor = floor;
+  #raiseLowWatermark(id: number, session: ServedSession, lowWatermark: number): void {
+    if (lowWatermark <= session.lowWatermark) return;
+    session.lowWatermark = lowWatermark;
     for (const tuple of this.tuples.values()) {
       const [owner, sequence] = (tuple.handedTo ?? '0/0').split('/').map(Number);
-      if (owner === id && (sequence ?? 0) < floor) this.#giveBack(tuple);
+      if (owner === id && (sequence ?? 0) < lowWatermark) this.#giveBack(tuple);
     }
     this.clock.soon(() => this.#match());
   }
@@ -290,7 +290,7 @@ export class FakeServer {
       case 'open_session': {
         const id = this.nextSession;
         this.nextSession += 1;
-        this.sessions.set(id, { endsAtMs: this.clock.nowMs() + this.leaseMs, floor: 1 });
+        this.sessions.set(id, { endsAtMs: this.clock.nowMs() + this.leaseMs, lowWatermark: 1 });
         const content = message([
           [1, id],
           [2, duration(this.leaseMs)],
@@ -347,7 +347,7 @@ export class FakeServer {
     }
     const returned = (call.fields.get(4) ?? []).filter((each) => typeof each !== 'number');
     for (const bytes of returned) this.#return(`${id}/${numberIn(fieldsOf(bytes), 1)}`);
-    if (session !== undefined) this.#raiseFloor(id, session, numberIn(call.fields, 2));
+    if (session !== undefined) this.#raiseLowWatermark(id, session, numberIn(call.fields, 2));
     const confirmed = [
       ...receipts.map((each) => [1, each] as const),
       ...returned.map((each) => [2, each] as const),

@@ -38,7 +38,7 @@ export interface GrpcFake {
   isSilent: boolean;
   /** How long DescribeSpace takes, in ms. */
   describeMs: number;
-  /** Whether Exchange is refused, as for a client without a token. */
+  /** Whether Exchange is rejected, as for a client without a token. */
   isLocked: boolean;
   /**
    * Ends all Exchange streams, by default like a crash. Other codes come from a proxy, because they

@@ -1,5 +1,5 @@
 import { encodeTuple, type Value } from '@tuplet/proto';
-import type { EngineDoors } from '../src/engine/doors.ts';
+import type { EngineEnvironment } from '../src/engine/doors.ts';
 import type { EngineOptions } from '../src/engine/engine.ts';
 import { Engine } from '../src/engine/index.ts';
 import { FakeServer } from './fake-server.ts';
@@ -20,7 +20,7 @@ export interface World {
 export function makeWorld(
   options: EngineOptions = {},
   seed = 1,
-  doors: Partial<EngineDoors> = {},
+  environment: Partial<EngineEnvironment> = {},
 ): World {
   const clock = new VirtualClock();
   const server = new FakeServer(clock);
@@ -31,7 +31,7 @@ export function makeWorld(
       return state;
     },
   };
-  const engine = new Engine({ clock, random, connect: server.connect, ...doors }, options);
+  const engine = new Engine({ clock, random, connect: server.connect, ...environment }, options);
   return {
     clock,
     server,

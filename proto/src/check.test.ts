@@ -207,7 +207,7 @@ test('§1 lone surrogates are rejected in short and long strings, in values and 
   t.deepEqual(decodeTuple(encodeTuple([`${'x'.repeat(100)}😀`])), [`${'x'.repeat(100)}😀`]);
 });
 
-const refused: readonly (readonly [InvalidReason, string, string])[] = [
+const rejected: readonly (readonly [InvalidReason, string, string])[] = [
   ['STRING_NOT_UTF8', '0a04 2a02 c080', 'overlong'],
   ['STRING_NOT_UTF8', '0a05 2a03 eda080', 'surrogate'],
   ['STRING_NOT_UTF8', '0a06 2a04 f4908080', 'above U+10FFFF'],
@@ -234,7 +234,7 @@ const refused: readonly (readonly [InvalidReason, string, string])[] = [
 ];
 
 test('§1 invalid tuples are rejected with a reason', (t) => {
-  for (const [reason, bytes, what] of refused) {
+  for (const [reason, bytes, what] of rejected) {
     t.is(problemOfBytes(hex(bytes)).reason, reason, what);
     t.throws(() => decodeTuple(hex(bytes)), { instanceOf: DecodeError }, what);
   }

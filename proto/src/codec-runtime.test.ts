@@ -88,12 +88,12 @@ test('§1 the protobuf runtime reads our encoding, and we read its encoding', (t
 
 test('random bytes are either valid or rejected, and canonical only if we would write the same', (t) => {
   const random = randomOf(22);
-  const seen = { canonical: 0, valid: 0, refused: 0 };
+  const seen = { canonical: 0, valid: 0, rejected: 0 };
   for (let run = 0; run < 20_000; run += 1) {
     const bytes = mutate(encodeTuple(randomTuple(random)), random);
     const check = checkTuple(bytes);
     if (typeof check === 'object') {
-      seen.refused += 1;
+      seen.rejected += 1;
       const error = t.throws(() => decodeTuple(bytes), { name: 'DecodeError' });
       t.truthy(error);
       continue;
@@ -105,7 +105,7 @@ test('random bytes are either valid or rejected, and canonical only if we would 
     const theirs = Tuple.encode(Tuple.decode(bytes)).finish();
     t.true(isSame(again, canonicalTuple(theirs)), Buffer.from(bytes).toString('hex'));
   }
-  t.true(seen.canonical > 5_000 && seen.valid > 20 && seen.refused > 5_000, JSON.stringify(seen));
+  t.true(seen.canonical > 5_000 && seen.valid > 20 && seen.rejected > 5_000, JSON.stringify(seen));
 });
 
 /** Flips, removes, duplicates or moves a few bytes. */

@@ -16,10 +16,10 @@ export interface Codec<T, Init = T> {
   write(writer: Writer, message: Init): void;
   /**
    * Decodes a message; `bytes` fields are views. Throws only DecodeError, if the bytes are invalid.
-   * Clients use `pass` to skip the unknown fields of newer servers. Servers use `refuse`, so that
+   * Clients use `pass` to skip the unknown fields of newer servers. Servers use `reject`, so that
    * they never ignore a feature that they do not support.
    */
-  decode(bytes: Uint8Array, unknownFields?: 'pass' | 'refuse'): T;
+  decode(bytes: Uint8Array, unknownFields?: 'pass' | 'reject'): T;
   /** Decodes a message in part of `bytes` and skips unknown fields. Throws DecodeError. */
   decodeRun(bytes: Uint8Array, start: number, end: number): T;
 }
@@ -55,7 +55,7 @@ export function codec<T, Init>(
     },
     decode(bytes, unknownFields = 'pass') {
       const reader = new Reader(bytes);
-      reader.refusesUnknown = unknownFields === 'refuse';
+      reader.rejectsUnknown = unknownFields === 'reject';
       return read(reader);
     },
     decodeRun: (bytes, start, end) => read(new Reader(bytes, start, end)),

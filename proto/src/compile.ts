@@ -4,7 +4,7 @@ import { decodeValue } from './decode.ts';
 import { encodeValue } from './encode.ts';
 import { keyOfStored } from './key.ts';
 import { limits } from './limits.ts';
-import { type DecodeError, type Problem, refuse, within } from './problem.ts';
+import { type DecodeError, type Problem, reject, within } from './problem.ts';
 import { type CompiledBound, compileRange } from './range.ts';
 import { StoredTag } from './stored.ts';
 import {
@@ -77,7 +77,7 @@ class Compiler extends Reader {
     const size = end - start;
     if (size > limits.messageBytesMax) {
       const message = `template has ${size} bytes, limit ${limits.messageBytesMax}`;
-      throw refuse('TEMPLATE_TOO_LARGE', message, limits.messageBytesMax);
+      throw reject('TEMPLATE_TOO_LARGE', message, limits.messageBytesMax);
     }
     const alternatives: CompiledPattern[] = [];
     let prefersFirst: boolean | undefined;
@@ -88,15 +88,15 @@ class Compiler extends Reader {
         continue;
       }
       if (tag !== 0x0a) throw unexpected(tag, tag === 0x10, 'template');
-      if (alternatives.length === alternativesMax) throw refuseAlternatives('more');
+      if (alternatives.length === alternativesMax) throw rejectAlternatives('more');
       const outer = this.#enter('alternatives', alternatives.length);
       const pattern = this.#pattern(limits.arityMax, 0);
       if (pattern.matchers.length === 0 && !pattern.rest)
-        throw refuse('PATTERN_EMPTY', 'pattern has neither matchers nor rest');
+        throw reject('PATTERN_EMPTY', 'pattern has neither matchers nor rest');
       alternatives.push(pattern);
       this.#leave(outer);
     }
-    if (alternatives.length === 0) throw refuseAlternatives('0');
+    if (alternatives.length === 0) throw rejectAlternatives('0');
     // Copy the arrays to their exact size: templates may wait for long, and an array that grew by
     // `push` has room for 17 items.
     return new Template({ bytes, start, end }, alternatives.slice(), prefersFirst);
@@ -134,7 +134,7 @@ class Compiler extends Reader {
       if (tag === 0x0a) {
         if (matchers.length === lengthMax) {
           const message = `pattern has more than ${lengthMax} matchers`;
-          throw refuse('PATTERN_TOO_LONG', message, lengthMax);
+          throw reject('PATTERN_TOO_LONG', message, lengthMax);
         }
         const outer = this.#enter('.matchers', matchers.length);
         matchers.push(this.#matcher(depth));
@@ -149,26 +149,26 @@ class Compiler extends Reader {
     this.#count(1);
     if (depth > limits.matcherDepthMax) {
       const message = `matcher nests ${depth} deep, limit ${limits.matcherDepthMax}`;
-      throw refuse('NESTED_TOO_DEEP', message, limits.matcherDepthMax);
+      throw reject('NESTED_TOO_DEEP', message, limits.matcherDepthMax);
     }
-    if (this.position >= this.end) throw refuse('MATCHER_WITHOUT_KIND', 'matcher has no kind');
+    if (this.position >= this.end) throw reject('MATCHER_WITHOUT_KIND', 'matcher has no kind');
     const tag = this.tag();
     let matcher: CompiledMatcher | undefined;
     if (tag === formalTag) {
       matcher = FORMALS[this.int32() - 1];
-      if (matcher === undefined) throw refuse('KIND_UNKNOWN', 'formal has an unknown kind');
+      if (matcher === undefined) throw reject('KIND_UNKNOWN', 'formal has an unknown kind');
     } else {
       const name = (tag & 7) === WireType.LENGTH ? nestedNames.get(tag >>> 3) : undefined;
       if (name === undefined) {
         const message = `matcher has the unknown field ${tag >>> 3}; use a newer server`;
-        throw refuse('UNKNOWN_FIELD', message);
+        throw reject('UNKNOWN_FIELD', message);
       }
       const outer = this.#enter(name);
       matcher = this.#nested(tag >>> 3, depth);
       this.#leave(outer);
     }
     if (this.position < this.end) {
-      throw refuse('FIELD_REPEATED', 'matcher has more than one kind');
+      throw reject('FIELD_REPEATED', 'matcher has more than one kind');
     }
     return matcher;
   }
@@ -199,7 +199,7 @@ class Compiler extends Reader {
   }
 
   #any(): CompiledMatcher {
-    if (this.position < this.end) throw refuse('UNKNOWN_FIELD', 'any has an unknown field');
+    if (this.position < this.end) throw reject('UNKNOWN_FIELD', 'any has an unknown field');
     return ANY;
   }
 
@@ -240,14 +240,14 @@ class Compiler extends Reader {
       } else if (tag === 0x10 && exclusive === undefined) exclusive = this.bool();
       else throw unexpected(tag, tag === 0x0a || tag === 0x10, 'bound');
     }
-    if (value === undefined) throw refuse('VALUE_WITHOUT_KIND', 'bound has no value');
+    if (value === undefined) throw reject('VALUE_WITHOUT_KIND', 'bound has no value');
     this.#leave(outer);
     return { value, exclusive: exclusive === true };
   }
 
   #prefix(): CompiledMatcher {
     if (this.position >= this.end) {
-      throw refuse('PREFIX_WITHOUT_KIND', 'prefix is neither a string nor bytes');
+      throw reject('PREFIX_WITHOUT_KIND', 'prefix is neither a string nor bytes');
     }
     const tag = this.tag();
     if (tag !== 0x0a && tag !== 0x12) throw unexpected(tag, false, 'prefix');
@@ -256,7 +256,7 @@ class Compiler extends Reader {
     if (this.position < this.end) throw unexpected(0, true, 'prefix');
     if (tag === 0x12) return { kind: 'prefix', tag: StoredTag.BYTES, prefix };
     if (!isUtf8(this.bytes, start, prefix.end)) {
-      throw refuse('STRING_NOT_UTF8', 'string is not well-formed UTF-8');
+      throw reject('STRING_NOT_UTF8', 'string is not well-formed UTF-8');
     }
     return { kind: 'prefix', tag: StoredTag.STRING, prefix };
   }
@@ -267,12 +267,12 @@ class Compiler extends Reader {
     while (this.position < this.end) {
       const tag = this.tag();
       if (tag !== 0x0a) throw unexpected(tag, false, 'any_of');
-      if (values.length === anyOfValuesMax) throw refuseAnyOf('more');
+      if (values.length === anyOfValuesMax) throw rejectAnyOf('more');
       const outer = this.#enter('.values', values.length);
       values.push(this.#run());
       this.#leave(outer);
     }
-    if (values.length === 0) throw refuseAnyOf('0');
+    if (values.length === 0) throw rejectAnyOf('0');
     this.#count(values.length);
     return compileAnyOf(values, { bytes, start, end });
   }
@@ -284,7 +284,7 @@ class Compiler extends Reader {
       if (tag !== 0x0a) throw unexpected(tag, false, 'record pattern');
       if (entries.length === limits.recordKeysMax) {
         const message = `record pattern has more than ${limits.recordKeysMax} keys`;
-        throw refuse('RECORD_TOO_LARGE', message, limits.recordKeysMax);
+        throw reject('RECORD_TOO_LARGE', message, limits.recordKeysMax);
       }
       const outer = this.#enter('.entries', entries.length);
       entries.push(this.#entry(depth));
@@ -303,7 +303,7 @@ class Compiler extends Reader {
         const start = this.advance(size);
         key = { bytes: this.bytes, start, end: start + size };
         if (!isUtf8(this.bytes, start, start + size)) {
-          throw refuse('STRING_NOT_UTF8', 'key is not well-formed UTF-8');
+          throw reject('STRING_NOT_UTF8', 'key is not well-formed UTF-8');
         }
       } else if (tag === 0x12 && matcher === undefined) {
         const outer = this.#enter('.value');
@@ -311,7 +311,7 @@ class Compiler extends Reader {
         this.#leave(outer);
       } else throw unexpected(tag, tag === 0x0a || tag === 0x12, 'entry');
     }
-    if (matcher === undefined) throw refuse('MATCHER_WITHOUT_KIND', 'entry has no matcher');
+    if (matcher === undefined) throw reject('MATCHER_WITHOUT_KIND', 'entry has no matcher');
     return { key: key ?? whole(new Uint8Array(0)), matcher };
   }
 
@@ -319,7 +319,7 @@ class Compiler extends Reader {
     this.#matcherCount += more;
     if (this.#matcherCount > templateMatchersMax) {
       const message = `template has more than ${templateMatchersMax} matchers and values`;
-      throw refuse('TEMPLATE_TOO_LARGE', message, templateMatchersMax);
+      throw reject('TEMPLATE_TOO_LARGE', message, templateMatchersMax);
     }
   }
 }
@@ -338,18 +338,18 @@ function whole(bytes: Uint8Array): Run {
 }
 
 function unexpected(tag: number, isKnown: boolean, what: string): DecodeError {
-  if (isKnown) return refuse('FIELD_REPEATED', `${what} has a field more than once`);
-  return refuse('UNKNOWN_FIELD', `${what} has the unknown field ${tag >>> 3}`);
+  if (isKnown) return reject('FIELD_REPEATED', `${what} has a field more than once`);
+  return reject('UNKNOWN_FIELD', `${what} has the unknown field ${tag >>> 3}`);
 }
 
-function refuseAlternatives(count: string): DecodeError {
+function rejectAlternatives(count: string): DecodeError {
   const message = `template has ${count} alternatives, limit 1 to ${alternativesMax}`;
-  return refuse('TEMPLATE_ALTERNATIVES', message, alternativesMax);
+  return reject('TEMPLATE_ALTERNATIVES', message, alternativesMax);
 }
 
-function refuseAnyOf(count: string): DecodeError {
+function rejectAnyOf(count: string): DecodeError {
   const message = `any_of has ${count} values, limit 1 to ${anyOfValuesMax}`;
-  return refuse('ANY_OF_SIZE', message, anyOfValuesMax);
+  return reject('ANY_OF_SIZE', message, anyOfValuesMax);
 }
 
 /** Stores the values as sorted keys, so that a lookup needs at most eight comparisons. */
@@ -367,7 +367,7 @@ function sortEntries(entries: CompiledEntry[]): readonly CompiledEntry[] {
   for (let i = 1; i < entries.length; i += 1) {
     const entry = entries[i] as CompiledEntry;
     if (compareRuns((entries[i - 1] as CompiledEntry).key, entry.key) === 0) {
-      throw refuse('DUPLICATE_KEY', 'duplicate key');
+      throw reject('DUPLICATE_KEY', 'duplicate key');
     }
   }
   return entries;

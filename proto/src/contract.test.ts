@@ -74,7 +74,7 @@ test('a message is the same after our codec and the protobuf runtime', (t) => {
     const type = typeOf(codec);
     for (let run = 0; run < 15; run += 1) {
       const bytes = type.encode(randomMessage(type, random)).finish();
-      const again = codec.encode(codec.decode(bytes, 'refuse') as never);
+      const again = codec.encode(codec.decode(bytes, 'reject') as never);
       t.deepEqual(plain(type, again), plain(type, bytes), codec.name);
     }
   }
@@ -92,7 +92,7 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     operation: {
       kind: {
         kind: 'session',
-        value: { sessionId: 2 ** 53 - 1, sequence: 0, floor: 0 },
+        value: { sessionId: 2 ** 53 - 1, sequence: 0, lowWatermark: 0 },
       },
     },
     tuple,
@@ -114,7 +114,7 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
   });
 });
 
-function refusal(run: () => unknown): string {
+function rejection(run: () => unknown): string {
   try {
     run();
   } catch (error) {
@@ -128,60 +128,60 @@ test('malformed messages that a lenient decoder would accept are rejected', (t) 
   const bytes = (hex: string): Uint8Array => Uint8Array.from(Buffer.from(hex, 'hex'));
   const { SpaceRef, ReadRequest, ReadResponse } = contract;
   t.is(
-    refusal(() => SpaceRef.decode(bytes('0a02c328'))),
+    rejection(() => SpaceRef.decode(bytes('0a02c328'))),
     'STRING_NOT_UTF8',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('0a03ed a080'.replace(' ', '')))),
+    rejection(() => SpaceRef.decode(bytes('0a03ed a080'.replace(' ', '')))),
     'STRING_NOT_UTF8',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('0a05616263'))),
+    rejection(() => SpaceRef.decode(bytes('0a05616263'))),
     'MALFORMED_MESSAGE',
     'truncated string',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('1880'))),
+    rejection(() => SpaceRef.decode(bytes('1880'))),
     'MALFORMED_MESSAGE',
     'truncated varint',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('1880808080808080808002'))),
+    rejection(() => SpaceRef.decode(bytes('1880808080808080808002'))),
     'MALFORMED_MESSAGE',
     '65 bits',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('188080808080808010'))),
+    rejection(() => SpaceRef.decode(bytes('188080808080808010'))),
     'MALFORMED_MESSAGE',
     '2^53',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('18ffffffffffffff0f'))),
+    rejection(() => SpaceRef.decode(bytes('18ffffffffffffff0f'))),
     'accepted',
     '2^53-1',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('108080808010'))),
+    rejection(() => SpaceRef.decode(bytes('108080808010'))),
     'MALFORMED_MESSAGE',
     '2^32',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('00'))),
+    rejection(() => SpaceRef.decode(bytes('00'))),
     'MALFORMED_MESSAGE',
     'field 0',
   );
   t.is(
-    refusal(() => SpaceRef.decode(bytes('230a'))),
+    rejection(() => SpaceRef.decode(bytes('230a'))),
     'MALFORMED_MESSAGE',
     'group',
   );
   t.is(
-    refusal(() => ReadRequest.decode(bytes('12ff01'))),
+    rejection(() => ReadRequest.decode(bytes('12ff01'))),
     'MALFORMED_MESSAGE',
     'length beyond the end',
   );
   t.is(
-    refusal(() => ReadResponse.decode(bytes('0863'))),
+    rejection(() => ReadResponse.decode(bytes('0863'))),
     'ENUM_UNKNOWN',
   );
 });
@@ -189,14 +189,14 @@ test('malformed messages that a lenient decoder would accept are rejected', (t) 
 test('a server rejects unknown fields, a client ignores them', (t) => {
   const bytes = Uint8Array.of(0x0a, 1, 97, 0x78, 5, 0x82, 1, 1, 9);
   t.is(
-    refusal(() => contract.SpaceRef.decode(bytes, 'refuse')),
+    rejection(() => contract.SpaceRef.decode(bytes, 'reject')),
     'UNKNOWN_FIELD',
   );
   t.is(contract.SpaceRef.decode(bytes).name, 'a');
   const nested = contract.ReadRequest.encode({ space: { name: 'a' } });
   const widened = Uint8Array.of(0x0a, nested.length, ...nested.subarray(2), 0x78, 5);
   t.is(
-    refusal(() => contract.ReadRequest.decode(widened, 'refuse')),
+    rejection(() => contract.ReadRequest.decode(widened, 'reject')),
     'UNKNOWN_FIELD',
     'in a nested message, too',
   );
@@ -204,7 +204,7 @@ test('a server rejects unknown fields, a client ignores them', (t) => {
 
 test('mutated messages decode or throw DecodeError', (t) => {
   const random = randomOf(7);
-  let refused = 0;
+  let rejected = 0;
   for (const codec of codecs) {
     const type = typeOf(codec);
     for (let run = 0; run < 20; run += 1) {
@@ -213,10 +213,10 @@ test('mutated messages decode or throw DecodeError', (t) => {
       for (let hit = 0; hit < 3; hit += 1)
         bytes[Math.floor(random() * bytes.length)] = random() * 256;
       const cut = random() < 0.3 ? bytes.subarray(0, Math.floor(random() * bytes.length)) : bytes;
-      if (refusal(() => codec.decode(cut)) !== 'accepted') refused += 1;
+      if (rejection(() => codec.decode(cut)) !== 'accepted') rejected += 1;
     }
   }
-  t.true(refused > 200, `only ${refused} messages were rejected`);
+  t.true(rejected > 200, `only ${rejected} messages were rejected`);
 });
 
 test('each service has the paths and streams of the contract', (t) => {

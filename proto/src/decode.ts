@@ -1,7 +1,7 @@
 /** Decodes tuples and values, and rejects those that exceed a limit. */
 import { byteAt } from './bytes.ts';
 import { defaultTupleLimits, limits, type TupleLimits } from './limits.ts';
-import { type DecodeError, refuse, within } from './problem.ts';
+import { type DecodeError, reject, within } from './problem.ts';
 import { ELEMENT_TAG, KEY_TAG, StoredTag, VALUE_TAG } from './stored.ts';
 import { readUtf8 } from './utf8.ts';
 import { floatOf, isTimestamp, Timestamp, type Value } from './value.ts';
@@ -17,26 +17,26 @@ export function decodeTuple(
 ): readonly Value[] {
   if (bytes.length > bounds.tupleBytesMax) {
     const message = `tuple has ${bytes.length} bytes, limit ${bounds.tupleBytesMax}`;
-    throw refuse('TUPLE_TOO_LARGE', message, bounds.tupleBytesMax);
+    throw reject('TUPLE_TOO_LARGE', message, bounds.tupleBytesMax);
   }
   const reader = new Reader(bytes);
   const fields: Value[] = [];
   while (reader.position < reader.end) {
-    if (reader.tag() !== ELEMENT_TAG) throw refuse('UNKNOWN_FIELD', 'tuple has an unknown field');
-    if (fields.length === limits.arityMax) throw refuseArity('more than 64');
+    if (reader.tag() !== ELEMENT_TAG) throw reject('UNKNOWN_FIELD', 'tuple has an unknown field');
+    if (fields.length === limits.arityMax) throw rejectArity('more than 64');
     try {
       fields.push(readValue(reader, 0));
     } catch (error) {
       throw within(error, `fields[${fields.length}]`);
     }
   }
-  if (fields.length === 0) throw refuseArity('0');
+  if (fields.length === 0) throw rejectArity('0');
   return fields;
 }
 
-function refuseArity(count: string): DecodeError {
+function rejectArity(count: string): DecodeError {
   const message = `tuple has ${count} fields, limit 1 to ${limits.arityMax}`;
-  return refuse('TUPLE_ARITY', message, limits.arityMax);
+  return reject('TUPLE_ARITY', message, limits.arityMax);
 }
 
 /** Decodes a `Value` message with the same rules. Throws DecodeError. */
@@ -85,11 +85,11 @@ function readQuick(reader: Reader): string | number | undefined {
 
 function readContent(reader: Reader, depth: number): Value {
   if (reader.position >= reader.end) {
-    throw refuse('VALUE_WITHOUT_KIND', 'value has no kind');
+    throw reject('VALUE_WITHOUT_KIND', 'value has no kind');
   }
   const value = readKind(reader, reader.tag(), depth);
   if (reader.position < reader.end) {
-    throw refuse('FIELD_REPEATED', 'value has more than one kind');
+    throw reject('FIELD_REPEATED', 'value has more than one kind');
   }
   return value;
 }
@@ -116,14 +116,14 @@ function readKind(reader: Reader, tag: number, depth: number): Value {
     case StoredTag.RECORD:
       return nested(reader, depth + 1, readRecord);
     default:
-      throw refuse('UNKNOWN_FIELD', `value has the unknown field ${tag >>> 3}`);
+      throw reject('UNKNOWN_FIELD', `value has the unknown field ${tag >>> 3}`);
   }
 }
 
 function nested<T>(reader: Reader, depth: number, read: (reader: Reader, depth: number) => T): T {
   if (depth > limits.valueDepthMax) {
     const message = `value nests ${depth} deep, limit ${limits.valueDepthMax}`;
-    throw refuse('NESTED_TOO_DEEP', message, limits.valueDepthMax);
+    throw reject('NESTED_TOO_DEEP', message, limits.valueDepthMax);
   }
   const size = reader.length();
   const outer = reader.end;
@@ -141,13 +141,13 @@ function readTimestamp(reader: Reader): Timestamp {
     if (tag === 0x08 && seconds === undefined) seconds = reader.int64();
     else if (tag === 0x10 && nanos === undefined) nanos = reader.int32();
     else if (tag === 0x08 || tag === 0x10)
-      throw refuse('FIELD_REPEATED', 'timestamp has a field more than once');
-    else throw refuse('UNKNOWN_FIELD', `timestamp has the unknown field ${tag >>> 3}`);
+      throw reject('FIELD_REPEATED', 'timestamp has a field more than once');
+    else throw reject('UNKNOWN_FIELD', `timestamp has the unknown field ${tag >>> 3}`);
   }
   const value = new Timestamp(seconds ?? 0, nanos ?? 0);
   if (!isTimestamp(value.seconds, value.nanos)) {
     const message = `timestamp of ${value.seconds} s and ${value.nanos} ns is outside 64-bit nanoseconds`;
-    throw refuse('TIMESTAMP_OUT_OF_RANGE', message);
+    throw reject('TIMESTAMP_OUT_OF_RANGE', message);
   }
   return value;
 }
@@ -155,10 +155,10 @@ function readTimestamp(reader: Reader): Timestamp {
 function readList(reader: Reader, depth: number): readonly Value[] {
   const values: Value[] = [];
   while (reader.position < reader.end) {
-    if (reader.tag() !== ELEMENT_TAG) throw refuse('UNKNOWN_FIELD', 'list has an unknown field');
+    if (reader.tag() !== ELEMENT_TAG) throw reject('UNKNOWN_FIELD', 'list has an unknown field');
     if (values.length === limits.listLengthMax) {
       const message = `list has more than ${limits.listLengthMax} elements`;
-      throw refuse('LIST_TOO_LONG', message, limits.listLengthMax);
+      throw reject('LIST_TOO_LONG', message, limits.listLengthMax);
     }
     try {
       values.push(readValue(reader, depth));
@@ -172,11 +172,11 @@ function readList(reader: Reader, depth: number): readonly Value[] {
 function readRecord(reader: Reader, depth: number): ReadonlyMap<string, Value> {
   const entries = new Map<string, Value>();
   while (reader.position < reader.end) {
-    if (reader.tag() !== ELEMENT_TAG) throw refuse('UNKNOWN_FIELD', 'record has an unknown field');
+    if (reader.tag() !== ELEMENT_TAG) throw reject('UNKNOWN_FIELD', 'record has an unknown field');
     readEntry(reader, depth, entries);
     if (entries.size > limits.recordKeysMax) {
       const message = `record has more than ${limits.recordKeysMax} keys`;
-      throw refuse('RECORD_TOO_LARGE', message, limits.recordKeysMax);
+      throw reject('RECORD_TOO_LARGE', message, limits.recordKeysMax);
     }
   }
   return entries;
@@ -197,16 +197,16 @@ function readEntry(reader: Reader, depth: number, entries: Map<string, Value>): 
     if (tag === KEY_TAG && key === undefined) key = reader.string();
     else if (tag === VALUE_TAG && value === undefined) value = readEntryValue(reader, depth, key);
     else if (tag === KEY_TAG || tag === VALUE_TAG) {
-      throw refuse('FIELD_REPEATED', 'entry of a record has a field more than once');
-    } else throw refuse('UNKNOWN_FIELD', 'entry of a record has an unknown field');
+      throw reject('FIELD_REPEATED', 'entry of a record has a field more than once');
+    } else throw reject('UNKNOWN_FIELD', 'entry of a record has an unknown field');
   }
   reader.end = outer;
   key ??= '';
   if (value === undefined) {
-    throw within(refuse('VALUE_WITHOUT_KIND', 'value has no kind'), place(key));
+    throw within(reject('VALUE_WITHOUT_KIND', 'value has no kind'), place(key));
   }
   if (entries.has(key)) {
-    throw within(refuse('DUPLICATE_KEY', 'duplicate key'), place(key));
+    throw within(reject('DUPLICATE_KEY', 'duplicate key'), place(key));
   }
   entries.set(key, value);
 }

@@ -7,7 +7,7 @@ import { Writer } from './wire.ts';
 
 const shared = new Writer(4_096);
 
-function refuse(
+function reject(
   reason: InvalidReason,
   field: string,
   message: string,
@@ -47,7 +47,7 @@ export function writeTuple(
   const arity = fields.length;
   if (arity < 1 || arity > limits.arityMax) {
     const message = `tuple has ${arity} fields, limit 1 to ${limits.arityMax}`;
-    throw refuse('TUPLE_ARITY', 'fields', message, limits.arityMax);
+    throw reject('TUPLE_ARITY', 'fields', message, limits.arityMax);
   }
   const start = writer.position;
   let i = 0;
@@ -64,7 +64,7 @@ export function writeTuple(
   const size = writer.position - start;
   if (size > bounds.tupleBytesMax) {
     const message = `tuple has ${size} bytes, limit ${bounds.tupleBytesMax}`;
-    throw refuse('TUPLE_TOO_LARGE', '', message, bounds.tupleBytesMax);
+    throw reject('TUPLE_TOO_LARGE', '', message, bounds.tupleBytesMax);
   }
 }
 
@@ -81,7 +81,7 @@ function placed(error: unknown, place: string): unknown {
 export function writeValue(writer: Writer, value: Value, depth = 0): void {
   switch (typeof value) {
     case 'string':
-      refuseSize(value.length);
+      rejectSize(value.length);
       writer.byte(StoredTag.STRING);
       writer.string(value);
       return;
@@ -100,9 +100,9 @@ export function writeValue(writer: Writer, value: Value, depth = 0): void {
       writeObject(writer, value, depth);
       return;
     case 'undefined':
-      throw refuse('VALUE_WITHOUT_KIND', '', 'cannot store undefined; use null');
+      throw reject('VALUE_WITHOUT_KIND', '', 'cannot store undefined; use null');
     default:
-      throw refuse('VALUE_WITHOUT_KIND', '', `cannot store a value of type ${typeof value}`);
+      throw reject('VALUE_WITHOUT_KIND', '', `cannot store a value of type ${typeof value}`);
   }
 }
 
@@ -132,19 +132,19 @@ function writeObject(writer: Writer, value: Value & (object | null), depth: numb
     writer.byte(0);
   } else if (value instanceof Float) writeFloat(writer, value.value);
   else if (value instanceof Uint8Array) {
-    refuseSize(value.length);
+    rejectSize(value.length);
     writer.byte(StoredTag.BYTES);
     writer.lengthDelimited(value);
   } else if (value instanceof Timestamp) writeTimestamp(writer, value);
   else if (value instanceof Map) writeRecord(writer, value, depth + 1);
   else if (Array.isArray(value)) writeList(writer, value, depth + 1);
-  else throw refuse('VALUE_WITHOUT_KIND', '', 'cannot store an object of this type');
+  else throw reject('VALUE_WITHOUT_KIND', '', 'cannot store an object of this type');
 }
 
 function writeTimestamp(writer: Writer, value: Timestamp): void {
   if (!isTimestamp(value.seconds, value.nanos)) {
     const message = `timestamp of ${value.seconds} s and ${value.nanos} ns is outside 64-bit nanoseconds`;
-    throw refuse('TIMESTAMP_OUT_OF_RANGE', '', message);
+    throw reject('TIMESTAMP_OUT_OF_RANGE', '', message);
   }
   writer.byte(StoredTag.TIMESTAMP);
   const mark = writer.open();
@@ -161,11 +161,11 @@ function writeTimestamp(writer: Writer, value: Timestamp): void {
 
 /** `limits.valueDepthMax` bounds the recursion over user data, here and in `writeRecord`. */
 function writeList(writer: Writer, values: readonly Value[], depth: number): void {
-  refuseDepth(depth);
+  rejectDepth(depth);
   const length = values.length;
   if (length > limits.listLengthMax) {
     const message = `list has ${length} elements, limit ${limits.listLengthMax}`;
-    throw refuse('LIST_TOO_LONG', '', message, limits.listLengthMax);
+    throw reject('LIST_TOO_LONG', '', message, limits.listLengthMax);
   }
   writer.byte(StoredTag.LIST);
   const mark = writer.open();
@@ -184,10 +184,10 @@ function writeList(writer: Writer, values: readonly Value[], depth: number): voi
 }
 
 function writeRecord(writer: Writer, record: ReadonlyMap<string, Value>, depth: number): void {
-  refuseDepth(depth);
+  rejectDepth(depth);
   if (record.size > limits.recordKeysMax) {
     const message = `record has ${record.size} keys, limit ${limits.recordKeysMax}`;
-    throw refuse('RECORD_TOO_LARGE', '', message, limits.recordKeysMax);
+    throw reject('RECORD_TOO_LARGE', '', message, limits.recordKeysMax);
   }
   writer.byte(StoredTag.RECORD);
   const mark = writer.open();
@@ -214,17 +214,17 @@ function writeEntry(writer: Writer, key: string, value: Value, depth: number): v
 }
 
 /** No space accepts such a large tuple. Reject it before the buffer grows. */
-function refuseSize(size: number): void {
+function rejectSize(size: number): void {
   if (size > limits.tupleBytesMax) {
     const message = `value has ${size} bytes or more, limit ${limits.tupleBytesMax}`;
-    throw refuse('TUPLE_TOO_LARGE', '', message, limits.tupleBytesMax);
+    throw reject('TUPLE_TOO_LARGE', '', message, limits.tupleBytesMax);
   }
 }
 
-function refuseDepth(depth: number): void {
+function rejectDepth(depth: number): void {
   if (depth > limits.valueDepthMax) {
     const message = `value nests ${depth} deep, limit ${limits.valueDepthMax}`;
-    throw refuse('NESTED_TOO_DEEP', '', message, limits.valueDepthMax);
+    throw reject('NESTED_TOO_DEEP', '', message, limits.valueDepthMax);
   }
 }
 

@@ -69,7 +69,7 @@ export function isProblem(result: unknown): result is Problem {
 /**
  * Creates the error for bytes that break a rule. Callers that know the field add it with `within`.
  */
-export function refuse(reason: InvalidReason, message: string, limit?: number): DecodeError {
+export function reject(reason: InvalidReason, message: string, limit?: number): DecodeError {
   const problem = { reason, field: '', message };
   return new DecodeError(limit === undefined ? problem : { ...problem, limit });
 }

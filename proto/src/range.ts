@@ -1,6 +1,6 @@
 /** Checks the bounds of a range in a template. */
 import { byteAt, type Run } from './bytes.ts';
-import { refuse, within } from './problem.ts';
+import { reject, within } from './problem.ts';
 import { numberAt, StoredTag } from './stored.ts';
 import type { CompiledMatcher } from './template.ts';
 import type { RangeFamily } from './template-spec.ts';
@@ -40,16 +40,16 @@ export function compileRange(
   const above = upper === null ? undefined : familyOfBound(upper, '.upper');
   const implied = below ?? above;
   if (above !== undefined && above !== implied) {
-    throw refuse('RANGE_FAMILY', 'bounds belong to different families');
+    throw reject('RANGE_FAMILY', 'bounds belong to different families');
   }
   const family = named === 0 ? implied : (named as RangeFamily);
-  if (family === undefined) throw refuse('RANGE_FAMILY', 'range has neither a family nor a bound');
+  if (family === undefined) throw reject('RANGE_FAMILY', 'range has neither a family nor a bound');
   const isNumeric = family === Kind.INT || family === Kind.FLOAT || family === Kind.NUMBER;
   const tag = tagOfFamily.get(family);
   if (!isNumeric && tag === undefined)
-    throw refuse('RANGE_FAMILY', 'ranges do not support this family');
+    throw reject('RANGE_FAMILY', 'ranges do not support this family');
   if (implied !== undefined && implied !== (isNumeric ? Kind.NUMBER : family)) {
-    throw refuse('RANGE_FAMILY', 'bounds do not belong to the family of the range');
+    throw reject('RANGE_FAMILY', 'bounds do not belong to the family of the range');
   }
   const lowerExclusive = lower?.exclusive === true;
   const upperExclusive = upper?.exclusive === true;
@@ -77,13 +77,13 @@ function familyOfBound(bound: CompiledBound, place: string): RangeFamily {
   const { bytes, start } = bound.value;
   const family = familyOfTag.get(byteAt(bytes, start));
   if (family === undefined) {
-    throw within(refuse('RANGE_BOUND', 'ranges do not support bounds of this kind'), place);
+    throw within(reject('RANGE_BOUND', 'ranges do not support bounds of this kind'), place);
   }
   return family;
 }
 
 function numberOfBound({ value }: CompiledBound, place: string): number | bigint {
   const number = numberAt(value.bytes, value.start);
-  if (Number.isNaN(number)) throw within(refuse('RANGE_BOUND', 'bound must not be NaN'), place);
+  if (Number.isNaN(number)) throw within(reject('RANGE_BOUND', 'bound must not be NaN'), place);
   return number;
 }

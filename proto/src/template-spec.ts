@@ -162,7 +162,7 @@ function writeContent(
       } else if (matcher.prefix instanceof Uint8Array) {
         writer.tag(2, WireType.LENGTH);
         writer.lengthDelimited(matcher.prefix);
-      } else refusePrefix(matcher.prefix);
+      } else rejectPrefix(matcher.prefix);
       return;
     case 'any-of':
       for (const value of matcher.values) {
@@ -183,7 +183,7 @@ function writeContent(
 }
 
 /** Callers without type checks can pass anything. */
-function refusePrefix(prefix: never): never {
+function rejectPrefix(prefix: never): never {
   const message = `a prefix must be a string or bytes, got ${String(prefix)}`;
   throw new EncodeError({ reason: 'PREFIX_WITHOUT_KIND', field: '', message });
 }

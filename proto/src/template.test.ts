@@ -141,7 +141,7 @@ function matches(source: TemplateSpec, fields: readonly Value[]): boolean {
   return matchTuple(ready, bytes, new FieldOffsets().scan(bytes));
 }
 
-const refused: readonly (readonly [InvalidReason, string, string])[] = [
+const rejected: readonly (readonly [InvalidReason, string, string])[] = [
   ['MATCHER_WITHOUT_KIND', '0a02 0a00', 'no kind'],
   ['MATCHER_WITHOUT_KIND', '0a04 0a02 5200', 'list of nothing'],
   ['FIELD_REPEATED', '0a06 0a04 0a00 0a00', 'two kinds'],
@@ -165,7 +165,7 @@ const refused: readonly (readonly [InvalidReason, string, string])[] = [
 ];
 
 test('§2 invalid templates are rejected with a reason', (t) => {
-  for (const [reason, bytes, what] of refused) t.is(problemOf(hex(bytes)).reason, reason, what);
+  for (const [reason, bytes, what] of rejected) t.is(problemOf(hex(bytes)).reason, reason, what);
   const nested = encodeTemplate([
     { matchers: [any] },
     { matchers: [any, { kind: 'negation', matcher: anyOf(257) }] },
@@ -233,13 +233,13 @@ test('mutated templates are compiled or rejected, and never crash the matcher', 
   const samples = fc.sample(template, { numRuns: 500, seed: 9 });
   const bytes = encodeTuple(['a', 1, [1, 'b'], new Map([['k', 2]])]);
   const offsets = new FieldOffsets().scan(bytes);
-  let refusals = 0;
+  let rejections = 0;
   for (let run = 0; run < 10_000; run += 1) {
     const copy = encodeTemplate(samples[run % samples.length] ?? []);
     for (let hit = 0; hit < 2; hit += 1) copy[Math.floor(random() * copy.length)] = random() * 256;
     const ready = compileTemplate(copy);
-    if (isProblem(ready)) refusals += 1;
+    if (isProblem(ready)) rejections += 1;
     else matchTuple(ready, bytes, offsets);
   }
-  t.true(refusals > 5_000 && refusals < 30_000, `${refusals} refusals`);
+  t.true(rejections > 5_000 && rejections < 30_000, `${rejections} rejections`);
 });

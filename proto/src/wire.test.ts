@@ -66,7 +66,7 @@ test('integers survive every encoding, and are encoded like the protobuf runtime
 });
 
 test('a writer rejects numbers that do not fit', (t) => {
-  const refused: readonly ((writer: Writer) => void)[] = [
+  const rejected: readonly ((writer: Writer) => void)[] = [
     (writer) => writer.uint32(-1),
     (writer) => writer.uint32(2 ** 32),
     (writer) => writer.uint32(0.5),
@@ -78,7 +78,7 @@ test('a writer rejects numbers that do not fit', (t) => {
     (writer) => writer.sint64(Number.NaN),
     (writer) => writer.sint64(2n ** 63n),
   ];
-  for (const write of refused) t.throws(() => written(write), { instanceOf: EncodeError });
+  for (const write of rejected) t.throws(() => written(write), { instanceOf: EncodeError });
 });
 
 test('the length prefix of a nested message is always minimal', (t) => {

@@ -14,7 +14,7 @@ const SMALL = 0x3fff_ffff;
 const INT64_MIN = -(2n ** 63n);
 const INT64_MAX = 2n ** 63n - 1n;
 
-function refuseValue(message: string): EncodeError {
+function rejectValue(message: string): EncodeError {
   return new EncodeError({ reason: 'VALUE_OUT_OF_RANGE', field: '', message });
 }
 
@@ -74,7 +74,7 @@ export class Writer {
   /** Writes an unsigned integer of up to 32 bits as a varint. */
   uint32(value: number): void {
     let rest = value >>> 0;
-    if (rest !== value) throw refuseValue(`${value} is not an integer in 0..2^32-1`);
+    if (rest !== value) throw rejectValue(`${value} is not an integer in 0..2^32-1`);
     this.reserve(5);
     const bytes = this.bytes;
     let at = this.position;
@@ -90,7 +90,7 @@ export class Writer {
   /** Writes a safe integer of 0 or more as a varint. */
   uint64(value: number): void {
     if (!Number.isSafeInteger(value) || value < 0) {
-      throw refuseValue(`${value} is not an integer in 0..2^53-1`);
+      throw rejectValue(`${value} is not an integer in 0..2^53-1`);
     }
     if (value < TWO_32) this.uint32(value);
     else this.lanes(value >>> 0, Math.floor(value / TWO_32));
@@ -98,7 +98,7 @@ export class Writer {
 
   /** Writes a 32-bit integer as a two's complement varint. Negative ones take 10 bytes. */
   int32(value: number): void {
-    if (value !== (value | 0)) throw refuseValue(`${value} is not a signed 32-bit integer`);
+    if (value !== (value | 0)) throw rejectValue(`${value} is not a signed 32-bit integer`);
     this.int64(value);
   }
 
@@ -107,7 +107,7 @@ export class Writer {
    * bytes.
    */
   int64(value: number): void {
-    if (!Number.isSafeInteger(value)) throw refuseValue(`${value} is not a safe integer`);
+    if (!Number.isSafeInteger(value)) throw rejectValue(`${value} is not a safe integer`);
     if (value >= 0 && value < TWO_32) this.uint32(value);
     else this.lanes(value >>> 0, Math.floor(value / TWO_32) >>> 0);
   }
@@ -115,12 +115,12 @@ export class Writer {
   /** Writes a signed 64-bit integer in zigzag form, from a safe number or a bigint. */
   sint64(value: number | bigint): void {
     if (typeof value === 'number') {
-      if (!Number.isSafeInteger(value)) throw refuseValue(`${value} is not a safe integer`);
+      if (!Number.isSafeInteger(value)) throw rejectValue(`${value} is not a safe integer`);
       if (value === (value | 0)) this.uint32(((value << 1) ^ (value >> 31)) >>> 0);
       else this.#zigzag(value >>> 0, Math.floor(value / TWO_32) | 0);
       return;
     }
-    if (value < INT64_MIN || value > INT64_MAX) throw refuseValue(`${value} exceeds 64 bits`);
+    if (value < INT64_MIN || value > INT64_MAX) throw rejectValue(`${value} exceeds 64 bits`);
     this.#zigzag(Number(BigInt.asUintN(32, value)), Number(value >> 32n));
   }
 
@@ -160,7 +160,7 @@ export class Writer {
   /** Writes a safe integer of 0 or more as eight bytes, little-endian. */
   fixed64(value: number): void {
     if (!Number.isSafeInteger(value) || value < 0) {
-      throw refuseValue(`${value} is not an integer in 0..2^53-1`);
+      throw rejectValue(`${value} is not an integer in 0..2^53-1`);
     }
     this.fixed32(value >>> 0);
     this.fixed32(Math.floor(value / TWO_32));
@@ -264,7 +264,7 @@ export class Reader {
   /** See `low`. */
   high = 0;
   /** True for requests: `unknown` then rejects fields instead of skipping them, and their number is limited. */
-  refusesUnknown = false;
+  rejectsUnknown = false;
   /** Number of fields that were read, also in nested messages. */
   #fields = 0;
 
@@ -317,7 +317,7 @@ export class Reader {
   /** Reads a field's tag: number << 3 | wire type. Rejects field number 0. */
   tag(): number {
     this.#fields += 1;
-    if (this.refusesUnknown && this.#fields > requestFieldsMax)
+    if (this.rejectsUnknown && this.#fields > requestFieldsMax)
       throw malformed(
         `a request can have at most ${requestFieldsMax} fields; split it`,
         'REQUEST_TOO_LARGE',
@@ -427,7 +427,7 @@ export class Reader {
 
   /** Handles an unknown field: rejects or skips it. */
   unknown(tag: number): void {
-    if (this.refusesUnknown) throw malformed(`field ${tag >>> 3} is unknown`, 'UNKNOWN_FIELD');
+    if (this.rejectsUnknown) throw malformed(`field ${tag >>> 3} is unknown`, 'UNKNOWN_FIELD');
     this.skip(tag);
   }
 

@@ -154,7 +154,7 @@ class Contract {
       seen.set(name, item.fullName);
       this.names.set(item.fullName, name);
     }
-    for (const message of this.messages) this.refuseCycle(message, []);
+    for (const message of this.messages) this.rejectCycle(message, []);
   }
 
   isWanted(type) {
@@ -163,12 +163,12 @@ class Contract {
   }
 
   /** Rejects cycles of messages, because decoding is recursive and its depth must be fixed. */
-  refuseCycle(message, path) {
+  rejectCycle(message, path) {
     if (path.includes(message)) throw new Error(`${message.fullName} contains itself`);
     for (const field of message.fieldsArray) {
       const type = field.resolvedType;
       if (type instanceof protobuf.Type && !OPAQUE.has(type.fullName))
-        this.refuseCycle(type, [...path, message]);
+        this.rejectCycle(type, [...path, message]);
     }
   }
 

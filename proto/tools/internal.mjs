@@ -24,7 +24,7 @@ const exportsOf = (path, what) =>
   [...readFileSync(join(server, path), 'utf8').matchAll(what)].map(([, name]) => name);
 const brands = new Set(exportsOf('base/ids.ts', /^export type (\w+)/gm));
 /** Branded numbers for which 0 has a meaning. */
-const fromZero = new Set(['GroupId', 'LogIndex', 'Slot', 'StampMs']);
+const fromZero = new Set(['GroupId', 'LogIndex', 'Slot', 'TimestampMs']);
 /** Where generated files import from, and the names that each module offers. */
 const modules = [
   ['../../base/ids.ts', brands],

@@ -54,7 +54,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/edge/api/admin': 'Calls for administrators.',
   'server/src/edge/api/readers': 'The calls of named readers.',
   'server/src/start':
-    'Starts one server process: founds or joins a cluster, connects its parts, and writes its log lines.',
+    'Starts one server process: bootstraps or joins a cluster, connects its parts, and writes its log lines.',
   'server/src/node/schedules': 'Runs schedules.',
   'server/src/node/history': 'Searches the history of finished jobs.',
   'server/src/node/system': 'The real clock, randomness, disk and network.',

@@ -3,7 +3,7 @@
  * logged.
  */
 import { present } from '../src/base/assert.ts';
-import type { PartitionId, RouterId, SessionId, StampMs, Term, TupleId } from '../src/base/ids.ts';
+import type { PartitionId, RouterId, SessionId, TimestampMs, Term, TupleId } from '../src/base/ids.ts';
 import type { Outcome } from '../src/core/partition/outcome.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { testSpace } from '../src/core/partition-leader/test/testing-bed.ts';
@@ -60,8 +60,8 @@ export class Scene extends CoordinationWorld implements ApplyWatcher, ClientWatc
   /** Adds a partition that knows the sessions, and has applied these commands. */
   partition(partition: number, ...commands: readonly Command[]): void {
     const known = sessions.map((session): Command => ({ kind: 'know', session }));
-    const stamp = { level: levels.levelMax, stampMs: this.nowMs as StampMs };
-    const entries = [...known, ...commands].map((command) => ({ ...stamp, command }));
+    const timestamp = { level: levels.levelMax, timestampMs: this.nowMs as TimestampMs };
+    const entries = [...known, ...commands].map((command) => ({ ...timestamp, command }));
     new SimGroup(this, partition as PartitionId, entries);
   }
 

@@ -58,7 +58,7 @@ export function busFor(
     epochOf: (partition) => host.epochOf(partition),
     ready: (partition) => host.ready(partition),
     onMapChange: (run) => host.map.onChange(run),
-    lookAtMap: (run) => run(true),
+    checkMap: (run) => run(true),
     send: (to, from, message) => {
       there(() => {
         watch.toLeader(to, from, message);

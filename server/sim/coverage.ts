@@ -62,7 +62,7 @@ export const pathNames = [
   'an offer was declined',
   'a miss after another offer was declined',
   'a hand-over to a session that had ended',
-  'a stamp across a restart',
+  'a timestamp across a restart',
   'a torn tail was trimmed',
   'a take while the disk was full',
   'a session ended and gave back',

@@ -3,7 +3,7 @@ import { limits } from '../src/base/limits.ts';
 import type { HostOptions } from '../src/node/groups/host-options.ts';
 import { Prng } from '../test/prng.ts';
 
-export interface Filing
+export interface Spilling
   extends Pick<HostOptions, 'largeMemoryBytes' | 'fileBytes' | 'scrubPauseMs'> {
   readonly largeBytesMin: number;
   /** If set, spaces have a history with blocks of this size. */
@@ -11,11 +11,11 @@ export interface Filing
 }
 
 /** The limits of production, which no run reaches. */
-export const noFiling: Filing = { largeBytesMin: limits.largeBytesMin };
+export const noSpilling: Spilling = { largeBytesMin: limits.largeBytesMin };
 
-export function filingOf(seed: number): Filing {
-  const random = new Prng(seed, 'filing');
-  if (random.chance(1, 2)) return noFiling;
+export function spillingOf(seed: number): Spilling {
+  const random = new Prng(seed, 'spilling');
+  if (random.chance(1, 2)) return noSpilling;
   return {
     largeBytesMin: random.pick([1, 20]),
     largeMemoryBytes: random.pick([0, 300]),

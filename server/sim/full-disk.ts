@@ -73,7 +73,7 @@ export class DiskFiller implements RouterPort {
   }
 
   /** The partitions that reject a small write. */
-  async refusing(): Promise<readonly PartitionId[]> {
+  async rejecting(): Promise<readonly PartitionId[]> {
     const accepted = await Promise.all(this.#partitions.map((each) => this.#write(each, 1)));
     return this.#partitions.filter((_, at) => accepted[at] === false);
   }

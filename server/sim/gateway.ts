@@ -8,11 +8,11 @@ import { notifyHandler } from '../src/edge/api/notify-handler.ts';
 import { TopologyFeed } from '../src/edge/api/topology.ts';
 import type { Answer, Request } from '../src/node/client-calls/request.ts';
 import { type Partitions, Router } from '../src/node/client-calls/router.ts';
-import type { Histories } from '../src/node/notify/histories.ts';
+import type { EventSources } from '../src/node/notify/histories.ts';
 import type { SimNetwork } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
 import { SimCall, SimStream } from './stream.ts';
-import { type Givings, openUnaryDoor } from './unary-door.ts';
+import { type Givings, openUnaryListener } from './unary-door.ts';
 
 /**
  * Limits of one stream for its calls and the bytes of its replies. In the real gateway, they are
@@ -30,7 +30,7 @@ const ownSessionLeaseMs = 1_000;
 /** How long a stopping node waits for its calls, in ms. */
 const drainMs = 2_000;
 /** Milliseconds between two checks whether all streams have ended. */
-const lookMs = 20;
+const pollMs = 20;
 
 /** What a gateway needs. */
 export interface GatewayOptions {
@@ -43,7 +43,7 @@ export interface GatewayOptions {
   /** The topology for clients. */
   readonly view: ClusterView;
   /** The histories for clients that follow a space. */
-  readonly histories: Histories;
+  readonly eventSources: EventSources;
   /** Whether the node is isolated from the majority. Waiting callers are then sent away. */
   readonly hasLostQuorum?: () => boolean;
   readonly givings: Givings;
@@ -62,7 +62,7 @@ export class SimGateway {
   readonly #unlisten: readonly Cancel[];
 
   constructor(options: GatewayOptions) {
-    const { address, id, process, network, partitions, histories, view, onBug } = options;
+    const { address, id, process, network, partitions, eventSources, view, onBug } = options;
     const { clock } = process;
     this.#process = process;
     this.#network = network;
@@ -93,7 +93,7 @@ export class SimGateway {
     const notify = notifyHandler({
       unsent,
       spaces: router.spaces,
-      histories,
+      eventSources,
       clock,
       streams: this.#notifications,
       failed: onBug,
@@ -109,7 +109,7 @@ export class SimGateway {
       notify(call as unknown as Parameters<typeof notify>[0]),
     );
     const ports = { router, failed: onBug, unsent };
-    const calls = openUnaryDoor(ports, listen, options.givings);
+    const calls = openUnaryListener(ports, listen, options.givings);
     this.#unlisten = [exchanges, notifies, ...calls];
     const waiting = (): SendAway[] => [...this.#exchanges, ...this.#notifications];
     if (options.hasLostQuorum !== undefined)
@@ -133,7 +133,7 @@ export class SimGateway {
     this.#router.drain();
     const untilMs = clock.monotonicMs() + drainMs;
     while (this.#streams.size > 0 && clock.monotonicMs() < untilMs)
-      await new Promise<void>((resolve) => clock.after(lookMs, resolve));
+      await new Promise<void>((resolve) => clock.after(pollMs, resolve));
     for (const stream of [...this.#streams]) stream.cut();
     await this.#router.settled();
     this.#router.close();

@@ -10,13 +10,13 @@ import { Transition } from '../src/core/raft/change.ts';
 import { noBytes } from '../src/core/raft/message.ts';
 import type { PartitionHost } from '../src/node/groups/partition-host.ts';
 import type { Peers } from '../src/node/groups/peers.ts';
-import { foundingAll } from '../src/node/groups/recovery/founding.ts';
+import { bootstrapAll } from '../src/node/groups/recovery/founding.ts';
 import type { Restore } from '../src/node/groups/recovery/restoring.ts';
 import type { FromLeader } from '../src/schema/gen/coordination.ts';
 import { Prng } from '../test/prng.ts';
 import { copiesOf } from './chunks.ts';
 import { SimDisk } from './disk.ts';
-import { type Filing, noFiling } from './filing.ts';
+import { type Spilling, noSpilling } from './filing.ts';
 import { TestRouter } from './host-world.ts';
 import { ClusterNode } from './partition/cluster-node.ts';
 import { knownRoom } from './partition/known-room.ts';
@@ -27,14 +27,16 @@ import { Scheduler } from './scheduler.ts';
 export interface HostClusterOptions {
   readonly seed?: number;
   readonly nodes?: number;
-  /** Nodes 1 to `founders` found the partitions, by default all nodes. Every node has the map. */
-  readonly founders?: number;
+  /**
+   * Nodes 1 to `initialMembers` found the partitions, by default all nodes. Every node has the map.
+   */
+  readonly initialMembers?: number;
   readonly partitions?: number;
   /** The backup for each node. */
   readonly restoreOf?: (node: number) => Restore | undefined;
   readonly snapshotTailBytes?: number;
-  readonly filing?: Filing;
-  readonly historyBytesMax?: number;
+  readonly spilling?: Spilling;
+  readonly eventBytesMax?: number;
   readonly heartbeatMs?: number;
   /** By node: its wall clock at the start of the run. */
   readonly wallMs?: readonly number[];
@@ -54,7 +56,7 @@ export class HostCluster {
   #routers = 0;
 
   constructor(options: HostClusterOptions = {}) {
-    const { seed = 1, nodes = 3, founders = nodes, partitions = 2 } = options;
+    const { seed = 1, nodes = 3, initialMembers = nodes, partitions = 2 } = options;
     this.scheduler = new Scheduler(seed);
     const never = { lateOneIn: 0, lateUsMax: 1, lostOneIn: 0, twiceOneIn: 0, ghostOneIn: 0 };
     this.wires = new Wires({
@@ -67,7 +69,7 @@ export class HostCluster {
     for (let id = 1; id <= nodes; id += 1) {
       const skew = { driftPpm: 0, wallOriginMs: options.wallMs?.[id - 1] ?? wallOriginMs };
       const replicasOf = (group: GroupId): readonly number[] =>
-        group === 0 ? ids : ids.slice(0, founders);
+        group === 0 ? ids : ids.slice(0, initialMembers);
       const restore = options.restoreOf?.(id);
       const node: ClusterNode = new ClusterNode({
         id,
@@ -75,16 +77,16 @@ export class HostCluster {
         disk: this.#newDisk(seed, id),
         random: new Prng(seed, `node ${id}`),
         skew,
-        ifEmpty: 'found',
-        founding: () => ({ ...foundingAll(id, ids), replicasOf }),
+        ifEmpty: 'bootstrap',
+        bootstrap: () => ({ ...bootstrapAll(id, ids), replicasOf }),
         partitions,
         ...(restore === undefined ? {} : { restore }),
         raft: {},
         ...(options.heartbeatMs === undefined ? {} : { heartbeatMs: options.heartbeatMs }),
         snapshotTailBytes: options.snapshotTailBytes ?? 1_000_000,
-        filing: options.filing ?? noFiling,
+        spilling: options.spilling ?? noSpilling,
         segmentBytes: 65_536,
-        historyBytesMax: options.historyBytesMax ?? 100_000,
+        eventBytesMax: options.eventBytesMax ?? 100_000,
         batchTuplesMax: 100,
         peers: this.#peersOf(() => node),
         onFatal: (failed, error) => this.fatal.push(`node ${failed.id}: ${error.message}`),
@@ -98,11 +100,11 @@ export class HostCluster {
     }
   }
 
-  /** Starts the founders, and runs until every partition has a leader. */
+  /** Starts the initial members, and runs until every partition has a leader. */
   static async start(options: HostClusterOptions = {}): Promise<HostCluster> {
     const cluster = new HostCluster(options);
-    const founders = cluster.nodes.slice(0, options.founders ?? cluster.nodes.length);
-    await cluster.boot(...founders);
+    const initialMembers = cluster.nodes.slice(0, options.initialMembers ?? cluster.nodes.length);
+    await cluster.boot(...initialMembers);
     const { partitions = 2 } = options;
     for (let id = 1; id <= partitions; id += 1) await cluster.leaderOf(id as PartitionId);
     return cluster;

@@ -129,7 +129,7 @@ export function operationOf(session: SessionId, sequence: number, floor = 1): Se
     kind: 'session',
     session,
     sequence: sequence as Sequence,
-    floor: floor as Sequence,
+    lowWatermark: floor as Sequence,
   };
 }
 

@@ -139,7 +139,7 @@ test('a killed process appears as a closed link, and connections to it are rejec
   await ends.scheduler.run(10_000_000);
   t.deepEqual(ends.heardByClient, ['closed']);
   t.deepEqual(heard, ['closed']);
-  t.is(ends.network.counts.refused, 1);
+  t.is(ends.network.counts.rejected, 1);
 });
 
 test('a sender learns when the receiver is slow, and when it can continue', async (t) => {

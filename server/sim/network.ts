@@ -53,7 +53,7 @@ interface Listener {
 /** Counts for the table of a run. */
 export interface NetworkCounts {
   connected: number;
-  refused: number;
+  rejected: number;
   sent: number;
   delivered: number;
   lost: number;
@@ -149,7 +149,7 @@ export class SimNetwork {
   readonly trace: Trace;
   readonly counts: NetworkCounts = {
     connected: 0,
-    refused: 0,
+    rejected: 0,
     sent: 0,
     delivered: 0,
     lost: 0,
@@ -241,7 +241,7 @@ export class SimNetwork {
     near.events = events;
     const listener = this.#listeners.get(address);
     if (listener === undefined) {
-      this.counts.refused++;
+      this.counts.rejected++;
       this.scheduler.after(this.#delayUs() + this.#delayUs(), () => near.hearClosed(), process);
       return near;
     }

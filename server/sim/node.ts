@@ -11,10 +11,10 @@ import { hostChecksum } from '../src/node/system/checksum.ts';
 import type { Prng } from '../test/prng.ts';
 import { type BusOptions, type BusWatch, busFor } from './bus.ts';
 import type { SimDisk } from './disk.ts';
-import type { Filing } from './filing.ts';
+import type { Spilling } from './filing.ts';
 import { SimGateway } from './gateway.ts';
 import type { SimNetwork } from './network.ts';
-import { ownHistories } from './own-histories.ts';
+import { ownEventSources } from './own-histories.ts';
 import type { Seen } from './run-record.ts';
 import { type ClockSkew, type Scheduler, SimProcess } from './scheduler.ts';
 import type { Tap } from './tap.ts';
@@ -34,10 +34,10 @@ export interface NodeOptions {
   readonly watch: BusWatch;
   readonly partitions: number;
   readonly snapshotTailBytes: number;
-  readonly filing: Filing;
+  readonly spilling: Spilling;
   readonly segmentBytes: number;
   /** Bytes of events that each partition keeps. */
-  readonly historyBytesMax: number;
+  readonly eventBytesMax: number;
   readonly batchTuplesMax: number;
   readonly givings: Givings;
   /** The code threw an error that it must never throw. */
@@ -93,8 +93,8 @@ export class SimNode {
     const process = this.#newProcess(`node/${life}`);
     this.#process = process;
     const { disk, random, tap, snapshotTailBytes, segmentBytes, onFatal } = this.#options;
-    const { historyBytesMax, batchTuplesMax } = this.#options;
-    const { largeBytesMin, doneBlockBytes = 1, ...filing } = this.#options.filing;
+    const { eventBytesMax, batchTuplesMax } = this.#options;
+    const { largeBytesMin, doneBlockBytes = 1, ...spilling } = this.#options.spilling;
     const host = await PartitionHost.open({
       disk,
       clock: process.clock,
@@ -104,8 +104,8 @@ export class SimNode {
       segmentBytes,
       reserveBytesMin: 65_536,
       snapshotTailBytes,
-      ...filing,
-      spaceLimits: { historyBytesMax, batchTuplesMax, largeBytesMin, doneBlockBytes },
+      ...spilling,
+      stateLimits: { eventBytesMax, batchTuplesMax, largeBytesMin, doneBlockBytes },
       onFatal: (error) => {
         if (process.alive) onFatal(error);
       },
@@ -161,8 +161,8 @@ export class SimNode {
     const process = this.#newProcess(`${address}/${id}`);
     const partitions = busFor(process, host, random.fork(`bus/${id}`), bus, watch);
     const view = this.#leaders.viewOf(host.map.cluster.clusterId, address, process);
-    const histories = ownHistories(host, host.map.cluster.clusterId, process.clock);
-    const own = { address, id, process, network, partitions, view, histories };
+    const eventSources = ownEventSources(host, host.map.cluster.clusterId, process.clock);
+    const own = { address, id, process, network, partitions, view, eventSources };
     this.#gateways.set(address, new SimGateway({ ...own, givings, onBug }));
   }
 
@@ -175,7 +175,7 @@ export class SimNode {
   async #makeSpaces(host: PartitionHost): Promise<void> {
     for (const space of allSpaces) {
       const { name } = space;
-      const settings = spaceSettingsOf(space, this.#options.filing.doneBlockBytes !== undefined);
+      const settings = spaceSettingsOf(space, this.#options.spilling.doneBlockBytes !== undefined);
       // Tries again after a rejection: the disk may be full for a moment.
       while (host.map.cluster.space(name) === undefined) {
         await new Promise<void>((resolve) => {

@@ -8,7 +8,7 @@ import type { Recorder } from './check/recorder.ts';
 import type { TemplateJson } from './check/values.ts';
 import type { Link, Net } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
-import { specOf, stampOfTimestamp, tupleOf, tupleStates } from './wire.ts';
+import { specOf, timestampMsOf, tupleOf, tupleStates } from './wire.ts';
 
 const kindNames: readonly EventKindJson[] = [
   'WRITTEN',
@@ -221,11 +221,11 @@ function jsonOfEvent(event: contract.Event, space: string): EventJson {
     revision: place.revision,
     position: place.position,
     last,
-    atMs: stampOfTimestamp(at) ?? 0,
+    atMs: timestampMsOf(at) ?? 0,
     id: tuple.tupleId,
     tupleRevision: tuple.revision,
     deliveries: tuple.deliveries,
-    leaseEndMs: stampOfTimestamp(tuple.leaseEnd),
+    leaseEndMs: timestampMsOf(tuple.leaseEnd),
     state: tupleStates[tuple.state] ?? 'ready',
     tuple: tupleOf(tuple.tuple ?? undefined),
     old: old === null ? null : tupleOf(old),

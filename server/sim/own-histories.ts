@@ -1,33 +1,33 @@
 import type { Clock } from '../src/base/doors.ts';
 import {
-  ClusterHistoryReader,
-  type HistorySources,
+  ClusterEventReader,
+  type EventsSources,
 } from '../src/node/notify/cluster-history-reader.ts';
-import type { Histories } from '../src/node/notify/histories.ts';
-import type { HistoryHost } from '../src/node/questions/answers.ts';
+import type { EventSources } from '../src/node/notify/histories.ts';
+import type { EventHost } from '../src/node/questions/answers.ts';
 
 /**
- * The histories of a host that has a replica of each partition. `readIndex` asks the leaders. By default,
- * the host leads all partitions.
+ * The event logs of a host that has a replica of each partition. `readIndex` asks the leaders. By
+ * default, the host leads all partitions.
  */
-export function ownHistories(
-  host: Pick<HistoryHost, 'stateOfPartition' | 'onApplied' | 'historyBytesMax'>,
+export function ownEventSources(
+  host: Pick<EventHost, 'stateOfPartition' | 'onApplied' | 'eventBytesMax'>,
   clusterId: string,
   clock: Clock,
   // The host answers only after it has applied an entry, so the local index is the end.
-  readIndex: HistorySources['readIndex'] = (partition, answer) =>
+  readIndex: EventsSources['readIndex'] = (partition, answer) =>
     answer(host.stateOfPartition(partition).appliedIndex),
-): Histories {
-  const { historyBytesMax } = host;
-  const sources: HistorySources = {
+): EventSources {
+  const { eventBytesMax } = host;
+  const sources: EventsSources = {
     clock,
     host: {
-      historyBytesMax,
+      eventBytesMax,
       hasReplica: () => true,
       stateOfPartition: (partition) => host.stateOfPartition(partition),
       onApplied: (partition, run) => host.onApplied(partition, run),
     },
-    ask: () => undefined,
+    invoke: () => undefined,
     isOwn: () => true,
     isOnlyVoter: () => true,
     others: () => [],
@@ -37,8 +37,8 @@ export function ownHistories(
   return {
     clusterId,
     levelProblem: () => undefined,
-    historyBytesMax,
-    open: (...what) => new ClusterHistoryReader(sources, ...what),
+    eventBytesMax,
+    open: (...what) => new ClusterEventReader(sources, ...what),
     nowMs: () => clock.monotonicMs(),
   };
 }

@@ -93,7 +93,7 @@ export class RunRecord {
         if (state.outbox.count === 0) continue;
         this.say(
           'outbox',
-          `partition ${partition} still has ${state.outbox.count} parcel(s) in its outbox`,
+          `partition ${partition} still has ${state.outbox.count} outbox message(s) in its outbox`,
         );
       }
       tap.compare(seen);

@@ -50,7 +50,7 @@ export interface Settings {
   readonly workload: WorkloadOptions;
   readonly snapshotTailBytes: number;
   /** Bytes of events that each partition keeps. */
-  readonly historyBytesMax: number;
+  readonly eventBytesMax: number;
   /**
    * Tuples that one entry may expire, drop or give back: few, so that several entries are needed.
    */
@@ -180,7 +180,7 @@ const shapes: Readonly<Record<Profile, Shape>> = {
     faultEveryMs: 120,
     bus: { lateOneIn: 12, lateMsMax: 30 },
     snapshotTailBytes: random.pick([60, 150, 300]),
-    historyBytesMax: random.pick([300, 1500, 16_777_216]),
+    eventBytesMax: random.pick([300, 1500, 16_777_216]),
     syncMsMax: 40,
     workload: {
       ...base.workload,
@@ -251,7 +251,7 @@ function mixed(seed: number): Settings {
     snapshotTailBytes: random.pick([150, 300, 1500, 30_000]),
     syncMsMax: random.pick([0.5, 5, 40]),
     wallJumps: random.chance(2, 3),
-    historyBytesMax: random.pick([1500, 3_000, 16_777_216, 16_777_216]),
+    eventBytesMax: random.pick([1500, 3_000, 16_777_216, 16_777_216]),
     batchTuplesMax: random.pick([1, 3, 1_000]),
   };
 }

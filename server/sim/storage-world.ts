@@ -2,7 +2,7 @@
  * A node's storage alone: several lives of random work on a seeded disk, each ended by a power cut,
  * a crash or a stop. After each life a copy of the disk loses a file or a part of one, and after
  * the last life bits are flipped in copies. Three checkers judge it: `prefix` (a start finds the
- * state after some number of writes, with all acknowledged ones), `refused` (an undamaged folder
+ * state after some number of writes, with all acknowledged ones), `rejected` (an undamaged folder
  * starts) and `damage` (a damaged folder is rejected, or loses nothing acknowledged).
  */
 import { InvariantError } from '../src/base/assert.ts';
@@ -29,7 +29,7 @@ export async function runStorageSeed(
   try {
     await run.run();
   } catch (error) {
-    if (error instanceof LogDamaged) run.accuse('refused', error.message);
+    if (error instanceof LogDamaged) run.accuse('rejected', error.message);
     else if (error instanceof InvariantError) run.accuse('invariant', error.stack ?? error.message);
     else throw error;
   }

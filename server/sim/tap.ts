@@ -34,7 +34,7 @@ function eventOf(partition: PartitionId, space: string, event: SpaceEvent): Even
     revision: place.revision,
     position: place.position,
     last: event.last,
-    atMs: event.stampMs,
+    atMs: event.timestampMs,
     ...whatIs(tuple),
     old: old === undefined ? null : tupleOf(old.bytes),
     ...(event.reason !== undefined && { reason: event.reason }),
@@ -97,12 +97,12 @@ export class Tap {
   readonly #known: Map<PartitionId, Known> = new Map();
   readonly #names: Map<SpaceId, string> = new Map();
   readonly #listener: TapListener;
-  readonly #historyBytesMax: number;
+  readonly #eventBytesMax: number;
 
-  constructor(recorder: Recorder, listener: TapListener, historyBytesMax: number) {
+  constructor(recorder: Recorder, listener: TapListener, eventBytesMax: number) {
     this.#recorder = recorder;
     this.#listener = listener;
-    this.#historyBytesMax = historyBytesMax;
+    this.#eventBytesMax = eventBytesMax;
   }
 
   /**
@@ -172,8 +172,8 @@ export class Tap {
         .map(endText)
         .filter((end) => !this.removable.has(end));
       const seen = this.#knownOf(partition)
-        .ends.filter((event) => event.space === space && event.stampMs > sinceMs)
-        .map(({ tuple, kind, stampMs }) => `${tuple.id} ${kind} ${stampMs}`)
+        .ends.filter((event) => event.space === space && event.timestampMs > sinceMs)
+        .map(({ tuple, kind, timestampMs }) => `${tuple.id} ${kind} ${timestampMs}`)
         .filter((end) => !this.removable.has(end));
       if (String(kept) !== String(seen))
         this.#say(`partition ${partition} has the finished jobs ${kept}, but the events ${seen}`);
@@ -217,7 +217,7 @@ export class Tap {
   /** All events seen before the restart must still exist, unchanged. */
   #replayed(host: PartitionHost, partition: PartitionId): void {
     const known = this.#knownOf(partition);
-    const { eventLog, stampMs } = host.stateOfPartition(partition);
+    const { eventLog, timestampMs } = host.stateOfPartition(partition);
     if (comparePlaces(eventLog.lastPlace, known.last) < 0) {
       this.#say(`partition ${partition} lost events that it had applied at ${known.last.revision}`);
     }
@@ -235,10 +235,10 @@ export class Tap {
         continue;
       this.#say(`partition ${partition} applied ${key} differently after a restart`);
     }
-    if (this.#historyBytesMax < limits.historyBytesMax) return;
+    if (this.#eventBytesMax < limits.eventBytesMax) return;
     // The limit is so high that only old events are removed.
     for (const [key, { atMs }] of known.events) {
-      if (there.has(key) || atMs + limits.historyMs <= stampMs) continue;
+      if (there.has(key) || atMs + limits.eventAgeMs <= timestampMs) continue;
       this.#say(`partition ${partition} lost the event ${key} in a restart`);
       return;
     }
@@ -254,7 +254,7 @@ export class Tap {
     known.ended = sessionCounts.ended;
     const events = readEvents(eventLog, known.last, readMax, readBytesMax);
     if (events === 'compacted') {
-      if (!atStart && this.#historyBytesMax >= limits.historyBytesMax) {
+      if (!atStart && this.#eventBytesMax >= limits.eventBytesMax) {
         this.#say(`partition ${partition} removed events before they could be observed`);
       }
       this.#lost(known, eventLog.cutPlace);
@@ -318,7 +318,7 @@ export class Tap {
     const space = this.#nameOf(host, event.space);
     const json = eventOf(partition, space, event);
     const text = this.#textOf(host, partition, event);
-    known.events.set(keyOf(event.place), { atMs: event.stampMs, text });
+    known.events.set(keyOf(event.place), { atMs: event.timestampMs, text });
     const { id, state } = event.tuple;
     if (state === 'ready' && !removes.has(event.kind)) known.ready?.set(id, formOf(event.tuple));
     else known.ready?.delete(id);

@@ -96,11 +96,11 @@ export class Transfers implements Application {
     const waitMs = random.chance(1, 8) ? 0 : random.between(100, 1_500);
     // Some claims outlast a session.
     const timeoutMs = random.between(1_000, 4_500);
-    const terms =
+    const options =
       anchor === undefined
         ? { timeoutMs }
         : { joins: { id: anchor.id, revision: anchor.revision } };
-    const plan = this.#plan('claim', { space, template, pinned: true, waitMs, ...terms });
+    const plan = this.#plan('claim', { space, template, pinned: true, waitMs, ...options });
     this.#asked.set(plan.asked, transfer);
     return plan;
   }

@@ -24,7 +24,7 @@ export interface Givings {
 }
 
 /** Offers the real handlers. */
-export function openUnaryDoor(
+export function openUnaryListener(
   ports: UnaryPorts,
   listen: (path: string, begin: (call: SimCall) => void) => Cancel,
   givings: Givings,

@@ -258,14 +258,14 @@ function messages(fields: ReadonlyMap<number, Field[]>, field: number): readonly
 }
 
 /** A Timestamp in whole milliseconds; null if absent. */
-export function stampOf(bytes: Uint8Array | undefined): number | null {
+export function eventTimestampMs(bytes: Uint8Array | undefined): number | null {
   if (bytes === undefined) return null;
   const fields = fieldsOf(bytes);
   return number(fields, 1) * 1000 + Math.round(number(fields, 2) / 1_000_000);
 }
 
 /** A decoded Timestamp in whole milliseconds; null if absent. */
-export function stampOfTimestamp(
+export function timestampMsOf(
   at: { readonly seconds: number; readonly nanos: number } | null,
 ): number | null {
   return at === null ? null : at.seconds * 1000 + Math.round(at.nanos / 1_000_000);
@@ -278,7 +278,7 @@ function writtenOf(bytes: Uint8Array | undefined): WrittenJson | undefined {
     id: number(fields, 1),
     partition: number(fields, 2),
     revision: number(fields, 3),
-    leaseEndMs: stampOf(message(fields, 4)),
+    leaseEndMs: eventTimestampMs(message(fields, 4)),
   };
 }
 
@@ -314,7 +314,7 @@ export function foundOf(bytes: Uint8Array): FoundJson {
     partition: number(fields, 3),
     revision: number(fields, 4),
     deliveries: number(fields, 5),
-    leaseEndMs: stampOf(message(fields, 6)),
+    leaseEndMs: eventTimestampMs(message(fields, 6)),
     state: tupleStates[number(fields, 8)] ?? 'ready',
     tuple: tupleOf(message(fields, 1)),
   };
@@ -339,7 +339,7 @@ export function manyWritten(known: readonly WriteOutcome[]): AnswerJson {
   const outcomes = known.map((each) => {
     if (each.kind === 'written') {
       const { leaseEnd, ...written } = each.written;
-      return { written: { ...written, leaseEndMs: stampOfTimestamp(leaseEnd ?? null) } };
+      return { written: { ...written, leaseEndMs: timestampMsOf(leaseEnd ?? null) } };
     }
     const { reason, definite } = each.error;
     return definite ? { failed: reason } : { unknown: reason };
@@ -397,7 +397,7 @@ export function answerOf(
     case 'renew':
       return {
         outcome: 'ok',
-        result: { renewed: number(fields, 1) === 1, leaseEndMs: stampOf(message(fields, 2)) },
+        result: { renewed: number(fields, 1) === 1, leaseEndMs: eventTimestampMs(message(fields, 2)) },
       };
     case 'cancel':
       return { outcome: 'ok', result: { cancelled: number(fields, 1) === 1 } };

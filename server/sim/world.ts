@@ -4,7 +4,7 @@ import { Prng } from '../test/prng.ts';
 import { Crowd } from './crowd.ts';
 import { type DiskCall, SimDisk } from './disk.ts';
 import { inflict, pickFault } from './faults.ts';
-import { filingOf } from './filing.ts';
+import { spillingOf } from './filing.ts';
 import { DiskFiller } from './full-disk.ts';
 import { SimNetwork } from './network.ts';
 import { gatewayAddresses, SimNode } from './node.ts';
@@ -80,7 +80,7 @@ export class World {
       () => this.#scheduler.nowMs,
       (partition) => this.#node.host?.epochOf(partition),
     );
-    this.#tap = new Tap(this.#record.recorder, this.#watch, this.settings.historyBytesMax);
+    this.#tap = new Tap(this.#record.recorder, this.#watch, this.settings.eventBytesMax);
     this.#node = this.#makeNode(seed);
     this.#crowd = new Crowd({
       settings: this.settings,
@@ -121,9 +121,9 @@ export class World {
   }
 
   async #course(): Promise<void> {
-    const { seed, historyBytesMax } = this.settings;
+    const { seed, eventBytesMax } = this.settings;
     const wayMs = this.#wayMs();
-    this.#record.recorder.start({ seed, partitions, historyBytesMax, wayMs, spaces: allSpaces });
+    this.#record.recorder.start({ seed, partitions, eventBytesMax, wayMs, spaces: allSpaces });
     for (const { name } of allSpaces) this.#tap.observe(name);
     this.#boot();
     for (let each = 0; each < this.settings.clients; each++) this.#crowd.addClient();
@@ -141,7 +141,7 @@ export class World {
     this.#shop.judge(this.#node.seen());
     this.#record.judge({ seen: this.#node.seen(), tap: this.#tap, watch: this.#watch });
     // A longer history could fill this disk by itself.
-    if (this.settings.historyBytesMax <= refillHistoryBytesMax) await this.#refillDisk();
+    if (this.settings.eventBytesMax <= refillHistoryBytesMax) await this.#refillDisk();
   }
 
   // Methods for faults.ts.
@@ -150,7 +150,7 @@ export class World {
   crash(how: 'power' | 'process', downMs: number): void {
     if (!this.#node.running) return;
     const torn = this.#disk.counts.tornWrites;
-    if (this.#hasParcels()) this.#record.count('a crash with undelivered results');
+    if (this.#hasOutboxMessages()) this.#record.count('a crash with undelivered results');
     this.#record.fault('crash', downMs);
     this.#node.crash(how === 'power');
     this.#watch.restarted();
@@ -281,7 +281,7 @@ export class World {
   }
 
   #makeNode(seed: number): SimNode {
-    const { bus, snapshotTailBytes, historyBytesMax, batchTuplesMax } = this.settings;
+    const { bus, snapshotTailBytes, eventBytesMax, batchTuplesMax } = this.settings;
     return new SimNode({
       scheduler: this.#scheduler,
       network: this.#network,
@@ -293,9 +293,9 @@ export class World {
       watch: this.#watch,
       partitions,
       snapshotTailBytes,
-      filing: filingOf(seed),
+      spilling: spillingOf(seed),
       segmentBytes,
-      historyBytesMax,
+      eventBytesMax,
       batchTuplesMax,
       givings: givingsOf(this.#record.recorder, this.#watch),
       onBug: (error) => this.#record.bug(error),
@@ -360,7 +360,7 @@ export class World {
     }
   }
 
-  #hasParcels(): boolean {
+  #hasOutboxMessages(): boolean {
     const { host } = this.#node;
     if (host === undefined) return false;
     return this.#node.partitionIds().some((each) => host.stateOfPartition(each).outbox.count > 0);
@@ -371,7 +371,7 @@ export class World {
     const byMs = this.#random.between(1, this.#random.pick([2000, hourMs, 2 * hourMs]));
     this.#nodeSkew.wallOriginMs += backwards ? -byMs : byMs;
     this.#record.fault('wall clock jumped');
-    this.#record.count('a stamp across a restart');
+    this.#record.count('a timestamp across a restart');
   }
 
   #sent(from: SimProcess): void {
@@ -399,11 +399,11 @@ export class World {
       const count = await this.#until(filler.fill());
       await this.#until(filler.drain());
       await this.#scheduler.run(this.#scheduler.nowUs + forMs * 1000);
-      const refusing = await this.#until(filler.refusing());
-      this.#record.note(`refilled ${count}, refusing ${refusing?.join()}`);
+      const rejecting = await this.#until(filler.rejecting());
+      this.#record.note(`refilled ${count}, rejecting ${rejecting?.join()}`);
       this.#record.count('a full disk was drained');
-      if (refusing?.length === 0) continue;
-      const where = refusing === undefined ? 'there is no answer' : `partitions ${refusing.join()}`;
+      if (rejecting?.length === 0) continue;
+      const where = rejecting === undefined ? 'there is no answer' : `partitions ${rejecting.join()}`;
       this.#record.say(
         'room',
         `writes still fail ${forMs} ms after ${count} tuples were taken: ${where}`,

@@ -585,10 +585,10 @@ test('a take warns that its tuple may be given back if the receipt was not confi
 });
 
 test('a rejection gives exit code 1 and one line with the reason', async (t) => {
-  const space = await spaceFor(t, 'refusing');
+  const space = await spaceFor(t, 'rejecting');
   failed(t, await tuplet(space, 'space', 'drop', 'none'), 1, /^tuplet: SPACE_NOT_FOUND: there is /);
-  const exists = /^tuplet: SPACE_EXISTS: space refusing already exists$/;
-  failed(t, await tuplet(space, 'space', 'create', 'refusing'), 1, exists);
+  const exists = /^tuplet: SPACE_EXISTS: space rejecting already exists$/;
+  failed(t, await tuplet(space, 'space', 'create', 'rejecting'), 1, exists);
   const name = /^tuplet: SPACE_NAME: a name must begin /;
   failed(t, await tuplet(space, 'space', 'create', '.a'), 2, name);
   failed(t, await tuplet('none', 'write', 'job,1'), 1, /^tuplet: SPACE_NOT_FOUND: /);

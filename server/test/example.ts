@@ -14,11 +14,11 @@ export interface RealTimeNode {
   close(): Promise<void>;
 }
 
-/** Starts a node on real time. It keeps events for `historyMs`, by default for 10 minutes. */
-export async function startRealTimeNode(historyMs = 600_000): Promise<RealTimeNode> {
+/** Starts a node on real time. It keeps events for `eventAgeMs`, by default for 10 minutes. */
+export async function startRealTimeNode(eventAgeMs = 600_000): Promise<RealTimeNode> {
   const disk = new MemoryDisk();
   const listen = '127.0.0.1:0';
-  const node = await startNode({ disk, listen, segmentBytes: 8_388_608, historyMs });
+  const node = await startNode({ disk, listen, segmentBytes: 8_388_608, eventAgeMs });
   return { url: `tuplet://${node.address}`, close: () => node.close() };
 }
 

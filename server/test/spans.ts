@@ -42,11 +42,11 @@ export function treeOf(spans: readonly Exported[]): string[] {
       .sort(([a = ''], [b = '']) => (a < b ? -1 : Number(a > b)))
       .flat();
   const linesOf = (span: Exported): string[] => {
-    const facts = ['tuplet.errors', 'tuplet.crashes', 'error.type']
+    const info = ['tuplet.errors', 'tuplet.crashes', 'error.type']
       .filter((key) => span.attributes[key])
       .map((key) => ` ${key}=${span.attributes[key]}`);
     const children = sorted(spans.filter((child) => isParent(span, child)));
-    return [span.name + facts.join(''), ...children.map((line) => `  ${line}`)];
+    return [span.name + info.join(''), ...children.map((line) => `  ${line}`)];
   };
   return sorted(spans.filter((child) => !spans.some((span) => isParent(span, child))));
 }

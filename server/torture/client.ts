@@ -9,7 +9,7 @@ import { type Plan, simSpaces, usualWeights, Workload } from '../sim/workload.ts
 import { Prng } from '../test/prng.ts';
 import { call, type Ended, endedBy } from './calls.ts';
 import { HandOuts } from './hand-outs.ts';
-import { fileDoors, Journal } from './journal.ts';
+import { fileEnvironment, Journal } from './journal.ts';
 import { type ClientSettings, type Order, report, tell } from './messages.ts';
 import { TortureWorker } from './worker.ts';
 
@@ -166,7 +166,7 @@ const unexpected = new Set(['INTERNAL', 'ANSWER_UNREADABLE', 'UNKNOWN', 'DATA_LO
 
 /** Runs a client or a worker until the round ends it. */
 export async function runClient(settings: ClientSettings): Promise<void> {
-  const journal = new Journal(fileDoors(settings.path), settings.name, settings.ordinal);
+  const journal = new Journal(fileEnvironment(settings.path), settings.name, settings.ordinal);
   journal.startTicking();
   let torture: TortureClient | undefined;
   const { sessionLeaseMs, name } = settings;

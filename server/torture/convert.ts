@@ -96,13 +96,13 @@ export function templateOf(template: TemplateJson): Template {
   return others.length === 0 ? first : t.union(first, ...others);
 }
 
-function stampOf(timestamp: Timestamp | undefined): number | null {
+function eventTimestampMs(timestamp: Timestamp | undefined): number | null {
   return timestamp === undefined ? null : timestamp.toMilliseconds();
 }
 
 /** The result of a write. */
 export function writtenJson({ id, partition, revision, leaseEnd }: Written): WrittenJson {
-  return { id, partition, revision, leaseEndMs: stampOf(leaseEnd) };
+  return { id, partition, revision, leaseEndMs: eventTimestampMs(leaseEnd) };
 }
 
 /** A tuple that the SDK returned. */
@@ -111,7 +111,7 @@ export function foundJson(values: unknown): FoundJson {
   const meta = metaOf(values);
   if (meta === undefined) throw new TypeError('a tuple of the SDK has its meta');
   const { id, partition, revision, deliveries, leaseEnd, state } = meta;
-  const leaseEndMs = stampOf(leaseEnd);
+  const leaseEndMs = eventTimestampMs(leaseEnd);
   return { id, partition, revision, deliveries, leaseEndMs, state, tuple: tupleJson(values) };
 }
 
@@ -140,7 +140,7 @@ export function eventJson(event: TupleEvent<unknown[]>, space: string, last: boo
     space,
     ...place,
     last,
-    atMs: stampOf(at) ?? 0,
+    atMs: eventTimestampMs(at) ?? 0,
     id: found.id,
     tupleRevision,
     deliveries: found.deliveries,

@@ -15,7 +15,7 @@ const script = fileURLToPath(new URL('./process.js', import.meta.url));
 /** Milliseconds that a process may take to start: twenty of them share two cores. */
 const startMsMax = 120_000;
 /** Milliseconds between two checks whether a process is paused. */
-const lookMs = 1;
+const pollMs = 1;
 
 /** Options of a crew. */
 export interface CrewOptions {
@@ -107,7 +107,7 @@ export class CrewMember {
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#child.kill('SIGSTOP');
-    while (this.#isAlive() && !this.#standsStill()) await pause(lookMs);
+    while (this.#isAlive() && !this.#standsStill()) await pause(pollMs);
   }
 
   /** SIGCONT. */

@@ -14,7 +14,7 @@ const nsPerMs = 1_000_000;
  */
 const electionMs = 3_000;
 /** Milliseconds between two checks whether the round is over. */
-const lookMs = 200;
+const pollMs = 200;
 
 /** Number of faults. */
 export interface FaultCounts {
@@ -125,7 +125,7 @@ export class Faults {
       this.#killWatchers(),
       this.#breakNodes(),
     ]);
-    while (!this.#isOver()) await pause(lookMs);
+    while (!this.#isOver()) await pause(pollMs);
     return this.#counts;
   }
 
@@ -158,7 +158,7 @@ export class Faults {
       if (this.#isOver()) return false;
       const leftMs = untilMs - performance.now();
       if (leftMs <= 0 && this.#options.progress() >= until) return true;
-      await pause(leftMs <= 0 ? lookMs : Math.min(lookMs, leftMs));
+      await pause(leftMs <= 0 ? pollMs : Math.min(pollMs, leftMs));
     }
   }
 

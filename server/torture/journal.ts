@@ -21,7 +21,7 @@ export function nowNs(): number {
 }
 
 /** The journal's access to its process; tests provide their own. */
-export interface JournalDoors {
+export interface JournalEnvironment {
   nowNs(): number;
   /** Milliseconds that the event loop has been idle. */
   idleMs(): number;
@@ -31,7 +31,7 @@ export interface JournalDoors {
 }
 
 /** Appends to a file. When `write` returns, the kernel has the line, so it survives a SIGKILL. */
-export function fileDoors(path: string): JournalDoors {
+export function fileEnvironment(path: string): JournalEnvironment {
   const file = openSync(path, 'a');
   return {
     nowNs,
@@ -58,18 +58,18 @@ function renumbered(line: Line, firstId: number): Line {
  */
 export class Journal {
   readonly recorder: Recorder;
-  readonly #doors: JournalDoors;
+  readonly #environment: JournalEnvironment;
   readonly #process: string;
   #aliveNs: number;
   #idleMs: number;
   #heldUpMs = 0;
 
   /** `ordinal` identifies the process within a history, from 0. */
-  constructor(doors: JournalDoors, name: string, ordinal: number) {
-    this.#doors = doors;
+  constructor(environment: JournalEnvironment, name: string, ordinal: number) {
+    this.#environment = environment;
     this.#process = name;
-    this.#aliveNs = doors.nowNs();
-    this.#idleMs = doors.idleMs();
+    this.#aliveNs = environment.nowNs();
+    this.#idleMs = environment.idleMs();
     const firstId = ordinal * idsPerProcess;
     this.recorder = new Recorder(
       () => this.#timeNs(),
@@ -98,8 +98,8 @@ export class Journal {
   }
 
   #timeNs(): number {
-    const timeNs = this.#doors.nowNs();
-    const idleMs = this.#doors.idleMs();
+    const timeNs = this.#environment.nowNs();
+    const idleMs = this.#environment.idleMs();
     const aliveNs = this.#aliveNs;
     const silentNs = timeNs - aliveNs;
     const idleNs = (idleMs - this.#idleMs) * nsPerMs;
@@ -111,7 +111,7 @@ export class Journal {
     this.#write({ ...pause, time: aliveNs });
     if (idleNs < silentNs / 2) {
       this.#heldUpMs = forMs;
-      this.#doors.soon(() => {
+      this.#environment.soon(() => {
         this.#heldUpMs = 0;
       });
     }
@@ -119,6 +119,6 @@ export class Journal {
   }
 
   #write(line: Line): void {
-    this.#doors.write(`${JSON.stringify(line)}\n`);
+    this.#environment.write(`${JSON.stringify(line)}\n`);
   }
 }

@@ -124,7 +124,7 @@ export class NodeFaults {
     while (await wait(1_500, 5_000, 150)) {
       const how = random.pick(['whole', 'one-way', 'one-peer'] as const);
       const forMs = random.between(100, how === 'one-peer' ? 20_000 : random.pick([900, 3_000]));
-      const heal = servers.cut(random.below(servers.foundersLeft), how);
+      const heal = servers.cut(random.below(servers.initialMembersLeft), how);
       if (heal === undefined) continue;
       this.counts.splits += 1;
       fault('network split', nowNs(), forMs + electionMs);

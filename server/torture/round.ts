@@ -36,7 +36,7 @@ const sessionLeaseMsDefault = 10_000;
  * Bytes of events that each partition keeps: more than the ballast of a round, or watchers could
  * not resume.
  */
-const historyBytes = 64 * 2 ** 20;
+const eventBytes = 64 * 2 ** 20;
 /** Milliseconds within which all calls and jobs must end after the last fault. */
 const restMsMax = 60_000;
 /** A round may take up to so many times longer if the machine is too slow for its minimums. */
@@ -91,8 +91,8 @@ export async function runRound(settings: RoundSettings): Promise<RoundReport> {
   const servers = await ServerCluster.start(settings.nodes, {
     folder: join(settings.folder, 'data'),
     arguments: [
-      '--history-bytes',
-      String(historyBytes),
+      '--event-bytes',
+      String(eventBytes),
       // Every large tuple moves to a file.
       '--large-memory-bytes',
       '0',

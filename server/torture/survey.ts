@@ -47,10 +47,10 @@ export async function undelivered(client: Client): Promise<readonly number[]> {
   await readCluster(client, {
     begin: async (group) => {
       const nothing = (): void => {};
-      const parcel = (): unknown => partitions.add(group);
+      const outboxMessage = (): unknown => partitions.add(group);
       // Group 0 is the cluster map.
       reader =
-        group === 0 ? undefined : new TupleReader({ begun: nothing, tuple: nothing, parcel });
+        group === 0 ? undefined : new TupleReader({ begun: nothing, tuple: nothing, outboxMessage });
     },
     add: async (chunk) => reader?.add(chunk),
     signal: new AbortController().signal,

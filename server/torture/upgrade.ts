@@ -1,11 +1,11 @@
 /** Upgrades a cluster under load to the next version, and goes back. */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Client, ClusterDescription } from '@tuplet/client';
-import { problemsOf, stopObstacle } from '@tuplet/tools/commands/cluster-health';
+import { problemsOf, stopBlocker } from '@tuplet/tools/commands/cluster-health';
 import type { ServerCluster } from '../test/cluster/server-cluster.ts';
 
 /** Milliseconds between two looks at the cluster. */
-const lookMs = 200;
+const pollMs = 200;
 /** Milliseconds of work with each mixture of versions. */
 const workMs = 3_000;
 /** Milliseconds within which the cluster must be ready for the next step. */
@@ -59,7 +59,7 @@ export async function restart(
   if (node === undefined) throw new Error(`there is no node at ${at}`);
   await waitFor(
     client,
-    (cluster) => problemsOf(cluster)[0]?.message ?? stopObstacle(cluster, number),
+    (cluster) => problemsOf(cluster)[0]?.message ?? stopBlocker(cluster, number),
   );
   const code = await node.stop();
   if (code !== 0) throw new Error(`node ${number} ended with exit code ${code}`);
@@ -70,16 +70,16 @@ export async function restart(
   said(`restarted node ${number} (highest levels: ${versions.join(', ')})`);
 }
 
-/** Waits until the cluster has no obstacle. Throws with the obstacle after `waitMsMax`. */
+/** Waits until the cluster has no blocker. Throws with the blocker after `waitMsMax`. */
 async function waitFor(
   client: Client,
-  obstacleOf: (cluster: ClusterDescription) => string | undefined,
+  blockerOf: (cluster: ClusterDescription) => string | undefined,
 ): Promise<void> {
   const byMs = performance.now() + waitMsMax;
   for (;;) {
-    const obstacle = obstacleOf(await client.admin.describeCluster());
-    if (obstacle === undefined) return;
-    if (performance.now() > byMs) throw new Error(`after ${waitMsMax} ms, ${obstacle}`);
-    await pause(lookMs);
+    const blocker = blockerOf(await client.admin.describeCluster());
+    if (blocker === undefined) return;
+    if (performance.now() > byMs) throw new Error(`after ${waitMsMax} ms, ${blocker}`);
+    await pause(pollMs);
   }
 }

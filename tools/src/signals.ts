@@ -37,7 +37,7 @@ export function whenInterruptedAgain(run: () => void): void {
  * Prevents Node.js from opening its debugger port on SIGUSR1. Any local user could run code in this
  * process through that port.
  */
-export function refuseDebugger(): void {
+export function rejectDebugger(): void {
   process.on('SIGUSR1', () => undefined);
 }
 

@@ -28,12 +28,13 @@ export async function startTupletNodes(
   { nodes: count, before, profiles }: TupletClusterOptions,
 ): Promise<MeasuredServer[]> {
   const ports = await freePorts(count);
-  const founders = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
-  const founding = ['--founders', founders, '--insecure'];
+  const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
+  // The old name of --initial-members, which the servers of `--before` know too.
+  const bootstrap = ['--founders', initialMembers, '--insecure'];
   return await Promise.all(
     ports.map((_port, at) =>
       MeasuredServer.start(folder, {
-        arguments: ['--node', `${at + 1}`, ...founding],
+        arguments: ['--node', `${at + 1}`, ...bootstrap],
         ...(before === undefined ? {} : { checkout: before }),
         ...(profiles === undefined ? {} : { node: profiling(profiles, at + 1) }),
       }),

@@ -11,7 +11,7 @@ import {
   type Family,
   familyOf,
   familyTuple,
-  goOn,
+  resume,
   noFamily,
   parentOf,
   readFamily,
@@ -266,7 +266,7 @@ class Adding {
       const key = keyOf(same);
       if (same.state === 'completed') {
         family.processed[key] = same.details.returnvalue ?? 'null';
-        if (family.pending.length === 0) await goOn(this.#step, parent);
+        if (family.pending.length === 0) await resume(this.#step, parent);
       } else if (!family.pending.includes(key)) family.pending.push(key);
       const { parent: link, parentKey } = job.details;
       const details = detailsWith(same, { parent: link, parentKey });

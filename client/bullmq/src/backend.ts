@@ -116,7 +116,7 @@ export class TupletBackend extends QueueBackend implements IQueueBackend {
       const held = connection.held(queue, id);
       // A job is marked before this process gives it a log or children.
       const recent = held?.isMarked === false ? taker.recent : undefined;
-      const view = recent ?? (await taker.look());
+      const view = recent ?? (await taker.poll());
       const hasParts = view.hasParts && !(await isBare(connection.space, { queue, id }));
       // Both in one round trip, unless the end of this job can change which one comes next.
       const isAtOnce =
@@ -256,7 +256,7 @@ export class TupletBackend extends QueueBackend implements IQueueBackend {
         waitForJob(
           space,
           this.qualifiedName,
-          this.#taker?.hindrance ?? 'none',
+          this.#taker?.blocker ?? 'none',
           this.kind.isCollector === true,
           waiting.signal,
         ),

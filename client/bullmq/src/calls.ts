@@ -13,7 +13,7 @@ import { type Patch, tryChange } from './patch.ts';
 
 const askTag = 'bullmq/ask';
 const answerTag = 'bullmq/answer';
-/** For how long a question waits for its answer, in ms. */
+/** For how long a request waits for its answer, in ms. */
 const answerMs = 5_000;
 /** How long a call waits for a worker to mark its new job, in ms. */
 const markWaitMs = 1_000;
@@ -92,8 +92,8 @@ async function ask(
 ): Promise<Answer | undefined> {
   const { space, id } = connection;
   const number = connection.nextNumber();
-  const question = [askTag, holder, id, number, name, JSON.stringify(args)];
-  const written = await space.write(question, { leaseMs: 2 * answerMs });
+  const request = [askTag, holder, id, number, name, JSON.stringify(args)];
+  const written = await space.write(request, { leaseMs: 2 * answerMs });
   const mine = [answerTag, id, number, t.string];
   const found = await space.take(mine, { waitMs: answerMs });
   if (found !== undefined) return JSON.parse(found[3] as string) as Answer;
@@ -112,19 +112,19 @@ export function serve(connection: QueueConnection): void {
   if (serving.has(connection)) return;
   serving.add(connection);
   const answerAll = async (): Promise<void> => {
-    const questions = [askTag, connection.id, t.string, t.int, t.string, t.string];
-    for await (const question of connection.space.takeEach(questions))
-      void answer(connection, question as Question).catch(() => undefined);
+    const requests = [askTag, connection.id, t.string, t.int, t.string, t.string];
+    for await (const request of connection.space.takeEach(requests))
+      void answer(connection, request as Request).catch(() => undefined);
   };
   // The next job of this connection tries it again.
   answerAll().catch(() => serving.delete(connection));
 }
 
-type Question = readonly [string, string, asker: string, number: number, name: Name, args: string];
+type Request = readonly [string, string, asker: string, number: number, name: Name, args: string];
 
 async function answer(
   connection: QueueConnection,
-  [, , asker, number, name, args]: Question,
+  [, , asker, number, name, args]: Request,
 ): Promise<void> {
   const result = await run(connection, name, JSON.parse(args) as unknown[]).then(
     (value): Answer => ({ result: value }),

@@ -25,7 +25,7 @@ export interface BackendOptions {
   readonly isCollector?: boolean;
 }
 
-const refused = 'ECONNREFUSED';
+const rejected = 'ECONNREFUSED';
 const clientTag = 'bullmq/client';
 /** Where the workers of this process run. */
 const address = `${hostname()}:${process.pid}`;
@@ -96,7 +96,7 @@ export class ConnectedBackend extends EventEmitter {
       if (error.reason === 'CLIENT_CLOSED') throw new Error(closedMessage, { cause: error });
       if (!error.retryable) throw error;
       // With this code, a worker repeats the call. Otherwise it would take its job for failed.
-      const failure = Object.assign(new Error(error.message, { cause: error }), { code: refused });
+      const failure = Object.assign(new Error(error.message, { cause: error }), { code: rejected });
       if (this.kind.withBlockingConnection === true && this.listenerCount('error') > 0)
         this.emit('error', failure);
       throw failure;

@@ -38,7 +38,7 @@ export class QueueConnection {
     this.space = space;
   }
 
-  /** Numbers the questions to other processes. */
+  /** Numbers the requests to other processes. */
   nextNumber(): number {
     this.#number += 1;
     return this.#number;

@@ -17,14 +17,14 @@ export const codes = {
 
 export type Code = (typeof codes)[keyof typeof codes];
 
-interface Facts {
+interface Info {
   readonly command: string;
   readonly id?: string | undefined;
   readonly parentKey?: string | undefined;
   readonly state?: string;
 }
 
-export function failure(code: Code, { command, id, parentKey, state = 'active' }: Facts): Error {
+export function failure(code: Code, { command, id, parentKey, state = 'active' }: Info): Error {
   const texts: Record<Code, string> = {
     [codes.missing]: `Missing key for job ${id}.`,
     [codes.noLock]: `Missing lock for job ${id}.`,

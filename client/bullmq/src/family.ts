@@ -76,9 +76,9 @@ export async function settleChild(step: Step, child: Job, outcome: Outcome): Pro
     return;
   }
   family.pending.splice(at, 1);
-  let mustGoOn = family.pending.length === 0;
+  let mustResume = family.pending.length === 0;
   const dropsParent = outcome.kind === 'removed' && outcome.withParent === true;
-  if (mustGoOn && dropsParent && parent.queue === child.queue) {
+  if (mustResume && dropsParent && parent.queue === child.queue) {
     const waits = await step.takeIfExists(withId(parent.queue, parent.id, 'waiting-children'));
     if (waits !== undefined) return await settleChild(step, jobOf(waits), outcome);
   }
@@ -88,18 +88,18 @@ export async function settleChild(step: Step, child: Job, outcome: Outcome): Pro
     if (options['failParentOnFailure'] === true) {
       family.failed.push(key);
       failure = `child ${key} failed`;
-      mustGoOn = true;
+      mustResume = true;
     } else if (isIgnored) {
       family.ignored[key] = outcome.reason;
-      if (options['continueParentOnFailure'] === true) mustGoOn = true;
+      if (options['continueParentOnFailure'] === true) mustResume = true;
     }
   }
   step.write(familyTuple(parent, family));
-  if (mustGoOn) await goOn(step, parent, failure);
+  if (mustResume) await resume(step, parent, failure);
 }
 
 /** Moves a parent that waits for its children to the waiting jobs. With a failure, it will fail there. */
-export async function goOn(step: Step, parent: JobPlace, deferredFailure?: string): Promise<void> {
+export async function resume(step: Step, parent: JobPlace, deferredFailure?: string): Promise<void> {
   const { queue, id } = parent;
   const states = ['waiting-children', ...(deferredFailure === undefined ? [] : startable)];
   const tuple = await step.takeIfExists(withId(queue, id, t.oneOf(...states)));

@@ -2,7 +2,7 @@
 import { type Client, TupletError } from '@tuplet/client';
 
 export async function infoOf({ admin }: Client): Promise<string> {
-  const facts = await admin.describeCluster().then(
+  const info = await admin.describeCluster().then(
     ({ nodes, answeringNode }) => {
       const node = nodes.find((each) => each.node === answeringNode);
       const members = nodes.filter(({ state }) => state !== 'removed');
@@ -21,7 +21,7 @@ export async function infoOf({ admin }: Client): Promise<string> {
     }),
   );
   // Bull Board cannot show a box without these numbers.
-  const all = { uptime_in_seconds: 0, used_memory: 0, used_memory_peak: 0, ...facts };
+  const all = { uptime_in_seconds: 0, used_memory: 0, used_memory_peak: 0, ...info };
   return Object.entries(all)
     .map(([name, value]) => `${name}:${value}\r\n`)
     .join('');

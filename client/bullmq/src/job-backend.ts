@@ -156,7 +156,7 @@ export class JobBackend extends ConnectedBackend {
     );
   }
 
-  // Questions about a job
+  // Requests about a job
 
   async getJobData(id: string): Promise<JobJson | undefined> {
     const job = await this.with(async (connection) => {

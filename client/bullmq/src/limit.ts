@@ -49,7 +49,7 @@ export async function setLimit(space: Space, queue: string, ms: number): Promise
   });
 }
 
-/** BullMQ's answer to the question how long the queue is limited, in ms. -2: there is no limit. */
+/** BullMQ's answer to the request how long the queue is limited, in ms. -2: there is no limit. */
 export async function limitedMs(
   space: Space,
   queue: string,

@@ -227,7 +227,7 @@ export class QueueBackend extends JobBackend {
   async getJobScheduler(id: string): Promise<[string[] | null, string | null]> {
     const found = await this.#scheduler(id);
     if (found === undefined) return [null, null];
-    return [Object.entries(found.facts).flat(), `${found.at}`];
+    return [Object.entries(found.info).flat(), `${found.at}`];
   }
 
   async isJobScheduler(id: string): Promise<boolean> {
@@ -235,7 +235,7 @@ export class QueueBackend extends JobBackend {
   }
 
   async getJobSchedulerData(id: string): Promise<Record<string, string>> {
-    return (await this.#scheduler(id))?.facts ?? {};
+    return (await this.#scheduler(id))?.info ?? {};
   }
 
   async getJobSchedulersRange(start: number, end: number, asc: boolean): Promise<string[]> {

@@ -22,7 +22,7 @@ type JobsOptions = PublicOptions & {
 };
 
 /** As in BullMQ: `ic` counts the jobs. All values are texts. */
-type Facts = Record<string, string>;
+type Info = Record<string, string>;
 
 const schedulerOf = (queue: string, id: unknown = t.string): unknown[] => [
   tag,
@@ -102,7 +102,7 @@ export async function setScheduler(
       number,
       string,
     ];
-    const old = JSON.parse(text) as Facts;
+    const old = JSON.parse(text) as Info;
     const isNew = last === 0;
     const { every, pattern, tz, limit, name } = options;
     const startMs = options.startDate === undefined ? undefined : +new Date(options.startDate);
@@ -153,8 +153,8 @@ export async function setScheduler(
       ...(Object.keys(template.opts).length === 0 ? {} : { opts: JSON.stringify(template.opts) }),
     };
     const known = Object.entries(all).filter(([, value]) => value !== undefined && value !== null);
-    const facts = Object.fromEntries(known.map(([key, value]) => [key, `${value}`]));
-    step.write([tag, queue, id, at, JSON.stringify(facts)]);
+    const info = Object.fromEntries(known.map(([key, value]) => [key, `${value}`]));
+    step.write([tag, queue, id, at, JSON.stringify(info)]);
     const job = scheduledJob({ queue, id, at, dueAt, name, data: template.data, opts });
     await writeJob(step, job);
     return [job.id, job.details.delay ?? 0];
@@ -175,10 +175,10 @@ export async function continueScheduler(
     const tuple = await step.takeIfExists(schedulerOf(queue, id));
     if (tuple === undefined) return null;
     const [, , , last, text] = tuple as [string, string, string, number, string];
-    const { dueAt: _, ...facts } = JSON.parse(text) as Facts;
-    const every = facts['every'] === undefined ? opts.repeat?.every : Number(facts['every']);
-    const start = facts['startDate'];
-    const offset = Number(facts['offset'] ?? opts.repeat?.offset ?? 0);
+    const { dueAt: _, ...info } = JSON.parse(text) as Info;
+    const every = info['every'] === undefined ? opts.repeat?.every : Number(info['every']);
+    const start = info['startDate'];
+    const offset = Number(info['offset'] ?? opts.repeat?.offset ?? 0);
     const next =
       every === undefined
         ? undefined
@@ -191,13 +191,13 @@ export async function continueScheduler(
       if (!isLate) publish(step, queue, 'duplicated', { jobId: own });
       return null;
     }
-    const data = facts['data'] ?? newData;
+    const data = info['data'] ?? newData;
     const changed = newData && newData !== '{}' ? { data: newData } : {};
-    const ic = `${Number(facts['ic'] ?? 1) + 1}`;
+    const ic = `${Number(info['ic'] ?? 1) + 1}`;
     const moved =
-      next === undefined || facts['offset'] !== undefined ? {} : { offset: `${next.offset}` };
-    step.write([tag, queue, id, at, JSON.stringify({ ...facts, ic, ...changed, ...moved })]);
-    const name = facts['name'] ?? '';
+      next === undefined || info['offset'] !== undefined ? {} : { offset: `${next.offset}` };
+    step.write([tag, queue, id, at, JSON.stringify({ ...info, ic, ...changed, ...moved })]);
+    const name = info['name'] ?? '';
     await writeJob(step, scheduledJob({ queue, id, at, name, data: data || '{}', opts }));
     return own;
   });
@@ -209,11 +209,11 @@ export async function adoptScheduler(
   queue: string,
   id: string,
   at: number,
-  facts: Facts,
+  info: Info,
 ): Promise<boolean> {
   const tuple = await step.takeOrCreate(schedulerOf(queue, id), [tag, queue, id, 0, '{}']);
   const isNew = tuple[3] === 0;
-  step.write(isNew ? [tag, queue, id, at, JSON.stringify(facts)] : tuple);
+  step.write(isNew ? [tag, queue, id, at, JSON.stringify(info)] : tuple);
   return isNew;
 }
 
@@ -235,16 +235,16 @@ export async function removeScheduler(
 
 /** When the next job is due. That is the time in its id, unless this id was taken. */
 const nextOf = ([, , , at, text]: Tuple): number =>
-  Number((JSON.parse(text as string) as Facts)['dueAt'] ?? at);
+  Number((JSON.parse(text as string) as Info)['dueAt'] ?? at);
 
 export async function readScheduler(
   space: Space,
   queue: string,
   id: string,
-): Promise<{ readonly facts: Facts; readonly at: number } | undefined> {
+): Promise<{ readonly info: Info; readonly at: number } | undefined> {
   const tuple = await space.read(schedulerOf(queue, id));
   if (tuple === undefined) return undefined;
-  return { facts: JSON.parse(tuple[4] as string) as Facts, at: nextOf(tuple) };
+  return { info: JSON.parse(tuple[4] as string) as Info, at: nextOf(tuple) };
 }
 
 /** The ids and next times of all schedulers, in the order of these times. */

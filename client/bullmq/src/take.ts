@@ -26,7 +26,7 @@ export interface TakeOptions {
 export type Taken = [job: unknown, id: string, limitMs: number, dueAt: number];
 
 /** Why there was no job. This decides what the worker waits for. */
-export type Hindrance = 'none' | 'paused' | 'full';
+export type Blocker = 'none' | 'paused' | 'full';
 
 /** What a worker must know to end its jobs and to take the next ones. */
 export interface View {
@@ -66,11 +66,11 @@ export const giveBack = (offer: Offer | undefined): Promise<void> =>
 
 /** Takes jobs for one worker. Concurrent calls share their requests. */
 export class Taker {
-  hindrance: Hindrance = 'none';
+  blocker: Blocker = 'none';
   readonly #connection: QueueConnection;
   readonly #queue: string;
   readonly #options: TakeOptions;
-  readonly #facts: object;
+  readonly #info: object;
   readonly #parts: object;
   #last: View | undefined;
   /** Jobs that have begun in this turn, and are marked together. */
@@ -80,26 +80,26 @@ export class Taker {
     this.#connection = connection;
     this.#queue = queue;
     this.#options = options;
-    this.#facts = anyOf([settingsOf(queue), prioritiesOf(queue)]);
+    this.#info = anyOf([settingsOf(queue), prioritiesOf(queue)]);
     this.#parts = partsOf(queue, t.string);
   }
 
   /** Reads the view, in one round trip. */
-  async look(): Promise<View> {
-    return (await this.#look(undefined))[0];
+  async poll(): Promise<View> {
+    return (await this.#poll(undefined))[0];
   }
 
-  readonly #look = batched(async (): Promise<View> => {
+  readonly #poll = batched(async (): Promise<View> => {
     const { space } = this.#connection;
     const queue = this.#queue;
-    const [facts, urgent, part] = await Promise.all([
-      space.readMany(this.#facts, ready),
+    const [info, urgent, part] = await Promise.all([
+      space.readMany(this.#info, ready),
       space.read(anyOf([dueAlarms(queue), inQueue(queue, 'front')]), ready),
       space.read(this.#parts),
     ]);
     this.#last = {
-      settings: settingsIn(facts),
-      priorities: prioritiesIn(facts),
+      settings: settingsIn(info),
+      priorities: prioritiesIn(info),
       hasUrgent: urgent !== undefined,
       hasParts: part !== undefined,
       atMs: performance.now(),
@@ -124,8 +124,8 @@ export class Taker {
     }
     const guess = this.#last;
     if (guess === undefined || !isOrdinary(guess) || this.#options.limiter !== undefined)
-      return await this.offer(await this.look());
-    const looked = this.look();
+      return await this.offer(await this.poll());
+    const looked = this.poll();
     looked.catch(() => undefined);
     const offer = await this.offer(guess);
     const now = await looked.catch(() => undefined);
@@ -188,8 +188,8 @@ export class Taker {
     const { settings } = view;
     if (view.hasUrgent) await ring(space, queue);
     if (isCollector) return { jobs: await this.#claim(inQueue(queue, 'ended'), count), limitMs: 0 };
-    this.hindrance = settings['paused'] === '1' ? 'paused' : 'none';
-    if (this.hindrance === 'paused') return { jobs: [], limitMs: 0 };
+    this.blocker = settings['paused'] === '1' ? 'paused' : 'none';
+    if (this.blocker === 'paused') return { jobs: [], limitMs: 0 };
     const atOnce =
       settings['concurrency'] === undefined ? undefined : Number(settings['concurrency']);
     const max = settings['max'] === undefined ? limiter?.max : Number(settings['max']);
@@ -197,14 +197,14 @@ export class Taker {
     if (atOnce === undefined && max === undefined)
       return { jobs: await this.#next(view, count), limitMs: 0 };
     let jobs: readonly Claimed[] = [];
-    // Other workers of the queue must not take a job between the question and the answer.
+    // Other workers of the queue must not take a job between the request and the answer.
     const counted = new Step(space).run(async (step) => {
       let limit = readLimit(await step.takeOrCreate(limitOf(queue), limitTuple(queue, noLimit)));
       limit = withinWindow(limit, duration);
       let allowed = Math.min(count, (max ?? Number.POSITIVE_INFINITY) - limit.taken);
       if (atOnce !== undefined && allowed > 0) {
         const free = atOnce - (await space.count(inQueue(queue, 'active')));
-        if (free < allowed) this.hindrance = 'full';
+        if (free < allowed) this.blocker = 'full';
         allowed = Math.min(allowed, free);
       }
       if (allowed > 0) jobs = await this.#next(view, allowed);

@@ -3,20 +3,20 @@ import { dueOr } from './alarm.ts';
 import { inQueue, waitingStates } from './job.ts';
 import { readSettings, withPause } from './settings.ts';
 import type { Space } from './space.ts';
-import type { Hindrance } from './take.ts';
+import type { Blocker } from './take.ts';
 
 /** Resolves when the worker should look again. */
 export async function waitForJob(
   space: Space,
   queue: string,
-  hindrance: Hindrance,
+  blocker: Blocker,
   isCollector: boolean,
   signal: AbortSignal,
 ): Promise<void> {
   if (isCollector) return await dueOr(space, queue, [inQueue(queue, 'ended')], signal);
-  if (hindrance === 'full') return await lessActive(space, queue, signal);
+  if (blocker === 'full') return await lessActive(space, queue, signal);
   // A worker that knows of a pause does not claim the next job only to give it back.
-  const isPaused = hindrance === 'paused';
+  const isPaused = blocker === 'paused';
   const templates = isPaused
     ? [withPause(queue, false)]
     : [withPause(queue, true), ...waitingStates.map((state) => inQueue(queue, state))];

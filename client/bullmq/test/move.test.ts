@@ -137,7 +137,7 @@ test.serial('jobs arrive with their state, order, options, attempts and logs', a
     (await client.space('bullmq').read(['bullmq/job', 'all:q', 'delayed', '2', m.rest]))?.[6],
     dueMs,
   );
-  t.false(await redis.hexists('tuplet-move', 'parcel').then(Boolean));
+  t.false(await redis.hexists('tuplet-move', 'chunk').then(Boolean));
 
   await to.resume();
   await moveHere(['all:q']);
@@ -350,8 +350,8 @@ test.serial('damaged jobs and very long times do not stop the move', async (t) =
   await redis.hset('odd:q:2', 'opts', 'null');
   await redis.hset('odd:q:3', 'parent', '{');
   await from.add('never', {}, { delay: 1e13, deduplication: { id: 'once', ttl: 1e13 } });
-  const obstacles = await moveHere(['odd:q']);
-  t.deepEqual(obstacles, new Map([['odd:q', new Set(['damaged'])]]));
+  const blockers = await moveHere(['odd:q']);
+  t.deepEqual(blockers, new Map([['odd:q', new Set(['damaged'])]]));
   t.deepEqual(await to.getJobCounts('wait', 'delayed'), { wait: 2, delayed: 1 });
   t.is(await from.getWaitingCount(), 2);
 });

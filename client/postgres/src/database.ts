@@ -115,7 +115,7 @@ export interface Run {
    * Runs `work` until it succeeds. Resolves with undefined if the transfer must stop. Rejects if a
    * retry would not help.
    */
-  insist<Result>(work: () => Promise<Result>): Promise<Result | undefined>;
+  retry<Result>(work: () => Promise<Result>): Promise<Result | undefined>;
 }
 
 /** Starts a transfer. */
@@ -125,7 +125,7 @@ export function start(options: TransferOptions, transfer: (run: Run) => Promise<
   const { signal } = stopping;
   // A pool without a listener ends the process when the database restarts.
   if (database.listenerCount('error') === 0) database.on('error', () => {});
-  const insist: Run['insist'] = async (work) => {
+  const retry: Run['retry'] = async (work) => {
     let told: string | undefined;
     while (!signal.aborted) {
       try {
@@ -168,7 +168,7 @@ export function start(options: TransferOptions, transfer: (run: Run) => Promise<
       });
     },
   };
-  const run = { signal, insist, completeMs: Date.now(), database: patientDatabase };
+  const run = { signal, retry, completeMs: Date.now(), database: patientDatabase };
   const done = transfer(run);
   const stop = async (): Promise<void> => {
     stopping.abort();

@@ -90,7 +90,7 @@ export function mirror<Tuple extends readonly unknown[], const From extends Temp
   const untyped = options as unknown as MirrorOptions<unknown[]>;
   return start(options, async (run) => {
     const mirroring = new Mirror(run, space as unknown as Space, template as Template, untyped);
-    await run.insist(() => mirroring.run());
+    await run.retry(() => mirroring.run());
   });
 }
 

@@ -84,9 +84,9 @@ class Pump {
 
   async run(): Promise<void> {
     const { table, onFailure } = this.#options;
-    const { database, signal, insist } = this.#run;
+    const { database, signal, retry } = this.#run;
     const columns = 'id bigint generated always as identity primary key, tuple jsonb not null';
-    await insist(async () => {
+    await retry(async () => {
       await prepare(database, table, () => columns);
       // With the schema, because the search path can lead to equal tables.
       const { rows } = await database.query(
@@ -109,11 +109,11 @@ class Pump {
 
   /** Writes the next rows, as soon as there are some. `written` are the ids of the last ones. */
   async #move(written: unknown, claim: Claim<unknown>): Promise<void> {
-    const { signal, insist } = this.#run;
+    const { signal, retry } = this.#run;
     const hasOld = (written as readonly unknown[]).length > 0;
     while (!signal.aborted && !claim.isLost) {
       const beganMs = Date.now();
-      const rows = await insist(() => this.#next(written));
+      const rows = await retry(() => this.#next(written));
       if (rows === undefined) break;
       const isAll = rows.length < this.#max;
       // An old list must not stay: after the table was created again, new rows have the same ids.
@@ -145,7 +145,7 @@ class Pump {
       return true;
     } catch (error) {
       if (error instanceof TupletError && error.code !== 'INVALID_ARGUMENT') throw error;
-      if (rows.length === 1) await this.#run.insist(() => this.#reject(rows[0]?.['id'], error));
+      if (rows.length === 1) await this.#run.retry(() => this.#reject(rows[0]?.['id'], error));
       else this.#max = Math.ceil(rows.length / 2);
       return false;
     }

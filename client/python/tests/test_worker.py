@@ -88,7 +88,7 @@ async def test_a_failure_keeps_its_meaning_in_a_group(space):
     async def pay(claim):
         async with asyncio.TaskGroup() as group:
             group.create_task(asyncio.sleep(60))
-            group.create_task(_raising(tuplet.Failure("card refused", retry=False))[1](claim))
+            group.create_task(_raising(tuplet.Failure("card rejected", retry=False))[1](claim))
 
     async with space.worker(("payment",), pay):
         await space.write(("payment",))

@@ -170,13 +170,13 @@ class Worker:
                 trace = _traces.carried(claim._attempt) if items and claim._attempt else None
                 completion = {"results": items, "trace": trace}
                 return await claim._when_room(lambda: settle(complete=completion))
-            except Exception as refused:
-                if isinstance(refused, TupletError) and refused.reason in FULL:
-                    log.warning("the work on %s is repeated: %s", job, refused)
+            except Exception as rejected:
+                if isinstance(rejected, TupletError) and rejected.reason in FULL:
+                    log.warning("the work on %s is repeated: %s", job, rejected)
                     return await settle(release={"retry_in": duration_of(_FULL_RETRY_SECONDS)})
-                if isinstance(refused, TupletError) and refused.code != "INVALID_ARGUMENT":
+                if isinstance(rejected, TupletError) and rejected.code != "INVALID_ARGUMENT":
                     raise
-                error = Failure(f"the results can never be stored: {refused}", retry=False)
+                error = Failure(f"the results can never be stored: {rejected}", retry=False)
         # A Failure without a cause is expected, so its traceback does not help.
         cause = error if not isinstance(error, Failure) or error.__cause__ else None
         failure = failure_of(error)

@@ -28,18 +28,18 @@ export interface CallKind {
 }
 
 function reading(name: string, request: number, waitField: number): CallKind {
-  const facts = { mutates: false, writes: false, handsOver: false, claims: false };
-  return { name, request, reply: request + 1, ...facts, waitField };
+  const info = { mutates: false, writes: false, handsOver: false, claims: false };
+  return { name, request, reply: request + 1, ...info, waitField };
 }
 
 function changing(name: string, request: number, writes = false): CallKind {
-  const facts = { mutates: true, writes, handsOver: false, claims: false };
-  return { name, request, reply: request + 1, ...facts, waitField: 0 };
+  const info = { mutates: true, writes, handsOver: false, claims: false };
+  return { name, request, reply: request + 1, ...info, waitField: 0 };
 }
 
 function taking(name: string, request: number, waitField: number, claims: boolean): CallKind {
-  const facts = { mutates: true, writes: false, handsOver: true, claims };
-  return { name, request, reply: request + 1, ...facts, waitField };
+  const info = { mutates: true, writes: false, handsOver: true, claims };
+  return { name, request, reply: request + 1, ...info, waitField };
 }
 
 /** The calls that a program can make. */

@@ -205,7 +205,7 @@ test('an aborted write rejects at once and is not definite', (t) => {
   world.server.loses = () => false;
   world.run(writing(['a', 2]));
   t.is(
-    world.server.named('write').at(-1)?.identity?.floor,
+    world.server.named('write').at(-1)?.identity?.lowWatermark,
     3,
     'the sequence of the take is closed',
   );
@@ -295,10 +295,10 @@ for (const [reason, isDefinite] of [
 
 test("a retry waits as long as the server's RetryInfo says", (t) => {
   const world = makeWorld();
-  let refuse = true;
+  let reject = true;
   world.server.instead = (call) => {
-    if (call.name !== 'write' || !refuse) return undefined;
-    refuse = false;
+    if (call.name !== 'write' || !reject) return undefined;
+    reject = false;
     return reply(call.callId, 2, status(8, 'OVERLOADED', 3_000));
   };
   const write = world.run(writing(['a', 1]));
@@ -442,14 +442,14 @@ test('during an outage, close waits up to 30 s to confirm the tuples that the pr
     const id = world.put('a', 1);
     const take = world.run(asking('take', 'a'));
     world.server.last.break();
-    world.server.refuses = true;
+    world.server.rejects = true;
     let closed = false;
     world.engine.close(() => {
       closed = true;
     });
     world.server.outage(world.clock, forMs);
     t.is(closed, !isConfirmed);
-    world.server.refuses = false;
+    world.server.rejects = false;
     world.clock.advance(3_000);
     t.true(closed);
     t.deepEqual(world.server.received, isConfirmed ? [id] : []);

@@ -30,7 +30,7 @@ const decidedReasons: ReadonlySet<string> = new Set([
 ]);
 
 /** Whether an operation can start again in another session without having an effect twice. */
-export function canGoOn(operation: Operation): boolean {
+export function canResume(operation: Operation): boolean {
   if (operation.stage === 'unconfirmed' || operation.cancelError !== undefined) return false;
   return operation.kind.handsOver || !mayAct(operation);
 }

@@ -165,11 +165,11 @@ test('a write without a session is resent if it was rejected for a long time bef
 
 test('a write without a session that never reached a server waits for one until its timeout', (t) => {
   const world = makeWritingWorld();
-  world.server.refuses = true;
+  world.server.rejects = true;
   const write = world.run(writing(['a', 1]));
   world.clock.advance(20_000);
   t.is(write.told.kind, 'waiting');
-  world.server.refuses = false;
+  world.server.rejects = false;
   world.clock.advance(9_000);
   t.is(write.told.kind, 'written');
 });
@@ -333,13 +333,13 @@ test('a take whose session is lost during its cancellation ends as cancelled', (
 test('a change that was definitely not made is resent in the next session', (t) => {
   const world = makeWorld();
   world.run(writing(['warm', 0]));
-  let refuses = true;
+  let rejects = true;
   world.server.instead = (call) =>
-    call.name === 'write' && refuses
+    call.name === 'write' && rejects
       ? reply(call.callId, 2, status(14, 'NO_LEADER', 12_000))
       : undefined;
   const write = world.run(writing(['a', 1], 60_000));
-  refuses = false;
+  rejects = false;
   world.clock.block(leaseMs + 1);
   world.server.endSessions();
   world.clock.advance(1_000);
@@ -350,13 +350,13 @@ test('a change that was definitely not made is resent in the next session', (t) 
 test('a write that was never sent because no server listened is sent in the next session', (t) => {
   const world = makeWorld();
   world.run(writing(['warm', 0]));
-  world.server.refuses = true;
+  world.server.rejects = true;
   world.server.last.break();
   const write = world.run(writing(['a', 1], 60_000));
   world.clock.advance(2 * leaseMs);
   t.is(write.told.kind, 'waiting');
   world.server.endSessions();
-  world.server.refuses = false;
+  world.server.rejects = false;
   world.clock.advance(10_000);
   t.is(write.told.kind, 'written');
   t.is(world.server.named('write').length, 2);
@@ -427,10 +427,10 @@ test('if a session is permanently rejected, the calls that wait for it fail', (t
 
 test('a session that is rejected for lack of room is requested again', (t) => {
   const world = makeWorld();
-  let refusals = 3;
+  let rejections = 3;
   world.server.instead = (call) => {
-    if (call.name !== 'open_session' || refusals === 0) return undefined;
-    refusals -= 1;
+    if (call.name !== 'open_session' || rejections === 0) return undefined;
+    rejections -= 1;
     return reply(call.callId, 2, status(8, 'SESSIONS_EXHAUSTED', 200));
   };
   const write = world.run(writing(['a', 1]));
@@ -479,7 +479,7 @@ test('S4: the lease starts when OpenSession or KeepSession is sent, not when it 
       ? new Uint8Array([8, 77, 18, lease.length, ...lease])
       : new Uint8Array([10, lease.length, ...lease]);
     held.push(() => {
-      if (isOpen) world.server.sessions.set(77, { endsAtMs: Number.POSITIVE_INFINITY, floor: 1 });
+      if (isOpen) world.server.sessions.set(77, { endsAtMs: Number.POSITIVE_INFINITY, lowWatermark: 1 });
       connection.answer(reply(call.callId, isOpen ? 17 : 18, content));
     });
     return true;
@@ -545,10 +545,10 @@ test('a take that waits forever does not use up the sequence numbers of later ca
     if (take.told.kind !== 'found') return t.fail(`take ${count}: ${take.told.kind}`);
     t.is(take.told.ids[0], id);
     const { identity } = world.server.named('take').at(-1) ?? {};
-    above = Math.max(above, (identity?.sequence ?? 0) - (identity?.floor ?? 0));
+    above = Math.max(above, (identity?.sequence ?? 0) - (identity?.lowWatermark ?? 0));
     world.server.calls.length = 0;
   }
-  t.true(above < 4_096, `a partition remembers 4,096 sequences above the floor, not ${above}`);
+  t.true(above < 4_096, `a partition remembers 4,096 sequences above the low watermark, not ${above}`);
   t.is(world.server.sessions.size, 2);
   const id = world.put('none', 1);
   t.deepEqual(parked.told, { kind: 'found', ids: [id] });

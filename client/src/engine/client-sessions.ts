@@ -34,12 +34,12 @@ interface SessionsOwner {
   /** All tuples of the operation are confirmed. */
   received(operation: Operation): void;
   /** The server has rejected a new session for this lane. */
-  refused(lane: Lane, error: TupletError): void;
+  rejected(lane: Lane, error: TupletError): void;
   /** There is something to send. */
   wantFlush(): void;
   /** Requests a call at `atMs` or earlier. */
   wakeBy(atMs: number): void;
-  /** See EngineDoors. */
+  /** See EngineEnvironment. */
   leaseLeftMs(session: number): number;
 }
 
@@ -90,7 +90,7 @@ export class ClientSessions {
   leaveOver(nowMs: number): void {
     for (const session of this.#all.keys()) {
       if (session.hasLapsed || !session.isOver(nowMs)) continue;
-      // This thread may have been blocked while the keeper's thread renewed the session.
+      // This thread may have been blocked while the heartbeat thread renewed the session.
       session.expiresAtMs = nowMs + this.#owner.leaseLeftMs(session.id);
       if (!session.isOver(nowMs)) continue;
       session.hasLapsed = true;
@@ -184,7 +184,7 @@ export class ClientSessions {
       lane.openFailures += 1;
       const pauseMs = Math.max(error.retryAfterMs ?? 0, backOffMs(lane.openFailures, this.#random));
       lane.openAtMs = atMs + pauseMs;
-      if (!error.retryable) this.#owner.refused(lane, error);
+      if (!error.retryable) this.#owner.rejected(lane, error);
       this.#owner.wakeBy(lane.openAtMs);
     };
     const call: ControlCall = {
@@ -265,7 +265,7 @@ export class ClientSessions {
     writeSessionCall(link.outbox.writer, link.register(call, nowMs), 'keepSession', session);
     if (session.hasLargeResult && session.open.size === 0) {
       session.hasLargeResult = false;
-      // Without receipts and takes, this tells all partitions the floor.
+      // Without receipts and takes, this tells all partitions the low watermark.
       this.#sendReturned(link, session, [], nowMs);
     }
   }

@@ -58,7 +58,7 @@ export interface ChannelEvents {
  */
 export type ConnectChannel = (events: ChannelEvents, address?: string) => Channel;
 
-export interface EngineDoors {
+export interface EngineEnvironment {
   readonly clock: EngineClock;
   readonly random: EngineRandom;
   readonly connect: ConnectChannel;

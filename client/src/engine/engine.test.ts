@@ -85,9 +85,9 @@ test('at most 4,096 operations are open; others wait, and beyond the queue limit
   t.is(world.server.named('take').length, 4_096);
   const queued = Array.from({ length: 10 }, start);
   t.is(world.server.named('take').length, 4_096);
-  const refused = start();
-  t.is(refused.reason, 'TOO_MANY_IN_FLIGHT');
-  t.true(refused.told.kind === 'failed' && refused.told.error.definite);
+  const rejected = start();
+  t.is(rejected.reason, 'TOO_MANY_IN_FLIGHT');
+  t.true(rejected.told.kind === 'failed' && rejected.told.error.definite);
   for (const take of takes.slice(0, 3)) world.engine.cancel(take);
   world.clock.settle();
   t.is(world.server.named('take').length, 4_099);
@@ -194,20 +194,20 @@ test('a failed space lookup is retried until the call times out, unless a retry 
   const unknown = unknownSpace();
   const take = world.run(inSpace(unknown.space, asking('take', 'a')));
   const write = world.run(inSpace(unknown.space, writing(['a', 1], 60_000)));
-  const facts = {
+  const info = {
     reason: 'INTERNAL',
     code: 'UNAVAILABLE',
     definite: false,
     message: 'no',
   } as const;
-  for (let look = 0; look < 20; look += 1) {
-    unknown.answer(new TupletError({ ...facts, retryable: true }));
+  for (let poll = 0; poll < 20; poll += 1) {
+    unknown.answer(new TupletError({ ...info, retryable: true }));
     t.is(unknown.looks, 0, 'the next attempt is delayed');
     world.clock.advance(2_000);
     t.is(unknown.looks, 2);
   }
   t.is(take.told.kind, 'waiting');
-  unknown.answer(new TupletError({ ...facts, retryable: false }));
+  unknown.answer(new TupletError({ ...info, retryable: false }));
   for (const { told } of [take, write]) t.true(told.kind === 'failed' && told.error.definite);
   t.is(world.engine.underWay, 0);
 });
@@ -254,9 +254,9 @@ test('a take survives a stale epoch that cannot be refreshed for a while', (t) =
   world.server.instead = (call) =>
     call.name === 'take' && isStale ? reply(call.callId, 2, status(9, 'STALE_MAP')) : undefined;
   const take = world.run(inSpace(space, asking('take', 'a')));
-  const facts = { reason: 'NO_LEADER', code: 'UNAVAILABLE', definite: true } as const;
-  for (let look = 0; look < 5; look += 1) {
-    answer(new TupletError({ ...facts, retryable: true, message: 'no map' }));
+  const info = { reason: 'NO_LEADER', code: 'UNAVAILABLE', definite: true } as const;
+  for (let poll = 0; poll < 5; poll += 1) {
+    answer(new TupletError({ ...info, retryable: true, message: 'no map' }));
     world.clock.advance(2_000);
     t.is(take.told.kind, 'waiting');
   }
@@ -414,35 +414,35 @@ test('K2: a receipt is resent after a reconnect', (t) => {
   t.deepEqual(world.server.received, [id]);
 });
 
-test('K2: the floor does not pass a take whose receipt is unconfirmed [4.19]', (t) => {
+test('K2: the low watermark does not pass a take whose receipt is unconfirmed [4.19]', (t) => {
   const world = makeWorld();
   world.put('a', 1);
   world.server.instead = (call) => (call.name === 'acknowledge' ? true : undefined);
   world.run(asking('take', 'a', { waitMs: 0 }));
   world.run(writing(['b', 1]));
   world.run(writing(['b', 2]));
-  const floors = world.server.named('write').map((call) => call.identity?.floor);
-  t.deepEqual(floors, [1, 1]);
+  const lowWatermarks = world.server.named('write').map((call) => call.identity?.lowWatermark);
+  t.deepEqual(lowWatermarks, [1, 1]);
   world.server.instead = () => undefined;
   world.clock.advance(1_100);
   world.run(writing(['b', 3]));
-  t.is(world.server.named('write').at(-1)?.identity?.floor, 4);
+  t.is(world.server.named('write').at(-1)?.identity?.lowWatermark, 4);
   t.is(world.server.tuples.size, 3, 'the tuples taken are removed, not given back');
 });
 
-test('K2: the answer to a write closes it, and the floor passes it', (t) => {
+test('K2: the answer to a write closes it, and the low watermark passes it', (t) => {
   const world = makeWorld();
   for (let i = 0; i < 5; i += 1) world.run(writing(['a', i]));
-  const floors = world.server.named('write').map((call) => call.identity?.floor);
-  t.deepEqual(floors, [1, 2, 3, 4, 5]);
+  const lowWatermarks = world.server.named('write').map((call) => call.identity?.lowWatermark);
+  t.deepEqual(lowWatermarks, [1, 2, 3, 4, 5]);
 });
 
-test('a blocked take does not hold back the floor of the writes', (t) => {
+test('a blocked take does not hold back the low watermark of the writes', (t) => {
   const world = makeWorld();
   world.run(asking('take', 'none'));
   for (let i = 0; i < 3; i += 1) world.run(writing(['a', i]));
   t.deepEqual(
-    world.server.named('write').map((call) => call.identity?.floor),
+    world.server.named('write').map((call) => call.identity?.lowWatermark),
     [1, 2, 3],
   );
 });

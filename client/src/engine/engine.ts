@@ -3,7 +3,7 @@ import type { TupletError } from '../error.ts';
 import { Alarm } from './alarm.ts';
 import { isSurelyUndone } from './certainty.ts';
 import { ClientSessions } from './client-sessions.ts';
-import type { EngineDoors } from './doors.ts';
+import type { EngineEnvironment } from './doors.ts';
 import { envelopeBytesMax } from './envelope.ts';
 import { bodyBytes, Lanes } from './lanes.ts';
 import type { LinkOwner } from './link.ts';
@@ -55,7 +55,7 @@ export interface Lease {
  * an operation's `succeed` or `fail`.
  */
 export class Engine {
-  readonly #doors: EngineDoors;
+  readonly #environment: EngineEnvironment;
   readonly #lanes: Lanes;
   readonly #links: Links;
   readonly #sessions: ClientSessions;
@@ -73,11 +73,11 @@ export class Engine {
   #closeEndMs = Number.POSITIVE_INFINITY;
   #closed: (() => void)[] = [];
 
-  constructor(doors: EngineDoors, options: EngineOptions = {}) {
-    const { clock, random } = doors;
+  constructor(environment: EngineEnvironment, options: EngineOptions = {}) {
+    const { clock, random } = environment;
     const { leaseMs = limits.sessionLeaseMsDefault, name = '' } = options;
     const wantFlush = (): void => this.#wantFlush();
-    this.#doors = doors;
+    this.#environment = environment;
     this.#lanes = new Lanes(options.queuedMax);
     this.#alarm = new Alarm(clock, () => this.#ring());
     this.#receiptAlarm = new Alarm(clock, () => this.#flush(clock.nowMs()));
@@ -99,7 +99,7 @@ export class Engine {
       writable: wantFlush,
     };
     const halvedMin = options.repliesHalvedMin ?? repliesHalvedDefault;
-    this.#links = new Links(doors, linkOwner, halvedMin);
+    this.#links = new Links(environment, linkOwner, halvedMin);
     this.#sessions = new ClientSessions(
       this.#links,
       random,
@@ -108,10 +108,10 @@ export class Engine {
         lapsed: (operations) => this.#outcomes.lapsed(operations),
         ended: (operations, cause) => this.#outcomes.ended(operations, cause),
         received: (operation) => this.#outcomes.settle(operation),
-        refused: (lane, error) => this.#outcomes.refuse(lane, error),
+        rejected: (lane, error) => this.#outcomes.reject(lane, error),
         wantFlush,
         wakeBy: (atMs) => this.#alarm.by(atMs, clock.nowMs()),
-        leaseLeftMs: doors.leaseLeftMs ?? (() => 0),
+        leaseLeftMs: environment.leaseLeftMs ?? (() => 0),
       },
     );
     const shared = {
@@ -124,7 +124,7 @@ export class Engine {
       receiptAlarm: this.#receiptAlarm,
       wantFlush,
     };
-    this.#sender = new Sender({ ...shared, requestId: doors.requestId });
+    this.#sender = new Sender({ ...shared, requestId: environment.requestId });
     const isOpen = (): boolean => this.#state === 'open';
     this.#outcomes = new Outcomes({ ...shared, sender: this.#sender, isOpen });
   }
@@ -139,7 +139,7 @@ export class Engine {
 
   /** The leases of all open sessions. */
   leases(): Lease[] {
-    const nowMs = this.#doors.clock.nowMs();
+    const nowMs = this.#environment.clock.nowMs();
     const renewed = [...this.#sessions].filter(({ hasLapsed }) => !hasLapsed);
     return renewed.map(({ id, leaseMs, expiresAtMs, claims }) => {
       const [oldestClaim] = claims;
@@ -155,12 +155,12 @@ export class Engine {
 
   /** Starts an operation. If the engine rejects it, the operation fails at once. */
   start(operation: Operation): void {
-    const refusal = this.#refusalOf(operation);
-    if (refusal !== undefined) {
-      operation.fail(refusal);
+    const rejection = this.#rejectionOf(operation);
+    if (rejection !== undefined) {
+      operation.fail(rejection);
       return;
     }
-    const nowMs = this.#doors.clock.nowMs();
+    const nowMs = this.#environment.clock.nowMs();
     operation.waitEndMs = nowMs + operation.waitMs;
     operation.deadlineMs = nowMs + operation.timeoutMs;
     this.#lanes.add(operation);
@@ -171,7 +171,7 @@ export class Engine {
 
   /** Renews all sessions now. */
   renew(): void {
-    this.#sessions.renew(this.#doors.clock.nowMs());
+    this.#sessions.renew(this.#environment.clock.nowMs());
     this.#wantFlush();
   }
 
@@ -179,7 +179,7 @@ export class Engine {
   learn(): void {
     if (this.#state !== 'open') return;
     this.#learns = true;
-    const nowMs = this.#doors.clock.nowMs();
+    const nowMs = this.#environment.clock.nowMs();
     this.#keepLink(nowMs);
     this.#alarm.by(this.#nextAtMs(nowMs), nowMs);
   }
@@ -190,7 +190,7 @@ export class Engine {
     this.#wantFlush();
   }
 
-  #refusalOf(operation: Operation): TupletError | undefined {
+  #rejectionOf(operation: Operation): TupletError | undefined {
     if (this.#state !== 'open') return reasons.clientClosed(true);
     const bytes = bodyBytes(operation);
     const bytesMax = limits.messageBytesMax - envelopeBytesMax;
@@ -220,7 +220,7 @@ export class Engine {
     this.#closed.push(done);
     if (this.#state === 'draining') return;
     this.#state = 'draining';
-    const nowMs = this.#doors.clock.nowMs();
+    const nowMs = this.#environment.clock.nowMs();
     this.#closeByMs = nowMs + closeSilentMs;
     this.#closeEndMs = nowMs + closeTimeoutMs;
     this.#alarm.by(this.#closeByMs, nowMs);
@@ -241,12 +241,12 @@ export class Engine {
   #wantFlush(): void {
     if (this.#flushAsked || this.#state === 'closed') return;
     this.#flushAsked = true;
-    this.#doors.clock.soon(this.#flushNow, this.#mayHurry);
+    this.#environment.clock.soon(this.#flushNow, this.#mayHurry);
   }
 
   readonly #flushNow = (): void => {
     this.#flushAsked = false;
-    this.#flush(this.#doors.clock.nowMs());
+    this.#flush(this.#environment.clock.nowMs());
     // Allow only one urgent batch for each received message, even if the batch was empty. Otherwise
     // the event loop would never read the sockets.
     this.#links.batchDone();
@@ -286,7 +286,7 @@ export class Engine {
   #broken(error: TupletError, nowMs: number): void {
     this.#sessions.renew(nowMs);
     if (!error.retryable && !this.#links.isUp) {
-      for (const lane of this.#lanes.all) this.#outcomes.refuse(lane, error);
+      for (const lane of this.#lanes.all) this.#outcomes.reject(lane, error);
     }
     if (this.#sessions.size > 0 || this.#learns) this.#alarm.by(this.#links.retryAtMs, nowMs);
     this.#wantFlush();
@@ -295,7 +295,7 @@ export class Engine {
   // Time
 
   #ring(): void {
-    const nowMs = this.#doors.clock.nowMs();
+    const nowMs = this.#environment.clock.nowMs();
     if (this.#isCloseLate(nowMs)) {
       this.#finish();
       return;
@@ -303,7 +303,7 @@ export class Engine {
     this.#sessions.leaveOver(nowMs);
     this.#sessions.repeatReceipts(nowMs);
     for (const lane of this.#lanes.all) {
-      for (const operation of lane.operations()) this.#look(operation, nowMs);
+      for (const operation of lane.operations()) this.#poll(operation, nowMs);
       // Remove settled operations here. Usually they are removed when the lane sends, but a full
       // lane sends nothing.
       lane.queue.keep(({ stage }) => stage === 'queued');
@@ -315,7 +315,7 @@ export class Engine {
     this.#alarm.by(this.#nextAtMs(nowMs), nowMs);
   }
 
-  #look(operation: Operation, nowMs: number): void {
+  #poll(operation: Operation, nowMs: number): void {
     if (operation.stage === 'settled') return;
     if (operation.deadlineMs <= nowMs) this.#outcomes.late(operation);
     else if (operation.stage === 'backing-off' && operation.retryAtMs <= nowMs) {

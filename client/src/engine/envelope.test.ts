@@ -16,7 +16,7 @@ import { Session } from './session.ts';
 function read(write: (writer: Writer) => void): Call {
   const writer = new Writer();
   write(writer);
-  const [call] = ExchangeRequest.decode(writer.finish(), 'refuse').calls;
+  const [call] = ExchangeRequest.decode(writer.finish(), 'reject').calls;
   if (call === undefined) throw new Error('there is no call');
   return call;
 }
@@ -44,7 +44,7 @@ test('a take is encoded as the contract says, for all numbers and waits', (t) =>
           TakeRequest.encode({
             space: { name: 'test' },
             operation: {
-              kind: { kind: 'session', value: { sessionId, sequence: 1, floor: 1 } },
+              kind: { kind: 'session', value: { sessionId, sequence: 1, lowWatermark: 1 } },
             },
             template,
             wait: finite
@@ -81,7 +81,7 @@ test('the other calls are encoded as the contract says', (t) => {
     { sequence: 200, tupleId: 7 },
   ];
   const returned = [{ sequence: 3, partition: 12 }];
-  const told = { sessionId: 2 ** 52, floor: 1, receipts };
+  const told = { sessionId: 2 ** 52, lowWatermark: 1, receipts };
   t.deepEqual(
     read((writer) => writeAcknowledge(writer, 1, session, { receipts, returned })).request,
     { kind: 'acknowledge', value: { ...told, returned, canWait: false } },

@@ -42,7 +42,7 @@ function lengthFieldSize(size: number): number {
 
 /** Size of a SessionOperation. */
 function identitySize(session: Session, operation: Operation): number {
-  return 3 + sizeOf(session.id) + sizeOf(operation.sequence) + sizeOf(session.floor);
+  return 3 + sizeOf(session.id) + sizeOf(operation.sequence) + sizeOf(session.lowWatermark);
 }
 
 function writeIdentity(writer: Writer, session: Session, operation: Operation): void {
@@ -51,7 +51,7 @@ function writeIdentity(writer: Writer, session: Session, operation: Operation): 
   writer.byte(VARINT_2);
   writer.uint64(operation.sequence);
   writer.byte(VARINT_4);
-  writer.uint64(session.floor);
+  writer.uint64(session.lowWatermark);
 }
 
 /** Size of a Duration. 0 if the duration is zero. */
@@ -194,7 +194,7 @@ export function writeAcknowledge(
   session: Session,
   { receipts = [], returned = [], canWait = false }: Acknowledgement,
 ): void {
-  let size = (canWait ? 4 : 2) + sizeOf(session.id) + sizeOf(session.floor);
+  let size = (canWait ? 4 : 2) + sizeOf(session.id) + sizeOf(session.lowWatermark);
   for (const { sequence, tupleId } of receipts)
     size += lengthFieldSize(pairSize(sequence, tupleId));
   for (const { sequence, partition } of returned)
@@ -203,7 +203,7 @@ export function writeAcknowledge(
   writer.byte(VARINT_1);
   writer.uint64(session.id);
   writer.byte(VARINT_2);
-  writer.uint64(session.floor);
+  writer.uint64(session.lowWatermark);
   for (const { sequence, tupleId } of receipts) writePair(writer, LENGTH_3, sequence, tupleId);
   for (const { sequence, partition } of returned) writePair(writer, LENGTH_4, sequence, partition);
   if (!canWait) return;

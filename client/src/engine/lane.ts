@@ -5,16 +5,16 @@ import type { Session } from './session.ts';
 
 /**
  * Maximum number of open operations in a lane, and of sequence numbers that a session can use
- * above its floor. Equal to the server's limit for a session (semantics 4.17). Four full lanes
- * reach the server's limit of 16,384 calls per connection. Further operations wait or use another
- * session. If they can wait for a tuple, they use another connection (`pool.ts`).
+ * above its low watermark. Equal to the server's limit for a session (semantics 4.17). Four full
+ * lanes reach the server's limit of 16,384 calls per connection. Further operations wait or use
+ * another session. If they can wait for a tuple, they use another connection (`pool.ts`).
  */
 export const openPerLaneMax = 4_096;
 
 /**
  * The open operations of one type: reads or changes, each with or without waiting. Each lane has
  * its own limit, so that 4,096 waiting takes cannot delay a write. The two lanes for changes have
- * separate sessions, so that a waiting take does not hold back the floor of the writes.
+ * separate sessions, so that a waiting take does not hold back the low watermark of the writes.
  */
 export class Lane {
   /** Whether its operations need a session. */

@@ -100,14 +100,14 @@ test('K1: if a node dies, its open calls are sent again over another stream', (t
     connection === dying && call.name === 'write' ? true : undefined;
   const write = world.run(to(2, writing(['a', 1])));
   t.is(write.told.kind, 'waiting');
-  world.server.refuses = ({ address }) => address === addressOf(2);
+  world.server.rejects = ({ address }) => address === addressOf(2);
   dying.break();
   world.clock.settle();
   t.is(write.told.kind, 'written');
   t.is(write.sends, 2);
   t.deepEqual(wayOf(world, 2), [undefined]);
   t.is(world.server.named('open_session').length, 1, 'the session continues');
-  world.server.refuses = false;
+  world.server.rejects = false;
   world.clock.advance(10_000);
   wayOf(world, 2);
   t.deepEqual(wayOf(world, 2), [addressOf(2)], 'the client uses node 2 again');
@@ -117,7 +117,7 @@ test('an unreachable address causes connection attempts and no other cost', (t) 
   const world = makeWorld();
   const cluster = makeCluster(world.server);
   cluster.leaders.set(2, { node: 2, epoch: 1 });
-  world.server.refuses = ({ address }) => address !== undefined;
+  world.server.rejects = ({ address }) => address !== undefined;
   for (let each = 0; each < 100; each += 1) {
     t.is(world.run(to(2, writing(['a', each]))).told.kind, 'written');
     world.clock.advance(100);
@@ -151,7 +151,7 @@ test('a server that turns out to be another node, or of another cluster, gets no
 
 test('a single remaining node serves all calls', (t) => {
   const world = makeClusterWorld();
-  world.server.refuses = ({ address }) => address !== addressOf(3);
+  world.server.rejects = ({ address }) => address !== addressOf(3);
   world.first.break();
   world.cluster.to(2).break();
   world.clock.settle();
@@ -167,7 +167,7 @@ test('a single remaining node serves all calls', (t) => {
   t.is(held.told.kind, 'written');
   const any = world.server.connections.filter(({ address }) => address === undefined);
   t.is(any.length, 1, 'one stream without an address is enough');
-  world.server.refuses = false;
+  world.server.rejects = false;
   world.cluster.to(3).break();
   world.clock.settle();
   world.clock.advance(2_000);
@@ -210,10 +210,10 @@ test('a client that watches the topology reconnects after each break, even witho
   world.engine.learn();
   world.clock.settle();
   t.is(world.server.connections.length, 1);
-  world.server.refuses = true;
+  world.server.rejects = true;
   world.server.last.break();
   world.clock.advance(5_000);
-  world.server.refuses = false;
+  world.server.rejects = false;
   world.clock.advance(2_000);
   t.true(world.server.last.isOpen);
 });
@@ -333,7 +333,7 @@ test("S4: keep-alives go to the home's leader, or over another stream if that on
   world.clock.advance(7_000);
   const home = cluster.to(3);
   t.is(count(home, 'keep_session'), 2);
-  world.server.refuses = ({ address }) => address === addressOf(3);
+  world.server.rejects = ({ address }) => address === addressOf(3);
   home.break();
   world.clock.advance(30_000);
   t.is(world.run(writing(['a', 1])).told.kind, 'written');

@@ -1,5 +1,5 @@
 import type { Topology as TopologyMessage } from '@tuplet/proto/contract';
-import type { ConnectChannel, EngineDoors } from './doors.ts';
+import type { ConnectChannel, EngineEnvironment } from './doors.ts';
 import { Link, type LinkOwner, type LinkParts } from './link.ts';
 import { otherCluster } from './reasons.ts';
 import { Topology } from './topology.ts';
@@ -48,10 +48,10 @@ export class Links {
    */
   readonly #misleading = new Map<number, { readonly address: string; readonly untilMs: number }>();
 
-  constructor(doors: EngineDoors, owner: LinkOwner, halvedMin: number) {
-    const { clock, random } = doors;
-    this.#connect = doors.connect;
-    this.#learned = doors.learned ?? (() => {});
+  constructor(environment: EngineEnvironment, owner: LinkOwner, halvedMin: number) {
+    const { clock, random } = environment;
+    this.#connect = environment.connect;
+    this.#learned = environment.learned ?? (() => {});
     const linkOwner: LinkOwner = {
       ...owner,
       topology: (link, message, nowMs) => {

@@ -3,7 +3,7 @@ import { TupletError } from '../error.ts';
 import type { Alarm } from './alarm.ts';
 import { backOffMs } from './back-off.ts';
 import { errorReply } from './calls.ts';
-import { canGoOn, isSurelyUndone, mayAct, speaksForAll } from './certainty.ts';
+import { canResume, isSurelyUndone, mayAct, speaksForAll } from './certainty.ts';
 import { type ClientSessions, isSessionOver } from './client-sessions.ts';
 import type { EngineClock, EngineRandom } from './doors.ts';
 import type { ReplyRun } from './envelope.ts';
@@ -72,7 +72,7 @@ export class Outcomes {
     if (operation.stage !== 'sent') return;
     operation.callId = 0;
     if (reply.field === errorReply) {
-      this.#refused(operation, errorIn(bytes, reply.start, reply.end), nowMs);
+      this.#rejected(operation, errorIn(bytes, reply.start, reply.end), nowMs);
       return;
     }
     const decoded = this.#decode(operation, reply, bytes);
@@ -81,7 +81,7 @@ export class Outcomes {
       // One part of the operation has failed, and the others have succeeded. In another session, a
       // retry would repeat them.
       operation.mayHaveActed = true;
-      this.#refused(operation, decoded, nowMs);
+      this.#rejected(operation, decoded, nowMs);
       return;
     }
     const handed = decoded === 'cancelled' ? [] : decoded;
@@ -144,7 +144,7 @@ export class Outcomes {
   // Errors
 
   /** Handles the error of the operation's latest call. */
-  #refused(operation: Operation, error: TupletError, nowMs: number): void {
+  #rejected(operation: Operation, error: TupletError, nowMs: number): void {
     if (!error.definite) operation.mayHaveActed = operation.kind.mutates;
     operation.lastError = error;
     operation.stage = 'backing-off';
@@ -300,7 +300,7 @@ export class Outcomes {
   }
 
   /** The lane cannot send anything. Fails all operations that wait in it. */
-  refuse(lane: Lane, error: TupletError): void {
+  reject(lane: Lane, error: TupletError): void {
     for (const operation of lane.queue.items()) {
       if (operation.stage === 'queued') this.#giveUp(operation, error);
     }
@@ -328,7 +328,7 @@ export class Outcomes {
    */
   ended(operations: readonly Operation[], cause: TupletError | undefined): void {
     for (const operation of operations) operation.mayHaveActed = mayAct(operation);
-    this.#goOn(operations, cause);
+    this.#resume(operations, cause);
     for (const operation of operations) {
       // Skip operations that continue in the next session, and those that have ended during this
       // loop.
@@ -342,16 +342,16 @@ export class Outcomes {
    * Moves the operations that can safely start again out of the session. They wait for the next
    * one.
    */
-  #goOn(operations: readonly Operation[], cause: TupletError | undefined): void {
+  #resume(operations: readonly Operation[], cause: TupletError | undefined): void {
     if (!this.#parts.isOpen()) return;
-    const goOn = operations.filter(canGoOn);
-    for (const operation of goOn) {
+    const resume = operations.filter(canResume);
+    for (const operation of resume) {
       this.#giveBack(operation);
       this.#leaveSession(operation, cause);
     }
     // All operations of a session are in the same lane. They are older than those in its queue, so
     // they go first.
-    this.#parts.lanes.putBack(goOn);
+    this.#parts.lanes.putBack(resume);
   }
 
   /**
@@ -428,7 +428,7 @@ export class Outcomes {
     else operation.fail(error);
   }
 
-  /** Closes the operation, so that the floor can pass its sequence number. */
+  /** Closes the operation, so that the low watermark can pass its sequence number. */
   settle(operation: Operation): void {
     const { lanes } = this.#parts;
     const { lane, session } = operation;

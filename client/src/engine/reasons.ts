@@ -5,9 +5,9 @@ function make(
   reason: Reason,
   code: Code,
   message: string,
-  facts: { definite: boolean; retryable: boolean; cause?: unknown },
+  info: { definite: boolean; retryable: boolean; cause?: unknown },
 ): TupletError {
-  return new TupletError({ reason, code, message, ...facts });
+  return new TupletError({ reason, code, message, ...info });
 }
 
 /** The program has aborted the call. `definite`: it had no effect and never will. */
@@ -56,19 +56,19 @@ export function claimLost(
   message = 'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
   cause?: TupletError,
 ): TupletError {
-  const facts = { definite: true, retryable: false, cause };
-  return make('CLAIM_LOST', 'FAILED_PRECONDITION', message, facts);
+  const info = { definite: true, retryable: false, cause };
+  return make('CLAIM_LOST', 'FAILED_PRECONDITION', message, info);
 }
 
 /** `claim.take` has found no tuple in time. `isBusy`: other claims have one. */
 export function noneJoined(template: string, isBusy: boolean, waitMs: number): TupletError {
-  const facts = { definite: true, retryable: isBusy };
+  const info = { definite: true, retryable: isBusy };
   const message = isBusy
     ? `other claims have had all tuples that match ${template} for ${Math.round(waitMs)} ms`
     : `no tuple matches ${template}; waited ${Math.round(waitMs)} ms`;
   return isBusy
-    ? make('TUPLE_BUSY', 'ABORTED', message, facts)
-    : make('TUPLE_MISSING', 'NOT_FOUND', message, facts);
+    ? make('TUPLE_BUSY', 'ABORTED', message, info)
+    : make('TUPLE_MISSING', 'NOT_FOUND', message, info);
 }
 
 const uncertain = { definite: true, retryable: false } as const;

@@ -16,7 +16,7 @@ import type { Operation } from './operation.ts';
 const aloneMax = 16;
 
 interface SenderParts {
-  /** See EngineDoors. */
+  /** See EngineEnvironment. */
   readonly requestId: (() => Uint8Array) | undefined;
   readonly lanes: Lanes;
   readonly links: Links;

@@ -1,6 +1,6 @@
 /**
  * Decodes the answers of OpenSession and KeepSession, and says how often a session is renewed.
- * Imports only the wire format, because the keeper's thread loads this file as well.
+ * Imports only the wire format, because the heartbeat thread loads this file as well.
  */
 import { Reader } from '@tuplet/proto/wire';
 

@@ -12,8 +12,9 @@ interface SessionGrant {
 }
 
 /**
- * A session of this client, with its lease, sequence numbers and floor. Invariant: every sequence
- * number below the floor is closed. The one at the floor is open, or not used yet.
+ * A session of this client, with its lease, sequence numbers and low watermark. Invariant: every
+ * sequence number below the low watermark is closed. The one at the low watermark is open, or not
+ * used yet.
  */
 export class Session {
   readonly id: number;
@@ -53,11 +54,14 @@ export class Session {
   readonly returning: Map<number, { readonly partition: number; done(): void }> = new Map();
   /** When to tell the server about them. */
   returnsDueMs: number = Number.POSITIVE_INFINITY;
-  /** Whether a partition may keep a large result of this session, because it has an old floor. */
+  /**
+   * Whether a partition may keep a large result of this session, because it has an old low
+   * watermark.
+   */
   hasLargeResult = false;
   readonly #received: (operation: Operation) => void;
   #next = 1;
-  #floor = 1;
+  #lowWatermark = 1;
 
   /** `received` is called when all tuples of an operation are confirmed. */
   constructor(
@@ -74,17 +78,17 @@ export class Session {
   }
 
   /** The lowest open sequence number, or the next one if none is open. */
-  get floor(): number {
-    return this.#floor;
+  get lowWatermark(): number {
+    return this.#lowWatermark;
   }
 
   /**
    * Whether the session has no free sequence numbers, because an old operation, such as a waiting
-   * take, holds the floor back. Partitions count every number above the floor, even if its
-   * operation is answered.
+   * take, holds the low watermark back. Partitions count every number above the low watermark, even
+   * if its operation is answered.
    */
   get isSpent(): boolean {
-    return this.#next - this.#floor >= openPerLaneMax;
+    return this.#next - this.#lowWatermark >= openPerLaneMax;
   }
 
   /** Whether nothing needs the session any more, so that it can be closed. */
@@ -108,10 +112,10 @@ export class Session {
     this.#next += 1;
   }
 
-  /** Closes a sequence number. The floor rises when all lower ones are closed. */
+  /** Closes a sequence number. The low watermark rises when all lower ones are closed. */
   leave(sequence: number): void {
     this.open.delete(sequence);
-    while (this.#floor < this.#next && !this.#isOpen(this.#floor)) this.#floor += 1;
+    while (this.#lowWatermark < this.#next && !this.#isOpen(this.#lowWatermark)) this.#lowWatermark += 1;
   }
 
   #isOpen(sequence: number): boolean {

@@ -20,7 +20,7 @@ const definiteCodes: ReadonlySet<Code> = new Set<Code>([
 ]);
 
 /** Interprets an error without a Tuplet reason. It comes from a proxy or from gRPC itself. */
-function factsOfCode(code: Code): { readonly definite: boolean; readonly retryable: boolean } {
+function infoOfCode(code: Code): { readonly definite: boolean; readonly retryable: boolean } {
   return {
     definite: definiteCodes.has(code),
     retryable: code === 'UNAVAILABLE' || code === 'RESOURCE_EXHAUSTED',
@@ -36,13 +36,13 @@ export function errorOf(failure: ReceivedFailure): TupletError {
   // Only a server that is older than this SDK does not know a part of its requests.
   if (reason === 'UNKNOWN_FIELD' || reason === 'ENUM_UNKNOWN') return olderServer(message);
   const code = codeOf(failure.code);
-  const facts = reason === undefined ? factsOfCode(code) : errorRow(reason);
+  const info = reason === undefined ? infoOfCode(code) : errorRow(reason);
   return new TupletError({
     reason: reasonText === '' ? code : (reasonText as Reason),
     code,
     message,
-    definite: facts.definite,
-    retryable: facts.retryable,
+    definite: info.definite,
+    retryable: info.retryable,
     field: metadata.get('field'),
     retryAfterMs,
   });

@@ -123,17 +123,17 @@ test('a change stays definite if the first server did not listen', async (t) => 
   t.like(await t.throwsAsync(change), { reason: 'SPACE_NOT_FOUND', definite: true });
 });
 
-test('a change keeps its answer if the server refuses the Exchange stream meanwhile', async (t) => {
+test('a change keeps its answer if the server rejects the Exchange stream meanwhile', async (t) => {
   const { fakes, connection } = await start(t);
   Object.assign(fakes[0], { isLocked: true, describeMs: 300 });
   const request = DescribeSpaceRequest.encode({ name: 'nobody' });
   const options = { timeoutMs: 5_000, signal: undefined, mutates: true };
   const asked = connection.unary('/tuplet.v1.AdminService/DescribeSpace', request, options);
-  const refused = new Promise((resolve) =>
+  const rejected = new Promise((resolve) =>
     connection.exchange({ ...nobody, closed: (error) => resolve(error) }),
   );
   t.like(await t.throwsAsync(asked), { reason: 'SPACE_NOT_FOUND', definite: true });
-  t.like(await refused, { reason: 'UNAUTHENTICATED' });
+  t.like(await rejected, { reason: 'UNAUTHENTICATED' });
   t.is(fakes[1].described, 0);
 });
 

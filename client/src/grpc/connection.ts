@@ -79,7 +79,7 @@ export class Connection {
   #isLeaving = false;
   #isClosed = false;
   #isConnected = false;
-  #obstacle = 'no server has answered yet';
+  #blocker = 'no server has answered yet';
   readonly #changed: () => void;
 
   /**
@@ -199,8 +199,8 @@ export class Connection {
   }
 
   /** Why `ready` still waits. */
-  get obstacle(): string {
-    return this.#obstacle;
+  get blocker(): string {
+    return this.#blocker;
   }
 
   /**
@@ -242,7 +242,7 @@ export class Connection {
         const fix = fixes.find(([reason]) => reason.test(why))?.[1];
         // The last attempt can be too short for an answer. Then the error before it says more.
         if (why !== noAnswer || failures === 0 || timeLimitMs >= dialMs)
-          this.#obstacle = `${why}; ${fix ?? startHint}`;
+          this.#blocker = `${why}; ${fix ?? startHint}`;
         hopeless = fix === undefined ? 0 : hopeless + 1;
         const isHopeless = hopeless >= length;
         if (isHopeless || performance.now() + retryMs >= untilMs) {
@@ -253,7 +253,7 @@ export class Connection {
             code: 'UNAVAILABLE',
             definite: true,
             retryable: true,
-            message: `no connection${within} to ${addresses}: ${this.#obstacle}`,
+            message: `no connection${within} to ${addresses}: ${this.#blocker}`,
           });
         }
         if (answered.client === undefined) {
@@ -314,8 +314,8 @@ export class Connection {
       ...events,
       closed: (error) => {
         this.#lost(client);
-        // A server that refuses the credentials still answers the open calls. A client that stays in
-        // use reconnects by itself.
+        // A server that rejects the credentials still answers the open calls. A client that stays
+        // in use reconnects by itself.
         if (error.reason !== 'UNAUTHENTICATED' && client !== this.#client) this.#gone(client);
         events.closed(error);
       },
@@ -542,8 +542,8 @@ const tlsHint = '; it may require TLS (tuplets://), or be no Tuplet server';
 
 /** The connection broke. The server may still be running. The call can be retried. */
 function lost(message: string, cause?: unknown): TupletError {
-  const facts = { code: 'UNAVAILABLE', definite: false, retryable: true } as const;
-  return new TupletError({ reason: connectionLost, ...facts, message, cause });
+  const info = { code: 'UNAVAILABLE', definite: false, retryable: true } as const;
+  return new TupletError({ reason: connectionLost, ...info, message, cause });
 }
 
 interface UnaryRequest {

@@ -119,6 +119,6 @@ function contentOf(source: Uint8Array | string | FileSource, setting: string): B
 }
 
 function invalid(message: string, cause?: unknown): TupletError {
-  const facts = { code: 'INVALID_ARGUMENT', definite: true, retryable: false } as const;
-  return new TupletError({ ...facts, reason: 'REQUEST_INVALID', message, cause });
+  const info = { code: 'INVALID_ARGUMENT', definite: true, retryable: false } as const;
+  return new TupletError({ ...info, reason: 'REQUEST_INVALID', message, cause });
 }

@@ -1,9 +1,9 @@
-/** The memory that the main thread shares with the keeper's thread. */
+/** The memory that the main thread shares with the heartbeat thread. */
 import type { Lease } from '../engine/engine.ts';
 import { jumpMs } from './clock.ts';
 
 /**
- * Maximum number of sessions that the keeper's thread can renew (`keeper.ts`). A client with 64
+ * Maximum number of sessions that the heartbeat thread can renew (`keeper.ts`). A client with 64
  * connections has 128, and a few that are closing.
  */
 const keptSessionsMax = 256;
@@ -24,7 +24,7 @@ const stallsAt = 1;
 const count = 2;
 const slots = 3;
 const slotWords = 6;
-// The main thread writes the first three of the six, and the keeper's thread the others.
+// The main thread writes the first three of the six, and the heartbeat thread the others.
 const session = 0;
 const lease = 1;
 const endsAt = 2;
@@ -45,7 +45,7 @@ export function sharedMs(): number {
  * All times are whole milliseconds, rounded down. So a lease can seem shorter than it is, but never
  * longer.
  */
-export class KeeperMemory {
+export class HeartbeatMemory {
   readonly buffer: SharedArrayBuffer;
   readonly #words: BigInt64Array;
   /** End of the part of the memory that was ever used. */
@@ -85,7 +85,7 @@ export class KeeperMemory {
     this.#set(turnedAt, nowMs);
   }
 
-  /** Returns the remaining time of a lease that the keeper's thread has renewed, otherwise 0. */
+  /** Returns the remaining time of a lease that the heartbeat thread has renewed, otherwise 0. */
   leaseLeftMs(id: number): number {
     let leftMs = 0;
     for (let slot = slots; slot < this.#slotsEnd; slot += slotWords) {
@@ -99,7 +99,7 @@ export class KeeperMemory {
     return leftMs;
   }
 
-  // For the keeper's thread
+  // For the heartbeat thread
 
   /** When the event loop of the main thread last ran. */
   get turnedAtMs(): number {

@@ -1,11 +1,11 @@
 // biome-ignore lint/style/useNodejsImportProtocol: webpack only finds the thread's file with this name
 import { Worker } from 'worker_threads';
-import type { KeeperInput } from './keeper-thread.ts';
+import type { HeartbeatInput } from './keeper-thread.ts';
 
-/** Starts the keeper's thread, which does not keep the process alive. */
-export function startKeeperThread(input: KeeperInput): Worker {
+/** Starts the heartbeat thread, which does not keep the process alive. */
+export function startHeartbeatThread(input: HeartbeatInput): Worker {
   const options = {
-    name: 'tuplet-keeper',
+    name: 'tuplet-heartbeat',
     workerData: input,
     // Do not load modules that the program preloads, such as instrumentation.
     execArgv: [],

@@ -9,10 +9,10 @@ import { keepsPerLease, readKept } from '../engine/session-answers.ts';
 import type { Security } from '../security.ts';
 import type { DialedClient } from './dialed-client.ts';
 import { Dialer } from './dialer.ts';
-import { KeeperMemory, type KeptSession, sharedMs } from './keeper-memory.ts';
+import { HeartbeatMemory, type KeptSession, sharedMs } from './keeper-memory.ts';
 
 /** The thread's input at the start. Later it gets new lists of addresses as messages. */
-export interface KeeperInput {
+export interface HeartbeatInput {
   readonly memory: SharedArrayBuffer;
   readonly addresses: readonly string[];
   readonly security: Security;
@@ -22,8 +22,8 @@ export interface KeeperInput {
 
 const keepSession = '/tuplet.v1.SessionService/KeepSession';
 
-const input = workerData as KeeperInput;
-const memory = new KeeperMemory(input.memory);
+const input = workerData as HeartbeatInput;
+const memory = new HeartbeatMemory(input.memory);
 const dialer = new Dialer(input.security);
 let addresses = input.addresses.filter((address) => dialer.mayDial(address));
 /** Index of the server that has answered last. */
@@ -33,7 +33,7 @@ const clients = new Map<string, DialedClient>();
 /** Sessions whose renewal has no answer yet. */
 const asked = new Map<number, { requests: number; nextAtMs: number }>();
 
-function look(): void {
+function poll(): void {
   const nowMs = sharedMs();
   const isBlocked = nowMs - memory.turnedAtMs > 2 * input.tickMs;
   if (!isBlocked || nowMs >= memory.stallsAtMs) {
@@ -101,4 +101,4 @@ function leaseMsOf(answer: Buffer): number {
 parentPort?.on('message', (learned: readonly string[]) => {
   addresses = learned.filter((address) => dialer.mayDial(address));
 });
-setInterval(look, input.tickMs);
+setInterval(poll, input.tickMs);

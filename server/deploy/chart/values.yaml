@@ -1,11 +1,11 @@
 # Number of pods. You can change it at any time: new pods join the cluster, and pods that leave
-# first hand their data to the others. A new cluster needs all its founders.
+# first hand their data to the others. A new cluster needs all its initial members.
 replicas: 3
 
 cluster:
   # These cannot be changed after the installation.
-  # Number of pods that found the cluster.
-  founders: 3
+  # Number of pods that bootstrap the cluster.
+  initialMembers: 3
   # Partitions. Choose at least four for each pod, or for each process of a pod, that you may ever have.
   partitions: 16
   # Replicas of each partition. With three, any one pod can fail.

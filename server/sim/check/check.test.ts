@@ -112,7 +112,7 @@ test('revisions that contradict the order of time fail', (t) => {
   const late = story.write('1');
   story.revision = 10;
   const early = story.write('2');
-  t.deepEqual(story.rest([late, early]).complaints, ['linearizable', 'stamps']);
+  t.deepEqual(story.rest([late, early]).complaints, ['linearizable', 'timestamps']);
 });
 
 test('a tuple that is taken twice without being given back fails', (t) => {
@@ -200,10 +200,10 @@ test('a second write-if-absent fails, and so does one that is rejected without a
     time: story.nowMs * 1_000_000,
   });
   t.deepEqual(story.rest([written, lone]).complaints, ['empty']);
-  const refused = new Story();
-  refused.call('w', 'write-if-absent', { tuple: ['a', 'u:9'], absent: any('a') }, 'nothing');
-  refused.write('1', { tag: 'b' });
-  t.deepEqual(refused.complaints, ['empty']);
+  const rejected = new Story();
+  rejected.call('w', 'write-if-absent', { tuple: ['a', 'u:9'], absent: any('a') }, 'nothing');
+  rejected.write('1', { tag: 'b' });
+  t.deepEqual(rejected.complaints, ['empty']);
 });
 
 test('a write-if-absent fails if it succeeds beside a tuple that its taker has not received yet', (t) => {
@@ -292,12 +292,12 @@ test('a tuple that remains long after its lease fails', (t) => {
   t.deepEqual(story.rest([found]).complaints, ['leases']);
 });
 
-test('a stamp that decreases fails', (t) => {
+test('a timestamp that decreases fails', (t) => {
   const story = new Story();
   story.write('1');
   const second = story.write('2', { event: false });
   story.event('WRITTEN', second, { atMs: 500 });
-  t.true(story.complaints.includes('stamps'));
+  t.true(story.complaints.includes('timestamps'));
 });
 
 test('a stream with a gap, a repetition, a foreign event or a wrong one fails', (t) => {
@@ -345,7 +345,7 @@ test('a stream with a gap, a repetition, a foreign event or a wrong one fails', 
 test('a rejected cursor fails the check, unless many events came since the client was connected', (t) => {
   const complaintsAfter = (writes: number): readonly string[] => {
     const story = new Story();
-    story.recorder.start({ historyBytesMax: 1_000 });
+    story.recorder.start({ eventBytesMax: 1_000 });
     const stream = story.invoke('n', 'notify', { template: any('b'), kinds: [] });
     story.recorder.cursor(stream, 'n');
     for (let each = 0; each < 20; each += 1) story.write(`before ${each}`);

@@ -18,7 +18,7 @@ import {
 } from './history.ts';
 import { increments } from './increments.ts';
 import { notify } from './notify.ts';
-import { lateExpiry, leases, stamps } from './stamps.ts';
+import { lateExpiry, leases, timestamps } from './stamps.ts';
 import { takeLimits } from './take-limits.ts';
 import { transfers } from './transfers.ts';
 import { views } from './views.ts';
@@ -41,7 +41,7 @@ export const checkers: readonly Checker[] = [
   empty,
   leases,
   lateExpiry,
-  stamps,
+  timestamps,
   notify,
   views,
   cursors,
@@ -51,8 +51,11 @@ export const checkers: readonly Checker[] = [
   firstCome,
 ];
 
-/** These compare the stamps of different entries, which means nothing if the clock was set between them. */
-const comparingStamps: ReadonlySet<Checker> = new Set([stamps, delays, takeLimits]);
+/**
+ * These compare the timestamps of different entries, which means nothing if the clock was set
+ * between them.
+ */
+const comparingTimestamps: ReadonlySet<Checker> = new Set([timestamps, delays, takeLimits]);
 
 /** Checks a parsed history, with all checkers by default. */
 export function checkHistory(
@@ -61,7 +64,7 @@ export function checkHistory(
 ): readonly Violation[] {
   const others = withoutSpace(history, bankSpace.name);
   const valid = hasSetClock(history)
-    ? chosen.filter((checker) => !comparingStamps.has(checker))
+    ? chosen.filter((checker) => !comparingTimestamps.has(checker))
     : chosen;
   return [...valid.flatMap((checker) => checker.check(others)), ...transfers.check(history)];
 }

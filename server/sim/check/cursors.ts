@@ -38,8 +38,8 @@ export const cursors: Checker = {
   name: 'cursors',
   check(history) {
     const violations: Violation[] = [];
-    const { committed, historyBytesMax } = history;
-    if (committed === undefined || historyBytesMax === undefined) return violations;
+    const { committed, eventBytesMax } = history;
+    if (committed === undefined || eventBytesMax === undefined) return violations;
     for (const stream of history.streams) {
       const { operation } = stream;
       if (operation.result.reason !== 'CURSOR_COMPACTED') continue;
@@ -54,8 +54,8 @@ export const cursors: Checker = {
         bytesBetween(events, from, operation.completed),
       );
       const most = Math.max(...missed);
-      if (most > historyBytesMax / 2) continue;
-      const message = `a cursor was rejected after ${most} of ${historyBytesMax} bytes of events`;
+      if (most > eventBytesMax / 2) continue;
+      const message = `a cursor was rejected after ${most} of ${eventBytesMax} bytes of events`;
       violations.push({ checker: 'cursors', message, operations: [operation.id] });
     }
     return violations;

@@ -132,8 +132,8 @@ export const lateReady: Checker = {
       // After its delay, the tuple can be queued until its take limit allows it. No event shows that.
       if (state === 'delayed' && limitOf(history, began.event) !== undefined) continue;
       // The partition's clock may have stopped while its node was down.
-      const stampMs = ended?.event.atMs ?? Number.POSITIVE_INFINITY;
-      if (stampMs - began.event.atMs - span.max <= lateMs) continue;
+      const timestampMs = ended?.event.atMs ?? Number.POSITIVE_INFINITY;
+      if (timestampMs - began.event.atMs - span.max <= lateMs) continue;
       const since = ended === undefined ? Math.max(began.time, calmSince) : began.time;
       const from = since + span.max * nsPerMs;
       const to = Math.min(end, ended?.time ?? end);

@@ -153,7 +153,7 @@ export type Line =
       readonly time: number;
       readonly settings: {
         readonly wayMs?: number;
-        readonly historyBytesMax?: number;
+        readonly eventBytesMax?: number;
         readonly spaces?: readonly SpaceJson[];
         readonly [name: string]: unknown;
       };
@@ -273,7 +273,7 @@ export interface History {
   /** Maximum duration of a request and its answer without faults, in ms. */
   readonly wayMs: number;
   /** Number of bytes of events that each partition keeps. Undefined if the history does not say. */
-  readonly historyBytesMax: number | undefined;
+  readonly eventBytesMax: number | undefined;
   /** By name. */
   readonly spaces: ReadonlyMap<string, SpaceJson>;
   readonly operations: readonly Operation[];
@@ -330,7 +330,7 @@ const wayMsDefault = 150;
 
 interface Building {
   wayMs: number;
-  historyBytesMax: number | undefined;
+  eventBytesMax: number | undefined;
   readonly spaces: Map<string, SpaceJson>;
   readonly operations: Operation[];
   readonly byId: Map<number, Operation>;
@@ -348,7 +348,7 @@ interface Building {
 export function historyOf(lines: Iterable<Line>): History {
   const building: Building = {
     wayMs: wayMsDefault,
-    historyBytesMax: undefined,
+    eventBytesMax: undefined,
     spaces: new Map(),
     operations: [],
     byId: new Map(),
@@ -369,9 +369,9 @@ export function historyOf(lines: Iterable<Line>): History {
 function add(building: Building, line: Line): void {
   switch (line.kind) {
     case 'start': {
-      const { wayMs, historyBytesMax, spaces = [] } = line.settings;
+      const { wayMs, eventBytesMax, spaces = [] } = line.settings;
       for (const space of spaces) building.spaces.set(space.name, space);
-      building.historyBytesMax = historyBytesMax;
+      building.eventBytesMax = eventBytesMax;
       if (typeof wayMs === 'number') building.wayMs = wayMs;
       return;
     }

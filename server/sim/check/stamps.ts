@@ -5,17 +5,17 @@ const nsPerMs = 1_000_000;
 /** Expiry is visible within 100 ms (semantics 4.27), plus the time of the request. */
 const expirySeenMs = 100;
 
-/** Stamps never decrease, even across restarts. */
-export const stamps: Checker = {
-  name: 'stamps',
+/** Timestamps never decrease, even across restarts. */
+export const timestamps: Checker = {
+  name: 'timestamps',
   check(history) {
     const violations: Violation[] = [];
     for (const [partition, events] of history.committed ?? []) {
       let last = 0;
       for (const { event } of events) {
         if (event.atMs < last) {
-          const message = `partition ${partition} revision ${event.revision}: stamp ${event.atMs} after ${last}`;
-          violations.push({ checker: 'stamps', message, operations: [] });
+          const message = `partition ${partition} revision ${event.revision}: timestamp ${event.atMs} after ${last}`;
+          violations.push({ checker: 'timestamps', message, operations: [] });
         }
         last = Math.max(last, event.atMs);
       }

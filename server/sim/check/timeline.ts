@@ -189,7 +189,7 @@ function intervalsOf(
   return intervals;
 }
 
-/** After the last event with a stamp before the end of its lease, a tuple may be invisible. */
+/** After the last event with a timestamp before the end of its lease, a tuple may be invisible. */
 function hideByLease(
   events: readonly Committed[],
   intervals: readonly Interval[],
@@ -418,8 +418,8 @@ class Bounds {
 }
 
 /**
- * The event after which the tuple must be invisible: its end, or a stamp at or past the end of its
- * lease.
+ * The event after which the tuple must be invisible: its end, or a timestamp at or past the end of
+ * its lease.
  */
 function visibleUntil(line: Line, interval: Interval): number {
   const expires = interval.leaseEndMs !== null && !interval.renewed;

@@ -2,7 +2,7 @@
 import type { LogIndex, PartitionId, SpaceId } from '../../src/base/ids.ts';
 import { restoredIdsSkipped } from '../../src/base/limits.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
-import { RestoredSpace } from '../../src/core/partition/snapshot/restored-space.ts';
+import { RestoredState } from '../../src/core/partition/snapshot/restored-space.ts';
 import { withAddresses } from '../../src/node/groups/snapshots/snapshot-records.ts';
 import type { ClusterSnapshot } from '../../src/node/questions/snapshot-cluster.ts';
 import { FileDamaged, SnapshotDamaged } from '../../src/node/storage/damage.ts';
@@ -88,7 +88,7 @@ export class Backups {
     const spaces = new Set(host?.map.cluster.spaces().map(({ id }) => id));
     const files = await FileStore.open(new MemoryDisk(), { checksum: hostChecksum });
     const storage = { files, snapshots: { withReserve: <T>(write: () => Promise<T>) => write() } };
-    const restoring = new RestoredSpace(spaces, {}, (address) => files.read(address));
+    const restoring = new RestoredState(spaces, {}, (address) => files.read(address));
     try {
       for await (const chunk of withAddresses(chunks, new FileWriter(files, partition), storage))
         restoring.add(chunk);
@@ -102,7 +102,7 @@ export class Backups {
 
   /** Returns the accounts, see `transfers.ts`. */
   #check(restored: ReadonlyMap<PartitionId, PartitionState>): readonly TupleJson[] {
-    checkParcels(restored, (message) => this.#record.say('backups', message));
+    checkOutboxMessages(restored, (message) => this.#record.say('backups', message));
     if (deliverAll(restored) > 0)
       this.#record.count('a snapshot of the cluster had results on their way');
     this.#record.count('a snapshot of the cluster was checked');
@@ -120,8 +120,8 @@ export class Backups {
   }
 }
 
-/** Every parcel that one partition has sent is either in its outbox or was received. */
-function checkParcels(
+/** Every outbox message that one partition has sent is either in its outbox or was received. */
+function checkOutboxMessages(
   spaces: ReadonlyMap<PartitionId, PartitionState>,
   say: (message: string) => void,
 ): void {
@@ -133,24 +133,26 @@ function checkParcels(
       const received = state.outbox.receivedFrom(from);
       if (received < first - 1 || received > last)
         say(
-          `${to} has parcels up to ${received} of ${from}, which has sent ${last} (left: ${first})`,
+          `${to} has outbox messages up to ${received} of ${from}, which has sent ${last} (left: ${first})`,
         );
     }
   }
 }
 
-/** Delivers the outboxes, as the restored cluster would do. Returns the number of parcels. */
+/**
+ * Delivers the outboxes, as the restored cluster would do. Returns the number of outbox messages.
+ */
 function deliverAll(spaces: ReadonlyMap<PartitionId, PartitionState>): number {
   let count = 0;
   for (const [from, { outbox }] of spaces) {
     for (const to of outbox.receivers()) {
       const state = spaces.get(to);
-      const parcels = outbox.to(to);
+      const outboxMessages = outbox.to(to);
       if (state === undefined) continue;
-      const { level, stampMs, appliedIndex } = state;
-      const command = { kind: 'deliver', from, parcels } as const;
-      state.apply((appliedIndex + 1) as LogIndex, { level, stampMs, command });
-      count += parcels.length;
+      const { level, timestampMs, appliedIndex } = state;
+      const command = { kind: 'deliver', from, outboxMessages } as const;
+      state.apply((appliedIndex + 1) as LogIndex, { level, timestampMs, command });
+      count += outboxMessages.length;
     }
   }
   return count;

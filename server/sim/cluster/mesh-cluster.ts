@@ -1,4 +1,6 @@
-/** The nodes of a simulated cluster, with their messengers and the code that places replicas. */
+/**
+ * The nodes of a simulated cluster, with their peer transports and the code that places replicas.
+ */
 
 import type { GroupId, NodeId, PartitionId } from '../../src/base/ids.ts';
 import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
@@ -8,8 +10,8 @@ import { isJoint } from '../../src/core/raft/configuration.ts';
 import { DroppedSpaces } from '../../src/node/client-calls/dropped-spaces.ts';
 import type { Partitions } from '../../src/node/client-calls/router.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
-import { Messenger } from '../../src/node/messenger/messenger.ts';
-import type { Histories } from '../../src/node/notify/histories.ts';
+import { PeerTransport } from '../../src/node/messenger/messenger.ts';
+import type { EventSources } from '../../src/node/notify/histories.ts';
 import { Allocator } from '../../src/node/placement/allocator.ts';
 import { handOverAll } from '../../src/node/placement/hand-over-all.ts';
 import { Places } from '../../src/node/placement/places.ts';
@@ -22,14 +24,14 @@ import { SimLinks } from './sim-links.ts';
 /** Ids of observers that only ask for leaders. They are above those of gateways. */
 const observerIds = 1_000_000;
 /** Milliseconds until a node starts placing replicas if it does not have the map yet. */
-const lookMs = 20;
+const pollMs = 20;
 
 /** Milliseconds for which a broken link can delay calls. */
 const linkAwayMs = 1_000;
 
 /** What belongs to one run of a node's process. */
 interface Life {
-  readonly mesh: Messenger;
+  readonly mesh: PeerTransport;
   readonly places: Places;
   /** Functions that stop placing replicas. */
   readonly ends: (() => void)[];
@@ -42,7 +44,9 @@ export class MeshCluster extends Cluster {
   readonly #replaceAfterMs: number;
   readonly #machines: readonly string[];
   readonly #lives = new Map<ClusterNode, Life>();
-  /** Nodes that know all others before they have a map: founders, and nodes that have joined. */
+  /**
+   * Nodes that know all others before they have a map: initial members, and nodes that have joined.
+   */
   readonly #told = new Map<ClusterNode, readonly number[]>();
   /** Replicas that have voted: `group/replica`. */
   readonly #haveVoted = new Set<string>();
@@ -84,8 +88,8 @@ export class MeshCluster extends Cluster {
     return this.#machines[node - 1] ?? String(node);
   }
 
-  /** The messenger of a process, once it is open. */
-  meshOf(node: ClusterNode): Messenger | undefined {
+  /** The peer transport of a process, once it is open. */
+  meshOf(node: ClusterNode): PeerTransport | undefined {
     return this.#lives.get(node)?.mesh;
   }
 
@@ -128,8 +132,8 @@ export class MeshCluster extends Cluster {
     return this.meshOf(node)?.directory;
   }
 
-  override historiesOf(node: ClusterNode): Histories | undefined {
-    return this.meshOf(node)?.histories();
+  override historiesOf(node: ClusterNode): EventSources | undefined {
+    return this.meshOf(node)?.eventSources();
   }
 
   override nodeOf(group: GroupId, replica: number): ClusterNode | undefined {
@@ -142,7 +146,7 @@ export class MeshCluster extends Cluster {
   }
 
   override peersOf(from: () => ClusterNode): Peers {
-    const mesh = (): Messenger | undefined => this.meshOf(from());
+    const mesh = (): PeerTransport | undefined => this.meshOf(from());
     return {
       send: (group, message) => {
         this.judge(group, message);
@@ -153,7 +157,7 @@ export class MeshCluster extends Cluster {
         this.judge(group, message);
         return this.meshOf(from())?.sendSnapshot(group, message, chunks) ?? 'lost';
       },
-      readCopies: async (...question) => await mesh()?.readCopies(...question),
+      readCopies: async (...request) => await mesh()?.readCopies(...request),
       sendLeader: (to, message) => this.meshOf(from())?.sendLeader(to, message),
       steppedDown: (partition, epoch) => this.meshOf(from())?.steppedDown(partition, epoch),
       roomChanged: (full) => mesh()?.roomChanged(full),
@@ -194,7 +198,7 @@ export class MeshCluster extends Cluster {
     const { clock } = node.process;
     const self = node.id as NodeId;
     const places = new Places(host.map.cluster);
-    const mesh = new Messenger({
+    const mesh = new PeerTransport({
       self,
       clock,
       nodeOf: (group, replica) => places.nodeOf(group, replica),
@@ -321,7 +325,7 @@ export class MeshCluster extends Cluster {
     let newest: ClusterMap | undefined;
     for (const { host } of this.nodes) {
       const map = host?.map.cluster;
-      if (map?.founded === true && map.appliedIndex > (newest?.appliedIndex ?? 0)) newest = map;
+      if (map?.bootstrapped === true && map.appliedIndex > (newest?.appliedIndex ?? 0)) newest = map;
     }
     return newest;
   }
@@ -333,7 +337,7 @@ export class MeshCluster extends Cluster {
     const { clock } = node.process;
     if (host === undefined || this.#lives.get(node) !== life) return;
     if (!host.hasPartitions) {
-      clock.after(lookMs, () => this.#begin(node, life));
+      clock.after(pollMs, () => this.#begin(node, life));
       return;
     }
     const { mesh } = life;
@@ -346,7 +350,7 @@ export class MeshCluster extends Cluster {
     });
     const change: typeof mesh.change = (command, answer) => {
       mesh.change(command, (outcome) => {
-        if (outcome.kind !== 'refused') this.#countPlaced(command.kind);
+        if (outcome.kind !== 'rejected') this.#countPlaced(command.kind);
         answer(outcome);
       });
     };
@@ -409,7 +413,7 @@ export class MeshCluster extends Cluster {
 
   #knows(node: ClusterNode, other: ClusterNode): boolean {
     const map = node.host?.map.cluster;
-    if (map?.founded !== true) return this.#told.get(node)?.includes(other.id) === true;
+    if (map?.bootstrapped !== true) return this.#told.get(node)?.includes(other.id) === true;
     const record = map.node(other.id as NodeId);
     if (record !== undefined) return record.state !== 'removed';
     // Every node of the cluster that wants a link gets one.

@@ -43,8 +43,8 @@ export class Operators implements Changes {
   readonly #record: RunRecord;
   readonly #random: Prng;
   readonly #boot: (node: ClusterNode) => void;
-  /** Number of machines that have founded the cluster. */
-  readonly #founders: number;
+  /** Number of machines that have bootstrapped the cluster. */
+  readonly #initialMembers: number;
   readonly #machines: readonly string[];
   readonly #isPatient: boolean;
   /** Nodes that are lost with their disks. */
@@ -58,7 +58,7 @@ export class Operators implements Changes {
     readonly cluster: MeshCluster;
     readonly record: RunRecord;
     readonly random: Prng;
-    readonly founders: number;
+    readonly initialMembers: number;
     readonly machines: readonly string[];
     readonly replicaCount: number;
     /** Whether the cluster waits longer for a lost node than a run lasts. */
@@ -71,10 +71,10 @@ export class Operators implements Changes {
     this.#random = options.random;
     this.#boot = options.boot;
     this.#machines = options.machines;
-    this.#founders = new Set(options.machines.slice(0, options.founders)).size || options.founders;
+    this.#initialMembers = new Set(options.machines.slice(0, options.initialMembers)).size || options.initialMembers;
     this.#isPatient = options.isPatient;
     this.#replicaCount = options.replicaCount;
-    this.hasShrunk = Math.min(options.replicaCount, this.#founders) < 2;
+    this.hasShrunk = Math.min(options.replicaCount, this.#initialMembers) < 2;
     this.#versions = new Versions({
       record: options.record,
       random: options.random.fork('versions'),
@@ -199,7 +199,7 @@ export class Operators implements Changes {
   }
 
   #count(): void {
-    const most = Math.min(3, this.#founders);
+    const most = Math.min(3, this.#initialMembers);
     // Two replicas cannot tolerate a loss, and the lost one may be kept until that is noticed.
     const count = this.#lost.size > 0 ? most : this.#random.between(1, most);
     this.#replicaCount = count;
@@ -243,12 +243,12 @@ export class Operators implements Changes {
     const mesh = node === undefined ? undefined : this.#cluster.meshOf(node);
     mesh?.change(command, (outcome) => {
       this.#record.note(`${command.kind} ${JSON.stringify(outcome).slice(0, 120)}`);
-      if (outcome.kind !== 'refused') done();
+      if (outcome.kind !== 'rejected') done();
     });
   }
 
   #someMap(): ClusterMap | undefined {
     const map = this.#cluster.pickAlive()?.host?.map.cluster;
-    return map?.founded === true ? map : undefined;
+    return map?.bootstrapped === true ? map : undefined;
   }
 }

@@ -49,7 +49,7 @@ export class SideSpaces {
     const node = this.#cluster.pickAlive();
     if (space.isBusy || node === undefined) return;
     space.isBusy = true;
-    if (this.#random.chance(1, 3)) this.#look(space, node);
+    if (this.#random.chance(1, 3)) this.#poll(space, node);
     else if (space.id === undefined) this.#create(space, node);
     else this.#drop(space, node);
   }
@@ -83,7 +83,7 @@ export class SideSpaces {
 
   #created(space: SideSpace, node: ClusterNode, outcome: MapOutcome): void {
     if (outcome.kind !== 'created') {
-      this.#refused(space, outcome, 'SPACE_EXISTS');
+      this.#rejected(space, outcome, 'SPACE_EXISTS');
       return;
     }
     const { id } = outcome.space;
@@ -93,7 +93,7 @@ export class SideSpaces {
     this.#record.count('a space was created');
     // The node waited a limited time for its map. A later lookup must find the space.
     if (node.host === undefined) space.isBusy = false;
-    else this.#look(space, node);
+    else this.#poll(space, node);
   }
 
   /** The node resends half of the changes if their answer is lost. */
@@ -112,7 +112,7 @@ export class SideSpaces {
 
   #dropped(space: SideSpace, outcome: MapOutcome): void {
     if (outcome.kind !== 'dropped') {
-      this.#refused(space, outcome, 'SPACE_NOT_FOUND');
+      this.#rejected(space, outcome, 'SPACE_NOT_FOUND');
       return;
     }
     if (outcome.space.id !== space.id)
@@ -122,10 +122,10 @@ export class SideSpaces {
     this.#record.count('a space was dropped');
   }
 
-  #look(space: SideSpace, node: ClusterNode): void {
+  #poll(space: SideSpace, node: ClusterNode): void {
     const cluster = node.host?.map.cluster;
     const mesh = this.#cluster.meshOf(node);
-    mesh?.partitions().lookAtMap((isSure) => {
+    mesh?.partitions().checkMap((isSure) => {
       space.isBusy = false;
       if (!isSure || cluster === undefined) return;
       this.#record.count('the map was looked up');
@@ -136,16 +136,16 @@ export class SideSpaces {
   /** The node died or could not learn the outcome, so this name can no longer be checked. */
   #isSure(space: SideSpace, outcome: MapOutcome): boolean {
     this.#record.note(`${space.name} ${JSON.stringify(outcome).slice(0, 120)}`);
-    if (outcome.kind !== 'refused' || outcome.problem.reason !== 'OUTCOME_UNKNOWN') return true;
+    if (outcome.kind !== 'rejected' || outcome.problem.reason !== 'OUTCOME_UNKNOWN') return true;
     this.#record.count('the outcome of a change of spaces was unknown');
     this.#known.splice(this.#known.indexOf(space), 1);
     return false;
   }
 
   /** The answer is wrong: the space has only one operator, so nothing can have changed. */
-  #refused(space: SideSpace, outcome: MapOutcome, never: string): void {
+  #rejected(space: SideSpace, outcome: MapOutcome, never: string): void {
     space.isBusy = false;
-    if (outcome.kind !== 'refused') return;
+    if (outcome.kind !== 'rejected') return;
     const { reason } = outcome.problem;
     if (reason === never) this.#record.say('spaces', `${space.name}: ${reason}`);
   }

@@ -3,7 +3,7 @@
  */
 import type { NodeId } from '../../src/base/ids.ts';
 import { Lane, snapshotLane } from '../../src/node/connections/lane.ts';
-import type { MessengerLinks } from '../../src/node/messenger/messenger.ts';
+import type { PeerTransportLinks } from '../../src/node/messenger/messenger.ts';
 import type { Prng } from '../../test/prng.ts';
 import { copiesOf } from '../chunks.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
@@ -13,7 +13,7 @@ import type { Scheduler } from '../scheduler.ts';
 /** Silence in one direction for this long breaks a link. */
 const silentUs = 1_000_000;
 /** The interval between two checks of all links. */
-const lookUs = 100_000;
+const pollUs = 100_000;
 /** Maximum time until a side is notified that its link is up or broken. */
 const hearUsMax = 50_000;
 
@@ -79,11 +79,11 @@ export class SimLinks {
     this.#laneBytesMax = options.laneBytesMax;
     this.#onFault = options.onFault;
     this.#knows = options.knows;
-    this.#look();
+    this.#poll();
   }
 
   /** Starts linking a node to the others. */
-  open(node: ClusterNode, events: LinkEvents): MessengerLinks {
+  open(node: ClusterNode, events: LinkEvents): PeerTransportLinks {
     const end: End = { node, life: node.lives, events };
     this.#ends.set(node, end);
     return {
@@ -120,14 +120,14 @@ export class SimLinks {
   }
 
   /** Breaks unwanted and silent links, and creates missing ones. */
-  #look(): void {
+  #poll(): void {
     const ends = [...this.#ends.values()];
     for (const [at, one] of ends.entries())
-      for (const other of ends.slice(at + 1)) this.#lookAt(one, other);
-    this.#scheduler.after(lookUs, () => this.#look());
+      for (const other of ends.slice(at + 1)) this.#inspect(one, other);
+    this.#scheduler.after(pollUs, () => this.#poll());
   }
 
-  #lookAt(one: End, other: End): void {
+  #inspect(one: End, other: End): void {
     const key = keyOf(one.node, other.node);
     const connection = this.#connections.get(key);
     const isCut = this.#wires.isCutBetween(one.node.id, other.node.id);

@@ -59,7 +59,7 @@ export class Versions {
     this.#newLevel = isLast ? newestLevel : this.#random.between(levelMin + 1, newestLevel);
     this.#oldLevel = this.#random.between(levelMin, this.#newLevel - 1);
     const isNew = this.#random.chance(1, 2) || options.isNewest;
-    // The cluster is founded at this level. Often, all nodes already have the new version.
+    // The cluster is bootstrapped at this level. Often, all nodes already have the new version.
     support(isNew ? this.#newLevel : this.#oldLevel);
     if (isNew || this.#random.chance(1, 3))
       for (const node of options.all) this.#upgraded.add(node);

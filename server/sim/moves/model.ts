@@ -4,7 +4,7 @@
  * workers, and the move.
  *
  * There is one old and one new partition, and all jobs are in one ordered group. Each step is a committed
- * log entry, and parcels arrive once and in order (protocol D1).
+ * log entry, and outbox messages arrive once and in order (protocol D1).
  */
 
 /** The parts of the design. Each can be left out, to see what breaks. */
@@ -35,7 +35,7 @@ interface Partition {
   revision: number;
 }
 
-type Parcel =
+type OutboxMessage =
   | { readonly kind: 'put'; readonly job: Job; readonly revision: number }
   | { readonly kind: 'remove'; readonly name: number }
   | { readonly kind: 'end' };
@@ -43,7 +43,7 @@ type Parcel =
 interface State {
   readonly old: Partition;
   readonly next: Partition;
-  readonly stream: Parcel[];
+  readonly stream: OutboxMessage[];
   phase: 'copying' | 'fenced' | 'sent' | 'arrived' | 'switched';
   /** The producer writes a job when the one before is answered. */
   answered: number;
@@ -62,8 +62,8 @@ const written = [1, 2];
 const cancelled = 2;
 /** The result of a claim in a third partition. It is already accepted, so nothing can reject it (9.2). */
 const result = 9;
-/** Number of parcels on their way. Each further one multiplies the states. */
-const parcelsMax = 2;
+/** Number of outbox messages on their way. Each further one multiplies the states. */
+const outboxMessagesMax = 2;
 
 /** Changes a state, or leaves it as it is. Returns the promise that it has broken, if any. */
 type Step = (state: State) => unknown;
@@ -170,16 +170,16 @@ function stepsOfServers(has: Has): ReadonlyMap<string, Step> {
     state.phase = 'sent';
     state.stream.push({ kind: 'end' });
   });
-  steps.set('deliver a parcel', (state) => {
+  steps.set('deliver an outbox message', (state) => {
     const { next, stream } = state;
-    const parcel = stream.shift();
-    if (parcel?.kind === 'end' && state.phase === 'sent') state.phase = 'arrived';
-    if (parcel?.kind === 'remove') next.jobs = next.jobs.filter(({ name }) => name !== parcel.name);
-    if (parcel?.kind !== 'put') return;
-    if (has('revision base')) next.revision = Math.max(next.revision, parcel.revision);
-    const known = next.jobs.find(({ name }) => name === parcel.job.name);
-    if (known === undefined) next.jobs.push(parcel.job);
-    else known.state = parcel.job.state;
+    const outboxMessage = stream.shift();
+    if (outboxMessage?.kind === 'end' && state.phase === 'sent') state.phase = 'arrived';
+    if (outboxMessage?.kind === 'remove') next.jobs = next.jobs.filter(({ name }) => name !== outboxMessage.name);
+    if (outboxMessage?.kind !== 'put') return;
+    if (has('revision base')) next.revision = Math.max(next.revision, outboxMessage.revision);
+    const known = next.jobs.find(({ name }) => name === outboxMessage.job.name);
+    if (known === undefined) next.jobs.push(outboxMessage.job);
+    else known.state = outboxMessage.job.state;
   });
   steps.set('switch', (state) => {
     if (state.phase === (has('end of stream') ? 'arrived' : 'sent')) state.phase = 'switched';
@@ -224,7 +224,7 @@ export function explore(without?: Mechanism): {
       state.ended.sort();
       const after = JSON.stringify(state);
       isLast &&= after === text;
-      if (state.stream.length <= parcelsMax && !paths.has(after)) paths.set(after, [...path, name]);
+      if (state.stream.length <= outboxMessagesMax && !paths.has(after)) paths.set(after, [...path, name]);
     }
     const { ended, phase }: State = JSON.parse(text);
     if (isLast && (ended.length <= written.length || phase !== 'switched'))

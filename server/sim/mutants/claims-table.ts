@@ -11,7 +11,7 @@ const limits = 'server/dist/src/core/partition/take-limits.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
 const load = 'server/dist/src/core/partition/snapshot/snapshot-load.js';
-const parcels = 'server/dist/src/core/partition-leader/parcels.js';
+const outboxMessages = 'server/dist/src/core/partition-leader/parcels.js';
 const mutations = 'server/dist/src/core/partition-leader/mutations.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {
@@ -84,13 +84,13 @@ const ends: readonly Mutant[] = [
   one(
     'extending a claim has no effect',
     claims,
-    'state.tuples.extend(row, endOf(state.stampMs, settlement.timeoutMs));',
+    'state.tuples.extend(row, endOf(state.timestampMs, settlement.timeoutMs));',
     '',
   ),
   one(
     'claims do not time out',
     claims,
-    "tuples.setState(row, 'claimed', endOf(stampMs, isJoined ? undefined : timeoutMs));",
+    "tuples.setState(row, 'claimed', endOf(timestampMs, isJoined ? undefined : timeoutMs));",
     "tuples.setState(row, 'claimed');",
   ),
 ];
@@ -149,7 +149,7 @@ const times: readonly Mutant[] = [
   one(
     'the next tuple of a group is ready before its own delay is over',
     changes,
-    'if (dueMs < never && dueMs > stampMs) {',
+    'if (dueMs < never && dueMs > timestampMs) {',
     'if (false) {',
   ),
 ];
@@ -196,7 +196,7 @@ const takeLimits: readonly Mutant[] = [
   ),
   several(
     'a take stops counting too early',
-    { file: limits, find: 'endMs > stampMs)', replace: 'endMs > stampMs + 300)' },
+    { file: limits, find: 'endMs > timestampMs)', replace: 'endMs > timestampMs + 300)' },
     unlimited,
   ),
 ];
@@ -204,7 +204,7 @@ const takeLimits: readonly Mutant[] = [
 const elsewhere: readonly Mutant[] = [
   several(
     'resent results are written again',
-    { file: parcels, find: 'Math.max(received, this.#writing.get(from) ?? 0)', replace: '0' },
+    { file: outboxMessages, find: 'Math.max(received, this.#writing.get(from) ?? 0)', replace: '0' },
     {
       file: claims,
       find: 'if (number <= state.outbox.receivedFrom(from))\n            continue;',
@@ -212,41 +212,41 @@ const elsewhere: readonly Mutant[] = [
     },
     {
       file: outbox,
-      find: "assert(number > this.receivedFrom(partition), 'a parcel must be written only once');",
+      find: "assert(number > this.receivedFrom(partition), 'a outboxMessage must be written only once');",
       replace: '',
     },
   ),
   one(
-    'a confirmation removes one parcel too many',
+    'a confirmation removes one outbox message too many',
     outbox,
-    'parcels.filter((parcel) => parcel.number > number)',
-    'parcels.filter((parcel) => parcel.number > number + 1)',
+    'outboxMessages.filter((outboxMessage) => outboxMessage.number > number)',
+    'outboxMessages.filter((outboxMessage) => outboxMessage.number > number + 1)',
   ),
   one(
     'lost results are not resent',
-    parcels,
+    outboxMessages,
     'delivery.againAtMs = nowMs + askAgainMs;',
     'delivery.againAtMs = Number.POSITIVE_INFINITY;',
   ),
   one(
     'a completion is answered before its results have arrived',
     mutations,
-    "if (result?.kind === 'settled' && result.parcels.length > 0)",
+    "if (result?.kind === 'settled' && result.outboxMessages.length > 0)",
     'if (false)',
   ),
-  one('snapshots omit the outbox', snapshot, '[...parcelItems(state)]', '[]'),
+  one('snapshots omit the outbox', snapshot, '[...outboxMessageItems(state)]', '[]'),
   {
     ...one(
-      'snapshots omit the numbers of received parcels',
+      'snapshots omit the numbers of received outbox messages',
       items,
       '...state.outbox.numbers(),',
       '...state.outbox.numbers(),\n        received: [],',
     ),
-    // On a single node, a parcel is confirmed before its receiver has written a snapshot.
+    // On a single node, an outbox message is confirmed before its receiver has written a snapshot.
     world: 'partition',
   },
   one(
-    'snapshots omit the numbers of sent parcels',
+    'snapshots omit the numbers of sent outbox messages',
     items,
     '...state.outbox.numbers(),',
     '...state.outbox.numbers(),\n        sent: [],',

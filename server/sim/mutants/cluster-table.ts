@@ -8,17 +8,17 @@ const placements = 'server/dist/src/core/cluster/placements.js';
 const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
 const plan = 'server/dist/src/core/cluster/plan-moves.js';
 const machines = 'server/dist/src/core/cluster/machines.js';
-const foundingPlaces = 'server/dist/src/core/cluster/founding-places.js';
-const messenger = 'server/dist/src/node/messenger/messenger.js';
+const initialPlaces = 'server/dist/src/core/cluster/founding-places.js';
+const peerTransport = 'server/dist/src/node/messenger/messenger.js';
 const directory = 'server/dist/src/node/messenger/directory.js';
-const histories = 'server/dist/src/node/notify/cluster-history-reader.js';
+const eventSources = 'server/dist/src/node/notify/cluster-history-reader.js';
 const answers = 'server/dist/src/node/questions/answers.js';
 const group = 'server/dist/src/node/groups/group.js';
 const partitionHost = 'server/dist/src/node/groups/partition-host.js';
-const bootstrap = 'server/dist/src/node/groups/recovery/bootstrap.js';
+const starter = 'server/dist/src/node/groups/recovery/bootstrap.js';
 const snapshotSender = 'server/dist/src/node/groups/snapshots/snapshot-sender.js';
 const dispatcher = 'server/dist/src/node/groups/loop/dispatcher.js';
-const restoredSpace = 'server/dist/src/core/partition/snapshot/restored-space.js';
+const restoredState = 'server/dist/src/core/partition/snapshot/restored-space.js';
 const droppedSpaces = 'server/dist/src/node/client-calls/dropped-spaces.js';
 const exchange = 'server/dist/src/edge/api/exchange.js';
 const router = 'server/dist/src/node/client-calls/router.js';
@@ -50,14 +50,14 @@ export const clusterMutants: readonly Mutant[] = [
     'machines',
     one(
       'the first replicas of a partition share a machine',
-      foundingPlaces,
-      ' || shareMachine(each, founder)',
+      initialPlaces,
+      ' || shareMachine(each, initialMember)',
       '',
     ),
   ),
   focused(
     'machines',
-    one('all founders of a machine vote on the map', machines, 'founders.slice(0, at)', '[]'),
+    one('all initial members of a machine vote on the map', machines, 'initialMembers.slice(0, at)', '[]'),
   ),
   focused(
     'machines',
@@ -136,10 +136,10 @@ export const clusterMutants: readonly Mutant[] = [
     'host.createReplica(group, place.replica,',
     'host.createReplica(group, place.node,',
   ),
-  one('routers are not notified of a broken link', messenger, 'router.linkBroken(group);', ';'),
+  one('routers are not notified of a broken link', peerTransport, 'router.linkBroken(group);', ';'),
   one(
     'the routers of a disconnected node stay attached',
-    messenger,
+    peerTransport,
     'for (const detach of this.#peers.get(peer)?.routers.values() ?? [])\n            detach();',
     '',
   ),
@@ -157,31 +157,31 @@ export const clusterMutants: readonly Mutant[] = [
   ),
   one(
     'a new link does not announce the leaders',
-    messenger,
+    peerTransport,
     'routers: new Map() });\n        this.#say(peer, this.#own);',
     'routers: new Map() });',
   ),
   one(
     'answers go to the wrong router',
-    messenger,
+    peerTransport,
     'this.#routers.get(router)?.deliver(messages);',
     '[...this.#routers.values()].at(-1)?.deliver(messages);',
   ),
   one(
     'messages between leaders on different nodes are lost',
-    messenger,
+    peerTransport,
     "this.#say(leader.node, { kind: 'between-leaders', partition: to, message });",
     '',
   ),
   one(
     'a history that is read from another node skips an event',
-    histories,
+    eventSources,
     'comparePlaces(placeOf(record), after) > 0',
     'comparePlaces(placeOf(record), after) > 1',
   ),
   one(
     'a history that is read from another node repeats an event',
-    histories,
+    eventSources,
     'comparePlaces(placeOf(record), after) > 0',
     'comparePlaces(placeOf(record), after) > ((this.isAgain = !this.isAgain) ? 0 : -1)',
   ),
@@ -200,13 +200,13 @@ export const clusterMutants: readonly Mutant[] = [
   one(
     'a leader answers reads without confirming its leadership',
     group,
-    'this.#indexQuestions.add(answer);\n        this.replica.confirm(() => {\n            if (this.#indexQuestions.delete(answer))\n                answer(index);\n        });',
+    'this.#indexRequests.add(answer);\n        this.replica.confirm(() => {\n            if (this.#indexRequests.delete(answer))\n                answer(index);\n        });',
     'answer(index);',
   ),
   one(
-    'a joining node founds its own partitions',
-    bootstrap,
-    'return this.#foundersOf(group).includes(this.#founding.replica);',
+    'a joining node bootstraps its own partitions',
+    starter,
+    'return this.#initialMembersOf(group).includes(this.#bootstrap.replica);',
     'return true;',
   ),
   one(
@@ -245,8 +245,8 @@ export const clusterMutants: readonly Mutant[] = [
   focused(
     'backups',
     one(
-      'a restored cluster returns tuples that a parcel on its way will complete',
-      restoredSpace,
+      'a restored cluster returns tuples that an outbox message on its way will complete',
+      restoredState,
       'anchor === undefined',
       'true',
     ),

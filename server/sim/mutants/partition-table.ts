@@ -54,11 +54,11 @@ const joined: readonly Mutant[] = [
   one(
     'a joined claim times out',
     claims,
-    'endOf(stampMs, isJoined ? undefined : timeoutMs)',
-    'endOf(stampMs, isJoined ? 1_000 : timeoutMs)',
+    'endOf(timestampMs, isJoined ? undefined : timeoutMs)',
+    'endOf(timestampMs, isJoined ? 1_000 : timeoutMs)',
   ),
   one(
-    'a joined claim ends before the parcel that completes it has arrived',
+    'a joined claim ends before the outbox message that completes it has arrived',
     'server/dist/src/core/partition-leader/joined-claims.js',
     'if (this.#context.space.outbox.receivedFrom(from) >= number)',
     'if (number >= 0)',
@@ -154,13 +154,13 @@ export const partitionMutants: readonly Mutant[] = [
     'if (this.#drained',
   ),
   one(
-    "a new leader's stamps start at its own clock",
+    "a new leader's timestamps start at its own clock",
     group,
     'const clocks = this.#votesTerm === term ? [...this.#voterClocks.values()] : [];',
     'const clocks = [];',
   ),
   one(
-    "a new leader's stamps start at the highest clock of the votes",
+    "a new leader's timestamps start at the highest clock of the votes",
     group,
     'clocks[(clocks.length - 1) >> 1]',
     'clocks[clocks.length - 1]',

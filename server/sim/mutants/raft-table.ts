@@ -259,7 +259,7 @@ const changes: readonly Mutant[] = [
     [
       {
         file: 'server/dist/src/core/raft/change.js',
-        find: "if (movedVoters(from.voters, draft.voters) > 1)\n        return refused('more than one voter');",
+        find: "if (movedVoters(from.voters, draft.voters) > 1)\n        return rejected('more than one voter');",
         replace: '',
       },
       {

@@ -13,7 +13,7 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'any take gets a stopped job',
     `${partition}/stops.js`,
-    'terms?.endsStopped === true',
+    'options?.endsStopped === true',
     'true',
   ),
   one(
@@ -79,8 +79,8 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a failure removes the trace of a job',
     `${partition}/tuple-changes.js`,
-    'failedAtMs: state.stampMs, attempts }',
-    'failedAtMs: state.stampMs, attempts, trace: undefined }',
+    'failedAtMs: state.timestampMs, attempts }',
+    'failedAtMs: state.timestampMs, attempts, trace: undefined }',
   ),
   one('a copy loses its steps', `${partition}/copies.js`, 'original.steps.map(', '[].map('),
   one(

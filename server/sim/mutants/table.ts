@@ -79,7 +79,7 @@ const acceptance: readonly Mutant[] = [
   one(
     'an invisible tuple is handed over',
     apply,
-    "if (row === noRow || !state.tuples.rows.visible(row, state.stampMs))\n            return { kind: 'miss' };\n        rows.push(row);",
+    "if (row === noRow || !state.tuples.rows.visible(row, state.timestampMs))\n            return { kind: 'miss' };\n        rows.push(row);",
     "if (row === noRow)\n            return { kind: 'miss' };\n        rows.push(row);",
     'contended',
   ),
@@ -184,7 +184,7 @@ const receipts: readonly Mutant[] = [
     'operation.delivered(tuples);',
   ),
   one(
-    "the floor of a node's session passes an unconfirmed receipt",
+    "the low watermark of a node's session passes an unconfirmed receipt",
     ownSessions,
     'open.tuples = tuples;',
     'open.tuples = tuples;\n        this.#close(open);',
@@ -210,20 +210,20 @@ const receipts: readonly Mutant[] = [
     '',
   ),
   one(
-    'the floor passes an unconfirmed receipt',
+    'the low watermark passes an unconfirmed receipt',
     clientOutcomes,
     "operation.stage = 'unconfirmed';",
     "operation.stage = 'unconfirmed'; session.leave(sequence);",
   ),
   {
-    // The floor of this client never passes a tuple that was handed over. This mutant's does, to
-    // show what the floor must do.
-    name: 'a tuple that was handed over below the floor is not given back',
+    // The low watermark of this client never passes a tuple that was handed over. This mutant's
+    // does, to show what the low watermark must do.
+    name: 'a tuple that was handed over below the low watermark is not given back',
     edits: [
       {
         file: apply,
-        find: 'const held = state.sessions.raiseFloor(session, floor);\n    if (held.length > 0)\n        returnUnreceived(state, held);',
-        replace: 'state.sessions.raiseFloor(session, floor);',
+        find: 'const held = state.sessions.raiseLowWatermark(session, lowWatermark);\n    if (held.length > 0)\n        returnUnreceived(state, held);',
+        replace: 'state.sessions.raiseLowWatermark(session, lowWatermark);',
       },
       {
         file: clientOutcomes,
@@ -269,21 +269,21 @@ const emptiness: readonly Mutant[] = [
   one(
     'tuples expire by a local clock',
     search,
-    'rows.leaseEndMs(row) > this.#space.stampMs',
-    'rows.leaseEndMs(row) > this.#space.stampMs + 5000',
+    'rows.leaseEndMs(row) > this.#space.timestampMs',
+    'rows.leaseEndMs(row) > this.#space.timestampMs + 5000',
   ),
   one(
     'a count omits tuples that will expire soon',
     reads,
-    'tuples.expiredIn(space, stampMs)',
-    'tuples.expiredIn(space, stampMs + 5000)',
+    'tuples.expiredIn(space, timestampMs)',
+    'tuples.expiredIn(space, timestampMs + 5000)',
   ),
   one('two write-if-absent calls both succeed', apply, 'if (isFound)', 'if (false)'),
   one(
     'a handed-over tuple counts as absent',
     mutations,
-    'if (!rows.isReady(row) || rows.visible(row, view.stampMs))',
-    'if (rows.visible(row, view.stampMs))',
+    'if (!rows.isReady(row) || rows.visible(row, view.timestampMs))',
+    'if (rows.visible(row, view.timestampMs))',
     'sessions',
   ),
 ];
@@ -305,7 +305,7 @@ const changes: readonly Mutant[] = [
   one(
     'a closed operation takes effect',
     sessions,
-    "if (sequence < floor || known.operations.get(sequence) === closedOperation)\n            return 'closed';",
+    "if (sequence < lowWatermark || known.operations.get(sequence) === closedOperation)\n            return 'closed';",
     '',
   ),
   one(
@@ -329,37 +329,37 @@ const time: readonly Mutant[] = [
     edits: [
       {
         file: housekeeping,
-        find: 'const stampMs = ports.stampMs();',
-        replace: 'const stampMs = ports.stampMs() + 500;',
+        find: 'const timestampMs = ports.timestampMs();',
+        replace: 'const timestampMs = ports.timestampMs() + 500;',
       },
       {
         file: apply,
-        find: 'else if (rows.leaseEndMs(row) > state.stampMs)',
+        find: 'else if (rows.leaseEndMs(row) > state.timestampMs)',
         replace: 'else if (rows.state(row) === "delayed")',
       },
-      { file: apply, find: 'rows.deadlineMs(row) > state.stampMs', replace: 'false' },
+      { file: apply, find: 'rows.deadlineMs(row) > state.timestampMs', replace: 'false' },
     ],
   },
   one(
     'a tuple that is given back after its lease is ready',
     tupleChanges,
-    'const isOver = rows.leaseEndMs(row) <= state.stampMs;',
+    'const isOver = rows.leaseEndMs(row) <= state.timestampMs;',
     'const isOver = false;',
     'sessions',
   ),
-  one('nothing expires', housekeeping, 'nextMs > stampMs && postponed.length === 0', 'true'),
+  one('nothing expires', housekeeping, 'nextMs > timestampMs && postponed.length === 0', 'true'),
   {
-    name: 'stamps follow the wall clock',
+    name: 'timestamps follow the wall clock',
     edits: [
       {
         file: 'server/dist/src/node/groups/stamp-clock.js',
-        find: 'Math.max(options.lastStampMs, Math.floor(options.wallMs))',
+        find: 'Math.max(options.lastTimestampMs, Math.floor(options.wallMs))',
         replace: 'Math.floor(options.wallMs)',
       },
       {
         file: space,
-        find: 'if (entry.stampMs > this.stampMs)\n            this.stampMs',
-        replace: 'this.stampMs',
+        find: 'if (entry.timestampMs > this.timestampMs)\n            this.timestampMs',
+        replace: 'this.timestampMs',
       },
     ],
   },
@@ -510,13 +510,13 @@ const storageMutants: readonly Mutant[] = [
 ];
 
 const fileStore = 'server/dist/src/node/storage/file-store.js';
-const filer = 'server/dist/src/node/groups/filer.js';
+const spiller = 'server/dist/src/node/groups/filer.js';
 
 const fileMutants: readonly Mutant[] = [
   one('a file with tuples is not synced', fileStore, 'await file.sync();', '', 'snapshots'),
   one(
     'a file is removed although a snapshot needs it',
-    filer,
+    spiller,
     'storage.snapshots.naming(file)',
     'undefined',
     'snapshots',

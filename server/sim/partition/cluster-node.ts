@@ -6,12 +6,12 @@ import type { Message } from '../../src/core/raft/message.ts';
 import type { RaftOptions } from '../../src/core/raft/options.ts';
 import { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
-import type { Founding } from '../../src/node/groups/recovery/founding.ts';
+import type { Bootstrap } from '../../src/node/groups/recovery/founding.ts';
 import type { Restore } from '../../src/node/groups/recovery/restoring.ts';
 import { hostChecksum } from '../../src/node/system/checksum.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { SimDisk } from '../disk.ts';
-import type { Filing } from '../filing.ts';
+import type { Spilling } from '../filing.ts';
 import { type ClockSkew, type Scheduler, SimProcess } from '../scheduler.ts';
 import { allSpaces } from '../workload.ts';
 
@@ -24,17 +24,17 @@ export interface ClusterNodeOptions {
   readonly random: Prng;
   readonly skew: ClockSkew;
   /** For each start, because nodes describe the levels that they support at that time. */
-  readonly founding: () => Founding;
-  /** Whether a node with an empty disk founds a cluster or joins one. */
-  readonly ifEmpty: 'found' | 'join';
+  readonly bootstrap: () => Bootstrap;
+  /** Whether a node with an empty disk bootstraps a cluster or joins one. */
+  readonly ifEmpty: 'bootstrap' | 'join';
   readonly partitions: number;
   /** The backup that the node restores. */
   readonly restore?: Restore;
   readonly raft: Partial<RaftOptions>;
   readonly snapshotTailBytes: number;
-  readonly filing: Filing;
+  readonly spilling: Spilling;
   readonly segmentBytes: number;
-  readonly historyBytesMax: number;
+  readonly eventBytesMax: number;
   readonly batchTuplesMax: number;
   readonly peers: Peers;
   /** Default: `raftTickMs`. */
@@ -103,9 +103,9 @@ export class ClusterNode {
     this.lives += 1;
     const process = this.#newProcess();
     this.#process = process;
-    const { disk, random, founding, ifEmpty, partitions, peers, raft, onFatal } = this.#options;
-    const { snapshotTailBytes, segmentBytes, historyBytesMax, batchTuplesMax } = this.#options;
-    const { largeBytesMin, doneBlockBytes = 1, ...filing } = this.#options.filing;
+    const { disk, random, bootstrap, ifEmpty, partitions, peers, raft, onFatal } = this.#options;
+    const { snapshotTailBytes, segmentBytes, eventBytesMax, batchTuplesMax } = this.#options;
+    const { largeBytesMin, doneBlockBytes = 1, ...spilling } = this.#options.spilling;
     const host = await PartitionHost.open({
       disk,
       clock: process.clock,
@@ -113,7 +113,7 @@ export class ClusterNode {
       checksum: hostChecksum,
       partitions,
       peers,
-      founding: founding(),
+      bootstrap: bootstrap(),
       ifEmpty,
       ...(this.#options.restore === undefined ? {} : { restore: this.#options.restore }),
       raft,
@@ -121,8 +121,8 @@ export class ClusterNode {
       segmentBytes,
       reserveBytesMin: 65_536,
       snapshotTailBytes,
-      ...filing,
-      spaceLimits: { historyBytesMax, batchTuplesMax, largeBytesMin, doneBlockBytes },
+      ...spilling,
+      stateLimits: { eventBytesMax, batchTuplesMax, largeBytesMin, doneBlockBytes },
       onFatal: (error) => {
         if (process.alive) onFatal(this, error);
       },

@@ -9,7 +9,7 @@ import { type Message, MessageKind } from '../../src/core/raft/message.ts';
 import type { Partitions } from '../../src/node/client-calls/router.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
-import type { Histories } from '../../src/node/notify/histories.ts';
+import type { EventSources } from '../../src/node/notify/histories.ts';
 import { MapClient } from '../../src/node/questions/map-client.ts';
 import type { AnswerTo } from '../../src/node/questions/questions.ts';
 import type { FromLeader } from '../../src/schema/gen/coordination.ts';
@@ -35,7 +35,7 @@ const leaderKinds = new Set<number>([
 
 const mapGroup = 0 as GroupId;
 /** Milliseconds after which a query of the map goes to the current leader again. */
-const lookAgainMs = 500;
+const pollAgainMs = 500;
 
 type Router = Parameters<Partitions['attach']>[0];
 
@@ -118,7 +118,7 @@ export class Cluster {
   }
 
   /** The histories that a node reports; undefined: those of its own replicas. */
-  historiesOf(_node: ClusterNode): Histories | undefined {
+  historiesOf(_node: ClusterNode): EventSources | undefined {
     return undefined;
   }
 
@@ -178,11 +178,11 @@ export class Cluster {
     const host = at.host;
     if (host === undefined) throw new Error('a gateway opens on a node that runs');
     let own: RemoteRouter | undefined;
-    const looks = this.#looksAtMap(at, host);
+    const looks = this.#pollsAtMap(at, host);
     return {
       map: host.map.cluster,
       onMapChange: (run) => host.map.onChange(run),
-      lookAtMap: (run) => looks.look(run),
+      checkMap: (run) => looks.poll(run),
       ready: () => true,
       epochOf: (partition) => own?.leaders.get(partition)?.epoch as never,
       send: (to, from, message) => {
@@ -219,10 +219,10 @@ export class Cluster {
   /**
    * A node's queries of the cluster map. The map's leader answers them unless it has died by then.
    */
-  #looksAtMap(at: ClusterNode, host: PartitionHost): MapClient {
+  #pollsAtMap(at: ClusterNode, host: PartitionHost): MapClient {
     const { clock } = at.process;
     const ask = (to: NodeId, _: unknown, answer: AnswerTo<'read-index'>): void => {
-      clock.after(lookAgainMs, () => answer(undefined));
+      clock.after(pollAgainMs, () => answer(undefined));
       const leader = this.nodes.find(({ id }) => id === to);
       if (leader === undefined) return;
       this.#wires.link(at, leader, () => {
@@ -236,7 +236,7 @@ export class Cluster {
       clock,
       map: host.map,
       leader: () => this.leaderOf(mapGroup)?.id as NodeId | undefined,
-      ask: ask as never,
+      invoke: ask as never,
     });
   }
 

@@ -5,7 +5,7 @@ import type { PartitionId } from '../../src/base/ids.ts';
 import { raftTickMs } from '../../src/base/limits.ts';
 import { votersOf } from '../../src/core/raft/configuration.ts';
 import { featureLevels } from '../../src/schema/levels.ts';
-import { filingOf } from '../filing.ts';
+import { spillingOf } from '../filing.ts';
 import type { ClusterNode } from './cluster-node.ts';
 import { type ClusterFaultKind, clusterFaultKinds, electionMs } from './settings.ts';
 import type { ClusterWorld } from './world.ts';
@@ -162,7 +162,7 @@ function failDisk({ random, record, cluster }: ClusterWorld): void {
  */
 function damageFile({ random, record, cluster, settings }: ClusterWorld): void {
   // With the default pause, the run would end before a scrubber finds the damage.
-  if (filingOf(settings.base.seed).scrubPauseMs === undefined) return;
+  if (spillingOf(settings.base.seed).scrubPauseMs === undefined) return;
   const { disk, host } = random.pick(cluster.nodes.slice(0, 2));
   const names = disk
     .files()

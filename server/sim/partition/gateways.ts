@@ -6,7 +6,7 @@ import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import type { IndexAnswer } from '../../src/node/notify/replica-ages.ts';
 import { SimGateway } from '../gateway.ts';
 import type { SimNetwork } from '../network.ts';
-import { ownHistories } from '../own-histories.ts';
+import { ownEventSources } from '../own-histories.ts';
 import type { RunRecord } from '../run-record.ts';
 import { type Scheduler, SimProcess } from '../scheduler.ts';
 import { givingsOf, type PathWatch } from '../watch.ts';
@@ -65,9 +65,9 @@ export class Gateways {
       network: this.#network,
       partitions,
       view: this.#cluster.viewOf(node) ?? this.#viewOf(node, process),
-      histories:
+      eventSources:
         this.#cluster.historiesOf(node) ??
-        ownHistories(host, host.map.cluster.clusterId, process.clock, (partition, answer) =>
+        ownEventSources(host, host.map.cluster.clusterId, process.clock, (partition, answer) =>
           this.#readIndex(process, partition, answer),
         ),
       hasLostQuorum: () => this.#cluster.hasLostQuorum(node),

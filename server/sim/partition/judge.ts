@@ -31,8 +31,8 @@ function judgePartition(
   const own = leader?.host?.replicaOf(partition);
   if (leader?.host === undefined || own === undefined) return;
   const state = leader.host.stateOfPartition(partition);
-  if (latestMs !== undefined && state.stampMs > latestMs) {
-    const message = `the clock of partition ${partition} is at ${state.stampMs} because one clock jumped, expected at most ${latestMs}`;
+  if (latestMs !== undefined && state.timestampMs > latestMs) {
+    const message = `the clock of partition ${partition} is at ${state.timestampMs} because one clock jumped, expected at most ${latestMs}`;
     record.say('one clock', message);
   }
   if (isJoint(own.configuration)) {

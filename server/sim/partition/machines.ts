@@ -1,11 +1,11 @@
 /** The machines of a simulated cluster: how their processes start, pause, fail and end. */
 import type { GroupId } from '../../src/base/ids.ts';
-import { type Founding, foundingAll } from '../../src/node/groups/recovery/founding.ts';
+import { type Bootstrap, bootstrapAll } from '../../src/node/groups/recovery/founding.ts';
 import { Prng } from '../../test/prng.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { SimDisk } from '../disk.ts';
 import { sectorBytes } from '../disk-image.ts';
-import { filingOf } from '../filing.ts';
+import { spillingOf } from '../filing.ts';
 import type { SimNetwork } from '../network.ts';
 import type { RunRecord } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
@@ -150,14 +150,14 @@ export class Machines {
         driftPpm: random.between(0, 400) - 200,
         wallOriginMs: wallOriginMs + random.below(skewMsMax),
       },
-      founding: () => this.#foundingOf(id),
-      ifEmpty: this.#meshes !== undefined && id > this.#settings.founders ? 'join' : 'found',
+      bootstrap: () => this.#bootstrapOf(id),
+      ifEmpty: this.#meshes !== undefined && id > this.#settings.initialMembers ? 'join' : 'bootstrap',
       partitions,
       raft,
       snapshotTailBytes: base.snapshotTailBytes,
-      filing: filingOf(base.seed),
+      spilling: spillingOf(base.seed),
       segmentBytes,
-      historyBytesMax: base.historyBytesMax,
+      eventBytesMax: base.eventBytesMax,
       batchTuplesMax: base.batchTuplesMax,
       peers: this.#cluster.peersOf(() => node),
       onFatal: (failed, error) => {
@@ -182,20 +182,20 @@ export class Machines {
     }
   }
 
-  /** The founders of the groups, and the nodes of the partitions' first replicas. */
-  #foundingOf(id: number): Founding {
-    const { founders, nodes, machines, replicaCount } = this.#settings;
+  /** The initial members of the groups, and the nodes of the partitions' first replicas. */
+  #bootstrapOf(id: number): Bootstrap {
+    const { initialMembers, nodes, machines, replicaCount } = this.#settings;
     const all = Array.from({ length: nodes }, (_, at) => at + 1);
     if (this.#meshes !== undefined) {
-      if (id > founders) return { replica: id, founders: [], replicaCount };
-      const first = foundingAll(id, all.slice(0, founders)).founders;
+      if (id > initialMembers) return { replica: id, initialMembers: [], replicaCount };
+      const first = bootstrapAll(id, all.slice(0, initialMembers)).initialMembers;
       const housed = first.map((each) => ({ ...each, machine: machines[each.id - 1] }));
-      return { replica: id, founders: housed, replicaCount };
+      return { replica: id, initialMembers: housed, replicaCount };
     }
     return {
-      ...foundingAll(id, all),
+      ...bootstrapAll(id, all),
       // All nodes have the map; the partitions start on some.
-      replicasOf: (group) => (group === 0 ? all : all.slice(0, founders)),
+      replicasOf: (group) => (group === 0 ? all : all.slice(0, initialMembers)),
     };
   }
 
@@ -221,7 +221,7 @@ export class Machines {
   #running(node: ClusterNode): void {
     this.#record.note(`running ${node.id}`);
     this.#cluster.running(node);
-    this.#taps.look(node);
+    this.#taps.poll(node);
     this.#gateways.open(node);
   }
 

@@ -50,7 +50,7 @@ export class PartitionMembership implements Changes {
     scheduler: Scheduler;
     random: Prng;
     /** Replicas that each group starts with, numbered from 1. */
-    founders: number;
+    initialMembers: number;
     partitions: readonly PartitionId[];
   }) {
     this.#cluster = options.cluster;
@@ -58,8 +58,8 @@ export class PartitionMembership implements Changes {
     this.#scheduler = options.scheduler;
     this.#random = options.random;
     for (const partition of options.partitions) {
-      this.#nextReplica.set(partition, options.founders + 1);
-      for (let id = 1; id <= options.founders; id += 1) this.#joined.add(`${partition}/${id}`);
+      this.#nextReplica.set(partition, options.initialMembers + 1);
+      for (let id = 1; id <= options.initialMembers; id += 1) this.#joined.add(`${partition}/${id}`);
     }
   }
 

@@ -82,17 +82,17 @@ export class Onlookers {
     this.#clients.add(client);
     const options = { ...settings.workload, ...looking };
     const workload = new Workload(name, random.fork('workload'), options);
-    const look = (thinkMs: number): void => {
+    const poll = (thinkMs: number): void => {
       process.after(thinkMs * 1000, () => {
         if (!client.open) return;
         looks();
         this.operations += 1;
         const { operation, asked } = workload.next();
-        client.start(operation, asked, timeoutMs, () => look(random.between(1, thinkMsMax)));
+        client.start(operation, asked, timeoutMs, () => poll(random.between(1, thinkMsMax)));
       });
     };
     // No other node leads before that.
-    for (let lane = 0; lane < lanes; lane++) look(random.between(1, electionMs));
+    for (let lane = 0; lane < lanes; lane++) poll(random.between(1, electionMs));
     // Opens a session before the node is isolated, so that takes are answered as well.
     this.operations += 1;
     client.start('take', workload.take().asked, timeoutMs, () => undefined);

@@ -23,8 +23,10 @@ export class ReplicaTaps {
     this.#cluster = cluster;
   }
 
-  /** New replicas appear when a group is founded, at membership changes, and in each new life. */
-  look(node: ClusterNode): void {
+  /**
+   * New replicas appear when a group is bootstrapped, at membership changes, and in each new life.
+   */
+  poll(node: ClusterNode): void {
     const { host } = node;
     if (host === undefined) return;
     for (const partition of node.partitionsHere()) {

@@ -116,7 +116,7 @@ export class RoomTrial {
       );
       router.detach();
       const found = answer();
-      if (found?.kind === 'refused') return found.reason;
+      if (found?.kind === 'rejected') return found.reason;
       if (found?.kind === 'result') return found.kind;
       last = found?.kind ?? 'nothing';
     }

@@ -55,7 +55,7 @@ export interface ClusterSettings {
   readonly base: Settings;
   readonly nodes: number;
   /** Number of nodes that found the groups; the others may get replicas later. */
-  readonly founders: number;
+  readonly initialMembers: number;
   /** The machine of each node. Empty: each node has its own, and names none. */
   readonly machines: readonly string[];
   readonly partitions: number;
@@ -112,13 +112,13 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
   }
   if (profile === 'shop') {
     const alone = { ...base, clients: 0, banks: 0, workMs: 20_000, thinkMsMax: 2_000 };
-    const size = { nodes: 4, founders: 3, replicaCount: 3, partitions: 2 };
+    const size = { nodes: 4, initialMembers: 3, replicaCount: 3, partitions: 2 };
     const mixed = { ...faults, crash: 6, transfer: 6, change: 10 };
     return { ...settings, ...size, base: alone, hasShop: true, faultEveryMs: 1_500, faults: mixed };
   }
   if (profile === 'transfers') {
     const few = { ...base, workMs: 20_000, clients: 1, lanes: 3, banks: 6, leaseMs: 2_500 };
-    const size = { nodes: 3, founders: 3, replicaCount: 3, partitions: 3 };
+    const size = { nodes: 3, initialMembers: 3, replicaCount: 3, partitions: 3 };
     const late = { ...faults, 'late end of a session': 10 };
     return { ...settings, ...size, base: few, faultEveryMs: 500, faults: late };
   }
@@ -130,7 +130,7 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
       ...settings,
       base: busy,
       wires,
-      founders: 3,
+      initialMembers: 3,
       nodes: 4,
       partitions: 4,
       replicaCount: 3,
@@ -154,17 +154,17 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
 function onMachines(settings: ClusterSettings): ClusterSettings {
   const random = new Prng(settings.base.seed, 'machines');
   const names = ['a', 'b', 'c', 'd'];
-  const founded = names.slice(0, random.pick([1, 2, 3, 3, 3, 4]));
-  const founders = [
-    ...founded,
-    ...Array.from({ length: random.between(0, 2) }, () => random.pick(founded)),
+  const bootstrapped = names.slice(0, random.pick([1, 2, 3, 3, 3, 4]));
+  const initialMembers = [
+    ...bootstrapped,
+    ...Array.from({ length: random.between(0, 2) }, () => random.pick(bootstrapped)),
   ];
   const later = Array.from({ length: random.between(1, 3) }, () => random.pick(names));
   return {
     ...settings,
-    founders: founders.length,
-    nodes: founders.length + later.length,
-    machines: [...founders, ...later],
+    initialMembers: initialMembers.length,
+    nodes: initialMembers.length + later.length,
+    machines: [...initialMembers, ...later],
     hasShop: true,
     replicaCount: random.pick([1, 3, 3, 3]),
     faults: { ...settings.faults, 'stop machine': random.between(3, 8) },
@@ -180,8 +180,8 @@ export function clusterSettingsOf(seed: number, profile?: ClusterProfile): Clust
 function mixedSettingsOf(seed: number): ClusterSettings {
   const random = new Prng(seed, 'cluster');
   const base = settingsOf(seed, 'mixed');
-  const founders = random.pick([1, 2, 3, 3, 3, 3, 5, 5, 7]);
-  const nodes = Math.min(7, founders + random.pick([0, 1, 2]));
+  const initialMembers = random.pick([1, 2, 3, 3, 3, 3, 5, 5, 7]);
+  const nodes = Math.min(7, initialMembers + random.pick([0, 1, 2]));
   const often = (low: number, high: number): number =>
     random.chance(1, 4) ? 0 : random.between(low, high);
   const network: NetworkOptions = { ...base.network, delayUsMax: random.pick([300, 2_000]) };
@@ -197,10 +197,10 @@ function mixedSettingsOf(seed: number): ClusterSettings {
       syncMsMax: random.pick([0.5, 5, 15]),
     },
     nodes,
-    founders,
+    initialMembers,
     machines: [],
     partitions: random.between(1, 3),
-    replicaCount: founders,
+    replicaCount: initialMembers,
     replaceAfterMs: Number.POSITIVE_INFINITY,
     wires: {
       delayUsMin: 100,
@@ -257,20 +257,21 @@ function mixedSettingsOf(seed: number): ClusterSettings {
 }
 
 /**
- * Draws the settings of a seed for the cluster world: fewer founders, and nodes that may join them.
+ * Draws the settings of a seed for the cluster world: fewer initial members, and nodes that may
+ * join them.
  */
 export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterSettings {
   const settings = mixedSettingsOf(seed);
   const random = new Prng(seed, 'mesh');
-  const founders = random.pick([1, 2, 3, 3, 3, 3, 4, 5]);
+  const initialMembers = random.pick([1, 2, 3, 3, 3, 3, 4, 5]);
   const mixed: ClusterSettings = {
     ...settings,
     // The shop needs the newest level, which only clusters with named machines keep.
     hasShop: false,
-    founders,
-    nodes: founders + random.pick([1, 2, 3]),
+    initialMembers,
+    nodes: initialMembers + random.pick([1, 2, 3]),
     partitions: random.between(1, 4),
-    replicaCount: Math.min(founders, random.pick([1, 2, 3, 3, 3])),
+    replicaCount: Math.min(initialMembers, random.pick([1, 2, 3, 3, 3])),
     replaceAfterMs: random.pick([3_000, 8_000, 600_000]),
     laneBytesMax: random.pick([Number.POSITIVE_INFINITY, 40_000, 4_000]),
     backupEveryMs: random.pick([0, 0, 500, 2_000]),

@@ -10,7 +10,7 @@ import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { Operators } from '../cluster/operators.ts';
 import { SideSpaces } from '../cluster/side-spaces.ts';
 import { Crowd } from '../crowd.ts';
-import { filingOf, noFiling } from '../filing.ts';
+import { spillingOf, noSpilling } from '../filing.ts';
 import { SimNetwork } from '../network.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';
@@ -39,7 +39,7 @@ import {
 import { Wires } from './wires.ts';
 
 /** Virtual time within which a new cluster must serve. */
-const foundingMs = 30_000;
+const bootstrapMs = 30_000;
 /** Time without faults before the final checks: longer than any lease and back-off. */
 const settleMs = 20_000;
 /** Programs that work without a session. */
@@ -109,7 +109,7 @@ export class ClusterWorld {
       () => this.#scheduler.nowMs,
       (partition) => this.cluster.epochs.get(partition),
     );
-    this.#tap = new Tap(this.record.recorder, this.#watch, settings.base.historyBytesMax);
+    this.#tap = new Tap(this.record.recorder, this.#watch, settings.base.eventBytesMax);
     const { record, wires } = this;
     const watch = this.#watch;
     const parts = {
@@ -182,12 +182,12 @@ export class ClusterWorld {
 
   /** Nodes with meshes, and their operators. */
   #operated(cluster: MeshCluster, seed: number): Meshed {
-    const { founders, machines, replicaCount, replaceAfterMs } = this.settings;
+    const { initialMembers, machines, replicaCount, replaceAfterMs } = this.settings;
     const { record } = this;
-    for (const node of this.#founders) {
+    for (const node of this.#initialMembers) {
       cluster.tell(
         node,
-        this.#founders.map(({ id }) => id),
+        this.#initialMembers.map(({ id }) => id),
       );
     }
     const random = new Prng(seed, 'membership');
@@ -198,7 +198,7 @@ export class ClusterWorld {
         cluster,
         record,
         random,
-        founders,
+        initialMembers,
         machines,
         replicaCount,
         isPatient: replaceAfterMs > settleMs / 2,
@@ -232,15 +232,15 @@ export class ClusterWorld {
       record: this.record,
       scheduler: this.#scheduler,
       random,
-      founders: this.settings.founders,
+      initialMembers: this.settings.initialMembers,
       partitions: this.#partitions,
     });
   }
 
-  /** The nodes that exist from the start: all without meshes, otherwise the founders. */
-  get #founders(): readonly ClusterNode[] {
+  /** The nodes that exist from the start: all without meshes, otherwise the initial members. */
+  get #initialMembers(): readonly ClusterNode[] {
     const { nodes } = this.cluster;
-    return this.#isMeshed ? nodes.slice(0, this.settings.founders) : nodes;
+    return this.#isMeshed ? nodes.slice(0, this.settings.initialMembers) : nodes;
   }
 
   /** The addresses that clients are given: those of all remaining nodes. */
@@ -283,19 +283,19 @@ export class ClusterWorld {
 
   async #course(): Promise<void> {
     const { base } = this.settings;
-    const { seed, historyBytesMax } = base;
+    const { seed, eventBytesMax } = base;
     this.record.recorder.start({
       seed,
-      historyBytesMax,
+      eventBytesMax,
       spaces: allSpaces,
       partitions: this.settings.partitions,
       wayMs: this.#wayMs(),
     });
     for (const { name } of allSpaces) this.#tap.observe(name);
-    for (const node of this.#founders) this.machines.boot(node);
+    for (const node of this.#initialMembers) this.machines.boot(node);
     this.#scheduler.afterEvent = () => this.#afterEvent();
     if (!(await this.#found())) {
-      this.record.say('liveness', `no cluster was founded within ${foundingMs} ms`);
+      this.record.say('liveness', `no cluster was bootstrapped within ${bootstrapMs} ms`);
       return;
     }
     for (let each = 0; each < base.clients; each++) this.crowd.addClient();
@@ -304,7 +304,7 @@ export class ClusterWorld {
     if (this.settings.hasShop) this.#shop.open();
     const isStill =
       this.#isMeshed ||
-      (this.settings.nodes === this.settings.founders && this.settings.faults.change === 0);
+      (this.settings.nodes === this.settings.initialMembers && this.settings.faults.change === 0);
     if (isStill) this.crowd.addFollowers();
     this.#scheduleFault();
     this.#buryNowAndThen();
@@ -319,18 +319,18 @@ export class ClusterWorld {
     this.record.judge({ seen: this.#seen(), tap: this.#tap, watch: this.#watch });
   }
 
-  /** The cluster founds itself and creates its spaces; all nodes learn of them. */
+  /** The cluster bootstraps itself and creates its spaces; all nodes learn of them. */
   async #found(): Promise<boolean> {
-    const endUs = this.#scheduler.nowUs + foundingMs * 1000;
+    const endUs = this.#scheduler.nowUs + bootstrapMs * 1000;
     this.#makeSpaces();
     const ready = (): boolean =>
-      this.#founders.every((node) => node.knowsSpaces) &&
+      this.#initialMembers.every((node) => node.knowsSpaces) &&
       this.#partitions.every((partition) => this.cluster.epochs.has(partition));
     const outcome = await this.#scheduler.run(endUs, () => ready() || this.record.hasFailed);
     const map = this.cluster.nodes[0]?.host?.map.cluster;
     if (outcome !== 'done' || map === undefined || this.record.hasFailed) return false;
     this.#tap.learn(map);
-    for (const node of this.#founders) this.#gateways.open(node);
+    for (const node of this.#initialMembers) this.#gateways.open(node);
     return true;
   }
 
@@ -339,21 +339,21 @@ export class ClusterWorld {
     const host = this.cluster.leaderOf(0 as GroupId)?.host;
     for (const space of allSpaces) {
       const { name } = space;
-      if (host === undefined || !host.map.cluster.founded) break;
+      if (host === undefined || !host.map.cluster.bootstrapped) break;
       if (host.map.cluster.space(name) !== undefined) continue;
       const { doneBlockBytes } =
-        this.#meshed === undefined ? filingOf(this.settings.base.seed) : noFiling;
+        this.#meshed === undefined ? spillingOf(this.settings.base.seed) : noSpilling;
       const settings = spaceSettingsOf(space, doneBlockBytes !== undefined);
       host.map.change({ kind: 'create-space', name, settings }, () => undefined);
       break;
     }
-    if (this.#founders.every((node) => node.knowsSpaces)) return;
+    if (this.#initialMembers.every((node) => node.knowsSpaces)) return;
     this.after(50, () => this.#makeSpaces());
   }
 
   #afterEvent(): void {
     if (this.#scheduler.eventsRun % verifyEvery !== 0) return;
-    for (const node of this.cluster.nodes) this.#taps.look(node);
+    for (const node of this.cluster.nodes) this.#taps.poll(node);
     this.cluster.verify();
   }
 
@@ -424,7 +424,7 @@ export class ClusterWorld {
     // Semantics 4.24: a single wrong clock cannot make a partition's clock jump, if it always had
     // at least two voters.
     const isBound =
-      this.machines.jumpedCount <= 1 && this.settings.founders >= 2 && !this.membership.hasShrunk;
+      this.machines.jumpedCount <= 1 && this.settings.initialMembers >= 2 && !this.membership.hasShrunk;
     const latestMs = isBound ? this.machines.latestWallMs() : undefined;
     const isLost = (node: ClusterNode): boolean => this.#meshed?.operators.isLost(node) === true;
     judgeAtRest({ cluster, record, partitions: this.#partitions, latestMs, isLost });

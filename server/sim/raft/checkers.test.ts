@@ -329,11 +329,11 @@ test('detects entries that a leader logs during a transfer or as a non-voter', (
 
 test('log matching: detects a replica that rejects what it has committed', (t) => {
   const court = new Court();
-  const refusal = new Message(MessageKind.appendAnswer, 1, 2, 2);
-  [refusal.reject, refusal.index] = [true, 3];
-  court.conduct.answered(suspectOf(1, []), 2, [refusal]);
+  const rejection = new Message(MessageKind.appendAnswer, 1, 2, 2);
+  [rejection.reject, rejection.index] = [true, 3];
+  court.conduct.answered(suspectOf(1, []), 2, [rejection]);
   t.deepEqual(court.said, []);
-  court.conduct.answered(suspectOf(1, []), 3, [refusal]);
+  court.conduct.answered(suspectOf(1, []), 3, [rejection]);
   t.deepEqual(court.said, ['log matching']);
 });
 

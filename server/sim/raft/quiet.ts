@@ -23,7 +23,7 @@ const quietMs = 60 * electionMs;
  * one round of eight.
  */
 const quietByChanceMs = 10 * quietMs;
-const lookMs = 250;
+const pollMs = 250;
 /** Longer than any election timeout, even by the slowest clock. */
 const pauseMs = 3 * electionMs;
 
@@ -49,7 +49,7 @@ export class Quiet {
     // still depose a leader.
     for (let heard = Number.NaN; leader !== undefined && heard !== replicas.length; ) {
       heard = replicas.length;
-      this.#pass(settings.lateMs + lookMs);
+      this.#pass(settings.lateMs + pollMs);
       leader = this.#settle();
     }
     if (leader !== undefined) this.#stay(leader);
@@ -70,7 +70,7 @@ export class Quiet {
     const boundMs = (preVote ? quietMs : quietByChanceMs) + this.#backlogMs();
     const endMs = this.#scheduler.nowMs + boundMs;
     for (;;) {
-      this.#pass(lookMs);
+      this.#pass(pollMs);
       if (this.#failed) return undefined;
       this.#schedule.membership.bury();
       const leader = group.leaders()[0];
@@ -145,7 +145,7 @@ export class Quiet {
     // A leader that waits for its disk sends only heartbeats.
     leader.stallMs = pauseMs;
     group.count('a steady leader with a slow disk');
-    this.#steady(leader, term, [pauseMs, lookMs]);
+    this.#steady(leader, term, [pauseMs, pollMs]);
   }
 
   /** A follower loses its connection to a leader that all others can reach, and campaigns. */
@@ -162,7 +162,7 @@ export class Quiet {
       node.leaderLost(leader.id);
       node.campaign();
     });
-    this.#steady(leader, term, [lookMs, lookMs]);
+    this.#steady(leader, term, [pollMs, pollMs]);
   }
 
   #steady(leader: RaftReplica, term: number, pauses: readonly number[]): void {

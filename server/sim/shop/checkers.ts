@@ -93,7 +93,7 @@ function countStops({ books, record }: ShopAtRest, events: readonly ShopEvent[])
     const own = events.filter(({ tuple }) => tuple.id === id);
     const [before, last] = own.filter(({ seenAt }) => seenAt < stoppedAt).slice(-2);
     if (last?.kind === 'claimed') record.count('a job was stopped during its claim');
-    if (last?.kind === 'ready' && (before?.tuple.job?.dueMs ?? 0) > last.stampMs)
+    if (last?.kind === 'ready' && (before?.tuple.job?.dueMs ?? 0) > last.timestampMs)
       record.count('a delayed job was stopped');
     if (own.some(({ kind }, at) => kind === 'dead' && own[at - 1]?.tuple.state === 'ready'))
       record.count('a stopped job died in another take');
@@ -152,7 +152,7 @@ function checkDebouncing({ books, record }: ShopAtRest, all: readonly ShopEvent[
 /** Semantics 7.8, 7.9 and 7.13. */
 function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent[]): void {
   const groups = new Map<string, { readonly held: Set<TupleId>; readonly takes: number[] }>();
-  for (const { kind, tag, key, tuple, stampMs } of events) {
+  for (const { kind, tag, key, tuple, timestampMs } of events) {
     const isMessage = tag === 'mail' || tag === 'text';
     if (!isMessage && tag !== permitTag && (!options.limitsAll || tag === 'task')) continue;
     const name = `${isMessage ? 'mail and text' : tag} ${key}`;
@@ -167,15 +167,15 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
       continue;
     }
     group.held.add(tuple.id);
-    group.takes.push(stampMs);
-    const recent = group.takes.filter((takenMs) => takenMs + messageRate.perMs > stampMs);
+    group.takes.push(timestampMs);
+    const recent = group.takes.filter((takenMs) => takenMs + messageRate.perMs > timestampMs);
     if (group.held.size > atOnceMax)
       record.say(
         'shared limits',
-        `clients have ${group.held.size} tuples of ${name} at ${stampMs}`,
+        `clients have ${group.held.size} tuples of ${name} at ${timestampMs}`,
       );
     if (isMessage && !options.setsClocks && recent.length > messageRate.max)
-      record.say('shared limits', `${name} was taken ${recent.length} times until ${stampMs}`);
+      record.say('shared limits', `${name} was taken ${recent.length} times until ${timestampMs}`);
   }
 }
 

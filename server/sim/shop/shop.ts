@@ -5,11 +5,11 @@
 import { encodeTemplate, encodeTuple, type Value } from '@tuplet/proto';
 import { type PartitionId, partitionOf, type TupleId } from '../../src/base/ids.ts';
 import { withoutMatches } from '../../src/core/partition/finished/block-search.ts';
-import { decodeEvent, historyKinds } from '../../src/core/partition/history/event-codec.ts';
-import type { HistoryKind } from '../../src/core/partition/history/history.ts';
+import { decodeEvent, loggedEventKinds } from '../../src/core/partition/history/event-codec.ts';
+import type { LoggedEventKind } from '../../src/core/partition/history/history.ts';
 import type { Answer, Request, SettleItem } from '../../src/node/client-calls/request.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
-import type { ReaderQuestion } from '../../src/schema/gen/coordination.ts';
+import type { ReaderOperation } from '../../src/schema/gen/coordination.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
@@ -36,7 +36,7 @@ const answerMs = 3_000;
 const longDelayMs = 10 * 3_600_000;
 const space = { name: shopName };
 /** Named readers cannot get `changed`. */
-const allKinds = (Object.keys(historyKinds) as HistoryKind[]).filter((kind) => kind !== 'changed');
+const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter((kind) => kind !== 'changed');
 
 /** What the shop needs from its world. */
 export interface ShopPlace {
@@ -66,7 +66,7 @@ export class Shop {
     this.#options = shopOptionsOf(this.#random);
     place.tap.follow(shopName, (partition, event) => {
       this.#books.committed(partition, event);
-      const { kind, tuple, stampMs: endedAtMs } = event;
+      const { kind, tuple, timestampMs: endedAtMs } = event;
       // The original has ended, so the history of this space does not have that end.
       if (kind === 'dead' && this.#books.originalOf(tuple)?.isDead === true)
         place.tap.removable.add(endText({ tuple, outcome: kind, endedAtMs }));
@@ -131,7 +131,7 @@ export class Shop {
     }
     const settings = shopSettingsOf(quotasOf(this.#options, this.#random));
     map.change({ kind: 'create-space', name: shopName, settings }, (outcome) => {
-      if (outcome.kind === 'refused' && outcome.problem.reason === 'REQUEST_INVALID')
+      if (outcome.kind === 'rejected' && outcome.problem.reason === 'REQUEST_INVALID')
         this.#place.record.say('invariant', `the shop is invalid: ${outcome.problem.message}`);
     });
     return false;
@@ -142,7 +142,7 @@ export class Shop {
     this.#place
       .leaderOf(0)
       ?.map.change({ kind: 'set-quotas', name: shopName, quotas }, ({ kind }) => {
-        if (kind !== 'refused') this.#place.record.count('the limits of a space changed');
+        if (kind !== 'rejected') this.#place.record.count('the limits of a space changed');
       });
   }
 
@@ -349,10 +349,10 @@ export class Shop {
     this.#uniques += 1;
     const [partition, name] = [partitionOf(job), `${prefix}-${this.#uniques}`];
     const kinds = this.#random.pick([allKinds, ['written', 'cancelled', 'dead'] as const]);
-    const bits = kinds.reduce((sum, kind) => sum | (1 << historyKinds[kind]), 0);
-    const terms = { name, id: 0, owner: undefined, template: undefined, kinds: bits };
-    const answer = await this.#ask(partition, { kind: 'create', terms, slots: undefined });
-    const id = answer?.readers[0]?.terms.id;
+    const bits = kinds.reduce((sum, kind) => sum | (1 << loggedEventKinds[kind]), 0);
+    const options = { name, id: 0, owner: undefined, template: undefined, kinds: bits };
+    const answer = await this.#ask(partition, { kind: 'create', options, slots: undefined });
+    const id = answer?.readers[0]?.options.id;
     if (id === undefined) return undefined;
     const nothing = { batches: [], finishAsked: 0, finished: 0, isRemoved: false };
     const life = { partition, name, id, kinds, createdAt: this.#books.now(), ...nothing };
@@ -392,9 +392,9 @@ export class Shop {
     return undefined;
   }
 
-  async #ask(partition: PartitionId, question: ReaderQuestion) {
-    const request = { space, partition, user: undefined, question, waitMs: 0 };
-    const answer = await this.#call({ kind: 'reader', ...request });
+  async #ask(partition: PartitionId, request: ReaderOperation) {
+    const routed = { space, partition, user: undefined, request, waitMs: 0 };
+    const answer = await this.#call({ kind: 'reader', ...routed });
     return answer?.kind === 'readers' ? answer : undefined;
   }
 

@@ -22,7 +22,7 @@ export type LogIndex = Brand<number, 'LogIndex'>;
  * Milliseconds since 1970 on a partition's own clock, which only advances with its log (semantics
  * 4.24).
  */
-export type StampMs = Brand<number, 'StampMs'>;
+export type TimestampMs = Brand<number, 'TimestampMs'>;
 /** One of 4,096 hash values (semantics 6.2). */
 export type Slot = Brand<number, 'Slot'>;
 /** A space, from 1. Never reused. */

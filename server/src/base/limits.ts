@@ -25,7 +25,7 @@ export const spacesMax = 4_096;
  * How often a node checks for expired and deleted credentials of clients, and for a new admin token
  * file, in ms.
  */
-export const accessLookMs = 1_000;
+export const accessPollMs = 1_000;
 
 /**
  * Maximum time that a turn spends on reading inboxes, in ms. The same limit applies separately to
@@ -65,7 +65,7 @@ export const raftTickMs = 100;
  */
 export const heartbeatMsMax = 500;
 /** How often a node measures free disk space and the round trip to each other node, in ms. */
-export const peerLookMs = 5_000;
+export const peerPollMs = 5_000;
 /**
  * After a large snapshot, the next one is written when the entries are this many times its size.
  */
@@ -88,7 +88,9 @@ export const logPayloadBytesMax: number = 4 * mebibyte;
  * Maximum size that an entry adds to each of its tuples, in bytes: tags, lengths, slot and lease.
  */
 const logTupleOverheadBytes = 64;
-/** Maximum size that an entry adds in total, in bytes: stamp, space, identity and one hand-over. */
+/**
+ * Maximum size that an entry adds in total, in bytes: timestamp, space, identity and one hand-over.
+ */
 const logEntryOverheadBytes = 4 * kibibyte;
 /**
  * Maximum size of a write to the log, and of a batch of messages to another node, in bytes: two of
@@ -124,8 +126,8 @@ export const limits = {
   /** How long an ended session is remembered, in ms. No OPEN can be delayed for longer (S3). */
   endedMarkMs: 600_000,
   /**
-   * The sequence number of an operation must be less than this above the floor of its session
-   * (semantics 4.17).
+   * The sequence number of an operation must be less than this above the low watermark of its
+   * session (semantics 4.17).
    */
   sessionOperationsMax: 4_096,
   /**
@@ -162,9 +164,9 @@ export const limits = {
    */
   requestResultYoungMs: 120_000,
   /** Maximum size of the events that a partition keeps, in bytes (semantics 8.8). 0 keeps none. */
-  historyBytesMax: 8_388_608,
+  eventBytesMax: 8_388_608,
   /** How long a partition keeps events, in ms (semantics 8.8). 0 keeps none. */
-  historyMs: 600_000,
+  eventAgeMs: 600_000,
   /**
    * Tuples of at least this size are large, in bytes: a node can move them to files. Smaller ones would
    * free little memory.
@@ -227,7 +229,7 @@ export const limits = {
 } as const;
 
 /** The type of `limits`. Tests can set lower values for a `Space` and its leader. */
-export type SpaceLimits = { readonly [name in keyof typeof limits]: number };
+export type StateLimits = { readonly [name in keyof typeof limits]: number };
 
 assert(limits.batchBytesMax < logPayloadBytesMax, 'a batch must fit into an entry');
 assert(
@@ -300,7 +302,7 @@ export const connectionsMax = 4_096;
  */
 export const holdMsMax = 250;
 /** How often the node checks whether such a pause can end, in ms. */
-export const holdLookMs = 5;
+export const holdPollMs = 5;
 /**
  * Options of grpc-js that detect broken connections: after this long without data it sends a ping,
  * which the other side must answer within the timeout.
@@ -340,12 +342,12 @@ export const readerBytesDefault: number = 32 * mebibyte;
 export const budgetBytesMin: number = 16 * mebibyte;
 
 /**
- * A new leader counts at most this much time since the last stamp as an outage, in ms: a long weekend.
- * More is probably a wrong date, which would end leases and remove histories.
+ * A new leader counts at most this much time since the last timestamp as an outage, in ms: a long
+ * weekend. More is probably a wrong date, which would end leases and remove histories.
  */
 export const outageMsMax: number = 4 * 24 * 3_600_000;
 /** An idle partition logs its clock this often, so that it does not look like an outage, in ms. */
-export const idleStampMs = 3_600_000;
+export const idleTimestampMs = 3_600_000;
 
 /** Maximum size of the text that names the client of a claim, in bytes. */
 export const workerBytesMax = 256;

@@ -93,7 +93,7 @@ export function clientPortFrom(
 ): Pick<NodeOptions, 'clientTls' | 'access' | 'gatewayLimits'> {
   const tls = clientTlsFrom(flags);
   const access = accessFrom(flags);
-  refuseExposure(flags);
+  rejectExposure(flags);
   const hasUsers = access !== undefined;
   const unlimited = Number.POSITIVE_INFINITY;
   const { maxClientConnections, maxClientSessions } = flags;
@@ -124,7 +124,7 @@ function accessFrom(flags: ClientPortFlags): AccessOptions | undefined {
  * Throws if it is unsafe to accept clients from other machines with these flags. Operators can
  * accept the risk with `--insecure`.
  */
-function refuseExposure(flags: AllFlags): void {
+function rejectExposure(flags: AllFlags): void {
   const { listen, insecure } = flags;
   const { clientTlsCert, clientTlsCa, clientAuth, adminTokenFile } = flags;
   if (insecure === true || isLoopback(listen)) return;
@@ -144,23 +144,23 @@ function refuseExposure(flags: AllFlags): void {
 function clientTlsFrom(flags: ClientPortFlags): ClientTlsOptions | undefined {
   const { clientTlsCert: certificate, clientTlsKey: key, clientTlsCa: authority } = flags;
   const clientAuth = flags.clientAuth ?? (authority === undefined ? 'none' : 'required');
-  const refuse = (problem: string): never => {
+  const reject = (problem: string): never => {
     throw new UsageError(problem);
   };
   if (certificate === undefined || key === undefined) {
-    if (certificate !== undefined) refuse('--client-tls-cert needs --client-tls-key, too');
-    if (key !== undefined) refuse('--client-tls-key needs --client-tls-cert, too');
+    if (certificate !== undefined) reject('--client-tls-cert needs --client-tls-key, too');
+    if (key !== undefined) reject('--client-tls-key needs --client-tls-cert, too');
     if (authority !== undefined)
-      refuse('--client-tls-ca needs --client-tls-cert and --client-tls-key');
+      reject('--client-tls-ca needs --client-tls-cert and --client-tls-key');
     if (flags.clientAuth !== undefined)
-      refuse('--client-auth needs --client-tls-cert and --client-tls-key');
+      reject('--client-auth needs --client-tls-cert and --client-tls-key');
     return undefined;
   }
   if (authority === undefined && clientAuth !== 'none')
-    refuse(
+    reject(
       `--client-auth ${clientAuth} needs --client-tls-ca, the CA that signs the certificates of clients`,
     );
   if (authority !== undefined && clientAuth === 'none')
-    refuse('--client-tls-ca has no effect with --client-auth none: leave one of them out');
+    reject('--client-tls-ca has no effect with --client-auth none: leave one of them out');
   return { certificate, key, clientAuth, ...defined({ authority }) };
 }

@@ -1,6 +1,6 @@
 /**
- * How `tuplet serve` founds or joins a cluster: its options for names, addresses, certificates and
- * replicas.
+ * How `tuplet serve` bootstraps or joins a cluster: its options for names, addresses, certificates
+ * and replicas.
  */
 
 import { defined } from '@tuplet/tools/defined';
@@ -25,7 +25,7 @@ export const parseReplicas: (text: string) => number = parseCount(1, replicasMax
 
 export interface ClusterFlags {
   readonly node?: NodeId;
-  readonly founders?: ReadonlyMap<NodeId, string>;
+  readonly initialMembers?: ReadonlyMap<NodeId, string>;
   readonly replicas?: number;
   readonly join?: readonly string[];
   readonly name?: string;
@@ -58,8 +58,8 @@ function addPlaceOptions(command: Command): Command {
     )
     .option(
       '--founders <list>',
-      '1=host:port,2=host:port,...: the first nodes of a cluster, with their addresses for other nodes. Keep it in the command: a founder with an empty folder joins the existing cluster',
-      foundersArgument,
+      '1=host:port,2=host:port,...: the first nodes of a cluster, with their addresses for other nodes. Keep it in the command: an initial member with an empty folder joins the existing cluster',
+      initialMembersArgument,
     )
     .option(
       '--replicas <count>',
@@ -138,7 +138,7 @@ export function clusterOf(flags: ClusterFlags): ClusterOptions | undefined {
     throw new UsageError(`${flagOf(stray)} only applies to a cluster: add --founders or --join`);
   }
   const credentials = credentialsOf(flags);
-  const own = way.kind === 'founders' ? way.founders.get(way.node) : undefined;
+  const own = way.kind === 'initialMembers' ? way.initialMembers.get(way.node) : undefined;
   const listen = flags.listenPeer ?? own;
   if (listen === undefined)
     throw new UsageError('--join needs --listen-peer, the address that other nodes connect to');
@@ -187,16 +187,16 @@ function credentialsOf(flags: ClusterFlags): ClusterOptions['credentials'] {
 }
 
 function wayOf(flags: ClusterFlags): ClusterOptions['way'] | undefined {
-  const { founders, replicas, join, advertisePeer, listenPeer } = flags;
+  const { initialMembers, replicas, join, advertisePeer, listenPeer } = flags;
   const reached = advertisePeer ?? listenPeer;
   if (join !== undefined) {
-    if (flags.node !== undefined || founders !== undefined)
+    if (flags.node !== undefined || initialMembers !== undefined)
       throw new UsageError('--join cannot be combined with --node or --founders: leave them out');
     if (replicas !== undefined)
       throw new UsageError('--replicas only applies to a new cluster: leave it out with --join');
     return { kind: 'join', seeds: join };
   }
-  if (founders === undefined) {
+  if (initialMembers === undefined) {
     if (flags.node === undefined) return undefined;
     throw new UsageError('--node needs --founders, the list that contains this node');
   }
@@ -204,13 +204,13 @@ function wayOf(flags: ClusterFlags): ClusterOptions['way'] | undefined {
     throw new UsageError(
       '--founders needs --node, the number of this node in the list, or its address as --advertise-peer',
     );
-  const node = flags.node ?? [...founders].find(([, address]) => address === reached)?.[0];
+  const node = flags.node ?? [...initialMembers].find(([, address]) => address === reached)?.[0];
   // In Kubernetes all pods run the same command. A pod that is not in the list was added later.
-  if (node === undefined) return { kind: 'join', seeds: [...founders.values()] };
-  if (!founders.has(node))
-    throw new UsageError(`--node ${node} is not in --founders: ${[...founders.keys()].join(', ')}`);
-  // `--replicas` can exceed the number of founders, because other nodes can join later.
-  return { kind: 'founders', node, founders, replicaCount: replicas ?? replicasDefault };
+  if (node === undefined) return { kind: 'join', seeds: [...initialMembers.values()] };
+  if (!initialMembers.has(node))
+    throw new UsageError(`--node ${node} is not in --founders: ${[...initialMembers.keys()].join(', ')}`);
+  // `--replicas` can exceed the number of initial members, because other nodes can join later.
+  return { kind: 'initialMembers', node, initialMembers, replicaCount: replicas ?? replicasDefault };
 }
 
 export function listenArgument(text: string): string {
@@ -251,8 +251,8 @@ function seedsArgument(text: string): readonly string[] {
   return text.split(',').map(dialArgument);
 }
 
-function foundersArgument(text: string): ReadonlyMap<NodeId, string> {
-  const founders = new Map<NodeId, string>();
+function initialMembersArgument(text: string): ReadonlyMap<NodeId, string> {
+  const initialMembers = new Map<NodeId, string>();
   for (const part of text.split(',')) {
     const [, number, address] = /^(\d+)=(.+)$/.exec(part) ?? [];
     if (number === undefined || address === undefined)
@@ -260,8 +260,8 @@ function foundersArgument(text: string): ReadonlyMap<NodeId, string> {
         `Expected the number and the address of a node, such as 2=10.0.0.2:7448, got "${part}".`,
       );
     const node = parseNode(number);
-    if (founders.has(node)) throw new InvalidArgumentError(`Node ${node} is listed twice.`);
-    founders.set(node, dialArgument(address));
+    if (initialMembers.has(node)) throw new InvalidArgumentError(`Node ${node} is listed twice.`);
+    initialMembers.set(node, dialArgument(address));
   }
-  return founders;
+  return initialMembers;
 }

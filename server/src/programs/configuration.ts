@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { looksSecret, mostSimilar } from '@tuplet/proto';
 import { UsageError } from '@tuplet/tools/exit';
 import { clientVariables } from '@tuplet/tools/variables';
-import { type Command, InvalidArgumentError, type Option, type OptionValues } from 'commander';
+import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
 
 interface Setting {
   readonly text: string;
@@ -16,6 +16,9 @@ interface Setting {
 
 /** Values by option name, such as `log-level`. */
 type Settings = Map<string, Setting>;
+
+/** The present names of options that had another one in the last version. */
+const renamed: ReadonlyMap<string, string> = new Map([['founders', 'initial-members']]);
 
 /** Combines the options of a command from all sources. */
 export class Configuration {
@@ -33,6 +36,7 @@ export class Configuration {
   ) {
     this.#command = command;
     this.#environment = environment;
+    for (const old of renamed.keys()) command.addOption(new Option(`--${old} <value>`).hideHelp());
     // Commander itself only keeps parsed values.
     for (const option of command.options)
       command.on(`option:${option.name()}`, (text: string | undefined) =>
@@ -100,7 +104,8 @@ export class Configuration {
     }
     const path = (this.#given.get('config') ?? inEnvironment.get('config'))?.text;
     const inFile = path === undefined ? [] : await this.#fileOf(path);
-    return new Map([...inFile, ...inEnvironment, ...this.#given]);
+    const all = [...inFile, ...inEnvironment, ...this.#given];
+    return new Map(all.map(([name, setting]) => [renamed.get(name) ?? name, setting]));
   }
 
   async #fileOf(path: string): Promise<Settings> {

@@ -15,9 +15,6 @@ export interface ServeOptions extends ClusterFlags, ClientPortFlags {
   readonly restore?: string;
   readonly eventBytes?: number;
   readonly eventAge?: number;
-  /** Their names up to version 0.7.0. */
-  readonly historyBytes?: number;
-  readonly historyAge?: number;
   readonly eraseEvery?: number;
   readonly largeMemoryBytes?: number;
   readonly memoryBytes?: number;

@@ -74,11 +74,11 @@ export class RecentLog {
   text(): string {
     return this.#lines
       .map((line) => {
-        const { error, ...facts } = JSON.parse(line);
+        const { error, ...info } = JSON.parse(line);
         if (typeof error !== 'object' || error === null) return line;
         const stack = String(error.stack ?? '').split('\n');
         const frames = stack.filter((frame) => /^ {4}at /.test(frame)).join('\n');
-        return `${JSON.stringify({ ...facts, error: { type: error.type, stack: frames } })}\n`;
+        return `${JSON.stringify({ ...info, error: { type: error.type, stack: frames } })}\n`;
       })
       .join('');
   }
@@ -86,8 +86,8 @@ export class RecentLog {
 
 /** Converts a JSON line to readable text. */
 export function textOf(line: string): string {
-  const { time, level, msg, node, error, ...facts } = JSON.parse(line);
-  const more = Object.entries(facts).map(([name, value]) => ` ${name}=${value}`);
+  const { time, level, msg, node, error, ...info } = JSON.parse(line);
+  const more = Object.entries(info).map(([name, value]) => ` ${name}=${value}`);
   const stack = error === undefined ? '' : `\n${error.stack ?? error.message ?? error}`;
   const where = node === undefined ? '' : `${node}: `;
   // Clients have written parts of some messages, and must not add lines.

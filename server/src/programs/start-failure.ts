@@ -136,7 +136,7 @@ function fixOf(error: unknown): string | undefined {
 
 /** These problems are not in the data folder, and their messages contain the fix. */
 const elsewhere: ReadonlySet<StartError['reason']> = new Set([
-  ...(['KOFFI_MISSING', 'CERTIFICATES', 'CERTIFICATE_EARLY', 'JOIN_REFUSED'] as const),
+  ...(['KOFFI_MISSING', 'CERTIFICATES', 'CERTIFICATE_EARLY', 'JOIN_REJECTED'] as const),
 ]);
 
 const replaceNode = 'run `tuplet cluster replace` for this node, and start with an empty folder';
@@ -146,8 +146,8 @@ const startFixes: Readonly<Partial<Record<StartError['reason'], string>>> = {
   DATA_INCOMPLETE: lossAdvice,
   FILE_MISSING: 'put it back; to continue without its tuples, create an empty file with this name',
   NODE_OTHER: `start it with the --node of its data, or ${otherFolder}`,
-  NOT_FOUNDED: replaceNode,
-  FOUNDERS_OTHER: `use the original --founders, or ${otherFolder}`,
+  NOT_BOOTSTRAPPED: replaceNode,
+  INITIAL_MEMBERS_OTHER: `use the original --founders, or ${otherFolder}`,
   NOT_JOINED: 'use the original command, or choose an empty folder with --data',
   EXPELLED: 'start with an empty folder to join as a new node',
   FOLDER_OTHER: 'choose an empty folder with --data',

@@ -19,11 +19,11 @@ import type { MapEntry } from './gen/map.ts';
 import { checkLevel } from './levels.ts';
 
 /**
- * Throws FormatError if the entry founds a cluster at a level that is too old. The effect of other entries
- * of the map does not depend on their level.
+ * Throws FormatError if the entry bootstraps a cluster at a level that is too old. The effect of
+ * other entries of the map does not depend on their level.
  */
-export function checkFoundingLevel({ level, command }: MapEntry): void {
-  if (command.kind === 'found') checkLevel(level, "cluster map's log entry");
+export function checkBootstrapLevel({ level, command }: MapEntry): void {
+  if (command.kind === 'bootstrap') checkLevel(level, "cluster map's log entry");
 }
 
 /** Checks that a request id has 1 to 64 bytes in hex, and the hash of its user 8. */
@@ -121,12 +121,12 @@ export function checkTuples({ tuples }: { readonly tuples: readonly EncodedTuple
 }
 
 /** See `checkTuple`. */
-export function checkParcels({
-  parcels,
+export function checkOutboxMessages({
+  outboxMessages,
 }: {
-  readonly parcels: readonly { readonly tuples: readonly EncodedTuple[] }[];
+  readonly outboxMessages: readonly { readonly tuples: readonly EncodedTuple[] }[];
 }): void {
-  for (const parcel of parcels) checkTuples(parcel);
+  for (const outboxMessage of outboxMessages) checkTuples(outboxMessage);
 }
 
 /** Checks the results of completed claims. See `checkTuple`. */
@@ -135,7 +135,7 @@ export function checkClaims({ claims }: { readonly claims: readonly SettledClaim
     if (settlement.kind === 'step') checkStep(settlement);
     if (settlement.kind !== 'complete') continue;
     checkTuples(settlement);
-    checkParcels(settlement);
+    checkOutboxMessages(settlement);
   }
 }
 

@@ -22,7 +22,7 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   TupleId,
 } from '../base/ids.ts';
 import type { Command, Entry, NewTuple, Operation, SessionOperation } from './gen/log.ts';
@@ -38,7 +38,7 @@ const loaded = loadSync('tuplet/internal/v1/log.proto', {
 });
 type Message = {
   readonly level: number;
-  readonly stampMs: number;
+  readonly timestampMs: number;
   readonly command: string;
 };
 const runtime = loaded['tuplet.internal.v1.Entry'] as MessageTypeDefinition<object, Message>;
@@ -52,7 +52,7 @@ const session: fc.Arbitrary<SessionOperation> = fc.record({
   kind: fc.constant('session'),
   session: as<SessionId>(wide),
   sequence: as<Sequence>(wide),
-  floor: as<Sequence>(wide),
+  lowWatermark: as<Sequence>(wide),
 });
 function encoded(value: number): Uint8Array {
   return encodeTemplate([{ matchers: [{ kind: 'actual', value }] }]);
@@ -141,7 +141,7 @@ const write = written.chain((news) =>
 );
 
 const partition = as<PartitionId>(fc.integer({ min: 1, max: 256 }));
-const parcels = fc.array(
+const outboxMessages = fc.array(
   fc.record({ number: wide, space, tuples: written, completed: joined, returned: joined }),
   {
     minLength: 1,
@@ -157,7 +157,7 @@ const settledClaim = fc.record({
     fc.record({
       kind: fc.constant('complete' as const),
       tuples: fc.array(newTuple, { maxLength: 5 }),
-      parcels: fc.array(fc.record({ partition, tuples: written }), { maxLength: 3 }),
+      outboxMessages: fc.array(fc.record({ partition, tuples: written }), { maxLength: 3 }),
     }),
     fc.record({
       ...{ kind: fc.constant('fail' as const), reason: fc.string() },
@@ -182,12 +182,12 @@ const takeLimit = fc.record({
 const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind: K }> } = {
   write,
   limit: fc.record({
-    ...{ kind: fc.constant('limit' as const), space, mapStampMs: as<StampMs>(wide) },
+    ...{ kind: fc.constant('limit' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
     takeLimits: fc.array(takeLimit, { maxLength: 3 }),
   }),
-  'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<StampMs>(wide) }),
+  'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<TimestampMs>(wide) }),
   'keep-done': fc.record({
-    ...{ kind: fc.constant('keep-done' as const), space, mapStampMs: as<StampMs>(wide) },
+    ...{ kind: fc.constant('keep-done' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
     ...{ keepMs: fc.nat(), bytesMax: wide },
   }),
   'remove-done': fc.record({
@@ -198,7 +198,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   receipt: fc.record({
     kind: fc.constant('receipt'),
     session: as<SessionId>(wide),
-    floor: as<Sequence>(wide),
+    lowWatermark: as<Sequence>(wide),
     receipts: fc.array(fc.record({ sequence: as<Sequence>(wide), tuple })),
     returned: fc.array(as<Sequence>(wide)),
   }),
@@ -228,7 +228,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   unchanged: fc.record({
     kind: fc.constant('unchanged'),
     operation,
-    refusal: fc.option(
+    rejection: fc.option(
       fc.record({
         reason: fc.constantFrom('ROUTE_CHANGES', 'FIELD_NOT_NUMERIC'),
         message: fc.string(),
@@ -255,7 +255,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
   'forget-session': one('forget-session'),
   'drop-space': fc.record({ kind: fc.constant('drop-space'), space }),
   reader: fc.record({
-    ...{ kind: fc.constant('reader' as const), space, mapStampMs: as<StampMs>(wide) },
+    ...{ kind: fc.constant('reader' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
     bytesMax: wide,
     change: fc.constantFrom<ReaderChange | undefined>(
       undefined,
@@ -263,7 +263,7 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
       { kind: 'delete', name: 'billing', id: 7 },
       {
         kind: 'create',
-        terms: { name: 'billing', id: 0, owner: 'ann', template: Uint8Array.of(1), kinds: 6 },
+        options: { name: 'billing', id: 0, owner: 'ann', template: Uint8Array.of(1), kinds: 6 },
         slots: { slots: [] },
       },
     ),
@@ -281,12 +281,12 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     space,
     claims: fc.array(settledClaim, { minLength: 1, maxLength: 3 }),
   }),
-  deliver: fc.record({ kind: fc.constant('deliver'), from: partition, parcels }),
+  deliver: fc.record({ kind: fc.constant('deliver'), from: partition, outboxMessages }),
   delivered: fc.record({ kind: fc.constant('delivered'), to: partition, number: wide }),
 };
 const entry: fc.Arbitrary<Entry> = fc.record({
   level: fc.constant(levels.levelMax),
-  stampMs: as<StampMs>(wide),
+  timestampMs: as<TimestampMs>(wide),
   command: fc.oneof(...Object.values(commands)) as fc.Arbitrary<Command>,
 });
 
@@ -301,7 +301,7 @@ for (const [kind, arbitrary] of Object.entries(commands)) {
     const property = fc.property(fc.tuple(wide, arbitrary as fc.Arbitrary<Command>), (made) => {
       const value: Entry = {
         level: levels.levelMax,
-        stampMs: made[0] as StampMs,
+        timestampMs: made[0] as TimestampMs,
         command: made[1],
       };
       const read = readEntry(new Reader(encode(value)));
@@ -318,7 +318,7 @@ test('the protobufjs runtime reads our encoding, and writes the same bytes', (t)
     const message = runtime.deserialize(Buffer.from(ours));
     deepStrictEqual(runtime.serialize(message), Buffer.from(ours));
     deepStrictEqual(message.level, value.level);
-    deepStrictEqual(message.stampMs, value.stampMs);
+    deepStrictEqual(message.timestampMs, value.timestampMs);
     const kind = value.command.kind.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
     deepStrictEqual(message.command, kind);
   });
@@ -329,14 +329,14 @@ test('the protobufjs runtime reads our encoding, and writes the same bytes', (t)
 test('each field has the name given in log.proto', (t) => {
   const value: Entry = {
     level: levels.levelMax,
-    stampMs: 9 as StampMs,
+    timestampMs: 9 as TimestampMs,
     command: {
       kind: 'write',
       operation: {
         kind: 'session',
         session: 11 as SessionId,
         sequence: 12 as Sequence,
-        floor: 10 as Sequence,
+        lowWatermark: 10 as Sequence,
       },
       space: 21 as SpaceId,
       tuples: [{ slot: 22 as Slot, bytes: new Uint8Array([1, 2]), leaseMs: 23 }],
@@ -348,7 +348,7 @@ test('each field has the name given in log.proto', (t) => {
             kind: 'session',
             session: 31 as SessionId,
             sequence: 32 as Sequence,
-            floor: 30 as Sequence,
+            lowWatermark: 30 as Sequence,
           },
         },
       ],
@@ -357,13 +357,13 @@ test('each field has the name given in log.proto', (t) => {
   const message = runtime.deserialize(Buffer.from(encode(value)));
   t.like(message, {
     level: levels.levelMax,
-    stampMs: 9,
+    timestampMs: 9,
     write: {
-      operation: { session: { session: 11, sequence: 12, floor: 10 } },
+      operation: { session: { session: 11, sequence: 12, lowWatermark: 10 } },
       space: 21,
       tuples: [{ slot: 22, bytes: Buffer.from([1, 2]), leaseMs: 23 }],
       absence: { template: Buffer.from(encoded(1)), since: 24, changing: [25] },
-      handOvers: [{ to: { session: 31, sequence: 32, floor: 30 } }],
+      handOvers: [{ to: { session: 31, sequence: 32, lowWatermark: 30 } }],
     },
   });
 });
@@ -410,14 +410,14 @@ test('modified bytes are rejected, or decode to another valid entry', (t) => {
 
 const end: Entry = {
   level: levels.levelMax,
-  stampMs: 5 as StampMs,
+  timestampMs: 5 as TimestampMs,
   command: { kind: 'end', session: 7 as SessionId },
 };
 
 test('another level, an unknown field, a repeated field and a second command are rejected', (t) => {
   const good = [...encode(end)];
   t.deepEqual(good, [0x08, levels.levelMax, 0x10, 5, 0x6a, 2, 0x08, 7]);
-  const refused = (...raw: number[]) =>
+  const rejected = (...raw: number[]) =>
     t.throws(() => readEntry(new Reader(Uint8Array.from(raw))), { instanceOf: DecodeError });
   const other = [0x08, 99, 0x10, 5, 0x6a, 2, 0x08, 7];
   // Even if it has fields that are unknown here.
@@ -431,19 +431,19 @@ test('another level, an unknown field, a repeated field and a second command are
       read: levelsText(levels),
     });
   }
-  refused(0x10, 5, 0x6a, 2, 0x08, 7);
-  refused(0x08, 16, 0x10, 5);
-  refused(...good, 0xf8, 0x01, 1);
-  refused(0x08, 16, 0x08, 4, 0x10, 5, 0x6a, 2, 0x08, 7);
-  refused(...good, 0x7a, 2, 0x08, 7);
-  refused(0x08, 16, 0x6a, 2, 0x08, 7, 0x10, 5);
-  refused(0x08, 16, 0x10, 5, 0x6a, 4, 0x08, 7, 0x10, 1);
-  refused(0x08, 16, 0x10, 5, 0x6a, 0);
-  refused(0x08, 16, 0x10, 5, 0x70, 7);
+  rejected(0x10, 5, 0x6a, 2, 0x08, 7);
+  rejected(0x08, 16, 0x10, 5);
+  rejected(...good, 0xf8, 0x01, 1);
+  rejected(0x08, 16, 0x08, 4, 0x10, 5, 0x6a, 2, 0x08, 7);
+  rejected(...good, 0x7a, 2, 0x08, 7);
+  rejected(0x08, 16, 0x6a, 2, 0x08, 7, 0x10, 5);
+  rejected(0x08, 16, 0x10, 5, 0x6a, 4, 0x08, 7, 0x10, 1);
+  rejected(0x08, 16, 0x10, 5, 0x6a, 0);
+  rejected(0x08, 16, 0x10, 5, 0x70, 7);
 });
 
 test('numbers out of range are rejected', (t) => {
-  const refused = (command: Command) =>
+  const rejected = (command: Command) =>
     t.throws(() => readEntry(new Reader(encode({ ...end, command }))), { instanceOf: DecodeError });
   const base = {
     kind: 'write',
@@ -452,13 +452,13 @@ test('numbers out of range are rejected', (t) => {
     absence: undefined,
   } as const;
   const good: NewTuple = { slot: 1 as Slot, bytes: new Uint8Array(1), leaseMs: undefined };
-  const to = { kind: 'session', session: 1, sequence: 1, floor: 1 } as SessionOperation;
-  refused({ ...base, tuples: [], handOvers: [] });
-  refused({ ...base, tuples: new Array(1_001).fill(good), handOvers: [] });
-  refused({ ...base, tuples: [{ ...good, slot: 4_096 as Slot }], handOvers: [] });
-  refused({ ...base, tuples: [{ ...good, leaseMs: 0 }], handOvers: [] });
-  refused({ ...base, tuples: [good], handOvers: [{ tuple: 1, to }] });
-  refused({
+  const to = { kind: 'session', session: 1, sequence: 1, lowWatermark: 1 } as SessionOperation;
+  rejected({ ...base, tuples: [], handOvers: [] });
+  rejected({ ...base, tuples: new Array(1_001).fill(good), handOvers: [] });
+  rejected({ ...base, tuples: [{ ...good, slot: 4_096 as Slot }], handOvers: [] });
+  rejected({ ...base, tuples: [{ ...good, leaseMs: 0 }], handOvers: [] });
+  rejected({ ...base, tuples: [good], handOvers: [{ tuple: 1, to }] });
+  rejected({
     ...base,
     tuples: [good],
     handOvers: [
@@ -466,21 +466,21 @@ test('numbers out of range are rejected', (t) => {
       { tuple: 0, to },
     ],
   });
-  refused({ kind: 'hand', operation: to, tuples: [] });
-  refused({ kind: 'hand', operation: to, tuples: [4 as TupleId, 4 as TupleId] });
-  refused({
+  rejected({ kind: 'hand', operation: to, tuples: [] });
+  rejected({ kind: 'hand', operation: to, tuples: [4 as TupleId, 4 as TupleId] });
+  rejected({
     kind: 'cancel',
     operation: { kind: 'request', requestId: 'AB', space: 1 as SpaceId },
     tuple: 1 as TupleId,
     space: 1 as SpaceId,
   });
-  refused({
+  rejected({
     kind: 'cancel',
     operation: { kind: 'request', requestId: 'ab', space: 0 as SpaceId },
     tuple: 1 as TupleId,
     space: 1 as SpaceId,
   });
-  refused({
+  rejected({
     kind: 'cancel',
     operation: { kind: 'request', requestId: 'abc', space: 1 as SpaceId },
     tuple: 1 as TupleId,

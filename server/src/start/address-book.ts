@@ -15,7 +15,7 @@ export interface Sibling {
   readonly address: string;
 }
 
-/** Returns the sibling that a node of the map is. The map has no keys of founders. */
+/** Returns the sibling that a node of the map is. The map has no keys of initial members. */
 export function siblingOf(
   siblings: readonly Sibling[],
   { id, key }: Pick<NodeRecord, 'id' | 'key'>,
@@ -25,14 +25,14 @@ export function siblingOf(
 
 /** Decides at which addresses to try the other nodes. */
 export class AddressBook {
-  readonly #map: Pick<ClusterMap, 'founded' | 'node' | 'nodes'>;
+  readonly #map: Pick<ClusterMap, 'bootstrapped' | 'node' | 'nodes'>;
   readonly #start: Pick<NodeStart, 'addresses' | 'isCommanded' | 'seeds'>;
   readonly #siblings: readonly Sibling[];
   /** Addresses of nodes that have connected, but are not in this node's map yet. */
   readonly #met = new Map<NodeId, string>();
 
   constructor(
-    map: Pick<ClusterMap, 'founded' | 'node' | 'nodes'>,
+    map: Pick<ClusterMap, 'bootstrapped' | 'node' | 'nodes'>,
     start: Pick<NodeStart, 'addresses' | 'isCommanded' | 'seeds'>,
     siblings: readonly Sibling[] = [],
   ) {
@@ -66,7 +66,7 @@ export class AddressBook {
 
   #named(): Map<NodeId, Places> {
     const { addresses, isCommanded } = this.#start;
-    if (!this.#map.founded) return new Map([...addresses].map(([id, address]) => [id, [address]]));
+    if (!this.#map.bootstrapped) return new Map([...addresses].map(([id, address]) => [id, [address]]));
     const places = new Map<NodeId, Places>();
     for (const { id, key, state, peerAddress } of this.#map.nodes()) {
       if (state === 'removed') continue;

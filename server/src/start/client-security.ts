@@ -29,7 +29,7 @@ export interface ClientTlsOptions {
   readonly onReload?: (reload: () => void) => void;
 }
 
-export interface CertificateDoors {
+export interface CertificateEnvironment {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly monitor: Pick<Monitor, 'certificatesEnd'>;
@@ -41,13 +41,13 @@ export interface CertificateDoors {
  */
 export function certificateLog(
   peers: 'nodes' | 'clients',
-  { logger, monitor }: Pick<CertificateDoors, 'logger' | 'monitor'>,
+  { logger, monitor }: Pick<CertificateEnvironment, 'logger' | 'monitor'>,
   clientAuth?: ClientTls['clientAuth'],
-): Pick<CertificateUse, 'peers' | 'onChanged' | 'onRefused' | 'onEnding'> {
+): Pick<CertificateUse, 'peers' | 'onChanged' | 'onRejected' | 'onEnding'> {
   return {
     peers,
     onChanged: (message) => logger.info(message),
-    onRefused: (message) => logger.error(message),
+    onRejected: (message) => logger.error(message),
     onEnding: (endings) => {
       for (const { message } of endings) logger.warn(message);
       // Links between nodes stay up after their certificate has expired. If they break, the node
@@ -102,7 +102,7 @@ export function accessControlOf(
   return new AccessControl({
     ...checks,
     map: node.cluster,
-    lookAtMap: node.router.spaces.lookAtMap,
+    checkMap: node.router.spaces.checkMap,
     // Tokens expire by real time, like certificates, even if a test controls the node's clock.
     clock: hostClock,
     memoryBytes,
@@ -113,7 +113,7 @@ export function accessControlOf(
 /** Loads the certificates for client connections. Rejects with StartError if they are invalid. */
 export async function clientTlsOf(
   options: NodeOptions,
-  { clock, logger, monitor }: CertificateDoors,
+  { clock, logger, monitor }: CertificateEnvironment,
 ): Promise<ClientTls | undefined> {
   const { clientTls } = options;
   if (clientTls === undefined) return undefined;

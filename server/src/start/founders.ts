@@ -1,4 +1,4 @@
-/** Waits until all founders of a new cluster are running. */
+/** Waits until all initial members of a new cluster are running. */
 
 import type { Clock } from '../base/doors.ts';
 import type { NodeId } from '../base/ids.ts';
@@ -6,7 +6,7 @@ import { isNodeName } from '../core/cluster/nodes.ts';
 import type { PeerCredentials } from '../node/connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/connections/peer-links.ts';
 import { type JoinVerdict, PeerServer } from '../node/connections/peer-server.ts';
-import type { SocketDoor } from '../node/connections/socket-door.ts';
+import type { SocketListeners } from '../node/connections/socket-door.ts';
 import type { JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import type { NodeIdentity } from './identity.ts';
@@ -15,9 +15,9 @@ import { LogLimit } from './log-limit.ts';
 interface GatheringOptions {
   readonly self: NodeId;
   readonly machine?: string | undefined;
-  readonly founders: PeerAddresses;
+  readonly initialMembers: PeerAddresses;
   readonly listen: { readonly host: string; readonly port: number };
-  readonly sockets: SocketDoor;
+  readonly sockets: SocketListeners;
   readonly credentials: PeerCredentials;
   readonly clock: Clock;
   /** Receives progress messages for the operator. */
@@ -25,8 +25,9 @@ interface GatheringOptions {
 }
 
 /**
- * Runs on the founder with the lowest number and waits for all other founders. Each must have an
- * empty folder and its own key. DESIGN.md explains why this creates the cluster only once.
+ * Runs on the initial member with the lowest number and waits for all other initial members. Each
+ * must have an empty folder and its own key. DESIGN.md explains why this creates the cluster only
+ * once.
  */
 export class Gathering {
   readonly #options: GatheringOptions;
@@ -37,7 +38,7 @@ export class Gathering {
     this.#options = options;
   }
 
-  /** Starts to accept the other founders. Rejects if the address is not available. */
+  /** Starts to accept the other initial members. Rejects if the address is not available. */
   async open(): Promise<void> {
     const { self, listen, sockets, credentials, clock, onWaiting } = this.#options;
     const limited = new LogLimit(clock, onWaiting);
@@ -51,7 +52,7 @@ export class Gathering {
       admits: () => undefined,
       welcome: () => ({ node: self, cluster: '', life: 1, level: 0, ...levels }),
       onConnection: (connection) => connection.close(),
-      onRefused: () => undefined,
+      onRejected: () => undefined,
       onStranger: (host, why) => limited.log(`rejected peer connection from ${host}: ${why}`, {}),
     });
   }
@@ -61,13 +62,13 @@ export class Gathering {
   }
 
   /**
-   * Returns the identity that this node must save when all founders have arrived. Undefined before
-   * that.
+   * Returns the identity that this node must save when all initial members have arrived. Undefined
+   * before that.
    */
-  founded(ownKey: string): Required<Pick<NodeIdentity, 'joined' | 'founders'>> | undefined {
+  bootstrapped(ownKey: string): Required<Pick<NodeIdentity, 'joined' | 'initialMembers'>> | undefined {
     if (this.#missing.length > 0) return undefined;
-    const { self, founders, machine } = this.#options;
-    const nodes = [...founders].map(([node, address]) => ({ node, address }));
+    const { self, initialMembers, machine } = this.#options;
+    const nodes = [...initialMembers].map(([node, address]) => ({ node, address }));
     const requestOf = (node: NodeId): Pick<JoinRequest, 'key' | 'machine'> | undefined =>
       node === self ? { key: ownKey, machine } : this.#requests.get(node);
     const machines = nodes.flatMap(({ node }) => {
@@ -76,34 +77,34 @@ export class Gathering {
     });
     return {
       joined: { cluster: '', node: self, nodes, ...(machines.length > 0 ? { machines } : {}) },
-      founders: nodes.map(({ node }) => ({ node, key: requestOf(node)?.key ?? '' })),
+      initialMembers: nodes.map(({ node }) => ({ node, key: requestOf(node)?.key ?? '' })),
     };
   }
 
   /** Handles a request to join. */
   heard(request: JoinRequest): JoinVerdict {
-    const { founder, machine } = request;
-    const { self, founders } = this.#options;
-    const node = founder as NodeId;
-    if (founder !== 0 && (node === self || !founders.has(node))) {
-      const message = `founder ${founder} is not another node in the --founders of node ${self}: start all founders with the same list, each with its own --node`;
+    const { initialMember, machine } = request;
+    const { self, initialMembers } = this.#options;
+    const node = initialMember as NodeId;
+    if (initialMember !== 0 && (node === self || !initialMembers.has(node))) {
+      const message = `initial member ${initialMember} is not another node in the --founders of node ${self}: start all initial members with the same list, each with its own --node`;
       return { reason: 'NOT_ADMITTED', message };
     }
     if (machine !== undefined && !isNodeName(machine))
       return { reason: 'NOT_ADMITTED', message: 'the name of its machine is invalid' };
-    if (founder !== 0) this.#requests.set(node, request);
+    if (initialMember !== 0) this.#requests.set(node, request);
     const missing = this.#missing;
     return {
       unavailable:
         missing.length === 0
           ? 'the cluster is being created'
-          : `there is no cluster yet; missing founders: ${missing.join(', ')}`,
+          : `there is no cluster yet; missing initial members: ${missing.join(', ')}`,
     };
   }
 
   get #missing(): string[] {
-    const { self, founders } = this.#options;
-    return [...founders]
+    const { self, initialMembers } = this.#options;
+    return [...initialMembers]
       .filter(([node]) => node !== self && !this.#requests.has(node))
       .map(([node, address]) => `${node} (${address})`);
   }

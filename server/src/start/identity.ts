@@ -7,7 +7,7 @@ import { isNodeKey } from '../schema/checks.ts';
 import type { JoinResponse } from '../schema/gen/peer.ts';
 import { type JsonFile, readJson, writeJson } from './json-file.ts';
 
-export interface FounderKey {
+export interface InitialMemberKey {
   readonly node: NodeId;
   readonly key: string;
 }
@@ -20,8 +20,11 @@ export interface NodeIdentity {
   readonly key: string;
   /** The cluster's answer to the join request. Undefined until it arrives. */
   readonly joined?: JoinResponse;
-  /** The founders, if this node collected them. Only they may start as founders, and only once. */
-  readonly founders?: readonly FounderKey[];
+  /**
+   * The initial members, if this node collected them. Only they may start as initial members, and
+   * only once.
+   */
+  readonly initialMembers?: readonly InitialMemberKey[];
   /**
    * Whether the node has created its log. If its log is lost later, the node must join again with a
    * new number.
@@ -35,15 +38,23 @@ export interface NodeIdentity {
 
 const identityFile: JsonFile = { name: 'node.json', format: 1, what: "node's identity" };
 
+/** The file keeps a name that versions up to 0.9.0 read. */
+interface StoredIdentity extends Omit<NodeIdentity, 'initialMembers'> {
+  readonly founders?: NodeIdentity['initialMembers'];
+}
+
 /** Reads the identity. Undefined if the folder has none. Rejects with FormatError, DiskError or StartError. */
 export async function readNodeIdentity(disk: Disk): Promise<NodeIdentity | undefined> {
-  const found = (await readJson(disk, identityFile)) as NodeIdentity | undefined;
-  if (found !== undefined && !isNodeKey(found.key))
+  const stored = (await readJson(disk, identityFile)) as StoredIdentity | undefined;
+  if (stored === undefined) return undefined;
+  if (!isNodeKey(stored.key))
     throw new StartError('DATA_LOST', `${identityFile.name} has no valid node key`);
-  return found;
+  const { founders: initialMembers, ...identity } = stored;
+  return { ...identity, ...(initialMembers && { initialMembers }) };
 }
 
 /** Writes the identity atomically. Resolves when it is on disk. */
 export function writeNodeIdentity(disk: Disk, identity: NodeIdentity): Promise<void> {
-  return writeJson(disk, identityFile, identity);
+  const { initialMembers: founders, ...others } = identity;
+  return writeJson(disk, identityFile, { ...others, founders } satisfies StoredIdentity);
 }

@@ -1,6 +1,6 @@
 /**
  * Makes a node part of a cluster: it joins an existing cluster, or creates a new one with other
- * founders.
+ * initial members.
  */
 
 import type { Clock, Disk, Random } from '../base/doors.ts';
@@ -32,13 +32,13 @@ export interface JoinOptions {
   readonly describe: (
     key: string,
   ) => Pick<JoinRequest, 'name' | 'zone' | 'machine' | 'peerAddress'>;
-  /** This node's number among the founders. Undefined if it is not a founder. */
-  readonly founder?: NodeId;
+  /** This node's number among the initial members. Undefined if it is not an initial member. */
+  readonly initialMember?: NodeId;
   readonly ask: (address: string, request: JoinRequest) => Promise<JoinOutcome>;
   /** Milliseconds between two rounds of requests. Default: `joinAgainMs`. */
   readonly againMs?: number;
-  /** Waits for the other founders. Set only on the founder with the lowest number. */
-  readonly gathering?: Pick<Gathering, 'open' | 'founded' | 'close'>;
+  /** Waits for the other initial members. Set only on the initial member with the lowest number. */
+  readonly gathering?: Pick<Gathering, 'open' | 'bootstrapped' | 'close'>;
   /** Receives progress messages for the operator. */
   readonly onWaiting: (message: string) => void;
 }
@@ -83,18 +83,18 @@ export async function join(options: JoinOptions): Promise<JoinedIdentity> {
 }
 
 /**
- * Turns a single node into the only founder of a cluster. `begun` saves this later, after the log
- * was checked.
+ * Turns a single node into the only initial member of a cluster. `begun` saves this later, after
+ * the log was checked.
  */
 function grown(
   { random, gathering }: JoinOptions,
   known: NodeIdentity | undefined,
 ): JoinedIdentity {
   const identity = { key: known?.key ?? randomId(random), isBegun: false };
-  const founded = gathering?.founded(identity.key);
-  if (founded !== undefined) return { ...identity, ...founded };
+  const bootstrapped = gathering?.bootstrapped(identity.key);
+  if (bootstrapped !== undefined) return { ...identity, ...bootstrapped };
   const message =
-    'the data belongs to a single node; to turn it into the first node of a cluster, use `--node 1 --founders 1=HOST:PORT`';
+    'the data belongs to a single node; to turn it into the first node of a cluster, use `--node 1 --initial-members 1=HOST:PORT`';
   throw new StartError('NOT_JOINED', message);
 }
 
@@ -116,25 +116,25 @@ function isJoined(identity: NodeIdentity | undefined): identity is JoinedIdentit
 export async function askAll(
   options: JoinOptions,
   request: Pick<JoinRequest, 'key'> & Partial<JoinRequest>,
-): Promise<Pick<JoinedIdentity, 'joined' | 'founders'>> {
-  const { seeds, describe, ask, clock, onWaiting, founder = 0, againMs = joinAgainMs } = options;
+): Promise<Pick<JoinedIdentity, 'joined' | 'initialMembers'>> {
+  const { seeds, describe, ask, clock, onWaiting, initialMember = 0, againMs = joinAgainMs } = options;
   const { key } = request;
   const beganMs = clock.monotonicMs();
   const told = new Map<string, string>();
   for (;;) {
     for (const seed of seeds) {
-      const outcome = await ask(seed, { ...describe(key), ...levels, founder, ...request });
+      const outcome = await ask(seed, { ...describe(key), ...levels, initialMember, ...request });
       if (outcome.kind === 'joined') return { joined: outcome.answer };
-      if (outcome.kind === 'refused')
-        throw new StartError('JOIN_REFUSED', `${seed} rejected this node: ${outcome.message}`);
+      if (outcome.kind === 'rejected')
+        throw new StartError('JOIN_REJECTED', `${seed} rejected this node: ${outcome.message}`);
       if (told.get(seed) === outcome.message || clock.monotonicMs() - beganMs < joinToldMs)
         continue;
       told.set(seed, outcome.message);
       onWaiting(`waiting for ${seed} to accept this node: ${outcome.message}`);
     }
     // Create a new cluster only if every node was asked and none of them has one.
-    const founded = options.gathering?.founded(key);
-    if (founded !== undefined) return founded;
+    const bootstrapped = options.gathering?.bootstrapped(key);
+    if (bootstrapped !== undefined) return bootstrapped;
     await new Promise<void>((resolve) => clock.after(againMs, resolve));
   }
 }

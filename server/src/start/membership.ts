@@ -19,11 +19,11 @@ import type { Monitor, ServingNode } from '../edge/monitoring/monitor.ts';
 import { type PeerCredentials, socketFolderOf } from '../node/connections/peer-credentials.ts';
 import { PeerLinks } from '../node/connections/peer-links.ts';
 import type { JoinVerdict } from '../node/connections/peer-server.ts';
-import { levelRefusal } from '../node/connections/refusal.ts';
+import { levelRejection } from '../node/connections/refusal.ts';
 import type { HostOptions } from '../node/groups/host-options.ts';
 import type { PartitionHost } from '../node/groups/partition-host.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
-import { Messenger } from '../node/messenger/messenger.ts';
+import { PeerTransport } from '../node/messenger/messenger.ts';
 import { Allocator } from '../node/placement/allocator.ts';
 import {
   type HandOverOptions,
@@ -46,9 +46,9 @@ import { retire } from './retire.ts';
 import { describeSelf, type SelfDescriptionOptions } from './self-description.ts';
 
 /** How often a new node checks whether the cluster has partitions, in ms. */
-const foundedLookMs = 20;
+const bootstrappedPollMs = 20;
 /** How often a node checks whether it must hand over its leaderships, in ms. */
-const cutOffLookMs = 1_000;
+const cutOffPollMs = 1_000;
 
 /** How a node and the other nodes reach each other. */
 export interface PeerPort {
@@ -86,7 +86,7 @@ interface MembershipOptions {
 }
 
 /** The node's clock, logs and monitor. */
-interface Doors {
+interface Environment {
   readonly clock: Clock;
   readonly random: Random;
   readonly disk: Disk;
@@ -102,9 +102,9 @@ const mixedCopies =
 
 /** Connects one node to the others. Call `open` first and `close` last. */
 export class Membership {
-  readonly messenger: Messenger;
+  readonly peerTransport: PeerTransport;
   readonly #options: MembershipOptions;
-  readonly #doors: Doors;
+  readonly #environment: Environment;
   #host: PartitionHost | undefined;
   #links: PeerLinks | undefined;
   #places: Places | undefined;
@@ -116,20 +116,20 @@ export class Membership {
   #peerLogs: PeerLogs | undefined;
   #addresses: AddressBook | undefined;
 
-  constructor(options: MembershipOptions, doors: Doors) {
+  constructor(options: MembershipOptions, environment: Environment) {
     this.#options = options;
-    this.#doors = doors;
+    this.#environment = environment;
     const selfOf = (): NodeId => this.self;
-    this.messenger = new Messenger({
+    this.peerTransport = new PeerTransport({
       get self() {
         return selfOf();
       },
-      clock: doors.clock,
+      clock: environment.clock,
       nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
-      onWarning: (message) => doors.log.rejection(message),
-      onLeaving: (peer) => doors.log.shuttingDown(peer),
-      health: () => ({ ...doors.monitor.health(), logFrame: this.#peerLogs?.report() ?? 0 }),
-      load: (details) => doors.monitor.load(details),
+      onWarning: (message) => environment.log.rejection(message),
+      onLeaving: (peer) => environment.log.shuttingDown(peer),
+      health: () => ({ ...environment.monitor.health(), logFrame: this.#peerLogs?.report() ?? 0 }),
+      load: (details) => environment.monitor.load(details),
     });
   }
 
@@ -143,13 +143,13 @@ export class Membership {
   }
 
   /** The options that the host needs to open its data. */
-  get hostOptions(): Pick<HostOptions, 'peers' | 'founding' | 'ifEmpty' | 'heartbeatMs'> {
+  get hostOptions(): Pick<HostOptions, 'peers' | 'bootstrap' | 'ifEmpty' | 'heartbeatMs'> {
     const { peers, start } = this.#options;
     // Without peers, the host can drop entries from memory earlier.
     if (peers === undefined) return {};
     return {
-      peers: this.messenger,
-      founding: start.founding,
+      peers: this.peerTransport,
+      bootstrap: start.bootstrap,
       ifEmpty: start.ifEmpty,
       heartbeatMs: () => this.heartbeatMs,
     };
@@ -161,14 +161,14 @@ export class Membership {
    */
   async open(host: PartitionHost): Promise<void> {
     const { start, peers, siblings } = this.#options;
-    const { clock, log } = this.#doors;
+    const { clock, log } = this.#environment;
     this.#host = host;
     const { cluster } = host.map;
     const places = new Places(cluster);
     this.#places = places;
     log.nodeOf = (group, replica) => places.nodeOf(group, replica);
     if (peers === undefined) {
-      this.messenger.open(host, undefined);
+      this.peerTransport.open(host, undefined);
       this.#ends = [this.#describe(host, {}), this.#raiseLevel(host)];
       return;
     }
@@ -178,7 +178,7 @@ export class Membership {
     await start.begun();
     this.#addresses = new AddressBook(cluster, start, siblings);
     const peerLogs = await PeerLogs.open({
-      disk: this.#doors.disk,
+      disk: this.#environment.disk,
       clock,
       ownFrame: () => host.logFrame,
       onWarning: (message) => log.warning(message),
@@ -186,11 +186,11 @@ export class Membership {
     this.#peerLogs = peerLogs;
     const links = await this.#openLinks(host, peers, peerLogs);
     this.#links = links;
-    this.messenger.open(host, links);
+    this.peerTransport.open(host, links);
     this.#ends = [host.map.onChange(() => this.#mapChanged(cluster))];
     this.#mapChanged(cluster);
     while (!host.hasPartitions) {
-      await new Promise<void>((resolve) => clock.after(foundedLookMs, resolve));
+      await new Promise<void>((resolve) => clock.after(bootstrappedPollMs, resolve));
     }
     if (links.clusterId === '') links.joinCluster(cluster.clusterId);
     this.#begin(host, peers);
@@ -200,23 +200,23 @@ export class Membership {
   admin(): ClusterPorts {
     const { peers } = this.#options;
     return {
-      clock: this.#doors.clock,
+      clock: this.#environment.clock,
       map: present(this.#host, 'the node must be open').map.cluster,
-      messenger: this.messenger,
+      peerTransport: this.peerTransport,
       hearsOthers: peers !== undefined && socketFolderOf(peers.credentials) === undefined,
       nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
-      statusOf: (...question) => this.#statusOf(...question),
+      statusOf: (...request) => this.#statusOf(...request),
       levelMaxOf: (node) => (node === this.self ? levels.levelMax : this.#links?.levelMaxOf(node)),
     };
   }
 
   /** The functions that the monitor uses. */
   monitored(): Omit<ServingNode, 'host' | 'router' | 'gateway' | 'watch' | 'clocks'> {
-    const { messenger } = this;
+    const { peerTransport } = this;
     return {
       self: this.self,
-      hasLostQuorum: () => messenger.hasLostQuorum(),
-      linked: () => messenger.linked(),
+      hasLostQuorum: () => peerTransport.hasLostQuorum(),
+      linked: () => peerTransport.linked(),
       heartbeatMs: () => this.heartbeatMs,
       nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
       oldCopies: () => this.#oldCopies(),
@@ -225,12 +225,12 @@ export class Membership {
   }
 
   /** Asks a node for its status, and remembers how far it has written its log. */
-  #statusOf(...[node, answer, ...rest]: Parameters<Messenger['statusOf']>): void {
+  #statusOf(...[node, answer, ...rest]: Parameters<PeerTransport['statusOf']>): void {
     const heard: typeof answer = (status) => {
       if (status !== undefined) this.#peerLogs?.reported(node, status.health.logFrame);
       answer(status);
     };
-    this.messenger.statusOf(node, heard, ...rest);
+    this.peerTransport.statusOf(node, heard, ...rest);
   }
 
   /** The names of nodes that came with an older copy of their data and were not replaced since. */
@@ -254,7 +254,7 @@ export class Membership {
    */
   async leave(): Promise<void> {
     this.left();
-    this.messenger.tellLeaving();
+    this.peerTransport.tellLeaving();
     const saved = this.#peerLogs?.save();
     const host = this.#host;
     if (host !== undefined) {
@@ -262,23 +262,23 @@ export class Membership {
       this.#ends = [end];
       await done;
     }
-    this.messenger.leave();
+    this.peerTransport.leave();
     await saved;
   }
 
   /** Chooses which replicas can take over leaderships of this node. */
   #successors(host: PartitionHost, isWanted: (node: NodeId) => boolean): HandOverOptions {
     return {
-      clock: this.#doors.clock,
+      clock: this.#environment.clock,
       host,
       standingOf: (group, replica) => {
         const node = this.#places?.nodeOf(group, replica);
-        if (node === undefined || this.messenger.directory.isLeaving(node) || !isWanted(node))
+        if (node === undefined || this.peerTransport.directory.isLeaving(node) || !isWanted(node))
           return 'away';
         if (this.#links?.isConnected(node) !== true) return 'away';
         return host.isCaughtUp(group, replica) ? 'ready' : 'behind';
       },
-      hasRoom: (group, replica) => this.messenger.roomAt(group, replica) === 'room',
+      hasRoom: (group, replica) => this.peerTransport.roomAt(group, replica) === 'room',
       isNear: (group, replica) => {
         const { cluster } = host.map;
         const node = this.#places?.nodeOf(group, replica);
@@ -290,8 +290,8 @@ export class Membership {
   /** See RunningNode. */
   retire(): void {
     const { cluster } = present(this.#host, 'the node must be open').map;
-    const { change } = this.messenger;
-    this.#ends = [...this.#ends, retire(this.#doors.clock, this.self, { cluster, change })];
+    const { change } = this.peerTransport;
+    this.#ends = [...this.#ends, retire(this.#environment.clock, this.self, { cluster, change })];
   }
 
   /** Stops all access to the host, because its log will be closed. */
@@ -302,19 +302,19 @@ export class Membership {
 
   async close(): Promise<void> {
     this.left();
-    this.messenger.close();
+    this.peerTransport.close();
     await this.#links?.close();
   }
 
   /** Starts replica placement, and publishes this node's name, place and address. */
   #begin(host: PartitionHost, { advertise }: PeerPort): void {
     const { start, name, zone, machine, replaceAfterMs } = this.#options;
-    const { clock, logger, log, monitor } = this.#doors;
+    const { clock, logger, log, monitor } = this.#environment;
     const { cluster } = host.map;
-    const { change } = this.messenger;
+    const { change } = this.peerTransport;
     const common = { self: start.node, clock, change };
-    const { founders, replicaCount } = start.founding;
-    if (start.ifEmpty === 'refuse' && start.seeds.length > 0 && cluster.nodes().length === 1)
+    const { initialMembers, replicaCount } = start.bootstrap;
+    if (start.ifEmpty === 'reject' && start.seeds.length > 0 && cluster.nodes().length === 1)
       logger.warn(
         'ignoring --join: this node already is a cluster of its own; to join another one, start with an empty data folder',
       );
@@ -329,12 +329,12 @@ export class Membership {
       ...common,
       cluster,
       epoch: () => host.map.epoch(),
-      linked: () => this.messenger.linked(),
-      leaders: () => this.messenger.directory.leaders(),
+      linked: () => this.peerTransport.linked(),
+      leaders: () => this.peerTransport.directory.leaders(),
       hasLastingRoom: (node) =>
-        this.messenger.directory.hasLastingRoom(node) && !cutOff().has(node),
+        this.peerTransport.directory.hasLastingRoom(node) && !cutOff().has(node),
       slowDisks: () => monitor.nodesWith('SLOW_FSYNC'),
-      handOver: (move) => this.messenger.handOver(move),
+      handOver: (move) => this.peerTransport.handOver(move),
       replaceAfterMs,
       onPlanned: (message) => logger.info(message),
     });
@@ -346,7 +346,7 @@ export class Membership {
         ...(zone === undefined ? {} : { zone }),
         ...(machine === undefined ? {} : { machine }),
       },
-      founders.length === 1 ? replicaCount : undefined,
+      initialMembers.length === 1 ? replicaCount : undefined,
     );
     this.#ends = [
       ...this.#ends,
@@ -358,14 +358,14 @@ export class Membership {
       // All leaders must reach each other, and every node must reach all leaders.
       handOverWhile(
         () => cutOff().has(start.node),
-        cutOffLookMs,
+        cutOffPollMs,
         this.#successors(host, (node) => !cutOff().has(node)),
       ),
     ];
   }
 
   #raiseLevel({ map }: PartitionHost): Cancel {
-    return raiseLevel(this.#doors.clock, map, this.messenger.change);
+    return raiseLevel(this.#environment.clock, map, this.peerTransport.change);
   }
 
   /** Publishes this node's options in the cluster map. See `describeSelf`. */
@@ -374,16 +374,16 @@ export class Membership {
     wanted: SelfDescriptionOptions['wanted'],
     replicaCount?: number,
   ): Cancel {
-    const { clock, logger } = this.#doors;
+    const { clock, logger } = this.#environment;
     return describeSelf({
       self: this.self,
       clock,
-      change: this.messenger.change,
+      change: this.peerTransport.change,
       cluster: host.map.cluster,
       wanted,
       needsMachine: this.#options.siblings !== undefined,
       replicaCount,
-      onRefused: (message) => logger.error(message),
+      onRejected: (message) => logger.error(message),
     });
   }
 
@@ -399,18 +399,18 @@ export class Membership {
   }
 
   #setPlaces(): void {
-    const places = this.#addresses?.places(this.messenger.linked());
+    const places = this.#addresses?.places(this.peerTransport.linked());
     if (places === undefined) return;
     this.#links?.setPlaces(places);
     // A link to a node that is no longer in the list closes silently, so report it here.
-    for (const peer of this.messenger.linked()) if (!places.has(peer)) this.messenger.broken(peer);
+    for (const peer of this.peerTransport.linked()) if (!places.has(peer)) this.peerTransport.broken(peer);
   }
 
   #mapChanged(cluster: ClusterMap): void {
     const { start } = this.#options;
     if (this.#addressesVersion === cluster.placementVersion) return;
     this.#addressesVersion = cluster.placementVersion;
-    if (cluster.founded) this.#links?.setLevel(cluster.level);
+    if (cluster.bootstrapped) this.#links?.setLevel(cluster.level);
     this.#setPlaces();
     if (cluster.node(start.node)?.state === 'removed')
       this.#expelled(`node ${start.node} was removed from the cluster`);
@@ -435,8 +435,8 @@ export class Membership {
     peerLogs: PeerLogs,
   ): Promise<PeerLinks> {
     const { start } = this.#options;
-    const { clock, random, log, monitor } = this.#doors;
-    const { messenger } = this;
+    const { clock, random, log, monitor } = this.#environment;
+    const { peerTransport } = this;
     const { cluster } = host.map;
     const isAlone = socketFolderOf(credentials) !== undefined;
     /** The nodes that have accepted this run. They can still reject a late message of it. */
@@ -444,8 +444,8 @@ export class Membership {
     const links: PeerLinks = await PeerLinks.open({
       self: {
         node: start.node,
-        cluster: cluster.founded ? cluster.clusterId : start.cluster,
-        level: cluster.founded ? cluster.level : 0,
+        cluster: cluster.bootstrapped ? cluster.clusterId : start.cluster,
+        level: cluster.bootstrapped ? cluster.level : 0,
         ...levels,
         life: 1 + random.uint32(),
         address: advertise,
@@ -458,44 +458,44 @@ export class Membership {
       random,
       onFrame: (peer, lane, bytes) => {
         try {
-          messenger.frame(peer, lane, bytes);
+          peerTransport.frame(peer, lane, bytes);
         } catch (error) {
           if (!(error instanceof DecodeError)) throw error;
           // The message was not applied. Close the link, so that both nodes notice the loss.
           links.break(peer, `it sent an invalid message: ${error.message}`);
         }
       },
-      onSnapshot: (peer, header, chunks) => messenger.snapshot(peer, header, chunks),
+      onSnapshot: (peer, header, chunks) => peerTransport.snapshot(peer, header, chunks),
       onConnected: (peer) => {
         accepting.add(peer);
         log.connected(peer);
-        messenger.connected(peer);
-        this.#hadQuorum ||= !messenger.hasLostQuorum();
+        peerTransport.connected(peer);
+        this.#hadQuorum ||= !peerTransport.hasLostQuorum();
         this.#setPlaces();
       },
       onBroken: (peer, message) => {
         log.disconnected(peer, message);
-        messenger.broken(peer);
+        peerTransport.broken(peer);
         this.#setPlaces();
       },
       onJoin: (request) => this.#admit(cluster, advertise, request),
       peerLogs,
       wasRemoved: (node) => cluster.node(node)?.state === 'removed',
-      onRefused: (peer, refusal) => {
-        log.rejectedBy(peer, refusal);
-        if (refusal.reason === 'LEVEL') monitor.mismatched(refusal.message);
-        if (refusal.reason === 'REMOVED_NODE') this.#expelled(refusal.message);
+      onRejected: (peer, rejection) => {
+        log.rejectedBy(peer, rejection);
+        if (rejection.reason === 'LEVEL') monitor.mismatched(rejection.message);
+        if (rejection.reason === 'REMOVED_NODE') this.#expelled(rejection.message);
         // No other replica can repair this. If the node ran on, its log would grow past the record of
         // its original, and the next start would hide the loss.
-        if (refusal.reason === 'OLD_COPY' && isAlone && !accepting.has(peer))
-          this.#options.onExpelled(`${refusal.message}; ${mixedCopies}`);
+        if (rejection.reason === 'OLD_COPY' && isAlone && !accepting.has(peer))
+          this.#options.onExpelled(`${rejection.message}; ${mixedCopies}`);
       },
       onExpelled: ({ reason, message }) => {
         if (reason !== 'OLD_COPY')
           this.#options.onExpelled(`${message}; this process started later, so it exits`);
         // If a majority has accepted this node, most folders were restored together. The cluster must
         // go on, even if a node with newer data comes back.
-        else if (!this.#hadQuorum && this.messenger.hasLostQuorum()) {
+        else if (!this.#hadQuorum && this.peerTransport.hasLostQuorum()) {
           // If nodes reject each other, perhaps a power failure has deleted the last writes of
           // several disks. The operator must decide, so all data must stay usable.
           if (peerLogs.oldCopies.size === 0) this.#expelled(message);
@@ -507,10 +507,10 @@ export class Membership {
       },
       onUnreached: (peer, address, message) => log.unreachable(peer, address, message),
       onStranger: (host, message) => log.rejected(host, message),
-      onRefusing: (hello, refusal, host) => {
-        log.rejected(host, refusal.message, hello?.from);
-        if (refusal.reason === 'LEVEL') monitor.mismatched(refusal.message);
-        if (hello !== undefined && refusal.reason === 'UNKNOWN_NODE')
+      onRejecting: (hello, rejection, host) => {
+        log.rejected(host, rejection.message, hello?.from);
+        if (rejection.reason === 'LEVEL') monitor.mismatched(rejection.message);
+        if (hello !== undefined && rejection.reason === 'UNKNOWN_NODE')
           this.#metUnknown(hello, links);
       },
     });
@@ -519,33 +519,33 @@ export class Membership {
 
   /** Handles a join request by adding the node to the cluster map. */
   #admit(cluster: ClusterMap, advertise: string, request: JoinRequest): Promise<JoinVerdict> {
-    const { founder, key, name, zone, machine, peerAddress, levelMin, levelMax } = request;
-    const { node: self, founders, founding, addresses } = this.#options.start;
-    // The key matches, so this is another founder that has not created its log yet. It only needs
-    // the addresses and machines of the founders.
-    if (founders.some((each) => each.node === founder && each.key === key)) {
+    const { initialMember, key, name, zone, machine, peerAddress, levelMin, levelMax } = request;
+    const { node: self, initialMembers, bootstrap, addresses } = this.#options.start;
+    // The key matches, so this is another initial member that has not created its log yet. It only
+    // needs the addresses and machines of the initial members.
+    if (initialMembers.some((each) => each.node === initialMember && each.key === key)) {
       const nodes = [...addresses].map(([node, address]) => ({ node, address }));
-      const machines = founding.founders.flatMap(({ id, machine }) =>
+      const machines = bootstrap.initialMembers.flatMap(({ id, machine }) =>
         machine === undefined ? [] : [{ node: id, machine }],
       );
-      return Promise.resolve({ cluster: '', node: founder as NodeId, nodes, machines });
+      return Promise.resolve({ cluster: '', node: initialMember as NodeId, nodes, machines });
     }
-    if (!cluster.founded)
+    if (!cluster.bootstrapped)
       return Promise.resolve({ unavailable: 'it does not belong to a cluster yet' });
     if (!isNodeKey(key))
       return Promise.resolve({
         reason: 'NOT_ADMITTED',
         message: 'the node key must have 32 hexadecimal digits',
       });
-    const refusal = levelRefusal(name, request, { ...levels, level: cluster.level });
-    if (refusal !== undefined) return Promise.resolve(refusal);
+    const rejection = levelRejection(name, request, { ...levels, level: cluster.level });
+    if (rejection !== undefined) return Promise.resolve(rejection);
     // A joining node finds this node through the map. A node that was single until now must first
     // publish its address there.
     if (cluster.node(self)?.peerAddress !== advertise)
       return Promise.resolve({
         unavailable: 'it has not published its address in the cluster map yet',
       });
-    const objection = rejoinProblem(cluster, this.messenger.reachable(), request);
+    const objection = rejoinProblem(cluster, this.peerTransport.reachable(), request);
     if (objection !== undefined) return Promise.resolve(objection);
     return new Promise((resolve) => {
       const { replaces } = request;
@@ -556,7 +556,7 @@ export class Membership {
         ...described,
         ...(replaces && { replaces }),
       } as const;
-      this.messenger.change(command, (outcome) => {
+      this.peerTransport.change(command, (outcome) => {
         if (outcome.kind === 'node') {
           resolve({
             cluster: cluster.clusterId,
@@ -568,7 +568,7 @@ export class Membership {
           });
           return;
         }
-        const problem = outcome.kind === 'refused' ? outcome.problem : undefined;
+        const problem = outcome.kind === 'rejected' ? outcome.problem : undefined;
         const message = problem?.message ?? 'the cluster map did not answer';
         resolve(
           problem !== undefined && isForGood(problem.reason)
@@ -590,7 +590,7 @@ function checkWhole(cluster: ClusterMap, self: NodeId, siblings: readonly Siblin
   const names = missing.map(({ name }) => name).join(', ');
   if (!one.peerAddress.startsWith('local:'))
     throw new StartError(
-      'FOUNDERS_OTHER',
+      'INITIAL_MEMBERS_OTHER',
       `the data belongs to a cluster with the nodes ${names}, but --founders and --join are missing`,
     );
   const folder = `process-${addressOf(one.peerAddress).port}`;
@@ -611,21 +611,21 @@ function isForGood(reason: string): boolean {
  * Checks that the log belongs to this node and this cluster. `node.json` can be missing, or copied
  * from another node.
  */
-function checkLog(host: PartitionHost, { node, founding, ifEmpty }: NodeStart): void {
+function checkLog(host: PartitionHost, { node, bootstrap, ifEmpty }: NodeStart): void {
   const replica = host.replicaOf(mapGroup);
   if (replica !== undefined && replica.id !== node) {
     const message = `the data belongs to node ${replica.id}, but the server was started as node ${node}`;
     throw new StartError('NODE_OTHER', message);
   }
   const { cluster } = host.map;
-  const named = founding.founders.map(({ id }) => id).join(', ');
-  if (named === '' && ifEmpty === 'refuse' && !cluster.founded) {
-    const message = `the data belongs to node ${node}, a founder of a new cluster`;
+  const named = bootstrap.initialMembers.map(({ id }) => id).join(', ');
+  if (named === '' && ifEmpty === 'reject' && !cluster.bootstrapped) {
+    const message = `the data belongs to node ${node}, an initial member of a new cluster`;
     throw new StartError('NOT_JOINED', message);
   }
-  if (named === '' || !cluster.founded) return;
-  const founders = cluster.foundersOf(mapGroup).join(', ');
-  if (founders === named) return;
-  const message = `the founders of this cluster are the nodes ${founders}, but --founders lists ${named}`;
-  throw new StartError('FOUNDERS_OTHER', message);
+  if (named === '' || !cluster.bootstrapped) return;
+  const initialMembers = cluster.initialMembersOf(mapGroup).join(', ');
+  if (initialMembers === named) return;
+  const message = `the initial members of this cluster are the nodes ${initialMembers}, but --founders lists ${named}`;
+  throw new StartError('INITIAL_MEMBERS_OTHER', message);
 }

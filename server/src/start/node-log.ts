@@ -7,7 +7,7 @@ import type { GroupId, NodeId } from '../base/ids.ts';
 import { Role } from '../core/raft/state.ts';
 import type { GatewayOptions } from '../edge/api/gateway.ts';
 import type { Alarm, AlarmKind } from '../edge/monitoring/alarms.ts';
-import type { Refusal } from '../node/connections/refusal.ts';
+import type { Rejection } from '../node/connections/refusal.ts';
 import type { HostEvent } from '../node/groups/host-event.ts';
 import type { RestoredMap } from '../schema/gen/map.ts';
 import { LogLimit } from './log-limit.ts';
@@ -102,7 +102,7 @@ export class NodeLog {
     limit.log(text, { level });
   }
 
-  rejectedBy(peer: NodeId, { reason, message }: Refusal): void {
+  rejectedBy(peer: NodeId, { reason, message }: Rejection): void {
     this.#logger.error(
       { peer: this.name(peer), reason },
       `${this.node(peer)} rejected this node: ${message}`,

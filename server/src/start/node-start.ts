@@ -3,17 +3,17 @@ import type { NodeId } from '../base/ids.ts';
 import { askToJoin } from '../node/connections/ask-to-join.ts';
 import type { PeerCredentials } from '../node/connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/connections/peer-links.ts';
-import type { SocketDoor } from '../node/connections/socket-door.ts';
-import { type Founding, founderAt, lone } from '../node/groups/recovery/founding.ts';
+import type { SocketListeners } from '../node/connections/socket-door.ts';
+import { type Bootstrap, initialMemberAt, lone } from '../node/groups/recovery/founding.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
 import { Gathering } from './founders.ts';
-import type { FounderKey } from './identity.ts';
+import type { InitialMemberKey } from './identity.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';
 import { rejoin } from './rejoin.ts';
 
 /**
- * Pause between join requests while the founders of a new cluster search for each other, in ms.
- * Short, because this happens only once.
+ * Pause between join requests while the initial members of a new cluster search for each other, in
+ * ms. Short, because this happens only once.
  */
 const foundAgainMs = 100;
 
@@ -29,30 +29,30 @@ export interface NodeStart {
   readonly addresses: PeerAddresses;
   /** Whether `addresses` comes from the command line. */
   readonly isCommanded: boolean;
-  readonly founding: Founding;
+  readonly bootstrap: Bootstrap;
   /** `host:port` of the nodes in `--join`. It is unknown which node has which address. */
   readonly seeds: readonly string[];
-  /** The founders, if this node collected them. Only they may start as founders. */
-  readonly founders: readonly FounderKey[];
+  /** The initial members, if this node collected them. Only they may start as initial members. */
+  readonly initialMembers: readonly InitialMemberKey[];
   /** The number that this node had before its data was damaged. */
   readonly replaces?: NodeId | undefined;
-  readonly ifEmpty: 'found' | 'join' | 'refuse';
+  readonly ifEmpty: 'bootstrap' | 'join' | 'reject';
   /** Call it when the node has created its log, before it contacts other nodes. */
   readonly begun: () => Promise<void>;
   /** Call it when the cluster has expelled the node. */
   readonly expelled: (why: string) => Promise<void>;
 }
 
-/** Options of a node that creates a new cluster with other founders. */
-export interface FoundersWay {
-  readonly kind: 'founders';
+/** Options of a node that creates a new cluster with other initial members. */
+export interface BootstrapWay {
+  readonly kind: 'initialMembers';
   /** The node's number, from 1. */
   readonly node: NodeId;
   /**
-   * Peer addresses (`host:port`) of all founders, including this one. All founders must have the
-   * same list.
+   * Peer addresses (`host:port`) of all initial members, including this one. All initial members
+   * must have the same list.
    */
-  readonly founders: PeerAddresses;
+  readonly initialMembers: PeerAddresses;
   /** Number of replicas per partition in a new cluster. */
   readonly replicaCount: number;
 }
@@ -75,10 +75,10 @@ export const aloneStart: NodeStart = {
   cluster: '',
   addresses: new Map(),
   isCommanded: false,
-  founding: lone,
+  bootstrap: lone,
   seeds: [],
-  founders: [],
-  ifEmpty: 'found',
+  initialMembers: [],
+  ifEmpty: 'bootstrap',
   begun: done,
   expelled: done,
 };
@@ -97,67 +97,67 @@ export interface NodeSelf {
 }
 
 /** What a start uses: disk, network, clock and messages for the operator. */
-export interface StartDoors {
+export interface StartEnvironment {
   readonly disk: Disk;
   readonly clock: Clock;
   readonly random: Random;
-  readonly sockets: SocketDoor;
+  readonly sockets: SocketListeners;
   readonly onWaiting: (message: string) => void;
 }
 
 /**
- * Starts a founder. If its folder is empty, it creates a cluster with the other founders, or joins
- * the cluster that they already have. Rejects with StartError, DiskError, or if its address is not
- * available.
+ * Starts an initial member. If its folder is empty, it creates a cluster with the other initial
+ * members, or joins the cluster that they already have. Rejects with StartError, DiskError, or if
+ * its address is not available.
  */
-export async function founderStart(
-  way: FoundersWay,
+export async function initialMemberStart(
+  way: BootstrapWay,
   self: NodeSelf,
-  doors: StartDoors,
+  environment: StartEnvironment,
 ): Promise<NodeStart> {
-  const { node, founders, replicaCount } = way;
-  const ids = [...founders.keys()].sort((one, other) => one - other);
-  const others = ids.filter((id) => id !== node).map((id) => founders.get(id) ?? '');
+  const { node, initialMembers, replicaCount } = way;
+  const ids = [...initialMembers.keys()].sort((one, other) => one - other);
+  const others = ids.filter((id) => id !== node).map((id) => initialMembers.get(id) ?? '');
   const identity = await join({
-    ...joinOptions(others, self, doors),
-    founder: node,
+    ...joinOptions(others, self, environment),
+    initialMember: node,
     againMs: foundAgainMs,
     ...(node === ids[0]
-      ? { gathering: new Gathering({ ...doors, ...self, self: node, founders }) }
+      ? { gathering: new Gathering({ ...environment, ...self, self: node, initialMembers }) }
       : {}),
   });
-  const { joined, founders: gathered = [], isBegun } = identity;
-  if (joined.cluster !== '') return startOf(identity, others, doors);
+  const { joined, initialMembers: gathered = [], isBegun } = identity;
+  if (joined.cluster !== '') return startOf(identity, others, environment);
   if (joined.node !== node) {
     const message = `the data belongs to node ${joined.node}, but the server was started as node ${node}`;
     throw new StartError('NODE_OTHER', message);
   }
-  // All founders must start with the same log entries, so their lists must be equal.
+  // All initial members must start with the same log entries, so their lists must be equal.
   const agreed = joined.nodes.map((each) => each.node).join(', ');
   if (agreed !== ids.join(', ')) {
-    const message = `the founders of this cluster are the nodes ${agreed}, but --founders lists ${ids.join(', ')}`;
-    throw new StartError('FOUNDERS_OTHER', message);
+    const message = `the initial members of this cluster are the nodes ${agreed}, but --founders lists ${ids.join(', ')}`;
+    throw new StartError('INITIAL_MEMBERS_OTHER', message);
   }
   const machines = new Map(joined.machines?.map((each) => [each.node, each.machine]));
   return {
     node,
     cluster: '',
-    addresses: founders,
+    addresses: initialMembers,
     isCommanded: true,
-    founding: {
+    bootstrap: {
       replica: node,
-      founders: ids.map((id) => ({
-        ...founderAt(id, founders.get(id) ?? ''),
+      initialMembers: ids.map((id) => ({
+        ...initialMemberAt(id, initialMembers.get(id) ?? ''),
         machine: machines.get(id),
       })),
       replicaCount,
     },
-    // Not needed: the command line already contains the founders' addresses.
+    // Not needed: the command line already contains the initial members' addresses.
     seeds: [],
-    founders: gathered,
-    ifEmpty: isBegun ? 'refuse' : 'found',
-    begun: () => begun(doors.disk, identity),
-    expelled: (why) => expelled(doors.disk, identity, why),
+    initialMembers: gathered,
+    ifEmpty: isBegun ? 'reject' : 'bootstrap',
+    begun: () => begun(environment.disk, identity),
+    expelled: (why) => expelled(environment.disk, identity, why),
   };
 }
 
@@ -168,39 +168,39 @@ export async function founderStart(
 export async function joinerStart(
   { seeds }: JoinWay,
   self: NodeSelf,
-  doors: StartDoors,
+  environment: StartEnvironment,
 ): Promise<NodeStart> {
-  const identity = await join(joinOptions(seeds, self, doors));
-  // A founder whose log exists is an ordinary node of its cluster.
-  if (identity.joined.cluster !== '' || identity.isBegun) return startOf(identity, seeds, doors);
+  const identity = await join(joinOptions(seeds, self, environment));
+  // An initial member whose log exists is an ordinary node of its cluster.
+  if (identity.joined.cluster !== '' || identity.isBegun) return startOf(identity, seeds, environment);
   throw new StartError(
     'NOT_JOINED',
-    `the data belongs to node ${identity.joined.node}, a founder whose cluster does not exist yet`,
+    `the data belongs to node ${identity.joined.node}, an initial member whose cluster does not exist yet`,
   );
 }
 
 /** Like `rejoin`, for a node that is started in this way. */
 export function rejoinStart(
-  way: FoundersWay | JoinWay,
+  way: BootstrapWay | JoinWay,
   self: NodeSelf,
-  doors: StartDoors,
+  environment: StartEnvironment,
   damage: string,
 ): Promise<boolean> {
   const seeds =
     way.kind === 'join'
       ? way.seeds
-      : [...way.founders].filter(([id]) => id !== way.node).map(([, address]) => address);
-  return rejoin(joinOptions(seeds, self, doors), damage);
+      : [...way.initialMembers].filter(([id]) => id !== way.node).map(([, address]) => address);
+  return rejoin(joinOptions(seeds, self, environment), damage);
 }
 
 function joinOptions(
   seeds: readonly string[],
   { name, zone, machine, advertise, credentials }: NodeSelf,
-  doors: StartDoors,
+  environment: StartEnvironment,
 ): JoinOptions {
-  const { clock } = doors;
+  const { clock } = environment;
   return {
-    ...doors,
+    ...environment,
     seeds,
     describe: (key) => ({
       name: name ?? `node-${key.slice(0, 8)}`,
@@ -216,7 +216,7 @@ function joinOptions(
 function startOf(
   identity: JoinedIdentity,
   seeds: readonly string[],
-  { disk }: StartDoors,
+  { disk }: StartEnvironment,
 ): NodeStart {
   const { node, cluster, nodes } = identity.joined;
   return {
@@ -224,11 +224,11 @@ function startOf(
     cluster,
     addresses: new Map(nodes.map((each) => [each.node, each.address])),
     isCommanded: false,
-    founding: { replica: node, founders: [], replicaCount: 1 },
+    bootstrap: { replica: node, initialMembers: [], replicaCount: 1 },
     seeds,
-    founders: [],
+    initialMembers: [],
     replaces: identity.replaces,
-    ifEmpty: cluster === '' ? 'refuse' : 'join',
+    ifEmpty: cluster === '' ? 'reject' : 'join',
     begun: () => begun(disk, identity),
     expelled: (why) => expelled(disk, identity, why),
   };

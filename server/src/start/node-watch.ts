@@ -12,7 +12,7 @@ import { type NodeLog, secondsText, spacesText } from './node-log.ts';
 /** How long the alarm for a changed system clock lasts, in ms. */
 const clockAlarmMs = 10 * 60_000;
 /** How often a node checks its partitions and the cluster map for changes to log, in ms. */
-const watchLookMs = 1_000;
+const watchPollMs = 1_000;
 /**
  * If a partition has no leader for this many Raft ticks (`--heartbeat`), that is logged. An election
  * takes up to about 20.
@@ -78,17 +78,17 @@ export class NodeWatch {
   #leadershipToldMs = Number.NEGATIVE_INFINITY;
   #heartbeatMs = raftTickMs;
   #clockStep = { stepMs: 0, atMs: 0 };
-  #lookedMs: number;
+  #polledMs: number;
   #wallAheadMs: number;
   readonly #cancel: Cancel;
 
   constructor(options: WatchOptions) {
     this.#options = options;
     const { clock } = options;
-    this.#lookedMs = clock.monotonicMs();
+    this.#polledMs = clock.monotonicMs();
     this.#wallAheadMs = wallAheadMs(clock);
     this.#takeMap(() => undefined);
-    this.#cancel = every(clock, watchLookMs, () => this.#look());
+    this.#cancel = every(clock, watchPollMs, () => this.#poll());
   }
 
   close(): void {
@@ -107,20 +107,20 @@ export class NodeWatch {
     return this.#options.clock.monotonicMs() - atMs < clockAlarmMs ? stepMs : 0;
   }
 
-  #look(): void {
+  #poll(): void {
     const nowMs = this.#options.clock.monotonicMs();
-    this.#lookAtClocks(nowMs);
+    this.#checkClocks(nowMs);
     this.#takeMap((tell) => tell());
-    this.#lookAtHeartbeat();
-    this.#lookAtLeaderships(nowMs);
-    this.#lookAtQuorum(nowMs);
+    this.#checkHeartbeat();
+    this.#checkLeaderships(nowMs);
+    this.#checkQuorum(nowMs);
     this.#options.log.flush();
   }
 
-  #lookAtClocks(nowMs: number): void {
+  #checkClocks(nowMs: number): void {
     const { clock, log } = this.#options;
-    const lateMs = nowMs - this.#lookedMs - watchLookMs;
-    this.#lookedMs = nowMs;
+    const lateMs = nowMs - this.#polledMs - watchPollMs;
+    this.#polledMs = nowMs;
     if (lateMs >= pausedMsMin) {
       const time = secondsText(lateMs);
       log.tell(
@@ -137,7 +137,7 @@ export class NodeWatch {
     log.tell('warn', `the system clock was set ${way} by ${secondsText(Math.abs(stepMs))}`);
   }
 
-  #lookAtHeartbeat(): void {
+  #checkHeartbeat(): void {
     const heartbeatMs = this.#options.heartbeatMs();
     if (heartbeatMs === this.#heartbeatMs) return;
     this.#heartbeatMs = heartbeatMs;
@@ -192,7 +192,7 @@ export class NodeWatch {
     });
   }
 
-  #lookAtLeaderships(nowMs: number): void {
+  #checkLeaderships(nowMs: number): void {
     if (nowMs - this.#leadershipToldMs < leadershipToldMs) return;
     const { cluster, replicaOf, log } = this.#options;
     /** The new leaderships, by term. */
@@ -213,7 +213,7 @@ export class NodeWatch {
     if (begun.length > 0) log.tell('info', `became leader of ${begun.join('; ')}`);
   }
 
-  #lookAtQuorum(nowMs: number): void {
+  #checkQuorum(nowMs: number): void {
     const { cluster, replicaOf, heartbeatMs } = this.#options;
     const leaderlessMs = leaderlessTicks * heartbeatMs();
     let isDue = false;

@@ -53,7 +53,7 @@ import type { Sibling } from './address-book.ts';
 import {
   type AccessOptions,
   accessControlOf,
-  type CertificateDoors,
+  type CertificateEnvironment,
   type ClientTlsOptions,
   certificateLog,
   clientTlsOf,
@@ -64,13 +64,13 @@ import { Membership, type PeerPort } from './membership.ts';
 import { NodeLog } from './node-log.ts';
 import {
   aloneStart,
-  type FoundersWay,
-  founderStart,
+  type BootstrapWay,
+  initialMemberStart,
   type JoinWay,
   joinerStart,
   type NodeSelf,
   rejoinStart,
-  type StartDoors,
+  type StartEnvironment,
 } from './node-start.ts';
 import { NodeWatch } from './node-watch.ts';
 import { damageIn } from './rejoin.ts';
@@ -92,8 +92,8 @@ const drainMs = 2_000;
 export interface ClusterOptions extends Omit<PeerPort, 'credentials' | 'heartbeatMs'> {
   /** Certificates for connections between nodes, or none. */
   readonly credentials: WithoutTls | ({ readonly kind: 'files' } & CertificatePaths);
-  /** Whether the node creates a cluster with other founders, or joins an existing one. */
-  readonly way: FoundersWay | JoinWay;
+  /** Whether the node creates a cluster with other initial members, or joins an existing one. */
+  readonly way: BootstrapWay | JoinWay;
   /**
    * Name of the node, unique in the cluster. Default: the name in the cluster map, or a generated
    * one.
@@ -162,7 +162,7 @@ export interface NodeOptions {
   readonly replicas?: number;
   /** Replaces the default of `partitions`. An existing cluster can have another number. */
   readonly partitionsDefault?: number;
-  /** Backup to restore into a new cluster. All founders must use the same one. */
+  /** Backup to restore into a new cluster. All initial members must use the same one. */
   readonly restore?: Restore;
   /** Options of a node in a cluster. Default: a single node. */
   readonly cluster?: ClusterOptions;
@@ -176,12 +176,12 @@ export interface NodeOptions {
    * Size of the events that each partition keeps for `notify`, in bytes (semantics 8.8). 0 keeps
    * none. Default: 8 MiB, but at most 1/128 of `memoryBytesMax`, and 1/8 for all partitions.
    */
-  readonly historyBytesMax?: number;
+  readonly eventBytesMax?: number;
   /**
    * How long each partition keeps events for `notify`, in ms (semantics 8.8). 0 keeps none.
    * Default: 10 minutes.
    */
-  readonly historyMs?: number;
+  readonly eventAgeMs?: number;
   /**
    * The node rejects writes while the process uses more memory than this, in bytes. Default: 3/4 of
    * the memory of the container or machine.
@@ -258,10 +258,10 @@ async function openFolder(folder: string): Promise<HostDisk> {
  */
 export async function checkFiles(options: NodeOptions): Promise<void> {
   const logger = pino({ enabled: false });
-  const doors = { clock: hostClock, logger, monitor: { certificatesEnd: () => undefined } };
-  await clientTlsOf(options, doors);
+  const environment = { clock: hostClock, logger, monitor: { certificatesEnd: () => undefined } };
+  await clientTlsOf(options, environment);
   await tokenChecksOf(options, () => undefined);
-  if (options.cluster !== undefined) await credentialsOf(options.cluster, doors);
+  if (options.cluster !== undefined) await credentialsOf(options.cluster, environment);
   await checkFolder(dataDirOf(options)).catch((error) => {
     // The start creates a missing folder.
     if (!(error instanceof DiskError && error.kind === 'missing')) throw error;
@@ -327,7 +327,7 @@ async function startMonitored(
   const { self } = membership;
   // From now on, each log line contains the name of the node.
   logger.setBindings({ node: options.cluster?.name ?? log.nameOf(self) ?? `node-${self}` });
-  const partitions = membership.messenger.partitions();
+  const partitions = membership.peerTransport.partitions();
   const [id, idOfDrops] = routerIds(random, membership.self);
   const droppedSpaces = new DroppedSpaces({ id: idOfDrops, partitions, map: host.map, clock });
   const onEnded = monitor.callEnded.bind(monitor);
@@ -339,15 +339,15 @@ async function startMonitored(
   try {
     gateway = await Gateway.open({
       router,
-      histories: membership.messenger.histories(),
-      historyPage: (request) => membership.messenger.historyPage(request),
+      eventSources: membership.peerTransport.eventSources(),
+      historyPage: (request) => membership.peerTransport.historyPage(request),
       admin: adminOf({ host, membership, clock, startedMs, log }),
-      stateOf: (...group) => membership.messenger.stateOf(...group),
-      snapshotCluster: () => membership.messenger.snapshotCluster(),
+      stateOf: (...group) => membership.peerTransport.stateOf(...group),
+      snapshotCluster: () => membership.peerTransport.snapshotCluster(),
       diagnostics: () => monitor.diagnostics(options.diagnostics),
       clock,
-      view: membership.messenger.directory,
-      hasLostQuorum: options.cluster && (() => membership.messenger.hasLostQuorum()),
+      view: membership.peerTransport.directory,
+      hasLostQuorum: options.cluster && (() => membership.peerTransport.hasLostQuorum()),
       listen: options.listen ?? defaultListen,
       tls,
       access,
@@ -364,7 +364,7 @@ async function startMonitored(
       log,
       cluster: host.map.cluster,
       replicaOf: (group) => host.replicaOf(group),
-      isReachable: (node) => membership.messenger.reachable().has(node),
+      isReachable: (node) => membership.peerTransport.reachable().has(node),
       heartbeatMs: () => membership.heartbeatMs,
     });
     const monitored = membership.monitored();
@@ -430,9 +430,9 @@ async function openOrRejoin(
   const { cluster } = options;
   const { logger, monitor } = parts;
   const self = cluster && (await selfOf(cluster, parts));
-  const doors = { ...parts, sockets: hostSockets, onWaiting: (text: string) => logger.warn(text) };
+  const environment = { ...parts, sockets: hostSockets, onWaiting: (text: string) => logger.warn(text) };
   const open = async (): ReturnType<typeof openOrRejoin> => {
-    const membership = await membershipOf(cluster, self, doors);
+    const membership = await membershipOf(cluster, self, environment);
     return { membership, host: await openHost(options, { ...parts, membership }) };
   };
   try {
@@ -442,7 +442,7 @@ async function openOrRejoin(
     // The processes of a server that runs alone share no replicas.
     const isAlone = self === undefined || socketFolderOf(self.credentials) !== undefined;
     if (damage === undefined || cluster === undefined || isAlone) throw error;
-    if (!(await rejoinStart(cluster.way, self, doors, damage))) throw error;
+    if (!(await rejoinStart(cluster.way, self, environment, damage))) throw error;
     monitor.noticed({ kind: 'damage', message: damage });
     return await open();
   }
@@ -467,7 +467,7 @@ async function openHost(
     partitionsDefault: options.partitionsDefault,
     scrubPauseMs: options.scrubPauseMs,
     ...(options.restore === undefined ? {} : { restore: options.restore }),
-    ...historyLimits(options),
+    ...eventLimits(options),
     eraseMs: options.eraseMs,
     onFatal: options.onFatal ?? ((error) => endProcess(logger, error)),
     onWarning: (message) => log.warning(message),
@@ -484,34 +484,34 @@ async function openHost(
 async function membershipOf(
   options: ClusterOptions | undefined,
   self: NodeSelf | undefined,
-  doors: OpeningParts & StartDoors,
+  environment: OpeningParts & StartEnvironment,
 ): Promise<Membership> {
-  const { logger } = doors;
+  const { logger } = environment;
   const onExpelled = options?.onExpelled ?? ((message) => endExpelled(logger, message));
   const { name, zone, machine, siblings, replaceAfterMs = replaceAfterMsDefault } = options ?? {};
   const common = { name, zone, machine, siblings, replaceAfterMs, onExpelled };
   if (options === undefined || self === undefined)
-    return new Membership({ ...common, start: aloneStart, peers: undefined }, doors);
+    return new Membership({ ...common, start: aloneStart, peers: undefined }, environment);
   const { way, listen, advertise, heartbeatMs = raftTickMs } = options;
   const { credentials } = self;
-  const start = await (way.kind === 'founders'
-    ? founderStart(way, self, doors)
-    : joinerStart(way, self, doors));
+  const start = await (way.kind === 'initialMembers'
+    ? initialMemberStart(way, self, environment)
+    : joinerStart(way, self, environment));
   return new Membership(
     { ...common, start, peers: { credentials, listen, advertise, heartbeatMs } },
-    doors,
+    environment,
   );
 }
 
-async function selfOf(options: ClusterOptions, doors: CertificateDoors): Promise<NodeSelf> {
+async function selfOf(options: ClusterOptions, environment: CertificateEnvironment): Promise<NodeSelf> {
   const { name, zone = '', machine, listen, advertise } = options;
-  const credentials = await credentialsOf(options, doors);
+  const credentials = await credentialsOf(options, environment);
   return { name, zone, machine, listen: addressOf(listen), advertise, credentials };
 }
 
 function credentialsOf(
   { credentials, advertise, onReload }: ClusterOptions,
-  { clock, logger, monitor }: CertificateDoors,
+  { clock, logger, monitor }: CertificateEnvironment,
 ): PeerCredentials | Promise<PeerCredentials> {
   if (credentials.kind === 'insecure') return credentials;
   return certificatesFrom(credentials, {
@@ -646,7 +646,7 @@ function connectionsOf(logger: Logger): number {
 
 /** Publishes this node's client address to other nodes, which tell it to their clients. */
 function advertise(
-  { messenger }: Membership,
+  { peerTransport }: Membership,
   { advertise: wanted, cluster }: NodeOptions,
   { gateway, logger }: { readonly gateway: Gateway; readonly logger: Logger },
 ): void {
@@ -662,21 +662,21 @@ function advertise(
     logger.warn(
       `clients on other machines cannot connect to ${address}: set another address with --listen or --advertise`,
     );
-  messenger.advertise(address);
+  peerTransport.advertise(address);
 }
 
 /** The limits of events for `notify`. */
-function historyLimits(
+function eventLimits(
   options: NodeOptions,
-): Pick<HostOptions, 'spaceLimits' | 'allEventsBytesMax'> {
-  const { memoryBytesMax = memoryBytesDefault(), historyBytesMax, historyMs } = options;
-  const age = historyMs === undefined ? {} : { historyMs };
-  if (historyBytesMax !== undefined) return { spaceLimits: { ...age, historyBytesMax } };
+): Pick<HostOptions, 'stateLimits' | 'allEventsBytesMax'> {
+  const { memoryBytesMax = memoryBytesDefault(), eventBytesMax, eventAgeMs } = options;
+  const age = eventAgeMs === undefined ? {} : { eventAgeMs };
+  if (eventBytesMax !== undefined) return { stateLimits: { ...age, eventBytesMax } };
   // Takes add events. So they must not keep a node full: they get an eighth.
   const allEventsBytesMax = memoryBytesMax / 8;
   // A start replays the log before it knows the number of partitions. There are usually 16.
-  const eachBytes = Math.min(limits.historyBytesMax, Math.floor(allEventsBytesMax / 16));
-  return { spaceLimits: { ...age, historyBytesMax: eachBytes }, allEventsBytesMax };
+  const eachBytes = Math.min(limits.eventBytesMax, Math.floor(allEventsBytesMax / 16));
+  return { stateLimits: { ...age, eventBytesMax: eachBytes }, allEventsBytesMax };
 }
 
 /**
@@ -684,7 +684,7 @@ function historyLimits(
  * small for the events that `notify` keeps.
  */
 function tellStart(
-  { dataDir = 'the disk', disk, restore, historyMs }: NodeOptions,
+  { dataDir = 'the disk', disk, restore, eventAgeMs }: NodeOptions,
   parts: {
     readonly host: PartitionHost;
     readonly gateway: Gateway;
@@ -704,7 +704,7 @@ function tellStart(
   const warning = smallDiskWarning({
     diskBytes,
     partitions: host.partitions().length,
-    historyBytes: historyMs === 0 ? 0 : host.historyBytesMax,
+    eventBytes: eventAgeMs === 0 ? 0 : host.eventBytesMax,
   });
   if (warning !== undefined) logger.warn(warning);
 }
@@ -718,7 +718,7 @@ function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Log
   const { replicas = replicaCount, cluster: { way } = {} } = options;
   // See `describeSelf`.
   const isApplied =
-    way?.kind === 'founders' && way.founders.size === 1 && map.cluster.nodes().length === 1;
+    way?.kind === 'initialMembers' && way.initialMembers.size === 1 && map.cluster.nodes().length === 1;
   if (replicas !== replicaCount && !isApplied)
     logger.warn(
       `ignored --replicas ${replicas}: the cluster keeps ${replicaCount}, which cannot be changed once it has several nodes; set --replicas ${replicaCount}, or run \`tuplet backup\` and start a new cluster with --restore and --replicas ${replicas}`,
@@ -741,8 +741,8 @@ function adminOf(parts: {
     map: host.map.cluster,
     version,
     uptimeMs: () => clock.monotonicMs() - startedMs,
-    change: membership.messenger.change,
-    sent: () => membership.messenger.sent,
+    change: membership.peerTransport.change,
+    sent: () => membership.peerTransport.sent,
     cluster: membership.admin(),
     changed: (client, change) => log.administered(client, change),
     partitionStates: () =>
@@ -758,8 +758,8 @@ function adminOf(parts: {
 function dataBytesOf(host: PartitionHost): number {
   let bytes = 0;
   for (const { state } of host.partitions()) {
-    const { tuples, history, requests } = state.heldBytes;
-    bytes += tuples + history + requests;
+    const { tuples, eventLog, requests } = state.heldBytes;
+    bytes += tuples + eventLog + requests;
   }
   return bytes;
 }

@@ -4,7 +4,7 @@ import { commonLevel } from '../core/cluster/nodes.ts';
 import type { MapPort } from '../node/groups/map-port.ts';
 
 /** How often the leader of the cluster map compares the levels of the nodes, in ms. */
-const levelLookMs = 60_000;
+const levelPollMs = 60_000;
 /**
  * How long all nodes must support a higher level before it rises by itself, in ms. Until then, each
  * node can go back to the version before.
@@ -23,7 +23,7 @@ export function raiseLevel(
 ): Cancel {
   let seen: { readonly level: number; readonly sinceMs: number } | undefined;
   const { cluster } = map;
-  return every(clock, levelLookMs, () => {
+  return every(clock, levelPollMs, () => {
     const level = commonLevel(cluster.nodes());
     if (map.epoch() === undefined || cluster.isLevelHeld || level <= cluster.level) {
       seen = undefined;

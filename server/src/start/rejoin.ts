@@ -58,7 +58,7 @@ export async function rejoin(options: JoinOptions, damage: string): Promise<bool
     );
     return true;
   } catch (error) {
-    if (!(error instanceof StartError && error.reason === 'JOIN_REFUSED')) throw error;
+    if (!(error instanceof StartError && error.reason === 'JOIN_REJECTED')) throw error;
     onWaiting(error.message);
     return false;
   } finally {

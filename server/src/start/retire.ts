@@ -5,7 +5,7 @@ import type { NodeId } from '../base/ids.ts';
 import type { MapPort } from '../node/groups/map-port.ts';
 
 /** How often the node checks whether it can take the next step, in ms. */
-const retireLookMs = 500;
+const retirePollMs = 500;
 
 /**
  * Drains a node and then removes it. The map rejects the removal while the node has replicas. Runs
@@ -17,7 +17,7 @@ export function retire(
   { cluster, change }: Pick<MapPort, 'cluster' | 'change'>,
 ): Cancel {
   let isAsking = false;
-  return every(clock, retireLookMs, () => {
+  return every(clock, retirePollMs, () => {
     const state = cluster.node(node)?.state ?? 'removed';
     if (state === 'removed') return;
     const isLeaving = state !== 'member';

@@ -19,13 +19,13 @@ export interface SelfDescriptionOptions {
   /** Whether a machine without a name gets the name of this node. */
   readonly needsMachine?: boolean;
   /**
-   * Number of replicas of each partition, if this node is the only founder. It may have been started
-   * as a single node before. Ignored once other nodes have joined.
+   * Number of replicas of each partition, if this node is the only initial member. It may have been
+   * started as a single node before. Ignored once other nodes have joined.
    */
   readonly replicaCount: number | undefined;
   readonly change: MapPort['change'];
   /** Called when the map has rejected the description for good. */
-  readonly onRefused: (message: string) => void;
+  readonly onRejected: (message: string) => void;
 }
 
 /**
@@ -33,23 +33,23 @@ export interface SelfDescriptionOptions {
  * Runs until cancelled.
  */
 export function describeSelf(options: SelfDescriptionOptions): Cancel {
-  const { clock, change, onRefused } = options;
+  const { clock, change, onRejected } = options;
   let cancel: Cancel = () => undefined;
-  let isRefused = false;
-  const look = (): void => {
-    const next = isRefused ? undefined : nextCommand(options);
+  let isRejected = false;
+  const poll = (): void => {
+    const next = isRejected ? undefined : nextCommand(options);
     // Never finished: this node's copy of the map may be outdated.
-    cancel = clock.after(describeAgainMs, look);
+    cancel = clock.after(describeAgainMs, poll);
     if (next === undefined || next === 'unknown') return;
     change(next, (outcome) => {
-      if (outcome.kind !== 'refused' || !outcome.problem.reason.startsWith('NODE_')) return;
-      isRefused = true;
-      onRefused(
+      if (outcome.kind !== 'rejected' || !outcome.problem.reason.startsWith('NODE_')) return;
+      isRejected = true;
+      onRejected(
         `the cluster rejected the new description of this node and keeps the old one: ${outcome.problem.message}`,
       );
     });
   };
-  look();
+  poll();
   return () => cancel();
 }
 

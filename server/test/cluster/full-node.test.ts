@@ -9,15 +9,15 @@ test.serial('describeCluster names the nodes that reject writes, with the reason
     await cluster.join(['--memory-bytes', String(memoryBytesMin), '--large-memory-bytes', '1GB']);
     await using client = await connect(cluster.url());
     // The third node gets a replica of each partition, so it is full first.
-    let refused: readonly string[] = [];
-    for (let each = 0; refused.join('') === ''; each += 1) {
+    let rejected: readonly string[] = [];
+    for (let each = 0; rejected.join('') === ''; each += 1) {
       // Its replicas may lag, so the writes can be done before it is full.
       if (each < 300)
         await client.space('default').write(['large', each, new Uint8Array(1_000_000)]);
       const { nodes } = await client.admin.describeCluster();
-      refused = nodes.map(({ writesRefused }) => writesRefused);
+      rejected = nodes.map(({ writesRejected }) => writesRejected);
     }
-    t.deepEqual(refused, ['', '', 'MEMORY_FULL']);
+    t.deepEqual(rejected, ['', '', 'MEMORY_FULL']);
   } finally {
     await cluster.dispose();
   }

@@ -13,26 +13,26 @@ export class Heard {
 
   add(text: string): void {
     this.#text += text;
-    for (const look of this.#looks) look();
+    for (const poll of this.#looks) poll();
   }
 
   /** Resolves when the output matches. Rejects with the end of the output if it never does. */
   until(pattern: RegExp): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
-        this.#looks.delete(look);
+        this.#looks.delete(poll);
         const end = this.#text.slice(-4_000);
         reject(new Error(`no output matched ${pattern} within ${waitMsMax} ms:\n${end}`));
       }, waitMsMax).unref();
-      const look = (): void => {
+      const poll = (): void => {
         if (!pattern.test(this.#text)) return;
         // Each look reads the whole output again.
-        this.#looks.delete(look);
+        this.#looks.delete(poll);
         clearTimeout(timer);
         resolve();
       };
-      this.#looks.add(look);
-      look();
+      this.#looks.add(poll);
+      poll();
     });
   }
 }

@@ -26,9 +26,9 @@ test('a node warns if its cluster has other numbers of replicas and partitions t
   };
   const node = 1 as NodeId;
   const way = {
-    kind: 'founders',
+    kind: 'initialMembers',
     node,
-    founders: new Map([[node, first]]),
+    initialMembers: new Map([[node, first]]),
     replicaCount: 1,
   } as const;
   t.deepEqual(await warningsOf(first, way, { replicas: 1, partitions: 1 }), []);

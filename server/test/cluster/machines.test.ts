@@ -21,16 +21,16 @@ async function start(
   return node;
 }
 
-/** Starts one founder for each of `machines`. */
+/** Starts one initial member for each of `machines`. */
 async function found(
   t: ExecutionContext,
   machines: readonly string[],
 ): Promise<{ readonly nodes: readonly Started[]; readonly seeds: readonly string[] }> {
   const seeds = (await freePorts(machines.length)).map((port) => `127.0.0.1:${port}`);
-  const founders = new Map(seeds.map((address, at) => [(at + 1) as NodeId, address]));
-  const nodes = [...founders].map(([node, listen]) =>
+  const initialMembers = new Map(seeds.map((address, at) => [(at + 1) as NodeId, address]));
+  const nodes = [...initialMembers].map(([node, listen]) =>
     start(t, listen, {
-      way: { kind: 'founders', node, founders, replicaCount: 3 },
+      way: { kind: 'initialMembers', node, initialMembers, replicaCount: 3 },
       machine: machines[node - 1] ?? '',
     }),
   );

@@ -10,13 +10,13 @@ export interface ServerClusterOptions {
   readonly folder?: string;
   /** Further arguments of `tuplet serve`. */
   readonly arguments?: readonly string[];
-  /** Further arguments of each founder, by its number. */
+  /** Further arguments of each initial member, by its number. */
   readonly argumentsOf?: (node: number) => readonly string[];
-  /** Further arguments for founders only. */
-  readonly foundingArguments?: readonly string[];
+  /** Further arguments for initial members only. */
+  readonly bootstrapArguments?: readonly string[];
   /** Arguments for security between nodes; default: `--insecure`. */
   readonly security?: readonly string[];
-  /** Whether founders are connected through proxies, which can be cut. */
+  /** Whether initial members are connected through proxies, which can be cut. */
   readonly isProxied?: boolean;
   /** Replaces the product's command: see ServerProcessOptions. */
   readonly script?: string;
@@ -34,7 +34,7 @@ export class ServerCluster {
   readonly #options: ServerClusterOptions;
   /** The peer port of each node. */
   readonly #peerPorts: number[];
-  /** The proxy from one founder to another, by `from-to`. */
+  /** The proxy from one initial member to another, by `from-to`. */
   readonly #proxies: ReadonlyMap<string, PeerProxy>;
   #lastNumber: number;
 
@@ -53,18 +53,19 @@ export class ServerCluster {
   }
 
   /**
-   * Starts all servers; resolves when all of them serve. A single one does not need other founders.
+   * Starts all servers; resolves when all of them serve. A single one does not need other initial
+   * members.
    */
   static async start(count: number, options: ServerClusterOptions = {}): Promise<ServerCluster> {
     const peerPorts = count === 1 ? [] : await freePorts(count);
     const proxies = options.isProxied === true ? await proxiesOf(peerPorts) : new Map();
     const together = (each: readonly string[]): string[] => [...each, ...securityOf(options)];
-    const args = (count === 1 ? [[]] : founding(peerPorts, proxies).map(together)).map(
+    const args = (count === 1 ? [[]] : bootstrap(peerPorts, proxies).map(together)).map(
       (each, at) => [
         ...each,
         ...(options.argumentsOf?.(at + 1) ?? []),
         ...(options.arguments ?? []),
-        ...(options.foundingArguments ?? []),
+        ...(options.bootstrapArguments ?? []),
       ],
     );
     const started = await Promise.allSettled(
@@ -113,16 +114,16 @@ export class ServerCluster {
     if (node !== undefined) rmSync(node.folder, { recursive: true, force: true });
   }
 
-  /** The remaining founders; they come first. */
-  get foundersLeft(): number {
+  /** The remaining initial members; they come first. */
+  get initialMembersLeft(): number {
     return this.numbers.filter((number) => this.#proxies.has(`${number}-${number === 1 ? 2 : 1}`))
       .length;
   }
 
   /**
-   * Cuts the founder at an index off from the other founders: completely, only in the connections
-   * that it opens, or from one of them. The returned function heals the cut. Undefined: there are
-   * no proxies.
+   * Cuts the initial member at an index off from the other initial members: completely, only in the
+   * connections that it opens, or from one of them. The returned function heals the cut. Undefined:
+   * there are no proxies.
    */
   cut(at: number, how: 'whole' | 'one-way' | 'one-peer'): (() => void) | undefined {
     const number = this.numbers[at];
@@ -150,7 +151,7 @@ export class ServerCluster {
     await this.closeProxies();
   }
 
-  /** Closes the proxies between founders. */
+  /** Closes the proxies between initial members. */
   async closeProxies(): Promise<void> {
     await Promise.all([...this.#proxies.values()].map((proxy) => proxy.close()));
   }
@@ -180,7 +181,7 @@ function startNode(
   });
 }
 
-/** Creates a proxy from each founder to each other one. */
+/** Creates a proxy from each initial member to each other one. */
 async function proxiesOf(ports: readonly number[]): Promise<Map<string, PeerProxy>> {
   const proxies = new Map<string, PeerProxy>();
   for (const from of ports.keys()) {
@@ -191,13 +192,14 @@ async function proxiesOf(ports: readonly number[]): Promise<Map<string, PeerProx
   return proxies;
 }
 
-/** The founding arguments of each node: its id and the other founders. */
-function founding(ports: readonly number[], proxies: ReadonlyMap<string, PeerProxy>): string[][] {
+/** The bootstrap arguments of each node: its id and the other initial members. */
+function bootstrap(ports: readonly number[], proxies: ReadonlyMap<string, PeerProxy>): string[][] {
   return ports.map((_own, at) => {
-    const founders = ports.map((port, other) => {
+    const initialMembers = ports.map((port, other) => {
       const way = proxies.get(`${at + 1}-${other + 1}`);
       return `${other + 1}=127.0.0.1:${way?.port ?? port}`;
     });
-    return ['--node', String(at + 1), '--founders', founders.join(',')];
+    // The old name of --initial-members, which released versions know too.
+    return ['--node', String(at + 1), '--founders', initialMembers.join(',')];
   });
 }

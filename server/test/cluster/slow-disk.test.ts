@@ -7,16 +7,16 @@ import { SlowDisk } from './slow-disk.ts';
 
 test('a node with a slow disk hands its leaderships over, so that clients do not wait for it', async (t) => {
   const ports = await freePorts(3);
-  const founders = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
   const disks = ports.map(() => new SlowDisk());
   const nodes = await Promise.all(
-    [...founders].map(([node, listen], at) =>
+    [...initialMembers].map(([node, listen], at) =>
       startNode({
         ...{ disk: disks[at] ?? new SlowDisk(), partitions: 4, segmentBytes: 8_388_608 },
         listen: '127.0.0.1:0',
         cluster: {
           ...{ listen, advertise: listen, credentials: { kind: 'insecure' } },
-          way: { kind: 'founders', node, founders, replicaCount: 3 },
+          way: { kind: 'initialMembers', node, initialMembers, replicaCount: 3 },
         },
       }),
     ),

@@ -221,7 +221,7 @@ test.serial(
 );
 
 test.serial(
-  'data of another node or other founders, or of a cluster that is not configured, is rejected',
+  'data of another node or other initial members, or of a cluster that is not configured, is rejected',
   async (t) => {
     const cluster = await ServerCluster.start(3);
     try {
@@ -233,11 +233,11 @@ test.serial(
       const start = (args: readonly string[]): Promise<ServerProcess> =>
         ServerProcess.start({ folder, arguments: args });
       const own = present(cluster.arguments[0], 'there are three');
-      const founders = present(own[3], 'the founders are named');
-      const other = ['--node', '2', '--founders', founders, '--insecure'];
+      const initialMembers = present(own[3], 'the initial members are named');
+      const other = ['--node', '2', '--initial-members', initialMembers, '--insecure'];
       await t.throwsAsync(start(other), { message: /data belongs to node 1.*--node/s });
-      const two = founders.split(',').slice(0, 2).join(',');
-      await t.throwsAsync(start(['--node', '1', '--founders', two, '--insecure']), {
+      const two = initialMembers.split(',').slice(0, 2).join(',');
+      await t.throwsAsync(start(['--node', '1', '--initial-members', two, '--insecure']), {
         message: /cluster are the nodes 1, 2, 3.*--founders/s,
       });
       await t.throwsAsync(start([]), { message: /cluster of the nodes 1, 2, 3.*--founders/s });

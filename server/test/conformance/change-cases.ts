@@ -1,6 +1,6 @@
 import {
   type ChangeOutcome,
-  type ChangeRefusal,
+  type ChangeRejection,
   type ChangeStep,
   changeSimply,
   enterJoint,
@@ -12,7 +12,7 @@ import { parseSteps } from './change-notation.ts';
 import type { Directive } from './data-driven.ts';
 import { configurationText, progressText } from './printers.ts';
 
-const refusals: Readonly<Record<ChangeRefusal, string>> = {
+const rejections: Readonly<Record<ChangeRejection, string>> = {
   'already joint': 'config is already joint',
   'not joint': "can't leave a non-joint config",
   'joint needs voters': "can't make a zero-voter config joint",
@@ -33,7 +33,7 @@ export class ChangeCases {
     const outcome = this.#change(command, args[0]?.values[0] === 'true', parseSteps(input));
     const lastIndex = this.#lastIndex;
     this.#lastIndex += 1;
-    if (outcome.kind === 'refused') return refusals[outcome.reason];
+    if (outcome.kind === 'rejected') return rejections[outcome.reason];
     this.#tracker.use(outcome.configuration, lastIndex);
     const members = this.#tracker.members.map((progress) => `\n${progressText(progress)}`);
     return configurationText(outcome.configuration) + members.join('');

@@ -126,13 +126,13 @@ function proposeChange(
   if (transition === undefined) throw new Error('unknown transition');
   const context = argument(args, 'v1') === 'true' ? oldChangeContext : noBytes;
   const change = { transition, steps: parseSteps(input), context };
-  printRefusal(env, first(env, args).node.proposeChange(change));
+  printRejection(env, first(env, args).node.proposeChange(change));
 }
 
 /**
  * An impossible change becomes an empty entry, which the reference does not count as a rejection.
  */
-function printRefusal(env: Interaction, { kind }: ProposeOutcome): void {
+function printRejection(env: Interaction, { kind }: ProposeOutcome): void {
   if (kind === 'appended' || kind === 'replaced') return;
   env.print('raft proposal dropped');
 }

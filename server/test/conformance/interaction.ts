@@ -11,7 +11,7 @@ import {
 import { type ReplicaSettings, TestedReplica } from './replica.ts';
 
 /** A pending event of a replica: a message, or the end of its own write or apply. */
-interface Parcel {
+interface Envelope {
   readonly to: number;
   readonly type: string;
   /** A message from a replica to itself, which the network cannot lose. */
@@ -27,7 +27,7 @@ interface Parcel {
  */
 export class Interaction {
   readonly replicas: TestedReplica[] = [];
-  #bag: Parcel[] = [];
+  #bag: Envelope[] = [];
   #output = '';
   #indent = '';
   /** Prints only errors. */
@@ -72,7 +72,7 @@ export class Interaction {
     const { id, node } = replica;
     const ready = node.takeReady();
     this.print(readyText(id, ready, replica.asynchronous));
-    for (const message of ready.messages) this.#bag.push(this.#messageParcel(message));
+    for (const message of ready.messages) this.#bag.push(this.#messageEnvelope(message));
     if (replica.asynchronous) {
       if (ready.writes) replica.appends.push(ready);
       if (ready.committed.length > 0) replica.applies.push(ready.committed);
@@ -92,10 +92,10 @@ export class Interaction {
       return;
     }
     replica.write(work);
-    const parcels = work.responses.map((message) => this.#messageParcel(message));
+    const envelopes = work.responses.map((message) => this.#messageEnvelope(message));
     const { mark } = work;
     if (mark !== null) {
-      parcels.push({
+      envelopes.push({
         to: id,
         type: 'MsgStorageAppendResp',
         local: true,
@@ -106,7 +106,7 @@ export class Interaction {
         },
       });
     }
-    this.#processed(appendWorkText(id, work, false), parcels);
+    this.#processed(appendWorkText(id, work, false), envelopes);
   }
 
   processApply(replica: TestedReplica): void {
@@ -134,13 +134,13 @@ export class Interaction {
 
   /** Delivers or drops the pending events of a replica; returns their number. */
   deliver(id: number, type: string | undefined, drop: boolean): number {
-    const parcels = this.#bag.filter((parcel) => isFor(parcel, id, type, drop));
-    this.#bag = this.#bag.filter((parcel) => !isFor(parcel, id, type, drop));
-    for (const parcel of parcels) {
-      this.print(`${drop ? 'dropped: ' : ''}${parcel.text}`);
-      if (!drop) this.print(parcel.deliver());
+    const envelopes = this.#bag.filter((envelope) => isFor(envelope, id, type, drop));
+    this.#bag = this.#bag.filter((envelope) => !isFor(envelope, id, type, drop));
+    for (const envelope of envelopes) {
+      this.print(`${drop ? 'dropped: ' : ''}${envelope.text}`);
+      if (!drop) this.print(envelope.deliver());
     }
-    return parcels.length;
+    return envelopes.length;
   }
 
   /** Runs some replicas until there is nothing to do. */
@@ -154,7 +154,7 @@ export class Interaction {
         moved = true;
       }
       for (const { id } of replicas) {
-        if (!this.#bag.some((parcel) => isFor(parcel, id, undefined, false))) continue;
+        if (!this.#bag.some((envelope) => isFor(envelope, id, undefined, false))) continue;
         this.under(`> ${id} receiving messages`, () => this.deliver(id, undefined, false));
         moved = true;
       }
@@ -179,9 +179,9 @@ export class Interaction {
   sendSnapshot(from: TestedReplica, to: number): void {
     const message = new Message(MessageKind.snapshot, from.id, to, from.node.term);
     message.snapshot = from.node.log.snapshot();
-    const parcel = this.#messageParcel(message);
-    this.#bag.push(parcel);
-    this.print(parcel.text);
+    const envelope = this.#messageEnvelope(message);
+    this.#bag.push(envelope);
+    this.print(envelope.text);
   }
 
   /** The durable log. */
@@ -189,17 +189,17 @@ export class Interaction {
     return replica.storage.entries();
   }
 
-  #processed(work: string, parcels: readonly Parcel[]): void {
+  #processed(work: string, envelopes: readonly Envelope[]): void {
     this.print('Processing:');
     this.print(work);
     this.print('Responses:');
-    for (const parcel of parcels) {
-      this.print(parcel.text);
-      this.#bag.push(parcel);
+    for (const envelope of envelopes) {
+      this.print(envelope.text);
+      this.#bag.push(envelope);
     }
   }
 
-  #messageParcel(message: Message): Parcel {
+  #messageEnvelope(message: Message): Envelope {
     const { from, to, kind } = message;
     return {
       to,
@@ -214,8 +214,8 @@ export class Interaction {
   }
 }
 
-function isFor(parcel: Parcel, id: number, type: string | undefined, drop: boolean): boolean {
+function isFor(envelope: Envelope, id: number, type: string | undefined, drop: boolean): boolean {
   return (
-    parcel.to === id && !(drop && parcel.local) && (type === undefined || parcel.type === type)
+    envelope.to === id && !(drop && envelope.local) && (type === undefined || envelope.type === type)
   );
 }

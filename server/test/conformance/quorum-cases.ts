@@ -49,8 +49,8 @@ function reachedBy(voters: readonly number[], known: ReadonlyMap<number, string>
 
 function voteOf(voters: readonly number[], known: ReadonlyMap<number, string>): VoteResult {
   const granted = voters.filter((id) => known.get(id) === 'y').length;
-  const refused = voters.filter((id) => known.get(id) === 'n').length;
-  return majorityVote(voters.length, granted, refused);
+  const rejected = voters.filter((id) => known.get(id) === 'n').length;
+  return majorityVote(voters.length, granted, rejected);
 }
 
 /** The order of the two halves must not matter. */

@@ -104,9 +104,9 @@ async function startNodes(
   disks: readonly MemoryDisk[],
 ): Promise<readonly RunningNode[]> {
   const ports = await freePorts(3);
-  const founders = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
   return Promise.all(
-    [...founders].map(([node, listen]) =>
+    [...initialMembers].map(([node, listen]) =>
       startNode({
         ...{
           disk: disks[node - 1] ?? new MemoryDisk(),
@@ -116,7 +116,7 @@ async function startNodes(
         ...{ partitions: 4, access: { adminTokenFile } },
         cluster: {
           ...{ listen, advertise: listen, credentials: { kind: 'insecure' } },
-          way: { kind: 'founders', node, founders, replicaCount: 3 },
+          way: { kind: 'initialMembers', node, initialMembers, replicaCount: 3 },
           // An idle node then needs less CPU.
           heartbeatMs: 500,
           zone: `zone-${'abc'[node - 1]}`,

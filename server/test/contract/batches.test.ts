@@ -104,7 +104,7 @@ test('a job that crashes its process costs the others of its batch one crash [5.
 test('jobs of a batch can end with onDead, and its handler can stop the worker [5.23, 5.25]', async (t) => {
   const { space } = await startHouse(t);
   await writeJobs(space, 3);
-  await (await space.claim(['job', 1])).fail('refused', { retryInMs: 0 });
+  await (await space.claim(['job', 1])).fail('rejected', { retryInMs: 0 });
   const worker = space.worker(
     job,
     async (jobs) => {

@@ -45,13 +45,13 @@ class Worker {
   ): Promise<Claimed | undefined> {
     this.#sequence += 1;
     const { bare } = this.#house;
-    const floor = this.#sequence;
-    const operation = this.session.operation(this.#sequence, { floor });
+    const lowWatermark = this.#sequence;
+    const operation = this.session.operation(this.#sequence, { lowWatermark });
     const request = { space: jobs, template: of, wait, operation, claim };
     const { found } = await bare.call(methods.take, request);
     if (found === null) return undefined;
     const receipts = [{ sequence: this.#sequence, tupleId: found.tupleId }];
-    await bare.call(methods.acknowledge, { sessionId: this.session.id, floor, receipts });
+    await bare.call(methods.acknowledge, { sessionId: this.session.id, lowWatermark, receipts });
     return found;
   }
 }

@@ -97,9 +97,9 @@ test('if waiting helps, an error says when to retry [10.1]', async (t) => {
   const value = { space: jobs, template: job };
   for (let callId = 1; callId <= 3; callId += 1)
     exchange.send({ callId, request: { kind: 'read', value } });
-  const refused = await exchange.reply(3);
-  if (refused?.kind !== 'error') return t.fail();
-  const failure = readStatus(refused.value);
+  const rejected = await exchange.reply(3);
+  if (rejected?.kind !== 'error') return t.fail();
+  const failure = readStatus(rejected.value);
   t.is(failure.reason, 'TOO_MANY_IN_FLIGHT');
   t.true((failure.retryAfterMs ?? 0) > 0);
   exchange.stream.cancel();

@@ -94,12 +94,12 @@ export class BareSession {
     return new BareSession((await client.call(openSession, { lease })).sessionId);
   }
 
-  /** An operation. The default floor is 1: all operations are open. */
+  /** An operation. The default low watermark is 1: all operations are open. */
   operation(
     sequence: number,
-    { floor = 1 }: { readonly floor?: number } = {},
+    { lowWatermark = 1 }: { readonly lowWatermark?: number } = {},
   ): contract.OperationIdInit {
-    const value = { sessionId: this.id, sequence, floor };
+    const value = { sessionId: this.id, sequence, lowWatermark };
     return { kind: { kind: 'session', value } };
   }
 }

@@ -112,7 +112,7 @@ test('once a job has ended, no handler gets it again, whatever happens to onDead
   const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
     runs += 1;
     await claim.update(['stock', m.int], () => ['stock', 0]);
-    throw new Failure('refused', { retry: false });
+    throw new Failure('rejected', { retry: false });
   };
   const failing = space.worker(job, handler, {
     maxFailures: 2,
@@ -129,10 +129,10 @@ test('once a job has ended, no handler gets it again, whatever happens to onDead
   const plain = space.worker(job, handler, { onFailure: (error) => errors.push(error) });
   t.is(metaOf(await space.read(job, delayed))?.failures, 0);
   await plain.stop();
-  t.regex(String(errors), /has ended \(refused\) and waits for a worker with onDead/);
+  t.regex(String(errors), /has ended \(rejected\) and waits for a worker with onDead/);
 
   space.worker(job, handler, { onDead });
-  t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', 'refused']);
+  t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', 'rejected']);
   t.is(runs, 1);
   t.deepEqual(await space.readMany([m.rest], { states }), [['stock', 1]]);
 });
@@ -142,10 +142,10 @@ test('a job whose steps leave no room for its end is dead [5.23]', async (t) => 
   await space.write(['job']);
   const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
     await claim.step('large', () => 'x'.repeat(256 * 1_024 - 600));
-    throw new Failure('refused', { retry: false });
+    throw new Failure('rejected', { retry: false });
   };
   space.worker(job, handler, { onDead, onFailure });
-  t.deepEqual(metaOf(await space.read(job, dead))?.job?.reasons, ['refused']);
+  t.deepEqual(metaOf(await space.read(job, dead))?.job?.reasons, ['rejected']);
 });
 
 test('after the deadline, no step begins, and only results complete the job [5.24]', async (t) => {

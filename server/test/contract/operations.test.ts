@@ -331,7 +331,7 @@ test('a handed-over tuple is visible only on request, and never counts as absent
   t.is(read.found?.state, TupleState.HANDED);
   t.is(await space.writeIfAbsent(['lock', 2], ['lock', m.any]), undefined, 'the tuple is present');
   const receipts = [{ sequence: 1, tupleId: taken.found?.tupleId ?? 0 }];
-  await bare.call(methods.acknowledge, { sessionId: session.id, floor: 1, receipts });
+  await bare.call(methods.acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
   t.is(await countOf(bare, TupleState.HANDED, TupleState.READY), 0);
   t.truthy(await space.writeIfAbsent(['lock', 2], ['lock', m.any]), 'the tuple is absent');
 });

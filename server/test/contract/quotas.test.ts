@@ -189,14 +189,14 @@ test('more tuples than the whole quota are not worth a retry, also for a worker 
 test('writes beyond the rate are rejected, and the SDK repeats them [10.10]', async (t) => {
   const { node, client, space, bare } = await limited(t, { maxWriteRate: 2 });
   const write = { space: jobs, tuple: tuple('bare', 1) };
-  const refused = async (): Promise<void> => {
+  const rejected = async (): Promise<void> => {
     const { reason, message } = await bare.failure(methods.write, write);
     t.is(reason, 'WRITE_RATE');
     t.regex(message, /^space jobs has reached its quota of 2 writes per second; /);
   };
   await space.write(['job', 1]);
   await space.write(['job', 2]);
-  await refused();
+  await rejected();
   const late = space.write(['job', 3], { timeoutMs: 60_000 });
   await node.advance(500);
   await late;
@@ -204,7 +204,7 @@ test('writes beyond the rate are rejected, and the SDK repeats them [10.10]', as
   await node.advance(500);
   await space.writeMany([1, 2, 3, 4, 5, 6].map((each) => ['batch', each]));
   await node.advance(2_000);
-  await refused();
+  await rejected();
   await node.advance(1_000);
   await bare.call(methods.write, write);
   t.like(await client.admin.describeSpace('jobs'), { maxTuples: 0, maxBytes: 0, maxWriteRate: 2 });

@@ -80,7 +80,7 @@ test('a space created like another shares its routing [6.5]', async (t) => {
   t.notDeepEqual(await write('apart'), await write('model'));
 });
 
-test('a cluster has 16 partitions unless it is founded with another number, and keeps them [6.6]', async (t) => {
+test('a cluster has 16 partitions unless it is bootstrapped with another number, and keeps them [6.6]', async (t) => {
   const { bare, node } = await startHouse(t);
   t.is((await bare.call(admin.describeNode, {})).partitions.length, 16);
   await node.close();
@@ -302,7 +302,7 @@ test('a take returns its tuples, even if an older SDK names another partition [4
   t.not((await bare.call(methods.take, { ...request, wait: ifExists })).found, null);
   t.is(await shop.count(), 0);
   const returned = [{ sequence: 1, partition: (partition % 16) + 1 }];
-  await bare.call(methods.acknowledge, { sessionId: session.id, floor: 1, returned });
+  await bare.call(methods.acknowledge, { sessionId: session.id, lowWatermark: 1, returned });
   t.is(await shop.count(), 1);
 });
 

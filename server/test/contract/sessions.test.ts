@@ -67,7 +67,7 @@ test('only keep-alives renew a session, and its receipts are answered even after
   await node.advance(2_000);
   const failure = await bare.failure(sessions.keepSession, { sessionId: session.id });
   t.is(failure.reason, 'SESSION_EXPIRED');
-  const request = { sessionId: session.id, floor: 1, receipts };
+  const request = { sessionId: session.id, lowWatermark: 1, receipts };
   t.deepEqual((await bare.call(methods.acknowledge, request)).received, receipts);
   t.is(await space.count(['job', 1]), 1, 'other clients can take it');
 });
@@ -88,7 +88,7 @@ test('no partition serves a session that its home does not know [4.6]', async (t
   const unknown = { ...session, id: session.id + 1_000 };
   for (const [at, { id }] of [session, unknown].entries()) {
     for (let tag = 0; tag < 20; tag += 1) {
-      const value = { sessionId: id, sequence: tag + 1, floor: 1 };
+      const value = { sessionId: id, sequence: tag + 1, lowWatermark: 1 };
       const operation: contract.OperationIdInit = { kind: { kind: 'session', value } };
       const write = { space: jobs, tuple: tuple(`tag-${tag}`, at), operation };
       const failure = await bare.failure(methods.write, write);
@@ -150,8 +150,8 @@ test('sessions can be opened, kept alive and closed by unary calls, and the leas
   const failure = await bare.failure(sessions.keepSession, { sessionId });
   t.is(failure.reason, 'SESSION_EXPIRED');
   for (const seconds of [0, 3_601]) {
-    const refused = await bare.failure(sessions.openSession, { lease: { seconds, nanos: 0 } });
-    t.is(refused.grpcCode, GrpcCode.INVALID_ARGUMENT);
+    const rejected = await bare.failure(sessions.openSession, { lease: { seconds, nanos: 0 } });
+    t.is(rejected.grpcCode, GrpcCode.INVALID_ARGUMENT);
   }
 });
 
@@ -206,7 +206,7 @@ test('a returned take gives its tuple back, and can get no other [4.13]', async 
     const session = await BareSession.open(bare);
     const giveBack = async (sequence: number): Promise<void> => {
       const returned = [{ sequence, partition: 0 }];
-      const request = { sessionId: session.id, floor: 1, returned };
+      const request = { sessionId: session.id, lowWatermark: 1, returned };
       t.deepEqual((await bare.call(methods.acknowledge, request)).returned, returned);
     };
     const request = (sequence: number) => ({
@@ -235,10 +235,10 @@ test('requests below the lowest open sequence are rejected [4.15]', async (t) =>
   const house = await startHouse(t);
   const { bare } = house;
   const session = await BareSession.open(bare);
-  const write = (sequence: number, floor: number) => ({
+  const write = (sequence: number, lowWatermark: number) => ({
     space: jobs,
     tuple: tuple('job', sequence),
-    operation: session.operation(sequence, { floor }),
+    operation: session.operation(sequence, { lowWatermark }),
   });
   await bare.call(methods.write, write(1, 1));
   await bare.call(methods.write, write(5, 5));
@@ -309,7 +309,7 @@ test('a request id also remembers that its change found nothing to do [4.16]', a
     kind: 'version',
     value: { tupleId: written?.tupleId ?? 0, revision: (written?.revision ?? 0) + 1 },
   };
-  const replace = { space: jobs, tuple: tuple('job', 2), target, operation: by('refused') };
+  const replace = { space: jobs, tuple: tuple('job', 2), target, operation: by('rejected') };
   for (let each = 0; each < 2; each += 1)
     t.is((await bare.failure(methods.replace, replace)).reason, 'REVISION_CHANGED');
 });
@@ -331,8 +331,8 @@ test('a session has at most 4,096 unfinished operations, then is busy and forget
   const { bare } = await startHouse(t);
   const session = await BareSession.open(bare, 3_600);
   const exchange = bare.exchange();
-  const call = (sequence: number, floor = 1, again = 0): contract.CallInit => {
-    const operation = session.operation(sequence, { floor });
+  const call = (sequence: number, lowWatermark = 1, again = 0): contract.CallInit => {
+    const operation = session.operation(sequence, { lowWatermark });
     const value = { space: jobs, tuple: tuple('job', sequence), operation };
     return { callId: sequence * 10 + again, request: { kind: 'write', value } };
   };
@@ -351,7 +351,7 @@ test('a session has at most 4,096 unfinished operations, then is busy and forget
   t.is(await reply(1, 1), ids[0], 'the first result is remembered');
   t.is(await reply(4_096, 1), ids[4_095]);
   exchange.send(call(4_098, 4_097));
-  t.true(((await reply(4_098)) ?? 0) > 1_000, 'the floor frees a sequence');
+  t.true(((await reply(4_098)) ?? 0) > 1_000, 'the low watermark frees a sequence');
   t.is(await countOf(bare, READY), 4_097);
   exchange.stream.end();
 });
@@ -372,7 +372,7 @@ test('a taken tuple is hidden until its receipt, and then is gone [4.18, 4.19]',
     const acknowledge = (sequence: number) =>
       bare.call(methods.acknowledge, {
         sessionId: session.id,
-        floor: 1,
+        lowWatermark: 1,
         receipts: [{ sequence, tupleId }],
       });
     await acknowledge(2);
@@ -396,7 +396,7 @@ test('raising the lowest open sequence number past an unacknowledged take gives 
   const write = { space: jobs, tuple: tuple('job', 2), operation: session.operation(2) };
   await bare.call(methods.write, write);
   t.is(await countOf(bare, HANDED), 1, 'the take is not acknowledged yet');
-  const operation = session.operation(3, { floor: 2 });
+  const operation = session.operation(3, { lowWatermark: 2 });
   await bare.call(methods.write, { space: jobs, tuple: tuple('job', 3), operation });
   t.is(await countOf(bare, HANDED), 0);
   const ask = { space: jobs, template: job, wait: ifExists };
@@ -411,13 +411,13 @@ test('an acknowledgement without receipts gives back the tuples below the lowest
   const session = await BareSession.open(bare);
   await space.write(['job', 1]);
   await take(house, session.operation(1));
-  const floorOnly = { sessionId: session.id, receipts: [] };
-  t.deepEqual(await bare.call(methods.acknowledge, { ...floorOnly, floor: 1 }), {
+  const lowWatermarkOnly = { sessionId: session.id, receipts: [] };
+  t.deepEqual(await bare.call(methods.acknowledge, { ...lowWatermarkOnly, lowWatermark: 1 }), {
     received: [],
     returned: [],
   });
   t.is(await countOf(bare, HANDED), 1, 'the take is not acknowledged yet');
-  await bare.call(methods.acknowledge, { ...floorOnly, floor: 2 });
+  await bare.call(methods.acknowledge, { ...lowWatermarkOnly, lowWatermark: 2 });
   t.is(await countOf(bare, HANDED), 0);
 });
 

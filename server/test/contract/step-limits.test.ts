@@ -106,7 +106,7 @@ test('a stopped worker returns a waiting job without a failure, after its runnin
     async (_, claim) => {
       const charge = claim.step('charge', () => t.fail(), limited);
       await Promise.all([charge, claim.step('ship', () => shipping)]).catch(() => undefined);
-      return [['payment refused']];
+      return [['payment rejected']];
     },
     { onFailure: (error) => t.fail(String(error)) },
   );
@@ -118,7 +118,7 @@ test('a stopped worker returns a waiting job without a failure, after its runnin
   await stopped;
   const claim = await space.claim(['job']);
   t.deepEqual([claim.failures, [...claim.steps.keys()]], [0, ['ship']]);
-  t.is(await space.count(['payment refused']), 0);
+  t.is(await space.count(['payment rejected']), 0);
 });
 
 test('a stopped worker returns a batch only after the running steps of all its jobs [5.28]', async (t) => {
@@ -239,9 +239,9 @@ test('if a limit is not defined, other steps finish, and the handler cannot comp
   await using _worker = space.worker(['job'], async (_, claim) => {
     const charge = claim.step('charge', (): void => t.fail(), { limit: 'mail' });
     await Promise.all([charge, claim.step('ship', () => pause(200))]).catch(() => undefined);
-    return [['refused']];
+    return [['rejected']];
   });
   while ((await space.count(['job'], { states: ['ready', 'claimed'] })) > 0) await pause(10);
   const steps = metaOf(await space.read(['job'], { states }))?.job?.steps ?? [];
-  t.deepEqual([await space.count(['refused']), steps.map(({ name }) => name)], [0, ['ship']]);
+  t.deepEqual([await space.count(['rejected']), steps.map(({ name }) => name)], [0, ['ship']]);
 });

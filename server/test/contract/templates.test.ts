@@ -142,8 +142,8 @@ test('in matches any of up to 256 values [2.8]', async (t) => {
   t.deepEqual(await finds(m.oneOf(3, 'b', null, [1, 'x'])), [0, 3, 4, 9, 14]);
   const many = (count: number): Writable[] => Array.from({ length: count }, (_, at) => at + 3);
   t.deepEqual(await finds(m.oneOf(...many(256))), [3, 4]);
-  const refused = await t.throwsAsync(finds(m.oneOf(...many(257))), { instanceOf: TupletError });
-  t.is(refused.reason, 'ANY_OF_SIZE');
+  const rejected = await t.throwsAsync(finds(m.oneOf(...many(257))), { instanceOf: TupletError });
+  t.is(rejected.reason, 'ANY_OF_SIZE');
 });
 
 test('not matches every value, of any kind, that its matcher does not match [2.9]', async (t) => {
@@ -190,10 +190,10 @@ test('a union of up to 8 alternatives matches if one of them does [2.11]', async
     Array.from({ length: count }, (_, at) => [`tag-${at}`, at]);
   const found = await space.readMany(m.union(...alternatives(8)), { waitMs: 0 });
   t.deepEqual(found.map((fields) => (fields as unknown[])[1]).sort(), [0, 1, 2, 3, 4, 5, 6, 7]);
-  const refused = await t.throwsAsync(space.count(m.union(...alternatives(9))), {
+  const rejected = await t.throwsAsync(space.count(m.union(...alternatives(9))), {
     instanceOf: TupletError,
   });
-  t.is(refused.reason, 'TEMPLATE_ALTERNATIVES');
+  t.is(rejected.reason, 'TEMPLATE_ALTERNATIVES');
 });
 
 /** Counts the reads of a tuple's bytes during a match. */

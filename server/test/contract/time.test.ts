@@ -8,7 +8,7 @@ import type { PartitionId } from '../../src/base/ids.ts';
 import {
   away,
   Driver,
-  loadSpace,
+  loadState,
   op,
   taken,
 } from '../../src/core/partition/test/testing-driver.ts';
@@ -103,8 +103,8 @@ test('snapshots contain results and closed operations [4.14]', (t) => {
   for (let chunk = cut.next(64); chunk !== undefined; chunk = cut.next(64))
     chunks.push(chunk.slice());
   const loaded = new Driver();
-  loaded.state = loadSpace(chunks);
-  loaded.stampMs = d.stampMs;
+  loaded.state = loadState(chunks);
+  loaded.timestampMs = d.timestampMs;
   t.deepEqual(taken(loaded.hand(op(away, 1), a)), ['a'], 'the take has its result');
   t.is(taken(loaded.hand(op(away, 2), a)), 'closed');
   t.deepEqual(loaded.cancel(b, op(away, 3)), cancelled, 'the change has its result');
@@ -170,7 +170,7 @@ function msOf(instant: { seconds: number; nanos: number } | null | undefined): n
   return (instant?.seconds ?? 0) * 1_000 + (instant?.nanos ?? 0) / 1_000_000;
 }
 
-test('an answer that omits an expired tuple waits until a stamp past its deadline is durable [4.26]', async (t) => {
+test('an answer that omits an expired tuple waits until a timestamp past its deadline is durable [4.26]', async (t) => {
   const world = new HostWorld();
   const host = await world.start({ partitions: 1 });
   const router = world.router(host);
@@ -180,7 +180,7 @@ test('an answer that omits an expired tuple waits until a stamp past its deadlin
   await world.answer(router, router.take(partition, operationOf(session, 1), 'known now'));
   await world.answer(router, router.write(partition, ['job', 1], { leaseMs: 1_000 }));
   await world.time.run(900);
-  // A slow sync takes at least 50 ms, so the deadline passes before a later stamp is on disk.
+  // A slow sync takes at least 50 ms, so the deadline passes before a later timestamp is on disk.
   world.disk.faults.slowSync = 1;
   await world.time.run(110);
   const sent = ['job', 'never'].map((tag, at) =>

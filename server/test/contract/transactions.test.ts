@@ -67,8 +67,8 @@ test('joined tuples return after their worker has died [5.15]', async (t) => {
   await worker.close();
   const again = await advanceUntil(house.node, space.claim(['order', m.int]));
   t.is(again.failures, 1);
-  for (let look = 0; (await space.count(['account', m.string, m.int])) < names.length; look += 1) {
-    t.true(look < 100, 'the accounts do not return');
+  for (let poll = 0; (await space.count(['account', m.string, m.int])) < names.length; poll += 1) {
+    t.true(poll < 100, 'the accounts do not return');
     await house.node.advance(100);
   }
   t.is(await total(space), 100 * names.length);
@@ -137,8 +137,8 @@ test('two jobs that wait for each other are both done, without a failure [5.13]'
     },
     { concurrency: 2, onFailure: (error) => failed.push(error) },
   );
-  for (let look = 0; (await space.count(['swapped'])) < 2; look += 1) {
-    t.true(look < 500, 'the jobs are not done');
+  for (let poll = 0; (await space.count(['swapped'])) < 2; poll += 1) {
+    t.true(poll < 500, 'the jobs are not done');
     await house.node.advance(100);
   }
   t.deepEqual(failed, []);
@@ -241,11 +241,11 @@ test('an error that a worker catches leaves the tuples that it has updated as th
       await claim.update(['account', name, m.int], pay as never);
       return [['accepted', price]];
     } catch {
-      return [['refused', price]];
+      return [['rejected', price]];
     }
   });
   await space.write(['order', 'account-1', 101]);
-  await space.take(['refused', 101]);
+  await space.take(['rejected', 101]);
   t.deepEqual(await space.read(['account', 'account-1', m.int]), ['account', 'account-1', 100]);
   await space.write(['order', 'account-1', 40]);
   await space.take(['accepted', 40]);
@@ -388,13 +388,13 @@ test('a job with a probable mistake fails, and changes nothing [5.22]', async (t
     left - 1,
   ];
   const of = (name: string) => ['account', name, m.int] as const;
-  const refuse = (): never => {
+  const reject = (): never => {
     throw new Error('too little');
   };
   const mistakes: Record<string, (claim: Claim) => Promise<unknown>> = {
     'too little; let the error end': async (claim) => {
       await claim.update(of(one), minus);
-      await claim.update(of(two), refuse).catch(() => undefined);
+      await claim.update(of(two), reject).catch(() => undefined);
       return claim.complete([['sold']]);
     },
     'still running': (claim) => {

@@ -153,9 +153,9 @@ test('a write beyond a limit fails with the field and the limit, and writes noth
   // On a busy machine, a mebibyte can take so long that the connection is lost and the write is
   // resent.
   const large = ['x', 'x'.repeat(1_048_576)] as const;
-  const refused = await t.throwsAsync(space.write(large), { instanceOf: TupletError });
-  t.like(refused, { reason: 'TUPLE_TOO_LARGE', code: 'INVALID_ARGUMENT' });
-  t.true(refused.message.includes('1048576'), refused.message);
+  const rejected = await t.throwsAsync(space.write(large), { instanceOf: TupletError });
+  t.like(rejected, { reason: 'TUPLE_TOO_LARGE', code: 'INVALID_ARGUMENT' });
+  t.true(rejected.message.includes('1048576'), rejected.message);
   t.is(await space.count(), within.length);
   // The server gives the same answer to a client without these checks.
   const fields = Buffer.from('0a020800'.repeat(65), 'hex');
@@ -175,10 +175,10 @@ test('a tuple can have 1 MiB, or up to 3 MiB if its space allows it [1.19]', asy
   const tooLarge = await t.throwsAsync(large.write([text(3_145_728)]), { instanceOf: TupletError });
   t.is(tooLarge.reason, 'TUPLE_TOO_LARGE');
   const settings = { tupleBytesMax: 3_145_729 };
-  const refused = await t.throwsAsync(client.admin.createSpace('larger', settings), {
+  const rejected = await t.throwsAsync(client.admin.createSpace('larger', settings), {
     instanceOf: TupletError,
   });
-  t.is(refused.code, 'INVALID_ARGUMENT');
+  t.is(rejected.code, 'INVALID_ARGUMENT');
 });
 
 test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fail [1.20, 3.6]', async (t) => {

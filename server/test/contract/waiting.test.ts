@@ -77,7 +77,7 @@ test('waiting reads and takes cause no log entries, pinned or not [3.23]', async
   const operation = session.operation(1);
   await bare.call(methods.take, { ...ask(template(any, any)), wait: ifExists, operation });
   for (let at = 0; at < 40; at += 1) {
-    const own = session.operation(2 + at, { floor: 2 });
+    const own = session.operation(2 + at, { lowWatermark: 2 });
     const of = { ...ask(template(`tag-${at}`, any)), wait: ifExists, operation: own };
     await bare.call(methods.take, of);
   }
@@ -93,7 +93,7 @@ test('waiting reads and takes cause no log entries, pinned or not [3.23]', async
   };
   const before = await applied();
   for (let at = 0; at < 200; at += 1) {
-    const own = session.operation(100 + at, { floor: 2 });
+    const own = session.operation(100 + at, { lowWatermark: 2 });
     const of = template(at % 2 === 0 ? `tag-${at % 40}` : any, at);
     bare.begin(methods.take, { ...ask(of), operation: own });
     bare.begin(methods.read, ask(of));

@@ -63,7 +63,7 @@ export class CoordinationClient {
   }
 
   /** f: the lowest sequence that is open or not used yet. */
-  get floor(): Sequence {
+  get lowWatermark(): Sequence {
     const open = this.operations
       .filter(({ state }) => state !== 'closed' && state !== 'returning')
       .flatMap(({ sequences }) => sequences.slice(-1));
@@ -72,7 +72,7 @@ export class CoordinationClient {
 
   identity({ sequences }: SimOperation): SessionOperation {
     const sequence = sequences.at(-1) ?? (0 as Sequence);
-    return { kind: 'session', session: this.session, sequence, floor: this.floor };
+    return { kind: 'session', session: this.session, sequence, lowWatermark: this.lowWatermark };
   }
 
   /** K1, K3: sends a change again, or returns a take and begins it again, through any gateway. */
@@ -143,7 +143,7 @@ export class CoordinationClient {
           canWait: false,
           call: -sequence,
           session: this.session,
-          floor: this.floor,
+          lowWatermark: this.lowWatermark,
           receipts: [],
           returned: [sequence],
         });
@@ -160,7 +160,7 @@ export class CoordinationClient {
       canWait: true,
       call: sequence,
       session: this.session,
-      floor: this.floor,
+      lowWatermark: this.lowWatermark,
       receipts: [{ sequence, tuple: tuple.id }],
       returned: [],
     });

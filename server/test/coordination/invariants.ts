@@ -92,13 +92,13 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
     }
     if (command.kind === 'receipt') this.#received(state, command);
     if (outcome.kind === 'result') this.#effect(command, outcome.result, index);
-    this.#lookForEmpty(state);
+    this.#checkForEmpty(state);
     for (const client of this.clients) this.#checkOneTuple(client);
   }
 
   began(_client: CoordinationClient, operation: SimOperation): void {
     operation.emptySeen.clear();
-    for (const partition of operation.partitions) this.#look(operation, partition);
+    for (const partition of operation.partitions) this.#poll(operation, partition);
   }
 
   /** I1. */
@@ -218,17 +218,17 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
   }
 
   /** I5: records partitions whose committed state has no ready match. */
-  #lookForEmpty(state: PartitionState): void {
+  #checkForEmpty(state: PartitionState): void {
     for (const client of this.clients) {
       for (const operation of client.operations) {
         if (operation.state !== 'open' || operation.change !== undefined) continue;
         if (operation.partitions.includes(state.partition))
-          this.#look(operation, state.partition, state);
+          this.#poll(operation, state.partition, state);
       }
     }
   }
 
-  #look(operation: SimOperation, partition: PartitionId, state?: PartitionState): void {
+  #poll(operation: SimOperation, partition: PartitionId, state?: PartitionState): void {
     const committed = state ?? this.#world.group(partition).state;
     if (!hasReadyMatch(committed, operation)) operation.emptySeen.add(partition);
   }
@@ -254,7 +254,7 @@ function hasReadyMatch(state: PartitionState, { query }: SimOperation): boolean 
     row >= 0;
     row = state.tuples.nextReady(row)
   ) {
-    if (!state.tuples.rows.visible(row, state.stampMs)) continue;
+    if (!state.tuples.rows.visible(row, state.timestampMs)) continue;
     const bytes = state.tuples.bytesOf(row);
     if (matchTuple(query.template, bytes, offsets.scan(bytes))) return true;
   }
@@ -276,7 +276,7 @@ function isPresent(state: PartitionState, command: Command): boolean {
   const { template } = command.absence;
   for (let row = state.tuples.oldest(command.space); row >= 0; row = state.tuples.rows.next(row)) {
     const bytes = state.tuples.bytesOf(row);
-    const isOver = state.tuples.rows.isReady(row) && !state.tuples.rows.visible(row, state.stampMs);
+    const isOver = state.tuples.rows.isReady(row) && !state.tuples.rows.visible(row, state.timestampMs);
     if (!isOver && matchTuple(template, bytes, offsets.scan(bytes))) return true;
   }
   return false;

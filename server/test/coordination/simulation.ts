@@ -4,7 +4,7 @@
  */
 
 import type { Template, Value } from '@tuplet/proto';
-import type { PartitionId, SessionId, SpaceId, StampMs } from '../../src/base/ids.ts';
+import type { PartitionId, SessionId, SpaceId, TimestampMs } from '../../src/base/ids.ts';
 import {
   any,
   newTuple,
@@ -212,7 +212,7 @@ class Simulation {
     const tuple = { ...newTuple(...fields), leaseMs };
     return {
       level: levels.levelMax,
-      stampMs: this.#world.nowMs as StampMs,
+      timestampMs: this.#world.nowMs as TimestampMs,
       command: {
         kind: 'write',
         operation: undefined,
@@ -458,7 +458,7 @@ class Simulation {
       if (steps > 20_000) throw new Violation('no rest: messages beget messages');
       const groups = [...this.#world.groups.values()].filter(({ pending }) => pending.length > 0);
       if (bag.length === 0 && groups.length === 0) {
-        if ([...this.#world.groups.values()].some((group) => group.goOn())) continue;
+        if ([...this.#world.groups.values()].some((group) => group.resume())) continue;
         return;
       }
       this.#steps += 1;
@@ -559,7 +559,7 @@ class Simulation {
 function openEntry(): Entry {
   return {
     level: levels.levelMax,
-    stampMs: 1 as StampMs,
+    timestampMs: 1 as TimestampMs,
     command: { kind: 'open-session', leaseMs: 1_000_000_000, name: '' },
   };
 }

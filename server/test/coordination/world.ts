@@ -4,7 +4,7 @@
  */
 
 import { assert } from '../../src/base/assert.ts';
-import type { LogIndex, PartitionId, RouterId, StampMs, Term } from '../../src/base/ids.ts';
+import type { LogIndex, PartitionId, RouterId, TimestampMs, Term } from '../../src/base/ids.ts';
 import { limits } from '../../src/base/limits.ts';
 import type { Outcome } from '../../src/core/partition/outcome.ts';
 import { PartitionState } from '../../src/core/partition/partition-state.ts';
@@ -222,7 +222,7 @@ export class SimGroup {
   }
 
   /** Continues searches that need several turns. Returns false if there are none. */
-  goOn(): boolean {
+  resume(): boolean {
     const { leader } = this.present;
     if (!leader.hasSlices) return false;
     leader.flush();
@@ -249,7 +249,7 @@ export class SimGroup {
     for (const entry of found) this.#apply(state, entry);
     const entry: Entry = {
       level: levels.levelMax,
-      stampMs: this.#stampMs(state),
+      timestampMs: this.#timestampMs(state),
       command: { kind: 'lead' },
     };
     this.#log.push(entry);
@@ -262,7 +262,7 @@ export class SimGroup {
       state,
       ports: {
         propose: (command, settle) => {
-          const made = { level: levels.levelMax, stampMs: this.#stampMs(state), command, settle };
+          const made = { level: levels.levelMax, timestampMs: this.#timestampMs(state), command, settle };
           const isPresent = this.present.leader === leader;
           if (isPresent) this.pending.push(made);
           else unapplied += 1;
@@ -285,12 +285,12 @@ export class SimGroup {
             return world.groups.size;
           },
           quotas: this.partition % 2 === 0 ? fairQuotas : plainQuotas,
-          stampMs: 1 as StampMs,
+          timestampMs: 1 as TimestampMs,
           wasDropped: () => false,
         },
         hasRoom: () => true,
         nowMs: () => world.nowMs,
-        stampMs: () => this.#stampMs(state),
+        timestampMs: () => this.#timestampMs(state),
         confirm: (run) =>
           world.bag.push({
             name: `p${this.partition} e${epoch} confirms itself`,
@@ -314,7 +314,7 @@ export class SimGroup {
     return { index, outcome };
   }
 
-  #stampMs(state: PartitionState): StampMs {
-    return Math.max(state.stampMs, this.#world.nowMs) as StampMs;
+  #timestampMs(state: PartitionState): TimestampMs {
+    return Math.max(state.timestampMs, this.#world.nowMs) as TimestampMs;
   }
 }

@@ -154,23 +154,23 @@ test('invalid values are rejected', (t) => {
   t.throws(() => render({ replicas: 'three' }), { message: /replicas/ });
 });
 
-test('a new cluster needs a pod for each founder, and a running one does not', async (t) => {
+test('a new cluster needs a pod for each initial member, and a running one does not', async (t) => {
   t.throws(() => render({ replicas: 1 }), {
-    message: /replicas is 1 and cluster.founders is 3: set replicas to at least 3, or/,
+    message: /replicas is 1 and cluster.initial members is 3: set replicas to at least 3, or/,
   });
-  t.throws(() => render({ 'cluster.founders': 4 }), { message: /replicas to at least 4/ });
-  t.notThrows(() => render({ replicas: 1, 'cluster.founders': 1 }));
+  t.throws(() => render({ 'cluster.initialMembers': 4 }), { message: /replicas to at least 4/ });
+  t.notThrows(() => render({ replicas: 1, 'cluster.initialMembers': 1 }));
   // Argo CD renders a running cluster like a new one.
-  t.notThrows(() => render({ replicas: 3, 'cluster.founders': 5, 'tls.certManager': true }));
+  t.notThrows(() => render({ replicas: 3, 'cluster.initialMembers': 5, 'tls.certManager': true }));
   await t.notThrowsAsync(renderUpgrade(render(), { replicas: 0 }));
-  const five = { replicas: 5, 'cluster.founders': 5 };
+  const five = { replicas: 5, 'cluster.initialMembers': 5 };
   await t.notThrowsAsync(renderUpgrade(render(five), { ...five, replicas: 3 }));
 });
 
-test('an upgrade cannot change the founders or the number of partitions', async (t) => {
+test('an upgrade cannot change the initial members or the number of partitions', async (t) => {
   const installed = render();
-  await t.throwsAsync(renderUpgrade(installed, { replicas: 5, 'cluster.founders': 5 }), {
-    message: /cluster.founders cannot be changed after the installation: set it to 3, got 5/,
+  await t.throwsAsync(renderUpgrade(installed, { replicas: 5, 'cluster.initialMembers': 5 }), {
+    message: /cluster.initial members cannot be changed after the installation: set it to 3, got 5/,
   });
   await t.throwsAsync(renderUpgrade(installed, { 'cluster.partitions': 32 }), {
     message: /cluster.partitions cannot be changed after the installation: set it to 16, got 32/,

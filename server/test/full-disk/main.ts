@@ -52,9 +52,9 @@ try {
   const empty = footprintOf(server, disk);
   say(`empty: ${show(empty)}`);
   for (const bytes of cycles) {
-    const { tuples, full, drained, refusedMs } = await refill({ client, server, disk }, bytes);
+    const { tuples, full, drained, rejectedMs } = await refill({ client, server, disk }, bytes);
     say(`${tuples} tuples of ${bytes} B: ${show(full)}`);
-    say(`  drained: ${show(drained)}; writes after ${Math.round(refusedMs)} ms`);
+    say(`  drained: ${show(drained)}; writes after ${Math.round(rejectedMs)} ms`);
     const { at, ms } = await settle(empty);
     say(`  after ${Math.round(ms / 1_000)} s: ${show(at)}`);
     if (!isReturned(at, empty)) process.exitCode = 1;

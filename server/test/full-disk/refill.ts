@@ -26,7 +26,7 @@ export interface Refill {
   readonly full: Footprint;
   readonly drained: Footprint;
   /** Milliseconds from the last take to the first accepted write. */
-  readonly refusedMs: number;
+  readonly rejectedMs: number;
 }
 
 export function footprintOf(server: ServerProcess, disk: SmallDisk): Footprint {
@@ -56,9 +56,9 @@ export async function refill(
   });
   const startMs = performance.now();
   while (!(await write(client, 1))) await pause(20);
-  const refusedMs = performance.now() - startMs;
+  const rejectedMs = performance.now() - startMs;
   await pause(settleMs);
-  return { tuples, full, drained: footprintOf(server, disk), refusedMs };
+  return { tuples, full, drained: footprintOf(server, disk), rejectedMs };
 }
 
 /** Repeats a step until it resolves to false. */

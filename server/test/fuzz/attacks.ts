@@ -49,7 +49,7 @@ export class Attacker {
     return this.#sequence;
   }
 
-  /** The next operation of a session whose floor never rises. */
+  /** The next operation of a session whose low watermark never rises. */
   async operation(): Promise<contract.OperationIdInit> {
     this.#session ||= (await this.bare.call(openSession, { lease: hour })).sessionId;
     return inSession(this.#session, this.next());
@@ -153,7 +153,7 @@ export async function prepare(bare: BareClient): Promise<void> {
 }
 
 function inSession(sessionId: number, sequence: number): contract.OperationIdInit {
-  return { kind: { kind: 'session', value: { sessionId, sequence, floor: 1 } } };
+  return { kind: { kind: 'session', value: { sessionId, sequence, lowWatermark: 1 } } };
 }
 
 /** A message as gRPC sends it: whether it is compressed, its length and its bytes. */

@@ -8,7 +8,7 @@ import { isMainThread } from 'node:worker_threads';
 
 /** Begins each report. */
 export const loopReport = 'event loop:';
-const lookMs = 20;
+const pollMs = 20;
 const reportMs = 1_000;
 /** Length of a clock tick in `/proc`, in ms. */
 const tickMs = 10;
@@ -32,7 +32,7 @@ if (isMainThread && process.argv.includes('serve')) {
     const nowMs = cpuMs();
     longestMs = Math.max(longestMs, nowMs - lastMs);
     lastMs = nowMs;
-  }, lookMs).unref();
+  }, pollMs).unref();
   setInterval(() => {
     process.stderr.write(`${loopReport} ${longestMs} ms\n`);
     longestMs = 0;

@@ -109,7 +109,7 @@ def check(what, condition, got=None):
 
 
 class Session:
-    """A session kept by hand: keep-alives, sequences, floor."""
+    """A session kept by hand: keep-alives, sequences, low watermark."""
 
     def __init__(self, stub, lease=10):
         self.stub = stub
@@ -153,13 +153,13 @@ class Session:
         self.open.discard(sequence)
 
     @property
-    def floor(self):
+    def lowWatermark(self):
         return min(self.open, default=self.sequence + 1)
 
     def operation(self, sequence):
         return space_pb2.OperationId(
             session=space_pb2.SessionOperation(
-                session_id=self.id, sequence=sequence, floor=self.floor
+                session_id=self.id, sequence=sequence, lowWatermark=self.lowWatermark
             )
         )
 
@@ -172,7 +172,7 @@ def connect():
 def acknowledge(spaces, session, sequence, tuple_id):
     receipt = space_pb2.Receipt(sequence=sequence, tuple_id=tuple_id)
     answer = spaces.Acknowledge(
-        space_pb2.AcknowledgeRequest(session_id=session.id, floor=session.floor, receipts=[receipt])
+        space_pb2.AcknowledgeRequest(session_id=session.id, lowWatermark=session.lowWatermark, receipts=[receipt])
     )
     session.end(sequence)
     return list(answer.received) == [receipt]
@@ -270,7 +270,7 @@ def main():
     spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=make("job", 43)))
     returned = [space_pb2.ReturnedTake(sequence=sequence)]
     answer = spaces.Acknowledge(
-        space_pb2.AcknowledgeRequest(session_id=session.id, floor=session.floor, returned=returned)
+        space_pb2.AcknowledgeRequest(session_id=session.id, lowWatermark=session.lowWatermark, returned=returned)
     )
     check("the take is returned", list(answer.returned) == returned, answer)
     session.end(sequence)
@@ -294,7 +294,7 @@ def main():
         spaces.Read(
             space_pb2.ReadRequest(space=space_pb2.SpaceRef(name="nowhere"), template=template(ANY))
         )
-        check("an unknown space is refused", False)
+        check("an unknown space is rejected", False)
     except grpc.RpcError as error:
         check("an unknown space is NOT_FOUND", error.code() == grpc.StatusCode.NOT_FOUND, error)
         info = error_info(error)
@@ -303,7 +303,7 @@ def main():
         )
     try:
         spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=tuple_pb2.Tuple()))
-        check("an empty tuple is refused", False)
+        check("an empty tuple is rejected", False)
     except grpc.RpcError as error:
         check(
             "an empty tuple is INVALID_ARGUMENT",
@@ -337,7 +337,7 @@ def main():
         space_pb2_grpc.SessionServiceStub(channel).KeepSession(
             space_pb2.KeepSessionRequest(session_id=session.id)
         )
-        check("a closed session is refused", False)
+        check("a closed session is rejected", False)
     except grpc.RpcError as error:
         check(
             "a closed session is SESSION_EXPIRED",

@@ -143,11 +143,11 @@ test('an unprotected server accepts only local connections, unless configured ot
 
 test('a client does not send its token to other machines without encryption', async (t) => {
   const token = 'secret-token';
-  const refused = await t.throwsAsync(connect('tuplet://192.0.2.1', { token }), {
+  const rejected = await t.throwsAsync(connect('tuplet://192.0.2.1', { token }), {
     instanceOf: TupletError,
   });
-  t.regex(refused?.message ?? '', /url must be tuplets:\/\/.* if you use a token/);
-  t.false(refused?.message.includes(token));
+  t.regex(rejected?.message ?? '', /url must be tuplets:\/\/.* if you use a token/);
+  t.false(rejected?.message.includes(token));
   const exposed = connect('tuplet://192.0.2.1', { token, exposeToken: true, connectTimeoutMs: 1 });
   await t.throwsAsync(exposed, { message: /no connection/ });
 });

@@ -1,4 +1,4 @@
-/** Backs up a running cluster, and founds new clusters from the backup. */
+/** Backs up a running cluster, and bootstraps new clusters from the backup. */
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -94,7 +94,7 @@ test('a backup under load is restored into one node and into five, with equal co
   const restore = ['--restore', folder];
   const one = await ServerProcess.start({ firstArguments: restore });
   t.teardown(() => one.dispose());
-  const five = await ServerCluster.start(5, { foundingArguments: restore });
+  const five = await ServerCluster.start(5, { bootstrapArguments: restore });
   t.teardown(() => five.dispose());
   const urls = [`tuplet://${one.address}`, five.url()];
   const [contents, others] = await Promise.all(urls.map((url) => contentsOf(t, url)));
@@ -241,10 +241,10 @@ test('a damaged or incomplete backup is not restored', async (t) => {
   const whole = readFileSync(file);
   appendFileSync(file, 'x');
   const data = join(temporaryFolder(t), 'data');
-  const refused = await runCommand(['serve', '--data', data, '--restore', folder]);
-  t.is(refused.code, 78);
+  const rejected = await runCommand(['serve', '--data', data, '--restore', folder]);
+  t.is(rejected.code, 78);
   t.regex(
-    refused.said.join('\n'),
+    rejected.said.join('\n'),
     /cannot serve: cannot restore the backup: .*partition-003.snapshot is damaged/,
   );
   t.is((await runCommand(check)).code, 78);

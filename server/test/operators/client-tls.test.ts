@@ -29,7 +29,7 @@ function tlsOf(by: Authority, signer = by, ...how: Parameters<Authority['sign']>
 }
 
 /** The reason why a client cannot count tuples. */
-async function refusal(url: string, options: ConnectOptions): Promise<string> {
+async function rejection(url: string, options: ConnectOptions): Promise<string> {
   try {
     await using client = await connect(url, { connectTimeoutMs: 30_000, ...options });
     return `none: ${await client.space('default').count([m.rest], { timeoutMs: 20_000 })}`;
@@ -78,25 +78,25 @@ test('a server that requires client certificates explains what is wrong with an 
   const { address } = await server(t, serverFlags(by, '--client-tls-ca', by.file));
   const url = `tuplets://${address}`;
   const ca = { file: by.file };
-  t.is(await refusal(url, { tls: tlsOf(by) }), 'none: 0');
-  t.regex(await refusal(url, { tls: { ca } }), /^UNAUTHENTICATED: .*requires a client certificate/);
+  t.is(await rejection(url, { tls: tlsOf(by) }), 'none: 0');
+  t.regex(await rejection(url, { tls: { ca } }), /^UNAUTHENTICATED: .*requires a client certificate/);
   t.regex(
-    await refusal(url, { tls: tlsOf(by, other) }),
+    await rejection(url, { tls: tlsOf(by, other) }),
     /^UNAUTHENTICATED: .*CN=client\) is not signed by a CA in this node's --client-tls-ca/,
   );
   const past = { valid: ['20200101000000Z', '20200201000000Z'] } as const;
-  t.regex(await refusal(url, { tls: tlsOf(by, by, past) }), /^UNAUTHENTICATED: .* has expired/);
+  t.regex(await rejection(url, { tls: tlsOf(by, by, past) }), /^UNAUTHENTICATED: .* has expired/);
   // The client does not trust the server.
   t.regex(
-    await refusal(url, { tls: { ca: { file: other.file } } }),
+    await rejection(url, { tls: { ca: { file: other.file } } }),
     /^CONNECTION_LOST: .*certif.*; set TUPLET_CA or/,
   );
   t.regex(
-    await refusal(url, { tls: { ...tlsOf(by), serverName: 'db.example' } }),
+    await rejection(url, { tls: { ...tlsOf(by), serverName: 'db.example' } }),
     /^CONNECTION_LOST: .*db\.example.*TUPLET_SERVER_NAME/,
   );
   t.regex(
-    await refusal(`tuplet://${address}`, { connectTimeoutMs: 8_000 }),
+    await rejection(`tuplet://${address}`, { connectTimeoutMs: 8_000 }),
     /^CONNECTION_LOST: .*may require TLS/,
   );
 });
@@ -108,8 +108,8 @@ test('a server with optional client certificates accepts clients without one, bu
   const flags = serverFlags(by, '--client-tls-ca', by.file, '--client-auth', 'optional');
   const { address } = await server(t, flags);
   const url = `tuplets://${address}`;
-  t.is(await refusal(url, { tls: { ca: { file: by.file } } }), 'none: 0');
-  t.regex(await refusal(url, { tls: tlsOf(by, other) }), /^UNAUTHENTICATED/);
+  t.is(await rejection(url, { tls: { ca: { file: by.file } } }), 'none: 0');
+  t.regex(await rejection(url, { tls: tlsOf(by, other) }), /^UNAUTHENTICATED/);
 });
 
 test('no call fails while the certificates of server and clients are replaced', async (t) => {
@@ -140,7 +140,7 @@ test('no call fails while the certificates of server and clients are replaced', 
     tlsOf(by);
     process.kill(started.pid, 'SIGHUP');
     await log.until(new RegExp(`(reloaded certificates[^]*){${round + 1}}`));
-    t.regex(await refusal(url, { tls }), /^none/);
+    t.regex(await rejection(url, { tls }), /^none/);
     for (const before = calls; calls < before + 8; ) await space.count([m.rest]);
   }
   isOver = true;
@@ -198,9 +198,9 @@ test('a certificate identifies its user until it is revoked or the user is delet
       users,
     }));
   const tls = tlsOf(by);
-  t.regex(await refusal(url, { tls }), /^UNAUTHENTICATED: .*there is no user "client"/);
+  t.regex(await rejection(url, { tls }), /^UNAUTHENTICATED: .*there is no user "client"/);
   await change([{ name: 'client', roles: ['reader'], tokens: [] }]);
-  t.is(await refusal(url, { tls }), 'none: 0');
+  t.is(await rejection(url, { tls }), 'none: 0');
   const waitForEnd = async (): Promise<string | undefined> => {
     await using client = await connect(url, { tls });
     const reading = client.space('default').read(['none'], { waitMs: 60_000 });
@@ -230,7 +230,7 @@ test('calls wait while the server cannot check valid certificates', async (t) =>
   const log = new Heard();
   const { address, pid } = await server(t, serverFlags(by, '--client-tls-ca', cas), log);
   const url = `tuplets://${address}`;
-  const counting = refusal(url, { tls: tlsOf(by) });
+  const counting = rejection(url, { tls: tlsOf(by) });
   await log.until(
     /rejected a call from .*the revocation list in this node's --client-tls-ca has expired/,
   );
@@ -241,7 +241,7 @@ test('calls wait while the server cannot check valid certificates', async (t) =>
   const inSeconds = (seconds: number): string =>
     `${new Date(Date.now() + seconds * 1_000).toISOString().replace(/\D/g, '').slice(0, 14)}Z`;
   const soon = { valid: [inSeconds(5), inSeconds(3_600)] } as const;
-  t.is(await refusal(url, { tls: tlsOf(by, by, soon) }), 'none: 0');
+  t.is(await rejection(url, { tls: tlsOf(by, by, soon) }), 'none: 0');
 });
 
 test('a worker that blocks its event loop keeps its claim over TLS', async (t) => {

@@ -1,6 +1,6 @@
 /**
  * Every command, and a small program, while one node of three is frozen, cut off or replaced by
- * another service. Clients reach each node through a door, which can lead elsewhere.
+ * another service. Clients reach each node through a proxy, which can lead elsewhere.
  */
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -116,7 +116,7 @@ await client.admin.listSpaces();
 await client.close();`;
 
 /** Leads the connections of clients to a port, and breaks them when that changes. */
-class Door {
+class Proxy {
   readonly #sockets = new Set<Socket>();
   readonly #server: Server;
   #target = 0;
@@ -212,13 +212,13 @@ test('every command that does not run until it is interrupted has a time limit',
 
 test('every command and a program do their work and end while one node is faulty', async (t) => {
   t.timeout(600_000);
-  const doors = [new Door(), new Door(), new Door()];
-  const addresses = await Promise.all(doors.map((door) => door.open()));
+  const proxies = [new Proxy(), new Proxy(), new Proxy()];
+  const addresses = await Promise.all(proxies.map((proxy) => proxy.open()));
   const peers = await freePorts(3);
-  const founders = peers.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
+  const initialMembers = peers.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
   const nodes = await Promise.all(
     addresses.map((address, at) => {
-      const args = ['--node', String(at + 1), '--founders', founders, '--advertise', address];
+      const args = ['--node', String(at + 1), '--initial-members', initialMembers, '--advertise', address];
       return ServerProcess.start({ arguments: [...args, '--insecure', '--partitions', '4'] });
     }),
   );
@@ -232,7 +232,7 @@ test('every command and a program do their work and end while one node is faulty
   const silent = createServer(() => {});
   t.teardown(async () => {
     await Promise.all(nodes.map((node) => node.dispose()));
-    for (const each of [...doors, proxy, silent]) each.close();
+    for (const each of [...proxies, proxy, silent]) each.close();
     grpc.forceShutdown();
     rmSync(folder, { recursive: true, force: true });
   });
@@ -242,8 +242,8 @@ test('every command and a program do their work and end while one node is faulty
     ['a proxy that answers 403', await portOf(proxy)],
     ['another gRPC service', grpcPort],
   ] as const;
-  const open = (at: number): void => doors[at]?.leadTo(Number(nodes[at]?.address.split(':')[1]));
-  for (const at of doors.keys()) open(at);
+  const open = (at: number): void => proxies[at]?.leadTo(Number(nodes[at]?.address.split(':')[1]));
+  for (const at of proxies.keys()) open(at);
   const environment = (first: number): NodeJS.ProcessEnv => {
     const inTurn = [...addresses.slice(first), ...addresses.slice(0, first)];
     return { ...process.env, TUPLET_SERVER: `tuplet://${inTurn.join()}` };
@@ -260,7 +260,7 @@ test('every command and a program do their work and end while one node is faulty
   for (const [kind, [fault, port]] of faults.entries())
     for (const [at, node] of nodes.entries()) {
       if (port === 0) node.signal('SIGSTOP');
-      else doors[at]?.leadTo(port);
+      else proxies[at]?.leadTo(port);
       const env = environment(at);
       // Each command meets one of the faults, at one of the nodes.
       const names = Object.keys(commands).filter(

@@ -26,7 +26,7 @@ test.serial('five nodes found a cluster, and each serves all partitions', async 
 });
 
 test.serial(
-  'a founder that was down while others joined finds them, even if all nodes it knew are lost',
+  'an initial member that was down while others joined finds them, even if all nodes it knew are lost',
   async (t) => {
     const cluster = await ServerCluster.start(3);
     try {

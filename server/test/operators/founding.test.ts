@@ -1,4 +1,4 @@
-/** A cluster can be founded in different ways, but only once. */
+/** A cluster can be bootstrapped in different ways, but only once. */
 import { rmSync } from 'node:fs';
 import { t as formal } from '@tuplet/client';
 import test from 'ava';
@@ -9,9 +9,9 @@ import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { ServerProcess } from '../process/server-process.ts';
 
-// Founder 1, which the others join, and another founder.
+// Initial member 1, which the others join, and another initial member.
 for (const at of [0, 2]) {
-  test(`founder ${at + 1} joins as a new node if its disk was emptied, and does not found a second cluster`, async (t) => {
+  test(`initial member ${at + 1} joins as a new node if its disk was emptied, and does not found a second cluster`, async (t) => {
     const servers = await ServerCluster.start(3);
     t.teardown(() => servers.dispose());
     const client = await connect(servers.url());
@@ -42,22 +42,22 @@ for (const at of [0, 2]) {
   });
 }
 
-test('founders with the same command line wait for each other, and late ones join', async (t) => {
+test('initial members with the same command line wait for each other, and late ones join', async (t) => {
   const ports = await freePorts(4);
   const addresses = ports.map((port) => `127.0.0.1:${port}`);
-  const founders = addresses.slice(0, 3).map((address, at) => `${at + 1}=${address}`);
+  const initialMembers = addresses.slice(0, 3).map((address, at) => `${at + 1}=${address}`);
   const heard = new Heard();
   const start = (at: number): Promise<ServerProcess> =>
     ServerProcess.start({
       arguments: [
-        ...['--founders', founders.join(','), '--insecure', '--replicas', '3'],
+        ...['--initial-members', initialMembers.join(','), '--insecure', '--replicas', '3'],
         ...['--listen-peer', addresses[at] ?? '', '--name', `pod-${at}`],
       ],
       log: (text) => heard.add(text),
     });
-  // The last founder starts after the others have reported that they wait for it.
+  // The last initial member starts after the others have reported that they wait for it.
   const starting = [start(3), start(1), start(0)];
-  await heard.until(RegExp(`no cluster yet; missing founders: 3 \\(${addresses[2]}\\)`));
+  await heard.until(RegExp(`no cluster yet; missing initial members: 3 \\(${addresses[2]}\\)`));
   const nodes = await Promise.all([...starting, start(2)]);
   t.teardown(() => Promise.all(nodes.map((node) => node.dispose())));
   const client = await connect(`tuplet://${nodes.map(({ address }) => address).join(',')}`);

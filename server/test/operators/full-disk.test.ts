@@ -15,9 +15,9 @@ testOnDisk(title, 600, async (t, disk) => {
   const server = await ServerProcess.start({ folder: disk.folder });
   const client = await connect(`tuplet://${server.address}`);
   try {
-    const { tuples, drained, refusedMs } = await refill({ client, server, disk }, 900_000);
+    const { tuples, drained, rejectedMs } = await refill({ client, server, disk }, 900_000);
     t.true(tuples > 100, `${tuples} tuples`);
-    t.true(refusedMs < 5_000, `${refusedMs} ms`);
+    t.true(rejectedMs < 5_000, `${rejectedMs} ms`);
     t.true(drained.diskBytes < 2 * emptyBytes, `${drained.diskBytes} bytes on disk`);
   } finally {
     await client.close();

@@ -46,7 +46,7 @@ test('a single node becomes a cluster with its tuples, which survive the loss of
   const servers = await Promise.all([
     start(['--join', `${own}`, '--listen-peer', `${second}`]),
     start(['--join', `${own}`, '--listen-peer', `${third}`]),
-    start(['--node', '1', '--founders', `1=${own}`], folder),
+    start(['--node', '1', '--initial-members', `1=${own}`], folder),
   ]);
   t.teardown(() => Promise.all(servers.map((server) => server.dispose())));
   const client = await connect(`tuplet://${servers.map(({ address }) => address).join(',')}`);

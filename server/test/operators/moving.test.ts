@@ -38,9 +38,9 @@ async function threeNodes(
   ports: readonly number[],
 ): Promise<[ServerProcess, ServerProcess, ServerProcess]> {
   const first = `127.0.0.1:${ports[0]}`;
-  const founder = ['--node', '1', '--founders', `1=${first}`, '--partitions', '4'];
+  const initialMember = ['--node', '1', '--initial-members', `1=${first}`, '--partitions', '4'];
   const nodes = await Promise.all([
-    start(t, { way: founder, port: ports[0] }),
+    start(t, { way: initialMember, port: ports[0] }),
     start(t, { way: ['--join', first], port: ports[1] }),
     start(t, { way: ['--join', first], port: ports[2] }),
   ]);

@@ -73,8 +73,8 @@ test.serial(
       t.regex(status.out, /\n4 +fourth +b +member/);
       failed(t, await cluster(servers, 'remove', 'node-2'), /NODE_NOT_EMPTY.*drain it/);
       // This fails at once: the SDK does not retry it until the timeout.
-      const refused = await t.throwsAsync(client.admin.setNodeState(2, 'removed'));
-      t.like(refused, { reason: 'NODE_NOT_EMPTY', retryable: false });
+      const rejected = await t.throwsAsync(client.admin.setNodeState(2, 'removed'));
+      t.like(rejected, { reason: 'NODE_NOT_EMPTY', retryable: false });
       failed(t, await cluster(servers, 'replace', 'node-2'), /NODE_REACHABLE.*drain it instead/);
       failed(
         t,

@@ -120,9 +120,9 @@ test('a server gets more processes and fewer again, and keeps every tuple [6.16]
 
   renameSync(join(data, 'process-3'), `${data}-3`);
   const ports = ['--listen', '127.0.0.1:0', '--log-level', 'silent'];
-  const refused = await runCommand(['serve', '--data', data, ...ports]);
-  t.is(refused.code, 78);
-  t.regex(refused.said.join(), /the folder process-3 with the data of node-1\.3 is missing/);
+  const rejected = await runCommand(['serve', '--data', data, ...ports]);
+  t.is(rejected.code, 78);
+  t.regex(rejected.said.join(), /the folder process-3 with the data of node-1\.3 is missing/);
   renameSync(`${data}-3`, join(data, 'process-3'));
 
   const shrinking = await serve(t, data, ['--processes', '1']);
@@ -180,15 +180,15 @@ test('a server stops if a folder is missing or an older copy, and keeps one that
     await fill(client);
   }
   await server.stop();
-  const refusal = async (): Promise<string> => {
+  const rejection = async (): Promise<string> => {
     const { code, said } = await runCommand(['serve', '--data', data, '--listen', '127.0.0.1:0']);
     t.is(code, 78);
     return said.join();
   };
   renameSync(second, newer);
-  t.regex(await refusal(), /only one of the processes 1, 2 of a server; put the missing data back/);
+  t.regex(await rejection(), /only one of the processes 1, 2 of a server; put the missing data back/);
   renameSync(older, second);
-  t.regex(await refusal(), /process 2: the data of node 2 is an older copy.*as a whole/);
+  t.regex(await rejection(), /process 2: the data of node 2 is an older copy.*as a whole/);
 
   rmSync(second, { recursive: true });
   renameSync(newer, second);
@@ -208,11 +208,11 @@ test('a server runs without a new process that the cluster rejects, and leaves n
   const trash = join(data, '.process-3');
   mkdirSync(join(trash, 'log'), { recursive: true });
   const [peer] = await freePorts(1);
-  const founder = ['--node', '1', '--founders', `1=127.0.0.1:${peer}`, '--insecure'];
+  const initialMember = ['--node', '1', '--initial-members', `1=127.0.0.1:${peer}`, '--insecure'];
   // The name of process 2 is two characters longer.
   const name = ['--name', 'n'.repeat(nodeTextBytesMax)];
   const heard = new Heard();
-  await serve(t, data, [...founder, ...name, '--processes', '2', '--partitions', '1'], heard);
+  await serve(t, data, [...initialMember, ...name, '--processes', '2', '--partitions', '1'], heard);
   await heard.until(/continuing without process 2: .* rejected this node/);
   t.false(existsSync(join(data, 'process-2')));
   await until(() => !existsSync(trash));
@@ -242,7 +242,7 @@ test('a server with two processes grows to three such machines with TLS and a to
   const start = (name: string, ...way: readonly string[]): Promise<ServerProcess> =>
     serve(t, join(folder, name), [...common, ...tls, '--heartbeat', '300ms', ...way]);
   const [first, second] = await Promise.all([
-    start('a', '--node', '1', '--founders', `1=${a}`),
+    start('a', '--node', '1', '--initial-members', `1=${a}`),
     start('b', '--join', `${a}`, '--listen-peer', `${b}`),
     start('c', '--join', `${a}`, '--listen-peer', `${c}`),
   ]);

@@ -120,9 +120,9 @@ async function sendBroken(url: string, ca: Buffer, authorization: string): Promi
 /** Why a client without the right to write cannot count, either. Empty: it can. */
 async function reasonOf(client: BareClient): Promise<string> {
   const writing = client.call(methods.write, { space, tuple: tuple('job', 1) });
-  const refusal = await writing.then(() => 'written', reasonIn);
+  const rejection = await writing.then(() => 'written', reasonIn);
   const problem = await client.call(methods.count, { space }).then(() => '', reasonIn);
-  return refusal === (problem || 'PERMISSION_DENIED') ? problem : `${refusal}, ${problem}`;
+  return rejection === (problem || 'PERMISSION_DENIED') ? problem : `${rejection}, ${problem}`;
 }
 
 function reasonIn(error: ServiceError): string {

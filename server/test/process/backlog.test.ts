@@ -17,7 +17,7 @@ const mail = (number: number) =>
   ['mail', number, { to: `user ${number % 2}`, body: bodyOf(number) }] as const;
 const mails = Array.from({ length: count }, (_, number) => mail(number));
 
-/** Starts a server. `filed` resolves when at least so many tuples are in files. */
+/** Starts a server. `spilled` resolves when at least so many tuples are in files. */
 async function serve(t: ExecutionContext, firstArguments: readonly string[] = []) {
   const [port] = await freePorts(1);
   const http = `127.0.0.1:${port}`;
@@ -26,22 +26,22 @@ async function serve(t: ExecutionContext, firstArguments: readonly string[] = []
     firstArguments,
   });
   t.teardown(() => server.dispose());
-  const filed = async (tuples: number): Promise<void> => {
+  const spilled = async (tuples: number): Promise<void> => {
     for (; ; await pause(20)) {
       const metrics = await (await fetch(`http://${http}/metrics`)).text();
       const bytes = Number(/^tuplet_files_tuple_bytes (\S+)/m.exec(metrics)?.[1]);
       if (bytes > (tuples - 1) * (bodyOf(0).length + 45)) return;
     }
   };
-  return { server, filed, url: `tuplet://${server.address}` };
+  return { server, spilled, url: `tuplet://${server.address}` };
 }
 
 test('templates, changes and events see the whole content of tuples in files [4.30]', async (t) => {
-  const { url, filed } = await serve(t);
+  const { url, spilled } = await serve(t);
   await using client = await connect(url);
   const space = client.space('default');
   await space.writeMany([...mails, ['text', bodyOf(1)], ['text', bodyOf(2)]]);
-  await filed(count + 2);
+  await spilled(count + 2);
   const withBody = (body: Matcher<string> | string) => ['mail', f.int, f.record({ body })];
   t.is(await space.count(['mail', f.int, f.record({ to: 'user 1', body: f.string })]), count / 2);
   t.is(await space.count(withBody(f.prefix(bodyOf(7).slice(0, -1)))), 11);
@@ -66,14 +66,14 @@ test('templates, changes and events see the whole content of tuples in files [4.
 });
 
 test('backups, exports and rescues contain the tuples in files [4.30] [4.31]', async (t) => {
-  const { server, url, filed } = await serve(t);
+  const { server, url, spilled } = await serve(t);
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-backlog-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   {
     await using client = await connect(url);
     await client.space('default').writeMany(mails);
   }
-  await filed(count);
+  await spilled(count);
   t.is((await runCommand(['backup', join(folder, 'backup'), '-s', url])).code, 0);
   t.is((await runCommand(['export', join(folder, 'lines'), '-s', url])).code, 0);
   const lines = readFileSync(join(folder, 'lines'), 'utf8');

@@ -35,7 +35,7 @@ export function startCommand(args: readonly string[], options: SpawnOptions = {}
   const written: (() => void)[] = [];
   child.stdout?.on('data', (chunk: Buffer) => {
     out += chunk.toString();
-    for (const look of written) look();
+    for (const poll of written) poll();
   });
   child.stderr?.on('data', (chunk: Buffer) => {
     err += chunk.toString();
@@ -50,11 +50,11 @@ export function startCommand(args: readonly string[], options: SpawnOptions = {}
   });
   const lines = (count: number): Promise<readonly string[]> =>
     new Promise((resolve) => {
-      const look = (): void => {
+      const poll = (): void => {
         if (linesOf(out).length >= count) resolve(linesOf(out));
       };
-      written.push(look);
-      look();
+      written.push(poll);
+      poll();
     });
   return { child, ended, lines };
 }

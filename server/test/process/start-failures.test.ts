@@ -42,7 +42,7 @@ async function server(t: ExecutionContext, args: readonly string[] = []): Promis
 const [temporarily, permanently] = [1, 78];
 
 /** Checks for this exit code and a single line on standard error. */
-function refused(t: ExecutionContext, ended: Ended, line: RegExp, code = permanently): void {
+function rejected(t: ExecutionContext, ended: Ended, line: RegExp, code = permanently): void {
   t.is(ended.code, code);
   t.is(ended.out, '');
   t.is(ended.said.length, 1, ended.said.join('\n'));
@@ -63,7 +63,7 @@ async function flip(path: string, offset: number): Promise<void> {
 test('a folder or a port in use by another server is rejected', async (t) => {
   const running = await server(t, ['--partitions', '4']);
   const { folder, address, pid } = running;
-  refused(
+  rejected(
     t,
     await serve(['--data', folder, ...free]),
     new RegExp(
@@ -71,7 +71,7 @@ test('a folder or a port in use by another server is rejected', async (t) => {
     ),
     temporarily,
   );
-  refused(
+  rejected(
     t,
     await serve(['--data', temporary(t), '--listen', address, '--log-level', 'silent']),
     new RegExp(
@@ -79,17 +79,17 @@ test('a folder or a port in use by another server is rejected', async (t) => {
     ),
     temporarily,
   );
-  const founding = ['--node', '1', '--founders', `1=${address}`, '--insecure'];
-  refused(
+  const bootstrap = ['--node', '1', '--initial-members', `1=${address}`, '--insecure'];
+  rejected(
     t,
-    await serve(['--data', temporary(t), ...free, ...founding]),
+    await serve(['--data', temporary(t), ...free, ...bootstrap]),
     new RegExp(
       `^tuplet: cannot serve: ${address} is in use by another process; stop it, or choose another address with --listen-peer$`,
     ),
     temporarily,
   );
   const [port] = await freePorts(1);
-  refused(
+  rejected(
     t,
     await serve([
       ...['--data', temporary(t), '--listen', `127.0.0.1:${port}`, '--listen-http', address],
@@ -98,7 +98,7 @@ test('a folder or a port in use by another server is rejected', async (t) => {
     temporarily,
   );
   await running.stop();
-  refused(
+  rejected(
     t,
     await serve(['--data', folder, ...free, '--partitions', '5']),
     new RegExp(
@@ -116,20 +116,20 @@ test('a start that fails because a port is in use creates no data folder', async
   const taken = `127.0.0.1:${(busy.address() as AddressInfo).port}`;
   const [port] = await freePorts(1);
   const data = join(temporary(t), 'data');
-  const founding = ['--node', '1', '--founders', `1=127.0.0.1:${port}`, '--insecure'];
+  const bootstrap = ['--node', '1', '--initial-members', `1=127.0.0.1:${port}`, '--insecure'];
   for (const args of [
     ['--listen', taken],
-    ['--listen', taken, ...founding],
-    [...free, ...founding, '--listen-peer', taken],
+    ['--listen', taken, ...bootstrap],
+    [...free, ...bootstrap, '--listen-peer', taken],
   ]) {
-    refused(t, await serve(['--data', data, ...args]), /is in use/, temporarily);
+    rejected(t, await serve(['--data', data, ...args]), /is in use/, temporarily);
     t.false(existsSync(data), args.join(' '));
   }
 });
 
 test('invalid arguments are rejected in one line before anything is created', async (t) => {
   const cwd = temporary(t);
-  const cluster = ['--founders', '1=127.0.0.1:1', '--node', '1', '--insecure'];
+  const cluster = ['--initial-members', '1=127.0.0.1:1', '--node', '1', '--insecure'];
   for (const [args, line] of [
     [
       ['serve', '--data', ''],
@@ -141,7 +141,7 @@ test('invalid arguments are rejected in one line before anything is created', as
     [['serve', ...cluster, '--name', 'a b'], /'a b' is invalid\. Use at most 261 characters/],
     [['serve', ...cluster, '--zone', 'ü'], /Use at most 261 characters/],
     [['serve', '--memory-bytes', '8'], /'8' is invalid\. Expected at least 100MB/],
-    [['serve', '--history-bytes', '1e99'], /'1e99' is invalid\. A size looks like 512MB/],
+    [['serve', '--event-bytes', '1e99'], /'1e99' is invalid\. A size looks like 512MB/],
     [
       ['read', 'a', '--max', '1001'],
       /'1001' is invalid\. Expected a whole number from 1 to 1000\.$/,
@@ -178,7 +178,7 @@ test('`cluster up` names a folder that it cannot use', async (t) => {
 });
 
 test('an address of another machine is rejected', async (t) => {
-  refused(
+  rejected(
     t,
     await serve([
       '--data',
@@ -198,7 +198,7 @@ test('an invalid data folder, or one with another owner, is rejected', async (t)
   const folder = temporary(t);
   writeFileSync(join(folder, 'file'), '');
   for (const data of [join(folder, 'file'), join(folder, 'file', 'below')]) {
-    refused(
+    rejected(
       t,
       await serve(['--data', data, ...free]),
       new RegExp(
@@ -206,7 +206,7 @@ test('an invalid data folder, or one with another owner, is rejected', async (t)
       ),
     );
   }
-  refused(
+  rejected(
     t,
     await serve(['--data', '/proc/none', ...free]),
     /data folder \/proc\/none: ENOENT.*; the folder cannot be created, choose another with --data$/,
@@ -217,7 +217,7 @@ test('an invalid data folder, or one with another owner, is rejected', async (t)
   chmodSync(folder, 0o755);
   // Root can read everything, so run the server as `nobody`.
   const nobody = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
-  refused(
+  rejected(
     t,
     await serve(['--data', closed, ...free], nobody),
     new RegExp(
@@ -232,19 +232,19 @@ test('an expired certificate or an unknown format ends the server for good', asy
   const data = temporary(t);
   const { certificate, key } = by.sign('old', { valid: ['20200101000000Z', '20200201000000Z'] });
   const clientTls = ['--client-tls-cert', certificate, '--client-tls-key', key];
-  refused(
+  rejected(
     t,
     await serve(['--data', data, ...free, ...clientTls]),
     /^tuplet: cannot serve: the certificate in .* has expired: Feb/,
   );
   const [port] = await freePorts(1);
-  const cluster = ['--node', '1', '--founders', `1=127.0.0.1:${port}`, '--insecure'];
+  const cluster = ['--node', '1', '--initial-members', `1=127.0.0.1:${port}`, '--insecure'];
   for (const [text, line] of [
     ['{"format":9}', /the node's identity has format 9, .*; start the version of tuplet that/],
     ['{', /node\.json is damaged; run `tuplet cluster replace` for this node, and start with an/],
   ] as const) {
     writeFileSync(join(data, 'node.json'), text);
-    refused(t, await serve(['--data', data, ...free, ...cluster]), line);
+    rejected(t, await serve(['--data', data, ...free, ...cluster]), line);
   }
 });
 
@@ -261,7 +261,7 @@ test('--check fails like the start, and creates nothing', async (t) => {
   const clientTls = ['--client-tls-cert', one.certificate, '--client-tls-key'];
   const nodeTls = ['--tls-ca', by.file, '--tls-cert', one.certificate, '--tls-key'];
   const [port] = await freePorts(1);
-  const cluster = ['--node', '1', '--founders', `1=127.0.0.1:${port}`, ...nodeTls];
+  const cluster = ['--node', '1', '--initial-members', `1=127.0.0.1:${port}`, ...nodeTls];
   for (const args of [
     [...clientTls, other.key],
     [...cluster, other.key],
@@ -290,7 +290,7 @@ test('a folder with files of another program is rejected and stays unchanged', a
   const data = temporary(t);
   mkdirSync(join(data, 'log'));
   writeFileSync(join(data, 'report.txt'), '');
-  refused(
+  rejected(
     t,
     await serve(['--data', data, ...free]),
     new RegExp(
@@ -314,10 +314,10 @@ test('a server needs no other program', async (t) => {
   t.is(await started.stop(), 0);
 });
 
-test('a node that waits for other founders stops cleanly on request', async (t) => {
+test('a node that waits for other initial members stops cleanly on request', async (t) => {
   const [port] = await freePorts(1);
-  const founders = `1=127.0.0.1:${port},2=127.0.0.1:1`;
-  const cluster = ['--node', '1', '--founders', founders, '--insecure'];
+  const initialMembers = `1=127.0.0.1:${port},2=127.0.0.1:1`;
+  const cluster = ['--node', '1', '--initial-members', initialMembers, '--insecure'];
   const { child, ended } = startCommand(['serve', '--data', temporary(t), ...free, ...cluster]);
   await new Promise((resolve) => child.stderr?.once('data', resolve));
   child.kill('SIGTERM');
@@ -337,8 +337,8 @@ test('a log with a flipped byte is reported with its position, stays unchanged, 
   const line = new RegExp(
     `^tuplet: cannot serve: data folder ${folder}: the log is damaged: .* \\(log/000000000001, offset \\d+.*\\); nothing was changed; start with an empty data folder: in a cluster the other nodes send the data, a single node needs a backup \\(--restore\\); \`tuplet backup --from-folder\` saves what is left$`,
   );
-  refused(t, await serve(['--data', folder, ...free]), line);
-  refused(t, await serve(['--data', folder, ...free]), line);
+  rejected(t, await serve(['--data', folder, ...free]), line);
+  rejected(t, await serve(['--data', folder, ...free]), line);
   await flip(join(folder, 'log/000000000001'), 300);
   await running.restart();
 });
@@ -381,7 +381,7 @@ test('a damaged snapshot is reported, and is fatal only if the log does not repl
   await started.stop();
   // Without the log, which could replace the snapshot, the server does not start.
   rmSync(join(folder, 'log'), { recursive: true });
-  refused(
+  rejected(
     t,
     await serve(['--data', folder, ...free]),
     new RegExp(

@@ -3,7 +3,7 @@
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
 import { DeadlineHeap } from '../../src/base/deadline-heap.ts';
 import type { Cancel, Clock } from '../../src/base/doors.ts';
-import type { LogIndex, PartitionId, SpaceId, StampMs, Term, TupleId } from '../../src/base/ids.ts';
+import type { LogIndex, PartitionId, SpaceId, TimestampMs, Term, TupleId } from '../../src/base/ids.ts';
 import { idIn } from '../../src/base/ids.ts';
 import type { SessionOwner } from '../../src/node/client-calls/kinds/session-owner.ts';
 import type { Answer } from '../../src/node/client-calls/request.ts';
@@ -81,7 +81,7 @@ export const space: SpaceRecord = {
   settings: { rules: [], like: undefined, tupleBytesMax: 1_048_576 },
   routingName: 'jobs',
   rules: [],
-  createdAtMs: 0 as StampMs,
+  createdAtMs: 0 as TimestampMs,
 };
 
 type Body = FromLeader extends infer Message
@@ -144,7 +144,7 @@ export class RouterBench {
   }
 
   /** A node answers that it does not lead in this epoch. */
-  refuse(to: { call: number }, from: number, epoch: number): void {
+  reject(to: { call: number }, from: number, epoch: number): void {
     const message = { kind: 'not-leader', definite: true, call: to.call } as const;
     this.#port?.deliver([{ ...message, partition: from as PartitionId, epoch: epoch as Term }]);
   }
@@ -212,7 +212,7 @@ export class RouterBench {
         this.#mapObserver = run;
         return () => undefined;
       },
-      lookAtMap: (run) => {
+      checkMap: (run) => {
         if (this.looks === undefined) run(true);
         else this.looks.push(run);
       },
@@ -254,7 +254,7 @@ export function stored(partition: number, counter: number, bytes: Uint8Array): S
     job: undefined,
     trace: undefined,
     originalId: undefined,
-    writtenAtMs: 0 as StampMs,
+    writtenAtMs: 0 as TimestampMs,
     leaseEndMs: undefined,
     state: 'ready',
   };

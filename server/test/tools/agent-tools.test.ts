@@ -39,7 +39,7 @@ async function connected(
 const task = { template: 'task,...' };
 type Claimed = { readonly claim: string };
 
-test('an agent completes the job of a killed one, whose late result is refused', async (t) => {
+test('an agent completes the job of a killed one, whose late result is rejected', async (t) => {
   const { node, space } = await startHouse(t);
   await space.write(['task', 7, 'write the tests']);
   const transport = new StdioClientTransport({
@@ -88,7 +88,7 @@ test('an agent can start before the server of Tuplet, and its tools say what is 
   }
 });
 
-test('a claim lasts as long as the agent has asked for, and then its result is refused', async (t) => {
+test('a claim lasts as long as the agent has asked for, and then its result is rejected', async (t) => {
   const { node, space } = await startHouse(t);
   await space.write(['task', 1]);
   const slow = await agentOf(t, space);

@@ -3,14 +3,14 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, t as m, type Space, type Template } from '@tuplet/client';
 import { explained } from '@tuplet/tools/commands/explain-command';
 import { storyOf } from '@tuplet/tools/commands/job-command';
-import type { Look } from '@tuplet/tools/commands/rates';
-import { look } from '@tuplet/tools/commands/top-command';
+import type { ClusterSample } from '@tuplet/tools/commands/rates';
+import { poll } from '@tuplet/tools/commands/top-command';
 import { causeOfWait, StuckFinder } from '@tuplet/tools/jobs/causes';
 import { idleWorkers, kindsOf } from '@tuplet/tools/jobs/kinds';
 import test, { type ExecutionContext } from 'ava';
 import { startHouse } from '../contract/house.ts';
 
-const lookAt = (client: Client): Promise<Look> => look({ client }, new AbortController().signal);
+const inspect = (client: Client): Promise<ClusterSample> => poll({ client }, new AbortController().signal);
 
 /** Starts a take that gets nothing, and resolves when it waits. */
 async function idle(
@@ -19,7 +19,7 @@ async function idle(
   space: Space,
   template: Template,
 ): Promise<void> {
-  const waiting = async (): Promise<number> => (await lookAt(client)).cluster.waiting.length;
+  const waiting = async (): Promise<number> => (await inspect(client)).cluster.waiting.length;
   const before = await waiting();
   const stop = new AbortController();
   t.teardown(() => stop.abort());
@@ -29,7 +29,7 @@ async function idle(
 
 /** The stuck work if all ready tuples had waited this long. */
 async function stuckAfter(client: Client, oldestReadyMs: number): Promise<readonly string[]> {
-  const now = await lookAt(client);
+  const now = await inspect(client);
   const kinds = kindsOf(undefined, now).map((kind) =>
     kind.ready > 0 ? { ...kind, oldestReadyMs } : kind,
   );
@@ -73,7 +73,7 @@ test('a worker that has stopped is missed after a minute, but records, locks and
   for (const at of [1, 2]) await jobs.increment(['stock', at, m.int], 2, 1);
   await (await jobs.claim(['lock', 1, 0])).release();
   await idle(t, client, jobs, ['lock', 4, 0]);
-  const roles = kindsOf(undefined, await lookAt(client)).map(({ tag, role }) => `${tag} ${role}`);
+  const roles = kindsOf(undefined, await inspect(client)).map(({ tag, role }) => `${tag} ${role}`);
   t.deepEqual(roles, ['lock record', 'report job', 'resize job', 'stock record']);
   t.deepEqual(await stuckAfter(client, 30_000), []);
   const [only = '', ...others] = await stuckAfter(client, 120_000);
@@ -91,7 +91,7 @@ test('a job behind others learns its place, unless only other jobs are taken', a
   await worker.claim(['pay', 'eu', m.int]);
   const cause = async (at: number): Promise<string> => {
     const tuple = (await jobs.read(['pay', 'us', at])) ?? [];
-    const workers = idleWorkers((await lookAt(client)).cluster);
+    const workers = idleWorkers((await inspect(client)).cluster);
     return (
       await causeOfWait(client, { space: 'jobs', tuple }, workers, { claimed: 1, donePerMinute: 1 })
     ).text;
@@ -127,7 +127,7 @@ test('schedules do not count as delayed jobs', async (t) => {
   const { client, space: jobs } = await startHouse(t);
   await jobs.schedule('sales', '0 9 * * 1', ['report', 'sales']);
   await jobs.write(['mail', 1], { delayMs: 3_600_000 });
-  const now = await lookAt(client);
+  const now = await inspect(client);
   const load = now.cluster.spaces.find(({ name }) => name === 'jobs');
   t.like(load, { ready: 0, claimed: 0, delayed: 1 });
   t.like(kindsOf(undefined, now), [{ tag: 'mail', delayed: 1 }]);

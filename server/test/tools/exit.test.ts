@@ -5,21 +5,21 @@ import { exitCodes, exitCodesHelp, explain } from '@tuplet/tools/exit';
 import test from 'ava';
 import { repositoryRoot } from '../repository.ts';
 
-const facts = {
+const info = {
   reason: 'SESSION_EXPIRED',
   code: 'FAILED_PRECONDITION',
   message: 'it ended',
 } as const;
 
 test('an unknown outcome gives exit code 4 and is reported, even if the user interrupts the command', (t) => {
-  const error = new TupletError({ ...facts, definite: false, retryable: false });
+  const error = new TupletError({ ...info, definite: false, retryable: false });
   const expected = { code: 4, text: 'SESSION_EXPIRED: it ended (the operation may have happened)' };
   t.deepEqual(explain(error), expected);
   t.deepEqual(explain(error, true), expected);
 });
 
 test('a definite failure gives exit code 1, with "interrupted" if the user ended the command', (t) => {
-  const error = new TupletError({ ...facts, definite: true, retryable: false });
+  const error = new TupletError({ ...info, definite: true, retryable: false });
   t.deepEqual(explain(error), { code: 1, text: 'SESSION_EXPIRED: it ended' });
   t.deepEqual(explain(error, true), { code: 1, text: 'interrupted' });
 });

@@ -110,7 +110,7 @@ test('after ten wrong tokens in a minute, the answers to an address take longer 
   const logins = new Logins(connectWith, delayMs, false);
   const beganMs = performance.now();
   const isQuick = Array.from({ length: 15 }, async () => {
-    // The client itself refuses a token with a space.
+    // The client itself rejects a token with a space.
     await logins.add('has a space', '10.0.0.1');
     return performance.now() - beganMs < 490;
   });

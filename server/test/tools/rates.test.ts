@@ -1,22 +1,22 @@
 import type { ClusterDescription, ClusterNode } from '@tuplet/client';
-import { type Look, latencies, spaceRates } from '@tuplet/tools/commands/rates';
+import { type ClusterSample, latencies, spaceRates } from '@tuplet/tools/commands/rates';
 import test from 'ava';
 import { startHouse } from '../contract/house.ts';
 
 test('rates count what happened between two looks', async (t) => {
   const { client, space } = await startHouse(t);
-  const look = async (atMs: number): Promise<Look> => ({
+  const poll = async (atMs: number): Promise<ClusterSample> => ({
     cluster: await client.admin.describeCluster({ withSpaces: true }),
     atMs,
   });
   await space.write(['job', 0]);
-  const before = await look(0);
+  const before = await poll(0);
   for (const each of [1, 2, 3, 4]) await space.write(['job', each]);
   await space.read(['job', 1]);
   await space.readMany(['job', 2], { max: 5, waitMs: 0 });
   await space.take(['job', 1]);
   await (await space.claim(['job', 2])).fail('no disk');
-  const now = await look(2_000);
+  const now = await poll(2_000);
   t.deepEqual(spaceRates(before, now)?.get('jobs'), {
     writes: 2,
     takes: 1,
@@ -35,7 +35,7 @@ function measured(
   uptimes: readonly (number | undefined)[],
   written: number,
   counts: readonly number[] = [],
-): Look {
+): ClusterSample {
   const nodes = uptimes.map((uptimeMs, at) => {
     const calls = uptimeMs === undefined ? [] : [{ kind: 'write', counts }];
     return { node: at + 1, uptimeMs, calls } as unknown as ClusterNode;

@@ -55,17 +55,17 @@ test('a copy that has taken over gets no old tuples if the mirror is started aga
   await t.throwsAsync(mirrorAgain(), { message: /is not a copy/ });
 });
 
-test('a copy is not emptied if the first cluster is lost and founded again', async (t) => {
-  const [source, founded, target] = await Promise.all([newSpace(t), newSpace(t), newCopy(t)]);
+test('a copy is not emptied if the first cluster is lost and bootstrapped again', async (t) => {
+  const [source, bootstrapped, target] = await Promise.all([newSpace(t), newSpace(t), newCopy(t)]);
   await source.write(['job', 1]);
   await mirrored(source, target, () => until(target, 1, 1));
-  const emptied = mirrored(founded, target, () => until(target, 1, 0));
+  const emptied = mirrored(bootstrapped, target, () => until(target, 1, 0));
   await t.throwsAsync(emptied, { message: /another space/ });
   t.is(await target.count(['job', 1]), 1);
   // As the error says.
   await target.cancel(['tuplet/mirror', m.rest]);
   await target.write(['tuplet/mirror', null]);
-  await mirrored(founded, target, () => until(target, 1, 0));
+  await mirrored(bootstrapped, target, () => until(target, 1, 0));
 });
 
 test('a copy gets the new lease of a tuple that was replaced', async (t) => {

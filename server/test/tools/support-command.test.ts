@@ -8,15 +8,15 @@ import { freePorts } from '../cluster/free-ports.ts';
 
 test('a node that is down is named, and the diagnostics of the others are there', async (t) => {
   const ports = await freePorts(3);
-  const founders = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
   const nodes = await Promise.all(
-    [...founders].map(([node, address]) =>
+    [...initialMembers].map(([node, address]) =>
       startNode({
         disk: new MemoryDisk(),
         listen: '127.0.0.1:0',
         partitions: 1,
         cluster: {
-          way: { kind: 'founders', node, founders, replicaCount: 3 },
+          way: { kind: 'initialMembers', node, initialMembers, replicaCount: 3 },
           credentials: { kind: 'insecure' },
           listen: address,
           advertise: address,

@@ -7,7 +7,7 @@ import type { Lane, LaneRules } from '../../src/node/connections/lane.ts';
 import type { PeerCredentials } from '../../src/node/connections/peer-credentials.ts';
 import { linkTickMs } from '../../src/node/connections/peer-link.ts';
 import { type LinksOptions, PeerLinks } from '../../src/node/connections/peer-links.ts';
-import type { RefusalReason } from '../../src/node/connections/refusal.ts';
+import type { RejectionReason } from '../../src/node/connections/refusal.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { hostSockets } from '../../src/node/system/socket-door.ts';
 import { levels } from '../../src/schema/levels.ts';
@@ -47,7 +47,9 @@ const opened: TestNode[] = [];
 /** A node's links and their events. */
 export class TestNode {
   readonly node: NodeId;
-  /** `connected 2`, `broken 2`, `frame 2`, `refused 2 CLUSTER`, `refusing 2 CLUSTER`, `expelled TWICE`, `unreached 2: why`, `stranger: why`. */
+  /**
+   * `connected 2`, `broken 2`, `frame 2`, `rejected 2 CLUSTER`, `rejecting 2 CLUSTER`, `expelled TWICE`, `unreached 2: why`, `stranger: why`.
+   */
   readonly events: string[] = [];
   readonly frames: ReceivedFrame[] = [];
   /** Milliseconds of each timer that the links have set. */
@@ -86,8 +88,8 @@ export class TestNode {
       onSnapshot: options.onSnapshot ?? (() => Promise.reject(new Error('not wanted'))),
       onConnected: (peer) => test.#note(`connected ${peer}`),
       onBroken: (peer) => test.#note(`broken ${peer}`),
-      onRefused: (peer, { reason }) => test.#note(`refused ${peer} ${reason}`),
-      onRefusing: (caller, { reason }) => test.#note(`refusing ${caller?.from} ${reason}`),
+      onRejected: (peer, { reason }) => test.#note(`rejected ${peer} ${reason}`),
+      onRejecting: (caller, { reason }) => test.#note(`rejecting ${caller?.from} ${reason}`),
       onExpelled: ({ reason }) => test.#note(`expelled ${reason}`),
       onUnreached: (peer, _address, message) => test.#note(`unreached ${peer}: ${message}`),
       onStranger: (_host, message) => test.#note(`stranger: ${message}`),
@@ -148,14 +150,14 @@ export class TestNode {
   }
 
   /** Rejections of its own connection attempts. */
-  get refusals(): readonly RefusalReason[] {
+  get rejections(): readonly RejectionReason[] {
     return this.events
-      .filter((event) => event.startsWith('refused '))
-      .map((event) => event.split(' ')[2] as RefusalReason);
+      .filter((event) => event.startsWith('rejected '))
+      .map((event) => event.split(' ')[2] as RejectionReason);
   }
 
   /** Checks all awaited conditions. */
-  look(): void {
+  poll(): void {
     const waiting = this.#waiting;
     this.#waiting = [];
     for (const each of waiting) {
@@ -166,7 +168,7 @@ export class TestNode {
 
   #note(event: string): void {
     this.events.push(event);
-    this.look();
+    this.poll();
   }
 
   #clock(): Clock {
@@ -180,7 +182,7 @@ export class TestNode {
             this.#timers.delete(cancel);
             if (this.isHeld && delayMs === linkTickMs) return start();
             run();
-            this.look();
+            this.poll();
           });
           this.#timers.add(cancel);
         };

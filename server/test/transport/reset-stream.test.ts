@@ -18,7 +18,7 @@ test.serial(
   'reset',
 );
 test.serial(
-  'a node does not hang if its peer refuses one stream of a link',
+  'a node does not hang if its peer rejects one stream of a link',
   survives,
   'link',
   'goaway',

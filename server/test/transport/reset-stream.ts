@@ -17,7 +17,7 @@ const frames: Readonly<Record<string, string>> = {
   settings: '000000 04 00 00000000',
   // RST_STREAM with NO_ERROR for the first stream.
   reset: '000004 03 00 00000001 00000000',
-  // GOAWAY with NO_ERROR, which refuses all streams but the first two.
+  // GOAWAY with NO_ERROR, which rejects all streams but the first two.
   goaway: '000008 07 00 00000000 00000003 00000000',
 };
 const dataType = 0;

@@ -10,7 +10,7 @@ export interface Problem {
     | 'CUT_OFF'
     | 'NO_LEADER'
     | 'NODE_UNREACHABLE'
-    | 'WRITES_REFUSED'
+    | 'WRITES_REJECTED'
     | 'NO_ROOM'
     | 'TOO_FEW_REPLICAS'
     | 'REPLICA_BEHIND';
@@ -39,7 +39,9 @@ export function isBehind(group: ClusterGroup, replica: ClusterReplica): boolean 
   return !replica.active || lagOf(group, replica) > lagMax;
 }
 
-/** Whether the cluster is a single node that was started without `--founders` and `--join`. */
+/**
+ * Whether the cluster is a single node that was started without `--initial-members` and `--join`.
+ */
 export function isAlone({ nodes }: ClusterDescription): boolean {
   return nodes.every(({ peerAddress }) => peerAddress === '');
 }
@@ -57,7 +59,7 @@ export function problemsOf(cluster: ClusterDescription): readonly Problem[] {
  * Returns why nodes must not be stopped together now, or undefined if they can. Every partition
  * must keep a majority of replicas that have caught up, on reachable nodes that accept writes.
  */
-export function stopObstacle(
+export function stopBlocker(
   cluster: ClusterDescription,
   ...nodes: readonly number[]
 ): string | undefined {
@@ -79,7 +81,7 @@ function survives(
   stopped: readonly number[],
 ): boolean {
   // A leader notices a silent replica only after a while, so check the state of its node as well.
-  const unusable = cluster.nodes.filter((each) => each.writesRefused !== '' || !each.reachable);
+  const unusable = cluster.nodes.filter((each) => each.writesRejected !== '' || !each.reachable);
   const isUsable = (replica: ClusterReplica): boolean =>
     !stopped.includes(replica.node) &&
     !isBehind(group, replica) &&
@@ -187,12 +189,12 @@ const fullCauses = {
 
 function full({ nodes }: ClusterDescription): readonly Problem[] {
   return Object.entries(fullCauses).flatMap(([reason, [cause, remedy]]) => {
-    const found = nodes.filter(({ writesRefused }) => writesRefused === reason);
+    const found = nodes.filter(({ writesRejected }) => writesRejected === reason);
     if (found.length === 0) return [];
     const verb = unitsOf({ nodes }, found).length === 1 ? 'rejects' : 'reject';
     const message = `${namesOf({ nodes }, found)} ${verb} writes: ${cause}`;
     const fix = `${remedy}, or add a node: tuplet cluster add`;
-    return [{ kind: 'WRITES_REFUSED', message, fix }];
+    return [{ kind: 'WRITES_REJECTED', message, fix }];
   });
 }
 

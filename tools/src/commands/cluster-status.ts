@@ -29,7 +29,7 @@ import {
   type Problem,
   partitionsOn,
   problemsOf,
-  stopObstacle,
+  stopBlocker,
   unanswered,
 } from './cluster-health.ts';
 
@@ -109,13 +109,13 @@ export function clusterJson(cluster: ClusterDescription): object {
   const problems = problemsOf(cluster);
   const nodes = cluster.nodes.map((node) => ({
     ...node,
-    canStop: stopObstacle(cluster, node.node) === undefined,
+    canStop: stopBlocker(cluster, node.node) === undefined,
   }));
   const machines = byMachine(presentNodes(cluster).filter(({ machine }) => machine)).map(
     (unit) => ({
       name: unit.nodes[0].machine,
       nodes: numbersOf(unit),
-      canStop: stopObstacle(cluster, ...numbersOf(unit)) === undefined,
+      canStop: stopBlocker(cluster, ...numbersOf(unit)) === undefined,
     }),
   );
   return { healthy: problems.length === 0, problems, ...cluster, nodes, machines };
@@ -164,7 +164,7 @@ export function hintsOf(cluster: ClusterDescription): readonly string[] {
 
 /** Whether `problemsOf` reports an alarm. That of a full node lasts longer than it rejects writes. */
 function isReported({ nodes }: Unit, kind: string): boolean {
-  return kind === 'QUORUM_LOST' || nodes.some(({ writesRefused }) => writesRefused === kind);
+  return kind === 'QUORUM_LOST' || nodes.some(({ writesRejected }) => writesRejected === kind);
 }
 
 /**
@@ -305,7 +305,7 @@ function unitRow(cluster: ClusterDescription, unit: Unit): string[] {
 /** The column CAN STOP. */
 export function canStopText(cluster: ClusterDescription, unit: Unit): string {
   if (!unit.nodes.some(({ reachable }) => reachable)) return '-';
-  return stopObstacle(cluster, ...numbersOf(unit)) === undefined ? 'yes' : 'no';
+  return stopBlocker(cluster, ...numbersOf(unit)) === undefined ? 'yes' : 'no';
 }
 
 /** Formats the used share of a limit, such as `42%`. */
@@ -321,10 +321,10 @@ export function unitStateText(unit: Unit): string {
 }
 
 /** The state of a node, and why it cannot be used as usual. */
-function stateText({ state, reachable, writesRefused }: ClusterNode): string {
+function stateText({ state, reachable, writesRejected }: ClusterNode): string {
   if (!reachable) return `${state}, unreachable`;
-  if (writesRefused === '') return state;
-  return `${state}, ${writesRefused === 'DISK_FULL' ? 'disk full' : 'memory full'}`;
+  if (writesRejected === '') return state;
+  return `${state}, ${writesRejected === 'DISK_FULL' ? 'disk full' : 'memory full'}`;
 }
 
 /**

@@ -85,8 +85,8 @@ async function mirror(
         return;
       }
       // After the loss of its claim, the mirror compares all tuples again.
-      const canHeal = retryable || reason === 'CLAIM_LOST' || code === 'RESOURCE_EXHAUSTED';
-      if (!canHeal) throw error;
+      const isRetryable = retryable || reason === 'CLAIM_LOST' || code === 'RESOURCE_EXHAUSTED';
+      if (!isRetryable) throw error;
       say(`tuplet: the mirror starts again: ${message}`);
       if (performance.now() - beganMs > retryMsMax) pauseMs = retryMs;
       await pause(pauseMs, signal);

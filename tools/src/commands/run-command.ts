@@ -84,8 +84,8 @@ export function addRun(program: Command): void {
 
 function supervise(file: string, units: readonly string[], options: RunOptions): void {
   const { min, max = Math.max(min, availableParallelism()) } = options;
-  if (min > max) refuse(`--min ${min} is more than --max ${max}`);
-  if (!isFile(file)) refuse(`there is no file ${file}; see \`tuplet help run\` for an example`);
+  if (min > max) reject(`--min ${min} is more than --max ${max}`);
+  if (!isFile(file)) reject(`there is no file ${file}; see \`tuplet help run\` for an example`);
   shareOptions(options);
   const stopTimeoutMs = Math.min(options.stopTimeout, timerMsMax);
   const supervisor = new Supervisor(
@@ -131,7 +131,7 @@ function isFile(path: string): boolean {
   }
 }
 
-function refuse(message: string): never {
+function reject(message: string): never {
   say(`tuplet: ${message}`);
   process.exit(exitCodes.usage);
 }

@@ -1,6 +1,6 @@
 /** Finds the nodes that are much slower than the others, and says what to do. */
 import type { ClusterDescription } from '@tuplet/client';
-import { durationCounts, durationText, type Look, quantileMs, sumOf } from './rates.ts';
+import { durationCounts, durationText, type ClusterSample, quantileMs, sumOf } from './rates.ts';
 
 /** A node counts as slow only if the median of its times is at least this, in ms. */
 const slowMsMin = 16;
@@ -34,7 +34,7 @@ const causes: Readonly<Record<string, { readonly name: string; readonly fix: str
 const others = 'compare its CPU, disk and network with those of the other nodes';
 
 /** Compares what all nodes have done between two descriptions. */
-export function slownesses(before: Look, now: Look): readonly Slowness[] {
+export function slownesses(before: ClusterSample, now: ClusterSample): readonly Slowness[] {
   const nodes = now.cluster.nodes.map(({ node }) => ({
     node,
     counts: durationCounts(before, now, [node]),

@@ -312,7 +312,7 @@ function parseTags(text: string): Pick<RoutingRule, 'tag' | 'tags'> {
 }
 
 function textOf(space: SpaceDescription): string {
-  const facts = [
+  const info = [
     `name             ${space.name}`,
     `id               ${space.id}`,
     `routing name     ${space.routingName}`,
@@ -338,7 +338,7 @@ function textOf(space: SpaceDescription): string {
   const fair = space.fair.map(
     ({ tag, by }) => `fair             ${formatValue(tag)} by field ${by}`,
   );
-  return [...facts, ...rules, ...takeLimits, ...fair].join('\n');
+  return [...info, ...rules, ...takeLimits, ...fair].join('\n');
 }
 
 function jsonOf(space: SpaceDescription): object {

@@ -8,7 +8,7 @@ import { numbersOf, titleOf, unitCalled } from '../machines.ts';
 import { pause } from '../pause.ts';
 import { type ClientOptions, clientCommand, examples, run, type Session } from '../session.ts';
 import { say } from '../terminal.ts';
-import { problemsOf, stopObstacle } from './cluster-health.ts';
+import { problemsOf, stopBlocker } from './cluster-health.ts';
 import { clusterJson, showCluster, showProblems } from './cluster-status.ts';
 
 interface StatusOptions extends ClientOptions {
@@ -26,11 +26,11 @@ interface Verdict {
   readonly json: object;
   readonly text: string;
   /** What `--wait` still waits for, for example a missing leader. */
-  readonly obstacle: string;
+  readonly blocker: string;
 }
 
 /** Pause between two status requests, in ms. */
-const lookMs = 500;
+const pollMs = 500;
 /** Minimum time for a node to answer, in ms. It applies even if `--wait` is almost over. */
 const answerMsMin = 1_000;
 
@@ -77,7 +77,7 @@ export function addStatus(cluster: Command): void {
 /** Prints the state of the cluster. Resolves with the exit code. */
 export async function status(session: Session, options: Asked): Promise<number> {
   const { isGood, json, text } = await (options.wait === undefined
-    ? look(session, options)
+    ? poll(session, options)
     : untilGood(session, options, options.wait));
   session.show(json, text);
   return isGood ? exitCodes.ok : exitCodes.failed;
@@ -92,14 +92,14 @@ async function untilGood(session: Session, options: Asked, waitMs: number): Prom
   let told = '';
   for (;;) {
     const timeoutMs = Math.max(answerMsMin, untilMs - performance.now());
-    const seen = await look(session, options, timeoutMs).catch(unavailable);
+    const seen = await poll(session, options, timeoutMs).catch(unavailable);
     if (!(seen instanceof TupletError) && seen.isGood) return seen;
-    const obstacle = seen instanceof TupletError ? explain(seen).text : seen.obstacle;
-    if (obstacle !== told) say(`waiting: ${obstacle}`);
-    told = obstacle;
+    const blocker = seen instanceof TupletError ? explain(seen).text : seen.blocker;
+    if (blocker !== told) say(`waiting: ${blocker}`);
+    told = blocker;
     const leftMs = untilMs - performance.now();
     if (leftMs <= 0) say(`tuplet: timed out after ${Math.ceil(waitMs / 1_000)} s`);
-    if (leftMs > 0 && (await pause(Math.min(lookMs, leftMs), session.signal))) continue;
+    if (leftMs > 0 && (await pause(Math.min(pollMs, leftMs), session.signal))) continue;
     if (seen instanceof TupletError) throw seen;
     return seen;
   }
@@ -111,7 +111,7 @@ export function unavailable(error: unknown): TupletError {
   throw error;
 }
 
-async function look(
+async function poll(
   { client, signal }: Session,
   { canStop, groups, nodes = false }: Asked,
   timeoutMs?: number,
@@ -123,11 +123,11 @@ async function look(
       isGood: problems.length === 0,
       json: clusterJson(cluster),
       text: showCluster(cluster, { all: groups, everyNode: nodes }),
-      obstacle: problems.map(({ message }) => message).join('; '),
+      blocker: problems.map(({ message }) => message).join('; '),
     };
   const unit = unitCalled(cluster, canStop);
   const numbers = numbersOf(unit);
-  const reason = stopObstacle(cluster, ...numbers);
+  const reason = stopBlocker(cluster, ...numbers);
   const isGood = reason === undefined;
   const why = problems.length === 0 ? '' : `\n${showProblems(problems)}`;
   return {
@@ -136,6 +136,6 @@ async function look(
     text: isGood
       ? `yes: ${titleOf(unit)} can be stopped, every partition keeps a majority`
       : `no: ${reason}${why}`,
-    obstacle: reason ?? '',
+    blocker: reason ?? '',
   };
 }

@@ -14,7 +14,7 @@ import { pause } from '../pause.ts';
 import { type ClientOptions, clientCommand, examples, run, type Session } from '../session.ts';
 import { say } from '../terminal.ts';
 import { clusterJson, showCluster } from './cluster-status.ts';
-import { look, sampleJson } from './top-command.ts';
+import { poll, sampleJson } from './top-command.ts';
 
 /** Time between two samples, in ms. */
 const sampleMs = 2_000;
@@ -110,9 +110,9 @@ async function sample(
 ): Promise<string> {
   const untilMs = performance.now() + durationMs;
   const samples: string[] = [];
-  let before = await look(session, session.signal);
+  let before = await poll(session, session.signal);
   while (performance.now() < untilMs && (await pause(sampleMs, session.signal))) {
-    const now = await look(session, session.signal);
+    const now = await poll(session, session.signal);
     samples.push(JSON.stringify(sampleJson(before, now)));
     before = now;
   }

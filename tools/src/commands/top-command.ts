@@ -17,7 +17,7 @@ import {
   type Session,
 } from '../session.ts';
 import { Screen } from '../terminal.ts';
-import { ledBy, problemsOf, stopObstacle } from './cluster-health.ts';
+import { ledBy, problemsOf, stopBlocker } from './cluster-health.ts';
 import {
   canStopText,
   headOf,
@@ -31,7 +31,7 @@ import {
 import {
   busiestFirst,
   durationText,
-  type Look,
+  type ClusterSample,
   latencies,
   type SpaceRates,
   slowestMs,
@@ -113,9 +113,9 @@ function parseEvery(text: string): number {
 
 /** Prints one sample. */
 async function once(session: Session, { every, space }: TopOptions): Promise<number> {
-  const before = await look(session, session.signal, space);
+  const before = await poll(session, session.signal, space);
   if (!(await pause(every, session.signal))) return exitCodes.failed;
-  const now = await look(session, session.signal, space);
+  const now = await poll(session, session.signal, space);
   const stuck = await stuckIn(new StuckFinder(session.client), before, now);
   session.show({ ...sampleJson(before, now), stuck }, showSample(before, now, stuck));
   return exitCodes.ok;
@@ -130,10 +130,10 @@ async function live(session: Session, { every, space }: TopOptions): Promise<num
   });
   try {
     const finder = new StuckFinder(session.client);
-    let before: Look | undefined;
+    let before: ClusterSample | undefined;
     let text = 'asking the cluster';
     do {
-      const now = await look(session, signal, space).catch(unavailable);
+      const now = await poll(session, signal, space).catch(unavailable);
       if (signal.aborted) break;
       const head = `${new Date().toLocaleTimeString('en-GB')}, every ${every / 1_000} s; q: quit`;
       if (now instanceof TupletError) {
@@ -153,16 +153,16 @@ async function live(session: Session, { every, space }: TopOptions): Promise<num
   }
 }
 
-function stuckIn(finder: StuckFinder, before: Look | undefined, now: Look): Promise<StuckWork[]> {
+function stuckIn(finder: StuckFinder, before: ClusterSample | undefined, now: ClusterSample): Promise<StuckWork[]> {
   return finder.find(kindsOf(before, now), idleWorkers(now.cluster));
 }
 
 /** Describes the cluster and its spaces, or one of them. */
-export async function look(
+export async function poll(
   { client }: Pick<Session, 'client'>,
   signal: AbortSignal,
   only?: string,
-): Promise<Look> {
+): Promise<ClusterSample> {
   const options = { withWaiting: true, withSpaces: true, timeoutMs: answerMs, signal };
   const cluster = await client.admin.describeCluster(options);
   const spaces = cluster.spaces.filter(({ name }) => only === undefined || name === only);
@@ -171,8 +171,8 @@ export async function look(
 
 /** Formats one update of the display. Rates need an earlier update, `before`. */
 export function showSample(
-  before: Look | undefined,
-  now: Look,
+  before: ClusterSample | undefined,
+  now: ClusterSample,
   stuck: readonly StuckWork[] = [],
 ): string {
   const { cluster } = now;
@@ -224,7 +224,7 @@ function deadProblems(spaces: readonly SpaceLoad[]): Pick<StuckWork, 'message' |
 }
 
 /** Jobs whose worker has never run look like records, so they cannot count as a problem. */
-function untakenHint(now: Look, stuck: readonly StuckWork[]): readonly string[] {
+function untakenHint(now: ClusterSample, stuck: readonly StuckWork[]): readonly string[] {
   const found = kindsOf(undefined, now)
     .filter(({ role, ready }) => role === 'untaken' && ready > 0)
     .filter((kind) => !stuck.some(({ space, tag }) => space === kind.space && tag === kind.tag))
@@ -240,7 +240,7 @@ const nodeHeads: readonly string[] = [
 ];
 
 /** A row for each machine. The latency is unknown without an earlier look, `before`. */
-function nodeRows(before: Look | undefined, now: Look): readonly (readonly string[])[] {
+function nodeRows(before: ClusterSample | undefined, now: ClusterSample): readonly (readonly string[])[] {
   return byMachine(presentNodes(now.cluster)).map((unit) => {
     const node = summaryOf(unit);
     return [
@@ -266,7 +266,7 @@ function rateText(perSecond: number | undefined): string {
 /** The load of a space with its rates, which are null for a moment when a node comes or goes. */
 export type RatedLoad = Omit<SpaceLoad, 'tags'> & { readonly perSecond: SpaceRates | null };
 
-export function ratedLoads(before: Look | undefined, now: Look): readonly RatedLoad[] {
+export function ratedLoads(before: ClusterSample | undefined, now: ClusterSample): readonly RatedLoad[] {
   const { spaces } = now.cluster;
   const rates = before && spaceRates(before, now);
   return busiestFirst(spaces, rates).map(({ tags: _, ...load }) => ({
@@ -276,7 +276,7 @@ export function ratedLoads(before: Look | undefined, now: Look): readonly RatedL
 }
 
 /** The sample for programs. */
-export function sampleJson(before: Look, now: Look): object {
+export function sampleJson(before: ClusterSample, now: ClusterSample): object {
   const { nodes } = now.cluster;
   const problems = problemsOf(now.cluster);
   const slow = slownesses(before, now);
@@ -288,7 +288,7 @@ export function sampleJson(before: Look, now: Look): object {
     nodes: nodes.map(({ calls: _, ...node }) => ({
       ...node,
       slow: slow.some((each) => each.node === node.node),
-      canStop: stopObstacle(now.cluster, node.node) === undefined,
+      canStop: stopBlocker(now.cluster, node.node) === undefined,
     })),
     spaces: ratedLoads(before, now),
   };

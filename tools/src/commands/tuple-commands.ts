@@ -70,7 +70,7 @@ function addWrite(program: Command): void {
     .action(
       withClient(async ({ space, show }, texts: string[], { lease, delay }: WriteTimes) => {
         const tuples = texts.map(parseTuple);
-        refuseSplit(texts, tuples);
+        rejectSplit(texts, tuples);
         const times = defined({ leaseMs: lease, delayMs: delay });
         for (const tuple of tuples) {
           const { id, partition, revision, leaseEnd } = await space.write(tuple, times);
@@ -81,7 +81,7 @@ function addWrite(program: Command): void {
 }
 
 /** Rejects `write job 1`, which probably means the tuple `job,1`. */
-function refuseSplit(texts: readonly string[], tuples: readonly Tuple[]): void {
+function rejectSplit(texts: readonly string[], tuples: readonly Tuple[]): void {
   const single = tuples.findIndex(({ length }) => length === 1);
   if (texts.length === 1 || single < 0) return;
   const example = `'${texts.join(',').replaceAll("'", "'\\''")}'`;

@@ -58,7 +58,7 @@ export interface ShownNode {
   readonly state: string;
   readonly isReachable: boolean;
   /** Why it must not be stopped now. Undefined if it can be stopped. */
-  readonly obstacle: string | undefined;
+  readonly blocker: string | undefined;
   /** 99% of its calls took at most this long, such as `4 ms`. */
   readonly calls: string;
   /** Half of its calls, and of other work, took at most this long. See `CallDurations`. */

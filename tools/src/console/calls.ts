@@ -21,7 +21,7 @@ import { listedLength, templateIn, templateOf } from './tuple-texts.ts';
 /** Number of ready tuples, the closest to a match, that the page compares with a waiting template. */
 const missesShown = 20;
 
-/** Those that change something. `--read-only` refuses them. */
+/** Those that change something. `--read-only` rejects them. */
 export const changingCalls: ReadonlySet<string> = new Set<keyof ConsoleCalls>([
   'change',
   'changeSchedule',

@@ -72,7 +72,7 @@ export async function startConsole(
     response.setHeaders(headers);
     const { pathname, searchParams } = addressIn(request);
     const name = /^\/api\/(\w+)$/.exec(pathname)?.[1];
-    if (!entrance.isOwn(request)) refuse(response, 403, entrance.advice);
+    if (!entrance.isOwn(request)) reject(response, 403, entrance.advice);
     // Each state of the page has its own address, so the page answers to all of them.
     else if (name === undefined) send(response, files.get(pathname) ?? files.get('/index.html'));
     else if (name === 'login' || name === 'logout')
@@ -86,9 +86,9 @@ export async function startConsole(
       const given = request.headers.authorization?.slice('Bearer '.length);
       const visitor = entrance.visitorOf(request, given ?? searchParams.get('token') ?? '');
       if (visitor === undefined)
-        refuse(response, 401, entrance.logins === undefined ? entrance.advice : 'log in');
+        reject(response, 401, entrance.logins === undefined ? entrance.advice : 'log in');
       else if (isReadOnly && changingCalls.has(name))
-        refuse(response, 403, 'the console was started with --read-only');
+        reject(response, 403, 'the console was started with --read-only');
       else serve(visitor, name, { query: searchParams, request, response });
     }
   });
@@ -129,7 +129,7 @@ function serve(
         (news, id) => send(news, { id }),
         endOf(response),
       );
-  } else if (!Object.hasOwn(calls, name)) refuse(response, 404, `unknown call ${name}`);
+  } else if (!Object.hasOwn(calls, name)) reject(response, 404, `unknown call ${name}`);
   else void answer(request, response, calls[name as keyof typeof calls]);
 }
 
@@ -163,7 +163,7 @@ async function enter(
       ? { cookie: left }
       : await logins.add(String(args.token), request.socket.remoteAddress ?? '');
   if ('cookie' in found) response.setHeader('Set-Cookie', found.cookie);
-  else refuse(response, found.status, found.error);
+  else reject(response, found.status, found.error);
 }
 
 /** The files of the page, by their path. */
@@ -192,19 +192,19 @@ async function answer(
   call: (args: never) => Promise<unknown>,
   bytesMax = requestBytesMax,
 ): Promise<void> {
-  if (request.method !== 'POST') return refuse(response, 405, 'use POST');
+  if (request.method !== 'POST') return reject(response, 405, 'use POST');
   if (!(Number(request.headers['content-length'] ?? Number.NaN) <= bytesMax))
-    return refuse(response, 413, `a request can have up to ${bytesMax} bytes`);
+    return reject(response, 413, `a request can have up to ${bytesMax} bytes`);
   try {
     const result = await call(JSON.parse(await textOf(request)) as never);
     if (!response.writableEnded)
       send(response, { type: 'application/json', body: jsonOf(result ?? null) });
   } catch (error) {
-    refuse(response, 400, explain(error).text);
+    reject(response, 400, explain(error).text);
   }
 }
 
-function refuse(response: ServerResponse, status: number, error: string): void {
+function reject(response: ServerResponse, status: number, error: string): void {
   send(response, { status, type: 'application/json', body: jsonOf({ error }) });
 }
 

@@ -5,9 +5,9 @@
 import { type Client, TupletError } from '@tuplet/client';
 import { problemsOf } from '../commands/cluster-health.ts';
 import { alarmsOf, headOf, hintsOf } from '../commands/cluster-status.ts';
-import type { Look } from '../commands/rates.ts';
+import type { ClusterSample } from '../commands/rates.ts';
 import { slownesses, slowProblems } from '../commands/slow-nodes.ts';
-import { look, ratedLoads } from '../commands/top-command.ts';
+import { poll, ratedLoads } from '../commands/top-command.ts';
 import { shownCalls } from '../commands/waiting-command.ts';
 import { explain } from '../exit.ts';
 import { StuckFinder } from '../jobs/causes.ts';
@@ -40,7 +40,7 @@ export class Feed {
   /** The takes that waited at the last look. */
   workers: readonly IdleWorker[] = [];
   /** Those of the last `kindsRatedMs`, or else the last one. */
-  #looks: readonly Look[] = [];
+  #looks: readonly ClusterSample[] = [];
   /** The last sample, also if no page was open since. */
   #known: Sample;
   #latest: News | undefined;
@@ -98,7 +98,7 @@ export class Feed {
 
   async #run(signal: AbortSignal): Promise<void> {
     do {
-      const news = await look({ client: this.#client }, signal)
+      const news = await poll({ client: this.#client }, signal)
         .then((now) => this.#sampleOf(now))
         .catch((error: unknown) => this.#withoutSample(error));
       if (signal.aborted) return;
@@ -113,7 +113,7 @@ export class Feed {
     return isDenied ? this.#nothing : { error: explain(error).text };
   }
 
-  async #sampleOf(now: Look): Promise<Sample> {
+  async #sampleOf(now: ClusterSample): Promise<Sample> {
     const recent = this.#looks.filter(({ atMs }) => now.atMs - atMs <= kindsRatedMs);
     const before = recent.find(({ atMs }) => now.atMs - atMs <= ratedMs) ?? this.#looks.at(-1);
     const kinds = kindsOf(

@@ -1,16 +1,16 @@
 /** The machines and partitions of a cluster, as the pages show them. */
 import type { ClusterDescription, ClusterGroup } from '@tuplet/client';
-import { isBehind, ledBy, partitionsOn, stopObstacle } from '../commands/cluster-health.ts';
+import { isBehind, ledBy, partitionsOn, stopBlocker } from '../commands/cluster-health.ts';
 import { replicaText, summaryOf, unitStateText, usedText } from '../commands/cluster-status.ts';
-import { durationText, type Look, latencies, slowestMs } from '../commands/rates.ts';
+import { durationText, type ClusterSample, latencies, slowestMs } from '../commands/rates.ts';
 import type { Slowness } from '../commands/slow-nodes.ts';
 import { byMachine, numbersOf, presentNodes } from '../machines.ts';
 import type { ShownNode, ShownPartition } from './api.ts';
 
 /** Latencies are unknown without an earlier look, `before`. */
 export function shownNodes(
-  before: Look | undefined,
-  now: Look,
+  before: ClusterSample | undefined,
+  now: ClusterSample,
   slow: readonly Slowness[],
 ): readonly ShownNode[] {
   const { cluster } = now;
@@ -26,7 +26,7 @@ export function shownNodes(
       state: unitStateText(unit),
       isReachable: each.reachable,
       uptimeMs: each.uptimeMs,
-      obstacle: stopObstacle(cluster, ...numbers),
+      blocker: stopBlocker(cluster, ...numbers),
       calls: durationText(before && slowestMs(before, now, numbers)),
       medians: (before === undefined ? [] : latencies(before, now, numbers)).map(
         ({ kind, medianMs }) => ({

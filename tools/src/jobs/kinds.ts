@@ -1,7 +1,7 @@
 /** Describes each kind of job: the tuples of a space with the same tag, and their workers. */
 import type { ClusterDescription, SpaceLoad, TagLoad, WaitingCalls } from '@tuplet/client';
 import { type CompiledPattern, scheduleTag } from '@tuplet/proto';
-import type { Look } from '../commands/rates.ts';
+import type { ClusterSample } from '../commands/rates.ts';
 import { tupleStates } from '../output.ts';
 import { patternsOf, tagsIn } from './mismatch.ts';
 
@@ -54,7 +54,7 @@ const noTuples = {
 };
 
 /** Sorted by space and tag. Rates need an earlier look, `before`. */
-export function kindsOf(before: Look | undefined, now: Look): readonly Kind[] {
+export function kindsOf(before: ClusterSample | undefined, now: ClusterSample): readonly Kind[] {
   const workers = idleWorkers(now.cluster);
   const isRated = before !== undefined && termsOf(before) === termsOf(now);
   const earlier = new Map(before?.cluster.spaces.map(({ name, tags }) => [name, tags]));
@@ -91,7 +91,7 @@ export function withoutSchedules(load: SpaceLoad): SpaceLoad {
 }
 
 /** Each replica counts by itself, so counts of different leaders cannot be compared. */
-export function termsOf({ cluster }: Look): string {
+export function termsOf({ cluster }: ClusterSample): string {
   return String(cluster.groups.map(({ term }) => term));
 }
 

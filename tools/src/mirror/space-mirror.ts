@@ -211,7 +211,7 @@ class SpaceMirror {
     await mark();
   }
 
-  /** A first cluster that was lost and founded again would otherwise empty the copy. */
+  /** A first cluster that was lost and bootstrapped again would otherwise empty the copy. */
   #checkOrigin(position = ''): void {
     const { name } = this.#options.target;
     const [, , known = null] = this.#claim.tuple;

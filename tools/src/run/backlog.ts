@@ -3,21 +3,21 @@ import { type Client, metaOf } from '@tuplet/client';
 import { formatTemplate } from '../language/format-template.ts';
 import type { Tuple } from '../output.ts';
 import { decodeTemplate } from './decode-template.ts';
-import type { WorkerFacts } from './messages.ts';
+import type { WorkerInfo } from './messages.ts';
 import type { Backlog } from './scaling.ts';
 
 /** How long to wait for the servers, in ms. */
 const timeoutMs = 5_000;
 
 /** The template of a worker as on the command line. */
-export function templateText({ template }: WorkerFacts): string {
+export function templateText({ template }: WorkerInfo): string {
   return formatTemplate(Buffer.from(template, 'base64'));
 }
 
 /** Returns the backlog of the worker whose jobs have waited longest. Rejects with TupletError. */
-export async function backlogOf(client: Client, workers: readonly WorkerFacts[]): Promise<Backlog> {
+export async function backlogOf(client: Client, workers: readonly WorkerInfo[]): Promise<Backlog> {
   const all = await Promise.all(
-    workers.map(async (facts, worker) => ({ ...(await backlogOfWorker(client, facts)), worker })),
+    workers.map(async (info, worker) => ({ ...(await backlogOfWorker(client, info)), worker })),
   );
   const [oldest] = all
     .filter(({ ready }) => ready > 0)
@@ -29,7 +29,7 @@ const none: Backlog = { ready: 0, processes: 0, oldestMs: 0, worker: 0 };
 
 async function backlogOfWorker(
   client: Client,
-  worker: WorkerFacts,
+  worker: WorkerInfo,
 ): Promise<Omit<Backlog, 'worker'>> {
   const space = client.space(worker.space);
   const template = decodeTemplate(Buffer.from(worker.template, 'base64'));

@@ -21,7 +21,7 @@ export interface Assignment {
 }
 
 /** A worker that a unit starts. */
-export interface WorkerFacts {
+export interface WorkerInfo {
   readonly space: string;
   /** Encoded, in base64, because the classes of the SDK differ between the processes. */
   readonly template: string;
@@ -32,9 +32,9 @@ export interface WorkerFacts {
 }
 
 /** An exported function and its workers. */
-export interface UnitFacts {
+export interface UnitInfo {
   readonly name: string;
-  readonly workers: readonly WorkerFacts[];
+  readonly workers: readonly WorkerInfo[];
 }
 
 /** The work of a process since its last report. */
@@ -47,7 +47,7 @@ export interface Load {
 
 /** From a process to `tuplet run`. */
 export type Report =
-  | { readonly kind: 'started'; readonly units: readonly UnitFacts[] }
+  | { readonly kind: 'started'; readonly units: readonly UnitInfo[] }
   | ({ readonly kind: 'load'; readonly memoryBytes: number } & Load)
   | { readonly kind: 'source'; readonly path: string }
   | { readonly kind: 'failed'; readonly reason: string };

@@ -7,7 +7,7 @@ import { pause } from '../pause.ts';
 import { print, say } from '../terminal.ts';
 import { backlogOf, templateText } from './backlog.ts';
 import { type Child, startChild } from './child.ts';
-import type { Assignment, UnitFacts, WorkerFacts } from './messages.ts';
+import type { Assignment, UnitInfo, WorkerInfo } from './messages.ts';
 import { type Backlog, intervalOf, type ScalingLimits } from './scaling.ts';
 import { processes, Unit } from './unit.ts';
 
@@ -23,7 +23,7 @@ export interface SupervisorOptions
 /** A unit of the present code. */
 interface Running {
   readonly unit: Unit;
-  workers: readonly WorkerFacts[];
+  workers: readonly WorkerInfo[];
 }
 
 /** Time between two checks whether processes must start or stop, in ms. */
@@ -105,9 +105,9 @@ export class Supervisor {
     for (const unit of this.#units) unit.abandon();
   }
 
-  #adopt(units: readonly UnitFacts[], assignmentOf: (name: string) => Assignment): void {
+  #adopt(units: readonly UnitInfo[], assignmentOf: (name: string) => Assignment): void {
     for (const [name, { unit }] of this.#running) {
-      if (units.some((facts) => facts.name === name)) continue;
+      if (units.some((info) => info.name === name)) continue;
       print(`${name}: no longer exported; its processes stop after their jobs`);
       this.#running.delete(name);
       void unit.stop().then(() => this.#units.delete(unit));
@@ -119,8 +119,8 @@ export class Supervisor {
         known.unit.reload(assignmentOf(name));
         continue;
       }
-      const doors = { start: startChild, nowMs: () => performance.now(), log: print };
-      const unit = new Unit(name, assignmentOf(name), { ...this.#options, ...doors });
+      const environment = { start: startChild, nowMs: () => performance.now(), log: print };
+      const unit = new Unit(name, assignmentOf(name), { ...this.#options, ...environment });
       const running = { unit, workers };
       this.#running.set(name, running);
       this.#units.add(unit);

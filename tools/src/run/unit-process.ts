@@ -11,7 +11,7 @@ import {
   type Order,
   type Report,
   startMsMax,
-  type UnitFacts,
+  type UnitInfo,
 } from './messages.ts';
 import { loadUnits, UnitError, unitExample } from './units-file.ts';
 import { WatchedWorkers } from './watched-workers.ts';
@@ -70,7 +70,7 @@ class UnitHost {
     }, intervalMs);
   }
 
-  async #startUnits(): Promise<readonly UnitFacts[]> {
+  async #startUnits(): Promise<readonly UnitInfo[]> {
     const { task, file, units: names, exposeToken } = this.#assignment;
     const isCheck = task === 'check';
     const { units, sdk } = await inTime(file, loadUnits(file, names));
@@ -88,11 +88,11 @@ class UnitHost {
     });
     this.#running = { client, workers };
     const space = client.space(process.env['TUPLET_SPACE'] ?? 'default');
-    const found: UnitFacts[] = [];
+    const found: UnitInfo[] = [];
     for (const [name, unit] of units) {
-      const before = workers.facts.length;
+      const before = workers.info.length;
       await inTime(`the function "${name}"`, unit(space, client));
-      const its = workers.facts.slice(before);
+      const its = workers.info.slice(before);
       if (its.length === 0)
         throw new UnitError(
           `the function "${name}" started no worker; do not export it, or write for example: ${unitExample}`,
@@ -100,7 +100,7 @@ class UnitHost {
       found.push({ name, workers: its });
     }
     if (isCheck)
-      for (const name of new Set(workers.facts.map((facts) => facts.space)))
+      for (const name of new Set(workers.info.map((info) => info.space)))
         await client.admin.describeSpace(name).catch((error: TupletError) => {
           if (!error.retryable) throw new UnitError(`${error.reason}: ${error.message}`);
         });

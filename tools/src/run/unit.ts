@@ -88,8 +88,8 @@ export class Unit {
     // After its start, a process needs a moment until it takes jobs.
     const working = active.filter((member) => member.state === 'proven' || member.load > 0).length;
     const isSteady = !this.#isReplacing && working >= this.#scaling.wanted;
-    const facts = { nowMs, backlog, load, working, done: this.#done };
-    this.#apply(this.#scaling.observe({ ...facts, isSteady, canShrink: !isBroken }));
+    const info = { nowMs, backlog, load, working, done: this.#done };
+    this.#apply(this.#scaling.observe({ ...info, isSteady, canShrink: !isBroken }));
   }
 
   /** Starts a process if there is none. */

@@ -1,7 +1,7 @@
 /** Finds the workers that units start, measures their load, and stops them without harm to a job. */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Claim, Client, Space, Template, Worker } from '@tuplet/client';
-import type { Load, WorkerFacts } from './messages.ts';
+import type { Load, WorkerInfo } from './messages.ts';
 
 /** A handler of any kind. */
 type Run = (...args: unknown[]) => unknown;
@@ -23,7 +23,7 @@ type StartWorker = (
 /** A started worker. */
 interface Watched {
   readonly worker: Worker;
-  readonly facts: WorkerFacts;
+  readonly info: WorkerInfo;
   readonly concurrency: number;
   running: number;
   /** The time of all handlers together since the last report, up to `countedMs`. */
@@ -35,7 +35,9 @@ interface Watched {
 
 /** Pause between two checks whether the last results are stored, in ms. */
 const settleCheckMs = 100;
-/** Checks with a connection. The server may refuse for good to end a claim, if a right is missing. */
+/**
+ * Checks with a connection. The server may reject for good to end a claim, if a right is missing.
+ */
 const settleChecksMax = 100;
 
 /** All workers of this process. */
@@ -77,7 +79,7 @@ export class WatchedWorkers {
       const stallMs = Math.min(stallTimeoutMs, Number.MAX_SAFE_INTEGER);
       const watched: Watched = {
         worker: started,
-        facts: { space: this.name, template: bytes, slots: concurrency * batch, stallMs },
+        info: { space: this.name, template: bytes, slots: concurrency * batch, stallMs },
         concurrency,
         running: 0,
         busyMs: 0,
@@ -91,8 +93,8 @@ export class WatchedWorkers {
     };
   }
 
-  get facts(): readonly WorkerFacts[] {
-    return this.#all.map(({ facts }) => facts);
+  get info(): readonly WorkerInfo[] {
+    return this.#all.map(({ info }) => info);
   }
 
   /** Returns the work since the last call. The load is that of the busiest worker. */

@@ -37,7 +37,7 @@ interface Trigger {
 }
 
 /** Thrown for a request that the scaler does not answer. */
-class Refusal extends Error {
+class Rejection extends Error {
   readonly code: status;
 
   constructor(code: status, message: string) {
@@ -71,7 +71,7 @@ export async function startScaler(client: Client, options: ScalerOptions): Promi
       calls += 1;
       try {
         if (calls > callsMax)
-          throw new Refusal(
+          throw new Rejection(
             status.RESOURCE_EXHAUSTED,
             `more than ${callsMax} calls are open; try again`,
           );
@@ -94,7 +94,7 @@ export async function startScaler(client: Client, options: ScalerOptions): Promi
     streams += 1;
     try {
       if (streams > streamsMax)
-        throw new Refusal(
+        throw new Rejection(
           status.RESOURCE_EXHAUSTED,
           `more than ${streamsMax} streams are open; use the trigger "external", or a second scaler`,
         );
@@ -146,19 +146,19 @@ function triggerOf(metadata: TriggerMetadata, allowed: ReadonlySet<string>): Tri
     const value = metadata.get(key);
     if (value) return value;
     const message = `the metadata of the trigger lacks "${key}"; add for example ${key}: '${example}'`;
-    throw new Refusal(status.INVALID_ARGUMENT, message);
+    throw new Rejection(status.INVALID_ARGUMENT, message);
   };
   const space = required('space', 'default');
   const text = required('template', 'mail,...');
   const jobs = required('jobsPerReplica', '10');
   if (!/^[1-9]\d{0,8}$/.test(jobs))
-    throw new Refusal(
+    throw new Rejection(
       status.INVALID_ARGUMENT,
       `jobsPerReplica must be a whole number from 1 to 999999999, got "${jobs}"`,
     );
   const template = parseTemplate(text);
   if (testsContent(template) && !allowed.has(textOf(template)))
-    throw new Refusal(
+    throw new Rejection(
       status.PERMISSION_DENIED,
       `this template tests the content of jobs; start tuplet scaler with --allow '${text}'`,
     );
@@ -171,7 +171,7 @@ function triggerOf(metadata: TriggerMetadata, allowed: ReadonlySet<string>): Tri
  */
 function testsContent(template: Template): boolean {
   const compiled = compileTemplate(templateBytes(template));
-  if (isProblem(compiled)) throw new Refusal(status.INVALID_ARGUMENT, compiled.message);
+  if (isProblem(compiled)) throw new Rejection(status.INVALID_ARGUMENT, compiled.message);
   return compiled.alternatives.some(({ matchers }) =>
     matchers.some(
       ({ kind }, at) => kind !== 'any' && kind !== 'formal' && (kind !== 'actual' || at > 0),
@@ -187,7 +187,7 @@ function textOf(template: Template): string {
 /** A failure is never answered with 0: KEDA would then stop all workers. */
 function failureOf(error: unknown): { readonly code: status; readonly details: string } {
   const details = shortMessage(error instanceof Error ? error.message : String(error));
-  if (error instanceof Refusal) return { code: error.code, details };
+  if (error instanceof Rejection) return { code: error.code, details };
   if (error instanceof LanguageError) return { code: status.INVALID_ARGUMENT, details };
   return { code: status[TupletError.from(error).code], details };
 }

@@ -1,4 +1,4 @@
-/** Writes the jobs of a parcel to Tuplet, in steps that also write the receipt. See DESIGN.md. */
+/** Writes the jobs of a chunk to Tuplet, in steps that also write the receipt. See DESIGN.md. */
 import { writeJob } from '../alarm.ts';
 import { adoptId, winnerOf } from '../deduplication.ts';
 import { familyTuple } from '../family.ts';
@@ -7,7 +7,7 @@ import { findJob, logTuple } from '../queries.ts';
 import { adoptScheduler } from '../schedulers.ts';
 import type { Space, Tuple } from '../space.ts';
 import type { Step } from '../step.ts';
-import type { PackedJob, PackedScheduler, Parcel, Unit } from './parcel.ts';
+import type { PackedJob, PackedScheduler, Chunk, Unit } from './parcel.ts';
 import { type NewIds, unpackFamily, unpackJob, unpackScheduler } from './unpack.ts';
 
 /** The tag of jobs that are skipped because Tuplet already has them. The fields are a job's. */
@@ -16,7 +16,7 @@ export const duplicateTag = 'bullmq/duplicate';
 const stepTuplesMax = 90;
 const stepBytesMax = 1_000_000;
 
-/** How much of a parcel has arrived. */
+/** How much of a chunk has arrived. */
 export interface Receipt {
   readonly token: string;
   readonly isComplete: boolean;
@@ -48,25 +48,25 @@ interface Part {
   readonly write: (step: Step) => Promise<Arrival[]>;
 }
 
-const restOf = ({ token, units }: Parcel, last: Receipt): readonly Unit[] =>
+const restOf = ({ token, units }: Chunk, last: Receipt): readonly Unit[] =>
   units.slice(last.token === token ? last.units : 0);
 
 /** The jobs whose ids must be reserved until the next step has ended. */
-export function withCustomIds(parcel: Parcel, last: Receipt): PackedJob[] {
-  const jobs = restOf(parcel, last).flatMap((unit) => unit.jobs ?? []);
+export function withCustomIds(chunk: Chunk, last: Receipt): PackedJob[] {
+  const jobs = restOf(chunk, last).flatMap((unit) => unit.jobs ?? []);
   return jobs.filter((job) => unpackJob(job).details.opts?.jobId).slice(0, stepTuplesMax);
 }
 
-/** Adds as much of the parcel to the step as fits. */
+/** Adds as much of the chunk to the step as fits. */
 export async function deliver(
   step: Step,
-  parcel: Parcel,
+  chunk: Chunk,
   last: Receipt,
   isReserved: IsReserved,
 ): Promise<{ receipt: Receipt; arrivals: Arrival[] }> {
-  const { token, units } = parcel;
+  const { token, units } = chunk;
   const { units: from, begun } = last.token === token ? last : { units: 0, begun: undefined };
-  const rest = restOf(parcel, last);
+  const rest = restOf(chunk, last);
   const plans = await Promise.all(
     rest.map(
       (unit, at) => (at === 0 && begun?.plan) || planOf(step.space, unit, token, isReserved),
@@ -191,13 +191,13 @@ function jobPart(packed: PackedJob, newIds: NewIds): Part {
 /** If a program has already created the scheduler on Tuplet, that one stays. */
 function schedulerPart(scheduler: PackedScheduler, next: PackedJob | undefined): Part {
   const { queue, id, at } = scheduler;
-  const facts = unpackScheduler(scheduler);
+  const info = unpackScheduler(scheduler);
   const job = next && unpackJob(next);
   return {
     tuples: 3,
-    bytes: bytesOf([JSON.stringify(facts), ...(job ? tupleOf(job) : [])]),
+    bytes: bytesOf([JSON.stringify(info), ...(job ? tupleOf(job) : [])]),
     write: async (step) => {
-      const isNew = await adoptScheduler(step, queue, id, Number(at), facts);
+      const isNew = await adoptScheduler(step, queue, id, Number(at), info);
       const arrivals: Arrival[] = isNew ? [{ queue, id, kind: 'scheduler' }] : [];
       if (job === undefined) return arrivals;
       // A run that is overdue may have been missed by both schedulers.

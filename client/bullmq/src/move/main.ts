@@ -8,8 +8,8 @@ import { listSchedulers } from '../schedulers.ts';
 import { readSettings } from '../settings.ts';
 import type { Space } from '../space.ts';
 import { type Arrival, duplicateTag } from './deliver.ts';
-import { move, type Obstacles, otherPrefixesIn, queuesIn, sizeOf } from './move.ts';
-import { moveKey, type Obstacle } from './parcel.ts';
+import { move, type Blockers, otherPrefixesIn, queuesIn, sizeOf } from './move.ts';
+import { moveKey, type Blocker } from './parcel.ts';
 
 interface Options {
   readonly from: string;
@@ -29,7 +29,7 @@ const kinds = ['wait', 'prioritized', 'delayed', 'waiting-children', 'active', '
 const columns = [...kinds, 'scheduler'] as const;
 const titles = ['waiting', 'prioritized', 'delayed', 'parents', 'active', 'failed', 'schedulers'];
 
-const advice: Record<Obstacle, string> = {
+const advice: Record<Blocker, string> = {
   running: 'Workers on Redis are running jobs. These stay there, and so do their flows.',
   damaged:
     'The field opts or parent of some jobs is no JSON object. Repair or remove them in Redis.',
@@ -183,7 +183,7 @@ async function realRun(redis: Redis, queues: readonly string[], options: Options
     const before = await Promise.all(queues.map((queue) => countsInRedis(redis, queue)));
     const tally = new Tally(sum(before.flatMap((row) => row.slice(0, kinds.length))));
     const onArrivals = (arrivals: readonly Arrival[]): void => tally.add(arrivals);
-    const obstacles: Obstacles = await move({
+    const blockers: Blockers = await move({
       redis,
       space,
       queues,
@@ -202,7 +202,7 @@ async function realRun(redis: Redis, queues: readonly string[], options: Options
         'in Redis now': now,
         'in Tuplet now': await countsInTuplet(space, queue),
       });
-      for (const obstacle of obstacles.get(queue) ?? []) print(`  ${advice[obstacle]}`);
+      for (const blocker of blockers.get(queue) ?? []) print(`  ${advice[blocker]}`);
       if ((await readSettings(space, queue))['paused'] === '1')
         print('  It is paused on Tuplet. Workers get its jobs after queue.resume().');
       print();

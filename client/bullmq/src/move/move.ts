@@ -11,8 +11,8 @@ import { type Arrival, deliver, type Receipt, withCustomIds } from './deliver.ts
 import {
   type Looked,
   moveKey,
-  type Obstacle,
-  type Parcel,
+  type Blocker,
+  type Chunk,
   pack,
   sets,
   type Wanted,
@@ -37,7 +37,7 @@ export interface Move {
 }
 
 /** Why jobs stay in Redis, by queue. */
-export type Obstacles = Map<string, Set<Obstacle>>;
+export type Blockers = Map<string, Set<Blocker>>;
 
 /** The queues with this prefix. */
 export async function queuesIn(redis: Redis, prefix: string): Promise<string[]> {
@@ -69,7 +69,7 @@ export async function sizeOf(redis: Redis, queue: string, set: string): Promise<
 }
 
 /** Resolves with the reasons why jobs have stayed. */
-export async function move(options: Move): Promise<Obstacles> {
+export async function move(options: Move): Promise<Blockers> {
   const { redis, queues, tupleBytesMax } = options;
   await redis.hsetnx(moveKey, 'source', randomUUID());
   const source = (await redis.hget(moveKey, 'source')) ?? '';
@@ -80,27 +80,27 @@ export async function move(options: Move): Promise<Obstacles> {
   }
   const courier = new Courier(options, source, await targetOf(options.space, source), blocks);
   const bytesMax = Math.floor(tupleBytesMax * (1 - spareShare));
-  // An earlier run can have left a parcel.
+  // An earlier run can have left a chunk.
   await courier.carry();
-  const obstacles: Obstacles = new Map();
+  const blockers: Blockers = new Map();
   for (let pass = 0, before = -1; pass < passesMax && before < courier.steps; pass += 1) {
     before = courier.steps;
     for (const queue of queues) {
-      const found = new Set<Obstacle>();
-      obstacles.set(queue, found);
+      const found = new Set<Blocker>();
+      blockers.set(queue, found);
       for (const set of sets)
         for (let left = await sizeOf(redis, queue, set), skip = 0; left > 0; ) {
           const looked = await courier.carry({ queue, set, skip, queues, bytesMax });
           if (looked.count === 0) break;
-          for (const obstacle of looked.obstacles) found.add(obstacle);
+          for (const blocker of looked.blockers) found.add(blocker);
           left -= looked.count;
-          skip += looked.obstacles.length;
+          skip += looked.blockers.length;
         }
     }
   }
-  // Removes the last parcel from Redis.
+  // Removes the last chunk from Redis.
   await courier.carry();
-  return obstacles;
+  return blockers;
 }
 
 /** Copies each setting once, so that a later run does not pause a resumed queue again. */
@@ -143,7 +143,7 @@ class Courier {
   readonly #name: readonly string[];
   readonly #target: string;
   readonly #blocks: ReadonlyMap<string, Block>;
-  #parcel: Parcel | undefined;
+  #chunk: Chunk | undefined;
 
   constructor(options: Move, source: string, target: string, blocks: ReadonlyMap<string, Block>) {
     this.#move = options;
@@ -152,7 +152,7 @@ class Courier {
     this.#blocks = blocks;
   }
 
-  /** Delivers the parcel in transit, and then a new one with the wanted jobs. */
+  /** Delivers the chunk in transit, and then a new one with the wanted jobs. */
   async carry(wanted?: Wanted): Promise<Looked> {
     const { redis, space } = this.#move;
     let looked: Looked | undefined;
@@ -167,13 +167,13 @@ class Courier {
           redis,
           this.#target,
           delivered,
-          this.#parcel,
+          this.#chunk,
           looked ? undefined : wanted,
         );
-        this.#parcel = packed.parcel;
+        this.#chunk = packed.chunk;
         looked ??= packed.looked;
-        if (packed.parcel === undefined) return looked ?? { count: 0, obstacles: [] };
-        const { isComplete } = await this.#commit(step, packed.parcel, last);
+        if (packed.chunk === undefined) return looked ?? { count: 0, blockers: [] };
+        const { isComplete } = await this.#commit(step, packed.chunk, last);
         if (isComplete && looked !== undefined) return looked;
       } finally {
         await step.undo();
@@ -181,9 +181,9 @@ class Courier {
     }
   }
 
-  #commit(step: Step, parcel: Parcel, last: Receipt): Promise<Receipt> {
-    return withReserved(step.space, withCustomIds(parcel, last), async (_, check) => {
-      const { receipt, arrivals } = await deliver(step, parcel, last, (queue, id) => {
+  #commit(step: Step, chunk: Chunk, last: Receipt): Promise<Receipt> {
+    return withReserved(step.space, withCustomIds(chunk, last), async (_, check) => {
+      const { receipt, arrivals } = await deliver(step, chunk, last, (queue, id) => {
         const [first, end] = this.#blocks.get(queue) ?? [0, 0];
         return id >= first && id < end;
       });

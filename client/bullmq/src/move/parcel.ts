@@ -1,8 +1,11 @@
-/** Packs BullMQ's jobs into a parcel, which stays in Redis until Tuplet has them. */
+/** Packs BullMQ's jobs into a chunk, which stays in Redis until Tuplet has them. */
 import { randomUUID } from 'node:crypto';
 import type { Redis } from 'ioredis';
 
-/** The hash in Redis with the parcel, its token and target, and the name of this Redis in the receipts. */
+/**
+ * The hash in Redis with the chunk, its token and target, and the name of this Redis in the
+ * receipts.
+ */
 export const moveKey = 'tuplet-move';
 
 /** A queue's lists and sorted sets, in the order of the move. `paused` is from BullMQ 5. */
@@ -52,15 +55,15 @@ export interface Unit {
   readonly scheduler?: PackedScheduler;
 }
 
-export interface Parcel {
+export interface Chunk {
   readonly token: string;
   readonly units: readonly Unit[];
 }
 
 /** Why a job or a scheduler stays in Redis. */
-export type Obstacle = 'running' | 'large' | 'legacy' | 'other queue' | 'follower' | 'damaged';
+export type Blocker = 'running' | 'large' | 'legacy' | 'other queue' | 'follower' | 'damaged';
 
-/** Where to find the jobs for a new parcel. */
+/** Where to find the jobs for a new chunk. */
 export interface Wanted {
   readonly queue: string;
   readonly set: SetName;
@@ -74,24 +77,24 @@ export interface Wanted {
 /** How many members of a set the script has examined, and why some of them stay. */
 export interface Looked {
   readonly count: number;
-  readonly obstacles: readonly Obstacle[];
+  readonly blockers: readonly Blocker[];
 }
 
 export interface Packed {
-  readonly parcel: Parcel | undefined;
-  /** Undefined if the parcel is an older one. */
+  readonly chunk: Chunk | undefined;
+  /** Undefined if the chunk is an older one. */
   readonly looked?: Looked;
 }
 
 /**
- * Returns the parcel in transit. If there is none, or its token is `delivered`, packs a new one.
- * `known` is not sent again. `target` identifies the space: no other one gets the parcel.
+ * Returns the chunk in transit. If there is none, or its token is `delivered`, packs a new one.
+ * `known` is not sent again. `target` identifies the space: no other one gets the chunk.
  */
 export async function pack(
   redis: Redis,
   target: string,
   delivered: string,
-  known: Parcel | undefined,
+  known: Chunk | undefined,
   wanted: Wanted | undefined,
 ): Promise<Packed> {
   const args = [delivered, known?.token ?? '', randomUUID(), JSON.stringify(wanted ?? {})];
@@ -100,17 +103,17 @@ export async function pack(
     throw new Error(
       `jobs are under way to another space. Let that move end, or repeat it with its --to and --space. If that space no longer exists, run in Redis: HDEL ${moveKey} target`,
     );
-  const [token, units, count, obstacles] = answer as [string, string, number?, Obstacle[]?];
-  const parcel =
+  const [token, units, count, blockers] = answer as [string, string, number?, Blocker[]?];
+  const chunk =
     token === '' ? undefined : token === known?.token ? known : { token, units: JSON.parse(units) };
   return count === undefined
-    ? { parcel }
-    : { parcel, looked: { count, obstacles: obstacles ?? [] } };
+    ? { chunk }
+    : { chunk, looked: { count, blockers: blockers ?? [] } };
 }
 
-/** A script blocks Redis, so a parcel is closed at this number of jobs or bytes. */
-const parcelJobsMax = 90;
-const parcelBytesMax = 1_000_000;
+/** A script blocks Redis, so a chunk is closed at this number of jobs or bytes. */
+const chunkJobsMax = 90;
+const chunkBytesMax = 1_000_000;
 
 const script = `
 local call = redis.call
@@ -118,9 +121,9 @@ local token = call('HGET', KEYS[1], 'token')
 if (call('HGET', KEYS[1], 'target') or ARGV[5]) ~= ARGV[5] then return false end
 if token and token ~= ARGV[1] then
   call('HSET', KEYS[1], 'target', ARGV[5])
-  return {token, token == ARGV[2] and '' or call('HGET', KEYS[1], 'parcel')}
+  return {token, token == ARGV[2] and '' or call('HGET', KEYS[1], 'chunk')}
 end
-call('HDEL', KEYS[1], 'token', 'target', 'parcel')
+call('HDEL', KEYS[1], 'token', 'target', 'chunk')
 local wanted = cjson.decode(ARGV[4])
 if not wanted.queue then return {'', ''} end
 
@@ -193,7 +196,7 @@ local function addJob(unit, queue, id, depth)
   if state == 'gone' or unit.keys[key] or packed[key] then return end
   if state == 'active' then return 'running' end
   if not chosen[queue] then return 'other queue' end
-  -- A parcel that cannot be unpacked would stop each later move.
+  -- A chunk that cannot be unpacked would stop each later move.
   if not (objectIn(key, 'opts') and objectIn(key, 'parent')) then return 'damaged' end
   unit.keys[key] = true
   local job = {queue = queue, id = id, state = state, score = score, depth = depth,
@@ -216,8 +219,8 @@ local function addJob(unit, queue, id, depth)
   local scheduler, deduplication = unpack(call('HMGET', key, 'rjk', 'deid'))
   local at = scheduler and call('ZSCORE', queue .. ':repeat', scheduler)
   if at and string.sub(id, -#at - 1) == ':' .. at then
-    local obstacle = addScheduler(unit, queue, scheduler, at)
-    if obstacle then return obstacle end
+    local blocker = addScheduler(unit, queue, scheduler, at)
+    if blocker then return blocker end
   end
   local owner = deduplication and queue .. ':de:' .. deduplication
   if owner and call('GET', owner) == id then
@@ -240,25 +243,25 @@ local function addJob(unit, queue, id, depth)
   for _, children in ipairs({job.dependencies or {}, job.unsuccessful or {}, ignored}) do
     for _, child in ipairs(children) do
       local childQueue, childId = placeOf(child)
-      local obstacle = childQueue and addJob(unit, childQueue, childId, depth + 1)
-      if obstacle then return obstacle end
+      local blocker = childQueue and addJob(unit, childQueue, childId, depth + 1)
+      if blocker then return blocker end
     end
   end
 end
 
 local queue, set, skip = wanted.queue, wanted.queue .. ':' .. wanted.set, wanted.skip
 local isList = call('TYPE', set).ok == 'list'
-local members = isList and call('LRANGE', set, -skip - ${parcelJobsMax}, -skip - 1)
-  or call('ZRANGE', set, skip, skip + ${parcelJobsMax - 1})
-local units, removals, staying, obstacles = {}, {}, {}, {}
+local members = isList and call('LRANGE', set, -skip - ${chunkJobsMax}, -skip - 1)
+  or call('ZRANGE', set, skip, skip + ${chunkJobsMax - 1})
+local units, removals, staying, blockers = {}, {}, {}, {}
 local count, jobs, bytes = 0, 0, 0
-while count < #members and jobs < ${parcelJobsMax} and bytes < ${parcelBytesMax} do
+while count < #members and jobs < ${chunkJobsMax} and bytes < ${chunkBytesMax} do
   count = count + 1
   local member = members[isList and #members + 1 - count or count]
   local unit = {jobs = {}, keys = {}, removals = {}, bytes = 0}
   local at = wanted.set == 'repeat' and call('ZSCORE', set, member)
   local id = at and 'repeat:' .. member .. ':' .. at or member
-  local obstacle
+  local blocker
   if call('EXISTS', queue .. ':' .. id) == 0 and not at then
     -- A marker of BullMQ 4, or an id without a job.
     unit.removals = {isList and {'LREM', set, -1, id} or {'ZREM', set, id}}
@@ -267,12 +270,12 @@ while count < #members and jobs < ${parcelJobsMax} and bytes < ${parcelBytesMax}
     local root = rootQueue .. ':' .. rootId
     staying[root] = staying[root] or addJob(unit, rootQueue, rootId, 0)
     -- A parent can have forgotten a child, which is then not found from the root.
-    obstacle = staying[root] or addJob(unit, queue, id, 1)
-    if at and not obstacle and not unit.scheduler then
-      obstacle = addScheduler(unit, queue, member, at)
+    blocker = staying[root] or addJob(unit, queue, id, 1)
+    if at and not blocker and not unit.scheduler then
+      blocker = addScheduler(unit, queue, member, at)
     end
   end
-  if obstacle then table.insert(obstacles, obstacle) else
+  if blocker then table.insert(blockers, blocker) else
     for key in pairs(unit.keys) do packed[key] = true end
     for _, removal in ipairs(unit.removals) do table.insert(removals, removal) end
     if #unit.jobs > 0 or unit.scheduler then
@@ -282,9 +285,9 @@ while count < #members and jobs < ${parcelJobsMax} and bytes < ${parcelBytesMax}
   end
 end
 
--- Redis does not undo a script that fails. So nothing is removed before the parcel is stored.
-local parcel = #units > 0 and cjson.encode(units)
-if parcel then call('HSET', KEYS[1], 'token', ARGV[3], 'target', ARGV[5], 'parcel', parcel) end
+-- Redis does not undo a script that fails. So nothing is removed before the chunk is stored.
+local chunk = #units > 0 and cjson.encode(units)
+if chunk then call('HSET', KEYS[1], 'token', ARGV[3], 'target', ARGV[5], 'chunk', chunk) end
 for _, removal in ipairs(removals) do call(unpack(removal)) end
-return {parcel and ARGV[3] or '', parcel or '', count, obstacles}
+return {chunk and ARGV[3] or '', chunk or '', count, blockers}
 `;

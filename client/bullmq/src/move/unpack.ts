@@ -93,7 +93,7 @@ export function unpackFamily(
 }
 
 export function unpackScheduler({ hash }: PackedScheduler): Record<string, string> {
-  const facts = recordOf(hash);
-  const { opts } = facts;
-  return opts === undefined ? facts : { ...facts, opts: JSON.stringify(optionsOf(opts)) };
+  const info = recordOf(hash);
+  const { opts } = info;
+  return opts === undefined ? info : { ...info, opts: JSON.stringify(optionsOf(opts)) };
 }

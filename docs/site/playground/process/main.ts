@@ -13,7 +13,7 @@ import { watch } from './watcher.ts';
 const segmentBytes = 8_388_608;
 
 async function serve(name: string, files: Files): Promise<void> {
-  const founders = new Map(nodeNames.map((each, at) => [(at + 1) as NodeId, `${each}:7448`]));
+  const initialMembers = new Map(nodeNames.map((each, at) => [(at + 1) as NodeId, `${each}:7448`]));
   const node = (nodeNames.indexOf(name) + 1) as NodeId;
   await startNode({
     disk: await KeptDisk.from(files),
@@ -25,7 +25,7 @@ async function serve(name: string, files: Files): Promise<void> {
       listen: `${name}:7448`,
       advertise: `${name}:7448`,
       credentials: { kind: 'insecure' },
-      way: { kind: 'founders', node, founders, replicaCount: nodeNames.length },
+      way: { kind: 'initialMembers', node, initialMembers, replicaCount: nodeNames.length },
       onExpelled: reportError,
     },
   });

@@ -13,7 +13,7 @@ const linesPerSecondMax = 200;
 /** Longer lines are cut, in characters. */
 const lineLengthMax = 2_000;
 /** How often the process checks whether the program has anything left to do, in ms. */
-const endLookMs = 20;
+const endPollMs = 20;
 
 const importable: Readonly<Record<string, object>> = {
   '@tuplet/client': client,
@@ -45,7 +45,7 @@ export function runProgram(source: string): void {
   void program(load).then(() => {
     setInterval(() => {
       if (!hasTimers() && !hasConnections()) tellPage({ kind: 'ended' });
-    }, endLookMs).unref();
+    }, endPollMs).unref();
   });
 }
 

@@ -71,7 +71,7 @@ export const timers: Readonly<Record<string, unknown>> = {
 
 Object.assign(globalThis, timers, {
   Buffer,
-  // Only the keeper's thread would share this memory, and it never starts here.
+  // Only the heartbeat thread would share this memory, and it never starts here.
   SharedArrayBuffer: ArrayBuffer,
   process: {
     pid: 1,

@@ -80,7 +80,7 @@ const modules: Readonly<Record<string, object>> = {
       heap_size_limit: gibibyte,
     }),
   },
-  // The keeper's thread needs shared memory, which only pages with special headers get.
+  // The heartbeat thread needs shared memory, which only pages with special headers get.
   worker_threads: { Worker: inert },
   zlib: { crc32 },
   '@grpc/grpc-js': {
@@ -111,7 +111,7 @@ export function moduleNamed(name: string): object {
   const missing = (_: object, key: string | symbol): unknown =>
     key === '__esModule' || key === 'then'
       ? undefined
-      : function refuse() {
+      : function reject() {
           throw new Error(`the playground has no ${String(key)} of "${name}"`);
         };
   const exports = modules[name.replace(/^node:/, '')] ?? {};

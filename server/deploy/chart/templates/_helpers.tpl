@@ -53,13 +53,13 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 {{- end -}}
 
-{{/* The fixed list of --founders. */}}
-{{- define "tuplet.founders" -}}
-{{- $founders := list -}}
-{{- range $i := until (int .Values.cluster.founders) -}}
-{{- $founders = append $founders (printf "%d=%s-%d.%s:7448" (add1 $i) (include "tuplet.name" $) $i (include "tuplet.domain" $)) -}}
+{{/* The fixed list of --initial-members. */}}
+{{- define "tuplet.initialMembers" -}}
+{{- $members := list -}}
+{{- range $i := until (int (.Values.cluster.founders | default .Values.cluster.initialMembers)) -}}
+{{- $members = append $members (printf "%d=%s-%d.%s:7448" (add1 $i) (include "tuplet.name" $) $i (include "tuplet.domain" $)) -}}
 {{- end -}}
-{{- join "," $founders -}}
+{{- join "," $members -}}
 {{- end -}}
 
 {{/* The pods of the jobs in apply.yaml and check.yaml. */}}

@@ -4,20 +4,20 @@
 {{- $clientAuth := include "tuplet.clientAuth" . -}}
 {{- $adminSecret := include "tuplet.adminSecret" . -}}
 {{- $replicas := int .Values.replicas -}}
-{{- $founders := int .Values.cluster.founders -}}
+{{- $members := int (.Values.cluster.founders | default .Values.cluster.initialMembers) -}}
 {{- $partitions := int .Values.cluster.partitions -}}
 
-{{- /* A running cluster can have fewer pods than founders. Argo CD renders each upgrade as an
+{{- /* A running cluster can have fewer pods than initial members. Argo CD renders each upgrade as an
 installation, but it cannot use the chart's own certificates. */ -}}
 {{- $isNew := and .Release.IsInstall (not .Values.tls.certManager) (not .Values.tls.nodes.existingSecret) -}}
-{{- if and $isNew (gt $replicas 0) (lt $replicas $founders) -}}
-{{- fail (printf "a new cluster starts when all its founders run, but replicas is %d and cluster.founders is %d: set replicas to at least %d, or both cluster.founders and cluster.replicationFactor to at most %d" $replicas $founders $founders $replicas) -}}
+{{- if and $isNew (gt $replicas 0) (lt $replicas $members) -}}
+{{- fail (printf "a new cluster starts when all its initial members run, but replicas is %d and cluster.initialMembers is %d: set replicas to at least %d, or both cluster.initialMembers and cluster.replicationFactor to at most %d" $replicas $members $members $replicas) -}}
 {{- end -}}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
 {{- range .args -}}
 {{- $count := splitList "," . | len -}}
-{{- if and (hasPrefix "--founders=" .) (ne $count $founders) -}}
-{{- fail (printf "cluster.founders cannot be changed after the installation: set it to %d, got %d" $count $founders) -}}
+{{- if and (regexMatch "^--(initial-members|founders)=" .) (ne $count $members) -}}
+{{- fail (printf "cluster.initialMembers cannot be changed after the installation: set it to %d, got %d" $count $members) -}}
 {{- end -}}
 {{- if and (hasPrefix "--partitions=" .) (ne . (printf "--partitions=%d" $partitions)) -}}
 {{- fail (printf "cluster.partitions cannot be changed after the installation: set it to %s, got %d" (trimPrefix "--partitions=" .) $partitions) -}}
@@ -32,7 +32,7 @@ metadata:
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}
-  # founders wait for each other
+  # initial members wait for each other
   podManagementPolicy: Parallel
   # Node.js is slow until it has compiled the code
   minReadySeconds: 10
@@ -75,7 +75,7 @@ spec:
             - tuplet
           args:
             - --data=/data/node
-            - --founders={{ include "tuplet.founders" . }}
+            - --initial-members={{ include "tuplet.initialMembers" . }}
             - --partitions={{ .Values.cluster.partitions }}
             - --replicas={{ .Values.cluster.replicationFactor }}
             - --processes={{ .Values.processes }}

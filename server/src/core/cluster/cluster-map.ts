@@ -1,6 +1,6 @@
 import { equalBytes, limits } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
-import type { GroupId, LogIndex, NodeId, SpaceId, StampMs } from '../../base/ids.ts';
+import type { GroupId, LogIndex, NodeId, SpaceId, TimestampMs } from '../../base/ids.ts';
 import { groupMax, replicasMax, spacesMax } from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
@@ -9,7 +9,7 @@ import type {
   CreateSpaceCommand,
   DropMapSpaceCommand,
   DroppedSpace,
-  FoundCommand,
+  BootstrapCommand,
   GroupPlacement,
   MapEntry,
   NodeDescription,
@@ -22,8 +22,8 @@ import type {
   SpaceRecord,
 } from '../../schema/gen/map.ts';
 import { levels, levelsText, supports } from '../../schema/levels.ts';
-import { placeFounding } from './founding-places.ts';
-import { foundingLearners } from './machines.ts';
+import { placeInitialReplicas } from './founding-places.ts';
+import { bootstrapLearners } from './machines.ts';
 import { MapResults } from './map-results.ts';
 import { mergeQuotas } from './merge-quotas.ts';
 import { isPresent, type NodeOutcome, Nodes, nodeProblem } from './nodes.ts';
@@ -68,13 +68,13 @@ export class ClusterMap {
     level: levels.levelMin,
     levelHeld: false,
     appliedIndex: 0 as LogIndex,
-    stampMs: 0 as StampMs,
+    timestampMs: 0 as TimestampMs,
     clusterId: '',
     partitions: 0,
     epoch: 0,
     nextSpaceId: 1 as SpaceId,
     replicaCount: 0,
-    founding: { replicaCount: 0, founders: [], backup: '' },
+    bootstrap: { replicaCount: 0, initialMembers: [], backup: '' },
     access: undefined,
     accessRevision: 0,
   };
@@ -88,7 +88,7 @@ export class ClusterMap {
   #placements = new Placements();
   #results = new MapResults();
   /** Computed when first needed. Never changes. */
-  #foundingPlaces: readonly (readonly NodeId[])[] | undefined;
+  #initialPlaces: readonly (readonly NodeId[])[] | undefined;
   #placementVersion = 0;
   /** Computed when needed. */
   #quotas: ReadonlyMap<SpaceId, SpaceQuotas> | undefined;
@@ -122,8 +122,8 @@ export class ClusterMap {
     return this.#now.appliedIndex;
   }
 
-  get stampMs(): StampMs {
-    return this.#now.stampMs;
+  get timestampMs(): TimestampMs {
+    return this.#now.timestampMs;
   }
 
   /**
@@ -142,7 +142,7 @@ export class ClusterMap {
   }
 
   /** Whether the cluster exists. */
-  get founded(): boolean {
+  get bootstrapped(): boolean {
     return this.#now.partitions > 0;
   }
 
@@ -166,7 +166,7 @@ export class ClusterMap {
    * none.
    */
   get backup(): string {
-    return this.#now.founding.backup;
+    return this.#now.bootstrap.backup;
   }
 
   /**
@@ -211,14 +211,14 @@ export class ClusterMap {
   }
 
   /**
-   * The nodes with a group's first replicas, sorted. For group 0 these are all founders. The result
-   * never changes, even after replicas move.
+   * The nodes with a group's first replicas, sorted. For group 0 these are all initial members. The
+   * result never changes, even after replicas move.
    */
-  foundersOf(group: GroupId): readonly NodeId[] {
-    if (group === mapGroup) return this.#now.founding.founders.map(({ id }) => id);
-    const { founders, replicaCount } = this.#now.founding;
-    this.#foundingPlaces ??= placeFounding(founders, this.#now.partitions, replicaCount);
-    return present(this.#foundingPlaces[group - 1], 'the group must be a partition');
+  initialMembersOf(group: GroupId): readonly NodeId[] {
+    if (group === mapGroup) return this.#now.bootstrap.initialMembers.map(({ id }) => id);
+    const { initialMembers, replicaCount } = this.#now.bootstrap;
+    this.#initialPlaces ??= placeInitialReplicas(initialMembers, this.#now.partitions, replicaCount);
+    return present(this.#initialPlaces[group - 1], 'the group must be a partition');
   }
 
   /** Increases by one whenever a space is created or dropped. */
@@ -287,18 +287,20 @@ export class ClusterMap {
     this.#now.appliedIndex = index;
   }
 
-  /** Applies the next entry. A rejected command changes only the applied index and the stamp. */
+  /**
+   * Applies the next entry. A rejected command changes only the applied index and the timestamp.
+   */
   apply(index: LogIndex, entry: MapEntry): MapOutcome {
     assert(index === this.#now.appliedIndex + 1, 'entries must be applied in order');
     this.#now.appliedIndex = index;
-    if (entry.stampMs > this.#now.stampMs) this.#now.stampMs = entry.stampMs;
-    this.#results.forget(this.#now.stampMs);
+    if (entry.timestampMs > this.#now.timestampMs) this.#now.timestampMs = entry.timestampMs;
+    this.#results.forget(this.#now.timestampMs);
     const { command } = entry;
     switch (command.kind) {
       case 'lead':
         return { kind: 'done' };
-      case 'found':
-        return this.#found(command, entry.level);
+      case 'bootstrap':
+        return this.#bootstrap(command, entry.level);
       case 'create-space':
       case 'drop-space':
         return this.#resultOf(command) ?? this.#change(command);
@@ -306,7 +308,7 @@ export class ClusterMap {
         this.#dropped.delete(command.space);
         return { kind: 'done' };
       default:
-        assert(this.founded, 'the cluster must exist before its nodes change');
+        assert(this.bootstrapped, 'the cluster must exist before its nodes change');
     }
     switch (command.kind) {
       case 'begin-move':
@@ -363,7 +365,7 @@ export class ClusterMap {
       command.kind === 'create-space' ? this.#create(command) : this.#drop(command.name);
     const { requestId } = command;
     if (requestId !== undefined && (outcome.kind === 'created' || outcome.kind === 'dropped'))
-      this.#results.keep({ ...outcome, requestId, stampMs: this.#now.stampMs });
+      this.#results.keep({ ...outcome, requestId, timestampMs: this.#now.timestampMs });
     return outcome;
   }
 
@@ -373,7 +375,7 @@ export class ClusterMap {
     if (revision !== this.#now.accessRevision) {
       const message = `the roles and users have changed: they have revision ${this.#now.accessRevision} now`;
       return {
-        kind: 'refused',
+        kind: 'rejected',
         problem: { reason: 'REVISION_CHANGED', field: 'revision', message },
       };
     }
@@ -388,14 +390,14 @@ export class ClusterMap {
     const space = this.#byName.get(name);
     if (space === undefined) return noSpace(name);
     const merged = mergeQuotas(space.settings.quotas, command);
-    if (merged !== undefined && 'reason' in merged) return { kind: 'refused', problem: merged };
+    if (merged !== undefined && 'reason' in merged) return { kind: 'rejected', problem: merged };
     const quotas = withHistoryOf(space.settings.quotas, merged);
     const changed = { ...space, settings: { ...space.settings, quotas } };
     const growth = rulesBytes(changed) - rulesBytes(space);
     const problem =
       this.#limitsProblem(quotas, space, 'quotas') ??
       (growth > 0 ? this.#sizeProblem(growth, 'quotas') : undefined);
-    if (problem !== undefined) return { kind: 'refused', problem };
+    if (problem !== undefined) return { kind: 'rejected', problem };
     this.#quotas = undefined;
     this.#rulesBytes += growth;
     this.#byName.set(name, changed);
@@ -421,7 +423,7 @@ export class ClusterMap {
     if (level < levels.levelMin) {
       const message = `the level must be at least ${levels.levelMin}, got ${level}`;
       const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
-      return { kind: 'refused', problem };
+      return { kind: 'rejected', problem };
     }
     const unfit = this.nodes().filter((node) => isPresent(node) && !supports(node, level));
     if (unfit.length === 0) {
@@ -432,17 +434,17 @@ export class ClusterMap {
     }
     const each = unfit.map((node) => `${node.name} supports ${levelsText(node)}`);
     const message = `not every node supports level ${level}: ${each.join(', ')}`;
-    return { kind: 'refused', problem: { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } };
+    return { kind: 'rejected', problem: { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } };
   }
 
   #begun(problem: MapProblem | undefined): MapOutcome {
-    if (problem !== undefined) return { kind: 'refused', problem };
+    if (problem !== undefined) return { kind: 'rejected', problem };
     this.#placementVersion += 1;
     return { kind: 'done' };
   }
 
   #changed(outcome: NodeOutcome): MapOutcome {
-    if ('reason' in outcome) return { kind: 'refused', problem: outcome };
+    if ('reason' in outcome) return { kind: 'rejected', problem: outcome };
     this.#placementVersion += 1;
     return { kind: 'node', node: outcome };
   }
@@ -459,26 +461,26 @@ export class ClusterMap {
     return { reason: 'NODE_NOT_EMPTY', field: 'node', message };
   }
 
-  #found(command: FoundCommand, level: number): MapOutcome {
+  #bootstrap(command: BootstrapCommand, level: number): MapOutcome {
     const { clusterId, partitions, replicaCount, restored } = command;
     // A new leader may propose this entry again, because it does not know the first one. Only the
     // first one counts.
-    if (this.founded) return { kind: 'done' };
+    if (this.bootstrapped) return { kind: 'done' };
     assert(partitions >= 1 && partitions <= groupMax, 'the number of partitions must be 1 to 256');
     this.#now.level = level;
-    const founders = command.founders.map(withoutEmptyMachine);
+    const initialMembers = command.initialMembers.map(withoutEmptyMachine);
     this.#now.clusterId = clusterId;
     this.#now.partitions = partitions;
     this.#now.replicaCount = replicaCount;
-    this.#now.founding = {
+    this.#now.bootstrap = {
       replicaCount,
-      founders: founders.map(({ id, zone, machine }) => ({ id, zone, machine })),
+      initialMembers: initialMembers.map(({ id, zone, machine }) => ({ id, zone, machine })),
       backup: restored?.backup ?? '',
     };
-    for (const founder of founders) this.#nodes.put({ ...founder, key: '', state: 'member' });
-    this.#placements.found(mapGroup, this.foundersOf(mapGroup), foundingLearners(founders));
+    for (const initialMember of initialMembers) this.#nodes.put({ ...initialMember, key: '', state: 'member' });
+    this.#placements.found(mapGroup, this.initialMembersOf(mapGroup), bootstrapLearners(initialMembers));
     for (const group of partitionIds(partitions))
-      this.#placements.found(group, this.foundersOf(group));
+      this.#placements.found(group, this.initialMembersOf(group));
     this.#placementVersion += 1;
     if (restored !== undefined) {
       for (const space of restored.spaces) this.#add(space);
@@ -499,9 +501,9 @@ export class ClusterMap {
   }
 
   #create({ name, settings }: CreateSpaceCommand): MapOutcome {
-    assert(this.founded, 'the cluster must exist before its spaces');
+    assert(this.bootstrapped, 'the cluster must exist before its spaces');
     const problem = this.#createProblem({ kind: 'create-space', name, settings });
-    if (problem !== undefined) return { kind: 'refused', problem };
+    if (problem !== undefined) return { kind: 'rejected', problem };
     const model = settings.like === undefined ? undefined : this.#byName.get(settings.like);
     const space: SpaceRecord = {
       id: this.#now.nextSpaceId,
@@ -510,7 +512,7 @@ export class ClusterMap {
       // Copy the routing name of the other space. That space can then be dropped.
       routingName: model === undefined ? name : model.routingName,
       rules: model === undefined ? settings.rules : model.rules,
-      createdAtMs: this.#now.stampMs,
+      createdAtMs: this.#now.timestampMs,
     };
     this.#now.nextSpaceId = (this.#now.nextSpaceId + 1) as SpaceId;
     this.#now.epoch += 1;
@@ -575,7 +577,7 @@ export class ClusterMap {
 
 function noSpace(name: string): MapOutcome {
   const message = `there is no space ${name}`;
-  return { kind: 'refused', problem: { reason: 'SPACE_NOT_FOUND', field: 'name', message } };
+  return { kind: 'rejected', problem: { reason: 'SPACE_NOT_FOUND', field: 'name', message } };
 }
 
 function isSame(one: Uint8Array | undefined, other: Uint8Array | undefined): boolean {

@@ -4,10 +4,10 @@
  */
 
 import type { NodeId } from '../../base/ids.ts';
-import type { FounderPlace, NodeRecord } from '../../schema/gen/map.ts';
+import type { InitialMemberPlace, NodeRecord } from '../../schema/gen/map.ts';
 
 /** A node, and its machine if it names one. */
-export type Housed = Pick<FounderPlace, 'id' | 'machine'>;
+export type Housed = Pick<InitialMemberPlace, 'id' | 'machine'>;
 
 /** Identifies the machine of a node. A node that names none counts as a machine of its own. */
 export function machineOf({ id, machine }: Housed): string | NodeId {
@@ -33,9 +33,11 @@ function hostOf({ peerAddress }: NodeRecord): string {
   return peerAddress.slice(0, peerAddress.lastIndexOf(':'));
 }
 
-/** The founders that begin without a vote in group 0: all but the first one of each machine. */
-export function foundingLearners(founders: readonly Housed[]): readonly NodeId[] {
-  return founders
-    .filter((node, at) => founders.slice(0, at).some((each) => shareMachine(each, node)))
+/**
+ * The initial members that begin without a vote in group 0: all but the first one of each machine.
+ */
+export function bootstrapLearners(initialMembers: readonly Housed[]): readonly NodeId[] {
+  return initialMembers
+    .filter((node, at) => initialMembers.slice(0, at).some((each) => shareMachine(each, node)))
     .map(({ id }) => id);
 }

@@ -1,4 +1,4 @@
-import type { StampMs } from '../../base/ids.ts';
+import type { TimestampMs } from '../../base/ids.ts';
 import { limits } from '../../base/limits.ts';
 import type {
   CreateSpaceCommand,
@@ -24,7 +24,7 @@ type SpaceCommand = CreateSpaceCommand | DropMapSpaceCommand;
  * has them.
  */
 export class MapResults {
-  // Invariant: sorted by stamp, the oldest first.
+  // Invariant: sorted by timestamp, the oldest first.
   readonly #results = new Map<string, MapResult>();
 
   constructor(results: readonly MapResult[] = []) {
@@ -58,9 +58,9 @@ export class MapResults {
   }
 
   /** Deletes results that have expired at this time. */
-  forget(stampMs: StampMs): void {
+  forget(timestampMs: TimestampMs): void {
     for (const [key, result] of this.#results) {
-      if (result.stampMs + limits.requestResultMs > stampMs) return;
+      if (result.timestampMs + limits.requestResultMs > timestampMs) return;
       this.#results.delete(key);
     }
   }

@@ -90,16 +90,16 @@ export class Placements {
   }
 
   /** Adds a group with its first replicas. */
-  found(group: GroupId, founders: readonly NodeId[], learners: readonly NodeId[] = []): void {
+  found(group: GroupId, initialMembers: readonly NodeId[], learners: readonly NodeId[] = []): void {
     assert(!this.#byGroup.has(group), 'a group must be created only once');
-    const replicas = founders.map(
+    const replicas = initialMembers.map(
       (node): ReplicaPlace => ({
         replica: node,
         node,
         role: learners.includes(node) ? 'learner' : 'voter',
       }),
     );
-    const nextReplica = group === mapGroup ? 1 + Math.max(...founders) : firstLaterReplica;
+    const nextReplica = group === mapGroup ? 1 + Math.max(...initialMembers) : firstLaterReplica;
     this.#byGroup.set(group, { group, replicas, nextReplica, placedAt: 0 as LogIndex });
   }
 

@@ -19,7 +19,7 @@ export interface LeaderMove {
 interface NodesNow {
   readonly reachable: ReadonlySet<NodeId>;
   /** Nodes that get no leaderships for now. */
-  readonly refusing?: ReadonlySet<NodeId>;
+  readonly rejecting?: ReadonlySet<NodeId>;
   /** Nodes with a slow disk. */
   readonly slow?: ReadonlySet<NodeId>;
 }
@@ -32,7 +32,7 @@ interface NodesNow {
 export function nextLeaderMove(
   map: PlannedMap,
   leaders: ReadonlyMap<GroupId, NodeId>,
-  { reachable, refusing = none, slow = none }: NodesNow,
+  { reachable, rejecting = none, slow = none }: NodesNow,
 ): LeaderMove | undefined {
   const counts = new Map<NodeId, number>();
   for (const { id, state } of map.nodes())
@@ -54,7 +54,7 @@ export function nextLeaderMove(
     for (const { node, replica, role } of replicas) {
       const count = counts.get(node);
       if (role !== 'voter' || count === undefined || node === from) continue;
-      if (refusing.has(node) || avoided.has(node)) continue;
+      if (rejecting.has(node) || avoided.has(node)) continue;
       const gain = its - count;
       if (gain >= 2 && gain > (best?.gain ?? 0))
         best = { move: { group, from, to: replica }, gain };

@@ -35,7 +35,7 @@ export type PlannedMap = Pick<
 >;
 
 /** Problems with moves that are not in the map. */
-export interface MoveObstacles {
+export interface MoveBlockers {
   /** Groups whose new replica has taken too long to catch up. Their move must be abandoned. */
   readonly stuck: ReadonlySet<GroupId>;
   /** Groups without a known leader. They cannot change their replicas. */
@@ -47,15 +47,15 @@ export interface MoveObstacles {
   readonly failed: ReadonlyMap<NodeId, ReadonlySet<GroupId>>;
 }
 
-const noObstacles: MoveObstacles = { stuck: new Set(), unled: new Set(), failed: new Map() };
+const noBlockers: MoveBlockers = { stuck: new Set(), unled: new Set(), failed: new Map() };
 
 /** Returns the next move that is due, if any. `reachable`: nodes that can get a replica now. */
 export function nextMove(
   map: PlannedMap,
   reachable: ReadonlySet<NodeId>,
-  obstacles: MoveObstacles = noObstacles,
+  blockers: MoveBlockers = noBlockers,
 ): BeginMoveCommand | BeginPairCommand | undefined {
-  const plan = new Plan(map, reachable, obstacles);
+  const plan = new Plan(map, reachable, blockers);
   return (
     plan.retarget() ??
     plan.keep() ??
@@ -71,7 +71,7 @@ export function nextMove(
 class Plan {
   readonly #map: PlannedMap;
   readonly #reachable: ReadonlySet<NodeId>;
-  readonly #obstacles: MoveObstacles;
+  readonly #blockers: MoveBlockers;
   readonly #targets: readonly NodeRecord[];
   /** Number of replicas of partitions that stay on each node. */
   readonly #load = new Map<NodeId, number>();
@@ -79,13 +79,13 @@ class Plan {
   readonly #joining = new Map<NodeId, number>();
   readonly #hasRoom: boolean;
 
-  constructor(map: PlannedMap, reachable: ReadonlySet<NodeId>, obstacles: MoveObstacles) {
+  constructor(map: PlannedMap, reachable: ReadonlySet<NodeId>, blockers: MoveBlockers) {
     this.#map = map;
     this.#reachable = reachable;
-    this.#obstacles = obstacles;
-    const goesOn = (each: GroupPlacement): boolean =>
+    this.#blockers = blockers;
+    const canProceed = (each: GroupPlacement): boolean =>
       isMoving(each) && this.#canChange(each) && this.#lostOf(each) === undefined;
-    this.#hasRoom = map.placements().filter(goesOn).length < movesMax;
+    this.#hasRoom = map.placements().filter(canProceed).length < movesMax;
     for (const placement of map.placements()) this.#countLoad(placement);
     this.#targets = map.nodes().filter(({ id }) => this.#isThere(id, 'member'));
   }
@@ -178,7 +178,7 @@ class Plan {
         crowdOf(other) > crowdOf(one) ? other : one,
       );
       const target = this.#target(placement, crowded);
-      if (target === undefined || this.#obstacles.failed.has(target.id)) return undefined;
+      if (target === undefined || this.#blockers.failed.has(target.id)) return undefined;
       // Each move reduces the number of replicas that share a machine or a zone, so this ends.
       const isBetter = this.#sharing(placement, crowded, target) < crowdOf(crowded);
       return isBetter ? move(placement, target.id, crowded.replica) : undefined;
@@ -188,7 +188,7 @@ class Plan {
   /** Moves a replica from the fullest node to the emptiest. */
   balance(): BeginMoveCommand | undefined {
     const bySize = this.#targets
-      .filter(({ id }) => !this.#obstacles.failed.has(id) && this.#mayTake(id))
+      .filter(({ id }) => !this.#blockers.failed.has(id) && this.#mayTake(id))
       .sort((a, b) => this.#loadOf(a.id) - this.#loadOf(b.id));
     const fullestFirst = this.#map
       .nodes()
@@ -233,7 +233,7 @@ class Plan {
   /** Finds a new replica that has failed to join. */
   #lostOf({ group, replicas }: GroupPlacement): ReplicaPlace | undefined {
     const isLost = (node: NodeId): boolean =>
-      this.#obstacles.stuck.has(group) || this.#map.node(node)?.state !== 'member';
+      this.#blockers.stuck.has(group) || this.#map.node(node)?.state !== 'member';
     return replicas.find(({ role, node }) => role === 'joining' && isLost(node));
   }
 
@@ -246,7 +246,7 @@ class Plan {
    * parallel moves.
    */
   #canChange({ group, replicas }: GroupPlacement): boolean {
-    if (this.#obstacles.unled.has(group)) return false;
+    if (this.#blockers.unled.has(group)) return false;
     const voting = replicas.filter(({ role }) => role === 'voter' || role === 'leaving');
     return voting.filter(({ node }) => this.#reachable.has(node)).length * 2 > voting.length;
   }
@@ -281,7 +281,7 @@ class Plan {
    * catch up there. 1: a replica of another group has.
    */
   #doubt(group: GroupId, node: NodeId): 0 | 1 | 2 {
-    const failed = this.#obstacles.failed.get(node);
+    const failed = this.#blockers.failed.get(node);
     if (failed === undefined) return 0;
     return failed.has(group) ? 2 : 1;
   }
@@ -329,9 +329,9 @@ class Plan {
   }
 
   #countLoad(placement: GroupPlacement): void {
-    const goesOn = this.#canChange(placement);
+    const canProceed = this.#canChange(placement);
     for (const { node, role } of stayingOf(placement)) {
-      if (role === 'joining' && goesOn) this.#joining.set(node, 1 + (this.#joining.get(node) ?? 0));
+      if (role === 'joining' && canProceed) this.#joining.set(node, 1 + (this.#joining.get(node) ?? 0));
       if (placement.group !== mapGroup) this.#load.set(node, 1 + this.#loadOf(node));
     }
   }

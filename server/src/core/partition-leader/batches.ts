@@ -3,7 +3,7 @@
  * tuples, and each replica must read them from files and copy them into events and the history.
  */
 import type { TupleId } from '../../base/ids.ts';
-import type { RequestRefusal, SettledClaim } from '../../schema/gen/log.ts';
+import type { RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { noRow } from '../partition/tuples/rows.ts';
 
@@ -56,7 +56,7 @@ export function endedBy({ tuple, settlement, joined, returned }: SettledClaim): 
 export function tooMuchToSettle(
   state: PartitionState,
   claims: readonly SettledClaim[],
-): RequestRefusal | undefined {
+): RequestRejection | undefined {
   if (claims.length === 1) return undefined;
   const bytes = touchedBytes(state, claims.flatMap(endedBy));
   const { touchedBytesMax } = state.limits;

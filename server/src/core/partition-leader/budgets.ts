@@ -5,7 +5,7 @@
 import type { SpaceId } from '../../base/ids.ts';
 import { budgetBytesMin } from '../../base/limits.ts';
 import type { Change, Mutate } from '../../schema/gen/coordination.ts';
-import type { RequestRefusal, SettledClaim } from '../../schema/gen/log.ts';
+import type { RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import { writtenTupleBytes } from '../partition/sessions.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -49,7 +49,7 @@ export class Budgets {
    * Returns why a change does not fit into the budget of its space, or undefined. `tupleBytes` is the
    * size of the tuples in its result, if known.
    */
-  refusal({ operation, change }: Mutate, tupleBytes = 0): RequestRefusal | undefined {
+  rejection({ operation, change }: Mutate, tupleBytes = 0): RequestRejection | undefined {
     const { state, ports } = this.#context;
     const { space } = change;
     const budget = this.#budgetBytes(space);
@@ -63,8 +63,9 @@ export class Budgets {
     }
     if (operation?.kind !== 'session') return undefined;
     // A session cannot free its results before its oldest operation is answered. So they must not keep
-    // that one out, and neither must those in other partitions, which learn of its floor only later.
-    const isOldest = operation.sequence === operation.floor;
+    // that one out, and neither must those in other partitions, which learn of its low watermark
+    // only later.
+    const isOldest = operation.sequence === operation.lowWatermark;
     if (isOldest && tupleBytes + this.#resultBytes(change) <= smallResultBytes) return undefined;
     const own = isOldest ? state.sessions.heldBy(operation.session, space) : 0;
     // Only results count here, because no session can free the steps and failures of other jobs.

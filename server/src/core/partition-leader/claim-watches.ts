@@ -18,16 +18,17 @@ const cancelledMax = 10_000;
 
 /**
  * Tells workers that their claims have ended, or that their jobs are stopped (semantics 5.18). A worker
- * asks, and the answer waits until then. After a fail-over the question is sent again, so no end is missed.
+ * asks, and the answer waits until then. After a fail-over the request is sent again, so no end is
+ * missed.
  */
 export class ClaimWatches implements RowObserver {
   readonly #context: LeaderContext;
-  /** The waiting questions, by claimed tuple, and then by router and call. */
+  /** The waiting requests, by claimed tuple, and then by router and call. */
   readonly #watches = new Map<TupleId, Map<string, Watch>>();
   #count = 0;
   /** Why tuples were cancelled, the oldest first. Some workers ask only afterwards. */
   readonly #cancelled = new Map<TupleId, CancelCommand>();
-  /** Tuples with questions that have changed in this turn. */
+  /** Tuples with requests that have changed in this turn. */
   readonly #changed = new Set<TupleId>();
 
   constructor(context: LeaderContext) {
@@ -44,9 +45,9 @@ export class ClaimWatches implements RowObserver {
       return;
     }
     // Workers free memory when they settle their claims.
-    const refusal = tooManyWaiters(this.#context, this.#count, true);
-    if (refusal !== undefined) {
-      this.#context.answer(from, call, refusal);
+    const rejection = tooManyWaiters(this.#context, this.#count, true);
+    if (rejection !== undefined) {
+      this.#context.answer(from, call, rejection);
       return;
     }
     const watches = this.#watches.get(tuple) ?? new Map<string, Watch>();
@@ -79,7 +80,7 @@ export class ClaimWatches implements RowObserver {
     return this.#changed.size > 0;
   }
 
-  /** Answers the questions about claims that have ended. */
+  /** Answers the requests about claims that have ended. */
   settle(): void {
     for (const tuple of this.#changed)
       for (const watch of this.#watches.get(tuple)?.values() ?? []) {
@@ -97,7 +98,7 @@ export class ClaimWatches implements RowObserver {
         assert(!this.#hasNews(message), 'a worker must learn that it must stop');
   }
 
-  /** Drops the questions of a router that has disconnected. */
+  /** Drops the requests of a router that has disconnected. */
   dropRouter(from: RouterId): void {
     for (const watches of this.#watches.values())
       for (const watch of watches.values()) if (watch.from === from) this.#drop(watch);
@@ -128,19 +129,19 @@ export class ClaimWatches implements RowObserver {
       if (text === undefined) this.#context.answer(from, call, { kind: 'done' });
       else
         this.#context.answer(from, call, {
-          kind: 'refused',
+          kind: 'rejected',
           reason: 'TUPLE_STOPPED',
           message: text,
         });
     } else if (cancelled?.space === message.space)
       this.#context.answer(from, call, {
-        kind: 'refused',
+        kind: 'rejected',
         reason: 'TUPLE_CANCELLED',
         message: cancelled.reason ?? '',
       });
     else {
       const why = { reason: 'CLAIM_LOST', message: 'the claim has ended' } as const;
-      this.#context.answer(from, call, { kind: 'refused', ...why });
+      this.#context.answer(from, call, { kind: 'rejected', ...why });
     }
   }
 

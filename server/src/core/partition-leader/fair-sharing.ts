@@ -1,7 +1,7 @@
 /**
- * Gives a take the tuples of the customers with the least work in progress, instead of the oldest ones
- * (semantics 7.11). It only exchanges tuples that the usual search has found. So it never decides whether a
- * take gets a tuple, and needs no log entry.
+ * Gives a take the tuples of the tenants with the least work in progress, instead of the oldest
+ * ones (semantics 7.11). It only exchanges tuples that the usual search has found. So it never
+ * decides whether a take gets a tuple, and needs no log entry.
  */
 import {
   equalBytes,
@@ -28,17 +28,17 @@ import { rowBytes, work } from './work.ts';
 const fairTemplatesMax = 16;
 /** The same for all rules together. Each change of a tuple is passed to all of them. */
 const fairTemplatesTotalMax = 256;
-/** Maximum number of customers with their own queue, for all templates of a space in a partition. */
-const fairCustomersMax = 32_768;
+/** Maximum number of tenants with their own queue, for all templates of a space in a partition. */
+const fairTenantsMax = 32_768;
 /** Each template can have this many, even if others have used up the limit. */
-const fairCustomersMin = 256;
-/** Approximate memory of a customer's queue, in bytes. */
-const customerBytes = 400;
+const fairTenantsMin = 256;
+/** Approximate memory of a tenant's queue, in bytes. */
+const tenantBytes = 400;
 /** If there are too many templates, one that no take has used for this long makes room, in ms. */
 const fairUnusedMs = 10_000;
 /**
- * How many new tuples a take sorts by customer before it chooses. This takes about 4 ms. The templates of a
- * rule share it, because each of them must sort all tuples.
+ * How many new tuples a take sorts by tenant before it chooses. This takes about 4 ms. The
+ * templates of a rule share it, because each of them must sort all tuples.
  */
 const fairTakeRows = 8_192;
 
@@ -116,14 +116,14 @@ export class FairSharing implements RowObserver {
     if (row !== noRow) this.#giveBack(row);
   }
 
-  /** The lines of a rule agree on the customer, so that it need not be hashed for each. */
+  /** The lines of a rule agree on the tenant, so that it need not be hashed for each. */
   #begin(row: Row): void {
     const space = this.#context.state.tuples.rows.space(row);
     let rule: FairTag | undefined;
-    let customer: number | undefined;
+    let tenant: number | undefined;
     for (const { line } of this.#lines) {
       if (line.rule.space !== space) continue;
-      customer = line.begin(row, line.rule === rule ? customer : undefined);
+      tenant = line.begin(row, line.rule === rule ? tenant : undefined);
       rule = line.rule;
     }
   }
@@ -143,26 +143,26 @@ export class FairSharing implements RowObserver {
     for (const { line } of this.#lines) if (line.rule.space === space) line.removed(row);
   }
 
-  /** Whether `goOn` has work for the next turn. */
+  /** Whether `resume` has work for the next turn. */
   get isBehind(): boolean {
     for (const { line } of this.#lines) if (line.isBehind) return true;
     return false;
   }
 
-  /** Sorts a slice of new tuples by customer. */
-  goOn(): void {
+  /** Sorts a slice of new tuples by tenant. */
+  resume(): void {
     const end = matching.bytes + this.#context.limits.searchSliceRows * rowBytes;
     for (const { line } of this.#lines) this.#catchUp(line, end);
   }
 
-  /** The templates of a space share one limit for customers, which its budget can lower. */
+  /** The templates of a space share one limit for tenants, which its budget can lower. */
   #catchUp(line: FairLine, end: number): void {
     if (!line.isBehind || matching.bytes >= end) return;
     const { space } = line.rule;
-    let left = Math.min(fairCustomersMax, this.#context.budgets.shareBytes(space) / customerBytes);
+    let left = Math.min(fairTenantsMax, this.#context.budgets.shareBytes(space) / tenantBytes);
     for (const { line: other } of this.#lines)
-      if (other !== line && other.rule.space === space) left -= other.customers;
-    line.catchUp(end, Math.max(fairCustomersMin, left));
+      if (other !== line && other.rule.space === space) left -= other.tenants;
+    line.catchUp(end, Math.max(fairTenantsMin, left));
   }
 
   /** Call it at each tick. Drops the lines of rules that have changed, and stale ones. */
@@ -203,7 +203,7 @@ export class FairSharing implements RowObserver {
     return line;
   }
 
-  /** False if the template names the customer, or matches no more tuples than the take gets. */
+  /** False if the template names the tenant, or matches no more tuples than the take gets. */
   #hasChoice({ by }: FairTag, query: Query, count: number): boolean {
     const [only, ...more] = query.template.alternatives;
     if (only !== undefined && more.length === 0 && shapeOf(only).includes(by)) return false;

@@ -1,5 +1,5 @@
 import type { TupleId } from '../../base/ids.ts';
-import { idleStampMs } from '../../base/limits.ts';
+import { idleTimestampMs } from '../../base/limits.ts';
 import { batches } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
 
@@ -16,8 +16,9 @@ export class Housekeeping {
   /**
    * E5: removes tuples whose lease has expired, and makes tuples ready whose delay or claim is over
    * (semantics 4.25, 5.5, 7.1). Every log entry also removes old events and results. An idle
-   * partition therefore gets an EXPIRE entry without tuples (8.8), at least every `idleStampMs`, and also if
-   * the level of the cluster was lowered: the partition's next snapshot is written at the level of its last entry.
+   * partition therefore gets an EXPIRE entry without tuples (8.8), at least every
+   * `idleTimestampMs`, and also if the level of the cluster was lowered: the partition's next
+   * snapshot is written at the level of its last entry.
    */
   tick(): void {
     if (this.#isExpiring) return;
@@ -26,15 +27,15 @@ export class Housekeeping {
       this.#expire([]);
       return;
     }
-    const forgetMs = Math.min(state.nextForgetMs(), state.stampMs + idleStampMs);
+    const forgetMs = Math.min(state.nextForgetMs(), state.timestampMs + idleTimestampMs);
     const nextMs = Math.min(state.tuples.deadlines.nextMs, forgetMs);
-    const stampMs = ports.stampMs();
+    const timestampMs = ports.timestampMs();
     const postponed = state.takeLimits.postponedTuples();
-    if (nextMs > stampMs && postponed.length === 0) return;
+    if (nextMs > timestampMs && postponed.length === 0) return;
     // The limit of `expiredRows` leaves out steps, which a history copies.
-    const [due] = batches(state, state.expiredRows(stampMs), (tuple) => [tuple]);
+    const [due] = batches(state, state.expiredRows(timestampMs), (tuple) => [tuple]);
     const tuples = [...new Set([...due, ...postponed])].slice(0, state.limits.batchTuplesMax);
-    if (tuples.length === 0 && forgetMs > stampMs) return;
+    if (tuples.length === 0 && forgetMs > timestampMs) return;
     this.#expire(tuples);
   }
 
@@ -47,9 +48,9 @@ export class Housekeeping {
   }
 
   /**
-   * Returns tuples to the space after a session has ended or its floor has moved. One log entry has
-   * room for a limited number. The rest waits in a replicated queue for further GIVE-BACK entries.
-   * Call it while tuples wait there.
+   * Returns tuples to the space after a session has ended or its low watermark has moved. One log
+   * entry has room for a limited number. The rest waits in a replicated queue for further GIVE-BACK
+   * entries. Call it while tuples wait there.
    */
   giveBack(): void {
     if (this.#isGivingBack) return;

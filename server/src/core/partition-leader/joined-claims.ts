@@ -1,13 +1,13 @@
 import { manyMax } from '@tuplet/proto';
 import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
-import type { AskClaims, ClaimsEnded, JoinedClaim } from '../../schema/gen/coordination.ts';
+import type { ClaimsQuery, ClaimsEnded, JoinedClaim } from '../../schema/gen/coordination.ts';
 import type { ClaimKey, SettledClaim } from '../../schema/gen/log.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import { batches, endedBy } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** How often a leader looks for joined claims that it should ask about, in ms. */
-const lookMs = 500;
+const pollMs = 500;
 /** Claims that are newer than this are still needed in most cases, in ms. */
 const youngMs = 1_000;
 /**
@@ -23,7 +23,7 @@ const stepsMax = 10_000;
  */
 export class JoinedClaims {
   readonly #context: LeaderContext;
-  #lookAtMs = 0;
+  #pollAtMs = 0;
   /** The rows that it has not looked at yet. It continues there, because there can be very many. */
   #rows: Iterator<Row> = [].values();
   #stepsLeft = stepsMax;
@@ -34,11 +34,11 @@ export class JoinedClaims {
 
   tick(): void {
     const { state, nowMs, partition: from, ports } = this.#context;
-    if (state.jobs.joined.size === 0 || nowMs < this.#lookAtMs) return;
-    this.#lookAtMs = nowMs + lookMs;
+    if (state.jobs.joined.size === 0 || nowMs < this.#pollAtMs) return;
+    this.#pollAtMs = nowMs + pollMs;
     this.#stepsLeft = stepsMax;
     for (const [partition, claims] of this.#claimsToCheck()) {
-      if (partition !== from) ports.sendLeader(partition, { kind: 'ask-claims', from, claims });
+      if (partition !== from) ports.sendLeader(partition, { kind: 'claims-query', from, claims });
       else this.#release(this.#ended(from, claims));
     }
   }
@@ -47,7 +47,7 @@ export class JoinedClaims {
   #claimsToCheck(): Map<PartitionId, JoinedClaim[]> {
     const { state, ports } = this.#context;
     const checked: JoinedClaim[] = [];
-    const beforeMs = ports.stampMs() - youngMs;
+    const beforeMs = ports.timestampMs() - youngMs;
     const { joined } = state.jobs;
     for (let left = Math.min(joined.size, manyMax); left > 0; left -= 1) {
       let next = this.#rows.next();
@@ -65,7 +65,7 @@ export class JoinedClaims {
   }
 
   /** Answers only if some have ended. An outdated leader may not know the latest claims (L2). */
-  asked({ from, claims }: AskClaims): void {
+  asked({ from, claims }: ClaimsQuery): void {
     this.#context.ports.confirm(() => {
       const { state, partition, ports } = this.#context;
       const ended = this.#ended(from, claims);
@@ -77,7 +77,7 @@ export class JoinedClaims {
 
   /**
    * Returns the claims that end. If an anchor has itself joined a claim of another partition, that partition
-   * answers the question.
+   * answers the request.
    */
   #ended(from: PartitionId, claims: readonly JoinedClaim[]): readonly ClaimKey[] {
     const ended: ClaimKey[] = [];
@@ -88,14 +88,14 @@ export class JoinedClaims {
       else if (last !== 'open') onward.push({ claim, anchor: last });
     }
     for (const [partition, others] of byPartition(onward))
-      this.#context.ports.sendLeader(partition, { kind: 'ask-claims', from, claims: others });
+      this.#context.ports.sendLeader(partition, { kind: 'claims-query', from, claims: others });
     return ended;
   }
 
   /**
    * Follows the anchors in this partition, and returns the first one in another. Claims that have joined each
-   * other in a ring have no last anchor, and would never end. There, only the question about the newest
-   * tuple goes all the way round.
+   * other in a ring have no last anchor, and would never end. There, only the request about the
+   * newest tuple goes all the way round.
    */
   #lastAnchor(claim: ClaimKey, anchor: ClaimKey): ClaimKey | 'open' | 'none' {
     const { state, partition } = this.#context;
@@ -110,7 +110,7 @@ export class JoinedClaims {
     }
   }
 
-  /** A parcel that is still on its way may complete these claims. */
+  /** An outbox message that is still on its way may complete these claims. */
   ended({ from, number, claims }: ClaimsEnded): void {
     if (this.#context.state.outbox.receivedFrom(from) >= number) this.#release(claims);
   }

@@ -6,7 +6,7 @@ import { FieldOffsets } from '@tuplet/proto';
 import type { Slot, SpaceId, TupleId } from '../../base/ids.ts';
 import type { Query } from '../../schema/gen/coordination.ts';
 import type { SettledClaim } from '../../schema/gen/log.ts';
-import { matchOutline, outlineOf } from '../partition/tuples/outline.ts';
+import { matchStub, stubOf } from '../partition/tuples/outline.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { Finder } from './search/finder.ts';
 
@@ -15,7 +15,7 @@ const stagesMax = 16;
 /** How many results of a job it remembers. They can be of different kinds. */
 const resultsMax = 4;
 
-/** Outlines of a job that has written several results or a larger one, and of those results. */
+/** Stubs of a job that has written several results or a larger one, and of those results. */
 interface GrowingStage {
   readonly job: Uint8Array;
   readonly results: readonly Uint8Array[];
@@ -49,7 +49,7 @@ export class LaterStages {
       const { settlement } = claim;
       if (settlement.kind !== 'complete' || !state.isClaimed(claim)) continue;
       const row = state.tuples.rowOf(claim.tuple);
-      const all = [settlement, ...settlement.parcels].flatMap(({ tuples }) => tuples);
+      const all = [settlement, ...settlement.outboxMessages].flatMap(({ tuples }) => tuples);
       if (all.length < 2 && (all[0]?.bytes.length ?? 0) <= rows.size(row)) continue;
       const pipelines = this.#spaces.get(id) ?? { stages: new Map(), counter: state.tupleCounter };
       this.#spaces.set(id, pipelines);
@@ -57,8 +57,8 @@ export class LaterStages {
       const samples = all.filter((_, at) => at % Math.ceil(all.length / resultsMax) === 0);
       stages.delete(rows.slot(row));
       stages.set(rows.slot(row), {
-        job: state.tuples.outline(row).slice(),
-        results: samples.map(({ bytes }) => outlineOf(bytes).slice()),
+        job: state.tuples.stub(row).slice(),
+        results: samples.map(({ bytes }) => stubOf(bytes).slice()),
       });
       if (stages.size > stagesMax) stages.delete(stages.keys().next().value);
     }
@@ -83,8 +83,8 @@ export class LaterStages {
       const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
       if (usedBytes <= limits.workReserveBytes / 2) return undefined;
     }
-    const matches = (outline: Uint8Array): boolean =>
-      matchOutline(template, outline, this.#offsets.scan(outline)) !== false;
+    const matches = (stub: Uint8Array): boolean =>
+      matchStub(template, stub, this.#offsets.scan(stub)) !== false;
     const stages = [...pipelines.stages.values()];
     if (!stages.some(({ job, results }) => matches(job) && results.some(matches))) return undefined;
     const results = this.#finder.newest(query, pipelines.counter);

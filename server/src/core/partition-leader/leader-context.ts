@@ -1,9 +1,9 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
 import type { CallId, PartitionId, RouterId, Term, TupleId } from '../../base/ids.ts';
-import type { SpaceLimits } from '../../base/limits.ts';
+import type { StateLimits } from '../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
-import type { Command, RequestRefusal } from '../../schema/gen/log.ts';
+import type { Command, RequestRejection } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { Budgets } from './budgets.ts';
 import { LimitUpdates } from './limit-updates.ts';
@@ -27,7 +27,7 @@ export class LeaderContext {
   readonly epoch: Term;
   readonly state: PartitionState;
   readonly ports: LeaderPorts;
-  readonly limits: SpaceLimits;
+  readonly limits: StateLimits;
   readonly locks: Locks;
   /** Finds ready tuples. */
   readonly matcher: TupleMatcher;
@@ -105,7 +105,7 @@ export class LeaderContext {
   keep(
     request: ToLeader,
     bytesMax: number = this.limits.parkedBytesMax,
-  ): RequestRefusal | undefined {
+  ): RequestRejection | undefined {
     const bytes = messageBytes(request);
     if (this.#keptBytes > 0 && this.#keptBytes + bytes > bytesMax) {
       const message = `too many requests wait in this partition: they have ${this.#keptBytes} bytes`;

@@ -22,7 +22,7 @@ import { Housekeeping } from './housekeeping.ts';
 import { JoinedClaims } from './joined-claims.ts';
 import { LeaderContext } from './leader-context.ts';
 import { Mutations } from './mutations.ts';
-import { Parcels } from './parcels.ts';
+import { OutboxMessages } from './parcels.ts';
 import type { LeaderOptions, Settle } from './ports.ts';
 import { ReaderCalls } from './reader-calls.ts';
 import { Reads } from './reads.ts';
@@ -59,7 +59,7 @@ export class Leader implements RowObserver {
   readonly #admission: Admission;
   readonly #home: SessionHome;
   readonly #housekeeping: Housekeeping;
-  readonly #parcels: Parcels;
+  readonly #outboxMessages: OutboxMessages;
   readonly #joined: JoinedClaims;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
@@ -68,8 +68,8 @@ export class Leader implements RowObserver {
     const context = new LeaderContext(options);
     this.#context = context;
     this.#takes = new Takes(context);
-    this.#parcels = new Parcels(context, this.#takes);
-    this.#mutations = new Mutations(context, this.#takes, this.#parcels);
+    this.#outboxMessages = new OutboxMessages(context, this.#takes);
+    this.#mutations = new Mutations(context, this.#takes, this.#outboxMessages);
     this.#reads = new Reads(context);
     this.#admission = new Admission(context, ({ from, message }) =>
       this.#dispatch(from, this.#admission.opening(message)),
@@ -109,7 +109,7 @@ export class Leader implements RowObserver {
   receiveLeader(message: BetweenLeaders): void {
     this.#settle();
     switch (message.kind) {
-      case 'ask-open':
+      case 'open-query':
         this.#home.askOpen(message);
         return;
       case 'end-applied':
@@ -122,12 +122,12 @@ export class Leader implements RowObserver {
         this.#admission.deliverEnd(message.session, (session) => this.#takes.end(session));
         return;
       case 'deliver':
-        this.#parcels.receive(message);
+        this.#outboxMessages.receive(message);
         return;
       case 'delivered':
-        this.#parcels.delivered(message);
+        this.#outboxMessages.delivered(message);
         return;
-      case 'ask-claims':
+      case 'claims-query':
         this.#joined.asked(message);
         return;
       case 'claims-ended':
@@ -179,10 +179,10 @@ export class Leader implements RowObserver {
     if (!this.hasSlices) return;
     this.#claims.settle();
     this.#reads.settle();
-    this.#takes.goOn();
+    this.#takes.resume();
     matcher.build();
     allMatcher.build();
-    searches.goOn(limits.searchSliceRows * rowBytes);
+    searches.resume(limits.searchSliceRows * rowBytes);
   }
 
   /**
@@ -194,7 +194,7 @@ export class Leader implements RowObserver {
     const deadlineMs = state.tuples.deadlines.nextMs;
     const waitMs = waitEndMs - nowMs;
     if (deadlineMs === Number.POSITIVE_INFINITY) return waitMs;
-    const leftMs = deadlineMs - ports.stampMs();
+    const leftMs = deadlineMs - ports.timestampMs();
     // If the deadline has passed, the entry that removes the tuple is in flight.
     return leftMs > 0 ? Math.min(leftMs, waitMs) : waitMs;
   }
@@ -219,7 +219,7 @@ export class Leader implements RowObserver {
     this.#housekeeping.tick();
     this.#home.tick();
     this.#admission.tick();
-    this.#parcels.tick();
+    this.#outboxMessages.tick();
     this.#joined.tick();
     this.#readers.tick();
     this.#context.tick();
@@ -312,8 +312,9 @@ export class Leader implements RowObserver {
         break;
       case 'acknowledge':
         session = message.session;
-        // A log entry could not store the floor of an unknown session, and an older TAKE that arrives
-        // later could get a tuple that is never returned. A session with receipts is known or has ended.
+        // A log entry could not store the low watermark of an unknown session, and an older TAKE
+        // that arrives later could get a tuple that is never returned. A session with receipts is
+        // known or has ended.
         mustBeKnown = message.receipts.length === 0;
         break;
       default:
@@ -375,7 +376,7 @@ export class Leader implements RowObserver {
       case 'drop-space':
         this.#dropSpace(from, message);
         return;
-      case 'ask-reader':
+      case 'reader-call':
         this.#readers.ask(from, message);
         return;
       case 'watch-claim':
@@ -388,14 +389,15 @@ export class Leader implements RowObserver {
 
   /** E3. Always logs an entry. If this leader was replaced, its own state may be outdated. */
   #acknowledge(from: RouterId, message: Acknowledge): void {
-    const { call, session, floor, receipts, returned, canWait } = message;
+    const { call, session, lowWatermark, receipts, returned, canWait } = message;
     const parts = batches(this.#context.state, receipts, ({ tuple }) => [tuple]);
     const last = parts.pop() ?? [];
-    const command: Command = { kind: 'receipt', session, floor, receipts: last, returned };
-    // Only the last entry raises the floor. Otherwise the tuples of later ones would return to the space.
+    const command: Command = { kind: 'receipt', session, lowWatermark, receipts: last, returned };
+    // Only the last entry raises the low watermark. Otherwise the tuples of later ones would return
+    // to the space.
     for (const part of parts)
       this.#context.propose(
-        { ...command, floor: 1 as Sequence, receipts: part, returned: [] },
+        { ...command, lowWatermark: 1 as Sequence, receipts: part, returned: [] },
         () => undefined,
       );
     const done = (): void => {

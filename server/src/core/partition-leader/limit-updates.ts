@@ -2,7 +2,7 @@ import { doneBytesDefault, keyOf, tagsOfRule } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import type { TakeLimit } from '../../schema/gen/map.ts';
 import type { LeaderContext } from './leader-context.ts';
-import type { MapFacts } from './ports.ts';
+import type { MapInfo } from './ports.ts';
 
 /**
  * Logs the take limits of spaces, and the limits of their histories, when the cluster map has others
@@ -10,7 +10,7 @@ import type { MapFacts } from './ports.ts';
  */
 export class LimitUpdates {
   readonly #context: LeaderContext;
-  #seen: MapFacts['quotas'] | undefined;
+  #seen: MapInfo['quotas'] | undefined;
   #seenDoneBytesMax = Number.POSITIVE_INFINITY;
   #inFlight = 0;
 
@@ -21,7 +21,7 @@ export class LimitUpdates {
   /** Call it often, before writes. */
   refresh(): void {
     const { ports, state } = this.#context;
-    const { quotas, stampMs: mapStampMs } = ports.map;
+    const { quotas, timestampMs: mapTimestampMs } = ports.map;
     const doneBytesMax = ports.doneBytesMax();
     const isSeen = quotas === this.#seen && doneBytesMax === this.#seenDoneBytesMax;
     // Only the applied limits can be compared.
@@ -34,10 +34,10 @@ export class LimitUpdates {
       const takeLimits = quotas.get(space)?.takeLimits ?? [];
       // Most spaces with quotas have no take limits.
       if (known === undefined && takeLimits.length === 0) continue;
-      const isOlder = known !== undefined && known.mapStampMs > mapStampMs;
+      const isOlder = known !== undefined && known.mapTimestampMs > mapTimestampMs;
       if (isOlder || textOf(known?.takeLimits ?? []) === textOf(takeLimits)) continue;
       this.#inFlight += 1;
-      this.#context.propose({ kind: 'limit', space, mapStampMs, takeLimits }, () => {
+      this.#context.propose({ kind: 'limit', space, mapTimestampMs, takeLimits }, () => {
         this.#inFlight -= 1;
       });
     }
@@ -46,15 +46,15 @@ export class LimitUpdates {
   /** `fittingBytes` lowers the limits of all histories while the disk is full (semantics 13.3). */
   #refreshHistories(fittingBytes: number): void {
     const { ports, state } = this.#context;
-    const { quotas, stampMs: mapStampMs } = ports.map;
+    const { quotas, timestampMs: mapTimestampMs } = ports.map;
     for (const space of new Set([...quotas.keys(), ...state.finished.spaces.keys()])) {
-      const known = state.finished.spaces.get(space)?.terms;
+      const known = state.finished.spaces.get(space)?.options;
       const { keepDoneMs: keepMs = 0, doneBytesMax = doneBytesDefault } = quotas.get(space) ?? {};
       const bytesMax = Math.min(doneBytesMax, fittingBytes);
-      if (known === undefined ? keepMs === 0 : known.mapStampMs > mapStampMs) continue;
+      if (known === undefined ? keepMs === 0 : known.mapTimestampMs > mapTimestampMs) continue;
       if (known?.keepMs === keepMs && known.bytesMax === bytesMax) continue;
       this.#inFlight += 1;
-      this.#context.propose({ kind: 'keep-done', space, mapStampMs, keepMs, bytesMax }, () => {
+      this.#context.propose({ kind: 'keep-done', space, mapTimestampMs, keepMs, bytesMax }, () => {
         this.#inFlight -= 1;
       });
     }

@@ -37,7 +37,7 @@ function claimBytes({ settlement }: SettledClaim): number {
   if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
   if (settlement.kind !== 'complete') return bytes;
   for (const tuple of settlement.tuples) bytes += tuple.bytes.length;
-  for (const { tuples } of settlement.parcels)
+  for (const { tuples } of settlement.outboxMessages)
     for (const tuple of tuples) bytes += tuple.bytes.length;
   return bytes;
 }

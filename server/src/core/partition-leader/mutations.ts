@@ -6,7 +6,7 @@ import type {
   Command,
   HandOver,
   NewTuple,
-  RequestRefusal,
+  RequestRejection,
   SettledClaim,
   VersionTarget,
   WriteCommand,
@@ -18,8 +18,8 @@ import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { tooMuchToSettle } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
-import type { Parcels } from './parcels.ts';
-import { refusalOfChange, refusalOfGrowth, tooManyDeliveries } from './refusals.ts';
+import type { OutboxMessages } from './parcels.ts';
+import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './refusals.ts';
 import { Replaces } from './replaces.ts';
 import { retryPauseMs } from './retry-pause.ts';
 import { Search } from './search/search.ts';
@@ -46,12 +46,12 @@ export class Mutations {
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #replaces: Replaces;
-  readonly #parcels: Parcels;
+  readonly #outboxMessages: OutboxMessages;
 
-  constructor(context: LeaderContext, takes: Takes, parcels: Parcels) {
+  constructor(context: LeaderContext, takes: Takes, outboxMessages: OutboxMessages) {
     this.#context = context;
     this.#takes = takes;
-    this.#parcels = parcels;
+    this.#outboxMessages = outboxMessages;
     this.#replaces = new Replaces(context, takes, this);
   }
 
@@ -63,9 +63,9 @@ export class Mutations {
     const { change } = sent.message;
     const { budgets } = this.#context;
     if (change.kind === 'settle') this.#takes.stages.observe(change.space, change.claims);
-    const refusal = refusalOfChange(this.#context, sent.message) ?? budgets.refusal(sent.message);
-    if (refusal !== undefined) {
-      this.refuse(sent, refusal);
+    const rejection = rejectionOfChange(this.#context, sent.message) ?? budgets.rejection(sent.message);
+    if (rejection !== undefined) {
+      this.reject(sent, rejection);
       return;
     }
     budgets.makeRoom(sent.message);
@@ -115,15 +115,15 @@ export class Mutations {
   }
 
   /** Logs that a change found nothing to do, or why it was rejected. */
-  logUnchanged(sent: SentChange, refusal?: RequestRefusal): void {
+  logUnchanged(sent: SentChange, rejection?: RequestRejection): void {
     const { operation, change } = sent.message;
-    this.log(sent, { kind: 'unchanged', operation, refusal, space: change.space });
+    this.log(sent, { kind: 'unchanged', operation, rejection, space: change.space });
   }
 
   /** Answers a change whose entry was applied. If the entry had no effect, tries again. */
   settle(sent: SentChange, outcome: Outcome): void {
     const result = outcome.kind === 'result' ? outcome.result : undefined;
-    if (result?.kind === 'settled' && result.parcels.length > 0)
+    if (result?.kind === 'settled' && result.outboxMessages.length > 0)
       this.#answerWhenDelivered(sent, result);
     else if (outcome.kind === 'result' || outcome.kind === 'stop')
       this.#context.answer(sent.from, sent.message.call, outcome);
@@ -131,28 +131,28 @@ export class Mutations {
   }
 
   /** Rejects a change before it is logged. If it already has a result, answers with that. */
-  refuse(sent: SentChange, { reason, message }: RequestRefusal): void {
+  reject(sent: SentChange, { reason, message }: RequestRejection): void {
     const { operation, call } = sent.message;
     const earlier = operation && earlierOf(this.#context.state, operation);
     if (earlier !== undefined) this.settle(sent, earlier);
-    else this.#context.answer(sent.from, call, { kind: 'refused', reason, message });
+    else this.#context.answer(sent.from, call, { kind: 'rejected', reason, message });
   }
 
   /**
    * Rejects a change for which the node or its space has no room, and returns true. `replaced` are
    * the tuples that it changes.
    */
-  refusesGrowth(sent: SentChange, replaced: readonly Row[]): boolean {
-    const why = refusalOfGrowth(this.#context, sent.message.change, replaced);
-    if (why !== undefined) this.refuse(sent, why);
+  rejectsGrowth(sent: SentChange, replaced: readonly Row[]): boolean {
+    const why = rejectionOfGrowth(this.#context, sent.message.change, replaced);
+    if (why !== undefined) this.reject(sent, why);
     return why !== undefined;
   }
 
   /** Waits until the tuple is released, then decides the change again. */
   block(sent: SentChange, tuple: TupleId): void {
-    const refusal = this.#context.keep(sent.message);
-    if (refusal !== undefined) {
-      this.refuse(sent, refusal);
+    const rejection = this.#context.keep(sent.message);
+    if (rejection !== undefined) {
+      this.reject(sent, rejection);
       return;
     }
     this.#context.locks.block(tuple, () => {
@@ -168,9 +168,9 @@ export class Mutations {
   searchFirst(sent: SentChange, matcher: TupleMatcher, space: SpaceId, template: Template): void {
     const { searches, limits, state } = this.#context;
     // Searches can take long, so they leave room for changes that wait for a tuple.
-    const refusal = this.#context.keep(sent.message, limits.parkedBytesMax / 2);
-    if (refusal !== undefined) {
-      this.refuse(sent, refusal);
+    const rejection = this.#context.keep(sent.message, limits.parkedBytesMax / 2);
+    if (rejection !== undefined) {
+      this.reject(sent, rejection);
       return;
     }
     const search = new Search(state, matcher, {
@@ -242,7 +242,7 @@ export class Mutations {
     const isPresent = this.#isPresent(change);
     if (isPresent === undefined) this.searchFirst(sent, this.#context.allMatcher, space, template);
     else if (isPresent) this.logUnchanged(sent);
-    else if (!this.refusesGrowth(sent, [])) {
+    else if (!this.rejectsGrowth(sent, [])) {
       const changing = this.#changing(tuple.slot);
       const since = this.#context.state.tupleCounter;
       this.#write(sent, space, [tuple], { absence: { template, since, changing } });
@@ -285,7 +285,7 @@ export class Mutations {
     const { rows } = state.tuples;
     const walk = allMatcher.walk(space, absent);
     for (let row = walk.next(); row !== noRow; row = walk.next())
-      if (!rows.isReady(row) || rows.visible(row, state.stampMs)) return true;
+      if (!rows.isReady(row) || rows.visible(row, state.timestampMs)) return true;
     return walk.isOver ? false : undefined;
   }
 
@@ -302,13 +302,13 @@ export class Mutations {
   #answerWhenDelivered({ from, message: { call } }: SentChange, result: SettledResult): void {
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat
     // their calls, and the results of each copy can have 3.5 MiB.
-    const { lost, parcels } = result;
+    const { lost, outboxMessages } = result;
     const answer = (): void =>
       this.#context.answer(from, call, {
         kind: 'result',
-        result: { kind: 'settled', lost, parcels: [] },
+        result: { kind: 'settled', lost, outboxMessages: [] },
       });
-    if (!this.#parcels.whenDelivered(parcels, answer))
+    if (!this.#outboxMessages.whenDelivered(outboxMessages, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });
   }
 }

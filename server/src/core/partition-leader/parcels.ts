@@ -1,19 +1,19 @@
 import type { PartitionId } from '../../base/ids.ts';
 import type { Deliver, Delivered } from '../../schema/gen/coordination.ts';
-import type { Parcel } from '../../schema/gen/log.ts';
-import type { ParcelPlace } from '../../schema/gen/results.ts';
+import type { OutboxMessage } from '../../schema/gen/log.ts';
+import type { OutboxMessagePlace } from '../../schema/gen/results.ts';
 import { batches } from './batches.ts';
 import type { LeaderContext } from './leader-context.ts';
 import { askAgainMs } from './sessions.ts';
 import type { Takes } from './takes.ts';
 
-/** The progress of the parcels to one partition. */
+/** The progress of the outbox messages to one partition. */
 interface Delivery {
-  /** Number of the last parcel that the receiver has written. 0 if unknown. */
+  /** Number of the last outbox message that the receiver has written. 0 if unknown. */
   written: number;
-  /** When the parcels that were sent last are sent again. 0 if none are on their way. */
+  /** When the outbox messages that were sent last are sent again. 0 if none are on their way. */
   againAtMs: number;
-  /** Functions to call when a parcel is written. */
+  /** Functions to call when an outbox message is written. */
   waiting: { readonly number: number; readonly done: () => void }[];
 }
 
@@ -22,13 +22,13 @@ interface Delivery {
  * them (protocol D1). Each receiver gets one message at a time. It is repeated until the
  * receiver has written the tuples.
  */
-export class Parcels {
+export class OutboxMessages {
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #deliveries = new Map<PartitionId, Delivery>();
-  /** For each sender, the last parcel that an entry in flight writes. */
+  /** For each sender, the last outbox message that an entry in flight writes. */
   readonly #writing = new Map<PartitionId, number>();
-  /** Number of calls that wait until their parcels are written. */
+  /** Number of calls that wait until their outbox messages are written. */
   #calls = 0;
 
   constructor(context: LeaderContext, takes: Takes) {
@@ -37,13 +37,13 @@ export class Parcels {
   }
 
   /**
-   * Calls `done` when all these parcels are written by their receivers. Returns false if too many
-   * calls are already waiting. The parcels are delivered in any case.
+   * Calls `done` when all these outbox messages are written by their receivers. Returns false if
+   * too many calls are already waiting. The outbox messages are delivered in any case.
    */
-  whenDelivered(parcels: readonly ParcelPlace[], done: () => void): boolean {
+  whenDelivered(outboxMessages: readonly OutboxMessagePlace[], done: () => void): boolean {
     // Wait for one after the other. Most calls have only one.
-    const at = parcels.findIndex((each) => !this.#isWritten(each));
-    const next = parcels[at];
+    const at = outboxMessages.findIndex((each) => !this.#isWritten(each));
+    const next = outboxMessages[at];
     if (next === undefined) {
       done();
       return true;
@@ -53,25 +53,25 @@ export class Parcels {
       this.#calls += 1;
       const written = (): void => {
         this.#calls -= 1;
-        this.whenDelivered(parcels.slice(at + 1), done);
+        this.whenDelivered(outboxMessages.slice(at + 1), done);
       };
       this.#delivery(next.partition).waiting.push({ number: next.number, done: written });
     }
-    for (const { partition } of parcels) this.#send(partition);
+    for (const { partition } of outboxMessages) this.#send(partition);
     return canWait;
   }
 
-  /** Resends parcels without an answer, including those of an earlier leader. */
+  /** Resends outbox messages without an answer, including those of an earlier leader. */
   tick(): void {
     for (const partition of this.#context.state.outbox.receivers()) this.#send(partition);
   }
 
-  /** D1: writes parcels from another partition, then confirms them. */
-  receive({ from, parcels }: Deliver): void {
+  /** D1: writes outbox messages from another partition, then confirms them. */
+  receive({ from, outboxMessages }: Deliver): void {
     const { state, ports } = this.#context;
     const received = state.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
-    const unwritten = parcels.filter(({ number }) => number > writing);
+    const unwritten = outboxMessages.filter(({ number }) => number > writing);
     // The sender does not know the size of the tuples whose claims end here. It sends the rest again.
     const [fresh] = batches(state, unwritten, ({ completed, returned }) =>
       [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple),
@@ -80,17 +80,17 @@ export class Parcels {
       if (writing === received) this.#confirm(from);
       return;
     }
-    // There is no room. The sender keeps the parcels and resends them.
-    if (!ports.hasRoom() || (this.#isFull && fresh.some((parcel) => this.#addsTuples(parcel))))
+    // There is no room. The sender keeps the outbox messages and resends them.
+    if (!ports.hasRoom() || (this.#isFull && fresh.some((outboxMessage) => this.#addsTuples(outboxMessage))))
       return;
-    this.#writing.set(from, (fresh.at(-1) as Parcel).number);
-    const tuples = fresh.flatMap((parcel) => parcel.tuples);
-    this.#takes.logResults({ kind: 'deliver', from, parcels: fresh }, tuples, () =>
+    this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
+    const tuples = fresh.flatMap((outboxMessage) => outboxMessage.tuples);
+    this.#takes.logResults({ kind: 'deliver', from, outboxMessages: fresh }, tuples, () =>
       this.#confirm(from),
     );
   }
 
-  /** D1: removes parcels that their receiver has written, and sends the next ones. */
+  /** D1: removes outbox messages that their receiver has written, and sends the next ones. */
   delivered({ from, number }: Delivered): void {
     const delivery = this.#delivery(from);
     if (number <= delivery.written) return;
@@ -109,29 +109,29 @@ export class Parcels {
     ports.sendLeader(to, { kind: 'delivered', from, number: state.outbox.receivedFrom(to) });
   }
 
-  /** Sends the next parcels to a partition, unless others are on their way to it. */
+  /** Sends the next outbox messages to a partition, unless others are on their way to it. */
   #send(partition: PartitionId): void {
     const { state, limits, nowMs, partition: from, ports } = this.#context;
     const delivery = this.#delivery(partition);
     if (delivery.againAtMs > nowMs) return;
-    const parcels: Parcel[] = [];
+    const outboxMessages: OutboxMessage[] = [];
     let tuples = 0;
     let bytes = 0;
-    for (const parcel of state.outbox.to(partition)) {
-      if (parcel.number <= delivery.written) continue;
-      tuples += parcel.tuples.length + (parcel.completed?.claims.length ?? 0);
-      for (const tuple of parcel.tuples) bytes += tuple.bytes.length;
+    for (const outboxMessage of state.outbox.to(partition)) {
+      if (outboxMessage.number <= delivery.written) continue;
+      tuples += outboxMessage.tuples.length + (outboxMessage.completed?.claims.length ?? 0);
+      for (const tuple of outboxMessage.tuples) bytes += tuple.bytes.length;
       const isFull = tuples > limits.batchTuplesMax || bytes > limits.batchBytesMax;
-      if (isFull && parcels.length > 0) break;
-      parcels.push(parcel);
+      if (isFull && outboxMessages.length > 0) break;
+      outboxMessages.push(outboxMessage);
     }
-    if (parcels.length === 0) return;
+    if (outboxMessages.length === 0) return;
     delivery.againAtMs = nowMs + askAgainMs;
-    ports.sendLeader(partition, { kind: 'deliver', from, parcels });
+    ports.sendLeader(partition, { kind: 'deliver', from, outboxMessages });
   }
 
-  /** Whether the receiver has certainly written a parcel. */
-  #isWritten({ partition, number }: ParcelPlace): boolean {
+  /** Whether the receiver has certainly written an outbox message. */
+  #isWritten({ partition, number }: OutboxMessagePlace): boolean {
     if (number <= this.#delivery(partition).written) return true;
     const oldest = this.#context.state.outbox.to(partition)[0]?.number;
     return oldest === undefined || number < oldest;
@@ -146,8 +146,8 @@ export class Parcels {
     return ports.full() !== undefined && ports.usedReserveBytes() >= 2 * limits.workReserveBytes;
   }
 
-  /** Whether a parcel writes more tuples than it removes. */
-  #addsTuples({ tuples, completed }: Parcel): boolean {
+  /** Whether an outbox message writes more tuples than it removes. */
+  #addsTuples({ tuples, completed }: OutboxMessage): boolean {
     const removed = completed?.claims.filter((claimed) => this.#context.state.isClaimed(claimed));
     return tuples.length > (removed?.length ?? 0);
   }

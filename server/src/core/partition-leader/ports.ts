@@ -1,8 +1,8 @@
 /** Functions that connect a leader to the rest of the node. */
 
-import type { LogIndex, PartitionId, RouterId, SpaceId, StampMs, Term } from '../../base/ids.ts';
+import type { LogIndex, PartitionId, RouterId, SpaceId, TimestampMs, Term } from '../../base/ids.ts';
 import type { BetweenLeaders, Change, FromLeader, Full } from '../../schema/gen/coordination.ts';
-import type { Command, RequestRefusal } from '../../schema/gen/log.ts';
+import type { Command, RequestRejection } from '../../schema/gen/log.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
@@ -11,7 +11,7 @@ import type { PartitionState } from '../partition/partition-state.ts';
 export type Settle = (outcome: Outcome, index: LogIndex) => void;
 
 /** What a leader reads from this node's cluster map, which can be outdated. */
-export interface MapFacts {
+export interface MapInfo {
   /** The level of the cluster (schema/levels.ts). */
   readonly level: number;
   /** Number of partitions. Never changes. */
@@ -19,7 +19,7 @@ export interface MapFacts {
   /** The quotas and take limits of all spaces that have any. The same object until they change. */
   readonly quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
   /** The clock of the map. */
-  readonly stampMs: StampMs;
+  readonly timestampMs: TimestampMs;
   wasDropped(space: SpaceId): boolean;
 }
 
@@ -55,22 +55,22 @@ export interface LeaderPorts {
    * Returns the reason if a change would exceed a quota of its space, otherwise undefined.
    * `replacedBytes` is the size of the tuples that it replaces.
    */
-  overQuota(change: Change, replacedBytes: number): RequestRefusal | undefined;
+  overQuota(change: Change, replacedBytes: number): RequestRejection | undefined;
   /** Whether a space has more tuples or bytes than its quota, so that results use its reserve. */
   exceedsQuota(space: SpaceId): boolean;
   /** The memory of this node that counts towards the budget of a space, in bytes. */
   heldFor(space: SpaceId): number;
   /** The memory of this node for the results of request ids in a space, in bytes. */
   requestBytesFor(space: SpaceId): number;
-  readonly map: MapFacts;
+  readonly map: MapInfo;
   /**
    * Whether the partition can propose more entries. Calls that continue after a wait check this.
    */
   hasRoom(): boolean;
   /** Monotonic time of the current message, entry or tick, in ms. */
   nowMs(): number;
-  /** The stamp of an entry that is proposed now. */
-  stampMs(): StampMs;
+  /** The timestamp of an entry that is proposed now. */
+  timestampMs(): TimestampMs;
   /**
    * L2: calls `run` when a quorum has confirmed that this leader still led after the call of
    * `confirm` (ReadIndex). If that fails, `run` is never called.

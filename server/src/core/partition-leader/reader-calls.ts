@@ -2,7 +2,7 @@ import { unreachable } from '../../base/assert.ts';
 import type { RouterId, SpaceId } from '../../base/ids.ts';
 import { notifyMessageBytes, readerBytesDefault } from '../../base/limits.ts';
 import type {
-  AskReader,
+  ReaderRequest,
   FetchEvents,
   FinishEvents,
   NumberedEvent,
@@ -12,10 +12,10 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { ReaderChange } from '../../schema/gen/log.ts';
 import { featureLevels } from '../../schema/levels.ts';
-import { stampOf } from '../partition/history/event-codec.ts';
+import { eventTimestampMs } from '../partition/history/event-codec.ts';
 import type { NamedReader } from '../partition/history/named-readers.ts';
 import type { LeaderContext } from './leader-context.ts';
-import type { MapFacts } from './ports.ts';
+import type { MapInfo } from './ports.ts';
 import { isDropped, lackOfRoom, spaceDropped, tooManyWaiters } from './refusals.ts';
 
 /** How long a consumer holds a partition after its last call, in ms. As long as a session's lease. */
@@ -28,7 +28,7 @@ const takeOverMs = 4_000;
 
 interface Asked {
   readonly from: RouterId;
-  readonly message: AskReader;
+  readonly message: ReaderRequest;
 }
 
 /** What only the leader knows of a reader. */
@@ -55,7 +55,7 @@ export class ReaderCalls {
   #waitingCount = 0;
   /** `NamedReaders.changes` at the last look at waiting calls. */
   #seenChanges = 0;
-  #seenQuotas: MapFacts['quotas'] | undefined;
+  #seenQuotas: MapInfo['quotas'] | undefined;
   #seenLevel = 0;
 
   constructor(context: LeaderContext) {
@@ -70,33 +70,33 @@ export class ReaderCalls {
         if (reader.count > 0) this.#uses.set(reader, { ...unused(space), hold });
   }
 
-  ask(from: RouterId, message: AskReader): void {
+  ask(from: RouterId, message: ReaderRequest): void {
     const asked = { from, message };
-    const { space, question } = message;
-    if (question.kind === 'watch') this.#forget(asked, question);
+    const { space, request } = message;
+    if (request.kind === 'watch') this.#forget(asked, request);
     if (message.cancelled) return;
     if (isDropped(this.#context, space)) {
       this.#context.answer(from, message.call, spaceDropped);
       return;
     }
-    switch (question.kind) {
+    switch (request.kind) {
       case 'list':
         this.#confirmed(asked);
         return;
       case 'create': {
-        const { name, id } = question.terms;
+        const { name, id } = request.options;
         const known = this.#context.state.readers.get(space, name);
         const full = lackOfRoom(this.#context);
-        if (known !== undefined && known.terms.id >= id) this.#confirmed(asked);
-        else if (full) this.#context.answer(from, message.call, { ...full, kind: 'refused' });
-        else this.#log(space, question, () => this.#answer(asked));
+        if (known !== undefined && known.options.id >= id) this.#confirmed(asked);
+        else if (full) this.#context.answer(from, message.call, { ...full, kind: 'rejected' });
+        else this.#log(space, request, () => this.#answer(asked));
         return;
       }
       case 'delete':
-        this.#log(space, question, () => this.#answer(asked));
+        this.#log(space, request, () => this.#answer(asked));
         return;
       default:
-        this.#use(asked, question);
+        this.#use(asked, request);
     }
   }
 
@@ -117,12 +117,12 @@ export class ReaderCalls {
       this.#wake(reader, use);
     }
     if (state.readers.spaces.size === 0) return;
-    const { quotas, level, stampMs } = ports.map;
+    const { quotas, level, timestampMs } = ports.map;
     if (quotas === this.#seenQuotas && level === this.#seenLevel) return;
     this.#seenLevel = level;
     this.#seenQuotas = quotas;
-    for (const [space, { bytesMax, mapStampMs }] of state.readers.spaces)
-      if (bytesMax !== this.#bytesMax(space) && mapStampMs <= stampMs)
+    for (const [space, { bytesMax, mapTimestampMs }] of state.readers.spaces)
+      if (bytesMax !== this.#bytesMax(space) && mapTimestampMs <= timestampMs)
         this.#log(space, undefined, () => undefined);
   }
 
@@ -133,20 +133,20 @@ export class ReaderCalls {
         if (asked.from === from && waiting.delete(key)) this.#waitingCount -= 1;
   }
 
-  #use(asked: Asked, question: WatchEvents | FetchEvents | FinishEvents): void {
+  #use(asked: Asked, request: WatchEvents | FetchEvents | FinishEvents): void {
     const { space, user } = asked.message;
-    const reader = this.#context.state.readers.get(space, question.name);
-    if (reader?.terms.id !== question.id || reader.overflowed || !canUse(user, reader)) {
+    const reader = this.#context.state.readers.get(space, request.name);
+    if (reader?.options.id !== request.id || reader.overflowed || !canUse(user, reader)) {
       // The answer shows the router what is wrong.
       this.#confirmed(asked);
       return;
     }
     const use = this.#uses.get(reader) ?? unused(space);
     this.#uses.set(reader, use);
-    if (question.kind === 'watch') this.#watch(asked, question, reader, use);
-    else if (question.kind === 'fetch') this.#fetch(asked, question, reader, use);
-    else if (question.kind === 'finish') this.#finish(asked, question, reader, use);
-    else unreachable(question);
+    if (request.kind === 'watch') this.#watch(asked, request, reader, use);
+    else if (request.kind === 'fetch') this.#fetch(asked, request, reader, use);
+    else if (request.kind === 'finish') this.#finish(asked, request, reader, use);
+    else unreachable(request);
   }
 
   #watch(asked: Asked, { epoch, turn }: WatchEvents, reader: NamedReader, use: Use): void {
@@ -155,9 +155,9 @@ export class ReaderCalls {
       this.#answer(asked, { turn: use.turn });
       return;
     }
-    const refusal = tooManyWaiters(this.#context, this.#waitingCount, true);
-    if (refusal !== undefined) {
-      this.#context.answer(asked.from, asked.message.call, refusal);
+    const rejection = tooManyWaiters(this.#context, this.#waitingCount, true);
+    if (rejection !== undefined) {
+      this.#context.answer(asked.from, asked.message.call, rejection);
       return;
     }
     use.waiting.set(keyOf(asked), asked);
@@ -179,8 +179,8 @@ export class ReaderCalls {
     this.#answer(asked, { events, holds: events.length > 0 });
   }
 
-  #finish(asked: Asked, question: FinishEvents, reader: NamedReader, use: Use): void {
-    const { name, id, consumer, through, continues } = question;
+  #finish(asked: Asked, request: FinishEvents, reader: NamedReader, use: Use): void {
+    const { name, id, consumer, through, continues } = request;
     const finished = (): void => {
       const isOwn = (use.hold?.consumer ?? consumer) === consumer;
       // Beyond `through`, another consumer has taken over.
@@ -202,17 +202,17 @@ export class ReaderCalls {
 
   /** Answers the waiting calls if the reader has free events, or cannot be used any more. */
   #wake(reader: NamedReader, use: Use): void {
-    const isGone = this.#context.state.readers.get(use.space, reader.terms.name) !== reader;
+    const isGone = this.#context.state.readers.get(use.space, reader.options.name) !== reader;
     const isOver = isGone || reader.overflowed;
     if (isOver) this.#uses.delete(reader);
     else if (reader.count === 0 || use.hold !== undefined || use.toldTurn === use.turn) return;
     use.toldTurn = use.turn;
     for (const [key, asked] of use.waiting) {
-      const { question } = asked.message;
+      const { request } = asked.message;
       const isKnown =
-        question.kind === 'watch' &&
-        question.epoch === this.#context.epoch &&
-        question.turn === use.turn;
+        request.kind === 'watch' &&
+        request.epoch === this.#context.epoch &&
+        request.turn === use.turn;
       if (isKnown && !isOver) continue;
       use.waiting.delete(key);
       this.#waitingCount -= 1;
@@ -228,9 +228,9 @@ export class ReaderCalls {
   }
 
   #log(space: SpaceId, change: ReaderChange | undefined, done: () => void): void {
-    const { stampMs: mapStampMs } = this.#context.ports.map;
+    const { timestampMs: mapTimestampMs } = this.#context.ports.map;
     const bytesMax = this.#bytesMax(space);
-    this.#context.propose({ kind: 'reader', space, bytesMax, mapStampMs, change }, () => {
+    this.#context.propose({ kind: 'reader', space, bytesMax, mapTimestampMs, change }, () => {
       // `tick` cannot see entries in flight, so it must look again.
       if (bytesMax !== this.#bytesMax(space)) this.#seenQuotas = undefined;
       done();
@@ -250,12 +250,12 @@ export class ReaderCalls {
   }
 
   #answer({ from, message }: Asked, more: Partial<ReadersAnswer> = {}): void {
-    const { call, space, user, question } = message;
+    const { call, space, user, request } = message;
     const kept = this.#context.state.readers.spaces.get(space);
     const found =
-      question.kind === 'list'
+      request.kind === 'list'
         ? [...(kept?.readers.values() ?? [])].filter((reader) => canUse(user, reader))
-        : [kept?.readers.get(question.kind === 'create' ? question.terms.name : question.name)];
+        : [kept?.readers.get(request.kind === 'create' ? request.options.name : request.name)];
     const readers = found.flatMap((reader) => (reader ? stateOf(reader, kept?.bytesMax ?? 0) : []));
     const nothing = { events: [], holds: false, turn: 0 };
     this.#context.answer(from, call, { ...nothing, ...more, kind: 'readers', readers });
@@ -270,8 +270,8 @@ function keyOf({ from, message }: Asked): string {
   return `${from} ${message.call}`;
 }
 
-function canUse(user: string | undefined, { terms }: NamedReader): boolean {
-  return user === undefined || user === terms.owner;
+function canUse(user: string | undefined, { options }: NamedReader): boolean {
+  return user === undefined || user === options.owner;
 }
 
 function isFree({ hold }: Use, consumer: string): boolean {
@@ -279,8 +279,8 @@ function isFree({ hold }: Use, consumer: string): boolean {
 }
 
 function stateOf(reader: NamedReader, bytesMax: number): ReaderState {
-  const { terms, overflowed, count: events, bytes } = reader;
+  const { options, overflowed, count: events, bytes } = reader;
   const oldest = reader.at(0);
-  const oldestMs = oldest === undefined ? 0 : stampOf(oldest.record);
-  return { terms, overflowed, events, bytes, oldestMs, bytesMax };
+  const oldestMs = oldest === undefined ? 0 : eventTimestampMs(oldest.record);
+  return { options, overflowed, events, bytes, oldestMs, bytesMax };
 }

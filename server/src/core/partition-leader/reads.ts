@@ -14,7 +14,7 @@ import { WaitingIndex } from './waiting-index.ts';
 import { rowBytes } from './work.ts';
 
 const tooLarge = {
-  kind: 'refused',
+  kind: 'rejected',
   reason: 'REQUEST_TOO_LARGE',
   message: 'the matches do not fit in one answer',
 } as const;
@@ -81,7 +81,7 @@ export class Reads implements RowObserver {
       return;
     }
     if (message.query.tuple !== undefined) this.#readOne(from, message, message.query.tuple);
-    else if (waiting === undefined) this.#look(new WaitingRead(from, message, this.#context));
+    else if (waiting === undefined) this.#poll(new WaitingRead(from, message, this.#context));
     else {
       waiting.isWaitEnded ||= message.waitEnded;
       this.#wake(waiting);
@@ -96,7 +96,7 @@ export class Reads implements RowObserver {
       row !== noRow &&
       rows.space(row) === query.space &&
       states.includes(rows.state(row)) &&
-      (!rows.isReady(row) || rows.leaseEndMs(row) > state.stampMs) &&
+      (!rows.isReady(row) || rows.leaseEndMs(row) > state.timestampMs) &&
       (query.failed !== true || rows.failures(row) > 0) &&
       state.tuples.matches(row, query.template);
     const tuples = isFound ? [this.#described(row)] : undefined;
@@ -105,10 +105,10 @@ export class Reads implements RowObserver {
 
   tally(from: RouterId, message: Count): void {
     const { call, space, template, states, failed, explains = false } = message;
-    const { tuples, stampMs } = this.#context.state;
+    const { tuples, timestampMs } = this.#context.state;
     if (template === undefined) {
       const counts = tuples.counts(space);
-      let count = states.includes('ready') ? -tuples.expiredIn(space, stampMs) : 0;
+      let count = states.includes('ready') ? -tuples.expiredIn(space, timestampMs) : 0;
       for (const state of states) count += counts[state];
       this.#confirmed(from, call, { kind: 'counted', count });
       return;
@@ -128,9 +128,9 @@ export class Reads implements RowObserver {
       say();
       return;
     }
-    const refusal = tooManyWaiters(this.#context, this.#context.searches.count);
-    if (refusal === undefined) this.#context.searches.add(from, search, say);
-    else this.#context.answer(from, call, refusal);
+    const rejection = tooManyWaiters(this.#context, this.#context.searches.count);
+    if (rejection === undefined) this.#context.searches.add(from, search, say);
+    else this.#context.answer(from, call, rejection);
   }
 
   /** Wakes all matching reads. */
@@ -175,11 +175,11 @@ export class Reads implements RowObserver {
     const { query, woken } = waiting;
     if (woken !== undefined && query.max === 1)
       this.#decide(waiting, { tuples: [woken], isTooLarge: false });
-    else this.#look(waiting);
+    else this.#poll(waiting);
   }
 
   /** Searches for the oldest matches. If that needs more than one turn, the read waits. */
-  #look(waiting: WaitingRead): void {
+  #poll(waiting: WaitingRead): void {
     const { states, router, query } = waiting;
     const search = this.#searchFor({ ...query, states });
     const decide = (): void => this.#decide(waiting, this.#found(query, search.rows()));
@@ -224,9 +224,9 @@ export class Reads implements RowObserver {
   #wait(waiting: WaitingRead): boolean {
     if (waiting.place !== undefined) return true;
     const { router, call } = waiting;
-    const refusal = tooManyWaiters(this.#context, this.#waiting.count);
-    if (refusal !== undefined) {
-      this.#context.answer(router, call, refusal);
+    const rejection = tooManyWaiters(this.#context, this.#waiting.count);
+    if (rejection !== undefined) {
+      this.#context.answer(router, call, rejection);
       return false;
     }
     this.#waiting.add(waiting);

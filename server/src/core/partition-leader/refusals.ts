@@ -4,7 +4,7 @@ import { tupleOverheadBytes } from '../../base/limits.ts';
 import type { Change, Mutate, Take } from '../../schema/gen/coordination.ts';
 import type {
   ClaimKey,
-  RequestRefusal,
+  RequestRejection,
   SessionOperation,
   SettledClaim,
 } from '../../schema/gen/log.ts';
@@ -14,13 +14,13 @@ import type { Row } from '../partition/tuples/rows.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** A rejection without the number of the rejected message, which the caller adds. */
-interface BusyRefusal extends RequestRefusal {
-  readonly kind: 'refused';
+interface BusyRejection extends RequestRejection {
+  readonly kind: 'rejected';
 }
 
 /** The claims have ended, but the answer cannot wait until the results have arrived. */
-export const tooManyDeliveries: BusyRefusal = {
-  kind: 'refused',
+export const tooManyDeliveries: BusyRejection = {
+  kind: 'rejected',
   reason: 'WAITERS_EXHAUSTED',
   message:
     'too many calls wait in this partition until other partitions have written their results',
@@ -30,25 +30,25 @@ export const tooManyDeliveries: BusyRefusal = {
  * Semantics 6.7: rejects calls that were sent with an outdated map. Their space was dropped, and a
  * new space may have its name.
  */
-export const spaceDropped: BusyRefusal = {
-  kind: 'refused',
+export const spaceDropped: BusyRejection = {
+  kind: 'rejected',
   reason: 'STALE_MAP',
   message: 'the space was dropped, but the node that received the call has an outdated cluster map',
 };
 
-const diskFull: RequestRefusal = {
+const diskFull: RequestRejection = {
   reason: 'DISK_FULL',
   message: 'the disk is full: take tuples or free disk space',
 };
 
 /** Another replica has room, but cannot lead or store entries yet. */
-const mayGetRoom: RequestRefusal = {
+const mayGetRoom: RequestRejection = {
   reason: 'NO_LEADER',
   message: 'the partition waits for replicas with room',
 };
 
 /** Returns why nothing can be stored that needs more space, or undefined. */
-export function lackOfRoom({ ports }: LeaderContext): RequestRefusal | undefined {
+export function lackOfRoom({ ports }: LeaderContext): RequestRejection | undefined {
   const full = ports.full();
   if (full === undefined) return undefined;
   if (ports.mayGetRoom()) return mayGetRoom;
@@ -63,7 +63,7 @@ function lackOfRoomFor(
   context: LeaderContext,
   change: Change,
   replaced: readonly Row[],
-): RequestRefusal | undefined {
+): RequestRejection | undefined {
   const { ports, state, limits } = context;
   const full = ports.full();
   if (full === undefined) return undefined;
@@ -88,7 +88,7 @@ function addedBytes(change: Change): number {
   for (const { settlement } of change.claims) {
     if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
     if (settlement.kind !== 'complete') continue;
-    for (const { tuples } of [settlement, ...settlement.parcels])
+    for (const { tuples } of [settlement, ...settlement.outboxMessages])
       for (const tuple of tuples) bytes += tupleOverheadBytes + tuple.bytes.length;
   }
   return bytes;
@@ -106,10 +106,10 @@ export function isDropped(
 }
 
 /** Returns why a change cannot be logged now, or undefined. */
-export function refusalOfChange(
+export function rejectionOfChange(
   context: LeaderContext,
   { operation, change }: Mutate,
-): RequestRefusal | undefined {
+): RequestRejection | undefined {
   const { ports, state } = context;
   if (change.kind !== 'cancel' && change.kind !== 'renew') {
     // Claims in a dropped space cannot be settled.
@@ -121,8 +121,8 @@ export function refusalOfChange(
   const mustFit = change.kind === 'write' || change.kind === 'settle';
   if (mustFit && (ports.full() !== undefined || ports.map.quotas.has(change.space))) {
     const replaced = change.kind === 'settle' ? completedRows(state, change.claims) : [];
-    const refusal = refusalOfGrowth(context, change, replaced);
-    if (refusal !== undefined) return refusal;
+    const rejection = rejectionOfGrowth(context, change, replaced);
+    if (rejection !== undefined) return rejection;
   }
   return operation?.kind === 'session' ? sessionBusy(context, operation) : undefined;
 }
@@ -131,11 +131,11 @@ export function refusalOfChange(
  * Returns why the node or the space has no room for a change, or undefined. `replaced` are the
  * tuples that it removes or changes.
  */
-export function refusalOfGrowth(
+export function rejectionOfGrowth(
   context: LeaderContext,
   change: Change,
   replaced: readonly Row[],
-): RequestRefusal | undefined {
+): RequestRejection | undefined {
   const { ports, state } = context;
   // The results of lost claims are not written, and their worker must not wait for room.
   const isLost = change.kind === 'settle' && !change.claims.some((each) => state.isClaimed(each));
@@ -155,7 +155,7 @@ function hasJoined(state: PartitionState, claimed: ClaimKey): boolean {
 }
 
 /** J1. */
-function endsOnlyWithOther({ tuple }: ClaimKey): RequestRefusal {
+function endsOnlyWithOther({ tuple }: ClaimKey): RequestRejection {
   const message = `the claim of tuple ${tuple} has joined another one and ends only with it; settle that one, and name this one in its \`joined\``;
   return { reason: 'REQUEST_INVALID', message };
 }
@@ -174,33 +174,34 @@ function completedRows(state: PartitionState, claims: readonly SettledClaim[]): 
 }
 
 /** Returns why a take cannot get tuples here, or undefined. */
-export function refusalOfTake(
+export function rejectionOfTake(
   context: LeaderContext,
   { operation, query }: Take,
-): BusyRefusal | undefined {
+): BusyRejection | undefined {
   const { state, limits } = context;
   // "Nothing found" would be wrong, because a new space may have the name.
   if (isDropped(context, query.space)) return spaceDropped;
   const tooMuch = tooMuchJoined(state, query.claim);
-  if (tooMuch !== undefined) return { kind: 'refused', ...tooMuch };
+  if (tooMuch !== undefined) return { kind: 'rejected', ...tooMuch };
   // Semantics 4.17.
   const claims = query.claim === undefined ? 0 : state.jobs.claimsOf(operation.session);
   if (claims < limits.sessionClaimsMax) return sessionBusy(context, operation);
   const message = `the session has ${claims} claims in this partition, limit ${limits.sessionClaimsMax}`;
-  return { kind: 'refused', reason: 'SESSION_BUSY', message };
+  return { kind: 'rejected', reason: 'SESSION_BUSY', message };
 }
 
 /** Semantics 4.17: returns why a session cannot start another operation here, or undefined. */
 function sessionBusy(
   { state, limits }: LeaderContext,
-  { session, floor }: SessionOperation,
-): BusyRefusal | undefined {
-  // Computing the load above a floor scans all operations, so do it only if the session is full.
+  { session, lowWatermark }: SessionOperation,
+): BusyRejection | undefined {
+  // Computing the load above a low watermark scans all operations, so do it only if the session is
+  // full.
   if (state.sessions.bytesOf(session) < limits.sessionBytesMax) return undefined;
-  const bytes = state.sessions.bytesOf(session, floor);
+  const bytes = state.sessions.bytesOf(session, lowWatermark);
   if (bytes < limits.sessionBytesMax) return undefined;
   const message = `the session has ${bytes} bytes of results and unacknowledged tuples in this partition, limit ${limits.sessionBytesMax}`;
-  return { kind: 'refused', reason: 'SESSION_BUSY', message };
+  return { kind: 'rejected', reason: 'SESSION_BUSY', message };
 }
 
 /**
@@ -211,11 +212,11 @@ export function tooManyWaiters(
   { limits, ports }: LeaderContext,
   others: number,
   mayFreeMemory = false,
-): BusyRefusal | undefined {
+): BusyRejection | undefined {
   const isFull = !mayFreeMemory && others >= limits.waitersFullMax && ports.full() === 'memory';
   const waitersMax = isFull ? limits.waitersFullMax : limits.waitersMax;
   if (others < waitersMax) return undefined;
   const reason = isFull ? " while its node's memory is full" : '';
   const message = `${others} calls wait in this partition, limit ${waitersMax}${reason}`;
-  return { kind: 'refused', reason: 'WAITERS_EXHAUSTED', message };
+  return { kind: 'rejected', reason: 'WAITERS_EXHAUSTED', message };
 }

@@ -46,7 +46,7 @@ export class Replaces {
     const walk = matcher.walk(change.space, template);
     let locked: TupleId | undefined;
     for (let row = walk.next(); row >= 0; row = walk.next()) {
-      if (!state.tuples.rows.visible(row, state.stampMs)) continue;
+      if (!state.tuples.rows.visible(row, state.timestampMs)) continue;
       if (this.#isFree(row, template)) {
         this.#log(sent, change, row);
         return;
@@ -83,13 +83,13 @@ export class Replaces {
     const { budgets, locks, state } = this.#context;
     const { operation } = sent.message;
     const oldBytes = state.tuples.rows.size(row);
-    if (this.#mutations.refusesGrowth(sent, [row])) return;
+    if (this.#mutations.rejectsGrowth(sent, [row])) return;
     // A session keeps the old and the new tuple as the result, however small the request is.
     const newBytes = change.kind === 'replace' ? change.bytes.length : oldBytes;
     const resultBytes = operation?.kind === 'session' ? oldBytes + newBytes : 0;
-    const refusal = budgets.refusal(sent.message, resultBytes);
-    if (refusal !== undefined) {
-      this.#mutations.refuse(sent, refusal);
+    const rejection = budgets.rejection(sent.message, resultBytes);
+    if (rejection !== undefined) {
+      this.#mutations.reject(sent, rejection);
       return;
     }
     budgets.reserve(change.space, resultBytes);

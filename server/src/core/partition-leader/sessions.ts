@@ -14,7 +14,7 @@ import {
 import type {
   Acknowledge,
   Answer,
-  AskOpen,
+  OpenQuery,
   CloseSession,
   EndApplied,
   EndWait,
@@ -26,18 +26,18 @@ import type {
   ToLeader,
   Withdraw,
 } from '../../schema/gen/coordination.ts';
-import type { RequestRefusal } from '../../schema/gen/log.ts';
+import type { RequestRejection } from '../../schema/gen/log.ts';
 import type { HomeSession } from '../partition/sessions.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /**
- * Pause before a partition repeats a question to a session's home (S1) or an unconfirmed END (S2),
+ * Pause before a partition repeats a request to a session's home (S1) or an unconfirmed END (S2),
  * in ms.
  */
 export const askAgainMs = 200;
 
-/** The questions of an epoch have this many numbers. */
-const questionsMax = 2 ** 20;
+/** The requests of an epoch have this many numbers. */
+const requestsMax = 2 ** 20;
 
 /** Requests that can wait until this partition knows their session. */
 type Parkable = Take | EndWait | Withdraw | Mutate | Acknowledge;
@@ -51,8 +51,8 @@ interface Parked {
 interface Asking {
   /** In the order of arrival. */
   readonly parked: Set<Parked>;
-  /** Identifies the question to the session's home. */
-  readonly question: Term;
+  /** Identifies the request to the session's home. */
+  readonly request: Term;
   askAtMs: number;
   /**
    * `asking`: the home has not answered. `going`: the session is open, known or has ended, and its
@@ -76,7 +76,7 @@ export class Admission {
   readonly #open = new Map<SessionId, 'takes' | 'changes'>();
   /** Sessions whose END entry is in flight. */
   readonly #ending = new Set<SessionId>();
-  #questions = 0;
+  #requests = 0;
 
   /** `resume` receives the parked requests in order, when their session is known or has ended. */
   constructor(context: LeaderContext, resume: (parked: Parked) => void) {
@@ -105,14 +105,14 @@ export class Admission {
     // sessions than marks are allowed.
     const { ended } = state.sessions.counts;
     const isFull = known === undefined && ended + this.#asking.size >= limits.endedSessionsMax;
-    const refusal = isFull ? tooManyEnded(ended) : this.#context.keep(message);
-    if (refusal !== undefined) {
-      this.#context.answer(from, message.call, { kind: 'refused', ...refusal });
+    const rejection = isFull ? tooManyEnded(ended) : this.#context.keep(message);
+    if (rejection !== undefined) {
+      this.#context.answer(from, message.call, { kind: 'rejected', ...rejection });
       return;
     }
     const asking: Asking = known ?? {
       parked: new Set(),
-      question: this.#nextQuestion(),
+      request: this.#nextRequest(),
       askAtMs: 0,
       stage: 'asking',
     };
@@ -122,26 +122,26 @@ export class Admission {
     this.#ask(session, asking);
   }
 
-  /** S1: repeats the questions that a home has not answered. */
+  /** S1: repeats the requests that a home has not answered. */
   tick(): void {
     for (const [session, asking] of this.#asking)
       if (asking.stage === 'asking' && asking.askAtMs <= this.#context.nowMs)
         this.#ask(session, asking);
   }
 
-  /** S1, S3: handles the answer of a home. Ignores it unless the question is from this epoch. */
+  /** S1, S3: handles the answer of a home. Ignores it unless the request is from this epoch. */
   answered({ session, epoch, isOpen }: SessionState): void {
     const asking = this.#asking.get(session);
-    if (asking?.stage !== 'asking' || epoch !== asking.question) return;
+    if (asking?.stage !== 'asking' || epoch !== asking.request) return;
     const known = Math.max(this.#context.state.sessions.counts.known, this.#open.size);
     if (isOpen && known < this.#context.limits.sessionsMax) {
       this.#open.set(session, 'takes');
-      this.goOn(session);
+      this.resume(session);
       return;
     }
     const answer: Answer = isOpen
       ? {
-          kind: 'refused',
+          kind: 'rejected',
           reason: 'SESSIONS_EXHAUSTED',
           message: `this partition already serves ${known} sessions, which is the limit`,
         }
@@ -149,7 +149,8 @@ export class Admission {
     this.#asking.delete(session);
     for (const { from, message } of asking.parked) {
       this.#context.release(message);
-      // A session that has ended gets no more tuples, so its floor does not matter any more.
+      // A session that has ended gets no more tuples, so its low watermark does not matter any
+      // more.
       const isDone = !isOpen && message.kind === 'acknowledge';
       this.#context.answer(from, message.call, isDone ? { kind: 'done' } : answer);
     }
@@ -215,14 +216,14 @@ export class Admission {
   /** Call it when END is applied. */
   ended(session: SessionId): void {
     this.#open.delete(session);
-    this.goOn(session);
+    this.resume(session);
   }
 
   /**
    * Call it when KNOW or END is applied. The session's parked requests continue one by one, like other
    * calls that no longer wait. If the session has ended, they are then rejected (E4).
    */
-  goOn(session: SessionId): void {
+  resume(session: SessionId): void {
     const asking = this.#asking.get(session);
     if (asking === undefined || asking.stage === 'going') return;
     asking.stage = 'going';
@@ -265,17 +266,20 @@ export class Admission {
     const { partition, nowMs } = this.#context;
     asking.askAtMs = nowMs + askAgainMs;
     this.#context.ports.sendLeader(partitionOf(session), {
-      kind: 'ask-open',
+      kind: 'open-query',
       session,
       from: partition,
-      epoch: asking.question,
+      epoch: asking.request,
     });
   }
 
-  /** No earlier question of this partition has the same number, so that late answers are ignored (S3). */
-  #nextQuestion(): Term {
-    this.#questions += 1;
-    return (this.#context.epoch * questionsMax + (this.#questions % questionsMax)) as Term;
+  /**
+   * No earlier request of this partition has the same number, so that late answers are ignored
+   * (S3).
+   */
+  #nextRequest(): Term {
+    this.#requests += 1;
+    return (this.#context.epoch * requestsMax + (this.#requests % requestsMax)) as Term;
   }
 }
 
@@ -295,7 +299,7 @@ export function sessionOf(message: ToLeader): SessionId | undefined {
   }
 }
 
-function tooManyEnded(ended: number): RequestRefusal {
+function tooManyEnded(ended: number): RequestRejection {
   const message = `too many sessions have ended in this partition within 10 minutes: ${ended}`;
   return { reason: 'SESSIONS_EXHAUSTED', message };
 }
@@ -363,7 +367,7 @@ export class SessionHome {
     const { state, limits } = this.#context;
     if (state.sessions.counts.home >= limits.sessionsMax) {
       this.#context.answer(from, call, {
-        kind: 'refused',
+        kind: 'rejected',
         reason: 'SESSIONS_EXHAUSTED',
         message: `this partition already manages ${state.sessions.counts.home} sessions, which is the limit`,
       });
@@ -442,11 +446,11 @@ export class SessionHome {
    * S1: answers OPEN only if the partition will learn of the session's end. A session of an older version
    * needs a TOUCH entry for that.
    */
-  askOpen({ session, from: partition, epoch }: AskOpen): void {
+  askOpen({ session, from: partition, epoch }: OpenQuery): void {
     const { ports, state } = this.#context;
     if (!this.#isOpen(session) || state.sessions.home(session)?.touched.has(partition)) {
       ports.confirm(() => {
-        // It may have ended since the question.
+        // It may have ended since the request.
         const isOpen = this.#isOpen(session);
         if (isOpen) this.#served.get(session)?.add(partition);
         ports.sendLeader(partition, { kind: 'session-state', session, epoch, isOpen });

@@ -39,7 +39,7 @@ import { FairSharing } from './fair-sharing.ts';
 import { LaterStages } from './later-stages.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { Settle } from './ports.ts';
-import { refusalOfTake, tooManyWaiters } from './refusals.ts';
+import { rejectionOfTake, tooManyWaiters } from './refusals.ts';
 import { Finder, type Found } from './search/finder.ts';
 import { Search } from './search/search.ts';
 import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
@@ -136,9 +136,9 @@ export class Takes {
       return;
     }
     if (before !== undefined) this.#enter(before, 'gone');
-    const refusal = refusalOfTake(this.#context, message);
-    if (refusal !== undefined) {
-      this.#context.answer(from, call, refusal);
+    const rejection = rejectionOfTake(this.#context, message);
+    if (rejection !== undefined) {
+      this.#context.answer(from, call, rejection);
       return;
     }
     const waiter = new Waiter(from, message, this.#context);
@@ -193,10 +193,10 @@ export class Takes {
   #isVisible(tuple: TupleId): boolean {
     const {
       tuples: { rows },
-      stampMs,
+      timestampMs,
     } = this.#context.state;
     const row = this.#context.state.tuples.rowOf(tuple);
-    return row >= 0 && rows.visible(row, stampMs);
+    return row >= 0 && rows.visible(row, timestampMs);
   }
 
   #isFreeMatch(tuple: TupleId, template: Waiter['query']['template']): boolean {
@@ -238,7 +238,7 @@ export class Takes {
   #hasGivenOthers(tuple: TupleId): boolean {
     const state = this.#context.state;
     const row = state.tuples.rowOf(tuple);
-    if (row < 0 || !state.tuples.rows.visible(row, state.stampMs) || !this.#finder.isFree(row))
+    if (row < 0 || !state.tuples.rows.visible(row, state.timestampMs) || !this.#finder.isFree(row))
       return false;
     const bytes = state.tuples.bytesOf(row);
     const waiter = this.#queue.first(
@@ -319,14 +319,14 @@ export class Takes {
 
   // Takes that must search again.
 
-  /** Whether `goOn` has work for the next turn. */
+  /** Whether `resume` has work for the next turn. */
   get hasAwake(): boolean {
     return this.#awake.size > 0 || this.#fair.isBehind;
   }
 
   /** Lets takes search again whose locked match was released, as many as fit into a slice. */
-  goOn(): void {
-    this.#fair.goOn();
+  resume(): void {
+    this.#fair.resume();
     const end = matching.bytes + this.#context.limits.searchSliceRows * rowBytes;
     for (const waiter of this.#awake) {
       if (matching.bytes >= end) return;
@@ -490,8 +490,8 @@ export class Takes {
       offer: waiter.offer,
       endMs: this.#context.nowMs + offerLapseMs,
     });
-    const { session, sequence, floor } = waiter.operation;
-    const operation = { kind: 'session', session, sequence, floor } as const;
+    const { session, sequence, lowWatermark } = waiter.operation;
+    const operation = { kind: 'session', session, sequence, lowWatermark } as const;
     this.#answer(waiter, { kind: 'offer', operation, offer: waiter.offer });
   }
 
@@ -540,7 +540,7 @@ export class Takes {
       if (waiter.state !== 'paused') return;
       const tooMuch = tooMuchJoined(this.#context.state, waiter.query.claim);
       if (tooMuch === undefined) this.#match(waiter);
-      else this.#end(waiter, { kind: 'refused', ...tooMuch });
+      else this.#end(waiter, { kind: 'rejected', ...tooMuch });
     });
   }
 

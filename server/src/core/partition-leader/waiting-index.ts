@@ -206,7 +206,7 @@ export class WaitingIndex<W extends Waiting> {
   }
 
   /**
-   * Returns the first call that matches the tuple and that `accepts`, if given, does not refuse.
+   * Returns the first call that matches the tuple and that `accepts`, if given, does not reject.
    * Undefined if there is none. `accepts` can also be called for later calls.
    */
   first(

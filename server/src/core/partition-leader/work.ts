@@ -3,7 +3,7 @@
  * between.
  */
 import { matching } from '@tuplet/proto';
-import type { SpaceLimits } from '../../base/limits.ts';
+import type { StateLimits } from '../../base/limits.ts';
 
 /** The current piece of work, such as a message or a log entry. */
 export const work: {
@@ -12,7 +12,7 @@ export const work: {
 } = { comparedEnd: Number.POSITIVE_INFINITY };
 
 /** Begins a piece of work. Other groups work between two pieces, so none may take long. */
-export function beginWork({ comparedBytesMax }: SpaceLimits): void {
+export function beginWork({ comparedBytesMax }: StateLimits): void {
   work.comparedEnd = matching.bytes + comparedBytesMax;
 }
 

@@ -65,16 +65,16 @@ export function debouncedRow(
 
 /** Whether no client has taken, claimed or stopped a tuple yet. */
 export function isUnstarted(
-  { tuples: { rows }, jobs, stampMs }: PartitionState,
+  { tuples: { rows }, jobs, timestampMs }: PartitionState,
   row: Row,
 ): boolean {
-  if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= stampMs) return false;
+  if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= timestampMs) return false;
   return jobs.get(row)?.stop === undefined;
 }
 
 /** The first match that the leader has not compared, or `noRow`. See `isPresent`. */
 function newMatch(
-  { tuples, tupleCounter, stampMs }: PartitionState,
+  { tuples, tupleCounter, timestampMs }: PartitionState,
   space: SpaceId,
   { template, since, changing }: Absence,
   isWanted?: (row: Row) => boolean,
@@ -83,19 +83,19 @@ function newMatch(
   let bytesLeft = comparedBytesMax;
   const isMatch = (row: Row): boolean => {
     if (row === noRow || rows.space(row) !== space || bytesLeft < 0) return false;
-    if (rows.isReady(row) && !rows.visible(row, stampMs)) return false;
+    if (rows.isReady(row) && !rows.visible(row, timestampMs)) return false;
     if (isWanted?.(row) === false) return false;
     // What is counted must not depend on whether this replica has the tuple in a file.
-    const isFiled = rows.stubBytes(row) > 0;
-    if (isFiled) {
+    const isSpilled = rows.stubBytes(row) > 0;
+    if (isSpilled) {
       const bytes = bytesToCompare(template, tuples.scan(row, offsets), offsets);
       if (Number.isFinite(bytes)) {
         bytesLeft -= bytes;
         return bytesLeft >= 0 && tuples.matches(row, template);
       }
     }
-    const chunk = isFiled ? tuples.bytesOf(row) : tuples.scan(row, offsets);
-    if (isFiled) offsets.scan(chunk);
+    const chunk = isSpilled ? tuples.bytesOf(row) : tuples.scan(row, offsets);
+    if (isSpilled) offsets.scan(chunk);
     bytesLeft -= bytesToCompare(template, chunk, offsets);
     return bytesLeft >= 0 && missedBy(template, chunk, offsets) === MATCHES;
   };
@@ -111,7 +111,7 @@ function newMatch(
 /**
  * The size of the fields of a tuple that the alternatives of a template restrict, up to the first small one
  * that does not match. A field that can have any value, or any value of a kind, does not count. Infinity
- * if `tuple` is an outline that lacks one of these fields.
+ * if `tuple` is a stub that lacks one of these fields.
  */
 function bytesToCompare(
   { alternatives }: Template,

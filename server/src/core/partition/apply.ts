@@ -2,14 +2,14 @@
  * Applies each kind of log entry to the state (protocol E1 to E5). Every replica makes every check
  * here (L3). The leader's earlier checks only save work. Checks come first, so an entry takes
  * effect completely or not at all. There is one exception: every entry of a session raises its
- * floor.
+ * low watermark.
  */
 
 import { assert, present } from '../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
 import type {
   CancelCommand,
-  ClaimTerms,
+  ClaimOptions,
   DropSpaceCommand,
   EndCommand,
   ExpireCommand,
@@ -33,7 +33,7 @@ import {
   forgetTake,
   loseClaims,
   settle,
-  stepsRefusal,
+  stepsRejection,
   tooMuchJoined,
   unclaim,
 } from './claims.ts';
@@ -66,7 +66,7 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   if (command.absence !== undefined) {
     const isFound = isPresent(state, space, command.absence);
     if (isFound === undefined) return { kind: 'miss' };
-    if (isFound) return finish(state, command, { kind: 'unchanged', refusal: undefined });
+    if (isFound) return finish(state, command, { kind: 'unchanged', rejection: undefined });
   }
   const replaced = command.debounce ? debouncedRow(state, space, command.debounce) : noRow;
   if (replaced === undefined) return { kind: 'miss' };
@@ -85,10 +85,10 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   const outcome = finish(state, command, { kind: 'written', tuples });
   if (command.handOvers.length === 0) return outcome;
   // Each hand-over is checked separately, like an E1 entry. If it is rejected, its tuple stays ready.
-  const handOvers = command.handOvers.map(({ tuple, to, claim: terms }): OperationOutcome => {
+  const handOvers = command.handOvers.map(({ tuple, to, claim: options }): OperationOutcome => {
     const { id } = present(tuples[tuple], 'a hand-over must name a tuple of its write');
     const rows = [state.tuples.rowOf(id)];
-    return begin(state, to) ?? { kind: 'result', result: handOver(state, to, rows, terms) };
+    return begin(state, to) ?? { kind: 'result', result: handOver(state, to, rows, options) };
   });
   return { ...outcome, handOvers };
 }
@@ -103,7 +103,7 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
   const rows: Row[] = [];
   for (const id of command.tuples) {
     const row = state.tuples.rowOf(id);
-    if (row === noRow || !state.tuples.rows.visible(row, state.stampMs)) return { kind: 'miss' };
+    if (row === noRow || !state.tuples.rows.visible(row, state.timestampMs)) return { kind: 'miss' };
     rows.push(row);
   }
   if (state.level >= featureLevels.boundedEntries && tooMuchJoined(state, command.claim))
@@ -114,8 +114,8 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
 }
 
 /**
- * E3 `RECEIPT`. Applies the receipts before it raises the floor. Otherwise a message that confirms
- * a tuple and also closes its operation would return the tuple to the space.
+ * E3 `RECEIPT`. Applies the receipts before it raises the low watermark. Otherwise a message that
+ * confirms a tuple and also closes its operation would return the tuple to the space.
  */
 export function applyReceipt(state: PartitionState, command: ReceiptCommand): Outcome {
   const { tuples, sessions } = state;
@@ -132,7 +132,7 @@ export function applyReceipt(state: PartitionState, command: ReceiptCommand): Ou
   }
   for (const sequence of command.returned)
     returnUnreceived(state, [sessions.recall(command.session, sequence)]);
-  raiseFloor(state, command.session, command.floor);
+  raiseLowWatermark(state, command.session, command.lowWatermark);
   return { kind: 'received' };
 }
 
@@ -141,12 +141,12 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   const { operation, change } = command;
   const early = begin(state, operation);
   if (early !== undefined) return early;
-  const { tuples, stampMs } = state;
+  const { tuples, timestampMs } = state;
   const changed = { operation, space: change.space };
   const row = tuples.rowOf(command.tuple);
   const contents = newContents(state, row, change);
   if (contents === undefined) return { kind: 'miss' };
-  if ('reason' in contents) return finish(state, changed, { kind: 'unchanged', refusal: contents });
+  if ('reason' in contents) return finish(state, changed, { kind: 'unchanged', rejection: contents });
   const { bytes, leaseMs } = contents;
   const old = tuples.kept(row);
   const isClaimed = tuples.rows.isClaimed(row);
@@ -157,7 +157,7 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
     forgetTake(state, row);
     claimReceived(state, row);
   }
-  const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(stampMs, leaseMs);
+  const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
   tuples.replace(row, { revision, bytes, leaseEndMs });
   state.eventLog.add('replaced', state, row, old);
   return finish(state, changed, { kind: 'replaced', old, new: tuples.kept(row) });
@@ -173,7 +173,7 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
   const row = state.tuples.rowOf(command.tuple);
   const { rows } = state.tuples;
   const exists =
-    row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.stampMs;
+    row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
   if (command.stop !== undefined) {
     if (exists) stopJob(state, row, command.stop);
     return finish(state, command, { kind: 'cancelled', found: exists });
@@ -199,9 +199,9 @@ export function applyRenew(state: PartitionState, command: RenewCommand): Outcom
   const row = state.tuples.rowOf(command.tuple);
   const { rows } = state.tuples;
   const found =
-    row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.stampMs;
+    row !== noRow && rows.space(row) === command.space && rows.leaseEndMs(row) > state.timestampMs;
   if (found) {
-    state.tuples.renew(row, endOf(state.stampMs, command.leaseMs));
+    state.tuples.renew(row, endOf(state.timestampMs, command.leaseMs));
     state.eventLog.addChanged(state, row);
   }
   const leaseEndMs = found ? finite(rows.leaseEndMs(row)) : undefined;
@@ -213,17 +213,17 @@ export function applySettle(state: PartitionState, command: SettleCommand): Outc
   const early = begin(state, command.operation);
   if (early !== undefined) return early;
   if (state.dropped.has(command.space)) return { kind: 'miss' };
-  const refusal = stepsRefusal(state, command.claims);
-  if (refusal !== undefined) return finish(state, command, { kind: 'unchanged', refusal });
+  const rejection = stepsRejection(state, command.claims);
+  if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
   return finish(state, command, settle(state, command));
 }
 
 /** Changes nothing, but stores the answer, so that a repeated message gets the same one. */
 export function applyUnchanged(state: PartitionState, command: UnchangedCommand): Outcome {
-  const { operation, refusal } = command;
+  const { operation, rejection } = command;
   const earlier = begin(state, operation);
   if (earlier !== undefined) return earlier;
-  return finish(state, command, { kind: 'unchanged', refusal });
+  return finish(state, command, { kind: 'unchanged', rejection });
 }
 
 /**
@@ -235,7 +235,7 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
   for (const id of command.tuples) {
     const row = state.tuples.rowOf(id);
     if (row === noRow) continue;
-    if (rows.deadlineMs(row) > state.stampMs) {
+    if (rows.deadlineMs(row) > state.timestampMs) {
       if (
         state.level >= featureLevels.boundedEntries &&
         rows.limitGroup(row) > 0 &&
@@ -243,7 +243,7 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
       )
         state.takeLimits.changed(row, 'queued', 'queued');
     } else if (rows.isClaimed(row)) claimTimedOut(state, row);
-    else if (rows.leaseEndMs(row) > state.stampMs) becomeReady(state, row);
+    else if (rows.leaseEndMs(row) > state.timestampMs) becomeReady(state, row);
     else {
       state.eventLog.add('expired', state, row);
       state.finished.add(row, 'expired');
@@ -361,7 +361,7 @@ function withContent({ tuples }: PartitionState, result: Result | undefined): Re
  * claimed.
  */
 export function applyEnd(state: PartitionState, { session }: EndCommand): Outcome {
-  let held = state.sessions.end(session, state.stampMs);
+  let held = state.sessions.end(session, state.timestampMs);
   if (state.jobs.count > 0) {
     const { rows } = state.tuples;
     held = held.map((taken) => taken.filter((row) => !rows.isClaimed(row)));
@@ -372,11 +372,11 @@ export function applyEnd(state: PartitionState, { session }: EndCommand): Outcom
 }
 
 /**
- * Raises a session's floor. Returns tuples to the space that were handed over below the floor and
- * never confirmed.
+ * Raises a session's low watermark. Returns tuples to the space that were handed over below the low
+ * watermark and never confirmed.
  */
-function raiseFloor(state: PartitionState, session: SessionId, floor: Sequence): void {
-  const held = state.sessions.raiseFloor(session, floor);
+function raiseLowWatermark(state: PartitionState, session: SessionId, lowWatermark: Sequence): void {
+  const held = state.sessions.raiseLowWatermark(session, lowWatermark);
   if (held.length > 0) returnUnreceived(state, held);
 }
 
@@ -412,7 +412,10 @@ export function earlierOf(
   return { kind: 'result', result: { kind: 'handed', tuples } };
 }
 
-/** Begins an entry: raises the session's floor, and checks whether the entry can take effect. */
+/**
+ * Begins an entry: raises the session's low watermark, and checks whether the entry can take
+ * effect.
+ */
 function begin(
   state: PartitionState,
   operation: Operation | undefined,
@@ -420,7 +423,7 @@ function begin(
   if (operation === undefined) return undefined;
   if (operation.kind === 'session') {
     if (operation.opens === true) state.sessions.know(operation.session);
-    raiseFloor(state, operation.session, operation.floor);
+    raiseLowWatermark(state, operation.session, operation.lowWatermark);
   }
   return earlierOf(state, operation);
 }
@@ -433,7 +436,7 @@ function finish(
 ): OperationOutcome & { readonly kind: 'result' } {
   if (operation?.kind === 'session') {
     const hasTuples = result.kind === 'replaced' && state.level >= featureLevels.resultTimes;
-    const atMs = hasTuples ? state.stampMs : undefined;
+    const atMs = hasTuples ? state.timestampMs : undefined;
     const record = { handed: noRows, change: result, bytes: resultBytes(result), space, atMs };
     state.sessions.add(operation, record);
   } else if (operation !== undefined) state.requests.add(operation, state, result);
@@ -444,16 +447,16 @@ function handOver(
   state: PartitionState,
   operation: SessionOperation,
   rows: Row[],
-  terms: ClaimTerms | undefined,
+  options: ClaimOptions | undefined,
 ): Result {
   const { tuples } = state;
   let bytes = 0;
   const handed: StoredTuple[] = [];
   for (const row of rows) {
-    if (terms === undefined) {
+    if (options === undefined) {
       tuples.setState(row, 'handed');
       state.eventLog.add('taken', state, row);
-    } else claim(state, row, operation, terms);
+    } else claim(state, row, operation, options);
     bytes += handedBytes(tuples.rows.size(row));
     handed.push(handedTuple(state, row));
   }

@@ -15,18 +15,18 @@ import {
 } from '../../base/ids.ts';
 import type {
   ClaimKey,
-  ClaimTerms,
+  ClaimOptions,
   CompleteClaim,
   DeliverCommand,
   JoinedClaims,
   NewTuple,
-  RequestRefusal,
+  RequestRejection,
   SessionOperation,
   SettleCommand,
   SettledClaim,
   Step,
 } from '../../schema/gen/log.ts';
-import type { ParcelPlace, SettledResult } from '../../schema/gen/results.ts';
+import type { OutboxMessagePlace, SettledResult } from '../../schema/gen/results.ts';
 import { noClaim, stepsProblem, unclaimed, withAttempt, withStep } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
 import { staysInPlace } from './replace.ts';
@@ -51,9 +51,9 @@ export function claim(
   state: PartitionState,
   row: Row,
   { session, sequence }: SessionOperation,
-  { timeoutMs, failuresMax, crashesMax, detached, anchor, worker = '' }: ClaimTerms,
+  { timeoutMs, failuresMax, crashesMax, detached, anchor, worker = '' }: ClaimOptions,
 ): void {
-  const { tuples, jobs, stampMs } = state;
+  const { tuples, jobs, timestampMs } = state;
   const known = unclaimed(jobs.get(row));
   tuples.rows.setRevision(row, state.appliedIndex);
   const isJoined = anchor !== undefined;
@@ -62,18 +62,18 @@ export function claim(
     isJoined &&
     partitionOf(anchor.tuple) === state.partition &&
     anchor.revision >= state.appliedIndex;
-  tuples.setState(row, 'claimed', endOf(stampMs, isJoined ? undefined : timeoutMs));
+  tuples.setState(row, 'claimed', endOf(timestampMs, isJoined ? undefined : timeoutMs));
   jobs.set(row, {
     ...known,
     session,
     sequence,
-    claimedAtMs: stampMs,
+    claimedAtMs: timestampMs,
     failuresMax,
     crashesMax,
     isDetached: detached || isJoined,
     anchor: isLater ? { ...anchor, revision: noClaimsRevision } : anchor,
     stop: known.stop && { ...known.stop, isEnding: true },
-    attempts: state.finished.keeps(row) ? withAttempt(known, stampMs, worker) : known.attempts,
+    attempts: state.finished.keeps(row) ? withAttempt(known, timestampMs, worker) : known.attempts,
   });
   state.eventLog.add('claimed', state, row);
 }
@@ -84,12 +84,12 @@ export function claim(
  */
 export function tooMuchJoined(
   state: PartitionState,
-  terms: ClaimTerms | undefined,
-): RequestRefusal | undefined {
-  if (terms?.anchor === undefined) return undefined;
+  options: ClaimOptions | undefined,
+): RequestRejection | undefined {
+  if (options?.anchor === undefined) return undefined;
   const { joinedBytesMax } = state.limits;
   let bytes = 0;
-  for (const row of state.jobs.joinedTo(terms.anchor)) bytes += state.answerBytes(row);
+  for (const row of state.jobs.joinedTo(options.anchor)) bytes += state.answerBytes(row);
   if (bytes < joinedBytesMax) return undefined;
   const message = `the tuples that have joined the claim in this partition have ${bytes} bytes, limit ${joinedBytesMax}; use fewer large tuples in one transaction`;
   return { reason: 'REQUEST_TOO_LARGE', message };
@@ -141,10 +141,10 @@ export function unclaim(state: PartitionState, row: Row): void {
  * Returns why a result of these steps cannot be stored, or undefined. Steps of one request can belong
  * to the same tuple.
  */
-export function stepsRefusal(
+export function stepsRejection(
   { tuples, jobs }: Pick<PartitionState, 'tuples' | 'jobs'>,
   claims: readonly SettledClaim[],
-): RequestRefusal | undefined {
+): RequestRejection | undefined {
   const steps = new Map<TupleId, readonly Step[]>();
   for (const { tuple, settlement } of claims) {
     if (settlement.kind !== 'step') continue;
@@ -163,13 +163,13 @@ export function stepsRefusal(
  */
 export function settle(state: PartitionState, { space, claims }: SettleCommand): SettledResult {
   const lost: number[] = [];
-  const parcels: ParcelPlace[] = [];
+  const outboxMessages: OutboxMessagePlace[] = [];
   for (const [position, claimed] of claims.entries()) {
     const sent = settleOne(state, space, claimed);
     if (sent === 'lost') lost.push(position);
-    else parcels.push(...sent);
+    else outboxMessages.push(...sent);
   }
-  return { kind: 'settled', lost, parcels };
+  return { kind: 'settled', lost, outboxMessages };
 }
 
 /** Settles one claim. Returns where its results for other partitions are in the outbox. */
@@ -177,7 +177,7 @@ function settleOne(
   state: PartitionState,
   space: SpaceId,
   claimed: SettledClaim,
-): readonly ParcelPlace[] | 'lost' {
+): readonly OutboxMessagePlace[] | 'lost' {
   const { settlement, joined: { claims: joined } = noneJoined } = claimed;
   const row = rowWith(state, space, claimed);
   if (row === noRow) {
@@ -208,7 +208,7 @@ function settleOne(
       releaseTuple(state, row, settlement.retryMs);
       return returnJoined(state, space, claimed);
     case 'extend':
-      state.tuples.extend(row, endOf(state.stampMs, settlement.timeoutMs));
+      state.tuples.extend(row, endOf(state.timestampMs, settlement.timeoutMs));
       return nothingSent;
     case 'step':
       keepStep(state, row, settlement);
@@ -219,18 +219,18 @@ function settleOne(
   }
 }
 
-function keepStep({ jobs, finished, stampMs }: PartitionState, row: Row, step: Step): void {
+function keepStep({ jobs, finished, timestampMs }: PartitionState, row: Row, step: Step): void {
   const job = jobs.get(row) ?? noClaim;
   // Copy the result, because the memory of the entry is reused.
   const own = {
     ...step,
     result: step.result?.slice(),
-    ...(finished.keeps(row) && { atMs: stampMs }),
+    ...(finished.keeps(row) && { atMs: timestampMs }),
   };
   jobs.set(row, { ...job, steps: withStep(job.steps, own) });
 }
 
-const nothingSent: readonly ParcelPlace[] = [];
+const nothingSent: readonly OutboxMessagePlace[] = [];
 const noneJoined: JoinedClaims = { claims: [] };
 
 /** The row of a tuple in this space, if it still has this revision. */
@@ -251,8 +251,8 @@ function complete(
   state: PartitionState,
   row: Row,
   claimed: SettledClaim,
-  { tuples, parcels }: CompleteClaim,
-): readonly ParcelPlace[] | 'lost' {
+  { tuples, outboxMessages }: CompleteClaim,
+): readonly OutboxMessagePlace[] | 'lost' {
   const space = state.tuples.rows.space(row);
   const { claims, here, elsewhere } = endingTogether(state, claimed);
   const rows = new Set(here.length === 0 ? [row] : endingRows(state, space, claims));
@@ -266,7 +266,7 @@ function complete(
     for (const { tuple } of staying.here) rows.delete(state.tuples.rowOf(tuple));
   }
   completeTuples(state, space, rows, tuples);
-  const sent = parcels.map(({ partition, tuples: results }) => {
+  const sent = outboxMessages.map(({ partition, tuples: results }) => {
     const completed = elsewhere.delete(partition) ? { claims } : undefined;
     return state.outbox.add(partition, { space, tuples: results, completed });
   });
@@ -281,7 +281,7 @@ function returnJoined(
   state: PartitionState,
   space: SpaceId,
   claimed: SettledClaim,
-): readonly ParcelPlace[] {
+): readonly OutboxMessagePlace[] {
   if (claimed.joined === undefined) return nothingSent;
   const { claims, elsewhere } = endingTogether(state, claimed);
   releaseJoined(state, space, claims);
@@ -358,9 +358,9 @@ function replaceClaimed(
   row: Row,
   { bytes, leaseMs, delayMs = 0 }: NewTuple,
 ): void {
-  const { tuples, stampMs } = state;
+  const { tuples, timestampMs } = state;
   const old = tuples.kept(row);
-  const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(stampMs, leaseMs);
+  const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
   forgetTake(state, row);
   tuples.replace(row, { revision: state.appliedIndex, bytes, leaseEndMs });
   state.eventLog.add('replaced', state, row, old);
@@ -382,8 +382,8 @@ function completeTuple(state: PartitionState, row: Row): void {
 }
 
 /** Whether a tuple has failed, and is dead or waits for its next attempt. */
-function canRevive({ tuples: { rows }, stampMs }: PartitionState, row: Row): boolean {
-  if (rows.leaseEndMs(row) <= stampMs) return false;
+function canRevive({ tuples: { rows }, timestampMs }: PartitionState, row: Row): boolean {
+  if (rows.leaseEndMs(row) <= timestampMs) return false;
   if (rows.state(row) === 'dead') return true;
   return rows.state(row) === 'delayed' && rows.failures(row) > 0;
 }
@@ -403,7 +403,7 @@ function revive(state: PartitionState, row: Row, retryMs: number): void {
   const isLimited = retryMs === 0 && !takeLimits.admits(rows.limitGroup(row), false);
   const mustWait = isLimited || (group > 0 && groups.isBusy(group));
   const next = retryMs === 0 ? 'ready' : 'delayed';
-  const dueMs = endOf(state.stampMs, retryMs === 0 && mustWait ? undefined : retryMs);
+  const dueMs = endOf(state.timestampMs, retryMs === 0 && mustWait ? undefined : retryMs);
   tuples.setState(row, mustWait ? 'queued' : next, dueMs);
   if (group > 0) groups.join(row);
   state.eventLog.add('returned', state, row);
@@ -418,20 +418,20 @@ export function forgetTake(state: PartitionState, row: Row): void {
 
 /** Writes a result. That of a schedule is left out while its last tuple is unfinished (semantics 11.4). */
 function writeResult(state: PartitionState, space: SpaceId, tuple: NewTuple): void {
-  const { tuples, jobs, stampMs } = state;
+  const { tuples, jobs, timestampMs } = state;
   const { schedule } = tuple;
   for (const row of schedule === undefined ? [] : jobs.scheduledBy(space, schedule))
-    if (tuples.rows.state(row) !== 'dead' && tuples.rows.leaseEndMs(row) > stampMs) return;
+    if (tuples.rows.state(row) !== 'dead' && tuples.rows.leaseEndMs(row) > timestampMs) return;
   const { id } = writeTuple(state, space, tuple);
   if (schedule !== undefined) jobs.set(tuples.rowOf(id), { ...noClaim, schedule });
 }
 
 /**
- * D1: writes tuples from another partition, and ends joined claims. Skips parcels that are already
- * written, because the sender repeats them until it gets a confirmation.
+ * D1: writes tuples from another partition, and ends joined claims. Skips outbox messages that are
+ * already written, because the sender repeats them until it gets a confirmation.
  */
-export function deliver(state: PartitionState, { from, parcels }: DeliverCommand): void {
-  for (const { number, space, tuples, completed, returned } of parcels) {
+export function deliver(state: PartitionState, { from, outboxMessages }: DeliverCommand): void {
+  for (const { number, space, tuples, completed, returned } of outboxMessages) {
     if (number <= state.outbox.receivedFrom(from)) continue;
     state.outbox.receive(from, number);
     if (state.dropped.has(space)) continue;

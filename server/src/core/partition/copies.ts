@@ -20,14 +20,14 @@ export function writeCopy(
   tuple: NewTuple,
   original: Original,
 ): WrittenTuple {
-  const { tuples, jobs, stampMs, appliedIndex: revision } = state;
+  const { tuples, jobs, timestampMs, appliedIndex: revision } = state;
   const { leaseEndMs = never, deliveries, failures, crashes, reasons, failedAtMs } = original;
   // For a tuple that waits for a take limit, the time is not its own: it says when the limit has room.
   const hasOwnDelay = !original.isQueued || tuple.group !== undefined;
-  const delayMs = hasOwnDelay ? Math.max(0, (original.dueMs ?? 0) - stampMs) : 0;
+  const delayMs = hasOwnDelay ? Math.max(0, (original.dueMs ?? 0) - timestampMs) : 0;
   let row = earlierCopy(state, space, tuple);
   if (row === noRow) {
-    const leaseMs = leaseEndMs === never ? undefined : leaseEndMs - stampMs;
+    const leaseMs = leaseEndMs === never ? undefined : leaseEndMs - timestampMs;
     const timed = { ...tuple, leaseMs, delayMs: delayMs || undefined };
     row = tuples.rowOf(writeTuple(state, space, timed).id);
   } else {
@@ -43,7 +43,7 @@ export function writeCopy(
   jobs.set(row, { ...noClaim, crashes, reasons, failedAtMs, steps, stop, trace });
   if (original.isDead) makeDead(state, row);
   else {
-    makeAlive(state, row, delayMs === 0 ? never : stampMs + delayMs);
+    makeAlive(state, row, delayMs === 0 ? never : timestampMs + delayMs);
     if (!original.isQueued && deliveries > 0) makeFirst(state, row);
   }
   return { id: tuples.idOf(row), revision, leaseEndMs: finite(leaseEndMs) };
@@ -95,7 +95,7 @@ function makeAlive(state: PartitionState, row: Row, dueMs: number): void {
   if (isBehind) tuples.setState(row, 'queued', dueMs);
   else if (dueMs < never) holdBack(state, row, 'delayed', dueMs);
   else if (from === 'dead' || from === 'delayed') {
-    tuples.setState(row, 'delayed', state.stampMs);
+    tuples.setState(row, 'delayed', state.timestampMs);
     becomeReady(state, row);
   }
 }

@@ -14,10 +14,10 @@ import {
   numberOf,
   type Value,
 } from '@tuplet/proto';
-import type { RequestRefusal } from '../../schema/gen/log.ts';
+import type { RequestRejection } from '../../schema/gen/log.ts';
 
 /** The new tuple, or why the increment is rejected. */
-type Increment = { readonly bytes: Uint8Array } | RequestRefusal;
+type Increment = { readonly bytes: Uint8Array } | RequestRejection;
 
 const intMin = -(2n ** 63n);
 const intMax = 2n ** 63n - 1n;
@@ -32,7 +32,7 @@ const offsets = new FieldOffsets();
 export function incremented(tuple: Uint8Array, field: number, delta: Uint8Array): Increment {
   const { arity } = offsets.scan(tuple);
   if (field >= arity) {
-    return refused(
+    return rejected(
       'FIELD_NOT_NUMERIC',
       `the tuple has ${arity} fields, but none at position ${field}`,
     );
@@ -44,15 +44,15 @@ export function incremented(tuple: Uint8Array, field: number, delta: Uint8Array)
   const from = numberOf(old);
   const step = numberOf(by);
   if (from === undefined)
-    return refused('FIELD_NOT_NUMERIC', `field ${field} must be an int or a float`);
-  if (step === undefined) return refused('FIELD_NOT_NUMERIC', 'delta must be an int or a float');
+    return rejected('FIELD_NOT_NUMERIC', `field ${field} must be an int or a float`);
+  if (step === undefined) return rejected('FIELD_NOT_NUMERIC', 'delta must be an int or a float');
   if (isFloat(old)) return withField(tuple, field, floatOf(Number(from) + Number(step)));
   if (isFloat(by)) {
-    return refused('FIELD_NOT_NUMERIC', `field ${field} is an int, but the delta is a float`);
+    return rejected('FIELD_NOT_NUMERIC', `field ${field} is an int, but the delta is a float`);
   }
   const sum = BigInt(from) + BigInt(step);
   if (sum < intMin || sum > intMax) {
-    return refused('INCREMENT_OVERFLOW', `the result in field ${field} would exceed a 64-bit int`);
+    return rejected('INCREMENT_OVERFLOW', `the result in field ${field} would exceed a 64-bit int`);
   }
   return withField(tuple, field, intOf(sum));
 }
@@ -71,7 +71,7 @@ function withField(tuple: Uint8Array, field: number, value: Value): Increment {
   const { tupleBytesMax } = limits;
   if (bytes.length <= tupleBytesMax) return { bytes };
   const message = `field ${field}: tuple has ${bytes.length} bytes, limit ${tupleBytesMax}`;
-  return refused('TUPLE_TOO_LARGE', message);
+  return rejected('TUPLE_TOO_LARGE', message);
 }
 
 function isFloat(value: Value): boolean {
@@ -79,6 +79,6 @@ function isFloat(value: Value): boolean {
   return typeof value === 'number' && !Number.isSafeInteger(value);
 }
 
-function refused(reason: ErrorReason, message: string): Increment {
+function rejected(reason: ErrorReason, message: string): Increment {
   return { reason, message };
 }

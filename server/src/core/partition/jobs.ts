@@ -1,7 +1,7 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import type { Sequence, SessionId, SpaceId, StampMs } from '../../base/ids.ts';
-import type { ClaimKey, RequestRefusal, Step } from '../../schema/gen/log.ts';
+import type { Sequence, SessionId, SpaceId, TimestampMs } from '../../base/ids.ts';
+import type { ClaimKey, RequestRejection, Step } from '../../schema/gen/log.ts';
 import type { Attempt, StoredTuple } from '../../schema/gen/results.ts';
 import type { JobStop } from '../../schema/gen/snapshot.ts';
 import type { Row, TupleRows } from './tuples/rows.ts';
@@ -19,7 +19,7 @@ export interface Job {
   /** The take that has claimed the tuple. 0 after the client has confirmed it. */
   readonly sequence: Sequence | 0;
   /** When the tuple was claimed. 0 if it is not claimed. */
-  readonly claimedAtMs: StampMs | 0;
+  readonly claimedAtMs: TimestampMs | 0;
   /** After this many errors the tuple is dead. 0 means never. */
   readonly failuresMax: number;
   /** After this many crashes the tuple is dead. 0 means never. Undefined: see `crashLimitOf`. */
@@ -36,7 +36,7 @@ export interface Job {
   /** Reasons for the last failures, the oldest first. */
   readonly reasons: readonly string[];
   /** When it has last failed. Undefined if it has not, or before version 0.8.0. */
-  readonly failedAtMs: StampMs | undefined;
+  readonly failedAtMs: TimestampMs | undefined;
   /** The claim that this one has joined. It ends only with that one (protocol J1). */
   readonly anchor: ClaimKey | undefined;
   /** The finished steps of the work. They survive every claim, and are removed with the tuple. */
@@ -102,14 +102,14 @@ export function unclaimed(job: Job = noClaim): Job {
 const attemptsMax = 10;
 
 /** The attempts of a job after a claim has begun. */
-export function withAttempt({ attempts }: Job, startedAtMs: StampMs, worker: string): Attempt[] {
+export function withAttempt({ attempts }: Job, startedAtMs: TimestampMs, worker: string): Attempt[] {
   return [...failedOf(attempts), { startedAtMs, worker, reason: '' }].slice(-attemptsMax);
 }
 
 /** The attempts of a job after its claim has failed. */
 export function withFailure(
   { attempts }: Job,
-  failedAtMs: StampMs,
+  failedAtMs: TimestampMs,
   reason: string,
 ): readonly Attempt[] {
   const last = attempts.at(-1);
@@ -180,7 +180,7 @@ export function withStep(steps: readonly Step[], step: Step): readonly Step[] {
 }
 
 /** Returns why the steps of a tuple are too large, or undefined. */
-export function stepsProblem(steps: readonly Step[]): RequestRefusal | undefined {
+export function stepsProblem(steps: readonly Step[]): RequestRejection | undefined {
   const bytes = bytesOfSteps(steps);
   if (bytes <= stepsBytesMax) return undefined;
   const { name = '' } = steps.at(-1) ?? {};

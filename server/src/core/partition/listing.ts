@@ -1,7 +1,7 @@
 /** Reads what a notify stream sends next: events, or present tuples (semantics 8.11). */
 import { matching } from '@tuplet/proto';
 import { notifyMessageBytes } from '../../base/limits.ts';
-import type { HistoryOutcome, Listing, TupleSlice } from '../../schema/gen/coordination.ts';
+import type { EventsOutcome, Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { EventPlace, StoredTuple } from '../../schema/gen/results.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './tuples/rows.ts';
@@ -12,13 +12,13 @@ const rowsMax = 1_000;
 const comparedMax: number = notifyMessageBytes;
 
 /** Events, present tuples, or that some of the events are no longer kept. */
-export type NextRead = Exclude<HistoryOutcome, { readonly kind: 'cut' }>;
+export type NextRead = Exclude<EventsOutcome, { readonly kind: 'cut' }>;
 
 /** The answer while a damaged file is repaired. The stream is woken afterwards. */
 const nothingYet: NextRead = { kind: 'events', records: [] };
 
 /**
- * Returns the encoded events after a position, like `EventHistory.records`. If there are none and the
+ * Returns the encoded events after a position, like `EventLog.records`. If there are none and the
  * stream also wants present tuples, returns the next ones: at most `tuplesMax`, and about `bytesMax`
  * bytes but at least one.
  */
@@ -77,6 +77,6 @@ function isWanted(
   } = state;
   if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
   // A stream with events reports the end of the lease, but others must not return the tuple (4.25).
-  if (!follows && rows.leaseEndMs(row) <= state.stampMs) return false;
+  if (!follows && rows.leaseEndMs(row) <= state.timestampMs) return false;
   return template === undefined || state.tuples.matches(row, template);
 }

@@ -9,7 +9,7 @@ import { noRow, type Row } from './tuples/rows.ts';
 
 /** Events and histories show each tuple as cancelled, with its small fields. */
 export function removeLost(state: PartitionState, ids: readonly TupleId[]): void {
-  const { tuples, stampMs } = state;
+  const { tuples, timestampMs } = state;
   const { rows } = tuples;
   for (const id of ids) {
     const row = tuples.rowOf(id);
@@ -17,14 +17,14 @@ export function removeLost(state: PartitionState, ids: readonly TupleId[]): void
     if (rows.state(row) === 'handed') {
       // A tuple that belongs to no take is about to return. A later entry removes it.
       if (!leaveTake(state, row)) continue;
-      tuples.setState(row, 'ready', stampMs);
+      tuples.setState(row, 'ready', timestampMs);
     } else if (rows.isClaimed(row)) {
       forgetTake(state, row);
       claimReceived(state, row);
     }
     state.lostTuples += 1;
-    const bytes = placeholderOf(tuples.outline(row));
-    tuples.replace(row, { revision: rows.revision(row), bytes, leaseEndMs: stampMs });
+    const bytes = placeholderOf(tuples.stub(row));
+    tuples.replace(row, { revision: rows.revision(row), bytes, leaseEndMs: timestampMs });
     // Its worker has the contents, and can still complete the job. If it does not, the tuple expires.
     if (rows.isClaimed(row)) continue;
     state.eventLog.add('cancelled', state, row);

@@ -2,12 +2,12 @@
  * The outcome of an applied entry, the same on every replica. The leader answers callers with it.
  */
 import type { SessionId } from '../../base/ids.ts';
-import type { Refusal, Result } from '../../schema/gen/results.ts';
+import type { Rejection, Result } from '../../schema/gen/results.ts';
 
 /** The outcome of an operation: its result, new or stored, or why it was rejected. */
 export type OperationOutcome =
   | { readonly kind: 'result'; readonly result: Result }
-  | { readonly kind: 'stop'; readonly why: Refusal };
+  | { readonly kind: 'stop'; readonly why: Rejection };
 
 export type Outcome =
   /** The result of the operation, new or stored. */
@@ -18,7 +18,7 @@ export type Outcome =
       readonly handOvers?: readonly OperationOutcome[];
     }
   /** The operation was rejected, and nothing has changed. */
-  | { readonly kind: 'stop'; readonly why: Refusal }
+  | { readonly kind: 'stop'; readonly why: Rejection }
   /**
    * The entry had no effect, because the state had changed since the leader's decision. The leader
    * must decide again.

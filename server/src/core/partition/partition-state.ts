@@ -5,8 +5,8 @@
  */
 
 import { assert, unreachable } from '../../base/assert.ts';
-import type { LogIndex, PartitionId, SpaceId, StampMs, TupleId } from '../../base/ids.ts';
-import { limits, type SpaceLimits } from '../../base/limits.ts';
+import type { LogIndex, PartitionId, SpaceId, TimestampMs, TupleId } from '../../base/ids.ts';
+import { limits, type StateLimits } from '../../base/limits.ts';
 import type { ClaimKey, Command, Entry, OpenSessionCommand } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { featureLevels, levels } from '../../schema/levels.ts';
@@ -29,7 +29,7 @@ import { deliver } from './claims.ts';
 import { DroppedIds } from './dropped-ids.ts';
 import { PartitionFiles, type ReadRecord } from './files.ts';
 import { FinishedJobs } from './finished/finished-jobs.ts';
-import { EventHistory } from './history/history.ts';
+import { EventLog } from './history/history.ts';
 import { NamedReaders } from './history/named-readers.ts';
 import { RequestResults } from './history/request-results.ts';
 import { detailBytes, Jobs, noClaim } from './jobs.ts';
@@ -52,7 +52,7 @@ import { TupleStore, type TupleUse } from './tuples/tuple-store.ts';
  * How many of a space's first ready tuples are checked to find out how long the oldest has been
  * waiting.
  */
-const readyLookMax = 16;
+const readyPollMax = 16;
 /**
  * Approximate size of the first item in a snapshot, in bytes: 4,096 slots with an index of two or
  * three bytes.
@@ -66,7 +66,7 @@ const snapshotItemBytes = 32;
 interface SpaceOptions {
   readonly partition: PartitionId;
   /** Limits that replace those in `base/limits.ts`. They must be equal on all replicas. */
-  readonly limits?: Partial<SpaceLimits>;
+  readonly limits?: Partial<StateLimits>;
   /** Reads the files of this node. Undefined if the state never has data in files. */
   readonly read?: ReadRecord | undefined;
 }
@@ -79,14 +79,14 @@ interface SpaceOptions {
 export class PartitionState {
   readonly partition: PartitionId;
   /** Limits of the state and its leader. */
-  readonly limits: SpaceLimits;
+  readonly limits: StateLimits;
   readonly tuples: TupleStore;
   /** What this replica has in files. */
   readonly files: PartitionFiles;
   readonly sessions: Sessions;
   readonly requests: RequestResults;
   /** The events for notify (semantics §8). */
-  readonly eventLog: EventHistory;
+  readonly eventLog: EventLog;
   /** The events that named readers still need (semantics §12). */
   readonly readers: NamedReaders = new NamedReaders();
   /** The histories of spaces (semantics §13). */
@@ -109,7 +109,7 @@ export class PartitionState {
   /** Index of the last applied entry. 0 if there is none. */
   appliedIndex: LogIndex = 0 as LogIndex;
   /** The partition's clock at the last applied entry (semantics 4.24). */
-  stampMs: StampMs = 0 as StampMs;
+  timestampMs: TimestampMs = 0 as TimestampMs;
   /**
    * Whether the last entry was applied with the placeholder of a damaged tuple. The state can then differ
    * from that of the other replicas, so it must not be used. Not part of snapshots.
@@ -128,7 +128,7 @@ export class PartitionState {
     this.tuples = new TupleStore(partition, this.files, this.limits.largeBytesMin);
     this.sessions = new Sessions(partition, this.limits);
     this.requests = new RequestResults(this.limits);
-    this.eventLog = new EventHistory(this.limits);
+    this.eventLog = new EventLog(this.limits);
     this.returns = new Returns(this.limits);
     this.groups = new OrderedGroups(this.tuples);
     this.jobs = new Jobs(this.tuples.rows);
@@ -140,8 +140,8 @@ export class PartitionState {
     assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
     const { misses } = this.files;
     this.appliedIndex = index;
-    const lastMs = this.stampMs;
-    if (entry.stampMs > this.stampMs) this.stampMs = entry.stampMs;
+    const lastMs = this.timestampMs;
+    if (entry.timestampMs > this.timestampMs) this.timestampMs = entry.timestampMs;
     if (entry.level < featureLevels.changedEvent && this.level >= featureLevels.changedEvent)
       this.eventLog.blank((_, kind) => kind === 'changed');
     if (entry.level < featureLevels.repair && this.level >= featureLevels.repair)
@@ -160,10 +160,10 @@ export class PartitionState {
     this.finished.beginEntry();
     const outcome = applyCommand(this, entry.command);
     if (this.takeLimits.hasChanged) admitQueued(this);
-    this.sessions.endEntry(this.stampMs);
+    this.sessions.endEntry(this.timestampMs);
     forgetOldContents(this, lastMs);
-    this.requests.endEntry(this.stampMs);
-    this.eventLog.endEntry(this.stampMs);
+    this.requests.endEntry(this.timestampMs);
+    this.eventLog.endEntry(this.timestampMs);
     if (this.files.misses > misses) this.isTainted = true;
     return outcome;
   }
@@ -192,7 +192,7 @@ export class PartitionState {
    */
   nextForgetMs(): number {
     return Math.min(
-      this.eventLog.forgetMs(this.stampMs),
+      this.eventLog.forgetMs(this.timestampMs),
       this.requests.forgetMs,
       contentsForgetMs(this),
       this.finished.dueMs,
@@ -203,9 +203,9 @@ export class PartitionState {
    * Tuples whose lease, delay or claim has ended by this time: at most as many as one EXPIRE entry can
    * handle (1,000 tuples and 1 MiB).
    */
-  expiredRows(stampMs: StampMs): TupleId[] {
+  expiredRows(timestampMs: TimestampMs): TupleId[] {
     const { batchTuplesMax, batchBytesMax } = this.limits;
-    return this.tuples.due(stampMs, batchTuplesMax, batchBytesMax);
+    return this.tuples.due(timestampMs, batchTuplesMax, batchBytesMax);
   }
 
   /** The tuples of a space that count towards its quotas, with their steps and traces. */
@@ -224,11 +224,11 @@ export class PartitionState {
    * first tuples in the list: takes prefer them, so the others have hardly waited longer.
    */
   readySinceMs(space: SpaceId): number {
-    const { tuples, stampMs } = this;
+    const { tuples, timestampMs } = this;
     let sinceMs = Number.POSITIVE_INFINITY;
     let row = tuples.oldestReady(space);
-    for (let count = 0; row !== noRow && count < readyLookMax; count += 1) {
-      if (tuples.rows.visible(row, stampMs))
+    for (let count = 0; row !== noRow && count < readyPollMax; count += 1) {
+      if (tuples.rows.visible(row, timestampMs))
         sinceMs = Math.min(sinceMs, tuples.rows.readySinceMs(row));
       row = tuples.nextReady(row);
     }
@@ -245,13 +245,13 @@ export class PartitionState {
   /** Memory used, in bytes. `tuples` includes their columns and index. */
   get heldBytes(): {
     readonly tuples: number;
-    readonly history: number;
+    readonly eventLog: number;
     readonly requests: number;
   } {
     const { tuples, eventLog, requests } = this;
     return {
       tuples: tuples.heldBytes,
-      history: eventLog.heldBytes + this.readers.bytes + this.finished.bytes,
+      eventLog: eventLog.heldBytes + this.readers.bytes + this.finished.bytes,
       requests: requests.heldBytes,
     };
   }
@@ -269,8 +269,8 @@ export class PartitionState {
    */
   get drainedBytes(): number {
     const { eventLog, limits } = this;
-    const tupleBytes = this.#tupleBytes + this.tuples.filedBytes;
-    const events = Math.min(limits.historyBytesMax, eventLog.bytes + tupleBytes);
+    const tupleBytes = this.#tupleBytes + this.tuples.spilledBytes;
+    const events = Math.min(limits.eventBytesMax, eventLog.bytes + tupleBytes);
     return events + Math.min(this.readers.roomBytes, tupleBytes) + this.#otherBytes;
   }
 
@@ -305,7 +305,7 @@ export class PartitionState {
 
   /** Checks the whole state. Expensive, for tests and the simulator. */
   verify(): void {
-    const { tuples, sessions, requests, eventLog, stampMs, dropped, returns } = this;
+    const { tuples, sessions, requests, eventLog, timestampMs, dropped, returns } = this;
     const { jobs, groups, outbox, takeLimits } = this;
     tuples.verify();
     for (const space of tuples.spaces()) if (!dropped.has(space)) tuples.tags.verify(space);
@@ -317,7 +317,7 @@ export class PartitionState {
     this.finished.verify();
     sessions.verify((row) => handedBytes(tuples.rows.size(row)));
     requests.verify();
-    eventLog.verify(stampMs);
+    eventLog.verify(timestampMs);
     dropped.verify();
     const handed = new Set<Row>();
     for (const session of sessions.allKnown()) {
@@ -406,7 +406,7 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       state.lostTuples = 0;
       return { kind: 'done' };
     case 'lead':
-      state.requests.ledSinceMs = state.stampMs;
+      state.requests.ledSinceMs = state.timestampMs;
       removeLost(state, command.lost?.tuples ?? []);
       return { kind: 'done' };
     default:

@@ -9,20 +9,20 @@ import type {
   ContentChange,
   NewTuple,
   ReplaceChange,
-  RequestRefusal,
+  RequestRejection,
 } from '../../schema/gen/log.ts';
 import { incremented } from './increment.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 /** The client's version of a tuple no longer exists. */
-export const revisionChanged: RequestRefusal = {
+export const revisionChanged: RequestRejection = {
   reason: 'REVISION_CHANGED',
   message: 'the tuple has changed since this revision',
 };
 
 /** The worker has lost its claim. */
-const claimEnded: RequestRefusal = { reason: 'CLAIM_LOST', message: 'the claim has ended' };
+const claimEnded: RequestRejection = { reason: 'CLAIM_LOST', message: 'the claim has ended' };
 
 /** The new contents, and the new lease unless the tuple keeps its old one. */
 interface NewContents {
@@ -38,7 +38,7 @@ export function newContents(
   state: PartitionState,
   row: Row,
   change: ContentChange,
-): NewContents | RequestRefusal | undefined {
+): NewContents | RequestRejection | undefined {
   const contents = contentsOf(state, row, change);
   if (contents === undefined || 'reason' in contents) return contents;
   if (!changesLimit(state, row, contents)) return contents;
@@ -66,11 +66,11 @@ function contentsOf(
   state: PartitionState,
   row: Row,
   change: ContentChange,
-): NewContents | RequestRefusal | undefined {
+): NewContents | RequestRejection | undefined {
   const { tuples } = state;
   const { rows } = tuples;
   const isHere = row !== noRow && rows.space(row) === change.space;
-  const isVisible = isHere && rows.visible(row, state.stampMs);
+  const isVisible = isHere && rows.visible(row, state.timestampMs);
   if (change.kind === 'increment') {
     if (!isVisible || !tuples.matches(row, change.template)) return undefined;
     return incremented(tuples.bytesOf(row), change.field, change.delta);
@@ -95,7 +95,7 @@ function moved(
   { tuples: { rows } }: PartitionState,
   row: Row,
   { slot, group = 0 }: Pick<ReplaceChange, 'slot' | 'group'>,
-): RequestRefusal | undefined {
+): RequestRejection | undefined {
   if (rows.slot(row) !== slot) {
     const message = `the new tuple belongs to slot ${slot}, but the old one to slot ${rows.slot(row)}`;
     return { reason: 'ROUTE_CHANGES', message };

@@ -8,17 +8,18 @@ import { resultBytes } from './sessions.ts';
 const noBytes = new Uint8Array();
 
 /**
- * Call it after each entry, with the stamp of the one before. It looks at the results only once in each
+ * Call it after each entry, with the timestamp of the one before. It looks at the results only once
+ * in each
  * `requestResultMs`, and not soon after a new leader may have moved the clock.
  */
 export function forgetOldContents(state: PartitionState, lastMs: number): void {
-  const { sessions, stampMs, requests } = state;
+  const { sessions, timestampMs, requests } = state;
   const periodMs = state.limits.requestResultMs;
-  const oldMs = stampMs - periodMs;
+  const oldMs = timestampMs - periodMs;
   if (sessions.oldestResultMs > oldMs || requests.ledSinceMs > oldMs) return;
-  if (Math.floor(lastMs / periodMs) === Math.floor(stampMs / periodMs)) return;
+  if (Math.floor(lastMs / periodMs) === Math.floor(timestampMs / periodMs)) return;
   sessions.changeTimedResults((record) => {
-    const { handed, change, space, atMs = stampMs } = record;
+    const { handed, change, space, atMs = timestampMs } = record;
     if (atMs > oldMs || change?.kind !== 'replaced') return record;
     const old = { ...change.old, bytes: noBytes };
     const empty = { ...change, old, new: { ...change.new, bytes: noBytes } };

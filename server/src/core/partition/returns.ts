@@ -1,19 +1,19 @@
 /**
- * Tuples that must return to the space, because their session has ended or its floor has passed
- * their take. One entry returns a limited number, so a session with many tuples can end at once,
- * and later entries return the rest in order. Until then a tuple is still handed over: receipts do
- * not find it, and no call can take it.
+ * Tuples that must return to the space, because their session has ended or its low watermark has
+ * passed their take. One entry returns a limited number, so a session with many tuples can end at
+ * once, and later entries return the rest in order. Until then a tuple is still handed over:
+ * receipts do not find it, and no call can take it.
  */
 
 import { Fifo } from '@tuplet/proto';
 import type { LogIndex } from '../../base/ids.ts';
-import type { SpaceLimits } from '../../base/limits.ts';
+import type { StateLimits } from '../../base/limits.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 /**
  * How much one entry can return: a number of tuples and their size, but always at least one tuple.
  */
-type ReturnLimits = Pick<SpaceLimits, 'batchTuplesMax' | 'batchBytesMax'>;
+type ReturnLimits = Pick<StateLimits, 'batchTuplesMax' | 'batchBytesMax'>;
 
 /** The tuples of a partition that wait to return, in order. */
 export class Returns {

@@ -5,10 +5,10 @@
 
 import { NumberMap } from '@tuplet/proto';
 import { assert, unreachable } from '../../base/assert.ts';
-import type { PartitionId, Sequence, SessionId, SpaceId, StampMs } from '../../base/ids.ts';
-import type { SpaceLimits } from '../../base/limits.ts';
+import type { PartitionId, Sequence, SessionId, SpaceId, TimestampMs } from '../../base/ids.ts';
+import type { StateLimits } from '../../base/limits.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
-import type { HandedResult, Refusal, Result } from '../../schema/gen/results.ts';
+import type { HandedResult, Rejection, Result } from '../../schema/gen/results.ts';
 import type { Row } from './tuples/rows.ts';
 
 /**
@@ -22,15 +22,17 @@ export const writtenTupleBytes = 32;
 /** Approximate memory of the objects of a stored result, in bytes. */
 const recordBytes = 256;
 /**
- * If a session's floor rises by at most this many numbers, the partition looks up each one instead
- * of scanning all operations of the session. 64 lookups cost no more than the sorting after a scan.
+ * If a session's low watermark rises by at most this many numbers, the partition looks up each one
+ * instead of scanning all operations of the session. 64 lookups cost no more than the sorting after
+ * a scan.
  */
-const floorCountedMin = 64;
+const lowWatermarkCountedMin = 64;
 /**
- * For each operation that the session has in the partition, this is added to `floorCountedMin`. A
- * session's operations are spread over all partitions, so most numbers are not found.
+ * For each operation that the session has in the partition, this is added to
+ * `lowWatermarkCountedMin`. A session's operations are spread over all partitions, so most numbers
+ * are not found.
  */
-const floorCountedShare = 8;
+const lowWatermarkCountedShare = 8;
 
 /** The stored result of an operation that did not hand over tuples. */
 export type ChangeResult = Exclude<Result, HandedResult>;
@@ -46,12 +48,12 @@ interface OperationRecord {
   /** The space whose budget `change` counts towards, if known. Snapshots do not contain it. */
   readonly space?: SpaceId | undefined;
   /** When the change was made, if its result contains tuples. */
-  readonly atMs?: StampMs | undefined;
+  readonly atMs?: TimestampMs | undefined;
 }
 
 /**
- * Stored for an operation that the client has closed although its floor has not passed it. It can get
- * no result any more.
+ * Stored for an operation that the client has closed although its low watermark has not passed it.
+ * It can get no result any more.
  */
 export const closedOperation: OperationRecord = {
   handed: [],
@@ -62,7 +64,7 @@ export const closedOperation: OperationRecord = {
 /** A session that this partition serves, with its operations. */
 export interface KnownSession {
   readonly id: SessionId;
-  floor: Sequence;
+  lowWatermark: Sequence;
   /** By sequence number. Contains the operations that have a result, or are closed. */
   readonly operations: NumberMap<OperationRecord>;
   /** Total size of all operations, in bytes. */
@@ -116,9 +118,9 @@ export function resultBytes(result: ChangeResult): number {
     case 'renewed':
       return 16;
     case 'settled':
-      return 16 + result.lost.length * 8 + result.parcels.length * 16;
+      return 16 + result.lost.length * 8 + result.outboxMessages.length * 16;
     case 'unchanged':
-      return 16 + (result.refusal?.message.length ?? 0);
+      return 16 + (result.rejection?.message.length ?? 0);
     default:
       return unreachable(result);
   }
@@ -131,8 +133,8 @@ export function resultBytes(result: ChangeResult): number {
 export class Sessions {
   readonly #known = new Map<SessionId, KnownSession>();
   readonly #home = new Map<SessionId, HomeSession>();
-  // Invariant: sorted by stamp. A session is never both known and ended.
-  readonly #ended = new Map<SessionId, StampMs>();
+  // Invariant: sorted by timestamp. A session is never both known and ended.
+  readonly #ended = new Map<SessionId, TimestampMs>();
   /** Memory of the results in each space, in bytes. */
   readonly #held = new NumberMap<number>();
   readonly #partition: PartitionId;
@@ -148,7 +150,7 @@ export class Sessions {
 
   constructor(
     partition: PartitionId,
-    limits: Pick<SpaceLimits, 'endedMarkMs' | 'sessionOperationsMax'>,
+    limits: Pick<StateLimits, 'endedMarkMs' | 'sessionOperationsMax'>,
   ) {
     this.#partition = partition;
     this.#markMs = limits.endedMarkMs;
@@ -181,7 +183,7 @@ export class Sessions {
   }
 
   /** The sessions that have ended, with the time of their end, the oldest first. */
-  allEnded(): ReadonlyMap<SessionId, StampMs> {
+  allEnded(): ReadonlyMap<SessionId, TimestampMs> {
     return this.#ended;
   }
 
@@ -192,15 +194,15 @@ export class Sessions {
 
   /**
    * Size of a session's results and unconfirmed tuples, in bytes (see `handedBytes`): now, or after
-   * its floor has risen to `floor`.
+   * its low watermark has risen to `lowWatermark`.
    */
-  bytesOf(session: SessionId, floor: Sequence = firstSequence): number {
+  bytesOf(session: SessionId, lowWatermark: Sequence = firstSequence): number {
     const known = this.known(session);
     if (known === undefined) return 0;
     let { bytes } = known;
-    if (floor <= known.floor) return bytes;
+    if (lowWatermark <= known.lowWatermark) return bytes;
     for (const sequence of known.operations.keys())
-      if (sequence < floor) bytes -= known.operations.get(sequence)?.bytes ?? 0;
+      if (sequence < lowWatermark) bytes -= known.operations.get(sequence)?.bytes ?? 0;
     return bytes;
   }
 
@@ -218,38 +220,39 @@ export class Sessions {
   }
 
   /**
-   * Whether the operation is allowed (protocol E1). The session's floor must already be up to date.
+   * Whether the operation is allowed (protocol E1). The session's low watermark must already be up
+   * to date.
    */
-  admit(operation: SessionOperation): 'ok' | Refusal {
+  admit(operation: SessionOperation): 'ok' | Rejection {
     const known = this.known(operation.session);
     if (known === undefined)
       return this.#ended.has(operation.session) ? 'ended' : 'unknown-session';
     const { sequence } = operation;
-    const floor = Math.max(known.floor, operation.floor);
-    if (sequence < floor || known.operations.get(sequence) === closedOperation) return 'closed';
-    return sequence - floor < this.#operationsMax ? 'ok' : 'busy';
+    const lowWatermark = Math.max(known.lowWatermark, operation.lowWatermark);
+    if (sequence < lowWatermark || known.operations.get(sequence) === closedOperation) return 'closed';
+    return sequence - lowWatermark < this.#operationsMax ? 'ok' : 'busy';
   }
 
   /**
-   * Raises a session's floor, as every entry of the session does. Drops the records of operations
-   * below it. Returns the rows that they had, one list per operation, sorted by sequence number.
-   * The caller must return them to the space.
+   * Raises a session's low watermark, as every entry of the session does. Drops the records of
+   * operations below it. Returns the rows that they had, one list per operation, sorted by sequence
+   * number. The caller must return them to the space.
    */
-  raiseFloor(session: SessionId, floor: Sequence): readonly (readonly Row[])[] {
+  raiseLowWatermark(session: SessionId, lowWatermark: Sequence): readonly (readonly Row[])[] {
     const known = this.known(session);
-    if (known === undefined || floor <= known.floor) return noLists;
+    if (known === undefined || lowWatermark <= known.lowWatermark) return noLists;
     this.beforeChange?.(known);
     const { operations } = known;
     const held: (readonly Row[])[] = [];
     // Looking up each sequence number is usually cheaper than listing all operations.
-    if (floor - known.floor <= floorCountedMin + operations.size * floorCountedShare) {
-      for (let at = known.floor; at < floor && operations.size > 0; at = (at + 1) as Sequence)
+    if (lowWatermark - known.lowWatermark <= lowWatermarkCountedMin + operations.size * lowWatermarkCountedShare) {
+      for (let at = known.lowWatermark; at < lowWatermark && operations.size > 0; at = (at + 1) as Sequence)
         held.push(this.#forget(known, at));
     } else {
       for (const at of operations.keys() as Sequence[])
-        if (at < floor) held.push(this.#forget(known, at));
+        if (at < lowWatermark) held.push(this.#forget(known, at));
     }
-    known.floor = floor;
+    known.lowWatermark = lowWatermark;
     return held.filter((rows) => rows.length > 0);
   }
 
@@ -311,8 +314,8 @@ export class Sessions {
    */
   recall(session: SessionId, sequence: Sequence): readonly Row[] {
     const known = this.known(session);
-    if (known === undefined || sequence < known.floor) return noRows;
-    if (sequence - known.floor >= this.#operationsMax) return noRows;
+    if (known === undefined || sequence < known.lowWatermark) return noRows;
+    if (sequence - known.lowWatermark >= this.#operationsMax) return noRows;
     this.beforeChange?.(known);
     const held = this.#forget(known, sequence);
     known.operations.set(sequence, closedOperation);
@@ -320,10 +323,10 @@ export class Sessions {
   }
 
   /** S1: stores that the session is open, unless it has ended. Returns whether it is open. */
-  know(id: SessionId, floor: Sequence = firstSequence): boolean {
+  know(id: SessionId, lowWatermark: Sequence = firstSequence): boolean {
     if (this.#ended.has(id)) return false;
     const operations = new NumberMap<OperationRecord>();
-    if (!this.#known.has(id)) this.#known.set(id, { id, floor, operations, bytes: 0 });
+    if (!this.#known.has(id)) this.#known.set(id, { id, lowWatermark, operations, bytes: 0 });
     return true;
   }
 
@@ -334,7 +337,7 @@ export class Sessions {
    * A home that never served the session needs no mark: it never got an OPEN, so no late one can
    * arrive (S3).
    */
-  end(session: SessionId, stampMs: StampMs): readonly (readonly Row[])[] {
+  end(session: SessionId, timestampMs: TimestampMs): readonly (readonly Row[])[] {
     const returned: (readonly Row[])[] = [];
     const known = this.known(session);
     if (known !== undefined) {
@@ -348,23 +351,23 @@ export class Sessions {
     }
     const home = this.#home.get(session);
     if (home !== undefined) this.#home.set(session, { ...home, state: 'ended' });
-    if (home === undefined || home.touched.has(this.#partition)) this.mark(session, stampMs);
+    if (home === undefined || home.touched.has(this.#partition)) this.mark(session, timestampMs);
     return returned;
   }
 
   /** Stores that a session has ended. Repeating this does not change the time. */
-  mark(session: SessionId, stampMs: StampMs): void {
+  mark(session: SessionId, timestampMs: TimestampMs): void {
     if (this.#ended.has(session)) return;
-    if (this.#ended.size === 0) this.#oldestEndMs = stampMs;
-    this.#ended.set(session, stampMs);
+    if (this.#ended.size === 0) this.#oldestEndMs = timestampMs;
+    this.#ended.set(session, timestampMs);
   }
 
   /** Call it when the partition's clock is set. `moved` converts a time to the new clock. */
   moveTimes(moved: (timeMs: number) => number): void {
     for (const [session, endedMs] of this.#ended)
-      this.#ended.set(session, moved(endedMs) as StampMs);
+      this.#ended.set(session, moved(endedMs) as TimestampMs);
     this.#oldestEndMs = moved(this.#oldestEndMs);
-    this.changeTimedResults((record) => ({ ...record, atMs: moved(record.atMs ?? 0) as StampMs }));
+    this.changeTimedResults((record) => ({ ...record, atMs: moved(record.atMs ?? 0) as TimestampMs }));
   }
 
   /** Opens a session at its home. */
@@ -393,11 +396,11 @@ export class Sessions {
   }
 
   /** S3: forgets sessions that ended long enough ago. */
-  endEntry(stampMs: StampMs): void {
-    if (this.#oldestEndMs + this.#markMs > stampMs) return;
+  endEntry(timestampMs: TimestampMs): void {
+    if (this.#oldestEndMs + this.#markMs > timestampMs) return;
     this.#oldestEndMs = Number.POSITIVE_INFINITY;
     for (const [session, endedMs] of this.#ended) {
-      if (endedMs + this.#markMs > stampMs) {
+      if (endedMs + this.#markMs > timestampMs) {
         this.#oldestEndMs = endedMs;
         break;
       }
@@ -415,7 +418,7 @@ export class Sessions {
       let bytes = 0;
       for (const sequence of known.operations.keys() as Iterable<Sequence>) {
         const record = known.operations.get(sequence) ?? closedOperation;
-        assert(sequence >= known.floor, 'operations below the floor must be removed');
+        assert(sequence >= known.lowWatermark, 'operations below the low watermark must be removed');
         if (record === closedOperation) continue;
         const handed = record.handed.length > 0;
         assert(handed !== (record.change !== undefined), 'an operation must have one result');

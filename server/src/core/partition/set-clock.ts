@@ -1,20 +1,20 @@
 /** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.33). */
-import type { StampMs } from '../../base/ids.ts';
+import type { TimestampMs } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
 import type { PartitionState } from './partition-state.ts';
 import { endOf } from './tuple-changes.ts';
 import type { Row } from './tuples/rows.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
-export function setClock(state: PartitionState, nowMs: StampMs): void {
-  const { tuples, stampMs: oldMs } = state;
+export function setClock(state: PartitionState, nowMs: TimestampMs): void {
+  const { tuples, timestampMs: oldMs } = state;
   const { rows } = tuples;
   const byMs = nowMs - oldMs;
   // A larger step forward was no outage for timers: an earlier entry of this kind has moved them.
   const undoesOutage = byMs < 0 && -byMs <= outageMsMax;
   // In a row, the time 0 means "never".
   const moved = (timeMs: number): number =>
-    timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as StampMs, byMs));
+    timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as TimestampMs, byMs));
   // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
   const isOlder = (row: Row): boolean => undoesOutage && rows.writtenAtMs(row) <= nowMs;
   rows.changeTimes('leases', (row, ms) => (ms > oldMs && isOlder(row) ? ms : moved(ms)));
@@ -28,7 +28,7 @@ export function setClock(state: PartitionState, nowMs: StampMs): void {
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);
   state.eventLog.cutFuture(nowMs);
   state.requests.ledSinceMs = nowMs;
-  state.stampMs = nowMs;
+  state.timestampMs = nowMs;
 }
 
 function hasFirstDelay({ tuples: { rows }, jobs }: PartitionState, row: Row): boolean {

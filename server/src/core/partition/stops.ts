@@ -1,7 +1,7 @@
 /**
  * Stops jobs without removing them, so that a worker can undo their steps (semantics 5.26 and 5.27).
  */
-import type { ClaimTerms } from '../../schema/gen/log.ts';
+import type { ClaimOptions } from '../../schema/gen/log.ts';
 import { noClaim } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
 import { becomeReady, failTuple } from './tuple-changes.ts';
@@ -18,7 +18,7 @@ export function stopJob(state: PartitionState, row: Row, reason: string): void {
   // In an ordered group, the delay of a tuple can last beyond its turn.
   if (rows.state(row) === 'queued' && rows.group(row) > 0) tuples.setState(row, 'queued');
   if (rows.state(row) !== 'delayed') return;
-  tuples.setState(row, 'delayed', state.stampMs);
+  tuples.setState(row, 'delayed', state.timestampMs);
   becomeReady(state, row);
 }
 
@@ -29,9 +29,9 @@ export function stopJob(state: PartitionState, row: Row, reason: string): void {
 export function failStopped(
   state: PartitionState,
   rows: readonly Row[],
-  terms: ClaimTerms | undefined,
+  options: ClaimOptions | undefined,
 ): boolean {
-  if (state.jobs.count === 0 || terms?.endsStopped === true) return false;
+  if (state.jobs.count === 0 || options?.endsStopped === true) return false;
   let hasDied = false;
   for (const row of rows) {
     const stop = state.jobs.get(row)?.stop;

@@ -75,7 +75,7 @@ interface LimitGroup {
   takes: readonly TakesUntil[];
 }
 
-type LimitsState = Pick<PartitionState, 'tuples' | 'stampMs' | 'level' | 'limits'>;
+type LimitsState = Pick<PartitionState, 'tuples' | 'timestampMs' | 'level' | 'limits'>;
 
 const offsets = new FieldOffsets();
 const keys = new Writer(1_024);
@@ -168,8 +168,8 @@ export class TakeLimits {
 
   /** Replaces the limits of a space, unless those here are from a newer cluster map. */
   set(command: LimitCommand): void {
-    const { space, mapStampMs, takeLimits } = command;
-    if ((this.of(space)?.mapStampMs ?? 0) > mapStampMs) return;
+    const { space, mapTimestampMs, takeLimits } = command;
+    if ((this.of(space)?.mapTimestampMs ?? 0) > mapTimestampMs) return;
     const sharing = this.#sharingOf(space);
     if (takeLimits.length === 0) this.#spaces.delete(space);
     else this.#spaces.set(space, { command, limits: compile(command) });
@@ -310,7 +310,7 @@ export class TakeLimits {
     const { max, perMs } = group.limit;
     if (max === Number.POSITIVE_INFINITY) return;
     const stepMs = max > exactTakesMax ? Math.ceil(perMs / exactTakesMax) : 1;
-    const endMs = Math.ceil((this.#state.stampMs + perMs) / stepMs) * stepMs;
+    const endMs = Math.ceil((this.#state.timestampMs + perMs) / stepMs) * stepMs;
     const others = this.#counting(group);
     const count = 1 + (others.find((each) => each.endMs === endMs)?.count ?? 0);
     group.takes = [...others.filter((each) => each.endMs !== endMs), { endMs, count }];
@@ -318,8 +318,8 @@ export class TakeLimits {
 
   /** The takes that count now. */
   #counting({ takes }: LimitGroup): readonly TakesUntil[] {
-    const { stampMs } = this.#state;
-    return takes.length === 0 ? takes : takes.filter(({ endMs }) => endMs > stampMs);
+    const { timestampMs } = this.#state;
+    return takes.length === 0 ? takes : takes.filter(({ endMs }) => endMs > timestampMs);
   }
 
   /** How many more tuples can be ready now, if `leaving` of those that clients have return. */
@@ -345,7 +345,7 @@ export class TakeLimits {
     this.#unused.set(key, endOfTakes(resting));
     // Two for each new one: so they cannot pile up, and no entry removes very many.
     for (let left = 2; left > 0; left -= 1) {
-      const due = this.#unused.takeDue(this.#state.stampMs);
+      const due = this.#unused.takeDue(this.#state.timestampMs);
       const group = due === undefined ? undefined : this.#groups.get(due);
       if (due === undefined || group === undefined) return;
       if (group.waiting === undefined && group.ready + group.held === 0) this.#groups.delete(due);
@@ -428,7 +428,7 @@ export class TakeLimits {
       assert((group?.waiting?.size ?? 0) === queued, 'wrong number of queued tuples with a limit');
       if (group === undefined || queued === 0 || this.#postponed.has(group)) continue;
       const first = this.firstOf(group);
-      const nextMs = this.hasRoom(group) ? this.#state.stampMs : this.nextRoomMs(group);
+      const nextMs = this.hasRoom(group) ? this.#state.timestampMs : this.nextRoomMs(group);
       assert(rows.dueMs(first) <= nextMs, 'a queued tuple must be ready when there is room');
     }
   }

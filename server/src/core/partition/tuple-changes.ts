@@ -9,7 +9,7 @@ import {
   type LogIndex,
   type Slot,
   type SpaceId,
-  type StampMs,
+  type TimestampMs,
   type TupleId,
 } from '../../base/ids.ts';
 import type { FailClaim, HandCommand, NewTuple } from '../../schema/gen/log.ts';
@@ -27,21 +27,21 @@ export const reasonsMax = 5;
 export const timeMsMax: number = 2 ** 48 - 1;
 const never = Number.POSITIVE_INFINITY;
 
-/** The stamp plus a duration. Infinity without a duration. */
-export function endOf(stampMs: StampMs, durationMs: number | undefined): number {
-  return durationMs === undefined ? never : Math.min(stampMs + durationMs, timeMsMax);
+/** The timestamp plus a duration. Infinity without a duration. */
+export function endOf(timestampMs: TimestampMs, durationMs: number | undefined): number {
+  return durationMs === undefined ? never : Math.min(timestampMs + durationMs, timeMsMax);
 }
 
 /** Converts a time for a result. Infinity becomes undefined. */
-export function finite(timeMs: number): StampMs | undefined {
-  return timeMs === never ? undefined : (timeMs as StampMs);
+export function finite(timeMs: number): TimestampMs | undefined {
+  return timeMs === never ? undefined : (timeMs as TimestampMs);
 }
 
 /** The fields of a new tuple. The object is reused for every write, because `add` copies it. */
 const newColumns = {
   counter: 0,
   revision: 0 as LogIndex,
-  writtenAtMs: 0 as StampMs,
+  writtenAtMs: 0 as TimestampMs,
   space: 0 as SpaceId,
   slot: 0 as Slot,
   state: 'ready' as TupleState,
@@ -55,19 +55,19 @@ const newColumns = {
 
 /** Writes a tuple. It is queued if its group is busy or its limit reached, otherwise delayed or ready. */
 export function writeTuple(state: PartitionState, space: SpaceId, tuple: NewTuple): WrittenTuple {
-  const { appliedIndex: revision, stampMs, groups, takeLimits } = state;
-  const leaseEndMs = endOf(stampMs, tuple.leaseMs);
+  const { appliedIndex: revision, timestampMs, groups, takeLimits } = state;
+  const leaseEndMs = endOf(timestampMs, tuple.leaseMs);
   const group = tuple.group ?? 0;
   const limitGroup = takeLimits.groupOf(space, tuple.bytes);
   state.tupleCounter += 1;
   newColumns.counter = state.tupleCounter;
   newColumns.revision = revision;
-  newColumns.writtenAtMs = tuple.original?.writtenAtMs ?? stampMs;
+  newColumns.writtenAtMs = tuple.original?.writtenAtMs ?? timestampMs;
   newColumns.originalId = tuple.original?.id ?? 0;
   newColumns.space = space;
   newColumns.slot = tuple.slot;
   newColumns.leaseEndMs = leaseEndMs;
-  newColumns.dueMs = endOf(stampMs, tuple.delayMs);
+  newColumns.dueMs = endOf(timestampMs, tuple.delayMs);
   newColumns.group = group || limitGroup;
   if (group > 0 && groups.isBusy(group)) newColumns.state = 'queued';
   else if (newColumns.dueMs < never) newColumns.state = 'delayed';
@@ -95,9 +95,9 @@ export function removeTuple(state: PartitionState, row: Row): void {
 
 /** Makes a delayed or queued tuple ready, unless its own delay has not ended yet. */
 export function becomeReady(state: PartitionState, row: Row): void {
-  const { tuples, stampMs } = state;
+  const { tuples, timestampMs } = state;
   const dueMs = tuples.rows.dueMs(row);
-  if (dueMs < never && dueMs > stampMs) {
+  if (dueMs < never && dueMs > timestampMs) {
     tuples.setState(row, 'delayed', dueMs);
     return;
   }
@@ -105,10 +105,10 @@ export function becomeReady(state: PartitionState, row: Row): void {
 }
 
 /** Makes a tuple ready, or queues it if its take limit is reached. Returns whether it is ready. */
-function makeReady({ tuples, takeLimits, stampMs }: PartitionState, row: Row): boolean {
+function makeReady({ tuples, takeLimits, timestampMs }: PartitionState, row: Row): boolean {
   const { rows } = tuples;
   const isReady = takeLimits.admits(rows.limitGroup(row), rows.isHeld(row));
-  if (isReady) tuples.setState(row, 'ready', stampMs);
+  if (isReady) tuples.setState(row, 'ready', timestampMs);
   else tuples.setState(row, 'queued');
   return isReady;
 }
@@ -119,7 +119,7 @@ function makeReady({ tuples, takeLimits, stampMs }: PartitionState, row: Row): b
  * entry continues.
  */
 export function admitQueued(state: PartitionState): void {
-  const { tuples, takeLimits, stampMs, limits } = state;
+  const { tuples, takeLimits, timestampMs, limits } = state;
   let tuplesLeft = limits.batchTuplesMax;
   let bytesLeft = limits.batchBytesMax;
   for (const group of takeLimits.takeChanged()) {
@@ -127,12 +127,12 @@ export function admitQueued(state: PartitionState): void {
     while (row !== noRow && tuplesLeft > 0 && bytesLeft > 0 && takeLimits.hasRoom(group)) {
       tuplesLeft -= 1;
       bytesLeft -= tuples.rows.size(row);
-      tuples.setState(row, 'ready', stampMs);
+      tuples.setState(row, 'ready', timestampMs);
       state.eventLog.add('ready', state, row);
       row = takeLimits.firstOf(group);
     }
     if (row === noRow) continue;
-    const nextMs = takeLimits.hasRoom(group) ? stampMs : takeLimits.nextRoomMs(group);
+    const nextMs = takeLimits.hasRoom(group) ? timestampMs : takeLimits.nextRoomMs(group);
     if (tuples.rows.dueMs(row) !== nextMs) tuples.setState(row, 'queued', nextMs);
   }
   takeLimits.settled();
@@ -146,7 +146,7 @@ export function admitPreferred(
   state: PartitionState,
   { tuples: handed, requeued }: HandCommand,
 ): boolean {
-  const { tuples, stampMs } = state;
+  const { tuples, timestampMs } = state;
   const { rows } = tuples;
   const queued = handed
     .map((id) => tuples.rowOf(id))
@@ -154,8 +154,8 @@ export function admitPreferred(
   const ready = (requeued?.tuples ?? []).map((id) => tuples.rowOf(id));
   const canSwap = (row: Row, at: number): boolean => {
     const other = queued[at] ?? noRow;
-    if (row === noRow || other === noRow || !rows.visible(row, stampMs)) return false;
-    if (rows.leaseEndMs(other) <= stampMs || handed.includes(tuples.idOf(row))) return false;
+    if (row === noRow || other === noRow || !rows.visible(row, timestampMs)) return false;
+    if (rows.leaseEndMs(other) <= timestampMs || handed.includes(tuples.idOf(row))) return false;
     return rows.limitGroup(row) > 0 && rows.limitGroup(row) === rows.limitGroup(other);
   };
   if (queued.length !== ready.length || !ready.every(canSwap)) return false;
@@ -164,7 +164,7 @@ export function admitPreferred(
     // Reads no longer find the tuple, so views must learn of it.
     if (state.level >= featureLevels.requeuedEvent) state.eventLog.add('returned', state, row);
   }
-  for (const row of queued) tuples.setState(row, 'ready', stampMs);
+  for (const row of queued) tuples.setState(row, 'ready', timestampMs);
   return true;
 }
 
@@ -225,8 +225,8 @@ export function failTuple(
   const failures = tuples.rows.failures(row);
   const crashes = Math.min(job.crashes + (isCrash ? 1 : 0), failures);
   const reasons = [...job.reasons, reason].slice(-reasonsMax);
-  const attempts = withFailure(job, state.stampMs, reason);
-  jobs.set(row, { ...unclaimed(job), crashes, reasons, failedAtMs: state.stampMs, attempts });
+  const attempts = withFailure(job, state.timestampMs, reason);
+  jobs.set(row, { ...unclaimed(job), crashes, reasons, failedAtMs: state.timestampMs, attempts });
   const count = isCrash ? crashes : failures - crashes;
   const countMax = isCrash ? crashLimitOf(job) : job.failuresMax;
   const hasRetry = countMax === 0 || (count < countMax && failures < failuresCounted);
@@ -257,13 +257,13 @@ function retry(state: PartitionState, row: Row, retryMs: number): void {
   state.tuples.rows.setRevision(row, state.appliedIndex);
   // A job that was stopped during its claim must not wait for its end.
   if (retryMs === 0 || state.jobs.get(row)?.stop?.isEnding === false) makeReady(state, row);
-  else state.tuples.setState(row, 'delayed', endOf(state.stampMs, retryMs));
+  else state.tuples.setState(row, 'delayed', endOf(state.timestampMs, retryMs));
 }
 
 /** When a tuple returns to the space, removes it if it has expired or the space was dropped. */
 function removeIfOver(state: PartitionState, row: Row): boolean {
   const { rows } = state.tuples;
-  const isOver = rows.leaseEndMs(row) <= state.stampMs;
+  const isOver = rows.leaseEndMs(row) <= state.timestampMs;
   if (!isOver && !state.dropped.has(rows.space(row))) return false;
   state.eventLog.add(isOver ? 'expired' : 'cancelled', state, row);
   if (isOver) state.finished.add(row, 'expired');

@@ -35,7 +35,7 @@ export interface Change {
   readonly context: Uint8Array;
 }
 
-export type ChangeRefusal =
+export type ChangeRejection =
   | 'already joint'
   | 'not joint'
   | 'joint needs voters'
@@ -44,7 +44,7 @@ export type ChangeRefusal =
 
 export type ChangeOutcome =
   | { readonly kind: 'changed'; readonly configuration: Configuration }
-  | { readonly kind: 'refused'; readonly reason: ChangeRefusal };
+  | { readonly kind: 'rejected'; readonly reason: ChangeRejection };
 
 /** Whether a change ends a joint configuration. */
 export function leavesJoint({ transition, steps }: Change): boolean {
@@ -67,11 +67,11 @@ export function applyChange(from: Configuration, change: Change): ChangeOutcome 
 
 /** Applies steps that add or remove at most one voter. */
 export function changeSimply(from: Configuration, steps: readonly ChangeStep[]): ChangeOutcome {
-  if (isJoint(from)) return refused('already joint');
+  if (isJoint(from)) return rejected('already joint');
   const draft = new Draft(from);
   for (const step of steps) draft.take(step);
-  if (draft.voters.size === 0) return refused('no voters left');
-  if (movedVoters(from.voters, draft.voters) > 1) return refused('more than one voter');
+  if (draft.voters.size === 0) return rejected('no voters left');
+  if (movedVoters(from.voters, draft.voters) > 1) return rejected('more than one voter');
   return changed(draft, false);
 }
 
@@ -84,11 +84,11 @@ export function enterJoint(
   steps: readonly ChangeStep[],
   autoLeave: boolean,
 ): ChangeOutcome {
-  if (isJoint(from)) return refused('already joint');
-  if (from.voters.length === 0) return refused('joint needs voters');
+  if (isJoint(from)) return rejected('already joint');
+  if (from.voters.length === 0) return rejected('joint needs voters');
   const draft = new Draft({ ...from, outgoing: from.voters });
   for (const step of steps) draft.take(step);
-  if (draft.voters.size === 0) return refused('no voters left');
+  if (draft.voters.size === 0) return rejected('no voters left');
   return changed(draft, autoLeave);
 }
 
@@ -97,7 +97,7 @@ export function enterJoint(
  * into learners.
  */
 export function leaveJoint(from: Configuration): ChangeOutcome {
-  if (!isJoint(from)) return refused('not joint');
+  if (!isJoint(from)) return rejected('not joint');
   const draft = new Draft(from);
   for (const id of draft.learnersNext) draft.learners.add(id);
   draft.learnersNext.clear();
@@ -161,8 +161,8 @@ function changed(draft: Draft, autoLeave: boolean): ChangeOutcome {
   return { kind: 'changed', configuration };
 }
 
-function refused(reason: ChangeRefusal): ChangeOutcome {
-  return { kind: 'refused', reason };
+function rejected(reason: ChangeRejection): ChangeOutcome {
+  return { kind: 'rejected', reason };
 }
 
 /** Number of voters that are in only one of the two sets. */

@@ -136,7 +136,7 @@ export function handleVote(raft: RaftState, message: Message): void {
  * candidate may never learn it: this replica sends its own vote requests only to the voters that it
  * knows, and the candidate may not be one of them.
  */
-export function refuseOldVote(raft: RaftState, message: Message): void {
+export function rejectOldVote(raft: RaftState, message: Message): void {
   const answer = new Message(answerTo(message.kind), raft.id, message.from, raft.term);
   answer.reject = true;
   answer.context = message.context;

@@ -8,7 +8,7 @@
  * starts no election, and a change of more than one voter uses a joint configuration.
  */
 import { assert } from '../../base/assert.ts';
-import { applyChange, type Change, type ChangeRefusal, leavesJoint, Transition } from './change.ts';
+import { applyChange, type Change, type ChangeRejection, leavesJoint, Transition } from './change.ts';
 import { decodeChange, encodeChange } from './change-codec.ts';
 import { assertConfiguration, type Configuration, isJoint, isVoter } from './configuration.ts';
 import {
@@ -25,7 +25,7 @@ import { broadcastAppend, maybeCommit, sendAppend, sendTimeoutNow } from './repl
 import { type RaftState, Role } from './state.ts';
 
 /** Why the leader does not log a change now. */
-type ProposalRefusal = ChangeRefusal | 'change pending';
+type ProposalRejection = ChangeRejection | 'change pending';
 
 /**
  * Result of a proposal. `appended`: it is in the leader's log, and will be committed unless the
@@ -34,7 +34,7 @@ type ProposalRefusal = ChangeRefusal | 'change pending';
  */
 export type ProposeOutcome =
   | { readonly kind: 'appended' | 'no-leader' | 'removed' | 'transferring' }
-  | { readonly kind: 'replaced'; readonly reason: ProposalRefusal };
+  | { readonly kind: 'replaced'; readonly reason: ProposalRejection };
 
 const appended: ProposeOutcome = { kind: 'appended' };
 const noLeader: ProposeOutcome = { kind: 'no-leader' };
@@ -62,7 +62,7 @@ export function proposalsStopped(raft: RaftState): ProposeOutcome | undefined {
 export function proposeChange(raft: RaftState, payload: Uint8Array): ProposeOutcome {
   const stopped = proposalsStopped(raft);
   if (stopped !== undefined) return stopped;
-  const reason = refusalOf(raft, decodeChange(payload));
+  const reason = rejectionOf(raft, decodeChange(payload));
   if (reason === undefined) {
     logChange(raft, payload);
     return appended;
@@ -91,13 +91,13 @@ export function noteLeaving(raft: RaftState, entry: Entry): void {
   }
 }
 
-function refusalOf(raft: RaftState, change: Change): ProposalRefusal | undefined {
+function rejectionOf(raft: RaftState, change: Change): ProposalRejection | undefined {
   if (raft.pendingChangeIndex > raft.log.applied) return 'change pending';
   const { configuration } = raft.tracker;
   if (isJoint(configuration) && !leavesJoint(change)) return 'already joint';
   // No other change is running, so the new one will be applied to this configuration.
   const outcome = applyChange(configuration, change);
-  return outcome.kind === 'refused' ? outcome.reason : undefined;
+  return outcome.kind === 'rejected' ? outcome.reason : undefined;
 }
 
 /** The caller applies a change of the configuration, which now takes effect. */

@@ -18,7 +18,7 @@ export const ProgressState = { probe: 0, replicate: 1, snapshot: 2 } as const;
 export type ProgressState = (typeof ProgressState)[keyof typeof ProgressState];
 
 /** A replica's answer in the current election. */
-export const Ballot = { none: 0, granted: 1, refused: 2 } as const;
+export const Ballot = { none: 0, granted: 1, rejected: 2 } as const;
 export type Ballot = (typeof Ballot)[keyof typeof Ballot];
 
 /**
@@ -158,17 +158,17 @@ export class Progress {
   }
 
   /**
-   * Handles the rejection of the append after `refused`. `hint` is the highest index at which the
+   * Handles the rejection of the append after `rejected`. `hint` is the highest index at which the
    * logs can be equal. Returns false if the rejection belongs to an older append.
    */
-  maybeDecrease(refused: number, hint: number): boolean {
+  maybeDecrease(rejected: number, hint: number): boolean {
     if (this.state === ProgressState.replicate) {
-      if (refused <= this.match) return false;
+      if (rejected <= this.match) return false;
       this.next = this.match + 1;
     } else {
-      if (this.next - 1 !== refused) return false;
+      if (this.next - 1 !== rejected) return false;
       // Never go below `match`, because those entries are on the follower's disk.
-      this.next = Math.max(Math.min(refused, hint + 1), this.match + 1);
+      this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1);
       this.paused = false;
     }
     this.#sentCommit = Math.min(this.#sentCommit, this.next - 1);
@@ -323,7 +323,7 @@ export class Tracker {
   recordBallot(id: number, granted: boolean): void {
     const member = this.find(id);
     if (member === undefined || member.ballot !== Ballot.none) return;
-    member.ballot = granted ? Ballot.granted : Ballot.refused;
+    member.ballot = granted ? Ballot.granted : Ballot.rejected;
   }
 
   voteResult(): VoteResult {
@@ -354,12 +354,12 @@ export class Tracker {
 
 function voteOf(half: readonly Progress[]): VoteResult {
   let granted = 0;
-  let refused = 0;
+  let rejected = 0;
   for (const { ballot } of half) {
     if (ballot === Ballot.granted) granted += 1;
-    if (ballot === Ballot.refused) refused += 1;
+    if (ballot === Ballot.rejected) rejected += 1;
   }
-  return majorityVote(half.length, granted, refused);
+  return majorityVote(half.length, granted, rejected);
 }
 
 function isActive(half: readonly Progress[]): boolean {

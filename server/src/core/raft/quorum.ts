@@ -30,11 +30,11 @@ export function majorityReached<What extends string>(
 }
 
 /** The result of an election among `voters` with this many granted and rejected votes. */
-export function majorityVote(voters: number, granted: number, refused: number): VoteResult {
+export function majorityVote(voters: number, granted: number, rejected: number): VoteResult {
   if (voters === 0) return 'won';
   const needed = Math.floor(voters / 2) + 1;
   if (granted >= needed) return 'won';
-  return voters - refused < needed ? 'lost' : 'pending';
+  return voters - rejected < needed ? 'lost' : 'pending';
 }
 
 /** The candidate must win both halves. If it loses one, it has lost. */

@@ -212,7 +212,7 @@ export function handleAppendAnswer(raft: RaftState, from: Progress, message: Mes
   from.active = true;
   from.wantsCommits = message.forced;
   if (message.reject) {
-    handleRefusal(raft, from, message);
+    handleRejection(raft, from, message);
     return;
   }
   assert(
@@ -238,7 +238,7 @@ export function handleAppendAnswer(raft: RaftState, from: Progress, message: Mes
   // The window may now have room for several messages.
   let sent = true;
   while (sent) sent = sendAppend(raft, from, false);
-  goOnHandingOver(raft, from);
+  resumeHandOver(raft, from);
 }
 
 /**
@@ -246,7 +246,7 @@ export function handleAppendAnswer(raft: RaftState, from: Progress, message: Mes
  * cannot be in the follower's log. So a probe needs one round trip per term and not per entry
  * (§5.3).
  */
-function handleRefusal(raft: RaftState, from: Progress, message: Message): void {
+function handleRejection(raft: RaftState, from: Progress, message: Message): void {
   // The follower already gets a snapshot with the missing entries.
   if (from.state === ProgressState.snapshot) return;
   const hint =
@@ -267,14 +267,14 @@ export function handleHeartbeatAnswer(raft: RaftState, from: Progress, message: 
     sendAppend(raft, from, true);
   }
   // Repeat the request to take over. It may be lost, or the follower had to apply a change first.
-  goOnHandingOver(raft, from);
+  resumeHandOver(raft, from);
   const round = message.context;
   if (round <= from.round || round > raft.reads.round) return;
   from.round = round;
   raft.reads.confirm(raft.tracker.confirmedRound());
 }
 
-function goOnHandingOver(raft: RaftState, { id, match }: Progress): void {
+function resumeHandOver(raft: RaftState, { id, match }: Progress): void {
   if (id === raft.transferTarget && match === raft.log.lastIndex) sendTimeoutNow(raft, id);
 }
 

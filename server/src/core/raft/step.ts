@@ -11,7 +11,7 @@ import {
   handleVoteAnswer,
   hearCommitted,
   isKept,
-  refuseOldVote,
+  rejectOldVote,
 } from './election.ts';
 import { handleSnapshot } from './membership.ts';
 import { Message, MessageKind, noReplica } from './message.ts';
@@ -91,7 +91,7 @@ function settleTerm(raft: RaftState, message: Message): boolean {
 function answerOldTerm(raft: RaftState, message: Message): void {
   const { kind, from } = message;
   if (kind === MessageKind.vote || kind === MessageKind.preVote) {
-    refuseOldVote(raft, message);
+    rejectOldVote(raft, message);
     return;
   }
   if (kind !== MessageKind.append && kind !== MessageKind.heartbeat) return;

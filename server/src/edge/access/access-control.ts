@@ -5,7 +5,7 @@
 import type { Cancel, Clock } from '../../base/doors.ts';
 import { every } from '../../base/every.ts';
 import type { SpaceId } from '../../base/ids.ts';
-import { accessLookMs } from '../../base/limits.ts';
+import { accessPollMs } from '../../base/limits.ts';
 import { type Failure, isFailure, noMapLeader } from '../../node/client-calls/failure.ts';
 import { AccessBook, type KnownToken, type Permissions } from './access-book.ts';
 import { Accounts, type QuotaMap } from './accounts.ts';
@@ -31,7 +31,7 @@ export interface AccessControlOptions {
    * Calls `run` with true when this node has the newest cluster map, or with false if it cannot get
    * it.
    */
-  readonly lookAtMap: (run: (isSeen: boolean) => void) => void;
+  readonly checkMap: (run: (isSeen: boolean) => void) => void;
   readonly clock: Clock;
   /** The memory limit of the node, in bytes. */
   readonly memoryBytes: number;
@@ -79,18 +79,18 @@ export class AccessControl {
   /** Verified JSON Web Tokens by hash, the most recently verified last. */
   readonly #verified = new Map<string, KnownToken>();
   readonly #accounts: Accounts;
-  readonly #cancelLook: Cancel;
+  readonly #cancelPoll: Cancel;
 
   constructor(options: AccessControlOptions) {
     this.#options = options;
     this.#book = new AccessBook(options.map.access);
     this.#revision = options.map.accessRevision;
     this.#accounts = new Accounts(options.map, options.clock, options.memoryBytes);
-    this.#cancelLook = every(options.clock, accessLookMs, () => this.#look());
+    this.#cancelPoll = every(options.clock, accessPollMs, () => this.#poll());
   }
 
   close(): void {
-    this.#cancelLook();
+    this.#cancelPoll();
   }
 
   /** Checks credentials. Returns the admission or the reason for the rejection. */
@@ -118,7 +118,7 @@ export class AccessControl {
     const permissions = this.#permissionsOf(identity);
     if (!isFailure(permissions)) return this.#admission(identity, permissions);
     // The user or token may be new. Try again with the newest map.
-    const isSeen = await new Promise(this.#options.lookAtMap);
+    const isSeen = await new Promise(this.#options.checkMap);
     const current = this.#permissionsOf(identity);
     if (!isFailure(current)) return this.#admission(identity, current);
     return isSeen ? current : { ...noMapLeader, message: mapUnreadable };
@@ -165,7 +165,7 @@ export class AccessControl {
   }
 
   /** Ends calls whose credentials have expired or whose rights have changed. */
-  #look(): void {
+  #poll(): void {
     this.#options.webTokens?.refresh();
     const problem = this.#options.adminTokens.refresh();
     if (problem !== undefined)

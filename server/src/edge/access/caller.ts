@@ -59,7 +59,7 @@ export class Caller {
    * Returns why the client must not call a method, or undefined if it may. `space` is the space of
    * the request, if any.
    */
-  refusalOf(method: MethodName, space?: SpaceRef): Failure | undefined {
+  rejectionOf(method: MethodName, space?: SpaceRef): Failure | undefined {
     const { isAdmin, user } = this.permissions;
     if (isAdmin) return undefined;
     const rule: (typeof rules)[MethodName] | undefined = rules[method];
@@ -76,7 +76,7 @@ export class Caller {
     }
     if (typeof rule === 'string' || rule === undefined || space === undefined)
       return denied(`user ${user} is not an administrator`);
-    return this.#refusal(needs.get(method) ?? 0, space);
+    return this.#rejection(needs.get(method) ?? 0, space);
   }
 
   /** Whether the client has a right in a space. */
@@ -84,10 +84,10 @@ export class Caller {
     return this.permissions.isAdmin || (this.#bitsOfName(space) & bitsOf([right])) !== 0;
   }
 
-  /** Like `refusalOf`, but for a decoded request. Its contents can require more rights. */
-  refusalOfCall(method: MethodName, request: Request): Failure | undefined {
+  /** Like `rejectionOf`, but for a decoded request. Its contents can require more rights. */
+  rejectionOfCall(method: MethodName, request: Request): Failure | undefined {
     if (this.permissions.isAdmin) return undefined;
-    if (!('space' in request)) return this.refusalOf(method);
+    if (!('space' in request)) return this.rejectionOf(method);
     if (isCopy(request))
       return denied(
         `user ${this.permissions.user} is not an administrator, and so cannot copy tuples`,
@@ -98,12 +98,12 @@ export class Caller {
         ({ outcome }) => outcome.kind === 'complete' && outcome.results.length > 0,
       );
     const needed = needs.get(method);
-    if (needed === undefined) return this.refusalOf(method, request.space);
+    if (needed === undefined) return this.rejectionOf(method, request.space);
     const removes = request.kind === 'write' && request.replaces !== undefined;
-    return this.#refusal(needed | (hasResults ? writes : 0) | (removes ? takes : 0), request.space);
+    return this.#rejection(needed | (hasResults ? writes : 0) | (removes ? takes : 0), request.space);
   }
 
-  #refusal(needed: Bits, space: SpaceRef): Failure | undefined {
+  #rejection(needed: Bits, space: SpaceRef): Failure | undefined {
     // The router rejects this request, because it names no space.
     if ('name' in space && space.name === '') return undefined;
     const present = this.#bitsIn(space);

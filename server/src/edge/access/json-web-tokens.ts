@@ -23,9 +23,9 @@ import type { KnownToken } from './access-book.ts';
  */
 const webTokenSkewMs = 30_000;
 /** How often a node loads the keys of an identity provider again, in ms. Providers rarely change them. */
-const webKeysLookMs = 600_000;
+const webKeysPollMs = 600_000;
 /** The same for keys in a file, in ms. */
-const webKeyFileLookMs = 5_000;
+const webKeyFilePollMs = 5_000;
 /**
  * Minimum time between two loads of the keys because of tokens with unknown keys, in ms. Such tokens
  * wait for the next load. If a server is silent for longer, the SDK switches to another one.
@@ -50,7 +50,7 @@ export class JsonWebTokens {
   readonly #onProblem: (message: string) => void;
   /** The keys that were loaded last. */
   readonly #keys: ReturnType<typeof createRemoteJWKSet>;
-  readonly #lookMs: number;
+  readonly #pollMs: number;
   /** When the last load began, by the monotonic clock. */
   #loadedMs = Number.NEGATIVE_INFINITY;
   /** Why the last load failed. Undefined if it succeeded. */
@@ -72,7 +72,7 @@ export class JsonWebTokens {
       cooldownDuration: Number.POSITIVE_INFINITY,
     };
     const isUrl = /^https?:/.test(keys);
-    this.#lookMs = isUrl ? webKeysLookMs : webKeyFileLookMs;
+    this.#pollMs = isUrl ? webKeysPollMs : webKeyFilePollMs;
     this.#keys = isUrl
       ? createRemoteJWKSet(new URL(keys), lasting)
       : createRemoteJWKSet(pathToFileURL(keys), {
@@ -85,7 +85,7 @@ export class JsonWebTokens {
 
   /** Loads the keys again if they may have changed. Call it regularly. */
   refresh(): void {
-    if (performance.now() - this.#loadedMs >= this.#lookMs) void this.#load();
+    if (performance.now() - this.#loadedMs >= this.#pollMs) void this.#load();
   }
 
   /** Returns the user and the expiry of a token, or why it is rejected. */

@@ -1,7 +1,7 @@
 /** Decodes the calls of an Exchange message one by one, because they need far more memory afterwards. */
 import { DecodeError, malformed, Reader } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { receivedBytes, refuse } from './decode.ts';
+import { receivedBytes, reject } from './decode.ts';
 
 /**
  * Maximum number of calls in a message of an Exchange. Enough to start and end all calls that a
@@ -28,13 +28,13 @@ export class CallBatch {
   readonly #reader: Reader;
   #first: BatchCall | undefined;
 
-  /** Throws RefusedError if the message has too many calls, and DecodeError if it is malformed. */
+  /** Throws RejectedError if the message has too many calls, and DecodeError if it is malformed. */
   constructor(message: Buffer) {
     const reader = new Reader(receivedBytes(message));
     for (let fields = 0; reader.position < reader.end; fields += 1) {
       if (fields === callsPerMessageMax) {
         const text = `a message can have at most ${callsPerMessageMax} calls`;
-        refuse('REQUEST_TOO_LARGE', 'calls', text, callsPerMessageMax);
+        reject('REQUEST_TOO_LARGE', 'calls', text, callsPerMessageMax);
       }
       const tag = reader.tag();
       if (tag === callTag) reader.skip(tag);
@@ -63,7 +63,7 @@ export class CallBatch {
 
 function decodeCall(call: Uint8Array): BatchCall {
   try {
-    const { callId, request } = contract.Call.decode(call, 'refuse');
+    const { callId, request } = contract.Call.decode(call, 'reject');
     return { callId, request, bytes: call.length, error: undefined };
   } catch (error) {
     if (!(error instanceof DecodeError) || error.problem.reason === 'MALFORMED_MESSAGE')

@@ -6,7 +6,7 @@ import { createServer, type Server, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import type { Cancel, Clock } from '../../base/doors.ts';
 import { every } from '../../base/every.ts';
-import { accessLookMs } from '../../base/limits.ts';
+import { accessPollMs } from '../../base/limits.ts';
 import type { Failure } from '../../node/client-calls/failure.ts';
 import type { MutualTls } from '../../node/connections/peer-credentials.ts';
 import {
@@ -64,7 +64,7 @@ export class ClientPort {
   /** Clients on TLS connections that request a certificate, by the address that gRPC reports. */
   readonly #clients = new Map<string, CertifiedClient>();
   #authority: Buffer | undefined;
-  #cancelLook: Cancel | undefined;
+  #cancelPoll: Cancel | undefined;
 
   constructor({ tls, clock, accept, onConnection, onStranger }: ClientPortOptions) {
     this.#tls = tls;
@@ -81,7 +81,7 @@ export class ClientPort {
         certificates: isAsked ? 'requested' : 'ignored',
       });
       this.#authority = tls.credentials.current.authority;
-      if (isAsked) this.#cancelLook = every(clock, accessLookMs, () => this.#look(tls));
+      if (isAsked) this.#cancelPoll = every(clock, accessPollMs, () => this.#poll(tls));
     }
     this.server.prependListener('connection', (socket) => {
       socket.setKeepAlive(true, silentMs);
@@ -95,7 +95,7 @@ export class ClientPort {
   }
 
   close(): void {
-    this.#cancelLook?.();
+    this.#cancelPoll?.();
     this.server.close();
   }
 
@@ -119,7 +119,7 @@ export class ClientPort {
    * Closes connections whose certificate has expired or could not be checked. If the CA file or its
    * revocation lists have changed, closes all connections. Clients reconnect and are checked again.
    */
-  #look(tls: ClientTls): void {
+  #poll(tls: ClientTls): void {
     const { authority } = tls.credentials.current;
     const isChanged = this.#authority?.equals(authority) === false;
     this.#authority = authority;
@@ -138,7 +138,7 @@ function problemOf(
   if (!isShown) return clientAuth === 'required' ? noCertificate : undefined;
   const message = `rejected the client: ${problem.message}`;
   return problem.isUnchecked
-    ? { reason: 'AUTHENTICATION_UNAVAILABLE', message, retryMs: accessLookMs }
+    ? { reason: 'AUTHENTICATION_UNAVAILABLE', message, retryMs: accessPollMs }
     : { reason: 'UNAUTHENTICATED', message };
 }
 

@@ -23,7 +23,7 @@ import type {
   PartitionId,
   Sequence,
   SessionId,
-  StampMs,
+  TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
 import {
@@ -64,8 +64,8 @@ assert(
 assert(holdMsMax * 4 <= sessionLeaseMsMin, 'a paused stream must not lose its sessions');
 
 /** Thrown for a request with an invalid field, and caught where calls start. */
-export class RefusedError extends Error {
-  override readonly name = 'RefusedError';
+export class RejectedError extends Error {
+  override readonly name = 'RejectedError';
   readonly failure: Failure;
   constructor(failure: Failure) {
     super(failure.message);
@@ -73,9 +73,9 @@ export class RefusedError extends Error {
   }
 }
 
-/** Throws RefusedError for an invalid argument. */
-export function refuse(reason: ErrorReason, field: string, message: string, limit?: number): never {
-  throw new RefusedError(invalid(reason, field, message, limit));
+/** Throws RejectedError for an invalid argument. */
+export function reject(reason: ErrorReason, field: string, message: string, limit?: number): never {
+  throw new RejectedError(invalid(reason, field, message, limit));
 }
 
 /** Every call of Exchange except `end_call`, which the gateway handles itself. */
@@ -83,7 +83,7 @@ export type RouterCall = Exclude<contract.CallRequest, { readonly kind: 'endCall
 
 /**
  * Converts a call into a router request. The result contains views of the message, not copies.
- * Throws RefusedError.
+ * Throws RejectedError.
  *
  * Frequent requests list their properties one by one. Spreading an object into a larger one costs
  * 1.5 µs for each property that follows (V8 11).
@@ -208,7 +208,7 @@ function head(message: {
 function cancelOf(message: contract.CancelRequest): Request {
   const { tupleId, claim, stop, isCopy } = message;
   if (claim !== null && stop !== null)
-    refuse('REQUEST_INVALID', 'stop', 'must not be set with `claim`: a stopped tuple stays');
+    reject('REQUEST_INVALID', 'stop', 'must not be set with `claim`: a stopped tuple stays');
   return {
     kind: 'cancel',
     ...head(message),
@@ -228,7 +228,7 @@ function readOf(call: Extract<RouterCall, { readonly kind: 'read' | 'readMany' }
   const failed = hasFailedOnly(value, template);
   const read = { kind: 'read', space, states, failed, template, waitMs, max, min } as const;
   if (call.kind === 'readMany' || call.value.tupleId === 0) return read;
-  if (waitMs > 0) refuse('REQUEST_INVALID', 'wait', 'must be zero if tuple_id is set');
+  if (waitMs > 0) reject('REQUEST_INVALID', 'wait', 'must be zero if tuple_id is set');
   return { ...read, id: call.value.tupleId as TupleId };
 }
 
@@ -246,7 +246,7 @@ function claimOf(options: contract.ClaimOptions): ClaimRequest {
   const { timeout, failuresMax, crashesMax, joins, endsStopped } = options;
   if (joins !== null && timeout !== null) {
     const message = 'must not be set with `joins`: such a claim ends with the one that it joins';
-    refuse('REQUEST_INVALID', 'claim.timeout', message);
+    reject('REQUEST_INVALID', 'claim.timeout', message);
   }
   return {
     anchor: joins === null ? undefined : claimKeyOf(joins, 'claim.joins'),
@@ -263,7 +263,7 @@ function failureLimitOf(max: number, field: string): number | undefined {
   if (max === noFailureLimit) return 0;
   if (max > failureLimitMax) {
     const message = `must be 1 to ${failureLimitMax}, or ${noFailureLimit} for no limit, got ${max}`;
-    refuse('REQUEST_INVALID', field, message, failureLimitMax);
+    reject('REQUEST_INVALID', field, message, failureLimitMax);
   }
   return max === 0 ? undefined : max;
 }
@@ -286,8 +286,8 @@ function searchOf(
   const { max } = many;
   const min = many.min === 0 ? 1 : many.min;
   if (max < 1 || max > manyMax)
-    refuse('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
-  if (min > max) refuse('REQUEST_INVALID', 'min', `must not exceed max (${max}), got ${min}`, max);
+    reject('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
+  if (min > max) reject('REQUEST_INVALID', 'min', `must not exceed max (${max}), got ${min}`, max);
   return { template, waitMs, max, min };
 }
 
@@ -295,14 +295,14 @@ function itemsOf({ items, trace }: contract.WriteManyRequest): readonly Requeste
   if (items.length < 1 || items.length > manyMax) {
     const message = `must have 1 to ${manyMax} tuples, got ${items.length}`;
     const reason = items.length < 1 ? 'REQUEST_INVALID' : 'REQUEST_TOO_LARGE';
-    refuse(reason, 'items', message, manyMax);
+    reject(reason, 'items', message, manyMax);
   }
   const shared = traceOf(trace, '');
   return items.map((item, position) => {
     const path = `items[${position}].`;
     if (item.original !== null) return copyOf(item, item.original, path);
     if (item.replaces !== 0)
-      refuse(
+      reject(
         'REQUEST_INVALID',
         `${path}replaces`,
         'only copies and the results of a claim can replace a tuple',
@@ -320,10 +320,10 @@ function copyOf(
   const { state, deliveries, failures, writtenAt, leaseEnd, job, trace } = stored;
   const field = `${path}original`;
   if (lease !== null || delay !== null)
-    refuse('REQUEST_INVALID', field, 'must not be set with `lease` or `delay`');
+    reject('REQUEST_INVALID', field, 'must not be set with `lease` or `delay`');
   const steps = (job?.steps ?? []).map((step, at) => stepOf(step, `${field}.job.steps[${at}]`));
   const problem = stepsProblem(steps);
-  if (problem !== undefined) refuse(problem.reason, `${field}.job.steps`, problem.message);
+  if (problem !== undefined) reject(problem.reason, `${field}.job.steps`, problem.message);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
@@ -345,12 +345,12 @@ function copyOf(
   return replaces === 0 ? copy : { ...copy, replaces: replaces as TupleId };
 }
 
-/** Converts a time to Unix ms. Throws RefusedError if a partition cannot store it. */
-function instantMs(time: contract.TimestampMessage | null, field: string): StampMs | undefined {
+/** Converts a time to Unix ms. Throws RejectedError if a partition cannot store it. */
+function instantMs(time: contract.TimestampMessage | null, field: string): TimestampMs | undefined {
   if (time === null) return undefined;
   const ms = time.seconds * 1_000 + Math.ceil(time.nanos / 1_000_000);
-  if (ms > 0 && ms < timeMsMax) return ms as StampMs;
-  return refuse('REQUEST_INVALID', field, `must be in the years 1970 to 9999, got ${ms} ms`);
+  if (ms > 0 && ms < timeMsMax) return ms as TimestampMs;
+  return reject('REQUEST_INVALID', field, `must be in the years 1970 to 9999, got ${ms} ms`);
 }
 
 function settleManyOf(message: contract.SettleManyRequest): Request {
@@ -358,7 +358,7 @@ function settleManyOf(message: contract.SettleManyRequest): Request {
   if (items.length < 1 || items.length > manyMax) {
     const text = `must have 1 to ${manyMax} claims, got ${items.length}`;
     const reason = items.length < 1 ? 'REQUEST_INVALID' : 'REQUEST_TOO_LARGE';
-    refuse(reason, 'items', text, manyMax);
+    reject(reason, 'items', text, manyMax);
   }
   let results = 0;
   // Each of them can become a message to another partition.
@@ -370,7 +370,7 @@ function settleManyOf(message: contract.SettleManyRequest): Request {
   for (const [what, count] of Object.entries({ results, 'joined and returned claims': others }))
     if (count > manyMax) {
       const text = `must have at most ${manyMax} ${what} in total, got ${count}`;
-      refuse('REQUEST_TOO_LARGE', 'items', text, manyMax);
+      reject('REQUEST_TOO_LARGE', 'items', text, manyMax);
     }
   const settled = items.map((item, position) => settleItemOf(item, `items[${position}].`));
   return { kind: 'settle', ...head(message), items: settled, many: true };
@@ -384,7 +384,7 @@ function settleItemOf(
   const key = claimKeyOf(claim, `${path}claim`);
   if (outcome === null) {
     const text = 'missing; set one of complete, fail, release, extend and step';
-    refuse('REQUEST_INVALID', `${path}outcome`, text);
+    reject('REQUEST_INVALID', `${path}outcome`, text);
   }
   const joined = claimsOf(item.joined, `${path}joined`);
   const returned = claimsOf(item.returned, `${path}returned`);
@@ -392,7 +392,7 @@ function settleItemOf(
   const count = joined.length + others.length;
   if (count > resultsMax) {
     const text = `joined and returned must have at most ${resultsMax} claims, got ${count}`;
-    refuse('REQUEST_TOO_LARGE', `${path}joined`, text, resultsMax);
+    reject('REQUEST_TOO_LARGE', `${path}joined`, text, resultsMax);
   }
   const settled = outcomeOf(outcome, path);
   if (settled.kind !== 'complete') {
@@ -405,7 +405,7 @@ function settleItemOf(
   for (const [position, { replaces }] of settled.results.entries()) {
     if (replaces === undefined || ended.delete(replaces)) continue;
     const text = `must be the claimed tuple or one in joined, and only once, got ${replaces}`;
-    refuse('REQUEST_INVALID', `${path}complete.results[${position}].replaces`, text);
+    reject('REQUEST_INVALID', `${path}complete.results[${position}].replaces`, text);
   }
   return {
     ...key,
@@ -421,7 +421,7 @@ function claimsOf(claims: readonly contract.TupleVersion[], path: string): reado
 
 function claimKeyOf(claim: contract.TupleVersion | null, path: string): ClaimKey {
   if (claim === null)
-    refuse('REQUEST_INVALID', path, 'missing; set the id and revision of the claimed tuple');
+    reject('REQUEST_INVALID', path, 'missing; set the id and revision of the claimed tuple');
   return {
     tuple: positive(claim.tupleId, `${path}.tuple_id`),
     revision: positive(claim.revision, `${path}.revision`),
@@ -437,11 +437,11 @@ function outcomeOf(
       const { results } = outcome.value;
       if (results.length > resultsMax) {
         const message = `must have at most ${resultsMax} tuples, got ${results.length}`;
-        refuse('REQUEST_TOO_LARGE', `${path}complete.results`, message, resultsMax);
+        reject('REQUEST_TOO_LARGE', `${path}complete.results`, message, resultsMax);
       }
       const trace = traceOf(outcome.value.trace, `${path}complete.`);
       if (results.some(({ original }) => original !== null))
-        refuse('REQUEST_INVALID', `${path}complete.results`, 'a result cannot be a copy');
+        reject('REQUEST_INVALID', `${path}complete.results`, 'a result cannot be a copy');
       const tuples = results.map(({ tuple, lease, delay, replaces }, position) => {
         const its = replaces === 0 ? trace : undefined;
         const result = tupleOf(tuple, lease, delay, `${path}complete.results[${position}].`, its);
@@ -469,12 +469,12 @@ function outcomeOf(
 function stepOf({ name, result }: contract.Step, path: string): Step {
   if (name.length < 1 || name.length > stepNameMax) {
     const message = `must have 1 to ${stepNameMax} characters, got ${name.length}`;
-    refuse('REQUEST_INVALID', `${path}.name`, message, stepNameMax);
+    reject('REQUEST_INVALID', `${path}.name`, message, stepNameMax);
   }
   // A result that is not a value would fail everybody who reads the job, or a page of the history.
   const value = result === null || result.length === 0 ? undefined : canonicalValue(result);
   if (value !== undefined && isProblem(value))
-    refuse(value.reason, `${path}.result`, value.message);
+    reject(value.reason, `${path}.result`, value.message);
   return { kind: 'step', name, result: value };
 }
 
@@ -487,7 +487,7 @@ function shortened(text: string): string {
 function replaceOf(message: contract.ReplaceRequest): ReplaceRequest {
   const { target, lease } = message;
   if (target === null)
-    refuse('REQUEST_INVALID', 'target', 'missing; set a template, a version or a claim');
+    reject('REQUEST_INVALID', 'target', 'missing; set a template, a version or a claim');
   return {
     kind: 'replace',
     ...head(message),
@@ -505,12 +505,12 @@ function acknowledgeOf(message: contract.AcknowledgeRequest): Request {
   for (const [field, { length }] of Object.entries({ receipts, returned }))
     if (length > manyMax) {
       const text = `must have at most ${manyMax} entries, got ${length}`;
-      refuse('REQUEST_TOO_LARGE', field, text, manyMax);
+      reject('REQUEST_TOO_LARGE', field, text, manyMax);
     }
   return {
     kind: 'acknowledge',
     session: positive(message.sessionId, 'session_id'),
-    floor: positive(message.floor, 'floor'),
+    lowWatermark: positive(message.lowWatermark, 'lowWatermark'),
     receipts: receipts.map(({ sequence, tupleId }, position) => ({
       sequence: positive(sequence, `receipts[${position}].sequence`),
       tuple: positive(tupleId, `receipts[${position}].tuple_id`),
@@ -527,27 +527,27 @@ function openSessionOf({ lease, name }: contract.OpenSessionRequest): Request {
   const leaseMs = lease === null ? limits.sessionLeaseMsDefault : durationMs(lease, 'lease', 1);
   if (leaseMs < sessionLeaseMsMin || leaseMs > sessionLeaseMsMax) {
     const message = `must be ${sessionLeaseMsMin} to ${sessionLeaseMsMax} ms, got ${leaseMs} ms`;
-    refuse('LEASE_OUT_OF_RANGE', 'lease', message, sessionLeaseMsMax);
+    reject('LEASE_OUT_OF_RANGE', 'lease', message, sessionLeaseMsMax);
   }
   if (Buffer.byteLength(name) > nameBytesMax) {
     const message = `must have at most ${nameBytesMax} bytes, got ${Buffer.byteLength(name)}`;
-    refuse('REQUEST_INVALID', 'name', message, nameBytesMax);
+    reject('REQUEST_INVALID', 'name', message, nameBytesMax);
   }
   return { kind: 'open-session', leaseMs, name };
 }
 
-/** Returns the space of a call. Throws RefusedError. */
+/** Returns the space of a call. Throws RejectedError. */
 export function spaceOf(ref: contract.SpaceRef | null): SpaceRef {
   if (ref === null)
-    refuse('REQUEST_INVALID', 'space', 'missing; set the name or the id of a space');
+    reject('REQUEST_INVALID', 'space', 'missing; set the name or the id of a space');
   const { name, id, mapEpoch } = ref;
   if (id === 0) {
     if (mapEpoch !== 0)
-      refuse('REQUEST_INVALID', 'space.map_epoch', 'only allowed together with a space id');
+      reject('REQUEST_INVALID', 'space.map_epoch', 'only allowed together with a space id');
     return { name };
   }
   if (name !== '')
-    refuse('REQUEST_INVALID', 'space.name', 'set the name or the id of the space, not both');
+    reject('REQUEST_INVALID', 'space.name', 'set the name or the id of the space, not both');
   return { id, mapEpoch };
 }
 
@@ -557,21 +557,21 @@ function operationOf(id: contract.OperationId | null): Identity | undefined {
   if (kind.kind === 'requestId')
     return { kind: 'request', requestId: requestIdOf(kind.value, 'operation.request_id') };
   const sequence: Sequence = positive(kind.value.sequence, 'operation.session.sequence');
-  const floor: Sequence = positive(kind.value.floor, 'operation.session.floor');
-  if (floor > sequence) {
-    const message = `must not exceed the operation's sequence number (${sequence}), got ${floor}`;
-    refuse('REQUEST_INVALID', 'operation.session.floor', message);
+  const lowWatermark: Sequence = positive(kind.value.lowWatermark, 'operation.session.lowWatermark');
+  if (lowWatermark > sequence) {
+    const message = `must not exceed the operation's sequence number (${sequence}), got ${lowWatermark}`;
+    reject('REQUEST_INVALID', 'operation.session.lowWatermark', message);
   }
   const session: SessionId = positive(kind.value.sessionId, 'operation.session.session_id');
-  return { kind: 'session', session, sequence, floor };
+  return { kind: 'session', session, sequence, lowWatermark };
 }
 
-/** Converts a request id to hex digits. Throws RefusedError. */
+/** Converts a request id to hex digits. Throws RejectedError. */
 export function requestIdOf(bytes: Uint8Array, field: string): string {
   const { length } = bytes;
   if (length < 1 || length > requestIdBytesMax) {
     const message = `must have 1 to ${requestIdBytesMax} bytes, got ${length}`;
-    refuse('REQUEST_INVALID', field, message, requestIdBytesMax);
+    reject('REQUEST_INVALID', field, message, requestIdBytesMax);
   }
   return Buffer.from(bytes).toString('hex');
 }
@@ -595,11 +595,11 @@ function traceOf(trace: contract.TraceContext | null, path: string): string | un
   if (!isTraceparent(traceparent)) {
     const message =
       'must be 00-TRACE-SPAN-FLAGS with 32, 16 and 2 lower-case hex digits, and ids other than zero';
-    refuse('REQUEST_INVALID', `${path}trace.traceparent`, message);
+    reject('REQUEST_INVALID', `${path}trace.traceparent`, message);
   }
   if (!isTracestate(tracestate)) {
     const message = `must be a list of key=value with up to ${tracestateMax} printable ASCII characters, got ${tracestate.length} characters`;
-    refuse('REQUEST_INVALID', `${path}trace.tracestate`, message, tracestateMax);
+    reject('REQUEST_INVALID', `${path}trace.tracestate`, message, tracestateMax);
   }
   // Unlike `+`, this makes a flat string, which needs less memory.
   return [traceparent, tracestate].join('');
@@ -617,7 +617,7 @@ function hasFailedOnly(
   template: Uint8Array | null,
 ): boolean {
   if (failed && (template === null || statesOf(states).includes('ready')))
-    refuse('REQUEST_INVALID', 'failed', 'needs a template, and states other than READY');
+    reject('REQUEST_INVALID', 'failed', 'needs a template, and states other than READY');
   return failed;
 }
 
@@ -632,7 +632,7 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
 const visible: States = ['ready', 'claimed'];
 
 /**
- * Converts a duration to ms, rounded up. Throws RefusedError if it is below `leastMs` or above 100
+ * Converts a duration to ms, rounded up. Throws RejectedError if it is below `leastMs` or above 100
  * years.
  */
 export function durationMs(
@@ -645,25 +645,26 @@ export function durationMs(
   if (whole && ms >= leastMs && ms <= durationMsMax) return ms;
   const message = `must be ${leastMs} ms to 100 years, got ${seconds} s and ${nanos} ns`;
   const reason = field === 'wait' ? 'WAIT_OUT_OF_RANGE' : 'LEASE_OUT_OF_RANGE';
-  return refuse(reason, field, message, durationMsMax);
+  return reject(reason, field, message, durationMsMax);
 }
 
-/** Returns an id, sequence number or revision. Throws RefusedError if it is missing. */
+/** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */
 function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(
   value: number,
   field: string,
 ): Id {
-  if (value < 1) refuse('REQUEST_INVALID', field, `must be at least 1, got ${value}`);
+  if (value < 1) reject('REQUEST_INVALID', field, `must be at least 1, got ${value}`);
   return value as Id;
 }
 
 function required(bytes: Uint8Array | null, field: string): Uint8Array {
-  if (bytes === null) refuse('REQUEST_INVALID', field, 'missing');
+  if (bytes === null) reject('REQUEST_INVALID', field, 'missing');
   return bytes;
 }
 
 /**
- * Returns the bytes of a request for decoding. Throws RefusedError if it exceeds 3.5 MiB (semantics
+ * Returns the bytes of a request for decoding. Throws RejectedError if it exceeds 3.5 MiB
+ * (semantics
  * 1.20); the limit of gRPC is a little higher.
  *
  * The result is a plain Uint8Array, because decoded fields are views of it, and code that keeps a
@@ -673,7 +674,7 @@ export function receivedBytes({ buffer, byteOffset, length }: Buffer): Uint8Arra
   const limit = limits.messageBytesMax;
   if (length > limit) {
     const message = `a request can have at most ${limit} bytes, got ${length}`;
-    throw new RefusedError({ reason: 'REQUEST_TOO_LARGE', message, limit });
+    throw new RejectedError({ reason: 'REQUEST_TOO_LARGE', message, limit });
   }
   return new Uint8Array(buffer, byteOffset, length);
 }

@@ -3,7 +3,7 @@ import { NumberMap } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import type { Cancel, Clock } from '../../base/doors.ts';
 import type { CallId } from '../../base/ids.ts';
-import { holdLookMs } from '../../base/limits.ts';
+import { holdPollMs } from '../../base/limits.ts';
 import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
 import type { Answer, AnswerListener, Delivery } from '../../node/client-calls/request.ts';
 import type { Router } from '../../node/client-calls/router.ts';
@@ -28,7 +28,7 @@ import {
   replyDropped,
   type UnsentBytes,
 } from './limits/unsent-bytes.ts';
-import { failureOf, grpcErrorOf, isRefusal, statusOf } from './status.ts';
+import { failureOf, grpcErrorOf, isRejection, statusOf } from './status.ts';
 import type { TopologyFeed } from './topology.ts';
 
 /** Limits that tests can lower. The defaults are in `gateway.ts`. */
@@ -141,7 +141,7 @@ export class Exchange {
   #bytesInRow = 0;
   readonly #budget: ReplyBudget;
   readonly #pressure: BackPressure;
-  #cancelLook: Cancel | undefined;
+  #cancelPoll: Cancel | undefined;
   #replies: WaitingReply[] = [];
   /** Size of the replies that the connection has not accepted yet, in bytes. */
   #replyBytes = 0;
@@ -222,7 +222,7 @@ export class Exchange {
     try {
       run();
     } catch (error) {
-      if (!isRefusal(error)) this.#ports.failed(error);
+      if (!isRejection(error)) this.#ports.failed(error);
       this.#fail(failureOf(error));
     }
   }
@@ -254,8 +254,8 @@ export class Exchange {
     if (this.#mustRead) return false;
     if (call === null || call.kind === 'endCall') return true;
     if (repliesTuples(call) && !this.#budget.hasRoom)
-      this.#lookLater(parkMs, () => this.#budget.park(this.#ports.clock.monotonicMs()));
-    else if (this.#pressure.holds) this.#lookLater(holdLookMs);
+      this.#pollLater(parkMs, () => this.#budget.park(this.#ports.clock.monotonicMs()));
+    else if (this.#pressure.holds) this.#pollLater(holdPollMs);
     else return true;
     return false;
   }
@@ -294,7 +294,7 @@ export class Exchange {
     const slices = this.#stream.caller?.owner?.account.slices ?? this.#ports.clock;
     slices.soon(() => {
       this.#bytesInRow = 0;
-      this.#guard(() => this.#goOn());
+      this.#guard(() => this.#resume());
     });
   }
 
@@ -302,16 +302,16 @@ export class Exchange {
    * Tries again soon. By then, `park` has removed calls that wait for a tuple from the budget, or the
    * overloaded partition has caught up.
    */
-  #lookLater(delayMs: number, park?: () => void): void {
-    this.#cancelLook ??= this.#ports.clock.after(delayMs, () => {
-      this.#cancelLook = undefined;
+  #pollLater(delayMs: number, park?: () => void): void {
+    this.#cancelPoll ??= this.#ports.clock.after(delayMs, () => {
+      this.#cancelPoll = undefined;
       park?.();
-      this.#guard(() => this.#goOn());
+      this.#guard(() => this.#resume());
     });
   }
 
   /** Sends what is ready, starts what can start, and reads more calls if there is room. */
-  #goOn(): void {
+  #resume(): void {
     this.#flush();
     this.#beginQueued();
     this.#pauseOrResume();
@@ -320,7 +320,7 @@ export class Exchange {
   #begin(callId: number, call: RouterCall): void {
     const { clients, limits, router } = this.#ports;
     if (this.#open.size >= limits.callsPerStreamMax) {
-      this.#refuse(callId, call, tooManyInFlight(limits.callsPerStreamMax));
+      this.#reject(callId, call, tooManyInFlight(limits.callsPerStreamMax));
       return;
     }
     this.#open.set(callId, beginning);
@@ -340,13 +340,13 @@ export class Exchange {
       if (this.#halfClosed) router.cancel(number);
     } catch (error) {
       if (this.#open.has(callId)) this.#close(callId, 0);
-      if (!isRefusal(error)) this.#ports.failed(error);
-      this.#refuse(callId, call, failureOf(error));
+      if (!isRejection(error)) this.#ports.failed(error);
+      this.#reject(callId, call, failureOf(error));
     }
   }
 
   /** Answers a call that could not start. */
-  #refuse(callId: number, { kind }: RouterCall, failure: Failure): void {
+  #reject(callId: number, { kind }: RouterCall, failure: Failure): void {
     this.#ports.meters?.of(kind)?.answered(failure, 0);
     this.#reply(callId, statusReply(failure));
   }
@@ -386,10 +386,10 @@ export class Exchange {
 
   #answered(callId: number, kind: RouterCall['kind'], answer: Success, tupleBytes: number): void {
     const delivery = answer.kind === 'found' ? answer.delivery : undefined;
-    const refusal = this.#unsent?.refusal(this.#receiver, tupleBytes);
-    if (refusal !== undefined) {
+    const rejection = this.#unsent?.rejection(this.#receiver, tupleBytes);
+    if (rejection !== undefined) {
       delivery?.lost();
-      this.#reply(callId, statusReply(replyDropped(refusal)));
+      this.#reply(callId, statusReply(replyDropped(rejection)));
       return;
     }
     // The connection is slow, so the reply stays in memory and needs its own copy of the tuples.
@@ -437,7 +437,7 @@ export class Exchange {
     this.#flushDue = true;
     this.#ports.soon(() => {
       this.#flushDue = false;
-      this.#guard(() => this.#goOn());
+      this.#guard(() => this.#resume());
     });
   }
 
@@ -489,7 +489,7 @@ export class Exchange {
       if (taken) delivery.delivered();
       else delivery.lost();
     }
-    this.#guard(() => this.#goOn());
+    this.#guard(() => this.#resume());
   }
 
   /** Stops reading while calls are queued or too many replies wait. */
@@ -531,7 +531,7 @@ export class Exchange {
     this.#ports.router.abandonAll(this.#open.values());
     this.#open.clear();
     this.#queue = undefined;
-    this.#cancelLook?.();
+    this.#cancelPoll?.();
     for (const { delivery } of this.#replies) delivery?.lost();
     this.#replies = [];
     for (const { deliveries } of this.#writing) for (const each of deliveries) each.lost();

@@ -13,7 +13,7 @@ import type { Request } from '../../node/client-calls/request.ts';
 import type { GrpcCall } from '../../node/connections/taken-calls.ts';
 import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
-import { RefusedError, type RouterCall, requestOf } from './decode.ts';
+import { RejectedError, type RouterCall, requestOf } from './decode.ts';
 import { drain } from './limits/cancelled-calls.ts';
 import { innerCall, StreamMeter } from './limits/stream-meter.ts';
 import { failureOf, grpcStatusOf } from './status.ts';
@@ -55,11 +55,11 @@ export function clientNameIn(metadata: Metadata | undefined): string {
   return Buffer.isBuffer(name) ? name.subarray(0, nameBytesMax).toString() : '';
 }
 
-/** Decodes a call. Throws RefusedError if it is invalid or the caller has no right to it. */
+/** Decodes a call. Throws RejectedError if it is invalid or the caller has no right to it. */
 export function permittedRequestOf(call: RouterCall, caller: Caller | undefined): Request {
   const request = requestOf(call);
-  const refusal = caller?.refusalOfCall(call.kind, request);
-  if (refusal !== undefined) throw new RefusedError(refusal);
+  const rejection = caller?.rejectionOfCall(call.kind, request);
+  if (rejection !== undefined) throw new RejectedError(rejection);
   return request;
 }
 
@@ -142,16 +142,16 @@ class GuardedCall extends ServerInterceptingCall {
   async #admit(listener: Listener, metadata: Metadata): Promise<void> {
     const outcome = await this.#gate({ peer: this.#call.getPeer(), metadata });
     if (this.#isOver) return;
-    const refusal =
+    const rejection =
       outcome && (isFailure(outcome) ? outcome : this.#enter(listener, metadata, outcome));
-    if (refusal === undefined) {
+    if (rejection === undefined) {
       listener.onReceiveMetadata(metadata);
       return;
     }
-    this.#call.sendStatus(grpcStatusOf(refusal));
+    this.#call.sendStatus(grpcStatusOf(rejection));
     // Rejecting costs memory and time too. The client's next attempt must begin with a new connection.
     const { session } = innerCall(this.#call).stream;
-    const isFull = refusal.reason === 'CONNECTIONS_EXHAUSTED' || refusal.reason === 'OVERLOADED';
+    const isFull = rejection.reason === 'CONNECTIONS_EXHAUSTED' || rejection.reason === 'OVERLOADED';
     if (isFull && session !== undefined) drain(session);
   }
 
@@ -164,8 +164,8 @@ class GuardedCall extends ServerInterceptingCall {
     const { account } = caller.owner;
     const use = this.#isExchange ? 'connections' : 'waits';
     // Any other stream may be a completion. The router rejects waiting calls at the normal limit.
-    const refusal = account.refusal(use, this.#isExchange ? 'normal' : 'high');
-    if (refusal !== undefined || innerCall(this.#call).stream.destroyed) return refusal;
+    const rejection = account.rejection(use, this.#isExchange ? 'normal' : 'high');
+    if (rejection !== undefined || innerCall(this.#call).stream.destroyed) return rejection;
     this.#meter = new StreamMeter(account, use, this.#call, metadata);
     this.#meter.onFull = ({ message }) => this.#end(listener, message);
     return undefined;

@@ -16,7 +16,7 @@ import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
 import type { Router } from '../../node/client-calls/router.ts';
 import { ConnectionLimit } from '../../node/connections/connection-limit.ts';
-import type { Histories } from '../../node/notify/histories.ts';
+import type { EventSources } from '../../node/notify/histories.ts';
 import { hostClock } from '../../node/system/clock.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
@@ -82,7 +82,7 @@ export interface GatewayLimits extends ExchangeLimits, ClientBounds {
 
 export interface GatewayOptions {
   readonly router: Router;
-  readonly histories: Histories;
+  readonly eventSources: EventSources;
   readonly historyPage: HistoryPorts['page'];
   readonly admin: Omit<AdminPorts, 'call' | 'failed' | 'spaces'>;
   /** The data of groups, for backups. */
@@ -215,11 +215,11 @@ export class Gateway {
         return call as unknown as ServerInterceptingCall;
       };
     }
-    const refusalOf = (caller: Caller | undefined, peer: string): Failure | undefined => {
-      const refusal = clients.refusalOf(caller, peer);
-      if (refusal !== undefined) onLimit(`rejected a client connection: ${refusal.message}`);
+    const rejectionOf = (caller: Caller | undefined, peer: string): Failure | undefined => {
+      const rejection = clients.rejectionOf(caller, peer);
+      if (rejection !== undefined) onLimit(`rejected a client connection: ${rejection.message}`);
       else limit.keep(peer);
-      return refusal;
+      return rejection;
     };
     const logins = new FailedLogins(() => hostClock.monotonicMs());
     const rejected = async (peer: string, failure: Failure): Promise<Failure> => {
@@ -233,11 +233,11 @@ export class Gateway {
     return gateInterceptor(async ({ peer, metadata }) => {
       const { problem, name } = this.#port.identityOf(peer) ?? {};
       if (problem !== undefined) return rejected(peer, problem);
-      if (access === undefined) return refusalOf(undefined, peer);
+      if (access === undefined) return rejectionOf(undefined, peer);
       const authorization = metadata.get('authorization')[0]?.toString();
       const admitted = await access.admit({ authorization, certificate: name });
       if (isFailure(admitted)) return rejected(peer, admitted);
-      return refusalOf(admitted.caller, peer) ?? admitted;
+      return rejectionOf(admitted.caller, peer) ?? admitted;
     }, failed);
   }
 
@@ -338,7 +338,7 @@ export class Gateway {
       unary: { router, failed, ...limits },
       notify: {
         spaces: router.spaces,
-        histories: options.histories,
+        eventSources: options.eventSources,
         unsent: limits.unsent,
         clock,
         failed,

@@ -10,11 +10,11 @@ import type { RoutedSpace, SpaceDirectory } from '../../node/client-calls/routin
 import type { HistoryPage, PageRequest } from '../../node/history/history-page.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
-import { RefusedError, receivedBytes, refuse, spaceOf } from './decode.ts';
+import { RejectedError, receivedBytes, reject, spaceOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
 import { callerOf } from './gate.ts';
 import { receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
-import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
+import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** How many pages a node searches at the same time, and how many of them for one user or host. */
 const searchesMax = 16;
@@ -59,22 +59,22 @@ export function historyHandler(
   const serve = async (stream: Stream, peer: string): Promise<Uint8Array> => {
     const caller = callerOf(stream.metadata);
     const bytes = receivedBytes(stream.request);
-    const request = removes ? removalIn(bytes) : searchHistory.request.decode(bytes, 'refuse');
+    const request = removes ? removalIn(bytes) : searchHistory.request.decode(bytes, 'reject');
     const ref = spaceOf(request.space);
-    const refusal = caller?.refusalOf(name, ref);
-    if (refusal !== undefined) throw new RefusedError(refusal);
+    const rejection = caller?.rejectionOf(name, ref);
+    if (rejection !== undefined) throw new RejectedError(rejection);
     const { spaces } = ports;
     const failure = await new Promise<Failure | undefined>((done) => spaces.settle(ref, done));
     const space = failure ?? spaces.resolve(ref);
-    if (isFailure(space)) throw new RefusedError(space);
+    if (isFailure(space)) throw new RejectedError(space);
     const isCancelled = (): boolean => stream.cancelled;
     const wanted = { ...pageRequestOf(request, space), removes, isCancelled };
     const client = caller?.permissions.user ?? peer.slice(0, peer.lastIndexOf(':'));
     const own = clients.filter((each) => each === client).length;
-    if (own >= clientSearchesMax || clients.length >= searchesMax) throw new RefusedError(busy);
+    if (own >= clientSearchesMax || clients.length >= searchesMax) throw new RejectedError(busy);
     clients.push(client);
     const page = await ports.page(wanted).finally(() => clients.splice(clients.indexOf(client), 1));
-    if (isFailure(page)) throw new RefusedError(page);
+    if (isFailure(page)) throw new RejectedError(page);
     if (removes) return removeHistory.response.encode({ count: page.removed, cursor: page.cursor });
     const showsWorkers = caller?.has('observe', space.record.name) ?? true;
     const reply = searchHistory.response.encode({
@@ -83,8 +83,8 @@ export function historyHandler(
       completeSince: instant(page.sinceMs),
       isCut: page.isCut,
     });
-    const unread = ports.unsent.refusal(receiverOf(caller, peer), reply.length);
-    if (unread !== undefined) throw new RefusedError(unread);
+    const unread = ports.unsent.rejection(receiverOf(caller, peer), reply.length);
+    if (unread !== undefined) throw new RejectedError(unread);
     return reply;
   };
   return (stream) => {
@@ -92,7 +92,7 @@ export function historyHandler(
     serve(stream, peer).then(
       (reply) => send(stream, peer, reply, ports.unsent),
       (error: unknown) => {
-        if (!isRefusal(error)) ports.failed(error);
+        if (!isRejection(error)) ports.failed(error);
         if (!stream.cancelled) stream.emit('error', grpcErrorOf(failureOf(error)));
       },
     );
@@ -120,9 +120,9 @@ function send(stream: Stream, peer: string, reply: Uint8Array, unsent: UnsentByt
 }
 
 function removalIn(bytes: Uint8Array): contract.SearchHistoryRequest {
-  const { search } = removeHistory.request.decode(bytes, 'refuse');
-  if (search === null) refuse('REQUEST_INVALID', 'search', 'missing; set the jobs to remove');
-  if (search.max > 0) refuse('REQUEST_INVALID', 'max', 'must not be set: all matches are removed');
+  const { search } = removeHistory.request.decode(bytes, 'reject');
+  if (search === null) reject('REQUEST_INVALID', 'search', 'missing; set the jobs to remove');
+  if (search.max > 0) reject('REQUEST_INVALID', 'max', 'must not be set: all matches are removed');
   return search;
 }
 
@@ -133,18 +133,18 @@ function pageRequestOf(
   const { name, settings } = space.record;
   const { max, cursor, reason, containing } = request;
   if (max > manyMax)
-    refuse('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
+    reject('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
   if (reason.length > reasonLengthMax) {
     const message = `can have at most ${reasonLengthMax} characters, got ${reason.length}`;
-    refuse('REQUEST_INVALID', 'reason', message, reasonLengthMax);
+    reject('REQUEST_INVALID', 'reason', message, reasonLengthMax);
   }
   if (containing.length > valuesMax) {
     const message = `can have at most ${valuesMax} values, got ${containing.length}`;
-    refuse('REQUEST_INVALID', 'containing', message, valuesMax);
+    reject('REQUEST_INVALID', 'containing', message, valuesMax);
   }
   // A search asks all partitions, so it only needs the template of the target.
   const target = request.template && space.target(request.template.slice(), 'template');
-  if (target !== null && isFailure(target)) throw new RefusedError(target);
+  if (target !== null && isFailure(target)) throw new RejectedError(target);
   const query: HistoryQuery = {
     space: space.id,
     template: target?.template,
@@ -157,7 +157,7 @@ function pageRequestOf(
   };
   if (settings.quotas?.keepDoneMs === undefined) {
     const message = `space ${name} does not keep finished jobs; to keep them from now on, use \`tuplet space set ${name} --keep-done 30d\``;
-    throw new RefusedError({ reason: 'NO_HISTORY', message });
+    throw new RejectedError({ reason: 'NO_HISTORY', message });
   }
   return { query, max: max || jobsDefault, cursor };
 }
@@ -172,7 +172,7 @@ function outcomesOf(numbers: readonly contract.JobOutcome[]): readonly JobOutcom
   const all = Object.keys(outcomeNumbers) as JobOutcome[];
   const outcomes = all.filter((outcome) => numbers.includes(outcomeNumbers[outcome]));
   if (outcomes.length < new Set(numbers).size)
-    refuse('REQUEST_INVALID', 'outcomes', 'contains a value that is not an outcome');
+    reject('REQUEST_INVALID', 'outcomes', 'contains a value that is not an outcome');
   return outcomes;
 }
 
@@ -180,7 +180,7 @@ function smallValueOf(bytes: Uint8Array, field: string): HistoryQuery['values'][
   const value = bytes.length > valueBytesMax ? undefined : canonicalValue(bytes);
   if (value === undefined || isProblem(value) || isContainer(value)) {
     const message = `must be a valid value of up to ${valueBytesMax} bytes, and neither a list nor a record`;
-    return refuse('REQUEST_INVALID', field, message, valueBytesMax);
+    return reject('REQUEST_INVALID', field, message, valueBytesMax);
   }
   return decodeValue(value);
 }

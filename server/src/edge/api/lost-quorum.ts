@@ -6,7 +6,7 @@ import type { Cancel, Clock } from '../../base/doors.ts';
 import { every } from '../../base/every.ts';
 
 /** How often a node checks whether it has lost quorum, in ms (DESIGN.md, "Lost quorum"). */
-const quorumLookMs = 200;
+const quorumPollMs = 200;
 /**
  * A node without quorum sends waiting clients to other nodes. If they return, it waits longer each
  * time before it does so again. This is the maximum pause, in ms. By then, another node may be able
@@ -33,7 +33,7 @@ export function watchQuorum(
 ): Cancel {
   let pauseMs = 0;
   let notBeforeMs = Number.NEGATIVE_INFINITY;
-  const look = (): void => {
+  const poll = (): void => {
     const nowMs = clock.monotonicMs();
     const isSo = hasLostQuorum();
     looked(isSo);
@@ -44,10 +44,10 @@ export function watchQuorum(
       const sent = [...streams()].filter((stream) => stream.sendAway());
       // If no stream was ended, check again without a pause.
       if (sent.length > 0) {
-        pauseMs = Math.min(quorumPauseMsMax, Math.max(quorumLookMs, 2 * pauseMs));
+        pauseMs = Math.min(quorumPauseMsMax, Math.max(quorumPollMs, 2 * pauseMs));
         notBeforeMs = nowMs + pauseMs;
       }
     }
   };
-  return every(clock, quorumLookMs, look);
+  return every(clock, quorumPollMs, poll);
 }

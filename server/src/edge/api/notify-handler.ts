@@ -8,7 +8,7 @@ import type { LogIndex } from '../../base/ids.ts';
 import { Slices } from '../../base/slices.ts';
 import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
 import type { SpaceDirectory } from '../../node/client-calls/routing.ts';
-import type { Histories } from '../../node/notify/histories.ts';
+import type { EventSources } from '../../node/notify/histories.ts';
 import type {
   NotifyEvent,
   NotifyKind,
@@ -22,19 +22,19 @@ import { instant, stored } from './encode.ts';
 import { callerOf } from './gate.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import type { SendAway } from './lost-quorum.ts';
-import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
+import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** Minimum pause before a stream checks again whether a heartbeat is due, in ms. */
-const heartbeatLookMs = 100;
+const heartbeatPollMs = 100;
 /** How often a stream checks whether its user has room for events again, in ms. */
-const fullLookMs = 100;
+const fullPollMs = 100;
 /** Memory of a stream's positions in 16 partitions, in bytes. */
 const subscriptionBytes = 32 * 1_024;
 
 /** What notify streams use of their gateway. */
 export interface NotifyPorts {
   readonly spaces: SpaceDirectory;
-  readonly histories: Histories;
+  readonly eventSources: EventSources;
   readonly unsent: UnsentBytes;
   readonly clock: Clock;
   /** The open streams. They are ended if the node loses quorum. */
@@ -47,7 +47,7 @@ type Stream = ServerWritableStream<Buffer, Buffer>;
 
 /**
  * Handles Notify: sends events to a client as fast as it reads them. Reads the next events from the
- * history only after the connection has accepted the previous message.
+ * event log only after the connection has accepted the previous message.
  */
 export function notifyHandler(ports: NotifyPorts): (stream: Stream) => void {
   const slices = new Slices(ports.clock);
@@ -97,21 +97,21 @@ class Subscription implements SendAway {
 
   start(): void {
     const { account } = this.#receiver;
-    const full = account?.refusal('waits');
+    const full = account?.rejection('waits');
     account?.add('waits', subscriptionBytes);
     this.#ports.streams.add(this);
     this.#stream.on('cancelled', () => this.#end());
     this.#stream.on('close', () => this.#end());
     this.#guard(() => {
-      const request = contract.NotifyRequest.decode(receivedBytes(this.#stream.request), 'refuse');
+      const request = contract.NotifyRequest.decode(receivedBytes(this.#stream.request), 'reject');
       const asked = requestOf(request);
       const caller = callerOf(this.#stream.metadata);
       // A list of tuples is like a read.
-      const unreadable = caller?.refusalOf('readMany', asked.space);
-      const denied = asked.present.follows ? caller?.refusalOf('notify', asked.space) : unreadable;
-      const refusal = denied ?? full;
-      if (refusal !== undefined) {
-        this.#fail(grpcErrorOf(refusal));
+      const unreadable = caller?.rejectionOf('readMany', asked.space);
+      const denied = asked.present.follows ? caller?.rejectionOf('notify', asked.space) : unreadable;
+      const rejection = denied ?? full;
+      if (rejection !== undefined) {
+        this.#fail(grpcErrorOf(rejection));
         return;
       }
       this.#ports.spaces.settle(asked.space, (failure) => {
@@ -124,9 +124,9 @@ class Subscription implements SendAway {
   }
 
   #open(request: NotifyRequest): void {
-    const { spaces, histories } = this.#ports;
+    const { spaces, eventSources } = this.#ports;
     const wake = (): void => this.#wake();
-    openNotify({ spaces, histories }, request, wake, (source) => {
+    openNotify({ spaces, eventSources }, request, wake, (source) => {
       if (isFailure(source)) this.#guard(() => this.#fail(grpcErrorOf(source)));
       // The client may have disconnected while the node asked other nodes.
       else if (this.#gone) source.close();
@@ -170,9 +170,9 @@ class Subscription implements SendAway {
       this.#stream.end();
       return;
     }
-    // The events stay in the history, where all streams share them.
+    // The events stay in the event log, where all streams share them.
     if (this.#ports.unsent.isFull(this.#receiver, 'low')) {
-      this.#wakeIn(fullLookMs);
+      this.#wakeIn(fullPollMs);
       return;
     }
     const message = this.#source.next();
@@ -211,7 +211,7 @@ class Subscription implements SendAway {
     if (this.#timer !== undefined || this.#source === undefined) return;
     const delayMs = this.#source.cursorDueMs - this.#ports.clock.monotonicMs();
     // If the heartbeat is overdue, a part of a revision has not arrived yet. Do not retry at once.
-    this.#wakeIn(Math.max(heartbeatLookMs, delayMs));
+    this.#wakeIn(Math.max(heartbeatPollMs, delayMs));
   }
 
   #wakeIn(delayMs: number): void {
@@ -235,7 +235,7 @@ class Subscription implements SendAway {
     try {
       run();
     } catch (error) {
-      if (!isRefusal(error)) this.#ports.failed(error);
+      if (!isRejection(error)) this.#ports.failed(error);
       this.#fail(grpcErrorOf(failureOf(error)));
     }
   }
@@ -315,7 +315,7 @@ export function eventOf({ event, partition, last, listed }: NotifyEvent): contra
     tuple: stored(event.tuple),
     old: event.old?.bytes,
     last,
-    at: instant(event.stampMs),
+    at: instant(event.timestampMs),
     reason: event.reason,
   };
 }

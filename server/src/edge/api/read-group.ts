@@ -6,7 +6,7 @@ import type { PartitionHost } from '../../node/groups/partition-host.ts';
 import { ReadBroken } from '../../node/questions/group-reads.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import type { AdminStreams } from './admin/admin-streams.ts';
-import { RefusedError } from './decode.ts';
+import { RejectedError } from './decode.ts';
 
 /** Size of the messages of such a backup, in bytes. */
 const groupReadChunkBytes = 256 * 1_024;
@@ -29,25 +29,25 @@ export function readGroupMethod(): AdminStreams['readGroup'] {
   return async function* readGroup(request, { view, stateOf }) {
     if (reads >= groupReadsMax) {
       const message = `this node already serves ${groupReadsMax} ReadGroup calls, which is the limit`;
-      throw new RefusedError({ reason: 'OVERLOADED', message, limit: groupReadsMax });
+      throw new RejectedError({ reason: 'OVERLOADED', message, limit: groupReadsMax });
     }
     reads += 1;
     try {
       const { group, snapshot } = request as typeof request & { readonly group: GroupId };
       if (group > view.partitions) {
         const message = `must be 0 (the cluster map) to ${view.partitions}, got ${group}`;
-        throw new RefusedError(invalid('VALUE_OUT_OF_RANGE', 'group', message));
+        throw new RejectedError(invalid('VALUE_OUT_OF_RANGE', 'group', message));
       }
       const state = await stateOf(group, snapshot);
-      if (typeof state === 'string') throw new RefusedError(refusalOf(view, group, state));
+      if (typeof state === 'string') throw new RejectedError(rejectionOf(view, group, state));
       for await (const chunk of state)
         for (let at = 0; at < chunk.length; at += groupReadChunkBytes)
           yield { chunk: chunk.subarray(at, at + groupReadChunkBytes) };
     } catch (error) {
       if (error instanceof ReadBroken)
-        throw new RefusedError({ reason: 'NO_LEADER', message: error.message, retryMs: 100 });
+        throw new RejectedError({ reason: 'NO_LEADER', message: error.message, retryMs: 100 });
       if (!(error instanceof SnapshotDamaged || error instanceof FileDamaged)) throw error;
-      throw new RefusedError(request.snapshot === 0 ? damaged : ended);
+      throw new RejectedError(request.snapshot === 0 ? damaged : ended);
     } finally {
       reads -= 1;
     }
@@ -69,7 +69,7 @@ const damaged: Failure = {
   retryMs: 500,
 };
 
-function refusalOf(
+function rejectionOf(
   view: ClusterView,
   group: GroupId,
   why: 'not-led' | 'no-room' | 'ending' | 'ended',

@@ -31,7 +31,7 @@ interface AnyMethod {
   readonly path: string;
   readonly requestStream: boolean;
   readonly responseStream: boolean;
-  readonly request: { decode(bytes: Uint8Array, unknownFields: 'refuse'): unknown };
+  readonly request: { decode(bytes: Uint8Array, unknownFields: 'reject'): unknown };
   readonly response: { encode(message: never): Uint8Array };
 }
 
@@ -81,7 +81,7 @@ export function addCalls(
 function unaryMethod(kind: CallName, method: AnyMethod): UnaryMethod {
   return {
     decode(bytes) {
-      return { kind, value: method.request.decode(receivedBytes(bytes), 'refuse') } as RouterCall;
+      return { kind, value: method.request.decode(receivedBytes(bytes), 'reject') } as RouterCall;
     },
     encode(reply) {
       const bytes = method.response.encode(reply.value as never);

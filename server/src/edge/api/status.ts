@@ -12,8 +12,8 @@ import {
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import type { Failure } from '../../node/client-calls/failure.ts';
-import { refusedArgument } from '../../node/client-calls/routing.ts';
-import { RefusedError } from './decode.ts';
+import { rejectedArgument } from '../../node/client-calls/routing.ts';
+import { RejectedError } from './decode.ts';
 
 /**
  * Converts a failure to a `google.rpc.Status`, for replies of Exchange and for single writes of a
@@ -38,18 +38,18 @@ export function grpcErrorOf(failure: Failure): Error & StatusObject {
 }
 
 /**
- * Converts any thrown error into a failure. A RefusedError keeps its reason. Any other error
+ * Converts any thrown error into a failure. A RejectedError keeps its reason. Any other error
  * becomes INTERNAL, without details for the caller (semantics 10.5).
  */
 export function failureOf(error: unknown): Failure {
-  if (error instanceof RefusedError) return error.failure;
-  if (error instanceof ProblemError) return refusedArgument(error.problem, '');
+  if (error instanceof RejectedError) return error.failure;
+  if (error instanceof ProblemError) return rejectedArgument(error.problem, '');
   return { reason: 'INTERNAL', message: 'the server failed to handle the call' };
 }
 
 /** Whether the caller made the mistake. Such errors are not logged. */
-export function isRefusal(error: unknown): boolean {
-  return error instanceof RefusedError || error instanceof ProblemError;
+export function isRejection(error: unknown): boolean {
+  return error instanceof RejectedError || error instanceof ProblemError;
 }
 
 /** Invalid arguments whose messages are clear without the name of the field. */

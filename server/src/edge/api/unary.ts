@@ -9,7 +9,7 @@ import { replyOf } from './encode.ts';
 import { callerOf, clientNameIn, clientText, permittedRequestOf } from './gate.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
 import { receiverOf, replyDropped, type UnsentBytes } from './limits/unsent-bytes.ts';
-import { failureOf, grpcErrorOf, isRefusal } from './status.ts';
+import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** A waiting call ends this long before its gRPC deadline, in ms (semantics 3.21). */
 const deadlineMarginMs = 100;
@@ -63,11 +63,11 @@ export function unaryHandler(
       // A tuple without a receipt returns to the space. After any other change, an error hides that it
       // has happened, so only the limit of a user justifies one.
       const isUndone = reads || delivery !== undefined;
-      const refusal =
-        isUndone || unsent.isFull(receiver) ? unsent.refusal(receiver, outcome.length) : undefined;
-      if (refusal !== undefined) {
+      const rejection =
+        isUndone || unsent.isFull(receiver) ? unsent.rejection(receiver, outcome.length) : undefined;
+      if (rejection !== undefined) {
         delivery?.lost();
-        call.emit('error', grpcErrorOf(isUndone ? refusal : replyDropped(refusal)));
+        call.emit('error', grpcErrorOf(isUndone ? rejection : replyDropped(rejection)));
         return;
       }
       unsent.add(receiver, outcome.length);
@@ -115,7 +115,7 @@ function begin(ports: UnaryPorts, method: UnaryMethod, call: GrpcCall, finish: F
       });
     }
   } catch (error) {
-    if (!isRefusal(error)) ports.failed(error);
+    if (!isRejection(error)) ports.failed(error);
     if (close()) finish(failureOf(error));
   }
 }

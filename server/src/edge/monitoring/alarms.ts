@@ -90,7 +90,7 @@ export interface NodeCondition {
 
 interface AlarmRow {
   /** Returns what is wrong, or undefined if the alarm is off. */
-  readonly look: (node: NodeCondition) => string | undefined;
+  readonly poll: (node: NodeCondition) => string | undefined;
   /** What the operator can do. */
   readonly fix: string;
   /**
@@ -104,59 +104,59 @@ interface AlarmRow {
 
 const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   QUORUM_LOST: {
-    look: ({ leaderless }) =>
+    poll: ({ leaderless }) =>
       leaderless.length === 0 ? undefined : `no leader in ${groupsText(leaderless)}`,
     fix: 'start the nodes that are down, or repair the network between the nodes',
   },
   OLD_COPY: {
-    look: ({ oldCopies }) =>
+    poll: ({ oldCopies }) =>
       oldCopies.length === 0
         ? undefined
         : `rejected nodes whose data folder is an older copy: ${oldCopies.join(', ')}`,
     fix: 'start each with an empty folder and another --name, then remove the old node with tuplet cluster remove',
   },
   DATA_CONFLICT: {
-    look: ({ contradicted }) =>
+    poll: ({ contradicted }) =>
       contradicted.length === 0
         ? undefined
         : `the data of this node differs from that of the others in ${groupsText(contradicted)}: the cluster has lost acknowledged writes`,
     fix: 'keep the data folder of this node, and start it with an empty one and another --name',
   },
   DATA_LOST: {
-    look: ({ withLostTuples }) =>
+    poll: ({ withLostTuples }) =>
       withLostTuples.length === 0
         ? undefined
         : `tuples of ${groupsText(withLostTuples)} are lost, because no replica had an intact copy`,
     fix: 'check the disk; write the tuples that the log names again, and run tuplet cluster accept-loss',
   },
   DATA_DAMAGED: {
-    look: ({ tainted }) =>
+    poll: ({ tainted }) =>
       tainted.length === 0
         ? undefined
         : `a file is damaged: waiting for a snapshot of ${groupsText(tainted)} from its leader`,
     fix: 'the node repairs the file by itself; check the disk, for instance with dmesg',
   },
   VERSION_MISMATCH: {
-    look: ({ mismatches }) => mismatches.join('; ') || undefined,
+    poll: ({ mismatches }) => mismatches.join('; ') || undefined,
     fix: 'run the same version of tuplet on all nodes',
   },
   DISK_HUNG: {
-    look: ({ isDiskHung }) => (isDiskHung ? 'the disk does not answer' : undefined),
+    poll: ({ isDiskHung }) => (isDiskHung ? 'the disk does not answer' : undefined),
     fix: 'check the disk, for instance with dmesg',
     stopsService: () => true,
   },
   // This alarm does not stop service: clients must still reach the node to take tuples, which frees
   // space.
   DISK_FULL: {
-    look: ({ full }) => (full === 'disk' ? 'the disk is full: writes are rejected' : undefined),
+    poll: ({ full }) => (full === 'disk' ? 'the disk is full: writes are rejected' : undefined),
     fix: 'remove other files from the disk, enlarge it, or take tuples that are no longer needed',
   },
   MEMORY_FULL: {
-    look: ({ full }) => (full === 'memory' ? 'the memory is full: writes are rejected' : undefined),
+    poll: ({ full }) => (full === 'memory' ? 'the memory is full: writes are rejected' : undefined),
     fix: 'take tuples that are no longer needed, raise --memory-bytes, or add a node',
   },
   DISK_NEARLY_FULL: {
-    look: ({ disk }) => {
+    poll: ({ disk }) => {
       if (disk === undefined || disk.availableBytes >= disk.limitBytes) return undefined;
       const { availableBytes, sizeBytes, limitBytes } = disk;
       return `the disk is nearly full: ${sizeText(availableBytes)} of ${sizeText(sizeBytes)} are free (below ${sizeText(limitBytes)}, writes can soon fail)`;
@@ -165,7 +165,7 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     hiddenBy: 'DISK_FULL',
   },
   MEMORY_NEARLY_FULL: {
-    look: ({ memoryShare }) =>
+    poll: ({ memoryShare }) =>
       memoryShare < memoryAlarmShare
         ? undefined
         : `the memory is nearly full: ${Math.round(100 * memoryShare)} % of the limit is used`,
@@ -174,14 +174,14 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   },
   // The message is the same on all nodes, so that the status of the cluster shows it once.
   CPU_STARVED: {
-    look: ({ usualLoopMs }) =>
+    poll: ({ usualLoopMs }) =>
       usualLoopMs < starvedLoopMs
         ? undefined
         : `not enough CPU: the event loop is usually more than ${starvedLoopMs} ms late`,
     fix: 'find out what uses the CPU, for instance with top; raise the CPU limit of the container, or add a node',
   },
   SLOW_FSYNC: {
-    look: ({ syncMs, loopMs }) =>
+    poll: ({ syncMs, loopMs }) =>
       syncMs < Math.max(slowSyncMs, slowSyncFactor * loopMs)
         ? undefined
         : `the disk is slow: a sync takes ${Math.round(syncMs)} ms on average`,
@@ -189,26 +189,26 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     hiddenBy: 'DISK_HUNG',
   },
   CLOCK_JUMP: {
-    look: ({ clockStepMs, clockMismatch }) =>
+    poll: ({ clockStepMs, clockMismatch }) =>
       clockMismatch !== undefined || clockStepMs === 0
         ? clockMismatch
         : `the system clock was set ${clockStepMs > 0 ? 'forward' : 'back'} by ${(Math.abs(clockStepMs) / 1_000).toFixed(1)} s`,
     fix: 'check the date and NTP on this machine; partitions follow the system clocks after 5 minutes, if most nodes agree',
   },
   LINK_CUT: {
-    look: ({ cutLinks }) =>
+    poll: ({ cutLinks }) =>
       cutLinks.length === 0
         ? undefined
         : `cannot reach ${cutLinks.join(', ')}, which ${cutLinks.length > 1 ? 'are' : 'is'} running`,
     fix: 'repair the network between these nodes; the log says why the connection fails',
   },
   CERTIFICATE_EXPIRED: {
-    look: ({ certificates }) => noticesOf(certificates, true),
+    poll: ({ certificates }) => noticesOf(certificates, true),
     fix: 'replace the file: the node reloads it',
     stopsService: ({ certificates }) => certificates.some(({ stopsClients }) => stopsClients),
   },
   CERTIFICATE_EXPIRING: {
-    look: ({ certificates }) => noticesOf(certificates, false),
+    poll: ({ certificates }) => noticesOf(certificates, false),
     fix: 'replace the file: the node reloads it',
   },
 };
@@ -252,11 +252,11 @@ export class Alarms {
    * Starts an alarm as soon as its cause appears. Ends it when the cause has been gone for
    * `alarmQuietMs`.
    */
-  look(node: NodeCondition, nowMs: number): void {
+  poll(node: NodeCondition, nowMs: number): void {
     const had = new Set(alarmKinds.filter((kind) => this.has(kind)));
     for (const kind of alarmKinds) {
-      const { look, stopsService } = rows[kind];
-      const message = look(node);
+      const { poll, stopsService } = rows[kind];
+      const message = poll(node);
       const before = this.#active.get(kind);
       if (message !== undefined) {
         const stops = stopsService?.(node) === true;

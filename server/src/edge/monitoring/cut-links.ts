@@ -1,5 +1,5 @@
 import type { GroupId, NodeId } from '../../base/ids.ts';
-import { peerLookMs } from '../../base/limits.ts';
+import { peerPollMs } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { shareMachine } from '../../core/cluster/machines.ts';
 import { electionTicks } from '../../core/raft/options.ts';
@@ -7,8 +7,9 @@ import type { NodeRecord } from '../../schema/gen/map.ts';
 import type { PeerWatch } from './peer-watch.ts';
 
 /**
- * The link to a running node counts as cut if the node has not been reached for `peerLookMs` and this
- * many Raft ticks (`--heartbeat`). Longer than the others need to report that a node has failed.
+ * The link to a running node counts as cut if the node has not been reached for `peerPollMs` and
+ * this many Raft ticks (`--heartbeat`). Longer than the others need to report that a node has
+ * failed.
  */
 const cutTicks = 3 * electionTicks;
 
@@ -36,9 +37,9 @@ export class CutLinks {
    * Returns the names of the nodes that have been cut off for so long (`cutTicks`), or that of their
    * machine if all its nodes are. Call it regularly.
    */
-  look(nowMs: number): readonly string[] {
+  poll(nowMs: number): readonly string[] {
     const { self, cluster, linked, heartbeatMs } = this.#sources;
-    const cutMs = peerLookMs + cutTicks * heartbeatMs();
+    const cutMs = peerPollMs + cutTicks * heartbeatMs();
     const reached = linked();
     const running = this.#running();
     const cut: NodeRecord[] = [];

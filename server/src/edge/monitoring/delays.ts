@@ -2,7 +2,7 @@
 import type { NodeCondition } from './alarms.ts';
 
 /** Number of checks over which the delay of the event loop is judged. */
-const loopLooks = 10;
+const loopPolls = 10;
 /** Minimum number of syncs for an average. */
 const syncsMin = 5;
 /** So many averages in a row must be slow, because one pause of the process can spoil two. */
@@ -19,7 +19,7 @@ type Measured = Average & Pick<NodeCondition, 'usualLoopMs'>;
 
 export class Delays {
   /** How late the event loop was in the last checks, in ms. */
-  #loopsMs: readonly number[] = new Array(loopLooks).fill(0);
+  #loopsMs: readonly number[] = new Array(loopPolls).fill(0);
   /** The syncs up to the last average. */
   #averaged: Syncs = { count: 0, sum: 0 };
   /** The longest delay of the event loop since then, in ms. */
@@ -28,11 +28,11 @@ export class Delays {
   #averages: readonly Average[] = new Array(averagesMin).fill({ syncMs: 0, loopMs: 0 });
 
   /** Call this at each check of the alarms, with how late the check is, in ms. */
-  look(lateMs: number, { count, sum }: Syncs): Measured {
+  poll(lateMs: number, { count, sum }: Syncs): Measured {
     this.#loopsMs = [...this.#loopsMs.slice(1), lateMs];
     this.#loopMsMax = Math.max(this.#loopMsMax, lateMs);
     // The median, so that a single pause does not count.
-    const usualLoopMs = this.#loopsMs.toSorted((one, other) => one - other)[loopLooks / 2] ?? 0;
+    const usualLoopMs = this.#loopsMs.toSorted((one, other) => one - other)[loopPolls / 2] ?? 0;
     const added = count - this.#averaged.count;
     if (added >= syncsMin) {
       const syncMs = (1_000 * (sum - this.#averaged.sum)) / added;

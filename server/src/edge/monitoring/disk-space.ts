@@ -30,7 +30,7 @@ export class DiskSpace {
   }
 
   /** Measures again. Never rejects. Can take long if the disk hangs. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     if (this.#folder === undefined) return;
     try {
       const { blocks, bavail, bsize } = await statfs(this.#folder);

@@ -6,7 +6,7 @@ import type { Cancel, Clock } from '../../base/doors.ts';
 import type { Durations } from '../../base/durations.ts';
 import { every } from '../../base/every.ts';
 import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base/ids.ts';
-import { peerLookMs } from '../../base/limits.ts';
+import { peerPollMs } from '../../base/limits.ts';
 import type { Request } from '../../node/client-calls/request.ts';
 import type { Router } from '../../node/client-calls/router.ts';
 import type { HostEvent } from '../../node/groups/host-event.ts';
@@ -27,21 +27,21 @@ import { collect, type Metric, type MetricFamily, metricsText } from './metric.t
 import { nodeMetrics } from './node-metrics.ts';
 import { notFound, OperatorPort, type Page, type Pages } from './operator-port.ts';
 import { PeerWatch } from './peer-watch.ts';
-import { measureProcess, processFacts } from './process-metrics.ts';
+import { measureProcess, processInfo } from './process-metrics.ts';
 import { checksText, Readiness } from './readiness.ts';
 import { SlowCalls } from './slow-calls.ts';
 import { loadsOf, type SpaceSources, SpaceTotals, spaceMetrics } from './space-metrics.ts';
 import { TimesForTop } from './times-for-top.ts';
 
 /** How often a node checks its alarms, in ms. */
-const alarmLookMs = 1_000;
+const alarmPollMs = 1_000;
 /** How often a node checks after a start whether its replicas have caught up, in ms. */
-const readyLookMs = 500;
+const readyPollMs = 500;
 /**
  * This must be true for so many checks in a row, because the garbage collector may free the memory
  * soon.
  */
-const memoryAlarmLooks = 10;
+const memoryAlarmPolls = 10;
 /**
  * How long lost finished jobs raise an alarm, in ms. An operator cannot write them again, and searches
  * and backups report the gap as long as it exists.
@@ -131,8 +131,8 @@ export class Monitor {
     const pages: Pages = (path, query) => monitor.#page(path, query);
     if (typeof listen === 'string') monitor.#port = await OperatorPort.open(listen, clock, pages);
     else listen?.(pages);
-    monitor.#cancels.push(every(clock, peerLookMs, () => void monitor.#disk.look()));
-    await monitor.#disk.look();
+    monitor.#cancels.push(every(clock, peerPollMs, () => void monitor.#disk.poll()));
+    await monitor.#disk.poll();
     return monitor;
   }
 
@@ -218,7 +218,7 @@ export class Monitor {
   load({ withSpaces, withWaiting, sessions }: StatusDetails): NodeLoad {
     const node = this.#node;
     if (node === undefined) return noLoad;
-    const totals = withSpaces ? this.#totals?.look() : undefined;
+    const totals = withSpaces ? this.#totals?.poll() : undefined;
     const nameOf = (id: SpaceId): string => node.host.map.cluster.spaceById(id)?.name ?? '';
     const waiting = withWaiting ? node.router.waitingCalls() : [];
     return {
@@ -242,7 +242,7 @@ export class Monitor {
   async diagnostics(others: Diagnostics | undefined): Promise<readonly DiagnosticFile[]> {
     return [
       { name: 'metrics.txt', text: await metricsText(this.#collect()) },
-      { name: 'process.json', text: processFacts() },
+      { name: 'process.json', text: processInfo() },
       ...((await others?.()) ?? []),
     ];
   }
@@ -260,9 +260,9 @@ export class Monitor {
         const name = host.map.cluster.node(peer)?.name ?? `node ${peer}`;
         this.#slow.delayed(`an answer of ${name}`, tookMs);
       },
-      lookMs: () => {
+      pollMs: () => {
         this.#readiness?.checks();
-        return this.#readiness?.wasCaughtUp === true ? peerLookMs : readyLookMs;
+        return this.#readiness?.wasCaughtUp === true ? peerPollMs : readyPollMs;
       },
     });
     this.#peers = peers;
@@ -274,16 +274,16 @@ export class Monitor {
       onCaughtUp: () => onCaughtUp(clock.monotonicMs() - this.#beganMs),
     });
     const cutLinks = new CutLinks({ ...node, peers, cluster: host.map.cluster });
-    let lookedMs = clock.monotonicMs();
-    const lookAtAlarms = (): void => {
+    let polledMs = clock.monotonicMs();
+    const checkAlarms = (): void => {
       const nowMs = clock.monotonicMs();
-      const lateMs = Math.max(0, nowMs - lookedMs - alarmLookMs);
+      const lateMs = Math.max(0, nowMs - polledMs - alarmPollMs);
       this.#meters.lags.add(lateMs);
       this.#slow.paused(lateMs);
-      lookedMs = nowMs;
-      alarms.look(this.#condition(node, cutLinks.look(nowMs), lateMs), nowMs);
+      polledMs = nowMs;
+      alarms.poll(this.#condition(node, cutLinks.poll(nowMs), lateMs), nowMs);
     };
-    this.#cancels.push(every(clock, alarmLookMs, lookAtAlarms));
+    this.#cancels.push(every(clock, alarmPollMs, checkAlarms));
     this.#totals = new SpaceTotals(spaceSources(node));
     const { memory } = this.#options;
     const [meters, disk] = [this.#meters, this.#disk];
@@ -312,8 +312,8 @@ export class Monitor {
     const mismatches = [...this.#mismatches];
     this.#mismatches.clear();
     const { share } = this.#options.memory.usage();
-    this.#memoryShares = [...this.#memoryShares, share].slice(-memoryAlarmLooks);
-    const isKnown = this.#memoryShares.length === memoryAlarmLooks;
+    this.#memoryShares = [...this.#memoryShares, share].slice(-memoryAlarmPolls);
+    const isKnown = this.#memoryShares.length === memoryAlarmPolls;
     const states = host.partitions().map(({ state }) => state);
     return {
       leaderless: watch.leaderless,
@@ -330,14 +330,14 @@ export class Monitor {
       full: host.full,
       disk: this.#disk.space,
       memoryShare: isKnown ? Math.min(...this.#memoryShares) : 0,
-      ...this.#delays.look(lateMs, this.syncs),
+      ...this.#delays.poll(lateMs, this.syncs),
       cutLinks,
       certificates: [...this.#certificates.values()].flat(),
     };
   }
 
   #collect(): readonly MetricFamily[] {
-    const spaces = this.#totals && spaceMetrics(this.#totals.look());
+    const spaces = this.#totals && spaceMetrics(this.#totals.poll());
     return [...this.#metrics, ...(spaces ?? [])].map(collect);
   }
 

@@ -199,7 +199,7 @@ function roomMetrics({ host, memory, disk }: NodeSources): readonly Metric[] {
     value(
       'tuplet_files_tuple_bytes',
       'Size of the tuples that are in files instead of memory, uncompressed.',
-      () => host.partitions().reduce((sum, { state }) => sum + state.tuples.filedBytes, 0),
+      () => host.partitions().reduce((sum, { state }) => sum + state.tuples.spilledBytes, 0),
     ),
     value(
       'tuplet_memory_used_bytes',

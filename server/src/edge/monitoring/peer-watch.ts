@@ -16,7 +16,7 @@ interface PeerWatchOptions {
   readonly statusOf: (node: NodeId, answer: (status: NodeStatus | undefined) => void) => void;
   readonly onTrip: (node: NodeId, tookMs: number) => void;
   /** Returns the pause until the next requests, in ms. Called after each round of requests. */
-  readonly lookMs: () => number;
+  readonly pollMs: () => number;
 }
 
 /** Regularly asks the other nodes for their status and measures how long they take to answer. */
@@ -33,19 +33,19 @@ export class PeerWatch {
 
   constructor(options: PeerWatchOptions) {
     this.#options = options;
-    this.#look();
+    this.#poll();
   }
 
   close(): void {
     this.#cancel();
   }
 
-  #look(): void {
-    const { clock, linked, lookMs } = this.#options;
+  #poll(): void {
+    const { clock, linked, pollMs } = this.#options;
     const peers = linked();
     for (const node of this.statuses.keys()) if (!peers.has(node)) this.statuses.delete(node);
     for (const node of peers) this.#ask(node);
-    this.#cancel = clock.after(lookMs(), () => this.#look());
+    this.#cancel = clock.after(pollMs(), () => this.#poll());
   }
 
   #ask(node: NodeId): void {

@@ -15,8 +15,8 @@ export function measureProcess(): void {
 }
 
 /** The versions, memory and CPU use of this process and its machine, as JSON. */
-export function processFacts(): string {
-  const facts = {
+export function processInfo(): string {
+  const info = {
     node: process.version,
     system: `${process.platform} ${process.arch} ${release()}`,
     uptimeSeconds: Math.floor(process.uptime()),
@@ -25,5 +25,5 @@ export function processFacts(): string {
     memory: { totalBytes: totalmem(), freeBytes: freemem(), ...process.memoryUsage() },
     resources: process.resourceUsage(),
   };
-  return `${JSON.stringify(facts, undefined, 2)}\n`;
+  return `${JSON.stringify(info, undefined, 2)}\n`;
 }

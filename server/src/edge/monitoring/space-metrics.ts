@@ -2,8 +2,8 @@
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { SpaceHistory } from '../../core/partition/finished/space-history.ts';
-import { historyKinds } from '../../core/partition/history/event-codec.ts';
-import type { HistoryKind } from '../../core/partition/history/history.ts';
+import { loggedEventKinds } from '../../core/partition/history/event-codec.ts';
+import type { LoggedEventKind } from '../../core/partition/history/history.ts';
 import type { SpaceReaders } from '../../core/partition/history/named-readers.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { countedTagsMax } from '../../core/partition/tuples/tag-counts.ts';
@@ -14,7 +14,7 @@ import type { TupleState } from '../../schema/gen/results.ts';
 import { type Metric, values } from './metric.ts';
 
 const states = ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'] as const;
-const eventKinds = Object.keys(historyKinds) as readonly HistoryKind[];
+const eventKinds = Object.keys(loggedEventKinds) as readonly LoggedEventKind[];
 
 export interface SpaceSources {
   readonly cluster: Pick<ClusterMap, 'spaces'>;
@@ -39,7 +39,7 @@ export interface SpaceSources {
 /** The values of one space. */
 interface Totals {
   readonly tuples: Record<TupleState, number>;
-  readonly events: Record<HistoryKind, number>;
+  readonly events: Record<LoggedEventKind, number>;
   bytes: number;
   /** How long the oldest ready tuple has been ready, in ms. 0 if there is none. */
   oldestReadyMs: number;
@@ -59,18 +59,18 @@ export class SpaceTotals {
   readonly #sources: SpaceSources;
   /** The number of each event since the start. */
   readonly #events = new Map<SpaceId, Totals['events']>();
-  /** The event counts of each partition when they were last read, as in `EventHistory.countsOf`. */
+  /** The event counts of each partition when they were last read, as in `EventLog.countsOf`. */
   readonly #seen = new Map<PartitionId, Map<SpaceId, readonly number[]>>();
 
   constructor(sources: SpaceSources) {
     this.#sources = sources;
     // Skip the events so far: they were replayed from the log.
-    this.look();
+    this.poll();
     this.#events.clear();
   }
 
   /** Reads all values, by name. */
-  look(): ReadonlyMap<string, Readonly<Totals>> {
+  poll(): ReadonlyMap<string, Readonly<Totals>> {
     const { cluster, partitions, waiting, reads } = this.#sources;
     const [waitingNow, readsNow] = [waiting(), reads()];
     const found = new Map<SpaceId, Totals>();
@@ -120,8 +120,8 @@ function addEvents(
   before: readonly number[] | undefined,
 ): void {
   for (const event of eventKinds) {
-    const count = counts[historyKinds[event]] ?? 0;
-    const seen = before?.[historyKinds[event]] ?? 0;
+    const count = counts[loggedEventKinds[event]] ?? 0;
+    const seen = before?.[loggedEventKinds[event]] ?? 0;
     totals.events[event] += count < seen ? count : count - seen;
   }
 }
@@ -138,7 +138,7 @@ function addHistory(totals: Totals, history: SpaceHistory | undefined, clockMs: 
   const sum = totals.history;
   sum.jobs += history.count;
   sum.bytes += history.bytes;
-  sum.ratio = Math.max(sum.ratio, history.bytes / history.terms.bytesMax);
+  sum.ratio = Math.max(sum.ratio, history.bytes / history.options.bytesMax);
   sum.isCut ||= history.isCut(clockMs);
 }
 

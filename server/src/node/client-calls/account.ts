@@ -22,7 +22,7 @@ const useShareMin = 1 / 8;
 /** What these limits are multiplied by. */
 const factors: Readonly<Record<Priority, number>> = { low: 1 / 2, normal: 1, high: 3 / 2 };
 
-const refusals = {
+const rejections = {
   connections: {
     reason: 'CONNECTIONS_EXHAUSTED',
     what: 'connections and sessions',
@@ -69,13 +69,13 @@ export class Account {
   }
 
   /** Returns an error if a use must not grow. Until then any size fits, so a large request cannot starve. */
-  refusal(use: Use, priority: Priority = 'normal'): Failure | undefined {
+  rejection(use: Use, priority: Priority = 'normal'): Failure | undefined {
     const accountBytes = this.limitBytes();
     const own = this.#bytes[use];
     const leftBytes = Math.max(useShareMin * accountBytes, accountBytes - this.#allBytes + own);
     const limit = Math.floor(factors[priority] * Math.min(useShareMax * accountBytes, leftBytes));
     if (own < limit) return undefined;
-    const { reason, what, fix, retryMs } = refusals[use];
+    const { reason, what, fix, retryMs } = rejections[use];
     const message = `the ${what} of user ${this.user} use ${own} bytes on this node, limit ${limit}; ${fix}, or raise --max-bytes of its space`;
     return { reason, message, limit, retryMs };
   }

@@ -57,14 +57,14 @@ export interface Call {
 
 /**
  * Returns the epoch of the leader to send to, if any. After a rejection by the leader of epoch
- * `refusedBy`, it must be newer than that leader and the one that was asked. Otherwise the same
+ * `rejectedBy`, it must be newer than that leader and the one that was asked. Otherwise the same
  * rejection would return in an endless loop.
  */
 export function leadershipAfter(
   present: Term | undefined,
   asked: Term | undefined,
-  refusedBy: Term | undefined,
+  rejectedBy: Term | undefined,
 ): Term | undefined {
-  if (present === undefined || refusedBy === undefined) return present;
-  return present > Math.max(asked ?? 0, refusedBy) ? present : undefined;
+  if (present === undefined || rejectedBy === undefined) return present;
+  return present > Math.max(asked ?? 0, rejectedBy) ? present : undefined;
 }

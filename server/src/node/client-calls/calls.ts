@@ -60,8 +60,9 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return new WatchClaimCall(ports, number, claim);
     }
     case 'reader': {
-      const { partition, user, question } = request;
-      return new ReaderCall(ports, number, partition, { space: space.id, user, question });
+      const { partition, user } = request;
+      const call = { space: space.id, user, request: request.request };
+      return new ReaderCall(ports, number, partition, call);
     }
     case 'write-many':
       return writeManyCall(ports, number, { request, space, operation });
@@ -213,7 +214,8 @@ function acknowledge(
     request.returned.length > 0 && spaces.joinsTags
       ? request.returned.map(({ sequence }) => ({ sequence, partition: 0 as const }))
       : request.returned;
-  // Tuples below the floor, and those of a take from any partition, can be in all partitions.
+  // Tuples below the low watermark, and those of a take from any partition, can be in all
+  // partitions.
   let isForAll = request.receipts.length + returned.length === 0;
   for (const [position, { partition }] of returned.entries()) {
     if (partition === 0) isForAll = true;

@@ -62,8 +62,8 @@ export class DroppedSpaces {
       // Requests without an answer are repeated.
       linkBroken: () => undefined,
     });
-    this.#cancels = [detach, map.onChange(() => this.#look())];
-    this.#look();
+    this.#cancels = [detach, map.onChange(() => this.#poll())];
+    this.#poll();
   }
 
   close(): void {
@@ -72,7 +72,7 @@ export class DroppedSpaces {
   }
 
   /** If this node leads group 0, starts to remove the spaces that the map lists as dropped. */
-  #look(): void {
+  #poll(): void {
     const dropped = this.#map.epoch() === undefined ? [] : this.#map.cluster.dropped();
     for (const space of this.#drops.keys()) if (!dropped.includes(space)) this.#drops.delete(space);
     for (const space of dropped) {
@@ -86,7 +86,7 @@ export class DroppedSpaces {
   #askAgain(): void {
     this.#timer = undefined;
     const asked = [...this.#drops.keys()];
-    this.#look();
+    this.#poll();
     for (const space of asked) this.#ask(space);
   }
 

@@ -5,8 +5,8 @@
 import { type ErrorReason, limits } from '@tuplet/proto';
 import type { PartitionId } from '../../base/ids.ts';
 import { nameBytesMax, limits as stateLimits } from '../../base/limits.ts';
-import type { RequestRefusal } from '../../schema/gen/log.ts';
-import type { Refusal } from '../../schema/gen/results.ts';
+import type { RequestRejection } from '../../schema/gen/log.ts';
+import type { Rejection } from '../../schema/gen/results.ts';
 
 /** Why a call failed. It is the call's answer. */
 export interface Failure {
@@ -29,7 +29,7 @@ export interface Failure {
 }
 
 /** Why a leader rejected a message. `message` names the limit. */
-interface LeaderRefusal extends RequestRefusal {
+interface LeaderRejection extends RequestRejection {
   readonly partition: PartitionId;
 }
 
@@ -98,7 +98,7 @@ export function outcomeUnknown(partition: PartitionId): Failure {
  * A leader rejected a message, but an earlier message or a duplicate can still take effect. The
  * error contains the reason and limit of the rejection.
  */
-export function inDoubt({ partition, reason, message }: LeaderRefusal): Failure {
+export function inDoubt({ partition, reason, message }: LeaderRejection): Failure {
   const unknown = outcomeUnknown(partition);
   const why = `partition ${partition} rejected the operation (${reason}: ${message})`;
   const told = `${why}, but an earlier message may have succeeded`;
@@ -106,12 +106,12 @@ export function inDoubt({ partition, reason, message }: LeaderRefusal): Failure 
 }
 
 /** A leader rejected the call. It definitely had no effect. */
-export function refusedBy({ partition, reason, message }: LeaderRefusal): Failure {
+export function rejectedBy({ partition, reason, message }: LeaderRejection): Failure {
   return { reason, message, partition };
 }
 
 /** The session rejected the operation (protocol E1). */
-export function stopped(why: Refusal): Failure {
+export function stopped(why: Rejection): Failure {
   switch (why) {
     case 'closed':
       return {

@@ -9,14 +9,14 @@ import type {
   PartitionId,
   Sequence,
   SessionId,
-  StampMs,
+  TimestampMs,
   Term,
   TupleId,
 } from '../../base/ids.ts';
-import type { ReaderQuestion, ReadersAnswer, SearchPlan } from '../../schema/gen/coordination.ts';
+import type { ReaderOperation, ReadersAnswer, SearchPlan } from '../../schema/gen/coordination.ts';
 import type {
   ClaimTarget,
-  ClaimTerms,
+  ClaimOptions,
   JoinedClaims,
   Original,
   RequestOperation,
@@ -107,7 +107,7 @@ export interface TakeRequest {
   /** Set to claim the tuples instead of removing them. */
   readonly claim?: ClaimRequest | undefined;
 }
-export interface ClaimRequest extends Omit<ClaimTerms, 'failuresMax'> {
+export interface ClaimRequest extends Omit<ClaimOptions, 'failuresMax'> {
   /** The tuple is dead after this many errors. 0: no limit. Undefined: the limit of the space. */
   readonly failuresMax: number | undefined;
 }
@@ -175,8 +175,8 @@ interface ReaderRequest {
   readonly partition: PartitionId;
   /** Undefined for an administrator. */
   readonly user: string | undefined;
-  readonly question: ReaderQuestion;
-  /** Infinity for a question that waits, otherwise 0. */
+  readonly request: ReaderOperation;
+  /** Infinity for a request that waits, otherwise 0. */
   readonly waitMs: number;
 }
 /** Ends or extends claims. */
@@ -216,7 +216,7 @@ export interface ReturnedTake {
 export interface AcknowledgeRequest {
   readonly kind: 'acknowledge';
   readonly session: SessionId;
-  readonly floor: Sequence;
+  readonly lowWatermark: Sequence;
   readonly receipts: readonly Receipt[];
   /** Takes whose tuples the client did not get. */
   readonly returned: readonly ReturnedTake[];
@@ -355,7 +355,7 @@ export type Answer =
       /** For a count that `explains`: the searches of all partitions. */
       readonly searches?: readonly PartitionSearch[];
     }
-  | { readonly kind: 'renewed'; readonly found: boolean; readonly leaseEndMs: StampMs | undefined }
+  | { readonly kind: 'renewed'; readonly found: boolean; readonly leaseEndMs: TimestampMs | undefined }
   /** cancel. */
   | { readonly kind: 'removed'; readonly found: boolean }
   | { readonly kind: 'settled'; readonly lost: readonly number[] }

@@ -11,14 +11,14 @@ import {
   type SpaceId,
   type Term,
 } from '../../base/ids.ts';
-import { holdLookMs, holdMsMax, openBytesMax, workerBytesMax } from '../../base/limits.ts';
+import { holdPollMs, holdMsMax, openBytesMax, workerBytesMax } from '../../base/limits.ts';
 import { messageBytes } from '../../core/partition-leader/message-bytes.ts';
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Use } from './account.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';
 import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
-import { LookingCall } from './kinds/looking-call.ts';
+import { MapLookupCall } from './kinds/looking-call.ts';
 import { NodeSessions } from './kinds/node-sessions.ts';
 import type { SessionOwner } from './kinds/session-owner.ts';
 import { LeaderNews } from './leader-news.ts';
@@ -76,7 +76,7 @@ export interface Partitions {
    * Calls `run` once. True: this node's map is at least as new as the cluster's map was at the time
    * of this call. False: that could not be confirmed in time.
    */
-  lookAtMap(run: (isSeen: boolean) => void): void;
+  checkMap(run: (isSeen: boolean) => void): void;
   attach(router: {
     readonly id: RouterId;
     deliver(messages: readonly FromLeader[]): void;
@@ -208,9 +208,9 @@ export class Router {
    */
   call(request: Request, listener: AnswerListener, tag = 0, owner?: SessionOwner): CallId {
     this.#pressed = undefined;
-    const refusal = this.#refusal(request, owner);
-    if (refusal !== undefined) {
-      listener(refusal, tag, 0);
+    const rejection = this.#rejection(request, owner);
+    if (rejection !== undefined) {
+      listener(rejection, tag, 0);
       return this.#newNumber();
     }
     const bytes = requestBytes(request);
@@ -232,9 +232,9 @@ export class Router {
   }
 
   /** Returns why a new call must be rejected, or undefined. */
-  #refusal(request: Request, owner: SessionOwner | undefined): Failure | undefined {
+  #rejection(request: Request, owner: SessionOwner | undefined): Failure | undefined {
     if (this.#closed) return closing;
-    if (isUpkeep(request)) return owner?.account.refusal('upkeep');
+    if (isUpkeep(request)) return owner?.account.rejection('upkeep');
     if (this.#calls.size >= this.#limits.callsMax) return tooManyCalls;
     const isWatch = request.kind === 'watch-claim' && request.waitMs === Number.POSITIVE_INFINITY;
     if (isWatch && this.#calls.size >= watchesShare * this.#limits.callsMax) return tooManyWatches;
@@ -247,8 +247,8 @@ export class Router {
     const { account } = owner;
     // The tuples would only be copied, and then dropped.
     const findsTuples = request.kind === 'read' || request.kind === 'take';
-    const unread = findsTuples ? account.refusal('answers') : undefined;
-    return unread ?? account.refusal(useOf(request), request.kind === 'settle' ? 'high' : 'normal');
+    const unread = findsTuples ? account.rejection('answers') : undefined;
+    return unread ?? account.rejection(useOf(request), request.kind === 'settle' ? 'high' : 'normal');
   }
 
   /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */
@@ -292,7 +292,7 @@ export class Router {
     bytes = 0,
     owner?: SessionOwner,
   ): CallId {
-    this.#look();
+    this.#poll();
     const number = this.#newNumber();
     const session = owner?.doubtful(request);
     const made =
@@ -350,28 +350,28 @@ export class Router {
 
   /** Builds the call once it is known that the session belongs to its owner. */
   #prove(number: CallId, request: Request, owner: SessionOwner, session: SessionId): Call {
-    const ask = (question: Request, answer: AnswerListener): void =>
-      void this.#begin(question, answer);
+    const ask = (request: Request, answer: AnswerListener): void =>
+      void this.#begin(request, answer);
     return this.#later(number, request, noLeader(partitionOf(session)), (run) =>
       owner.prove(session, ask, (failure) => run((now) => failure ?? this.#make(number, now))),
     );
   }
 
   /**
-   * Stands in for a call until `look` has found out what the call depends on. `make` then gets the
+   * Stands in for a call until `poll` has found out what the call depends on. `make` then gets the
    * request with its remaining wait. `late`: the failure if that takes too long.
    */
   #later(
     number: CallId,
     request: Request,
     late: Failure,
-    look: (run: (make: (now: Request) => Call | Failure) => void) => void,
+    poll: (run: (make: (now: Request) => Call | Failure) => void) => void,
   ): Call {
     const beganMs = this.#nowMs;
     const begin = (make: (now: Request) => Call | Failure): void => {
       const open = this.#calls.get(number);
       if (open === undefined) return;
-      this.#look();
+      this.#poll();
       const real = make(begunAt(request, beganMs, this.#nowMs));
       if (isFailure(real)) this.#answer(number, rejection(request, real));
       else {
@@ -381,12 +381,12 @@ export class Router {
       }
       this.#schedule();
     };
-    const looking = new LookingCall(this.#maker.ports, number, () => look(begin), late);
+    const looking = new MapLookupCall(this.#maker.ports, number, () => poll(begin), late);
     return looking;
   }
 
   /** Reads the clock once per event. All work for this event uses the same time. */
-  #look(): void {
+  #poll(): void {
     this.#nowMs = this.#clock.monotonicMs();
   }
 
@@ -409,7 +409,7 @@ export class Router {
   cancel(number: CallId): void {
     const open = this.#calls.get(number);
     if (open === undefined || open.waitEndMs === noWait) return;
-    this.#look();
+    this.#poll();
     // After a cancel, the call has as much time for its answer as after the end of its wait.
     if (open.waitEndMs !== undefined || !this.#deadlines.has(number))
       this.#deadlines.set(number, this.#nowMs + waitGraceMs);
@@ -490,7 +490,7 @@ export class Router {
 
   #makeMaker(): CallMaker {
     const spaces = new SpaceDirectory(this.#partitions.map, (run) =>
-      this.#partitions.lookAtMap(run),
+      this.#partitions.checkMap(run),
     );
     return {
       spaces,
@@ -558,7 +558,7 @@ export class Router {
   }
 
   #deliver(messages: readonly FromLeader[]): void {
-    this.#look();
+    this.#poll();
     for (const message of messages) {
       const open = this.#calls.get(message.call);
       if (open !== undefined) open.call.receive?.(message);
@@ -581,7 +581,7 @@ export class Router {
     const visitFrom = (from: number): void => {
       const end = Math.min(from + visitsPerTurn, numbers.length);
       const endBytes = this.#sentBytes + visitBytesPerTurn;
-      this.#look();
+      this.#poll();
       this.#pressed = undefined;
       let at = from;
       for (; at < end && this.#sentBytes < endBytes; at += 1) {
@@ -600,7 +600,7 @@ export class Router {
   #whenReady(partition: PartitionId | undefined, latestMs: number, run: () => void): void {
     const isReady = partition === undefined || this.#partitions.ready(partition);
     if (isReady || this.#clock.monotonicMs() >= latestMs) this.#clock.soon(run);
-    else this.#clock.after(holdLookMs, () => this.#whenReady(partition, latestMs, run));
+    else this.#clock.after(holdPollMs, () => this.#whenReady(partition, latestMs, run));
   }
 
   #flushSoon(): void {
@@ -630,7 +630,7 @@ export class Router {
   #due(): void {
     this.#timer = undefined;
     this.#timerMs = Number.POSITIVE_INFINITY;
-    this.#look();
+    this.#poll();
     const now = this.#nowMs;
     for (let number = this.#deadlines.takeDue(now); number !== undefined; ) {
       this.#callDue(number, now);

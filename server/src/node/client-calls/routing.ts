@@ -90,7 +90,7 @@ export class RoutedSpace {
       const fix = isTooLarge
         ? '; store large data elsewhere, or create a space with a higher tupleBytesMax'
         : '';
-      return refusedArgument({ ...bytes, message: bytes.message + fix }, field);
+      return rejectedArgument({ ...bytes, message: bytes.message + fix }, field);
     }
     const { leaseMs, delayMs, schedule, trace, original } = tuple;
     const mistimed =
@@ -120,7 +120,7 @@ export class RoutedSpace {
    */
   target(template: Uint8Array, field: string, lasts = false): Target | Failure {
     const compiled = templates.compiled({ bytes: template, start: 0, end: template.length }, lasts);
-    if (isProblem(compiled)) return refusedArgument(compiled, field);
+    if (isProblem(compiled)) return rejectedArgument(compiled, field);
     const where = this.#routing.slotsOfTemplate(compiled);
     if (where.kind === 'pinned') {
       const slot = where.slot as Slot;
@@ -172,13 +172,13 @@ export class RoutedSpace {
 export class SpaceDirectory {
   readonly #map: MapView;
   /** Calls `run` with true when this node has the newest map, or with false if it cannot get it. */
-  readonly lookAtMap: (run: (isSeen: boolean) => void) => void;
+  readonly checkMap: (run: (isSeen: boolean) => void) => void;
   readonly #routed: Map<SpaceId, RoutedSpace> = new Map();
   readonly #observers: Set<() => void> = new Set();
 
-  constructor(map: MapView, lookAtMap: (run: (isSeen: boolean) => void) => void) {
+  constructor(map: MapView, checkMap: (run: (isSeen: boolean) => void) => void) {
     this.#map = map;
-    this.lookAtMap = lookAtMap;
+    this.checkMap = checkMap;
   }
 
   get partitions(): number {
@@ -227,7 +227,7 @@ export class SpaceDirectory {
    */
   settle(ref: SpaceRef, run: (failure: Failure | undefined) => void): void {
     if (!isFailure(this.resolve(ref)) || !this.mayLag(ref)) run(undefined);
-    else this.lookAtMap((isSeen) => run(isSeen ? undefined : noMapLeader));
+    else this.checkMap((isSeen) => run(isSeen ? undefined : noMapLeader));
   }
 
   /** Returns an error if the space was dropped, or undefined. A dropped space never returns. */
@@ -289,7 +289,7 @@ function staleMap(asked: number, present: number): Failure {
 }
 
 /** Converts an error of a codec into a failure that names the argument. */
-export function refusedArgument(problem: Problem, field: string): Failure {
+export function rejectedArgument(problem: Problem, field: string): Failure {
   const at = problem.field === '' ? field : `${field}.${problem.field}`;
   return invalid(problem.reason, at, problem.message, problem.limit);
 }

@@ -8,14 +8,14 @@ import { openChannel } from './peer-client.ts';
 import { decodeJoinResponse, encodeJoinRequest } from './peer-codec.ts';
 import type { PeerCredentials } from './peer-credentials.ts';
 import { linkJoinMs } from './peer-server.ts';
-import { joinPath, refusalTrailer } from './peer-service.ts';
-import { refusalReasons } from './refusal.ts';
+import { joinPath, rejectionTrailer } from './peer-service.ts';
+import { rejectionReasons } from './refusal.ts';
 
 /** The outcome of asking one node. */
 export type JoinOutcome =
   | { readonly kind: 'joined'; readonly answer: JoinResponse }
   /** The operator must fix something before a retry can succeed. */
-  | { readonly kind: 'refused'; readonly message: string }
+  | { readonly kind: 'rejected'; readonly message: string }
   /** The node cannot be reached, or cannot answer yet. */
   | { readonly kind: 'unavailable'; readonly message: string };
 
@@ -65,12 +65,12 @@ function outcomeOf(
     try {
       return { kind: 'joined', answer: decodeJoinResponse(answer) };
     } catch (error) {
-      return { kind: 'refused', message: error instanceof Error ? error.message : String(error) };
+      return { kind: 'rejected', message: error instanceof Error ? error.message : String(error) };
     }
   }
-  const reason = metadata.get(refusalTrailer)[0];
-  const isRefused = code === status.FAILED_PRECONDITION && refusalReasons.some((r) => r === reason);
-  return isRefused
-    ? { kind: 'refused', message: details }
+  const reason = metadata.get(rejectionTrailer)[0];
+  const isRejected = code === status.FAILED_PRECONDITION && rejectionReasons.some((r) => r === reason);
+  return isRejected
+    ? { kind: 'rejected', message: details }
     : { kind: 'unavailable', message: dialFailure(details, kind !== 'insecure') };
 }

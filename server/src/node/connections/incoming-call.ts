@@ -1,6 +1,6 @@
 import { Metadata, type ServerInterceptor, type StatusObject, status } from '@grpc/grpc-js';
-import { joinPath, linkPath, refusalTrailer, sendSnapshotPath } from './peer-service.ts';
-import type { Refusal } from './refusal.ts';
+import { joinPath, linkPath, rejectionTrailer, sendSnapshotPath } from './peer-service.ts';
+import type { Rejection } from './refusal.ts';
 import { type GrpcCall, takeCalls } from './taken-calls.ts';
 
 /** Events for the owner of a call. */
@@ -9,7 +9,7 @@ interface IncomingEvents {
   message(bytes: Buffer): void;
   /** The caller sends no more messages. This also happens if it cancelled the call. */
   ended(): void;
-  /** The call is over. This is the last event. Do not call `end` or `refuse` after it. */
+  /** The call is over. This is the last event. Do not call `end` or `reject` after it. */
   gone(): void;
 }
 
@@ -82,9 +82,9 @@ export class IncomingCall {
   }
 
   /** Ends the call and tells the caller why it was rejected. */
-  refuse({ reason, message }: Refusal): void {
+  reject({ reason, message }: Rejection): void {
     const metadata = new Metadata();
-    metadata.set(refusalTrailer, reason);
+    metadata.set(rejectionTrailer, reason);
     this.#end({ code: status.FAILED_PRECONDITION, details: message, metadata });
   }
 

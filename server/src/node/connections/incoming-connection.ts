@@ -7,7 +7,7 @@ import type { IncomingCall } from './incoming-call.ts';
 import { IncomingSnapshot, type TakeSnapshot } from './incoming-snapshot.ts';
 import { type Lane, lanes, snapshotLane } from './lane.ts';
 import { readFrames } from './peer-codec.ts';
-import { type Refusal, refusalOfError } from './refusal.ts';
+import { type Rejection, rejectionOfError } from './refusal.ts';
 
 /** Events for the owner of a connection. */
 interface IncomingPorts {
@@ -47,7 +47,7 @@ export class IncomingConnection {
    * Adds a stream whose hello was accepted. Returns a rejection if it does not belong to this
    * connection.
    */
-  add(call: IncomingCall, hello: Hello): Refusal | undefined {
+  add(call: IncomingCall, hello: Hello): Rejection | undefined {
     const { from, life } = hello;
     const lane = hello.lane as Lane | typeof snapshotLane;
     const belongs = from === this.node && life === this.life;
@@ -120,7 +120,7 @@ export class IncomingConnection {
     try {
       frames = readFrames(bytes);
     } catch (error) {
-      this.#gone(refusalOfError(error).message);
+      this.#gone(rejectionOfError(error).message);
       return;
     }
     if (frames.length === 0) call.read();

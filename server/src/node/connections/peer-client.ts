@@ -11,8 +11,8 @@ import { LaneQueue } from './lane-queue.ts';
 import { OutgoingCall, type OutgoingEvents } from './outgoing-call.ts';
 import { decodeWelcome, encodeHello, writeFrames } from './peer-codec.ts';
 import { channelCredentials, type PeerCredentials, socketFolderOf } from './peer-credentials.ts';
-import { linkPath, refusalTrailer, sendSnapshotPath } from './peer-service.ts';
-import { type Refusal, refusalOfError, refusalReasons } from './refusal.ts';
+import { linkPath, rejectionTrailer, sendSnapshotPath } from './peer-service.ts';
+import { type Rejection, rejectionOfError, rejectionReasons } from './refusal.ts';
 
 /** Options for grpc-js. Times are in ms. */
 const channelOptions: ChannelOptions = {
@@ -44,7 +44,7 @@ interface DialOptions {
 /** Why a connection has ended. */
 export interface DialEnd {
   readonly message: string;
-  readonly refusal?: Refusal;
+  readonly rejection?: Rejection;
 }
 
 /** Events for the owner of a connection. */
@@ -179,8 +179,8 @@ export class Dialled {
     try {
       welcome = decodeWelcome(bytes);
     } catch (error) {
-      const refusal = refusalOfError(error);
-      this.#end({ message: refusal.message, refusal });
+      const rejection = rejectionOfError(error);
+      this.#end({ message: rejection.message, rejection });
       return;
     }
     const { node, life } = this.#welcome ?? welcome;
@@ -240,9 +240,9 @@ export function openChannel(
  * together.
  */
 function endOf({ code, details, metadata }: StatusObject, { kind }: PeerCredentials): DialEnd {
-  const said = metadata.get(refusalTrailer)[0];
-  const reason = refusalReasons.find((each) => each === said);
+  const said = metadata.get(rejectionTrailer)[0];
+  const reason = rejectionReasons.find((each) => each === said);
   if (code !== status.FAILED_PRECONDITION || reason === undefined)
     return { message: dialFailure(details, kind !== 'insecure') };
-  return { message: details, refusal: { reason, message: details } };
+  return { message: details, rejection: { reason, message: details } };
 }

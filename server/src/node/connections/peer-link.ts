@@ -9,7 +9,7 @@ import type { Lane, LaneRules } from './lane.ts';
 import { OutgoingSnapshots, type SnapshotEnd, type SnapshotSource } from './outgoing-snapshot.ts';
 import { type DialEnd, Dialled } from './peer-client.ts';
 import type { PeerCredentials } from './peer-credentials.ts';
-import { type Refusal, refusalOfWelcome, type Self } from './refusal.ts';
+import { type Rejection, rejectionOfWelcome, type Self } from './refusal.ts';
 
 /** Maximum pause between two attempts, in ms. A peer that returns is connected within this time. */
 const linkBackOffMaxMs = 1_000;
@@ -24,7 +24,7 @@ const linkWelcomeMs = 10_000;
  * Pause before the next attempt after a rejection, in ms. Long, because an operator must fix the
  * cause.
  */
-const linkRefusedMs = 5_000;
+const linkRejectedMs = 5_000;
 /**
  * How often a node checks each link, in ms. If no group has sent a heartbeat since the last check,
  * it sends a keepalive. Waking up is most of the work of an idle node.
@@ -58,7 +58,7 @@ const linkStableMs = 3_000;
  */
 const linkTwiceMs = 15_000;
 assert(5 * linkTickMs <= electionTicks * raftTickMs, 'a link must send keepalives often enough');
-assert(linkTwiceMs > linkRefusedMs * 2, 'one late answer must not stop a node');
+assert(linkTwiceMs > linkRejectedMs * 2, 'one late answer must not stop a node');
 assert(
   linkTwiceMs > 2 * electionTicks * heartbeatMsMax,
   'peers must first notice that the old process has ended',
@@ -91,13 +91,13 @@ export interface LinkOptions {
    * Called when the peer rejects this node, or another node answers at its address. Report this to
    * the operator.
    */
-  readonly onRefused?: (peer: NodeId, refusal: Refusal) => void;
+  readonly onRejected?: (peer: NodeId, rejection: Rejection) => void;
   /**
    * Called when a peer has rejected this process for `linkTwiceMs`, and called again after each
    * further attempt. `TWICE`: another running process seems to use this node's number, and no peer
    * has ever accepted this one. `OLD_COPY`: this node's data is an older copy.
    */
-  readonly onExpelled?: (refusal: Refusal) => void;
+  readonly onExpelled?: (rejection: Rejection) => void;
   /** Detects peers with an older copy of their data. Undefined: they are not detected. */
   readonly peerLogs?: {
     /** What this node reports about its own log. */
@@ -363,10 +363,10 @@ export class PeerLink {
   }
 
   #welcomed(welcome: Welcome): void {
-    const refusal = refusalOfWelcome(welcome, this.node, this.#ports.self());
-    if (refusal !== undefined) {
+    const rejection = rejectionOfWelcome(welcome, this.node, this.#ports.self());
+    if (rejection !== undefined) {
       this.#dropOut();
-      this.#dialFailed({ message: refusal.message, refusal });
+      this.#dialFailed({ message: rejection.message, rejection });
       return;
     }
     this.#told.clear();
@@ -399,11 +399,11 @@ export class PeerLink {
     }
   }
 
-  #dialFailed({ message, refusal }: DialEnd): void {
+  #dialFailed({ message, rejection }: DialEnd): void {
     this.#failure = message;
-    const isExpelled = refusal?.reason === 'TWICE' || refusal?.reason === 'OLD_COPY';
+    const isExpelled = rejection?.reason === 'TWICE' || rejection?.reason === 'OLD_COPY';
     if (!isExpelled) this.#expelledSinceMs = undefined;
-    if (refusal === undefined) {
+    if (rejection === undefined) {
       this.#failures += 1;
       this.#dialLater(this.#backOffMs());
       if (this.#failures < linkFailuresTold) return;
@@ -413,16 +413,16 @@ export class PeerLink {
       return;
     }
     // If another node has answered, the peer may be at the next address.
-    const isWrongPlace = refusal.reason === 'WRONG_NODE' || refusal.reason === 'OWN_NODE';
-    this.#dialLater(this.#jittered(isWrongPlace ? linkBackOffMaxMs : 2 * linkRefusedMs));
+    const isWrongPlace = rejection.reason === 'WRONG_NODE' || rejection.reason === 'OWN_NODE';
+    this.#dialLater(this.#jittered(isWrongPlace ? linkBackOffMaxMs : 2 * linkRejectedMs));
     // At the other addresses of a peer, it is normal that another node answers.
     const isSearching = isWrongPlace && this.#address !== this.#named[0];
     this.#tryElsewhere();
-    if (!isSearching && this.#isNews(refusal.message)) this.#ports.onRefused?.(this.node, refusal);
+    if (!isSearching && this.#isNews(rejection.message)) this.#ports.onRejected?.(this.node, rejection);
     if (!isExpelled) return;
     const nowMs = this.#ports.clock.monotonicMs();
     this.#expelledSinceMs ??= nowMs;
-    if (nowMs - this.#expelledSinceMs >= linkTwiceMs) this.#ports.onExpelled?.(refusal);
+    if (nowMs - this.#expelledSinceMs >= linkTwiceMs) this.#ports.onExpelled?.(rejection);
   }
 
   /** Whether this reason is new to the operator. Marks it as reported. */

@@ -15,8 +15,8 @@ import {
   type Places,
 } from './peer-link.ts';
 import { type JoinVerdict, PeerServer } from './peer-server.ts';
-import { type Refusal, refusalOfHello, type Self, type Standing } from './refusal.ts';
-import type { SocketDoor } from './socket-door.ts';
+import { type Rejection, rejectionOfHello, type Self, type Standing } from './refusal.ts';
+import type { SocketListeners } from './socket-door.ts';
 
 /**
  * The addresses of the other nodes, as `host:port`. Host names are resolved on each connection
@@ -32,7 +32,7 @@ export interface LinksOptions extends LinkOptions {
   readonly self: Self;
   /** Where to listen. Port 0 picks any free port. */
   readonly listen: { readonly host: string; readonly port: number };
-  readonly sockets: SocketDoor;
+  readonly sockets: SocketListeners;
   /** Overrides for `laneRules`. */
   readonly rules?: Partial<LaneRules>;
   /** Called when a connection was closed before a valid hello, with its address and the reason. */
@@ -45,7 +45,7 @@ export interface LinksOptions extends LinkOptions {
    * Called when this node has rejected a peer. `caller`: its hello, if it was readable. `host`: its
    * address.
    */
-  readonly onRefusing?: (caller: Hello | undefined, refusal: Refusal, host: string) => void;
+  readonly onRejecting?: (caller: Hello | undefined, rejection: Rejection, host: string) => void;
 }
 
 /**
@@ -78,8 +78,8 @@ export class PeerLinks {
       onBroken: (peer, message) => {
         if (!this.#isClosed) options.onBroken(peer, message);
       },
-      onExpelled: (refusal) => {
-        if (refusal.reason === 'OLD_COPY' || !this.#wasLinked) options.onExpelled?.(refusal);
+      onExpelled: (rejection) => {
+        if (rejection.reason === 'OLD_COPY' || !this.#wasLinked) options.onExpelled?.(rejection);
       },
     };
   }
@@ -212,14 +212,14 @@ export class PeerLinks {
   }
 
   async #listen(): Promise<void> {
-    const { listen, sockets, credentials, clock, onRefusing, onStranger } = this.#options;
+    const { listen, sockets, credentials, clock, onRejecting, onStranger } = this.#options;
     this.#server = await PeerServer.open({
       listen,
       sockets,
       credentials,
       clock,
       admits: (hello) =>
-        refusalOfHello(hello, this.#self, {
+        rejectionOfHello(hello, this.#self, {
           standing: (node) => this.#standingOf(node),
           lifeOf: (node) => this.#links.get(node)?.life,
           isCurrent: (caller) => this.#options.peerLogs?.admits(caller) !== false,
@@ -227,7 +227,7 @@ export class PeerLinks {
       join: (request) => this.#options.onJoin?.(request) ?? nobodyJoins(),
       welcome: () => this.#self,
       onConnection: (connection) => this.#accept(connection),
-      onRefused: (refusal, hello, host) => onRefusing?.(hello, refusal, host),
+      onRejected: (rejection, hello, host) => onRejecting?.(hello, rejection, host),
       onStranger: (host, message) => onStranger?.(host, message),
     });
   }

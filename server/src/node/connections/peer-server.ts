@@ -31,8 +31,8 @@ import {
 } from './peer-codec.ts';
 import { type PeerCredentials, socketFolderOf } from './peer-credentials.ts';
 import { peerService } from './peer-service.ts';
-import { type Refusal, refusalOfError } from './refusal.ts';
-import type { ListenOptions, SocketDoor, SocketListener } from './socket-door.ts';
+import { type Rejection, rejectionOfError } from './refusal.ts';
+import type { ListenOptions, SocketListeners, SocketListener } from './socket-door.ts';
 
 /**
  * Timeout of a join request, in ms. The cluster map must change before the answer, which can take
@@ -59,15 +59,15 @@ const streamBytes = 256 * 1_024;
 const connectionBytes = (lanes.length - 1 + linkSnapshotsAtOnce) * streamBytes + 65_536;
 
 /** The answer to a node that asks to join. `unavailable`: why this node cannot answer now. */
-export type JoinVerdict = JoinResponse | Refusal | { readonly unavailable: string };
+export type JoinVerdict = JoinResponse | Rejection | { readonly unavailable: string };
 
 interface PeerServerOptions {
-  readonly sockets: SocketDoor;
+  readonly sockets: SocketListeners;
   readonly listen: Pick<ListenOptions, 'host' | 'port'>;
   readonly credentials: PeerCredentials;
   readonly clock: Clock;
   /** Checks a caller's hello. Returns why it is rejected, or undefined if it is accepted. */
-  admits(hello: Hello): Refusal | undefined;
+  admits(hello: Hello): Rejection | undefined;
   /** The answer to an accepted hello. */
   welcome(): Welcome;
   /** Handles a request to join the cluster. Never rejects. */
@@ -75,7 +75,7 @@ interface PeerServerOptions {
   /** Called when all lanes of a connection are open. */
   onConnection(connection: IncomingConnection): void;
   /** Called when a peer was rejected. `host`: its address. */
-  onRefused(refusal: Refusal, hello: Hello | undefined, host: string): void;
+  onRejected(rejection: Rejection, hello: Hello | undefined, host: string): void;
   /** Called when a connection was closed before a valid hello, with its address and the reason. */
   readonly onStranger: (host: string, message: string) => void;
 }
@@ -193,11 +193,11 @@ export class PeerServer {
           if (call.kind === 'snapshot') part = decodeSnapshotPart(bytes);
           hello = call.kind === 'snapshot' ? helloOf(part) : decodeHello(bytes);
         } catch (error) {
-          this.#refuse(call, refusalOfError(error), undefined);
+          this.#reject(call, rejectionOfError(error), undefined);
           return;
         }
-        const refusal = this.#options.admits(hello) ?? this.#place(call, hello, part);
-        if (refusal !== undefined) this.#refuse(call, refusal, hello);
+        const rejection = this.#options.admits(hello) ?? this.#place(call, hello, part);
+        if (rejection !== undefined) this.#reject(call, rejection, hello);
       },
       ended: () => {},
       gone: () => {},
@@ -208,7 +208,7 @@ export class PeerServer {
     // Allow more time, because the cluster map must add the node first.
     this.#limit.extend(call.peer, linkJoinMs);
     const outcome = await this.#options.join(request);
-    if ('reason' in outcome) this.#refuse(call, outcome, undefined);
+    if ('reason' in outcome) this.#reject(call, outcome, undefined);
     else if ('unavailable' in outcome) call.end(status.UNAVAILABLE, outcome.unavailable);
     else {
       call.send(encodeJoinResponse(outcome));
@@ -216,13 +216,13 @@ export class PeerServer {
     }
   }
 
-  #refuse(call: IncomingCall, refusal: Refusal, hello: Hello | undefined): void {
-    call.refuse(refusal);
-    this.#options.onRefused(refusal, hello, this.#seats.get(call.peer)?.socket.remoteAddress ?? '');
+  #reject(call: IncomingCall, rejection: Rejection, hello: Hello | undefined): void {
+    call.reject(rejection);
+    this.#options.onRejected(rejection, hello, this.#seats.get(call.peer)?.socket.remoteAddress ?? '');
   }
 
-  /** Adds a stream to its connection. Returns a refusal if it does not belong there. */
-  #place(call: IncomingCall, hello: Hello, part: SendSnapshotRequest): Refusal | undefined {
+  /** Adds a stream to its connection. Returns a rejection if it does not belong there. */
+  #place(call: IncomingCall, hello: Hello, part: SendSnapshotRequest): Rejection | undefined {
     const seat = this.#seats.get(call.peer);
     // The connection has closed in the meantime.
     if (seat === undefined) return undefined;
@@ -238,8 +238,8 @@ export class PeerServer {
       return undefined;
     }
     seat.connection ??= new IncomingConnection(hello, () => seat.socket.destroy());
-    const refusal = seat.connection.add(call, hello);
-    if (refusal !== undefined) return refusal;
+    const rejection = seat.connection.add(call, hello);
+    if (rejection !== undefined) return rejection;
     call.send(encodeWelcome(this.#options.welcome()));
     if (seat.connection.isWhole) {
       this.#limit.keep(call.peer);
@@ -260,12 +260,12 @@ function nameOf({ remoteAddress, remotePort }: Socket): string {
   return `${remoteAddress}:${remotePort}`;
 }
 
-function refuseCall(): never {
+function rejectCall(): never {
   throw new Error('calls of peers must be handled before they reach this method');
 }
 
 const notOffered: UntypedServiceImplementation = {
-  link: refuseCall,
-  sendSnapshot: refuseCall,
-  join: refuseCall,
+  link: rejectCall,
+  sendSnapshot: rejectCall,
+  join: rejectCall,
 };

@@ -11,7 +11,7 @@ export const sendSnapshotPath = '/tuplet.internal.v1.PeerService/SendSnapshot';
 /** Asks to join the cluster. */
 export const joinPath = '/tuplet.internal.v1.PeerService/Join';
 /** The gRPC trailer that holds the reason of a rejection. */
-export const refusalTrailer = 'tuplet-refusal';
+export const rejectionTrailer = 'tuplet-refusal';
 
 /** The methods, for a server. */
 export const peerService: ServiceDefinition = {

@@ -11,7 +11,7 @@ import {
 } from '../../schema/levels.ts';
 
 /** Why a node rejects another. The reason is sent in the trailer `tuplet-refusal`. */
-export const refusalReasons = [
+export const rejectionReasons = [
   'LEVEL',
   'CLUSTER',
   'WRONG_NODE',
@@ -24,11 +24,11 @@ export const refusalReasons = [
   'MALFORMED',
 ] as const;
 /** One of the reasons. */
-export type RefusalReason = (typeof refusalReasons)[number];
+export type RejectionReason = (typeof rejectionReasons)[number];
 
 /** A rejected hello. The operator must fix something before a retry can succeed. */
-export interface Refusal {
-  readonly reason: RefusalReason;
+export interface Rejection {
+  readonly reason: RejectionReason;
   readonly message: string;
 }
 
@@ -63,14 +63,14 @@ interface CallerChecks {
 }
 
 /** Checks the hello of a caller. Returns undefined if it is accepted. */
-export function refusalOfHello(
+export function rejectionOfHello(
   hello: Hello,
   self: Self,
   { standing, lifeOf, isCurrent }: CallerChecks,
-): Refusal | undefined {
+): Rejection | undefined {
   const { from, to } = hello;
   const cluster =
-    clusterRefusal(hello.cluster, self.cluster) ?? levelRefusal(`node ${from}`, hello, self);
+    clusterRejection(hello.cluster, self.cluster) ?? levelRejection(`node ${from}`, hello, self);
   if (cluster !== undefined) return cluster;
   if (to !== self.node) {
     return { reason: 'WRONG_NODE', message: `this is node ${self.node}, not node ${to}` };
@@ -102,10 +102,10 @@ export function refusalOfHello(
 }
 
 /** Checks that the right node has answered. Returns undefined if it has. */
-export function refusalOfWelcome(welcome: Welcome, meant: NodeId, self: Self): Refusal | undefined {
+export function rejectionOfWelcome(welcome: Welcome, meant: NodeId, self: Self): Rejection | undefined {
   const cluster =
-    clusterRefusal(welcome.cluster, self.cluster) ??
-    levelRefusal(`node ${welcome.node}`, welcome, self);
+    clusterRejection(welcome.cluster, self.cluster) ??
+    levelRejection(`node ${welcome.node}`, welcome, self);
   if (cluster !== undefined) return cluster;
   if (welcome.node === meant) return undefined;
   const message = `node ${welcome.node} answers at the address of node ${meant}`;
@@ -113,17 +113,17 @@ export function refusalOfWelcome(welcome: Welcome, meant: NodeId, self: Self): R
 }
 
 /** Converts a decoding error into a rejection. Rethrows any other error. */
-export function refusalOfError(error: unknown): Refusal {
+export function rejectionOfError(error: unknown): Rejection {
   if (error instanceof DecodeError) return { reason: 'MALFORMED', message: error.message };
   throw error;
 }
 
 /** Returns why a node cannot be in the cluster: its version does not support the cluster's level. */
-export function levelRefusal(
+export function levelRejection(
   name: string,
   other: LevelRange & { readonly level?: number },
   self: LevelRange & { readonly level: number },
-): Refusal | undefined {
+): Rejection | undefined {
   // While the level changes, only one of the two may know the new one.
   for (const level of [self.level, other.level ?? 0]) {
     const unfit = [other, self].find((range) => level !== 0 && !supports(range, level));
@@ -139,7 +139,7 @@ export function levelRefusal(
   return undefined;
 }
 
-function clusterRefusal(theirs: string, ours: string): Refusal | undefined {
+function clusterRejection(theirs: string, ours: string): Rejection | undefined {
   if (theirs === ours || theirs === '' || ours === '') return undefined;
   return {
     reason: 'CLUSTER',

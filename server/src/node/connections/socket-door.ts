@@ -29,7 +29,7 @@ export interface SocketListener {
  * Accepts connections as Node sockets, because grpc-js cannot limit them. The real implementation is in
  * `platform/`.
  */
-export interface SocketDoor {
+export interface SocketListeners {
   /** Maximum number of peer connections, given the process's limit of open files. */
   readonly peersMax: number;
   /** Passes each connection to `accept`. Rejects if the address is not available. */

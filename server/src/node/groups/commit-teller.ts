@@ -14,7 +14,7 @@ const commitTellMs = 2;
  * within `commitTellMs`. Other followers get it with the next entries or heartbeat. One timer
  * serves all groups.
  */
-export class CommitTeller {
+export class CommitNotifier {
   readonly #clock: Clock;
   /** The commit index that each group had not sent when the timer was started. */
   readonly #owed = new Map<AnyGroup, LogIndex>();
@@ -28,7 +28,7 @@ export class CommitTeller {
   }
 
   /** Call it when a group may have committed entries, or when a follower has answered. */
-  look(group: AnyGroup): void {
+  poll(group: AnyGroup): void {
     const { replica } = group;
     if (this.#owed.has(group) || !replica.owesCommits) return;
     this.#owed.set(group, replica.committed);
@@ -48,7 +48,7 @@ export class CommitTeller {
       if (group.isRemoved) continue;
       group.replica.tellCommits(index);
       // Newer commits get their own delay.
-      this.look(group);
+      this.poll(group);
       this.#wake(group);
     }
   }

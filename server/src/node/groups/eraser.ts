@@ -1,8 +1,8 @@
 /**
  * Removes deleted data from the data folder within a bound in time (semantics 4.32). In each *round*, it
  * replaces all that can still contain such data: the segments of the log, the snapshots of groups that have
- * changed, and the files with unused records. The `Filer` and the `Snapshotter` do the work. If there is
- * nothing of the kind, a round touches no file.
+ * changed, and the files with unused records. The `Spiller` and the `Snapshotter` do the work. If
+ * there is nothing of the kind, a round touches no file.
  */
 
 import { type FileAddress, placeAt } from '../../base/file-address.ts';
@@ -23,7 +23,7 @@ const droppedMs = 30_000;
 /** But frequent drops must not keep a large node busy: the pause is at least so many times the last round. */
 const pauseShare = 10;
 /** How often the eraser checks its progress, in ms. */
-const lookMs = 1_000;
+const pollMs = 1_000;
 /** Maximum number of blocks of a history that are copied in one turn, at most about 1 MiB. */
 const batchBlocks = 8;
 
@@ -32,7 +32,7 @@ type EraserParts = Pick<HostParts, 'storage' | 'groups' | 'life'>;
 export class Eraser {
   readonly #parts: EraserParts;
   readonly #eraseMs: number;
-  #lookAtMs = 0;
+  #pollAtMs = 0;
   #nextMs: number;
   /** When the last round began, and how long it has run. */
   #beganMs = 0;
@@ -53,8 +53,8 @@ export class Eraser {
   /** Call it after each turn. */
   tick(nowMs: number): void {
     const { storage, groups, life } = this.#parts;
-    if (nowMs < this.#lookAtMs || !life.isServing) return;
-    this.#lookAtMs = nowMs + lookMs;
+    if (nowMs < this.#pollAtMs || !life.isServing) return;
+    this.#pollAtMs = nowMs + pollMs;
     for (const file of this.#files)
       if (!storage.files.all.has(file.number)) this.#files.delete(file);
     for (const group of this.#indexes.keys())

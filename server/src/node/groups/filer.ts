@@ -12,14 +12,16 @@ import type { Row } from '../../core/partition/tuples/rows.ts';
 import { FileDamaged } from '../storage/damage.ts';
 import { FileWriter, packRecord, type StoredFile } from '../storage/file-store.ts';
 import { diskFullRetryMs } from '../storage/segments.ts';
-import { fileBlocks, fullestHistory } from './history-filer.ts';
+import { spillBlocks, fullestHistory } from './history-filer.ts';
 import type { HostOptions } from './host-options.ts';
 import type { HostParts } from './host-parts.ts';
 import type { PartitionGroup } from './partition-group.ts';
 
-/** How often the node looks for work, in ms. Under load, it also looks after `lookBytes` of entries. */
-const lookMs = 100;
-const lookBytes = 1_024 * 1_024;
+/**
+ * How often the node looks for work, in ms. Under load, it also looks after `scanBytes` of entries.
+ */
+const pollMs = 100;
+const scanBytes = 1_024 * 1_024;
 /** Maximum size of the tuples in one write, in bytes. Each write costs a sync. */
 const batchBytes = 8 * 1_024 * 1_024;
 /** Other work continues after this many bytes of tuples, which take about 2 ms to compress. */
@@ -43,24 +45,24 @@ interface Batch {
   readonly usesReserve?: boolean;
 }
 
-type FilerParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'eraser'>;
+type SpillerParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'eraser'>;
 
 /** Does one of these things at a time, in short steps between turns. */
-export class Filer {
+export class Spiller {
   readonly #clock: Clock;
   readonly #options: HostOptions;
-  readonly #parts: FilerParts;
+  readonly #parts: SpillerParts;
   readonly #writers = new Map<PartitionGroup, FileWriter>();
   /** The row at which the next batch of each partition begins. */
   readonly #nextRows = new WeakMap<PartitionState, number>();
   #running: Promise<void> | undefined;
   #isStopping = false;
-  #lookAtMs = 0;
-  #lookedBytes = 0;
+  #pollAtMs = 0;
+  #scannedBytes = 0;
   /** No file is written before this time, because the disk was full or a file is damaged. */
   #writeAtMs = 0;
 
-  constructor(options: HostOptions, parts: FilerParts) {
+  constructor(options: HostOptions, parts: SpillerParts) {
     this.#clock = options.clock;
     this.#options = options;
     this.#parts = parts;
@@ -68,9 +70,9 @@ export class Filer {
 
   /** Call it after each turn. `writtenBytes`: size of all entries since the start. */
   tick(nowMs: number, writtenBytes: number): void {
-    if (nowMs < this.#lookAtMs && writtenBytes - this.#lookedBytes < lookBytes) return;
-    this.#lookAtMs = nowMs + lookMs;
-    this.#lookedBytes = writtenBytes;
+    if (nowMs < this.#pollAtMs && writtenBytes - this.#scannedBytes < scanBytes) return;
+    this.#pollAtMs = nowMs + pollMs;
+    this.#scannedBytes = writtenBytes;
     this.#poke();
   }
 
@@ -107,7 +109,7 @@ export class Filer {
     const freeing = isFull ? undefined : this.#freeMemory();
     if (freeing !== undefined) return freeing;
     const fullest = isFull ? undefined : fullestHistory(groups.partitions);
-    if (fullest !== undefined) return this.#fileBlocks(...fullest);
+    if (fullest !== undefined) return this.#spillBlocks(...fullest);
     // On a full disk, copies use the reserve. It has room for one file, until that is removed.
     if (isFull && groups.all.some((each) => each.unusedFileBytes + each.olderFileBytes > 0))
       return undefined;
@@ -173,14 +175,14 @@ export class Filer {
     });
   }
 
-  #fileBlocks(group: PartitionGroup, history: SpaceHistory): Promise<void> {
+  #spillBlocks(group: PartitionGroup, history: SpaceHistory): Promise<void> {
     const { state } = group;
     const append: FileWriter['append'] = (records) => this.#writerOf(group).append(records);
     const pause = async (): Promise<boolean> => {
       await new Promise<void>((resolve) => this.#clock.soon(resolve));
       return this.#isCurrent(group, state);
     };
-    return fileBlocks(history, append, this.#parts.storage.files.checksum, pause);
+    return spillBlocks(history, append, this.#parts.storage.files.checksum, pause);
   }
 
   /** If too little of a partition's files is used: those that it should empty, the emptiest first. */

@@ -83,7 +83,7 @@ export class FullNode {
   readonly #options: FullNodeOptions;
   #full: Full | undefined;
   #shortage: Shortage | undefined;
-  #nextLookMs = 0;
+  #nextPollMs = 0;
   /** For each group that must reject writes: since when. */
   readonly #shortSinceMs = new Map<GroupId, number>();
   /**
@@ -118,7 +118,7 @@ export class FullNode {
   }
 
   /** Updates the state. Called at the start of each turn, before new work. */
-  look(nowMs: number): void {
+  poll(nowMs: number): void {
     const { fullNow, peers, onWarning } = this.#options;
     const full = fullNow();
     this.#storedBytes = 0;
@@ -126,12 +126,12 @@ export class FullNode {
       if (full === undefined) onWarning(`the ${this.#full} has room again: accepting writes`);
       else onWarning(`the ${full} is full: rejecting writes, accepting takes`);
       this.#full = full;
-      this.#nextLookMs = nowMs;
+      this.#nextPollMs = nowMs;
       peers?.roomChanged(full);
     }
     this.#measure(nowMs);
-    if (peers === undefined || nowMs < this.#nextLookMs) return;
-    this.#nextLookMs = nowMs + roomHandOverMs;
+    if (peers === undefined || nowMs < this.#nextPollMs) return;
+    this.#nextPollMs = nowMs + roomHandOverMs;
     for (const group of this.#options.groups()) {
       if (full !== undefined) handOver(group, peers, nowMs);
       if (this.fullFor(group) === undefined) this.#shortSinceMs.delete(group.id);
@@ -170,7 +170,7 @@ export class FullNode {
     let excess = 0;
     let largest = 0;
     for (const { tuples, finished } of states()) {
-      excess -= tuples.slabs.liveBytes + tuples.filedBytes;
+      excess -= tuples.slabs.liveBytes + tuples.spilledBytes;
       for (const { bytes } of finished.spaces.values()) {
         excess += bytes;
         largest = Math.max(largest, bytes);

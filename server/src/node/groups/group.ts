@@ -1,7 +1,7 @@
 import { DecodeError, Fifo, type Writer } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import { FormatError } from '../../base/format-error.ts';
-import type { GroupId, LogIndex, StampMs, Term } from '../../base/ids.ts';
+import type { GroupId, LogIndex, TimestampMs, Term } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
 import { votersOf } from '../../core/raft/configuration.ts';
@@ -17,7 +17,7 @@ import { featureLevels, LevelTooLow, levelOfEntry, levels } from '../../schema/l
 import type { Payloads } from './loop/payloads.ts';
 import type { Slice } from './loop/slice.ts';
 import type { Replica } from './replica.ts';
-import { StampClock } from './stamp-clock.ts';
+import { TimestampClock } from './stamp-clock.ts';
 
 /**
  * How long a leader waits for entries in flight before it hands over its leadership, in ms. Several
@@ -93,7 +93,7 @@ export type SettleOf<Outcome> = { settle(outcome: Outcome, index: LogIndex): voi
 export interface GroupEntry<Command, Outcome = unknown> {
   /** The level of the cluster when it was written. */
   readonly level: number;
-  readonly stampMs: StampMs;
+  readonly timestampMs: TimestampMs;
   readonly command: Command;
   /** Set for proposals of this leadership. Receives the outcome of the entry at `index`. */
   readonly settle?: SettleOf<Outcome> | undefined;
@@ -125,7 +125,7 @@ const ofLeader: ReadonlySet<MessageKind> = new Set([
 /** State that exists only while this replica leads. */
 interface Leadership {
   readonly term: Term;
-  readonly stamps: StampClock;
+  readonly timestamps: TimestampClock;
   /**
    * Index of this term's `lead` entry. The leader sends no answers before it has applied this entry
    * (L1).
@@ -193,10 +193,10 @@ export abstract class Group<Command, Outcome = unknown> {
   readonly #voterClocks = new Map<number, number>();
   /** The followers that have reported damage in their last answer to a heartbeat. */
   readonly #damagedThere = new Map<number, 'files' | 'state'>();
-  /** The last applied stamp, and when this replica applied it. */
-  #lastStamp = { stampMs: 0, sinceMs: 0 };
+  /** The last applied timestamp, and when this replica applied it. */
+  #lastTimestamp = { timestampMs: 0, sinceMs: 0 };
   /** Callers of `readIndex` that are waiting. */
-  readonly #indexQuestions = new Set<(index: LogIndex | undefined) => void>();
+  readonly #indexRequests = new Set<(index: LogIndex | undefined) => void>();
   /** When this entry is committed, a majority has applied the configuration. */
   #settling:
     | { readonly configurationIndex: number; readonly term: number; readonly index: LogIndex }
@@ -277,8 +277,8 @@ export abstract class Group<Command, Outcome = unknown> {
   ): void;
   /** Skips an entry that does not change the state machine. */
   protected abstract pass(index: LogIndex): void;
-  /** The last stamp that the state machine has applied. */
-  protected abstract get stateStampMs(): StampMs;
+  /** The last timestamp that the state machine has applied. */
+  protected abstract get stateTimestampMs(): TimestampMs;
   /** Called when the `lead` entry is applied. From now on, the leader sends answers. */
   protected abstract beginServing(): void;
   /**
@@ -291,7 +291,7 @@ export abstract class Group<Command, Outcome = unknown> {
   protected acceptTaint(): void {}
 
   /** The time to which a command sets the clock, if any. Absent if the group never sets its clock. */
-  protected clockSetBy?(command: Command): StampMs | undefined;
+  protected clockSetBy?(command: Command): TimestampMs | undefined;
 
   /** The term in which this replica leads. Undefined if it does not lead. */
   get leadTerm(): Term | undefined {
@@ -308,7 +308,7 @@ export abstract class Group<Command, Outcome = unknown> {
 
   /** When the last entry was applied, by the monotonic clock in ms. */
   get restsSinceMs(): number {
-    return this.#lastStamp.sinceMs;
+    return this.#lastTimestamp.sinceMs;
   }
 
   /** Whether the group accepts new work: it serves calls, and is not handing over its leadership or setting its clock. */
@@ -327,9 +327,9 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.#proposals.size;
   }
 
-  /** The stamp for an entry that is proposed now. */
-  stampMs(nowMs: number): StampMs {
-    return this.#leading().stamps.stampMs(nowMs);
+  /** The timestamp for an entry that is proposed now. */
+  timestampMs(nowMs: number): TimestampMs {
+    return this.#leading().timestamps.timestampMs(nowMs);
   }
 
   /**
@@ -343,7 +343,7 @@ export abstract class Group<Command, Outcome = unknown> {
     level: number = this.#around.map.level,
   ): LogIndex {
     const index = (this.replica.log.lastIndex + 1) as LogIndex;
-    const proposal = { index, level, stampMs: this.stampMs(nowMs), command, settle };
+    const proposal = { index, level, timestampMs: this.timestampMs(nowMs), command, settle };
     let payload: Uint8Array;
     try {
       payload = this.#around.payloads.encode(this.writeEntry, proposal);
@@ -360,11 +360,14 @@ export abstract class Group<Command, Outcome = unknown> {
     return index;
   }
 
-  /** Proposes a command that sets the clock by `byMs`. Later entries have stamps of the new clock. */
+  /**
+   * Proposes a command that sets the clock by `byMs`. Later entries have timestamps of the new
+   * clock.
+   */
   protected proposeClock(command: Command, byMs: number, nowMs: number): void {
     const leadership = this.#leading();
     leadership.setClockIndex = this.propose(command, nowMs);
-    leadership.stamps.move(byMs);
+    leadership.timestamps.move(byMs);
   }
 
   /**
@@ -380,9 +383,9 @@ export abstract class Group<Command, Outcome = unknown> {
     // This index is enough: leaders acknowledge only applied entries, and this one had applied all
     // entries of earlier leaders before it served.
     const index = this.appliedIndex;
-    this.#indexQuestions.add(answer);
+    this.#indexRequests.add(answer);
     this.replica.confirm(() => {
-      if (this.#indexQuestions.delete(answer)) answer(index);
+      if (this.#indexRequests.delete(answer)) answer(index);
     });
   }
 
@@ -456,9 +459,9 @@ export abstract class Group<Command, Outcome = unknown> {
    * can change the role.
    */
   settleRole(nowMs: number): void {
-    const { replica, stateStampMs } = this;
-    if (stateStampMs !== this.#lastStamp.stampMs)
-      this.#lastStamp = { stampMs: stateStampMs, sinceMs: nowMs };
+    const { replica, stateTimestampMs } = this;
+    if (stateTimestampMs !== this.#lastTimestamp.timestampMs)
+      this.#lastTimestamp = { timestampMs: stateTimestampMs, sinceMs: nowMs };
     const { term } = replica;
     const leads = replica.leads && replica.admitsProposals;
     const { isDamaged } = this;
@@ -515,7 +518,7 @@ export abstract class Group<Command, Outcome = unknown> {
   handOver(target: number, nowMs: number): void {
     if (this.epoch === undefined || this.#handOver !== undefined) return;
     this.#handOver = { target, untilMs: nowMs + handOverWaitMs };
-    this.goOnHandingOver(nowMs);
+    this.resumeHandOver(nowMs);
   }
 
   /**
@@ -534,7 +537,7 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /** Continues a hand-over. Called in every turn. */
-  goOnHandingOver(nowMs: number): void {
+  resumeHandOver(nowMs: number): void {
     const handOver = this.#handOver;
     if (handOver === undefined) return;
     if (this.#proposals.size > 0 && nowMs < handOver.untilMs) return;
@@ -623,14 +626,14 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   #beginLeadership(term: Term, nowMs: number): void {
-    const { stampMs: lastStampMs, level } = this.#logEnd(nowMs);
+    const { timestampMs: lastTimestampMs, level } = this.#logEnd(nowMs);
     const votedMs = this.#votedWallMs(term);
     // If this was an outage after all, `ClockWatch` sets the clock later (semantics 4.33).
     const canSet = this.clockSetBy !== undefined && level >= featureLevels.setClock;
-    const wallMs = canSet && votedMs - lastStampMs > outageMsMax ? lastStampMs : votedMs;
-    const stamps = new StampClock({ lastStampMs, wallMs, nowMs });
+    const wallMs = canSet && votedMs - lastTimestampMs > outageMsMax ? lastTimestampMs : votedMs;
+    const timestamps = new TimestampClock({ lastTimestampMs, wallMs, nowMs });
     const leadIndex = Number.MAX_SAFE_INTEGER as LogIndex;
-    const leadership: Leadership = { term, stamps, leadIndex, setClockIndex: 0 };
+    const leadership: Leadership = { term, timestamps, leadIndex, setClockIndex: 0 };
     this.#leadership = leadership;
     this.#ledTerm = term;
     leadership.leadIndex = this.propose(this.leadCommand, nowMs);
@@ -638,8 +641,8 @@ export abstract class Group<Command, Outcome = unknown> {
   }
 
   /** The clock and the level after all entries of the log, of which some are not applied yet. */
-  #logEnd(nowMs: number): { readonly stampMs: StampMs; readonly level: number } {
-    let stampMs = this.#lastStamp.stampMs + Math.floor(nowMs - this.#lastStamp.sinceMs);
+  #logEnd(nowMs: number): { readonly timestampMs: TimestampMs; readonly level: number } {
+    let timestampMs = this.#lastTimestamp.timestampMs + Math.floor(nowMs - this.#lastTimestamp.sinceMs);
     let level = this.stateLevel;
     const { log } = this.replica;
     const first = Math.max(log.firstIndex, this.appliedIndex + 1);
@@ -647,10 +650,10 @@ export abstract class Group<Command, Outcome = unknown> {
       this.#read(pending);
       const entry = pending.read as GroupEntry<Command> | undefined;
       if (entry === undefined) continue;
-      stampMs = this.clockSetBy?.(entry.command) ?? Math.max(stampMs, entry.stampMs);
+      timestampMs = this.clockSetBy?.(entry.command) ?? Math.max(timestampMs, entry.timestampMs);
       level = entry.level;
     }
-    return { stampMs: stampMs as StampMs, level };
+    return { timestampMs: timestampMs as TimestampMs, level };
   }
 
   #endLeadership(): void {
@@ -659,9 +662,9 @@ export abstract class Group<Command, Outcome = unknown> {
     this.#handOver = undefined;
     this.inFlightBytes = 0;
     this.replica.reads.drop();
-    const questions = [...this.#indexQuestions];
-    this.#indexQuestions.clear();
-    for (const answer of questions) answer(undefined);
+    const requests = [...this.#indexRequests];
+    this.#indexRequests.clear();
+    for (const answer of requests) answer(undefined);
     this.lostCount += this.#proposals.size;
     this.endLeading(term, this.#proposals);
     this.#proposals.clear();

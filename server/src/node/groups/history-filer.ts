@@ -28,21 +28,21 @@ export function fullestHistory(
   let fullest: readonly [PartitionGroup, SpaceHistory] | undefined;
   for (const group of groups)
     for (const history of group.state.finished.spaces.values())
-      if (history.unfiledBytes > (fullest?.[1].unfiledBytes ?? 0)) fullest = [group, history];
+      if (history.unspilledBytes > (fullest?.[1].unspilledBytes ?? 0)) fullest = [group, history];
   return fullest;
 }
 
 /** `pause` lets other work run, and resolves with whether this work can continue. */
-export async function fileBlocks(
+export async function spillBlocks(
   history: SpaceHistory,
   append: FileWriter['append'],
   checksum: Checksum,
   pause: () => Promise<boolean>,
 ): Promise<void> {
-  const { space } = history.terms;
-  const blocks = history.unfiled().slice(0, batchBlocks);
+  const { space } = history.options;
+  const blocks = history.unspilled().slice(0, batchBlocks);
   const records: Uint8Array[] = [];
-  const perTurn = 1 + Math.floor(history.unfiledBytes / behindBytes);
+  const perTurn = 1 + Math.floor(history.unspilledBytes / behindBytes);
   for (const [at, { place }] of blocks.entries()) {
     const jobs = place.jobs as Uint8Array;
     records.push(packRecord(space, jobs, checksum), packRecord(space, filterOf(jobs), checksum));
@@ -64,7 +64,7 @@ export class SavedBlocks {
   see(reader: Reader): void {
     const item = readHistoryItem(reader);
     this.#isFilter = item.kind === 'filter';
-    if (item.kind === 'history') this.#space = item.terms.space;
+    if (item.kind === 'history') this.#space = item.options.space;
     if (item.kind === 'block') this.#block = item;
   }
 

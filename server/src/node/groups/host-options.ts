@@ -1,11 +1,11 @@
 import type { Clock, Disk, Random } from '../../base/doors.ts';
 import type { Durations } from '../../base/durations.ts';
-import type { SpaceLimits } from '../../base/limits.ts';
+import type { StateLimits } from '../../base/limits.ts';
 import type { RaftOptions } from '../../core/raft/options.ts';
 import type { Checksum } from '../storage/entry.ts';
 import type { HostEvent } from './host-event.ts';
 import type { Peers } from './peers.ts';
-import type { Founding } from './recovery/founding.ts';
+import type { Bootstrap } from './recovery/founding.ts';
 import type { Restore } from './recovery/restoring.ts';
 
 /**
@@ -27,14 +27,14 @@ export interface HostOptions {
   readonly peers?: Peers;
   /** Length of a Raft tick, in ms. Read for each tick. Default: `raftTickMs`. */
   readonly heartbeatMs?: () => number;
-  /** The founders of the cluster and the ids of their first replicas. */
-  readonly founding?: Founding;
+  /** The initial members of the cluster and the ids of their first replicas. */
+  readonly bootstrap?: Bootstrap;
   /**
    * What to do with an empty data folder: create the groups, wait for an existing cluster, or fail.
    * Default: `found`.
    */
-  readonly ifEmpty?: 'found' | 'join' | 'refuse';
-  /** Backup to restore into a new cluster. Every founder must use the same one. */
+  readonly ifEmpty?: 'bootstrap' | 'join' | 'reject';
+  /** Backup to restore into a new cluster. Every initial member must use the same one. */
   readonly restore?: Restore;
   /** Raft options that replace those in `raftDefaults`. */
   readonly raft?: Partial<RaftOptions>;
@@ -69,7 +69,7 @@ export interface HostOptions {
    * Limits of each partition's state that replace those in `base/limits.ts`. They must not change
    * between restarts.
    */
-  readonly spaceLimits?: Partial<SpaceLimits>;
+  readonly stateLimits?: Partial<StateLimits>;
   /** Limit for the events of all partitions of the cluster together, in bytes. Default: none. */
   readonly allEventsBytesMax?: number;
   /** Whether the memory is too full for more tuples. Default: never. */

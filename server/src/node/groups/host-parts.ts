@@ -2,7 +2,7 @@
 import { limits, logSegmentBytes } from '../../base/limits.ts';
 import type { Storage } from '../storage/storage.ts';
 import { Eraser } from './eraser.ts';
-import { Filer } from './filer.ts';
+import { Spiller } from './filer.ts';
 import { FullNode } from './full-node.ts';
 import { GroupMaker } from './group-maker.ts';
 import { type AnyGroup, Groups } from './groups.ts';
@@ -16,7 +16,7 @@ import type { MapHooks } from './map-group.ts';
 import { HostMapPort } from './map-port.ts';
 import type { PartitionHooks } from './partition-group.ts';
 import { Quotas } from './quotas.ts';
-import { Bootstrap, mapStart } from './recovery/bootstrap.ts';
+import { GroupStarter, mapStart } from './recovery/bootstrap.ts';
 import type { OpenedData } from './recovery/recovery.ts';
 import { Repairer } from './repair/repairer.ts';
 import { Scrubber } from './repair/scrubber.ts';
@@ -37,7 +37,7 @@ export interface HostParts {
   readonly snapshotter: Snapshotter;
   /** Undefined on a single node. */
   readonly snapshotSender: SnapshotSender | undefined;
-  readonly filer: Filer;
+  readonly spiller: Spiller;
   readonly repairer: Repairer;
   readonly scrubber: Scrubber;
   readonly eraser: Eraser;
@@ -45,13 +45,13 @@ export interface HostParts {
   readonly replicas: Replicas;
   readonly room: FullNode;
   readonly quotas: Quotas;
-  readonly bootstrap: Bootstrap;
+  readonly starter: GroupStarter;
   readonly payloads: Payloads;
   readonly routers: Routers;
   readonly compactor: MemoryCompactor;
   readonly clusterSnapshots: ClusterSnapshotParts;
   /** How many bytes of events each partition keeps for `notify`. */
-  historyBytesMax(): number;
+  eventBytesMax(): number;
 }
 
 /**
@@ -60,7 +60,7 @@ export interface HostParts {
  */
 // biome-ignore lint/complexity/noExcessiveLinesPerFunction: the order of all parts belongs in one place.
 export function createHostParts(options: HostOptions, data: OpenedData): HostParts {
-  const { clock, peers, onEvent, spaceLimits = {}, segmentBytes = logSegmentBytes } = options;
+  const { clock, peers, onEvent, stateLimits = {}, segmentBytes = logSegmentBytes } = options;
   const { storage, recovered } = data;
   const { map: cluster } = recovered;
   const nowMs = (): number => loop.nowMs;
@@ -69,10 +69,10 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
   const isMemoryFull = (): boolean => options.isMemoryFull?.() === true;
   const onFatal = (error: Error): void => life.fail(error);
   const onWarning = (message: string): void => options.onWarning?.(message);
-  const historyBytesMax = (): number => {
+  const eventBytesMax = (): number => {
     const { allEventsBytesMax = Number.POSITIVE_INFINITY } = options;
     const fittingBytes = Math.floor(allEventsBytesMax / cluster.partitions);
-    return Math.min(spaceLimits.historyBytesMax ?? limits.historyBytesMax, fittingBytes);
+    return Math.min(stateLimits.eventBytesMax ?? limits.eventBytesMax, fittingBytes);
   };
 
   const life = new HostLife({
@@ -105,13 +105,13 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     sendLeader: (to, message) => dispatcher.sendLeader(to, message),
     room,
     memoryText: options.memoryText,
-    historyBytesMax,
+    eventBytesMax,
     damaged: storage.files.damaged,
     quotas,
     map: cluster,
     serving: (partition, epoch) => {
       routers.announce(partition, epoch);
-      bootstrap.partitionServes();
+      starter.partitionServes();
     },
     lost: (tuple, space) => {
       const message = `tuple ${tuple} of space ${cluster.spaceById(space)?.name ?? space} is lost`;
@@ -125,10 +125,10 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     admitsData: () => room.fullFor(groups.map) !== 'disk',
     wake: () => wake(groups.map),
     serving: () => {
-      bootstrap.mapServes();
+      starter.mapServes();
       map.serves();
     },
-    founded: () => bootstrap.clusterFounded(),
+    bootstrapped: () => starter.clusterBootstrapped(),
   };
   const maker = new GroupMaker(options, { recovered, payloads, storage, hooks, isServing });
   const groups = new Groups(maker.map(mapStart(options, recovered), mapHooks));
@@ -136,7 +136,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
 
   // The work that the loop does between turns.
   const eraser = new Eraser(options, { storage, groups, life });
-  const filer = new Filer(options, { storage, groups, life, eraser });
+  const spiller = new Spiller(options, { storage, groups, life, eraser });
   const repairer = new Repairer(options, { storage, groups, life, wake });
   const compactor = new MemoryCompactor(clock, groups.partitions);
   const snapshotter = new Snapshotter({
@@ -156,13 +156,13 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
   const installer = new SnapshotInstaller({
     clock,
     storage,
-    limits: spaceLimits,
+    limits: stateLimits,
     quiet: (group) => snapshotter.idle(group),
     onFatal,
     onWarning,
     wake,
   });
-  const work = { eraser, filer, repairer, compactor, snapshotter, installer };
+  const work = { eraser, spiller, repairer, compactor, snapshotter, installer };
   const loop = new TurnLoop(options, { storage, payloads, routers, groups, room, quotas, ...work });
 
   // The parts that use the loop.
@@ -171,7 +171,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
   const scrubber = new Scrubber(options, running);
   const clusterSnapshots = new ClusterSnapshotParts(clock, { ...running, dispatcher });
   const replicas = new Replicas(running, maker);
-  const bootstrap = new Bootstrap(options, { ...running, replicas }, recovered);
+  const starter = new GroupStarter(options, { ...running, replicas }, recovered);
 
   return {
     ...running,
@@ -184,8 +184,8 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     scrubber,
     clusterSnapshots,
     replicas,
-    bootstrap,
+    starter,
     snapshotSender: maker.snapshotSender,
-    historyBytesMax,
+    eventBytesMax,
   };
 }

@@ -1,6 +1,6 @@
 import type { Fifo } from '@tuplet/proto';
 import { DecodeError, hash64, type Writer } from '@tuplet/proto';
-import type { LogIndex, StampMs, Term } from '../../base/ids.ts';
+import type { LogIndex, TimestampMs, Term } from '../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
@@ -42,7 +42,7 @@ export interface MapHooks {
   /** The group starts to serve on this node. */
   serving(): void;
   /** The log entry that creates the cluster was applied. */
-  founded(): void;
+  bootstrapped(): void;
 }
 
 /** Group 0, which replicates the cluster map. */
@@ -72,19 +72,19 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
     this.settleRole(nowMs);
     if (!this.takesWork) {
       const message = 'this node does not lead the cluster map';
-      answer({ kind: 'refused', problem: { reason: 'NO_LEADER', field: '', message } });
+      answer({ kind: 'rejected', problem: { reason: 'NO_LEADER', field: '', message } });
       return;
     }
     if (this.inFlightEntries >= mapCallsMax) {
       const message = `${mapCallsMax} changes of the cluster map are already in flight, which is the limit`;
-      answer({ kind: 'refused', problem: { reason: 'TOO_MANY_IN_FLIGHT', field: '', message } });
+      answer({ kind: 'rejected', problem: { reason: 'TOO_MANY_IN_FLIGHT', field: '', message } });
       return;
     }
-    // A new cluster begins with the highest level that its founder supports.
-    const level = command.kind === 'found' ? levels.levelMax : this.map.level;
+    // A new cluster begins with the highest level that its initial member supports.
+    const level = command.kind === 'bootstrap' ? levels.levelMax : this.map.level;
     const problem = this.#roomProblem(command) ?? this.#entryProblem(command, level);
     if (problem !== undefined) {
-      answer({ kind: 'refused', problem });
+      answer({ kind: 'rejected', problem });
       return;
     }
     this.propose(command, nowMs, answer, level);
@@ -144,10 +144,10 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
 
   /** Replaces the map with a snapshot from the group's leader. */
   replaceState(state: ClusterMapState, past: GroupPast): void {
-    const wasFounded = this.map.founded;
+    const wasBootstrapped = this.map.bootstrapped;
     this.map.restore(state);
     this.stateReplaced(past);
-    if (!wasFounded && this.map.founded) this.#hooks.founded();
+    if (!wasBootstrapped && this.map.bootstrapped) this.#hooks.bootstrapped();
   }
 
   protected override decode(payload: Uint8Array): GroupEntry<MapCommand> {
@@ -158,9 +158,9 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
     index: LogIndex,
     entry: GroupEntry<MapCommand, MapOutcome>,
   ): void {
-    const wasFounded = this.map.founded;
+    const wasBootstrapped = this.map.bootstrapped;
     const outcome = this.map.apply(index, entry);
-    if (!wasFounded && this.map.founded) this.#hooks.founded();
+    if (!wasBootstrapped && this.map.bootstrapped) this.#hooks.bootstrapped();
     entry.settle?.(outcome, index);
   }
 
@@ -168,15 +168,15 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
     this.map.pass(index);
   }
 
-  protected override get stateStampMs(): StampMs {
-    return this.map.stampMs;
+  protected override get stateTimestampMs(): TimestampMs {
+    return this.map.timestampMs;
   }
 
   protected override endLeading(_: Term, lost: Fifo<Proposal<MapCommand, MapOutcome>>): void {
     const message = 'the leader of the cluster map changed: the change may have been made';
     const problem: MapProblem = { reason: 'OUTCOME_UNKNOWN', field: '', message };
     for (let each = lost.shift(); each !== undefined; each = lost.shift())
-      each.settle?.({ kind: 'refused', problem }, each.index);
+      each.settle?.({ kind: 'rejected', problem }, each.index);
   }
 
   protected override beginServing(): void {
@@ -195,7 +195,7 @@ export class MapGroup extends Group<MapCommand, MapOutcome> {
   #entryProblem(command: MapCommand, level: number): MapProblem | undefined {
     const low = levelProblem(writeMapCommand, command, level);
     if (low !== undefined) return { reason: 'NEEDS_UPGRADE', field: '', message: low };
-    const entry = { level, stampMs: 0 as StampMs, command };
+    const entry = { level, timestampMs: 0 as TimestampMs, command };
     try {
       decodeMessage(readMapEntry, encodeMessage(writeMapEntry, entry));
       return undefined;

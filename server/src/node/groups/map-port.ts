@@ -47,7 +47,7 @@ export class HostMapPort implements MapPort {
     if (this.#host.isServing()) this.#group.call(command, this.#host.nowMs(), answer);
     else {
       const message = 'the node is shutting down';
-      answer({ kind: 'refused', problem: { reason: 'SHUTTING_DOWN', field: '', message } });
+      answer({ kind: 'rejected', problem: { reason: 'SHUTTING_DOWN', field: '', message } });
     }
   }
 

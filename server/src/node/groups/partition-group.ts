@@ -8,7 +8,7 @@ import type {
   RouterId,
   SessionId,
   SpaceId,
-  StampMs,
+  TimestampMs,
   Term,
   TupleId,
 } from '../../base/ids.ts';
@@ -16,7 +16,7 @@ import type { Outcome } from '../../core/partition/outcome.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { noRow } from '../../core/partition/tuples/rows.ts';
 import { Leader } from '../../core/partition-leader/leader.ts';
-import type { LeaderPorts, MapFacts } from '../../core/partition-leader/ports.ts';
+import type { LeaderPorts, MapInfo } from '../../core/partition-leader/ports.ts';
 import { beginWork } from '../../core/partition-leader/work.ts';
 import type {
   Answer,
@@ -49,14 +49,14 @@ export interface PartitionHooks {
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom' | 'usedReserveBytes' | 'doneBytesMax'>;
   readonly memoryText?: LeaderPorts['memoryText'];
   /** How many bytes of events the partition keeps. Default: the limit of its state. */
-  historyBytesMax?(): number;
+  eventBytesMax?(): number;
   /** The groups with a damaged file. */
   readonly damaged: { has(group: GroupId): boolean };
   readonly quotas?: Pick<
     Quotas,
-    'refusalOf' | 'isExceeded' | 'proposes' | 'heldFor' | 'requestBytesFor'
+    'rejectionOf' | 'isExceeded' | 'proposes' | 'heldFor' | 'requestBytesFor'
   >;
-  readonly map: MapFacts;
+  readonly map: MapInfo;
   /** The partition starts to serve on this node, in this epoch. */
   serving(partition: PartitionId, epoch: Term): void;
   /** The partition no longer serves on this node. */
@@ -120,8 +120,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** A state can be loaded before the node knows the number of partitions, on which this limit depends. */
   #limitEvents(): void {
-    const historyBytesMax = this.#hooks.historyBytesMax?.();
-    if (historyBytesMax !== undefined) Object.assign(this.#state.limits, { historyBytesMax });
+    const eventBytesMax = this.#hooks.eventBytesMax?.();
+    if (eventBytesMax !== undefined) Object.assign(this.#state.limits, { eventBytesMax });
   }
 
   /** The replicated state. A snapshot from the leader replaces this object. */
@@ -205,9 +205,9 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   /** Rejects a message that starts new work, because the inbox is full. It has no effect. */
-  refuse(from: RouterId, { call }: ToLeader): void {
+  reject(from: RouterId, { call }: ToLeader): void {
     const message = `the queue of partition ${this.partition} is full`;
-    this.#answer(from, call, { kind: 'refused', reason: 'TOO_MANY_IN_FLIGHT', message });
+    this.#answer(from, call, { kind: 'rejected', reason: 'TOO_MANY_IN_FLIGHT', message });
   }
 
   /**
@@ -280,11 +280,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
   /** Sets the partition's clock (semantics 4.33). Does nothing unless the group takes work. */
   setClock(byMs: number, nowMs: number): void {
     if (!this.takesWork) return;
-    const toMs = (this.stampMs(nowMs) + byMs) as StampMs;
+    const toMs = (this.timestampMs(nowMs) + byMs) as TimestampMs;
     this.proposeClock({ kind: 'set-clock', toMs }, byMs, nowMs);
   }
 
-  protected override clockSetBy(command: Command): StampMs | undefined {
+  protected override clockSetBy(command: Command): TimestampMs | undefined {
     return command.kind === 'set-clock' ? command.toMs : undefined;
   }
 
@@ -341,11 +341,11 @@ export class PartitionGroup extends Group<Command, Outcome> {
   }
 
   /** Whether the next entry removes nothing, not even old events or results. */
-  #isIdleStamp({ command, stampMs }: GroupEntry<Command, Outcome>): boolean {
+  #isIdleTimestamp({ command, timestampMs }: GroupEntry<Command, Outcome>): boolean {
     if (command.kind !== 'expire' || command.tuples.length > 0) return false;
     const { eventLog, requests, sessions, finished } = this.#state;
     const dueMs = Math.min(requests.forgetMs, sessions.oldestResultMs);
-    return eventLog.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > stampMs;
+    return eventLog.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > timestampMs;
   }
 
   protected override applyCommand(
@@ -357,7 +357,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (entry.command.kind === 'end') this.#tellOfEnd(entry.command.session);
     if (entry.command.kind === 'lead' && entry.command.lost) this.#lose(entry.command.lost.tuples);
     if (entry.command.kind === 'drop-space') this.hasDropped = true;
-    if (this.#isIdleStamp(entry)) this.#idle = { from: this.changedIndex, to: index };
+    if (this.#isIdleTimestamp(entry)) this.#idle = { from: this.changedIndex, to: index };
     beginWork(this.#state.limits);
     const outcome = this.#state.apply(index, entry);
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);
@@ -388,8 +388,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
     this.#state.pass(index);
   }
 
-  protected override get stateStampMs(): StampMs {
-    return this.#state.stampMs;
+  protected override get stateTimestampMs(): TimestampMs {
+    return this.#state.timestampMs;
   }
 
   protected override beginServing(): void {
@@ -434,8 +434,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
       const isCall = 'operation' in command && command.kind !== 'unchanged';
       if (!(error instanceof EncodeError && isCall)) throw error;
       const message = `the server cannot store the request: ${error.message}`;
-      const refusal = { reason: 'INTERNAL', message } as const;
-      return this.#log({ kind: 'unchanged', operation: command.operation, refusal }, settle);
+      const rejection = { reason: 'INTERNAL', message } as const;
+      return this.#log({ kind: 'unchanged', operation: command.operation, rejection }, settle);
     }
   }
 
@@ -465,7 +465,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       },
       map,
       propose: (command, settle) => {
-        if (tuples.filedBytes > 0) this.#readAhead(command);
+        if (tuples.spilledBytes > 0) this.#readAhead(command);
         if (this.isDamaged) return;
         const logged = this.#log(command, settle);
         if (map.quotas.size === 0) return;
@@ -480,13 +480,13 @@ export class PartitionGroup extends Group<Command, Outcome> {
         slabs.hasRoom ? room.usedReserveBytes : this.#state.limits.workReserveBytes,
       doneBytesMax: () =>
         room.fullFor(this) === 'disk' ? room.doneBytesMax : Number.POSITIVE_INFINITY,
-      overQuota: (change, replacedBytes) => this.#hooks.quotas?.refusalOf(change, replacedBytes),
+      overQuota: (change, replacedBytes) => this.#hooks.quotas?.rejectionOf(change, replacedBytes),
       exceedsQuota: (space) => this.#hooks.quotas?.isExceeded(space) === true,
       heldFor: (space) => this.#hooks.quotas?.heldFor(space) ?? 0,
       requestBytesFor: (space) => this.#hooks.quotas?.requestBytesFor(space) ?? 0,
       hasRoom: this.#hasRoom.bind(this),
       nowMs: () => this.#nowMs,
-      stampMs: () => this.stampMs(this.#nowMs),
+      timestampMs: () => this.timestampMs(this.#nowMs),
       confirm: (run) => this.replica.confirm(run),
     };
   }

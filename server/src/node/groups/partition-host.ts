@@ -1,6 +1,6 @@
 import type { Cancel } from '../../base/doors.ts';
 import type { FileAddress } from '../../base/file-address.ts';
-import type { GroupId, LogIndex, PartitionId, RouterId, StampMs, Term } from '../../base/ids.ts';
+import type { GroupId, LogIndex, PartitionId, RouterId, TimestampMs, Term } from '../../base/ids.ts';
 import { logSegmentBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { LeaderStats } from '../../core/partition-leader/leader.ts';
@@ -99,7 +99,7 @@ export class PartitionHost {
       checkData(options, recovered);
       host = new PartitionHost(options, { storage, recovered }, unlock);
       if (early !== undefined) throw early;
-      await host.#parts.bootstrap.run();
+      await host.#parts.starter.run();
       host.#parts.scrubber.start();
       return host;
     } catch (error) {
@@ -313,19 +313,19 @@ export class PartitionHost {
 
   /** Whether this start found an empty disk and created a new cluster. */
   get isNew(): boolean {
-    return this.#parts.bootstrap.isNew;
+    return this.#parts.starter.isNew;
   }
 
   /**
    * Whether `restore` was ignored, because the data on this disk already comes from that backup.
    */
   get wasRestored(): boolean {
-    return this.#parts.bootstrap.wasRestored;
+    return this.#parts.starter.wasRestored;
   }
 
   /** Whether this node has the cluster map and all replicas that it needs at the start. */
   get hasPartitions(): boolean {
-    return this.#parts.bootstrap.hasPartitions;
+    return this.#parts.starter.hasPartitions;
   }
 
   /** This node's replica of a group, for reading only. */
@@ -345,22 +345,22 @@ export class PartitionHost {
   /** The partitions with a replica on this node. `clockMs`: their clocks, if this node leads them. */
   partitions(): readonly {
     readonly partition: PartitionId;
-    readonly clockMs: StampMs | undefined;
+    readonly clockMs: TimestampMs | undefined;
     readonly state: PartitionState;
   }[] {
     const { nowMs } = this.#parts.loop;
     return this.#parts.groups.partitions.map((group) => ({
       partition: group.partition,
-      clockMs: group.epoch === undefined ? undefined : group.stampMs(nowMs),
+      clockMs: group.epoch === undefined ? undefined : group.timestampMs(nowMs),
       state: group.state,
     }));
   }
 
   /** The clocks of the partitions that this node leads, at a monotonic time. */
-  clocks(nowMs: number): readonly { readonly partition: PartitionId; readonly clockMs: StampMs }[] {
+  clocks(nowMs: number): readonly { readonly partition: PartitionId; readonly clockMs: TimestampMs }[] {
     return this.#parts.groups.partitions
       .filter((group) => group.epoch !== undefined)
-      .map((group) => ({ partition: group.partition, clockMs: group.stampMs(nowMs) }));
+      .map((group) => ({ partition: group.partition, clockMs: group.timestampMs(nowMs) }));
   }
 
   /** Moves the clock of a partition that this node leads. Its timers keep their remaining time. */
@@ -392,8 +392,8 @@ export class PartitionHost {
   }
 
   /** How many bytes of events each partition keeps for `notify`. */
-  get historyBytesMax(): number {
-    return this.#parts.historyBytesMax();
+  get eventBytesMax(): number {
+    return this.#parts.eventBytesMax();
   }
 
   /** Size of the files with large tuples, in bytes. */
@@ -509,10 +509,10 @@ export class PartitionHost {
 
   async #settleDown(): Promise<void> {
     this.#parts.clusterSnapshots.endAll();
-    await this.#parts.bootstrap.restored;
+    await this.#parts.starter.restored;
     await this.#parts.loop.drain();
     await this.#parts.scrubber.stop();
-    await this.#parts.filer.stop();
+    await this.#parts.spiller.stop();
     await this.#parts.snapshotter.stop();
     await this.#parts.installer.stop();
     await this.#parts.replicas.buried();

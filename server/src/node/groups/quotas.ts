@@ -2,7 +2,7 @@ import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { TupleUse } from '../../core/partition/tuples/tuple-store.ts';
 import type { Change, SpaceUse } from '../../schema/gen/coordination.ts';
-import type { Command, NewTuple, RequestRefusal, SettledClaim } from '../../schema/gen/log.ts';
+import type { Command, NewTuple, RequestRejection, SettledClaim } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
 import type { Peers } from './peers.ts';
 
@@ -69,7 +69,7 @@ export class Quotas {
    * Returns the reason if a change would exceed a quota, otherwise undefined. `replacedBytes` is the
    * size of the tuples that it replaces.
    */
-  refusalOf(change: Change, replacedBytes: number): RequestRefusal | undefined {
+  rejectionOf(change: Change, replacedBytes: number): RequestRejection | undefined {
     const { cluster } = this.#options;
     const quotas = cluster.quotas.get(change.space);
     const growth = quotas === undefined ? undefined : growthOf(change, replacedBytes);
@@ -160,7 +160,7 @@ export class Quotas {
     { tuplesMax, bytesMax }: SpaceQuotas,
     growth: TupleUse,
     share: number,
-  ): RequestRefusal | undefined {
+  ): RequestRejection | undefined {
     if (growth.tuples + growth.bytes === 0) return undefined;
     const use = this.#useOf(id);
     const groups = this.#options.groups().filter(({ epoch }) => epoch !== undefined);
@@ -307,7 +307,7 @@ function growthOf(
       for (const claim of change.claims) {
         const { settlement } = claim;
         if (settlement.kind !== 'complete') continue;
-        const results = [settlement, ...settlement.parcels].flatMap(({ tuples }) => tuples);
+        const results = [settlement, ...settlement.outboxMessages].flatMap(({ tuples }) => tuples);
         // Each claim counts for itself: another one in the same request may have ended already.
         sum.tuples += Math.max(0, results.length - countRemoved(claim));
         sum.bytes += sizeOf(results);

@@ -1,27 +1,27 @@
-import type { StampMs } from '../../base/ids.ts';
+import type { TimestampMs } from '../../base/ids.ts';
 
 /**
- * Creates the time stamps of a leader's log entries (semantics 4.24). They start at the last stamp
- * or the wall clock, whichever is later, and then follow monotonic time. So they never go back,
- * even if the wall clock does.
+ * Creates the timestamps of a leader's log entries (semantics 4.24). They start at the last
+ * timestamp or the wall clock, whichever is later, and then follow monotonic time. So they never go
+ * back, even if the wall clock does.
  */
-export class StampClock {
+export class TimestampClock {
   #baseMs: number;
   readonly #startMs: number;
   #lastMs: number;
 
   /** `nowMs` is monotonic time, `wallMs` is Unix time. */
-  constructor(options: { lastStampMs: StampMs; wallMs: number; nowMs: number }) {
-    this.#baseMs = Math.max(options.lastStampMs, Math.floor(options.wallMs));
+  constructor(options: { lastTimestampMs: TimestampMs; wallMs: number; nowMs: number }) {
+    this.#baseMs = Math.max(options.lastTimestampMs, Math.floor(options.wallMs));
     this.#startMs = options.nowMs;
     this.#lastMs = this.#baseMs;
   }
 
-  /** The stamp for an entry that is proposed now. */
-  stampMs(nowMs: number): StampMs {
-    const stampMs = this.#baseMs + Math.floor(nowMs - this.#startMs);
-    if (stampMs > this.#lastMs) this.#lastMs = stampMs;
-    return this.#lastMs as StampMs;
+  /** The timestamp for an entry that is proposed now. */
+  timestampMs(nowMs: number): TimestampMs {
+    const timestampMs = this.#baseMs + Math.floor(nowMs - this.#startMs);
+    if (timestampMs > this.#lastMs) this.#lastMs = timestampMs;
+    return this.#lastMs as TimestampMs;
   }
 
   /** Moves the clock forward, or back if `byMs` is negative. */

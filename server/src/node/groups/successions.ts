@@ -7,17 +7,17 @@ import type { AnyGroup } from './groups.ts';
  * When a leader fails, its followers start elections one after the other, with this interval, in
  * ms. An election on a busy machine takes about as long, so the first one usually succeeds.
  */
-const successionStepMs = 60;
+const failoverStepMs = 60;
 /** Maximum random delay in addition to this interval, in ms: two ticks of a busy node. */
-const successionJitterMs = 20;
+const failoverJitterMs = 20;
 /**
  * How often a replica tries this after a leader has failed. After that, the regular election
  * timeout is close.
  */
-const successionTriesMax = 5;
+const failoverTriesMax = 5;
 
 /** The planned election of a replica. */
-interface Succession {
+interface FastFailover {
   atMs: number;
   /** Term of the lost leader. */
   readonly lostTerm: number;
@@ -35,10 +35,10 @@ interface Succession {
  * start one after the other, so that they do not split the vote. The order differs between groups,
  * which spreads the leaderships over the nodes. If this fails, Raft's own timeout still applies.
  */
-export class Successions {
+export class FastFailovers {
   readonly #random: Random;
   readonly #letsOthersLead: (group: AnyGroup) => boolean;
-  readonly #due = new Map<AnyGroup, Succession>();
+  readonly #due = new Map<AnyGroup, FastFailover>();
 
   /**
    * `letsOthersLead`: whether this node is full and another replica has room. Its elections then
@@ -63,29 +63,29 @@ export class Successions {
     const { term } = group.replica;
     const voters = votersOf(group.replica.configuration).length;
     const rank = rankOf(group, lost) + (this.#letsOthersLead(group) ? voters : 0);
-    const atMs = nowMs + rank * successionStepMs + this.#jitterMs();
-    this.#due.set(group, { atMs, lostTerm: term, term, triesLeft: successionTriesMax });
+    const atMs = nowMs + rank * failoverStepMs + this.#jitterMs();
+    this.#due.set(group, { atMs, lostTerm: term, term, triesLeft: failoverTriesMax });
   }
 
   /** Starts the elections that are due. Drops groups that have a leader again. */
   tick(nowMs: number): void {
-    for (const [group, succession] of this.#due) {
+    for (const [group, failover] of this.#due) {
       const { replica } = group;
-      if (group.isRemoved || replica.lead !== noReplica || succession.triesLeft === 0) {
+      if (group.isRemoved || replica.lead !== noReplica || failover.triesLeft === 0) {
         this.#due.delete(group);
-      } else if (replica.term > succession.lostTerm && replica.isWriting) {
+      } else if (replica.term > failover.lostTerm && replica.isWriting) {
         // A vote is being saved. A new election now would make it useless.
-        succession.term = replica.term;
-        succession.atMs = Math.max(succession.atMs, nowMs + successionStepMs);
-      } else if (replica.term > succession.term) {
+        failover.term = replica.term;
+        failover.atMs = Math.max(failover.atMs, nowMs + failoverStepMs);
+      } else if (replica.term > failover.term) {
         // Another replica has started an election. Give it time to win.
-        succession.term = replica.term;
-        succession.atMs = nowMs + this.#againMs(group);
-      } else if (nowMs >= succession.atMs) {
-        succession.triesLeft -= 1;
-        succession.atMs = nowMs + this.#againMs(group);
+        failover.term = replica.term;
+        failover.atMs = nowMs + this.#againMs(group);
+      } else if (nowMs >= failover.atMs) {
+        failover.triesLeft -= 1;
+        failover.atMs = nowMs + this.#againMs(group);
         replica.campaign();
-        succession.term = replica.term;
+        failover.term = replica.term;
       }
     }
   }
@@ -96,11 +96,11 @@ export class Successions {
    */
   #againMs(group: AnyGroup): number {
     const voters = Math.max(1, votersOf(group.replica.configuration).length);
-    return successionStepMs + (this.#random.uint32() % (voters * successionStepMs));
+    return failoverStepMs + (this.#random.uint32() % (voters * failoverStepMs));
   }
 
   #jitterMs(): number {
-    return this.#random.uint32() % successionJitterMs;
+    return this.#random.uint32() % failoverJitterMs;
   }
 }
 

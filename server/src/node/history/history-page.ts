@@ -12,7 +12,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { FinishedJob } from '../../schema/gen/results.ts';
 import { type Failure, isFailure, noLeader } from '../client-calls/failure.ts';
-import type { Questions } from '../questions/questions.ts';
+import type { PeerRpc } from '../questions/questions.ts';
 
 /** Maximum size of the jobs of a page, in bytes. A larger job is alone on its page. */
 const pageBytes = 512 * 1_024;
@@ -48,7 +48,7 @@ export interface PageSources {
   readonly map: Pick<ClusterMap, 'partitions' | 'placement' | 'node'>;
   /** The node that leads a partition, if it is known and reachable. */
   readonly leaderOf: (partition: PartitionId) => NodeId | undefined;
-  readonly ask: Questions['ask'];
+  readonly invoke: PeerRpc['invoke'];
 }
 
 /** How far the search of a partition has come. */
@@ -140,12 +140,12 @@ function blocking(all: readonly Source[], newest: Source): readonly Source[] {
 
 /** Gets the next matches of a source from its leader, or from a follower if a file is damaged. */
 async function refill(
-  { map, leaderOf, ask }: PageSources,
+  { map, leaderOf, invoke }: PageSources,
   source: Source,
   wanted: Pick<FindFinished, 'query' | 'max' | 'bytesMax' | 'needsOne' | 'removes'>,
 ): Promise<FinishedFound | Failure> {
   const { partition, before } = source;
-  const question = {
+  const rpcRequest = {
     kind: 'find-finished',
     partition,
     before,
@@ -153,14 +153,14 @@ async function refill(
     ...wanted,
   } as const;
   const askOf = (node: NodeId, its: FindFinished): Promise<FinishedFound | undefined> =>
-    new Promise((resolve) => ask<'find-finished'>(node, its, resolve));
+    new Promise((resolve) => invoke<'find-finished'>(node, its, resolve));
   const leader = leaderOf(partition);
-  let found = leader === undefined ? undefined : await askOf(leader, question);
+  let found = leader === undefined ? undefined : await askOf(leader, rpcRequest);
   if (leader === undefined || found === undefined) return noLeader(partition);
   const { applied } = found;
   for (const { node } of map.placement(partition)?.replicas ?? []) {
     if (found.damage === undefined || node === leader || wanted.removes) continue;
-    const other = await askOf(node, { ...question, applied });
+    const other = await askOf(node, { ...rpcRequest, applied });
     if (other !== undefined && (other.damage === undefined || other.before < found.before))
       found = other;
   }

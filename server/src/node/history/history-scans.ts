@@ -16,7 +16,7 @@ import type { PartitionHost } from '../groups/partition-host.ts';
 
 /** How many scans run at the same time. One can compare while the other waits for the disk. */
 const runningMax = 2;
-/** A scan that has waited this long for its turn is dropped, in ms. Its question ends after 10 s. */
+/** A scan that has waited this long for its turn is dropped, in ms. Its request ends after 10 s. */
 const queuedMsMax = 8_000;
 /** A scan answers with what it has after this time, in ms, so that others get their turn. */
 const scanMs = 50;
@@ -39,7 +39,7 @@ type Answer = (found: FinishedFound | undefined) => void;
 export class HistoryScans {
   readonly #host: ScanHost;
   readonly #clock: Clock;
-  readonly #queue = new Fifo<{ question: FindFinished; answer: Answer; atMs: number }>();
+  readonly #queue = new Fifo<{ request: FindFinished; answer: Answer; atMs: number }>();
   #running = 0;
 
   constructor(host: ScanHost, clock: Clock) {
@@ -48,11 +48,11 @@ export class HistoryScans {
   }
 
   /** Answers when the replica has every job whose end was acknowledged before. */
-  answer(question: FindFinished, answer: Answer): void {
-    const { partition, applied } = question;
+  answer(request: FindFinished, answer: Answer): void {
+    const { partition, applied } = request;
     const enqueue = (isCurrent: boolean): void => {
       if (!isCurrent) answer(undefined);
-      else this.#queue.push({ question, answer, atMs: this.#clock.monotonicMs() });
+      else this.#queue.push({ request, answer, atMs: this.#clock.monotonicMs() });
       // Never scan inside the turn that has confirmed the read.
       this.#clock.soon(() => this.#next());
     };
@@ -69,11 +69,11 @@ export class HistoryScans {
       return;
     }
     const end = (): void => {
-      cancelLook();
+      cancelPoll();
       cancelLate();
       done(isSo());
     };
-    const cancelLook = host.onApplied(partition, () => isSo() && end());
+    const cancelPoll = host.onApplied(partition, () => isSo() && end());
     const cancelLate = this.#clock.after(followMs, end);
   }
 
@@ -81,15 +81,15 @@ export class HistoryScans {
     while (this.#running < runningMax) {
       const next = this.#queue.shift();
       if (next === undefined) return;
-      const { question, answer, atMs } = next;
+      const { request, answer, atMs } = next;
       const isLate = this.#clock.monotonicMs() - atMs > queuedMsMax;
-      if (isLate || !this.#host.hasReplica(question.partition)) {
+      if (isLate || !this.#host.hasReplica(request.partition)) {
         answer(undefined);
         continue;
       }
       this.#running += 1;
       // An unexpected error is a bug, and ends the process.
-      void this.#scan(question).then((found) => {
+      void this.#scan(request).then((found) => {
         this.#running -= 1;
         answer(found);
         this.#clock.soon(() => this.#next());
@@ -97,12 +97,12 @@ export class HistoryScans {
     }
   }
 
-  async #scan(question: FindFinished): Promise<FinishedFound | undefined> {
-    const { partition, query } = question;
+  async #scan(request: FindFinished): Promise<FinishedFound | undefined> {
+    const { partition, query } = request;
     const [host, clock] = [this.#host, this.#clock];
     const state = host.stateOfPartition(partition);
     const history = state.finished.spaces.get(query.space);
-    const scan = history && new Scan(host, clock, question, history);
+    const scan = history && new Scan(host, clock, request, history);
     const found = (await scan?.run()) ?? nothing;
     // A replica that was replaced or removed has lost its files.
     if (!host.hasReplica(partition) || host.stateOfPartition(partition) !== state) return undefined;
@@ -111,7 +111,7 @@ export class HistoryScans {
       ...found,
       removed: scan?.removed || undefined,
       sinceMs: history?.sinceMs ?? 0,
-      isCut: history?.isCut(state.stampMs) ?? false,
+      isCut: history?.isCut(state.timestampMs) ?? false,
       applied: state.appliedIndex,
     };
   }
@@ -126,7 +126,7 @@ class Scan {
   removed = 0;
   readonly #host: ScanHost;
   readonly #clock: Clock;
-  readonly #question: FindFinished;
+  readonly #request: FindFinished;
   readonly #history: SpaceHistory;
   readonly #mayMatch: ReturnType<typeof filterTestOf>;
   readonly #isMatch: ReturnType<typeof jobTestOf>;
@@ -137,19 +137,19 @@ class Scan {
   /** The filters that were read last. */
   #filters = new Map<FileAddress, Uint8Array | string | undefined>();
 
-  constructor(host: ScanHost, clock: Clock, question: FindFinished, history: SpaceHistory) {
+  constructor(host: ScanHost, clock: Clock, request: FindFinished, history: SpaceHistory) {
     this.#host = host;
     this.#clock = clock;
-    this.#question = question;
+    this.#request = request;
     this.#history = history;
-    this.#mayMatch = filterTestOf(question.query);
-    this.#isMatch = jobTestOf(question.query);
-    this.#before = question.before;
+    this.#mayMatch = filterTestOf(request.query);
+    this.#isMatch = jobTestOf(request.query);
+    this.#before = request.before;
   }
 
   async run(): Promise<Scanned> {
     const clock = this.#clock;
-    const { sinceMs, untilMs } = this.#question.query;
+    const { sinceMs, untilMs } = this.#request.query;
     const endMs = clock.monotonicMs() + scanMs;
     let sliceEndMs = clock.monotonicMs() + sliceMs;
     for (let isFirst = true; ; isFirst = false) {
@@ -171,10 +171,10 @@ class Scan {
 
   /** Adds the matches of a block. Returns the answer if the scan must stop in it. */
   async #search(block: Block): Promise<Scanned | undefined> {
-    const { max, bytesMax, needsOne } = this.#question;
+    const { max, bytesMax, needsOne } = this.#request;
     const { place } = block;
     // No replica has the jobs of such a block, so nothing is left to remove.
-    if (this.#question.removes === true && place.jobs === undefined) return undefined;
+    if (this.#request.removes === true && place.jobs === undefined) return undefined;
     if (this.#mayMatch !== undefined) {
       const filter = await this.#filterOf(block);
       if (filter !== undefined && !this.#mayMatch(filter)) return undefined;
@@ -185,7 +185,7 @@ class Scan {
       const isKept = this.#history.blockBefore(block.first + 1) === block;
       return this.#paused(block.lastMs, isKept ? damageOf(block, jobs) : undefined);
     }
-    if (this.#question.removes === true) return await this.#remove(block, jobs);
+    if (this.#request.removes === true) return await this.#remove(block, jobs);
     for (const match of matchesIn(jobs, block.first, this.#before, this.#isMatch)) {
       this.#before = match.number + 1;
       this.#bytes += match.bytes;
@@ -200,7 +200,7 @@ class Scan {
   async #remove(block: Block, jobs: Uint8Array): Promise<Scanned | undefined> {
     const { kept, count } = withoutMatches(jobs, this.#isMatch);
     if (count === 0) return undefined;
-    const { partition, query } = this.#question;
+    const { partition, query } = this.#request;
     const { first, closedAt, size } = block;
     const read = { space: query.space, first, closedAt, size };
     const isDone = await new Promise<boolean>((resolve) => {

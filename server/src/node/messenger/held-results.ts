@@ -4,7 +4,7 @@ import type {
   CoordinationItem,
   FromLeader,
   FromLeaderItem,
-  QuestionAnswer,
+  RpcResponse,
   ToLeaderItem,
 } from '../../schema/gen/coordination.ts';
 
@@ -102,20 +102,20 @@ export function rejectLarge(item: CoordinationItem, fullness: number): Coordinat
   if (item.kind !== 'from-leader' || !isLarge(readIn(item.message))) return item;
   const { call, partition, epoch } = item.message;
   const message = `too many answers of partition ${partition} wait to be sent to the node that received the call`;
-  const refusal = { kind: 'refused', reason: 'OVERLOADED', message } as const;
-  return { ...item, message: { ...refusal, call, partition, epoch } };
+  const rejection = { kind: 'rejected', reason: 'OVERLOADED', message } as const;
+  return { ...item, message: { ...rejection, call, partition, epoch } };
 }
 
 /** What an answer has read. A consumer can fetch the events of a named reader again. */
 function readIn(message: FromLeader): readonly Uint8Array[] {
   if (message.kind === 'found') return message.tuples.map(({ bytes }) => bytes);
   if (message.kind !== 'readers') return [];
-  const templates = message.readers.flatMap(({ terms }) => terms.template ?? []);
+  const templates = message.readers.flatMap(({ options }) => options.template ?? []);
   return [...message.events.map(({ record }) => record), ...templates];
 }
 
-function partsOf(answer: QuestionAnswer): readonly Uint8Array[] {
-  return answer.kind === 'read-history' && answer.outcome.kind === 'events'
+function partsOf(answer: RpcResponse): readonly Uint8Array[] {
+  return answer.kind === 'read-events' && answer.outcome.kind === 'events'
     ? answer.outcome.records
     : [];
 }

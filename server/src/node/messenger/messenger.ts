@@ -18,7 +18,7 @@ import {
   type NodeStatus,
   type SpaceUse,
   type ToLeader,
-  writeQuestion,
+  writeRpcRequest,
   writeToLeader,
 } from '../../schema/gen/coordination.ts';
 import { writeMapCommand } from '../../schema/gen/map.ts';
@@ -34,8 +34,8 @@ import { raftBatch } from '../connections/raft-codec.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 import type { Peers } from '../groups/peers.ts';
 import { historyPage, type PageRequest } from '../history/history-page.ts';
-import { ClusterHistories } from '../notify/cluster-histories.ts';
-import type { Histories } from '../notify/histories.ts';
+import { ClusterEventSources } from '../notify/cluster-histories.ts';
+import type { EventSources } from '../notify/histories.ts';
 import {
   type AnsweringHost,
   type AnswersOptions,
@@ -45,7 +45,7 @@ import {
 } from '../questions/answers.ts';
 import { GroupReads, stateAt } from '../questions/group-reads.ts';
 import { MapClient } from '../questions/map-client.ts';
-import { type AnswerTo, Questions } from '../questions/questions.ts';
+import { type AnswerTo, PeerRpc } from '../questions/questions.ts';
 import { snapshotCluster } from '../questions/snapshot-cluster.ts';
 import { Directory } from './directory.ts';
 import { FrameBatcher, type OutboxLinks } from './frame-batcher.ts';
@@ -57,8 +57,8 @@ import { framedChunks, readChunks } from './snapshot-stream.ts';
  */
 const laneReadyShare = 1 / 8;
 
-/** Functions of the node's host that the messenger uses. */
-export type MessengerHost = AnsweringHost &
+/** Functions of the node's host that the peer transport uses. */
+export type PeerTransportHost = AnsweringHost &
   Pick<
     PartitionHost,
     | 'attach'
@@ -72,10 +72,10 @@ export type MessengerHost = AnsweringHost &
     | 'nodeLost'
   >;
 
-/** Functions of the links that the messenger uses. */
-export type MessengerLinks = OutboxLinks & Pick<PeerLinks, 'sendSnapshot'>;
+/** Functions of the links that the peer transport uses. */
+export type PeerTransportLinks = OutboxLinks & Pick<PeerLinks, 'sendSnapshot'>;
 
-interface MessengerOptions {
+interface PeerTransportOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   /** The node of a replica. If it is undefined, messages to the replica are dropped. */
@@ -98,14 +98,14 @@ interface Peer {
   readonly routers: Map<RouterId, Cancel>;
 }
 
-/** What the messenger has after it was opened. */
+/** What the peer transport has after it was opened. */
 interface Parts {
-  readonly host: MessengerHost;
-  readonly links: MessengerLinks | undefined;
+  readonly host: PeerTransportHost;
+  readonly links: PeerTransportLinks | undefined;
   readonly outbox: FrameBatcher | undefined;
-  readonly questions: Questions;
+  readonly rpc: PeerRpc;
   readonly reads: GroupReads;
-  readonly reader: ClusterHistories;
+  readonly reader: ClusterEventSources;
   readonly map: MapClient;
 }
 
@@ -114,8 +114,8 @@ interface Parts {
  * arrive. It carries the messages of replicas, routers and leaders over the links, and gives this
  * node's routers access to all partitions, wherever their leaders are.
  */
-export class Messenger implements Peers {
-  readonly #options: MessengerOptions;
+export class PeerTransport implements Peers {
+  readonly #options: PeerTransportOptions;
   readonly #peers = new Map<NodeId, Peer>();
   /** Routers of this node. */
   readonly #routers = new Map<RouterId, RouterPort>();
@@ -135,7 +135,7 @@ export class Messenger implements Peers {
   readonly sent = { here: 0, elsewhere: 0 };
   #parts: Parts | undefined;
 
-  constructor(options: MessengerOptions) {
+  constructor(options: PeerTransportOptions) {
     this.#options = options;
     this.directory = new Directory(options);
   }
@@ -144,15 +144,15 @@ export class Messenger implements Peers {
    * Call this once, after the host has started and before the links connect. `links` is undefined on
    * a single node.
    */
-  open(host: MessengerHost, links: MessengerLinks | undefined): void {
-    assert(this.#parts === undefined, 'a messenger must be opened only once');
+  open(host: PeerTransportHost, links: PeerTransportLinks | undefined): void {
+    assert(this.#parts === undefined, 'a peer transport must be opened only once');
     const { self, clock, nodeOf, health, load } = this.#options;
     const { directory } = this;
     directory.map = host.map.cluster;
     const leaderOf = (group: GroupId): NodeId | undefined => directory.leaderOf(group)?.node;
     const isLinked = (node: NodeId): boolean => this.#peers.has(node);
-    const ask: Questions['ask'] = (...question) => questions.ask(...question);
-    const reader = new ClusterHistories({ self, clock, host, ask, leaderOf, isLinked });
+    const invoke: PeerRpc['invoke'] = (...request) => rpc.invoke(...request);
+    const reader = new ClusterEventSources({ self, clock, host, invoke, leaderOf, isLinked });
     const canLead = (group: GroupId, replica: number): boolean => {
       const node = nodeOf(group, replica) ?? self;
       return !directory.isLeaving(node) && directory.fullOf(node) === undefined;
@@ -169,11 +169,11 @@ export class Messenger implements Peers {
       reachable: () => this.reachable(),
     });
     const say = (to: NodeId, item: CoordinationItem): void => this.#say(to, item);
-    const questions = new Questions({ self, clock, answers, isLinked, say });
-    const map = new MapClient({ clock, map: host.map, leader: () => leaderOf(mapGroup), ask });
+    const rpc = new PeerRpc({ self, clock, answers, isLinked, say });
+    const map = new MapClient({ clock, map: host.map, leader: () => leaderOf(mapGroup), invoke });
     const level = (): number => host.map.cluster.level;
     const outbox = links === undefined ? undefined : new FrameBatcher(self, clock, links, level);
-    this.#parts = { host, links, outbox, questions, reads, reader, map };
+    this.#parts = { host, links, outbox, rpc, reads, reader, map };
     const epoch = host.map.epoch();
     if (epoch !== undefined) this.#leads(mapGroup, epoch);
     host.map.onServing((begun) => this.#leads(mapGroup, begun));
@@ -184,11 +184,11 @@ export class Messenger implements Peers {
     this.#parts?.map.leave();
   }
 
-  /** Ends the questions to other nodes. */
+  /** Ends the requests to other nodes. */
   close(): void {
     this.leave();
     this.#parts?.reader.ages.close();
-    this.#parts?.questions.close();
+    this.#parts?.rpc.close();
     this.#parts?.reads.close();
   }
 
@@ -201,7 +201,7 @@ export class Messenger implements Peers {
     return {
       map: host.map.cluster,
       onMapChange: (run) => host.map.onChange(run),
-      lookAtMap: (run) => map.look(run),
+      checkMap: (run) => map.poll(run),
       epochOf: (partition) => directory.leaderOf(partition)?.epoch,
       ready: this.#isReady.bind(this),
       send: this.#sendToLeader.bind(this),
@@ -210,8 +210,8 @@ export class Messenger implements Peers {
   }
 
   /** The event histories of all partitions, from local or remote replicas. */
-  histories(): Histories {
-    return this.#open.reader.histories();
+  eventSources(): EventSources {
+    return this.#open.reader.eventSources();
   }
 
   /** Changes the cluster map, through its leader. */
@@ -220,7 +220,7 @@ export class Messenger implements Peers {
     return (command, answer) => {
       const message = levelProblem(writeMapCommand, command, host.map.cluster.level);
       if (message === undefined) map.change(command, answer);
-      else answer({ kind: 'refused', problem: { reason: 'NEEDS_UPGRADE', field: '', message } });
+      else answer({ kind: 'rejected', problem: { reason: 'NEEDS_UPGRADE', field: '', message } });
     };
   }
 
@@ -248,9 +248,9 @@ export class Messenger implements Peers {
     details: StatusDetails = noDetails,
     timeoutMs?: number,
   ): void {
-    const { questions } = this.#open;
+    const { rpc } = this.#open;
     const heard: AnswerTo<'read-status'> = (found) => answer(found?.status);
-    questions.ask(node, { kind: 'read-status', ...details }, heard, timeoutMs);
+    rpc.invoke(node, { kind: 'read-status', ...details }, heard, timeoutMs);
   }
 
   /**
@@ -258,18 +258,18 @@ export class Messenger implements Peers {
    * caught up and its node is neither shutting down nor full.
    */
   handOver({ group, from, to }: LeaderMove): void {
-    const question = { kind: 'transfer-leadership', group, to } as const;
-    this.#open.questions.ask(from, question, () => undefined);
+    const request = { kind: 'transfer-leadership', group, to } as const;
+    this.#open.rpc.invoke(from, request, () => undefined);
   }
 
   /** Resets a partition's count of lost tuples, through its leader. Resolves with why that has failed. */
   async acceptLoss(partition: PartitionId): Promise<Failure | undefined> {
-    const { host, questions } = this.#open;
-    const question = { kind: 'accept-loss', partition } as const;
-    const problem = levelProblem(writeQuestion, question, host.map.cluster.level);
+    const { host, rpc } = this.#open;
+    const request = { kind: 'accept-loss', partition } as const;
+    const problem = levelProblem(writeRpcRequest, request, host.map.cluster.level);
     if (problem !== undefined) return invalid('NEEDS_UPGRADE', '', problem);
     const leader = this.directory.leaderOf(partition)?.node ?? this.#options.self;
-    const answer = await new Promise((resolve) => questions.ask(leader, question, resolve));
+    const answer = await new Promise((resolve) => rpc.invoke(leader, request, resolve));
     if (answer !== undefined) return undefined;
     return invalid('NO_LEADER', '', `partition ${partition} has no leader: try again`);
   }
@@ -277,34 +277,34 @@ export class Messenger implements Peers {
   /** Takes a snapshot of all partitions at one instant. */
   snapshotCluster(): ReturnType<typeof snapshotCluster> {
     const { self, clock } = this.#options;
-    const { host, questions } = this.#open;
+    const { host, rpc } = this.#open;
     return snapshotCluster({
       self,
       clock,
       map: host.map.cluster,
       reachable: () => this.reachable(),
       isLeaving: () => this.directory.isLeaving(self),
-      ask: (...question) => questions.ask(...question),
+      invoke: (...request) => rpc.invoke(...request),
     });
   }
 
   /** Like `PartitionHost.stateOf`. If another node has the group, its chunks pass through this one. */
   async stateOf(group: GroupId, snapshot = 0): ReturnType<PartitionHost['stateOf']> {
-    const { host, questions } = this.#open;
+    const { host, rpc } = this.#open;
     const own = await host.stateOf(group, snapshot);
-    const question = { kind: 'read-group-part', group, snapshot, read: 0 } as const;
+    const request = { kind: 'read-group-part', group, snapshot, read: 0 } as const;
     if (own !== 'not-led') return own;
-    return await stateAt((...asked) => questions.ask(...asked), [...this.linked()], question);
+    return await stateAt((...asked) => rpc.invoke(...asked), [...this.linked()], request);
   }
 
   /** Returns a page of the history of a space, from all partitions. */
   historyPage(request: PageRequest): ReturnType<typeof historyPage> {
-    const { host, questions } = this.#open;
+    const { host, rpc } = this.#open;
     const sources: Parameters<typeof historyPage>[0] = {
       clock: this.#options.clock,
       map: host.map.cluster,
       leaderOf: (partition) => this.directory.leaderOf(partition)?.node,
-      ask: (...question) => questions.ask(...question),
+      invoke: (...request) => rpc.invoke(...request),
     };
     return historyPage(sources, request);
   }
@@ -353,11 +353,11 @@ export class Messenger implements Peers {
   ): Promise<readonly Copy[] | undefined> {
     const to = this.#options.nodeOf(partition, replica);
     const parts = this.#parts;
-    const question = { kind: 'read-copies', partition, keys } as const;
+    const request = { kind: 'read-copies', partition, keys } as const;
     if (to === undefined || parts === undefined) return undefined;
-    if (levelProblem(writeQuestion, question, parts.host.map.cluster.level)) return undefined;
+    if (levelProblem(writeRpcRequest, request, parts.host.map.cluster.level)) return undefined;
     return await new Promise((resolve) =>
-      parts.questions.ask<'read-copies'>(to, question, (found) => resolve(found?.copies)),
+      parts.rpc.invoke<'read-copies'>(to, request, (found) => resolve(found?.copies)),
     );
   }
 
@@ -411,13 +411,13 @@ export class Messenger implements Peers {
     for (const detach of this.#peers.get(peer)?.routers.values() ?? []) detach();
     this.#peers.delete(peer);
     const { nodeOf } = this.#options;
-    const { host, outbox, questions } = this.#open;
+    const { host, outbox, rpc } = this.#open;
     outbox?.drop(peer);
     for (const group of this.directory.lost(peer))
       if (group !== mapGroup)
         for (const router of this.#routers.values()) router.linkBroken(group as PartitionId);
     host.nodeLost((group, replica) => nodeOf(group, replica) === peer);
-    questions.broken(peer);
+    rpc.broken(peer);
   }
 
   /** Handles a frame. Throws DecodeError if it is malformed. */
@@ -450,7 +450,7 @@ export class Messenger implements Peers {
   }
 
   #receive(peer: NodeId, item: Exclude<CoordinationItem, { kind: 'from-leader' }>): void {
-    const { host, outbox, questions } = this.#open;
+    const { host, outbox, rpc } = this.#open;
     const link = this.#peers.get(peer);
     switch (item.kind) {
       case 'to-leader':
@@ -468,14 +468,14 @@ export class Messenger implements Peers {
       case 'quota-use':
         host.receiveQuotaUse(item.partition, item.spaces);
         return;
-      case 'ask':
-        questions.asked(item, (reply) => {
-          // After a restart, the node may use the number for another question.
+      case 'rpc-call':
+        rpc.asked(item, (reply) => {
+          // After a restart, the node may use the number for another request.
           if (this.#peers.get(peer) === link) this.#say(peer, reply);
         });
         return;
       case 'reply':
-        questions.replied(peer, item);
+        rpc.replied(peer, item);
         return;
       default:
         unreachable(item);
@@ -555,13 +555,13 @@ export class Messenger implements Peers {
     // The router resends its calls as soon as a leader is known.
     if (leader === undefined) return;
     const problem = levelProblem(writeToLeader, message, host.map.cluster.level);
-    const refuse = (reason: ErrorReason, text: string): void => {
-      const refused = { kind: 'refused', reason, message: text } as const;
-      const answer = { ...refused, call: message.call, partition: to, epoch: leader.epoch };
+    const reject = (reason: ErrorReason, text: string): void => {
+      const rejected = { kind: 'rejected', reason, message: text } as const;
+      const answer = { ...rejected, call: message.call, partition: to, epoch: leader.epoch };
       this.#options.clock.soon(() => this.#routers.get(from)?.deliver([answer]));
     };
     if (problem !== undefined) {
-      refuse('NEEDS_UPGRADE', problem);
+      reject('NEEDS_UPGRADE', problem);
       return;
     }
     if (leader.node === this.#options.self) {
@@ -574,7 +574,7 @@ export class Messenger implements Peers {
       } catch (error) {
         // Only this call fails, and not the node.
         if (!(error instanceof EncodeError)) throw error;
-        refuse('INTERNAL', `the server cannot send the request: ${error.message}`);
+        reject('INTERNAL', `the server cannot send the request: ${error.message}`);
       }
     }
   }
@@ -588,7 +588,7 @@ export class Messenger implements Peers {
   }
 
   get #open(): Parts {
-    return present(this.#parts, 'the messenger must be open');
+    return present(this.#parts, 'the peer transport must be open');
   }
 
   #say(to: NodeId, item: CoordinationItem): void {

@@ -3,24 +3,24 @@ import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { levelProblem, needLevel } from '../../schema/levels.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
-import type { HistoryHost } from '../questions/answers.ts';
-import type { Questions } from '../questions/questions.ts';
-import { ClusterHistoryReader, type HistorySources } from './cluster-history-reader.ts';
-import type { Histories } from './histories.ts';
+import type { EventHost } from '../questions/answers.ts';
+import type { PeerRpc } from '../questions/questions.ts';
+import { ClusterEventReader, type EventsSources } from './cluster-history-reader.ts';
+import type { EventSources } from './histories.ts';
 import { type IndexAnswer, ReplicaAges } from './replica-ages.ts';
 
 interface ReplicaReaderOptions {
   readonly self: NodeId;
   readonly clock: Clock;
-  readonly host: HistoryHost & Pick<PartitionHost, 'map' | 'isObserved'>;
-  readonly ask: Questions['ask'];
+  readonly host: EventHost & Pick<PartitionHost, 'map' | 'isObserved'>;
+  readonly invoke: PeerRpc['invoke'];
   /** The node that leads a group, if it is known and reachable. */
   readonly leaderOf: (group: GroupId) => NodeId | undefined;
   readonly isLinked: (node: NodeId) => boolean;
 }
 
-/** Reads event histories from the best replica, on this node or on another. */
-export class ClusterHistories {
+/** Reads event logs from the best replica, on this node or on another. */
+export class ClusterEventSources {
   readonly ages: ReplicaAges;
   readonly #options: ReplicaReaderOptions;
 
@@ -31,17 +31,17 @@ export class ClusterHistories {
       clock,
       replicas: () => partitionIds(host.map.cluster.partitions).filter((id) => host.isObserved(id)),
       stateOfPartition: (partition) => host.stateOfPartition(partition),
-      ask: (partition, answer) => this.#readIndex(partition, answer),
+      invoke: (partition, answer) => this.#readIndex(partition, answer),
     });
   }
 
-  /** The event histories of all partitions. */
-  histories(): Histories {
-    const { clock, host, ask } = this.#options;
-    const sources: HistorySources = {
+  /** The event logs of all partitions. */
+  eventSources(): EventSources {
+    const { clock, host, invoke } = this.#options;
+    const sources: EventsSources = {
       clock,
       host,
-      ask,
+      invoke,
       isOwn: (partition) =>
         this.#isOwn(partition) && host.hasReplica(partition) && this.ages.keepsUp(partition),
       isOnlyVoter: (partition) => this.#votersOf(partition).length === 1,
@@ -57,8 +57,8 @@ export class ClusterHistories {
           undefined,
           host.map.cluster.level,
         ),
-      historyBytesMax: host.historyBytesMax,
-      open: (...what) => new ClusterHistoryReader(sources, ...what),
+      eventBytesMax: host.eventBytesMax,
+      open: (...what) => new ClusterEventReader(sources, ...what),
       nowMs: () => clock.monotonicMs(),
     };
   }
@@ -68,7 +68,7 @@ export class ClusterHistories {
     const leader = this.#options.leaderOf(partition);
     if (leader === undefined) answer(undefined);
     else
-      this.#options.ask(leader, { kind: 'read-index', group: partition }, (found) =>
+      this.#options.invoke(leader, { kind: 'read-index', group: partition }, (found) =>
         answer(found?.index),
       );
   }

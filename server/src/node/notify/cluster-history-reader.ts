@@ -7,26 +7,26 @@ import type { LogIndex, NodeId, PartitionId } from '../../base/ids.ts';
 import { placeOf } from '../../core/partition/history/event-codec.ts';
 import { comparePlaces } from '../../core/partition/history/history.ts';
 import { type NextRead, readNext } from '../../core/partition/listing.ts';
-import type { HistoryOutcome, Listing } from '../../schema/gen/coordination.ts';
+import type { EventsOutcome, Listing } from '../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
-import type { HistoryHost } from '../questions/answers.ts';
-import type { Questions } from '../questions/questions.ts';
-import { type HistoryBounds, type HistoryReader, positionMax } from './histories.ts';
+import type { EventHost } from '../questions/answers.ts';
+import type { PeerRpc } from '../questions/questions.ts';
+import { type EventsBounds, type EventReader, positionMax } from './histories.ts';
 import type { IndexAnswer } from './replica-ages.ts';
 
 /** Pause before a node asks for events again if no replica was available, in ms. */
-const historyAgainMs = 100;
+const eventsAgainMs = 100;
 /**
  * If no replica can provide events of a partition for this long, the notify stream ends, in ms.
  * Many times longer than an election.
  */
-const historyUnavailableMs = 10_000;
+const eventsUnavailableMs = 10_000;
 
-/** Functions to find and read histories. */
-export interface HistorySources {
+/** Functions to find and read event logs. */
+export interface EventsSources {
   readonly clock: Clock;
-  readonly host: HistoryHost;
-  readonly ask: Questions['ask'];
+  readonly host: EventHost;
+  readonly invoke: PeerRpc['invoke'];
   /**
    * Whether the local replica can be read. It must be a voter, because only voters receive every
    * committed entry.
@@ -43,12 +43,12 @@ export interface HistorySources {
 }
 
 /**
- * Reads one partition's history: from the local replica if there is one, otherwise from another
+ * Reads one partition's event log: from the local replica if there is one, otherwise from another
  * node, one page at a time. If that node fails, it continues on the next one from the same
  * position.
  */
-export class ClusterHistoryReader implements HistoryReader {
-  readonly #sources: HistorySources;
+export class ClusterEventReader implements EventReader {
+  readonly #sources: EventsSources;
   readonly #partition: PartitionId;
   readonly #wake: () => void;
   readonly #pageBytes: number;
@@ -65,7 +65,7 @@ export class ClusterHistoryReader implements HistoryReader {
   #isClosed = false;
 
   constructor(
-    sources: HistorySources,
+    sources: EventsSources,
     partition: PartitionId,
     wake: () => void,
     pageBytes: number,
@@ -82,7 +82,7 @@ export class ClusterHistoryReader implements HistoryReader {
     });
   }
 
-  bounds(after: EventPlace | undefined, answer: (bounds: HistoryBounds | undefined) => void): void {
+  bounds(after: EventPlace | undefined, answer: (bounds: EventsBounds | undefined) => void): void {
     const own = this.#own();
     if (own !== undefined && after !== undefined && after.revision <= own.appliedIndex) {
       answer(boundsUpTo(own.appliedIndex, own.eventLog.cutPlace));
@@ -90,13 +90,13 @@ export class ClusterHistoryReader implements HistoryReader {
   }
 
   /**
-   * Gets the end of the history from the leader, because the replica being read may not have the
+   * Gets the end of the event log from the leader, because the replica being read may not have the
    * client's latest writes yet. `beyondSinceMs`: since when the leader has reported a log that ends
    * before `after`.
    */
   #decided(
     after: EventPlace | undefined,
-    answer: (bounds: HistoryBounds | undefined) => void,
+    answer: (bounds: EventsBounds | undefined) => void,
     beyondSinceMs?: number,
   ): void {
     const { clock, readIndex, isOnlyVoter } = this.#sources;
@@ -112,9 +112,9 @@ export class ClusterHistoryReader implements HistoryReader {
       const sinceMs = beyondSinceMs ?? nowMs;
       const isBeyond = after !== undefined && after.revision > index;
       // The reader may have received events from a leader that had not fsynced them. Conclude that
-      // they are lost only if the log stays shorter for `historyUnavailableMs`. Without other
+      // they are lost only if the log stays shorter for `eventsUnavailableMs`. Without other
       // voters they are certainly lost, and new events could soon take their positions.
-      if (isBeyond && !isOnlyVoter(this.#partition) && nowMs - sinceMs < historyUnavailableMs)
+      if (isBeyond && !isOnlyVoter(this.#partition) && nowMs - sinceMs < eventsUnavailableMs)
         this.#later(() => this.#decided(after, answer, sinceMs));
       else this.#cut((cut) => answer(cut && boundsUpTo(index, cut)));
     });
@@ -126,7 +126,7 @@ export class ClusterHistoryReader implements HistoryReader {
       answer(own.eventLog.cutPlace);
       return;
     }
-    this.#ask(undefined, (outcome) => {
+    this.#invoke(undefined, (outcome) => {
       if (outcome?.kind === 'cut') answer(outcome.place);
       else if (this.#isUnavailable) answer(undefined);
       else this.#later(() => this.#cut(answer));
@@ -156,7 +156,7 @@ export class ClusterHistoryReader implements HistoryReader {
   }
 
   /** The local replica, if it can be read. Subscribes to its changes. */
-  #own(): ReturnType<HistoryHost['stateOfPartition']> | undefined {
+  #own(): ReturnType<EventHost['stateOfPartition']> | undefined {
     const { host, isOwn } = this.#sources;
     const partition = this.#partition;
     if (!isOwn(partition) || !host.hasReplica(partition)) return undefined;
@@ -168,19 +168,19 @@ export class ClusterHistoryReader implements HistoryReader {
   get #isUnavailable(): boolean {
     const sinceMs = this.#silentSinceMs;
     if (sinceMs === undefined) return false;
-    return this.#sources.clock.monotonicMs() - sinceMs >= historyUnavailableMs;
+    return this.#sources.clock.monotonicMs() - sinceMs >= eventsUnavailableMs;
   }
 
-  #ask(
+  #invoke(
     after: EventPlace | undefined,
-    hear: (outcome: HistoryOutcome | undefined) => void,
+    hear: (outcome: EventsOutcome | undefined) => void,
     listing?: Listing,
   ): void {
-    const { ask, others } = this.#sources;
+    const { invoke, others } = this.#sources;
     const nodes = others(this.#partition);
     const node = nodes[this.#attempt % Math.max(1, nodes.length)];
     this.#isAsking = true;
-    const answered = (outcome: HistoryOutcome | undefined): void => {
+    const answered = (outcome: EventsOutcome | undefined): void => {
       this.#isAsking = false;
       if (this.#isClosed) return;
       if (outcome !== undefined) {
@@ -195,7 +195,7 @@ export class ClusterHistoryReader implements HistoryReader {
     if (node === undefined) answered(undefined);
     else {
       const what = { partition: this.#partition, after, bytesMax: this.#pageBytes, listing };
-      ask(node, { kind: 'read-history', ...what }, (found) => answered(found?.outcome));
+      invoke(node, { kind: 'read-events', ...what }, (found) => answered(found?.outcome));
     }
   }
 
@@ -204,7 +204,7 @@ export class ClusterHistoryReader implements HistoryReader {
    * consumer, the consumer's pauses would count as time without an answer.
    */
   #fetch(after: EventPlace, listing: Listing | undefined): void {
-    const heard = (outcome: HistoryOutcome | undefined): void => {
+    const heard = (outcome: EventsOutcome | undefined): void => {
       if (outcome !== undefined && outcome.kind !== 'cut') this.#page = outcome;
       else {
         this.#later(() => (this.#own() === undefined ? this.#fetch(after, listing) : this.#wake()));
@@ -212,14 +212,14 @@ export class ClusterHistoryReader implements HistoryReader {
       }
       this.#wake();
     };
-    this.#ask(after, heard, listing);
+    this.#invoke(after, heard, listing);
   }
 
   /** Retries after a short pause, because no node could answer. */
   #later(run: () => void): void {
     // Reads in the meantime must not send another request.
     this.#isAsking = true;
-    this.#cancelAgain = this.#sources.clock.after(historyAgainMs, () => {
+    this.#cancelAgain = this.#sources.clock.after(eventsAgainMs, () => {
       this.#isAsking = false;
       if (!this.#isClosed) run();
     });
@@ -244,9 +244,9 @@ function unreadOf(
 }
 
 /**
- * The bounds of a history that ends with all events of an entry, or at the cut if that is later.
+ * The bounds of an event log that ends with all events of an entry, or at the cut if that is later.
  */
-function boundsUpTo(revision: LogIndex, cut: EventPlace): HistoryBounds {
+function boundsUpTo(revision: LogIndex, cut: EventPlace): EventsBounds {
   const last = { revision, position: positionMax };
   return { last: comparePlaces(last, cut) < 0 ? cut : last, cut };
 }

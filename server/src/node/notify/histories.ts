@@ -8,8 +8,8 @@ import type { EventPlace } from '../../schema/gen/results.ts';
 /** Higher than the position of any event, and the maximum that a cursor can encode. */
 export const positionMax = 0xffff_ffff;
 
-/** The oldest and newest position from which a history can be read. */
-export interface HistoryBounds {
+/** The oldest and newest position from which an event log can be read. */
+export interface EventsBounds {
   /**
    * The newest event. A new stream starts after it. Unless events were lost, no stream has seen a
    * later one.
@@ -19,8 +19,8 @@ export interface HistoryBounds {
   readonly cut: EventPlace;
 }
 
-/** Reads one partition's history for one stream. */
-export interface HistoryReader {
+/** Reads one partition's event log for one stream. */
+export interface EventReader {
   /**
    * Calls `answer` once, possibly before this returns. Passes undefined if no replica answered in
    * time.
@@ -28,7 +28,7 @@ export interface HistoryReader {
    * `last` is at least as new as in any answer that was given before this call. `after` is the last
    * event that the client received.
    */
-  bounds(after: EventPlace | undefined, answer: (bounds: HistoryBounds | undefined) => void): void;
+  bounds(after: EventPlace | undefined, answer: (bounds: EventsBounds | undefined) => void): void;
   /**
    * Returns the events after a position: at most `eventsMax`, and about `bytesMax` bytes but at
    * least one event. Decode them with `decodeEvent` before the end of the turn.
@@ -48,17 +48,18 @@ export interface HistoryReader {
   close(): void;
 }
 
-/** The histories of all partitions. */
-export interface Histories {
+/** The event logs of all partitions. */
+export interface EventSources {
   readonly clusterId: string;
   /** Why the cluster's level is too low for `what`. Undefined if it is at least `needed`. */
   levelProblem(needed: number, what: string): string | undefined;
-  /** Maximum size of each partition's history, in bytes. */
-  readonly historyBytesMax: number;
+  /** Maximum size of each partition's event log, in bytes. */
+  readonly eventBytesMax: number;
   /**
-   * Starts to read a history. `wake` is called when there may be new events, at most once per turn.
+   * Starts to read an event log. `wake` is called when there may be new events, at most once per
+   * turn.
    * `pageBytes` limits how much is buffered from another node; a single event may exceed it.
    */
-  open(partition: PartitionId, wake: () => void, pageBytes: number): HistoryReader;
+  open(partition: PartitionId, wake: () => void, pageBytes: number): EventReader;
   nowMs(): number;
 }

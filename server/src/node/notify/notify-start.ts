@@ -11,10 +11,10 @@ import { type Failure, invalid, isFailure } from '../client-calls/failure.ts';
 import type { SpaceRef } from '../client-calls/request.ts';
 import type { SpaceDirectory } from '../client-calls/routing.ts';
 import { allListed, decodeCursor, type Place } from './cursor.ts';
-import type { Histories, HistoryBounds, HistoryReader } from './histories.ts';
+import type { EventSources, EventsBounds, EventReader } from './histories.ts';
 import {
   cursorCompacted,
-  historyUnavailable,
+  eventsUnavailable,
   type NotifyKind,
   NotifyStream,
   type Wanted,
@@ -49,7 +49,7 @@ type Places = ReadonlyMap<PartitionId, After>;
 interface Start {
   readonly partition: PartitionId;
   readonly place: Place;
-  readonly history: HistoryReader;
+  readonly eventLog: EventReader;
 }
 
 /**
@@ -57,12 +57,12 @@ interface Start {
  * closed, `wake` is called when there may be new events.
  */
 export function openNotify(
-  sources: { readonly spaces: SpaceDirectory; readonly histories: Histories },
+  sources: { readonly spaces: SpaceDirectory; readonly eventSources: EventSources },
   request: NotifyRequest,
   wake: () => void,
   opened: (outcome: NotifyStream | Failure) => void,
 ): void {
-  const { spaces, histories } = sources;
+  const { spaces, eventSources } = sources;
   const space = spaces.resolve(request.space);
   if (isFailure(space)) {
     opened(space);
@@ -77,14 +77,14 @@ export function openNotify(
     return;
   }
   const { template, partitions } = target;
-  const places = placesOf(request, { clusterId: histories.clusterId, space: space.id, partitions });
+  const places = placesOf(request, { clusterId: eventSources.clusterId, space: space.id, partitions });
   if (isFailure(places)) {
     opened(places);
     return;
   }
   const { kinds, present } = request;
   const lists = [...places.values()].some(isListing);
-  const refusal = lists
+  const rejection = lists
     ? request.unreadable
     : present.follows
       ? undefined
@@ -93,7 +93,7 @@ export function openNotify(
           'kinds',
           'present tuples only come if the stream begins with all',
         );
-  const failure = refusal ?? tooEarly(histories, kinds);
+  const failure = rejection ?? tooEarly(eventSources, kinds);
   if (failure !== undefined) {
     opened(failure);
     return;
@@ -103,13 +103,13 @@ export function openNotify(
     woken.add(partition);
     wake();
   };
-  openHistories(histories, { places, follows: present.follows }, wakeFor, (starts) => {
+  openEventSources(eventSources, { places, follows: present.follows }, wakeFor, (starts) => {
     if (isFailure(starts)) {
       opened(starts);
       return;
     }
     const parts = { space: space.id, template, kinds, present, places: starts, woken };
-    opened(new NotifyStream(histories, parts));
+    opened(new NotifyStream(eventSources, parts));
   });
 }
 
@@ -118,10 +118,10 @@ function isListing(after: After): boolean {
 }
 
 /** Why the cluster's level is too low for a stream. */
-function tooEarly(histories: Histories, kinds: ReadonlySet<NotifyKind>): Failure | undefined {
+function tooEarly(eventSources: EventSources, kinds: ReadonlySet<NotifyKind>): Failure | undefined {
   // Otherwise, a mirror would miss stops and steps without an error.
   if (!kinds.has('changed')) return undefined;
-  const message = histories.levelProblem(featureLevels.changedEvent, 'the event CHANGED');
+  const message = eventSources.levelProblem(featureLevels.changedEvent, 'the event CHANGED');
   return message === undefined ? undefined : { reason: 'NEEDS_UPGRADE', message };
 }
 
@@ -169,9 +169,11 @@ function withSeen(request: NotifyRequest, places: Map<PartitionId, Place>): Fail
   return undefined;
 }
 
-/** Opens the histories of all partitions. Fails if one of them cannot be read from its position. */
-function openHistories(
-  histories: Histories,
+/**
+ * Opens the event logs of all partitions. Fails if one of them cannot be read from its position.
+ */
+function openEventSources(
+  eventSources: EventSources,
   { places, follows }: { readonly places: Places; readonly follows: boolean },
   wake: (partition: PartitionId) => void,
   opened: (starts: readonly Start[] | Failure) => void,
@@ -183,25 +185,25 @@ function openHistories(
     return {
       partition,
       after,
-      history: histories.open(partition, () => wake(partition), pageBytes),
+      eventLog: eventSources.open(partition, () => wake(partition), pageBytes),
     };
   });
   const starts: Start[] = [];
   let isOver = false;
-  for (const { partition, after, history } of readers) {
+  for (const { partition, after, eventLog } of readers) {
     // An earlier partition may already have failed the stream.
     if (isOver) return;
     const seen = typeof after === 'object' && needsEvents(after, follows) ? after : undefined;
-    history.bounds(seen, (bounds) => {
+    eventLog.bounds(seen, (bounds) => {
       if (isOver) return;
       const place = startOf(partition, { after, seen }, bounds);
       if (isFailure(place)) {
         isOver = true;
-        for (const each of readers) each.history.close();
+        for (const each of readers) each.eventLog.close();
         opened(place);
         return;
       }
-      starts.push({ partition, place, history });
+      starts.push({ partition, place, eventLog });
       if (starts.length === readers.length) opened(starts);
     });
   }
@@ -216,9 +218,9 @@ function needsEvents({ listed }: Place, follows: boolean): boolean {
 function startOf(
   partition: PartitionId,
   { after, seen }: { readonly after: After; readonly seen: Place | undefined },
-  bounds: HistoryBounds | undefined,
+  bounds: EventsBounds | undefined,
 ): Place | Failure {
-  if (bounds === undefined) return historyUnavailable(partition);
+  if (bounds === undefined) return eventsUnavailable(partition);
   const { cut, last } = bounds;
   if (after === 'oldest') return { ...cut, listed: allListed };
   if (seen === undefined) {
@@ -226,8 +228,8 @@ function startOf(
     return { ...last, listed };
   }
   if (isBefore(seen, cut)) return cursorCompacted(partition);
-  // The client has seen events that this history has lost. Fail, because the stream would skip the
-  // new events that take their place.
+  // The client has seen events that this event log has lost. Fail, because the stream would skip
+  // the new events that take their place.
   if (isBefore(last, seen)) return cursorLost(partition);
   return seen;
 }

@@ -15,18 +15,18 @@ import {
   labelOf,
   tuplesIn,
 } from '../../core/partition/history/event-codec.ts';
-import type { HistoryKind, SpaceEvent } from '../../core/partition/history/history.ts';
+import type { LoggedEventKind, SpaceEvent } from '../../core/partition/history/history.ts';
 import { contentBytes } from '../../core/partition/jobs.ts';
 import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../client-calls/failure.ts';
 import { allListed, encodeCursor, type Place } from './cursor.ts';
-import { type Histories, type HistoryReader, positionMax } from './histories.ts';
+import { type EventSources, type EventReader, positionMax } from './histories.ts';
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
-const notifyLooksMax = 1_000;
+const notifyPollsMax = 1_000;
 /** What an event of another space counts. With 1, a stream would be slower than a busy space writes. */
-const otherSpaceLooks = 1 / 8;
+const otherSpacePolls = 1 / 8;
 /**
  * Maximum number of events between two cursors of a notify stream, unless a single revision has
  * more (semantics 8.6).
@@ -37,12 +37,12 @@ const cursorEventsMax = 1_000;
  * keeps, even if they did not match. A client that loses its connection can then resume before they
  * are evicted.
  */
-const cursorHistoryShare = 1 / 8;
+const cursorEventsShare = 1 / 8;
 /** Maximum time between two cursors of a notify stream, in ms. */
 const cursorMsMax = 5_000;
 
 /** `present`: the tuple was there when the stream reached it. */
-export type NotifyKind = HistoryKind | 'present';
+export type NotifyKind = LoggedEventKind | 'present';
 
 /** An event as the client gets it. */
 export interface NotifyEvent {
@@ -70,7 +70,7 @@ export type Wanted = Pick<Listing, 'states' | 'failed' | 'follows'>;
 /** How far one partition was read. */
 interface Reading {
   readonly partition: PartitionId;
-  readonly history: HistoryReader;
+  readonly eventLog: EventReader;
   /** What was read. */
   place: Place;
   /**
@@ -87,21 +87,21 @@ interface Reading {
   atBoundary: boolean;
 }
 
-/** The stream was too slow: its next events were evicted from the history. */
+/** The stream was too slow: its next events were evicted from the event log. */
 export function cursorCompacted(partition: PartitionId): Failure {
   const message = `partition ${partition} no longer keeps the events after the cursor`;
   return { reason: 'CURSOR_COMPACTED', message, partition };
 }
 
 /** No replica of the partition answered in time. */
-export function historyUnavailable(partition: PartitionId): Failure {
+export function eventsUnavailable(partition: PartitionId): Failure {
   const message = `cannot read the events of partition ${partition}: none of its replicas answered in time`;
   return { reason: 'NO_LEADER', message, partition };
 }
 
 /** A notify stream. Its owner calls `next` for messages, and is told when there may be more. */
 export class NotifyStream {
-  readonly #histories: Histories;
+  readonly #eventSources: EventSources;
   readonly #space: SpaceId;
   readonly #template: Template | undefined;
   readonly #kinds: ReadonlySet<NotifyKind>;
@@ -129,21 +129,21 @@ export class NotifyStream {
   #looks = 0;
 
   constructor(
-    histories: Histories,
+    eventSources: EventSources,
     options: {
       readonly space: SpaceId;
       readonly template: Template | undefined;
       readonly kinds: ReadonlySet<NotifyKind>;
       readonly present: Wanted;
-      readonly places: readonly Pick<Reading, 'partition' | 'place' | 'history'>[];
+      readonly places: readonly Pick<Reading, 'partition' | 'place' | 'eventLog'>[];
       /**
-       * Partitions that may have new events. Histories add to this set, and the stream removes from
-       * it.
+       * Partitions that may have new events. Event logs add to this set, and the stream removes
+       * from it.
        */
       readonly woken: Set<PartitionId>;
     },
   ) {
-    this.#histories = histories;
+    this.#eventSources = eventSources;
     this.#space = options.space;
     this.#template = options.template;
     this.#kinds = options.kinds;
@@ -162,19 +162,20 @@ export class NotifyStream {
     return this.#space;
   }
 
-  /** Closes the histories of all partitions. */
+  /** Closes the event logs of all partitions. */
   close(): void {
-    for (const { history } of this.#readings) history.close();
+    for (const { eventLog } of this.#readings) eventLog.close();
   }
 
   /** Whether `next` stopped at its limit. The owner must then call it again soon. */
   get hasMore(): boolean {
-    return this.#looks >= notifyLooksMax;
+    return this.#looks >= notifyPollsMax;
   }
 
   /**
    * Returns the next message. Undefined if there is none: then call again if `hasMore` is true.
-   * Each call examines a limited number of events, because a long history can contain few matches.
+   * Each call examines a limited number of events, because a long event log can contain few
+   * matches.
    */
   next(): NotifyMessage | undefined | Failure {
     const events: NotifyEvent[] = [];
@@ -196,7 +197,7 @@ export class NotifyStream {
       if (room.events <= 0 || room.bytes <= 0) break;
       const more = this.#read(reading, room, events);
       if (more === 'compacted') return cursorCompacted(reading.partition);
-      if (more === 'unavailable') return historyUnavailable(reading.partition);
+      if (more === 'unavailable') return eventsUnavailable(reading.partition);
       bytes += more;
       if (!isAtBoundary(reading)) break;
     }
@@ -213,7 +214,7 @@ export class NotifyStream {
     return { events, cursor, synced: this.#present.follows ? 'go on' : 'end' };
   }
 
-  /** When the next heartbeat is due, on the clock of `Histories`. */
+  /** When the next heartbeat is due, on the clock of `EventSources`. */
   get cursorDueMs(): number {
     return this.#cursorMs + cursorMsMax;
   }
@@ -231,7 +232,7 @@ export class NotifyStream {
       this.#woken.delete(reading.partition);
       const listing = this.#listingOf(reading);
       if (listing === undefined && !this.#present.follows) return bytes;
-      const read = reading.history.read(reading.place, room.events, room.bytes, listing);
+      const read = reading.eventLog.read(reading.place, room.events, room.bytes, listing);
       if (read === 'unavailable') return read;
       if (read.kind === 'compacted') return read.kind;
       if (read.kind === 'events' && read.records.length === 0) return bytes;
@@ -243,7 +244,7 @@ export class NotifyStream {
         }
         reading.place = placeIn(read, read.last ?? allListed);
         // If it has compared many tuples, other work comes first.
-        if (read.last !== undefined && hasRoom()) this.#looks = notifyLooksMax;
+        if (read.last !== undefined && hasRoom()) this.#looks = notifyPollsMax;
         continue;
       }
       const { records } = read;
@@ -251,8 +252,8 @@ export class NotifyStream {
         if (!hasRoom() || this.hasMore) return bytes;
         const label = labelOf(record);
         // Check only once per revision and page whether a cursor is needed.
-        const goesOn = at > 0 && label.place.revision === reading.place.revision;
-        if (!goesOn && this.#cursorComesBefore(reading, revisionEvents(records, at), events.length))
+        const canProceed = at > 0 && label.place.revision === reading.place.revision;
+        if (!canProceed && this.#cursorComesBefore(reading, revisionEvents(records, at), events.length))
           return bytes;
         bytes += this.#pass(reading, label, record, events);
         if (reading.heldIsLast) return bytes;
@@ -278,8 +279,8 @@ export class NotifyStream {
     reading.place = placeIn(slice, tuple.id);
     const kind = 'present' as const;
     const { place } = reading;
-    const { writtenAtMs: stampMs } = tuple;
-    const event = { kind, tuple, place, stampMs, old: undefined, reason: undefined };
+    const { writtenAtMs: timestampMs } = tuple;
+    const event = { kind, tuple, place, timestampMs, old: undefined, reason: undefined };
     events.push({ event, partition, last: true, listed: tuple.id });
     return bytesOf(event);
   }
@@ -300,7 +301,7 @@ export class NotifyStream {
   #pass(reading: Reading, label: EventLabel, record: Uint8Array, events: NotifyEvent[]): number {
     const { partition } = reading;
     let bytes = 0;
-    this.#looks += label.space === this.#space ? 1 : otherSpaceLooks;
+    this.#looks += label.space === this.#space ? 1 : otherSpacePolls;
     const { listed } = reading.place;
     const { revision, position } = label.place;
     reading.place = { revision, position, listed };
@@ -351,26 +352,26 @@ export class NotifyStream {
     if (this.#template === undefined) return true;
     const before = matching.bytes;
     const isMatch = matchTuple(this.#template, bytes, this.#offsets.scan(bytes));
-    this.#looks += Math.floor((matching.bytes - before) / lookBytes);
+    this.#looks += Math.floor((matching.bytes - before) / scanBytes);
     return isMatch;
   }
 
   /** Returns a cursor if one is due and no revision is incomplete. */
   #cursor(): Uint8Array | undefined {
-    const now = this.#histories.nowMs();
+    const now = this.#eventSources.nowMs();
     // The client resumes from its last cursor. If no events match, it still needs new cursors
     // before the old position is evicted.
-    const isBehind = this.#readSinceCursor > this.#histories.historyBytesMax * cursorHistoryShare;
+    const isBehind = this.#readSinceCursor > this.#eventSources.eventBytesMax * cursorEventsShare;
     if (!this.#cursorWanted && !isBehind && now < this.cursorDueMs) return undefined;
     if (!this.#readings.every(isAtBoundary)) return undefined;
     this.#sinceCursor = 0;
     this.#readSinceCursor = 0;
     this.#cursorMs = now;
-    // A history can move to another replica without a wake-up, so check all partitions from time to
-    // time.
+    // An event log can move to another replica without a wake-up, so check all partitions from time
+    // to time.
     for (const { partition } of this.#readings) this.#woken.add(partition);
     const places = new Map(this.#readings.map(({ partition, place }) => [partition, place]));
-    return encodeCursor({ clusterId: this.#histories.clusterId, space: this.#space, places });
+    return encodeCursor({ clusterId: this.#eventSources.clusterId, space: this.#space, places });
   }
 }
 
@@ -403,6 +404,6 @@ function bytesOf({ tuple, old }: Pick<SpaceEvent, 'tuple' | 'old'>): number {
 }
 
 /** Examining an event takes as long as comparing this many bytes with a template. */
-const lookBytes = 512;
+const scanBytes = 512;
 /** Size of an event without its tuples, in bytes. */
 const eventOverheadBytes = 96;

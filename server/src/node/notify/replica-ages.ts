@@ -9,7 +9,7 @@ import type { LogIndex, PartitionId } from '../../base/ids.ts';
 const replicaAgeMs = 5_000;
 /**
  * If a replica may lag by more than this, events are read from another node, in ms. Longer than two
- * such questions take.
+ * such requests take.
  */
 const replicaBehindMs = 10_000;
 
@@ -19,12 +19,12 @@ export type IndexAnswer = (index: LogIndex | undefined) => void;
 /** Functions to determine the age of the local replicas. */
 interface ReplicaAgesOptions {
   readonly clock: Clock;
-  /** Partitions whose local replica is being read. Questions about others would wake idle groups. */
+  /** Partitions whose local replica is being read. Requests about others would wake idle groups. */
   readonly replicas: () => Iterable<PartitionId>;
   /** The applied state of a local replica. */
   readonly stateOfPartition: (partition: PartitionId) => { readonly appliedIndex: LogIndex };
   /** Asks the partition's leader for its committed index (ReadIndex). */
-  readonly ask: (partition: PartitionId, answer: IndexAnswer) => void;
+  readonly invoke: (partition: PartitionId, answer: IndexAnswer) => void;
 }
 
 /** A replica that has applied `index` has all writes that were acknowledged before `sinceMs`. */
@@ -59,7 +59,7 @@ export class ReplicaAges {
     this.#cancelTick = every(clock, replicaAgeMs, () => {
       for (const partition of replicas()) {
         this.#settle(partition);
-        this.#ask(partition);
+        this.#invoke(partition);
       }
     });
   }
@@ -73,7 +73,7 @@ export class ReplicaAges {
     const sinceMs = this.#provenOf(partition)?.sinceMs ?? this.#beganMs;
     const keepsUp = this.#options.clock.monotonicMs() - sinceMs < replicaBehindMs;
     // Ask now, so that a replica is usable soon if it is new, reconnected or read for the first time.
-    if (!keepsUp) this.#ask(partition);
+    if (!keepsUp) this.#invoke(partition);
     return keepsUp;
   }
 
@@ -89,12 +89,12 @@ export class ReplicaAges {
   }
 
   /** Only one request at a time. The next starts once this one has proven an age. */
-  #ask(partition: PartitionId): void {
+  #invoke(partition: PartitionId): void {
     if (this.#asked.has(partition)) return;
-    const { clock, ask } = this.#options;
+    const { clock, invoke } = this.#options;
     const sinceMs = clock.monotonicMs();
     this.#asked.set(partition, { sinceMs, index: undefined });
-    ask(partition, (index) => {
+    invoke(partition, (index) => {
       if (index === undefined) this.#asked.delete(partition);
       else this.#asked.set(partition, { sinceMs, index });
     });

@@ -8,10 +8,10 @@ import { type LeaderMove, nextLeaderMove } from '../../core/cluster/plan-leaders
 import { nextMove } from '../../core/cluster/plan-moves.ts';
 import type { MapCommand, NodeRecord } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
-import { Obstacles } from './obstacles.ts';
+import { Blockers } from './obstacles.ts';
 
 /** How often the map leader re-plans replica placement, in ms. */
-const allocatorLookMs = 200;
+const allocatorPollMs = 200;
 /**
  * If another node has taken over the address of a missing one, the missing node is marked as gone
  * after this time, in ms. The pause is needed because two nodes with the same address, by mistake,
@@ -29,7 +29,7 @@ const balanceQuietMs = 5_000;
  * If a node did not take over a leadership, or lost it at once, it gets none for balance for this
  * long, in ms.
  */
-const balanceRefusedMs = 60_000;
+const balanceRejectedMs = 60_000;
 
 interface AllocatorOptions {
   readonly self: NodeId;
@@ -71,7 +71,7 @@ export class Allocator {
   #epoch: Term | undefined;
   /** Since when each unreachable node has been unreachable. */
   readonly #awaySinceMs = new Map<NodeId, number>();
-  readonly #obstacles = new Obstacles();
+  readonly #blockers = new Blockers();
   #linked: ReadonlySet<NodeId> = new Set();
   #isPlacing = false;
   /** The state of map and nodes for which the last plan was empty. */
@@ -80,12 +80,12 @@ export class Allocator {
   /** The last leadership that was moved. */
   #handedOver: LeaderMove | undefined;
   /** A node that did not keep its last leadership gets no more until this time. */
-  readonly #refusesUntilMs = new Map<NodeId, number>();
+  readonly #rejectsUntilMs = new Map<NodeId, number>();
   #isClosed = false;
 
   constructor(options: AllocatorOptions) {
     this.#options = options;
-    this.#cancelTick = every(options.clock, allocatorLookMs, () => this.#look());
+    this.#cancelTick = every(options.clock, allocatorPollMs, () => this.#poll());
   }
 
   close(): void {
@@ -94,18 +94,18 @@ export class Allocator {
     this.#cancelSoon();
   }
 
-  #look(): void {
+  #poll(): void {
     if (this.#isClosed) return;
     const { epoch, clock, cluster } = this.#options;
     const leadership = epoch();
-    if (leadership === undefined || !cluster.founded) return;
+    if (leadership === undefined || !cluster.bootstrapped) return;
     const nowMs = clock.monotonicMs();
     if (this.#epoch !== leadership) {
       this.#epoch = leadership;
       this.#awaySinceMs.clear();
-      this.#obstacles.clear();
+      this.#blockers.clear();
       this.#handedOver = undefined;
-      this.#refusesUntilMs.clear();
+      this.#rejectsUntilMs.clear();
       this.#balanceAtMs = nowMs + balanceQuietMs;
     }
     const reachable = this.#reachable(nowMs);
@@ -121,9 +121,9 @@ export class Allocator {
    */
   #nextMove(nowMs: number, reachable: ReadonlySet<NodeId>): MapCommand | undefined {
     const { cluster, leaders } = this.#options;
-    const obstacles = this.#obstacles.look(cluster.placements(), leaders(), nowMs);
-    const { stuck, unled } = obstacles;
-    const failed = new Map(obstacles.failed);
+    const blockers = this.#blockers.poll(cluster.placements(), leaders(), nowMs);
+    const { stuck, unled } = blockers;
+    const failed = new Map(blockers.failed);
     // Full nodes, and nodes where replicas have failed to catch up, come last.
     for (const node of this.#withoutRoom(reachable))
       if (!failed.has(node)) failed.set(node, new Set());
@@ -151,7 +151,7 @@ export class Allocator {
     this.#linked = reachable;
     for (const { id } of cluster.nodes()) {
       if (reachable.has(id)) {
-        if (this.#awaySinceMs.delete(id)) this.#obstacles.returned(id);
+        if (this.#awaySinceMs.delete(id)) this.#blockers.returned(id);
       } else if (!this.#awaySinceMs.has(id)) this.#awaySinceMs.set(id, nowMs);
     }
     return reachable;
@@ -193,21 +193,21 @@ export class Allocator {
     this.#isPlacing = true;
     change(command, (outcome) => {
       this.#isPlacing = false;
-      if (outcome.kind !== 'refused') {
+      if (outcome.kind !== 'rejected') {
         onPlanned(sentenceOf(command));
         // Plan the next step soon, but not in this callback, because the map is just changing.
-        this.#cancelSoon = this.#options.clock.after(0, () => this.#look());
+        this.#cancelSoon = this.#options.clock.after(0, () => this.#poll());
       }
     });
   }
 
   #balance(nowMs: number, reachable: ReadonlySet<NodeId>): void {
     const { cluster, leaders, handOver, slowDisks } = this.#options;
-    this.#noteRefusal(nowMs);
-    const refusing = [...this.#refusesUntilMs].filter(([, untilMs]) => untilMs > nowMs);
+    this.#noteRejection(nowMs);
+    const rejecting = [...this.#rejectsUntilMs].filter(([, untilMs]) => untilMs > nowMs);
     const move = nextLeaderMove(cluster, leaders(), {
       reachable,
-      refusing: new Set([...refusing.map(([node]) => node), ...this.#withoutRoom(reachable)]),
+      rejecting: new Set([...rejecting.map(([node]) => node), ...this.#withoutRoom(reachable)]),
       slow: slowDisks(),
     });
     this.#balanceAtMs = nowMs + balanceLeadersMs;
@@ -219,13 +219,13 @@ export class Allocator {
    * If a node did not keep its last leadership, gives it no more for a while. A node with a hung
    * disk, for example, leads the fewest groups, so it would be chosen again and again.
    */
-  #noteRefusal(nowMs: number): void {
+  #noteRejection(nowMs: number): void {
     if (this.#handedOver === undefined) return;
     const { cluster, leaders } = this.#options;
     const { group, to } = this.#handedOver;
     const asked = cluster.nodeOf(group, to);
     if (asked !== undefined && leaders().get(group) !== asked)
-      this.#refusesUntilMs.set(asked, nowMs + balanceRefusedMs);
+      this.#rejectsUntilMs.set(asked, nowMs + balanceRejectedMs);
   }
 }
 

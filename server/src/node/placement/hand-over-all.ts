@@ -3,7 +3,7 @@ import type { GroupId } from '../../base/ids.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 
 /** How often a node checks whether the new leaders have taken over, in ms. */
-const handedLookMs = 20;
+const handedPollMs = 20;
 /**
  * How long a node waits at shutdown for other nodes to take over its leaderships, in ms. About the
  * time of an election.
@@ -84,12 +84,12 @@ export function handOverAll({ clock, host, standingOf, hasRoom, isNear }: HandOv
   };
   let cancel: Cancel = () => undefined;
   const done = new Promise<void>((resolve) => {
-    const look = (): void => {
+    const poll = (): void => {
       for (const { group } of host.map.cluster.placements()) handOver(group);
       if (targets.size === 0 || clock.monotonicMs() >= untilMs) resolve();
-      cancel = clock.after(handedLookMs, look);
+      cancel = clock.after(handedPollMs, poll);
     };
-    look();
+    poll();
   });
   return { done, end: () => cancel() };
 }
@@ -102,24 +102,24 @@ function preferring(
 }
 
 /**
- * Hands over all leaderships while `isDue` returns true. Checks it every `lookMs`. Runs until
+ * Hands over all leaderships while `isDue` returns true. Checks it every `pollMs`. Runs until
  * cancelled.
  */
 export function handOverWhile(
   isDue: () => boolean,
-  lookMs: number,
+  pollMs: number,
   options: HandOverOptions,
 ): Cancel {
   let end: Cancel | undefined;
   let cancel: Cancel = () => undefined;
-  const look = (): void => {
+  const poll = (): void => {
     if (!isDue()) {
       end?.();
       end = undefined;
     } else end ??= handOverAll(options).end;
-    cancel = options.clock.after(lookMs, look);
+    cancel = options.clock.after(pollMs, poll);
   };
-  look();
+  poll();
   return () => {
     cancel();
     end?.();

@@ -1,6 +1,6 @@
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
-import type { MoveObstacles } from '../../core/cluster/plan-moves.ts';
+import type { MoveBlockers } from '../../core/cluster/plan-moves.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 
 /**
@@ -26,7 +26,7 @@ const unledMsMax = 5_000;
  * Finds moves of replicas that do not make progress. Runs on the leader of the map, which only
  * knows how long they take.
  */
-export class Obstacles {
+export class Blockers {
   /**
    * For each group that moves: its new replica, and since when a leader could have sent it data.
    */
@@ -48,12 +48,12 @@ export class Obstacles {
     this.#failedAtMs.delete(node);
   }
 
-  /** Updates and returns the obstacles. `leaders`: the reachable leaders by group. */
-  look(
+  /** Updates and returns the blockers. `leaders`: the reachable leaders by group. */
+  poll(
     placements: readonly GroupPlacement[],
     leaders: ReadonlyMap<GroupId, NodeId>,
     nowMs: number,
-  ): MoveObstacles {
+  ): MoveBlockers {
     const unled = new Set<GroupId>();
     const stuck = new Set<GroupId>();
     for (const placement of placements) {
@@ -67,7 +67,7 @@ export class Obstacles {
     return { unled, stuck, failed: this.#failed(nowMs) };
   }
 
-  #failed(nowMs: number): MoveObstacles['failed'] {
+  #failed(nowMs: number): MoveBlockers['failed'] {
     const failed = new Map<NodeId, ReadonlySet<GroupId>>();
     for (const [node, byGroup] of this.#failedAtMs) {
       for (const [group, atMs] of byGroup) if (nowMs - atMs >= moveFailedMs) byGroup.delete(group);

@@ -19,11 +19,11 @@ export class Places {
   nodeOf(group: GroupId, replica: number): NodeId | undefined {
     // In group 0, replicas have the numbers of their nodes.
     if (group === mapGroup) return replica as NodeId;
-    if (this.#version !== this.#map.placementVersion) this.#look();
+    if (this.#version !== this.#map.placementVersion) this.#poll();
     return this.#nodes.get(group)?.get(replica);
   }
 
-  #look(): void {
+  #poll(): void {
     this.#version = this.#map.placementVersion;
     for (const { group, replicas } of this.#map.placements()) {
       const nodes = this.#nodes.get(group) ?? new Map<number, NodeId>();

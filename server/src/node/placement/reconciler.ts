@@ -10,7 +10,7 @@ import type { PartitionHost } from '../groups/partition-host.ts';
 import type { Replica } from '../groups/replica.ts';
 
 /** How often a node checks the groups whose replicas are being moved, in ms. */
-const placementLookMs = 100;
+const placementPollMs = 100;
 /** How often a node checks all groups, including those without a planned move, in ms. */
 const placementSweepMs = 2_000;
 /**
@@ -50,7 +50,7 @@ interface ReconcilerOptions {
 export class Reconciler {
   readonly #options: ReconcilerOptions;
   readonly #cancelChange: Cancel;
-  #cancelLook: Cancel = () => undefined;
+  #cancelPoll: Cancel = () => undefined;
   /** Groups that may need another step by this node. */
   #open: readonly GroupId[] = [];
   #version = -1;
@@ -63,7 +63,7 @@ export class Reconciler {
   constructor(options: ReconcilerOptions) {
     this.#options = options;
     this.#cancelChange = options.host.map.onChange(() => {
-      this.#look();
+      this.#poll();
       this.#newsAtMs = options.clock.monotonicMs();
       this.#tickLater();
     });
@@ -73,7 +73,7 @@ export class Reconciler {
   close(): void {
     this.#isClosed = true;
     this.#cancelChange();
-    this.#cancelLook();
+    this.#cancelPoll();
   }
 
   #tick(): void {
@@ -82,7 +82,7 @@ export class Reconciler {
     if (nowMs >= this.#sweepAtMs) {
       this.#sweepAtMs = nowMs + placementSweepMs;
       for (const placement of this.#cluster.placements()) this.#step(placement);
-    } else this.#look();
+    } else this.#poll();
     this.#tickLater();
   }
 
@@ -92,16 +92,16 @@ export class Reconciler {
     const nowMs = this.#options.clock.monotonicMs();
     const isNews = nowMs < this.#newsAtMs + placementNewsMs;
     const isMoving = this.#open.some((group) => group !== mapGroup);
-    const delayMs = isNews || isMoving ? placementLookMs : placementSweepMs;
-    this.#cancelLook();
-    this.#cancelLook = this.#options.clock.after(delayMs, () => this.#tick());
+    const delayMs = isNews || isMoving ? placementPollMs : placementSweepMs;
+    this.#cancelPoll();
+    this.#cancelPoll = this.#options.clock.after(delayMs, () => this.#tick());
   }
 
   get #cluster(): ReconciledHost['map']['cluster'] {
     return this.#options.host.map.cluster;
   }
 
-  #look(): void {
+  #poll(): void {
     if (this.#isClosed) return;
     const { placementVersion } = this.#cluster;
     if (this.#version !== placementVersion) {

@@ -1,10 +1,10 @@
-/** Answers the questions of other nodes, for example for events or for the status of this node. */
+/** Answers the requests of other nodes, for example for events or for the status of this node. */
 import type { Clock } from '../../base/doors.ts';
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../base/limits.ts';
 import { reachableProblem } from '../../core/cluster/nodes.ts';
 import { readNext } from '../../core/partition/listing.ts';
-import type { NodeHealth, ReadHistory, ReadStatus } from '../../schema/gen/coordination.ts';
+import type { NodeHealth, ReadEvents, ReadStatus } from '../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 import { HistoryScans, type ScanHost } from '../history/history-scans.ts';
 import type { ReplicaAges } from '../notify/replica-ages.ts';
@@ -13,16 +13,16 @@ import { type NodeLoad, nodeStatus } from './node-status.ts';
 import type { AnswerTable, AnswerTo } from './questions.ts';
 
 /** How long a node waits for new events before it tells another node that there are none, in ms. */
-const historyWaitMs = 5_000;
+const eventWaitMs = 5_000;
 
 /** Functions of the node's host that are needed to read recent events. */
-export type HistoryHost = Pick<
+export type EventHost = Pick<
   PartitionHost,
-  'hasReplica' | 'stateOfPartition' | 'onApplied' | 'historyBytesMax'
+  'hasReplica' | 'stateOfPartition' | 'onApplied' | 'eventBytesMax'
 >;
 
-/** Functions of the node's host that answer questions. */
-export type AnsweringHost = HistoryHost &
+/** Functions of the node's host that answer requests. */
+export type AnsweringHost = EventHost &
   ScanHost &
   Pick<
     PartitionHost,
@@ -58,7 +58,7 @@ export interface AnswersOptions {
   readonly load: ((details: StatusDetails) => NodeLoad) | undefined;
 }
 
-/** How this node answers the questions of all nodes. */
+/** How this node answers the requests of all nodes. */
 export function answersOf(options: AnswersOptions): AnswerTable {
   const { clock, host, ages, reads, reachable, canLead, health, load } = options;
   const scans = new HistoryScans(host, clock);
@@ -68,9 +68,9 @@ export function answersOf(options: AnswersOptions): AnswerTable {
       const problem = reachableProblem(command, reachable());
       if (problem === undefined)
         host.map.change(command, (outcome) => answer({ kind: 'change-map', outcome }));
-      else answer({ kind: 'change-map', outcome: { kind: 'refused', problem } });
+      else answer({ kind: 'change-map', outcome: { kind: 'rejected', problem } });
     },
-    'read-group-part': (question, answer) => reads.answer(question, answer),
+    'read-group-part': (request, answer) => reads.answer(request, answer),
     'read-copies': ({ partition, keys }, answer) => {
       const copies = host.copiesOf(partition, keys);
       answer(copies && { kind: 'read-copies', copies });
@@ -93,13 +93,13 @@ export function answersOf(options: AnswersOptions): AnswerTable {
       const status = nodeStatus(host, clock, health?.(), load?.(details));
       answer({ kind: 'read-status', status });
     },
-    'read-history': (question, answer) => {
+    'read-events': (request, answer) => {
       // A replica that lags would silently return no new events.
-      if (!host.hasReplica(question.partition) || !ages.keepsUp(question.partition))
+      if (!host.hasReplica(request.partition) || !ages.keepsUp(request.partition))
         answer(undefined);
-      else answerHistory(host, clock, question, answer);
+      else answerEvents(host, clock, request, answer);
     },
-    'find-finished': (question, answer) => scans.answer(question, answer),
+    'find-finished': (request, answer) => scans.answer(request, answer),
     'begin-snapshot': ({ snapshot }, answer) => {
       const partitions = host.clusterSnapshots.begin(snapshot);
       answer(partitions === undefined ? undefined : { kind: 'begin-snapshot', partitions });
@@ -114,37 +114,37 @@ export function answersOf(options: AnswersOptions): AnswerTable {
   };
 }
 
-/** Answers at once if there are events, otherwise when there are some or after `historyWaitMs`. */
-function answerHistory(
-  host: HistoryHost,
+/** Answers at once if there are events, otherwise when there are some or after `eventWaitMs`. */
+function answerEvents(
+  host: EventHost,
   clock: Clock,
-  { partition, after, bytesMax, listing }: ReadHistory,
-  answer: AnswerTo<'read-history'>,
+  { partition, after, bytesMax, listing }: ReadEvents,
+  answer: AnswerTo<'read-events'>,
 ): void {
   if (after === undefined) {
     const place = host.stateOfPartition(partition).eventLog.cutPlace;
-    answer({ kind: 'read-history', outcome: { kind: 'cut', place } });
+    answer({ kind: 'read-events', outcome: { kind: 'cut', place } });
     return;
   }
   const bytes = Math.min(bytesMax, notifyMessageBytes);
-  const look = (isLast: boolean): boolean => {
+  const poll = (isLast: boolean): boolean => {
     if (!host.hasReplica(partition)) {
       answer(undefined);
       return true;
     }
     const found = readNext(host.stateOfPartition(partition), after, listing, [notifyEventsMax, bytes]);
     if (found.kind === 'events' && found.records.length === 0 && !isLast) return false;
-    answer({ kind: 'read-history', outcome: found });
+    answer({ kind: 'read-events', outcome: found });
     return true;
   };
-  if (look(false)) return;
-  const cancelLook = host.onApplied(partition, () => {
-    if (!look(false)) return;
-    cancelLook();
+  if (poll(false)) return;
+  const cancelPoll = host.onApplied(partition, () => {
+    if (!poll(false)) return;
+    cancelPoll();
     cancelLate();
   });
-  const cancelLate = clock.after(historyWaitMs, () => {
-    cancelLook();
-    look(true);
+  const cancelLate = clock.after(eventWaitMs, () => {
+    cancelPoll();
+    poll(true);
   });
 }

@@ -3,7 +3,7 @@ import type { Cancel, Clock } from '../../base/doors.ts';
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { ReadGroupPart } from '../../schema/gen/coordination.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
-import type { AnswerTo, Found, Questions } from './questions.ts';
+import type { AnswerTo, Found, PeerRpc } from './questions.ts';
 
 /** Maximum size of one answer, in bytes. Calls between the two nodes wait behind it. */
 const partBytesMax = 256 * 1_024;
@@ -16,7 +16,7 @@ const noPart = {
   kind: 'read-group-part',
   read: 0,
   part: new Uint8Array(),
-  refusal: undefined,
+  rejection: undefined,
 } as const;
 
 type Chunks = AsyncGenerator<Uint8Array, void, undefined>;
@@ -26,11 +26,11 @@ export class ReadBroken extends Error {
   override readonly name = 'ReadBroken';
 }
 
-/** Sends the groups of this node to other nodes, one part for each question. */
+/** Sends the groups of this node to other nodes, one part for each request. */
 export class GroupReads {
   readonly #clock: Clock;
   readonly #host: Pick<PartitionHost, 'stateOf'>;
-  /** The reads that wait for their next question. */
+  /** The reads that wait for their next request. */
   readonly #open = new Map<number, { readonly parts: Chunks; readonly cancelIdle: Cancel }>();
   #lastRead = 0;
 
@@ -39,9 +39,9 @@ export class GroupReads {
     this.#host = host;
   }
 
-  answer(question: ReadGroupPart, answer: AnswerTo<'read-group-part'>): void {
+  answer(request: ReadGroupPart, answer: AnswerTo<'read-group-part'>): void {
     // The host logs damaged files itself.
-    this.#next(question).then(answer, () => answer(undefined));
+    this.#next(request).then(answer, () => answer(undefined));
   }
 
   close(): void {
@@ -51,7 +51,7 @@ export class GroupReads {
   async #next({ group, snapshot, read: known }: ReadGroupPart): Promise<Found<'read-group-part'>> {
     const parts = known === 0 ? await this.#begin(group, snapshot) : this.#take(known);
     if (parts === undefined) return undefined;
-    if (typeof parts === 'string') return { ...noPart, refusal: parts };
+    if (typeof parts === 'string') return { ...noPart, rejection: parts };
     const { value: part } = await parts.next();
     if (part === undefined) return noPart;
     // After a restart, an old number must not continue another read.
@@ -93,14 +93,14 @@ async function* inParts(chunks: Chunks): Chunks {
  * ReadBroken.
  */
 export async function stateAt(
-  ask: Questions['ask'],
+  invoke: PeerRpc['invoke'],
   nodes: readonly NodeId[],
   { group, snapshot }: Pick<ReadGroupPart, 'group' | 'snapshot'>,
 ): ReturnType<PartitionHost['stateOf']> {
   const partAt = (node: NodeId, read: number): Promise<Found<'read-group-part'>> =>
     new Promise((answer) => {
-      const question = { kind: 'read-group-part', group, snapshot, read } as const;
-      ask<'read-group-part'>(node, question, answer, partMsMax);
+      const request = { kind: 'read-group-part', group, snapshot, read } as const;
+      invoke<'read-group-part'>(node, request, answer, partMsMax);
     });
   async function* chunksFrom(node: NodeId, first: Found<'read-group-part'>): Chunks {
     for (let found = first; found?.read !== 0; found = await partAt(node, found.read)) {
@@ -108,13 +108,13 @@ export async function stateAt(
       yield found.part;
     }
   }
-  let refusal: Exclude<Awaited<ReturnType<PartitionHost['stateOf']>>, Chunks> = 'not-led';
+  let rejection: Exclude<Awaited<ReturnType<PartitionHost['stateOf']>>, Chunks> = 'not-led';
   for (const node of nodes) {
     const first = await partAt(node, 0);
     if (first === undefined) continue;
-    if (first.refusal === undefined) return chunksFrom(node, first);
+    if (first.rejection === undefined) return chunksFrom(node, first);
     // If another node shuts down, its successor will soon have the group.
-    if (first.refusal === 'ended' || first.refusal === 'no-room') refusal = first.refusal;
+    if (first.rejection === 'ended' || first.rejection === 'no-room') rejection = first.rejection;
   }
-  return refusal;
+  return rejection;
 }

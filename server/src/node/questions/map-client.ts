@@ -7,7 +7,7 @@ import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type { MapCommand } from '../../schema/gen/map.ts';
 import type { MapAnswer } from '../groups/map-group.ts';
 import type { MapPort } from '../groups/map-port.ts';
-import type { Found, QuestionOf, Questions } from './questions.ts';
+import type { Found, RpcRequestOf, PeerRpc } from './questions.ts';
 
 /**
  * Timeout of a change of the cluster map, in ms. Includes the search for the map's leader. Same as
@@ -28,7 +28,7 @@ const mapSeenMs = 1_000;
  * Timeout of a linearizable read of the cluster map, in ms. Long enough for an election and a
  * reconnect.
  */
-const mapLookMs = 5_000;
+const mapPollMs = 5_000;
 
 interface MapClientOptions {
   readonly clock: Clock;
@@ -38,7 +38,7 @@ interface MapClientOptions {
   };
   /** The node that leads group 0, if it is known and reachable. */
   readonly leader: () => NodeId | undefined;
-  readonly ask: Questions['ask'];
+  readonly invoke: PeerRpc['invoke'];
 }
 
 type Reason = MapProblem['reason'];
@@ -57,9 +57,9 @@ const unseen: ReadonlySet<Reason> = new Set([
 export class MapClient {
   readonly #options: MapClientOptions;
   #isLeaving = false;
-  /** Reads that started after the last question was sent. */
+  /** Reads that started after the last request was sent. */
   #looks: ((isSeen: boolean) => void)[] = [];
-  #isLooking = false;
+  #isPolling = false;
 
   constructor(options: MapClientOptions) {
     this.#options = options;
@@ -72,18 +72,18 @@ export class MapClient {
    */
   change(command: MapCommand, answer: MapAnswer): void {
     const problem = spaceProblem(command);
-    if (problem !== undefined) answer({ kind: 'refused', problem });
+    if (problem !== undefined) answer({ kind: 'rejected', problem });
     else void this.#change(command).then(answer);
   }
 
   /**
    * Waits until this node's copy of the map is as new as the cluster's map is now (semantics 6.12).
-   * Calls `run` with false if that takes longer than `mapLookMs`. Reads that start before the
-   * leader is asked share one question.
+   * Calls `run` with false if that takes longer than `mapPollMs`. Reads that start before the
+   * leader is asked share one request.
    */
-  look(run: (isSeen: boolean) => void): void {
+  poll(run: (isSeen: boolean) => void): void {
     this.#looks.push(run);
-    if (!this.#isLooking) void this.#serveLooks();
+    if (!this.#isPolling) void this.#servePolls();
   }
 
   /** Stops sending changes. Those that were sent still get their answer. */
@@ -103,17 +103,17 @@ export class MapClient {
   async #send(command: MapCommand): Promise<MapOutcome> {
     const untilMs = this.#nowMs + mapCallMs;
     const isRemembered = 'requestId' in command && command.requestId !== undefined;
-    let outcome = refused('NO_LEADER', 'the cluster map (group 0) has no leader at the moment');
+    let outcome = rejected('NO_LEADER', 'the cluster map (group 0) has no leader at the moment');
     /** Whether an earlier request may have made the change. */
     let isInDoubt = false;
     while (this.#nowMs < untilMs) {
       if (this.#isLeaving) {
-        outcome = refused('SHUTTING_DOWN', 'the node is shutting down');
+        outcome = rejected('SHUTTING_DOWN', 'the node is shutting down');
         break;
       }
       const leader = this.#options.leader();
       if (leader !== undefined) {
-        const found = await this.#ask(leader, { kind: 'change-map', command }, untilMs);
+        const found = await this.#invoke(leader, { kind: 'change-map', command }, untilMs);
         outcome = found?.outcome ?? unknown;
         const reason = reasonOf(outcome);
         if (reason === 'OUTCOME_UNKNOWN') isInDoubt = true;
@@ -134,39 +134,39 @@ export class MapClient {
     return !isThere || cluster.space(command.name) !== undefined;
   }
 
-  async #serveLooks(): Promise<void> {
-    this.#isLooking = true;
+  async #servePolls(): Promise<void> {
+    this.#isPolling = true;
     while (this.#looks.length > 0) {
       const looks = this.#looks.splice(0);
       const isSeen = await this.#catchUp();
       if (!isSeen) looks.push(...this.#looks.splice(0));
       for (const run of looks) run(isSeen);
     }
-    this.#isLooking = false;
+    this.#isPolling = false;
   }
 
   /** Resolves with true when this node has applied all entries that are committed now. */
   async #catchUp(): Promise<boolean> {
     const { map, leader } = this.#options;
-    const untilMs = this.#nowMs + mapLookMs;
+    const untilMs = this.#nowMs + mapPollMs;
     let index: LogIndex | undefined;
     while (this.#nowMs < untilMs) {
       const node = index === undefined ? leader() : undefined;
       if (node !== undefined)
-        index = (await this.#ask(node, { kind: 'read-index', group: mapGroup }, untilMs))?.index;
+        index = (await this.#invoke(node, { kind: 'read-index', group: mapGroup }, untilMs))?.index;
       if (index !== undefined && map.cluster.appliedIndex >= index) return true;
       await this.#pause(Math.min(untilMs, this.#nowMs + mapAgainMs));
     }
     return false;
   }
 
-  #ask<K extends 'change-map' | 'read-index'>(
+  #invoke<K extends 'change-map' | 'read-index'>(
     to: NodeId,
-    question: QuestionOf<K>,
+    request: RpcRequestOf<K>,
     untilMs: number,
   ): Promise<Found<K>> {
     return new Promise((resolve) =>
-      this.#options.ask(to, question, resolve, untilMs - this.#nowMs),
+      this.#options.invoke(to, request, resolve, untilMs - this.#nowMs),
     );
   }
 
@@ -175,11 +175,11 @@ export class MapClient {
     const { clock, map } = this.#options;
     return new Promise((resolve) => {
       const end = (): void => {
-        cancelLook();
+        cancelPoll();
         cancelTimer();
         resolve();
       };
-      const cancelLook = map.onChange(end);
+      const cancelPoll = map.onChange(end);
       const cancelTimer = clock.after(untilMs - this.#nowMs, end);
     });
   }
@@ -200,14 +200,14 @@ function spaceProblem(command: MapCommand): MapProblem | undefined {
 }
 
 function reasonOf(outcome: MapOutcome): Reason | undefined {
-  return outcome.kind === 'refused' ? outcome.problem.reason : undefined;
+  return outcome.kind === 'rejected' ? outcome.problem.reason : undefined;
 }
 
-function refused(reason: Reason, message: string): MapOutcome {
-  return { kind: 'refused', problem: { reason, field: '', message } };
+function rejected(reason: Reason, message: string): MapOutcome {
+  return { kind: 'rejected', problem: { reason, field: '', message } };
 }
 
-const unknown = refused(
+const unknown = rejected(
   'OUTCOME_UNKNOWN',
   'the leader of the cluster map did not answer: the change may have been made',
 );

@@ -1,35 +1,35 @@
 import type { Cancel, Clock } from '../../base/doors.ts';
 import type { NodeId } from '../../base/ids.ts';
 import type {
-  Ask,
+  RpcCall,
   CoordinationItem,
-  Question,
-  QuestionAnswer,
+  RpcRequest,
+  RpcResponse,
   Reply,
 } from '../../schema/gen/coordination.ts';
 
 /**
- * How long a node waits for another one's answer, in ms. Twice as long as a question for events may
+ * How long a node waits for another one's answer, in ms. Twice as long as a request for events may
  * wait for new ones.
  */
-const questionMs = 10_000;
+const rpcTimeoutMs = 10_000;
 
-type Kind = Question['kind'];
+type Kind = RpcRequest['kind'];
 
-export type QuestionOf<K extends Kind> = Extract<Question, { kind: K }>;
+export type RpcRequestOf<K extends Kind> = Extract<RpcRequest, { kind: K }>;
 
-/** The answer to a question. Undefined: the node was not reached, or could not answer. */
-export type Found<K extends Kind> = Extract<QuestionAnswer, { kind: K }> | undefined;
+/** The answer to a request. Undefined: the node was not reached, or could not answer. */
+export type Found<K extends Kind> = Extract<RpcResponse, { kind: K }> | undefined;
 
 /** Called once with the answer. */
 export type AnswerTo<K extends Kind> = (found: Found<K>) => void;
 
-/** Answers each kind of question at this node. Each must call `answer` at most once. */
+/** Answers each kind of request at this node. Each must call `answer` at most once. */
 export type AnswerTable = {
-  readonly [K in Kind]: (question: QuestionOf<K>, answer: AnswerTo<K>) => void;
+  readonly [K in Kind]: (request: RpcRequestOf<K>, answer: AnswerTo<K>) => void;
 };
 
-interface QuestionsOptions {
+interface PeerRpcOptions {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly answers: AnswerTable;
@@ -38,31 +38,31 @@ interface QuestionsOptions {
   readonly say: (to: NodeId, item: CoordinationItem) => void;
 }
 
-interface OpenQuestion {
+interface OpenRpc {
   readonly to: NodeId;
-  /** Its argument has the kind of the question. */
+  /** Its argument has the kind of the request. */
   readonly answer: (answer: never) => void;
   readonly cancelLate: Cancel;
 }
 
 /**
- * Asks other nodes questions, and waits for their answers. A question ends without an answer if its
+ * Asks other nodes requests, and waits for their answers. A request ends without an answer if its
  * link breaks, or after a while.
  */
-export class Questions {
-  readonly #options: QuestionsOptions;
-  readonly #open = new Map<number, OpenQuestion>();
+export class PeerRpc {
+  readonly #options: PeerRpcOptions;
+  readonly #open = new Map<number, OpenRpc>();
   #lastCall = 0;
 
-  constructor(options: QuestionsOptions) {
+  constructor(options: PeerRpcOptions) {
     this.#options = options;
   }
 
-  ask<K extends Kind>(
+  invoke<K extends Kind>(
     to: NodeId,
-    question: QuestionOf<K>,
+    request: RpcRequestOf<K>,
     answer: AnswerTo<K>,
-    timeoutMs: number = questionMs,
+    timeoutMs: number = rpcTimeoutMs,
   ): void {
     const { self, clock, isLinked, say } = this.#options;
     if (to !== self && !isLinked(to)) {
@@ -73,13 +73,13 @@ export class Questions {
     const call = this.#lastCall;
     const cancelLate = clock.after(timeoutMs, () => this.#end(call, undefined));
     this.#open.set(call, { to, answer, cancelLate });
-    if (to === self) this.#answer(question, (found) => this.#end(call, found));
-    else say(to, { kind: 'ask', call, question });
+    if (to === self) this.#answer(request, (found) => this.#end(call, found));
+    else say(to, { kind: 'rpc-call', call, request });
   }
 
-  /** Handles the question of another node. `reply` sends the answer over the same connection. */
-  asked({ call, question }: Ask, reply: (item: Reply) => void): void {
-    this.#answer(question, (answer = { kind: 'no-answer' }) =>
+  /** Handles the request of another node. `reply` sends the answer over the same connection. */
+  asked({ call, request }: RpcCall, reply: (item: Reply) => void): void {
+    this.#answer(request, (answer = { kind: 'no-answer' }) =>
       reply({ kind: 'reply', call, answer }),
     );
   }
@@ -90,25 +90,25 @@ export class Questions {
     this.#end(call, answer.kind === 'no-answer' ? undefined : answer);
   }
 
-  /** Ends the questions to a node that is no longer linked. */
+  /** Ends the requests to a node that is no longer linked. */
   broken(peer: NodeId): void {
     for (const [call, { to }] of [...this.#open]) if (to === peer) this.#end(call, undefined);
   }
 
-  /** Ends all questions. */
+  /** Ends all requests. */
   close(): void {
     for (const call of [...this.#open.keys()]) this.#end(call, undefined);
   }
 
-  #answer(question: Question, answer: (found: QuestionAnswer | undefined) => void): void {
-    const answerIt = this.#options.answers[question.kind] as (
-      question: Question,
-      answer: (found: QuestionAnswer | undefined) => void,
+  #answer(request: RpcRequest, answer: (found: RpcResponse | undefined) => void): void {
+    const answerIt = this.#options.answers[request.kind] as (
+      request: RpcRequest,
+      answer: (found: RpcResponse | undefined) => void,
     ) => void;
-    answerIt(question, answer);
+    answerIt(request, answer);
   }
 
-  #end(call: number, answer: QuestionAnswer | undefined): void {
+  #end(call: number, answer: RpcResponse | undefined): void {
     const open = this.#open.get(call);
     if (open === undefined) return;
     this.#open.delete(call);

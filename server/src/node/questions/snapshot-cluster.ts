@@ -4,7 +4,7 @@ import type { NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { type Failure, noLeader } from '../client-calls/failure.ts';
-import type { Found, QuestionOf, Questions } from './questions.ts';
+import type { Found, RpcRequestOf, PeerRpc } from './questions.ts';
 
 /**
  * How long a node can take to begin its part, in ms. Shorter than the others wait for it
@@ -31,7 +31,7 @@ interface ClusterSnapshotOptions {
   readonly reachable: () => ReadonlySet<NodeId>;
   /** Whether this node is shutting down. */
   readonly isLeaving: () => boolean;
-  readonly ask: Questions['ask'];
+  readonly invoke: PeerRpc['invoke'];
 }
 
 /**
@@ -41,14 +41,14 @@ interface ClusterSnapshotOptions {
 export async function* snapshotCluster(
   options: ClusterSnapshotOptions,
 ): AsyncGenerator<ClusterSnapshot, Failure, undefined> {
-  const { self, clock, map, reachable, isLeaving, ask } = options;
-  // Unique, because node numbers are below 512, and a node refuses a number that it has.
+  const { self, clock, map, reachable, isLeaving, invoke } = options;
+  // Unique, because node numbers are below 512, and a node rejects a number that it has.
   const snapshot = Math.floor(clock.wallMs()) * 512 + self;
-  const question = { kind: 'begin-snapshot', snapshot } as const;
+  const rpcRequest = { kind: 'begin-snapshot', snapshot } as const;
   const asked = [...reachable()];
   try {
     const leaders = new Map<PartitionId, NodeId>();
-    const answers = await askAll(ask, asked, question, beginMs);
+    const answers = await askAll(invoke, asked, rpcRequest, beginMs);
     const takers = answers.filter(([, begun]) => begun !== undefined).map(([node]) => node);
     for (const [node, begun] of answers)
       for (const partition of begun?.partitions ?? []) leaders.set(partition, node);
@@ -59,18 +59,18 @@ export async function* snapshotCluster(
       nodes.push(node);
     }
     const keep = { kind: 'keep-snapshot', snapshot, isOver: false } as const;
-    const kept = await askAll(ask, takers, keep, confirmMs);
+    const kept = await askAll(invoke, takers, keep, confirmMs);
     if (kept.some(([, answer]) => answer === undefined)) return moved;
     while (!isLeaving()) {
       yield { snapshot, nodes };
       await new Promise<void>((resolve) => clock.after(keepEveryMs, resolve));
       // If a node has lost its part, the caller learns it when it reads.
-      for (const node of takers) ask(node, keep, () => undefined);
+      for (const node of takers) invoke(node, keep, () => undefined);
     }
     return { reason: 'SHUTTING_DOWN', message: 'the node is shutting down' };
   } finally {
     const isOver = { kind: 'keep-snapshot', snapshot, isOver: true } as const;
-    for (const node of asked) ask(node, isOver, () => undefined);
+    for (const node of asked) invoke(node, isOver, () => undefined);
   }
 }
 
@@ -81,16 +81,16 @@ const moved: Failure = {
 };
 
 async function askAll<K extends 'begin-snapshot' | 'keep-snapshot'>(
-  ask: Questions['ask'],
+  invoke: PeerRpc['invoke'],
   nodes: readonly NodeId[],
-  question: QuestionOf<K>,
+  rpcRequest: RpcRequestOf<K>,
   timeoutMs: number,
 ): Promise<(readonly [NodeId, Found<K>])[]> {
   return await Promise.all(
     nodes.map(
       (node) =>
         new Promise<readonly [NodeId, Found<K>]>((resolve) => {
-          ask<K>(node, question, (found) => resolve([node, found]), timeoutMs);
+          invoke<K>(node, rpcRequest, (found) => resolve([node, found]), timeoutMs);
         }),
     ),
   );

@@ -67,8 +67,8 @@ export class Schedules {
     this.#map = options.map;
     this.#clock = options.clock;
     // The map also changes when this node starts to lead it.
-    this.#unwatch = this.#map.onChange(() => this.#look());
-    this.#look();
+    this.#unwatch = this.#map.onChange(() => this.#poll());
+    this.#poll();
   }
 
   /** Starts no further runs. The router ends the waiting calls. */
@@ -121,7 +121,7 @@ export class Schedules {
     return !this.#isClosed && this.#map.epoch() !== undefined;
   }
 
-  #look(): void {
+  #poll(): void {
     if (!this.#leads) return;
     for (const { id, name } of this.#map.cluster.spaces()) {
       if (this.#watched.has(id)) continue;

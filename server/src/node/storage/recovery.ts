@@ -154,12 +154,12 @@ class Walk {
       // after this point.
       if (from === undefined) ended = true;
       if (this.#until === undefined) {
-        this.#refuseUnreadable(image);
+        this.#rejectUnreadable(image);
         this.#searchBehind(image, from ?? 0);
       }
       await image.file.close();
     }
-    if (this.#until === undefined) this.#refuseLoss();
+    if (this.#until === undefined) this.#rejectLoss();
   }
 
   /** Returns the data after the last frame. */
@@ -269,7 +269,7 @@ class Walk {
   }
 
   /** Throws LogDamaged if a segment has unreadable bytes, because they may have been a frame. */
-  #refuseUnreadable(image: SegmentImage): void {
+  #rejectUnreadable(image: SegmentImage): void {
     if (image.unreadable === undefined) return;
     const { offset, why } = image.unreadable;
     const place = placeIn(image, offset, this.#sequence + 1);
@@ -280,7 +280,7 @@ class Walk {
    * Throws LogDamaged if the log ends before the watermark. So a missing end is detected even if
    * there are no later frames.
    */
-  #refuseLoss(): void {
+  #rejectLoss(): void {
     const { watermark } = this.#options;
     if (watermark === undefined) {
       const place = { file: identityName, offset: 0, sequence: this.#sequence + 1 };

@@ -16,7 +16,7 @@ export const diskFullRetryMs = 1000;
  * If all free disk space is reserved for snapshots, the log checks this often whether it can
  * prepare segments again, in ms. The check needs no disk access.
  */
-const reserveLookMs = 100;
+const reservePollMs = 100;
 /**
  * How many bytes of a snapshot are written between two syncs. A single large sync at the end would
  * delay writes to the log.
@@ -166,7 +166,7 @@ export class SegmentPool {
     if (this.#working || this.#closed) return;
     const isMissing = this.#spares.length < logSparesTarget && this.#retry === undefined;
     const wanted = isMissing && !this.#yields;
-    if (isMissing && !wanted) this.#workLater(reserveLookMs);
+    if (isMissing && !wanted) this.#workLater(reservePollMs);
     if (this.#removals.length === 0 && !wanted) return;
     this.#working = true;
     const step = this.#removals.length > 0 ? this.#removeFirst() : this.#prepare();

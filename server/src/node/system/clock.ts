@@ -4,7 +4,7 @@ import { clockOffsetMs } from '../../base/clock-offset.ts';
 import type { Cancel, Clock } from '../../base/doors.ts';
 
 /** How often the node checks whether the machine was suspended, in ms. */
-const sleepLookMs = 1_000;
+const sleepPollMs = 1_000;
 /**
  * Minimum suspension that is detected, in ms. Some systems report their uptime in whole seconds.
  */
@@ -18,12 +18,12 @@ const sleepMsMin = 2_000;
  */
 export function countingSleep(nowMs: () => number, uptimeMs: () => number): () => number {
   const aheadMs = clockOffsetMs(nowMs, uptimeMs);
-  let lookedMs = nowMs();
+  let polledMs = nowMs();
   let sleptMs = 0;
   return () => {
     const now = nowMs();
-    if (now - lookedMs >= sleepLookMs) {
-      lookedMs = now;
+    if (now - polledMs >= sleepPollMs) {
+      polledMs = now;
       const gainedMs = clockOffsetMs(nowMs, uptimeMs) - aheadMs;
       if (gainedMs >= sleptMs + sleepMsMin) sleptMs = gainedMs;
     }

@@ -22,20 +22,20 @@ export function diskBytesOf(folder: string): number | undefined {
 
 /**
  * Returns a warning if the disk can stay full even after all its tuples were taken, because events
- * for `notify` fill it. Undefined if the disk is large enough. `historyBytes`: the limit on the
+ * for `notify` fill it. Undefined if the disk is large enough. `eventBytes`: the limit on the
  * events of one partition.
  */
 export function smallDiskWarning({
   diskBytes,
   partitions,
-  historyBytes,
+  eventBytes,
 }: {
   readonly diskBytes: number;
   readonly partitions: number;
-  readonly historyBytes: number;
+  readonly eventBytes: number;
 }): string | undefined {
   const copies = copiesOfEvents * partitions;
-  const neededBytes = emptyBytes + copies * historyBytes;
+  const neededBytes = emptyBytes + copies * eventBytes;
   if (diskBytes >= neededBytes) return undefined;
   const small = `the disk is too small: it has ${megabytes(diskBytes)}, expected at least ${megabytes(neededBytes)}`;
   const fittingBytes = Math.floor((diskBytes - emptyBytes) / copies);

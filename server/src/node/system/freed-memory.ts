@@ -8,7 +8,7 @@ import { libcFunction } from './libc.ts';
 /** An idle node returns memory to the system if at least this many bytes are free. */
 const freedBytesMin = 32 * 1_024 * 1_024;
 /** How often a node checks whether it can return memory to the system, in ms. */
-const freedMemoryLookMs = 5_000;
+const freedMemoryPollMs = 5_000;
 /** A node counts as idle if it uses at most this share of a CPU. */
 const idleShareMax = 0.1;
 /** Approximate memory of a node without data, in bytes. */
@@ -32,7 +32,7 @@ const freedBytesMinBusy = 512 * 1_024 * 1_024;
 const collectedHeapBytesMax = 256 * 1_024 * 1_024;
 
 /** How often a node compares its resident memory with its limit, in ms. */
-const limitLookMs = 50;
+const limitPollMs = 50;
 /**
  * Garbage is collected above this share of the limit. So that happens before the node rejects writes
  * because of it.
@@ -80,16 +80,16 @@ export class FreedMemory {
   /** Number of releases still to do while the process is idle. */
   #releases = 0;
   /** Number of looks since the process was last busy. */
-  #idleLooks = 0;
+  #idlePolls = 0;
 
   constructor(process: ProcessMemory) {
     this.#process = process;
   }
 
-  /** Call this every `freedMemoryLookMs` with the size of the stored data in bytes. */
-  look(dataBytes: number): void {
+  /** Call this every `freedMemoryPollMs` with the size of the stored data in bytes. */
+  poll(dataBytes: number): void {
     const isIdle = this.#process.busyShare() <= idleShareMax;
-    this.#idleLooks = isIdle ? this.#idleLooks + 1 : 0;
+    this.#idlePolls = isIdle ? this.#idlePolls + 1 : 0;
     if (this.#freedBytes(dataBytes) >= this.#freedBytesMin()) this.#releases = releasesInRow;
     else if (!isIdle || this.#releases === 0) return;
     this.#releases -= 1;
@@ -97,7 +97,7 @@ export class FreedMemory {
   }
 
   /**
-   * Call this every `limitLookMs`. Releases memory near the limit, however busy the process is.
+   * Call this every `limitPollMs`. Releases memory near the limit, however busy the process is.
    * `othersBytes` is what the other processes of the server use of the same limit.
    */
   keepWithin(bytesMax: number, dataBytes: number, othersBytes = 0): void {
@@ -118,8 +118,8 @@ export class FreedMemory {
   }
 
   #freedBytesMin(): number {
-    if (this.#idleLooks === 0) return freedBytesMinBusy;
-    return this.#idleLooks * freedMemoryLookMs > shortPauseMs ? freedBytesMin : freedBytesMinPause;
+    if (this.#idlePolls === 0) return freedBytesMinBusy;
+    return this.#idlePolls * freedMemoryPollMs > shortPauseMs ? freedBytesMin : freedBytesMinPause;
   }
 }
 
@@ -134,12 +134,12 @@ export function releaseFreedMemory(
   const limitYoung = youngLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
   const collectBuffers = bufferCollector();
   limitYoung();
-  setInterval(() => memory.look(dataBytes()), freedMemoryLookMs).unref();
+  setInterval(() => memory.poll(dataBytes()), freedMemoryPollMs).unref();
   setInterval(() => {
     limitYoung();
     collectBuffers();
     memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
-  }, limitLookMs).unref();
+  }, limitPollMs).unref();
 }
 
 /**

@@ -7,7 +7,7 @@ import type { Clock } from '../../base/doors.ts';
  * How often a node measures its memory use, in ms. In between, it can write only a small part of
  * its memory.
  */
-const memoryLookMs = 50;
+const memoryPollMs = 50;
 /** Usable share of the available memory. The rest is for requests, snapshots and garbage. */
 const share = 0.75;
 /**
@@ -42,7 +42,7 @@ export class MemoryRoom {
   readonly #runtimeBytes: number;
   readonly #taken: () => Taken;
   readonly #othersBytes: () => number;
-  #lookedMs = Number.NEGATIVE_INFINITY;
+  #polledMs = Number.NEGATIVE_INFINITY;
   #isFull = false;
 
   /** `othersBytes` returns the sum of `Taken.bytes` of the other `processes` of the server. */
@@ -78,8 +78,8 @@ export class MemoryRoom {
    */
   get isFull(): boolean {
     const nowMs = this.#clock.monotonicMs();
-    if (nowMs - this.#lookedMs < memoryLookMs) return this.#isFull;
-    this.#lookedMs = nowMs;
+    if (nowMs - this.#polledMs < memoryPollMs) return this.#isFull;
+    this.#polledMs = nowMs;
     this.#isFull = this.usage().share > 1;
     return this.#isFull;
   }

@@ -1,7 +1,7 @@
 /** Listens for connections of other nodes. */
 import { rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
-import type { SocketDoor } from '../connections/socket-door.ts';
+import type { SocketListeners } from '../connections/socket-door.ts';
 import { tlsServer } from '../tls/tls-server.ts';
 import { peersAllowed } from './open-files.ts';
 
@@ -17,7 +17,7 @@ function nameCaller(socket: Socket): void {
 }
 
 /** The sockets of this machine. */
-export const hostSockets: SocketDoor = {
+export const hostSockets: SocketListeners = {
   get peersMax() {
     return peersAllowed();
   },

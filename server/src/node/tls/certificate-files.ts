@@ -12,7 +12,7 @@ import { type RevocationTimes, revocationTimes } from './revocation-list.ts';
 import { contextOf } from './tls-server.ts';
 
 /** How often a node checks whether its certificate files have changed, in ms. */
-const certificatesLookMs = 5_000;
+const certificatesPollMs = 5_000;
 /** The node warns this long before a certificate expires, in ms. */
 const certificatesEndMs = 30 * 24 * 3_600_000;
 /** For short-lived certificates, the warning starts when this share of the lifetime is left. */
@@ -48,7 +48,7 @@ export interface CertificateUse {
   readonly wallMs: () => number;
   readonly onChanged: (message: string) => void;
   /** Called when changed files are invalid. The previous certificates stay in use. */
-  readonly onRefused: (message: string) => void;
+  readonly onRejected: (message: string) => void;
   /**
    * Receives all certificates that have expired or expire within 30 days. Called when this list
    * changes, and once a day while it is not empty.
@@ -57,7 +57,7 @@ export interface CertificateUse {
   /** Called with a function that reloads the files at once, even if they have not changed. */
   readonly onReload?: (reload: () => void) => void;
   /** Milliseconds between two checks for changed files. Default: 5,000. */
-  readonly lookMs?: number;
+  readonly pollMs?: number;
 }
 
 /**
@@ -74,23 +74,23 @@ export async function certificatesFrom(
     kind: 'mutual-tls',
     current,
   };
-  const looks = { interval: use.lookMs ?? certificatesLookMs, persistent: false };
-  let refusedFor = '';
+  const looks = { interval: use.pollMs ?? certificatesPollMs, persistent: false };
+  let rejectedFor = '';
   let again: NodeJS.Timeout | undefined;
   const readAgain = async (): Promise<void> => {
     try {
       const next = await readAll(paths, use);
-      refusedFor = '';
+      rejectedFor = '';
       if (isSame(next, tls.current)) return;
       tls.current = next;
       use.onChanged(`reloaded certificates: ${paths.certificate}`);
     } catch (error) {
       const why = textOf(error);
-      if (why !== refusedFor)
-        use.onRefused(
+      if (why !== rejectedFor)
+        use.onRejected(
           `cannot use the changed certificates, so the previous ones stay in use: ${why}`,
         );
-      refusedFor = why;
+      rejectedFor = why;
       // Try again later even if the files stay the same, because a certificate may only become
       // valid then.
       clearTimeout(again);
@@ -106,7 +106,7 @@ export async function certificatesFrom(
     watchFile(path, looks, changed);
   use.onReload?.(() => {
     // The operator asked for this reload. So if the files are still invalid, log the reason again.
-    refusedFor = '';
+    rejectedFor = '';
     changed();
   });
   tellEnds(tls, paths, use);
@@ -119,7 +119,7 @@ function tellEnds(tls: MutualTls, paths: CertificatePaths, use: CertificateUse):
   let ends: ReturnType<typeof endsOf> = [];
   let told = '';
   let toldMs = 0;
-  const look = (): void => {
+  const poll = (): void => {
     if (read !== tls.current) ends = endsOf(tls.current, paths, use.peers);
     read = tls.current;
     const nowMs = use.wallMs();
@@ -137,9 +137,9 @@ function tellEnds(tls: MutualTls, paths: CertificatePaths, use: CertificateUse):
     toldMs = nowMs;
     use.onEnding(endings);
   };
-  look();
+  poll();
   // Like the file checks, this timer does not keep the process alive.
-  setInterval(look, use.lookMs ?? certificatesLookMs).unref();
+  setInterval(poll, use.pollMs ?? certificatesPollMs).unref();
 }
 
 /** When a certificate expires, and from when on this is reported, in Unix milliseconds. */
@@ -217,7 +217,7 @@ async function read(path: string): Promise<Buffer> {
   try {
     return await readFile(path);
   } catch (error) {
-    throw refused(`${path} cannot be read: ${textOf(error)}`, error);
+    throw rejected(`${path} cannot be read: ${textOf(error)}`, error);
   }
 }
 
@@ -227,11 +227,11 @@ function check(certificates: Certificates, paths: CertificatePaths, use: Certifi
   const chain = parsed(certificates.certificate, paths.certificate);
   const [own, last] = [chain[0], chain.at(-1)];
   const { certificate: file } = paths;
-  if (own === undefined || last === undefined) throw refused(`${file} has no certificate`);
+  if (own === undefined || last === undefined) throw rejected(`${file} has no certificate`);
   if (!own.checkPrivateKey(keyOf(certificates.key, paths.key)))
-    throw refused(`${paths.key} is not the key of the certificate in ${file}`);
+    throw rejected(`${paths.key} is not the key of the certificate in ${file}`);
   if (Date.parse(own.validTo) <= use.wallMs())
-    throw refused(`the certificate in ${file} has expired: ${own.validTo}`);
+    throw rejected(`the certificate in ${file} has expired: ${own.validTo}`);
   if (Date.parse(own.validFrom) > use.wallMs())
     throw new StartError(
       'CERTIFICATE_EARLY',
@@ -239,11 +239,11 @@ function check(certificates: Certificates, paths: CertificatePaths, use: Certifi
     );
   const isForNodes = use.peers !== 'clients';
   if (isForNodes && !authorities.some((each) => hasSigned(each, last)))
-    throw refused(`the certificate in ${file} was not signed by a CA in ${paths.authority}`);
+    throw rejected(`the certificate in ${file} was not signed by a CA in ${paths.authority}`);
   // Without this extension, a certificate is valid for every use.
   const usages = isForNodes ? [serverUsage, clientUsage] : [serverUsage];
   if (own.keyUsage !== undefined && !usages.every((usage) => own.keyUsage.includes(usage)))
-    throw refused(
+    throw rejected(
       isForNodes
         ? `the certificate in ${file} must allow use by servers and by clients (serverAuth, clientAuth)`
         : `the certificate in ${file} must allow use by servers (serverAuth)`,
@@ -252,12 +252,12 @@ function check(certificates: Certificates, paths: CertificatePaths, use: Certifi
     // Also reads the revocation lists. A later error would end the process.
     createSecureContext(contextOf(certificates));
   } catch (error) {
-    throw refused(`cannot use ${paths.authority} and ${file} for TLS: ${textOf(error)}`, error);
+    throw rejected(`cannot use ${paths.authority} and ${file} for TLS: ${textOf(error)}`, error);
   }
   if (use.host === undefined) return;
   const name = checkServerIdentity(use.host, own.toLegacyObject());
   if (name !== undefined)
-    throw refused(
+    throw rejected(
       `the certificate in ${file} is not valid for ${use.host}, the host that ${isForNodes ? 'other nodes' : 'clients'} connect to: it has ${own.subjectAltName ?? 'no names (subjectAltName)'}`,
     );
 }
@@ -273,11 +273,11 @@ function hasSigned(authority: X509Certificate, other: X509Certificate): boolean 
 
 function parsed(bytes: Buffer, path: string): X509Certificate[] {
   const texts = bytes.toString('latin1').match(pem) ?? [];
-  if (texts.length === 0) throw refused(`${path} has no certificate in PEM`);
+  if (texts.length === 0) throw rejected(`${path} has no certificate in PEM`);
   try {
     return texts.map((text) => new X509Certificate(text));
   } catch (error) {
-    throw refused(`${path} has a certificate that cannot be read: ${textOf(error)}`, error);
+    throw rejected(`${path} has a certificate that cannot be read: ${textOf(error)}`, error);
   }
 }
 
@@ -287,11 +287,11 @@ function keyOf(bytes: Buffer, path: string): KeyObject {
   try {
     return createPrivateKey(bytes);
   } catch (error) {
-    throw refused(`${path} must have a private key in PEM format without a passphrase`, error);
+    throw rejected(`${path} must have a private key in PEM format without a passphrase`, error);
   }
 }
 
-function refused(message: string, cause?: unknown): StartError {
+function rejected(message: string, cause?: unknown): StartError {
   return new StartError('CERTIFICATES', message, { cause });
 }
 

@@ -44,8 +44,8 @@ export async function exportCluster(client: Client, options: ExportOptions): Pro
   if (spaces.length === 0 && options.space !== undefined)
     throw new BackupError(`there is no space ${options.space}`);
   const part = `${file}.part`;
-  const refusal = `${part} already exists: if no other export is writing it, delete it first`;
-  return await createFile(file, part, refusal, async (out) => {
+  const rejection = `${part} already exists: if no other export is writing it, delete it first`;
+  return await createFile(file, part, rejection, async (out) => {
     // Check this only now, because another export may just have finished.
     if (existsSync(file)) throw new BackupError(`${file} already exists: choose another name`);
     const unordered = `${file}.unordered`;
@@ -82,7 +82,9 @@ async function writeTuples(
   let hasJoined = false;
   const { size: start } = await out.stat();
   let tuples = 0;
-  /** `completed`: claims that end through parcels, with the results that take their places. */
+  /**
+   * `completed`: claims that end through outbox messages, with the results that take their places.
+   */
   const writeLines = async (completed = new Map<number, NewTuple | undefined>()): Promise<void> => {
     const edit = (id: number, line: string): string => {
       const job = jobs.get(id) as SnapshotJob;
@@ -124,8 +126,8 @@ async function writeTuples(
     },
     add: () => lines.flush(),
     end: async (read, partitions) => {
-      // A parcel of any partition can complete a joined claim. Until that is known, later lines wait too,
-      // because they must not overtake it.
+      // An outbox message of any partition can complete a joined claim. Until that is known, later
+      // lines wait too, because they must not overtake it.
       if (!hasJoined) await writeLines();
       waiting = lines.count;
       if (read.group > 0) onGroup(read, partitions);
@@ -133,10 +135,10 @@ async function writeTuples(
   });
   const completed = new Map<number, NewTuple | undefined>();
   const last: string[] = [];
-  for (const parcel of undelivered({ groups })) {
-    for (const { tuple } of parcel.completed?.claims ?? []) completed.set(tuple, undefined);
-    const name = names.get(parcel.space);
-    for (const tuple of parcel.tuples) {
+  for (const outboxMessage of undelivered({ groups })) {
+    for (const { tuple } of outboxMessage.completed?.claims ?? []) completed.set(tuple, undefined);
+    const name = names.get(outboxMessage.space);
+    for (const tuple of outboxMessage.tuples) {
       const { replaces = 0 } = tuple;
       if (completed.has(replaces) && lines.has(replaces)) completed.set(replaces, tuple);
       else if (name !== undefined && isWanted(tuple.bytes)) last.push(`${newLine(name, tuple)}\n`);

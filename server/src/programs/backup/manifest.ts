@@ -17,7 +17,7 @@ export interface GroupFile {
   /** Log index of the last entry in the snapshot. */
   readonly index: number;
   /** Timestamp of that entry in milliseconds. */
-  readonly stampMs: number;
+  readonly timestampMs: number;
 }
 
 /** Summary of one space. */

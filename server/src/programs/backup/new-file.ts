@@ -6,16 +6,16 @@ import { BackupError } from './backup-error.ts';
 /**
  * Creates a file, open for appending, that gets its name when it is complete and durable. Until then it
  * is called `unfinished`, so that only one run can write it: others reject with a BackupError with the
- * message `refusal`.
+ * message `rejection`.
  */
 export async function createFile<Result>(
   path: string,
   unfinished: string,
-  refusal: string,
+  rejection: string,
   write: (file: FileHandle) => Promise<Result>,
 ): Promise<Result> {
   const file = await open(unfinished, 'ax', fileMode).catch((cause: NodeJS.ErrnoException) => {
-    throw cause.code === 'EEXIST' ? new BackupError(refusal, { cause }) : cause;
+    throw cause.code === 'EEXIST' ? new BackupError(rejection, { cause }) : cause;
   });
   try {
     const result = await write(file);

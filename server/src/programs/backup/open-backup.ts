@@ -50,7 +50,7 @@ async function opened(folder: string): Promise<Backup> {
       `${folder}: the cluster map and ${manifestName} are from different clusters`,
     );
   for (const file of partitions) {
-    // Find tuples that this version cannot load before a cluster is founded.
+    // Find tuples that this version cannot load before a cluster is bootstrapped.
     const reader = new TupleReader({ begun: () => undefined, tuple: () => undefined });
     await checkFile(folder, file, (chunk) => reader.add(chunk));
     reader.finish();

@@ -14,9 +14,9 @@ import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/tuples/tuple-reader.ts';
 import { lostRecord } from '../../node/groups/history-filer.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
-import type { Parcel } from '../../schema/gen/log.ts';
+import type { OutboxMessage } from '../../schema/gen/log.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
-import type { SnapshotJob, SnapshotParcel } from '../../schema/gen/snapshot.ts';
+import type { SnapshotJob, SnapshotOutboxMessage } from '../../schema/gen/snapshot.ts';
 
 /** Milliseconds between two attempts to read a group whose leader has changed or failed. */
 const againMs = 500;
@@ -33,13 +33,13 @@ export interface GroupRead {
   readonly sha256: string;
   /** Index and timestamp of the last log entry in the state. */
   readonly index: number;
-  readonly stampMs: number;
+  readonly timestampMs: number;
   /** Number of tuples. 0 for the map. */
   readonly tuples: number;
   readonly bySpace: ReadonlyMap<SpaceId, number>;
   /** What the partition has sent to others, without a confirmation yet. */
-  readonly outbox: readonly SnapshotParcel[];
-  /** Number of the last parcel from each partition that was written here. */
+  readonly outbox: readonly SnapshotOutboxMessage[];
+  /** Number of the last outbox message from each partition that was written here. */
   readonly received: ReadonlyMap<number, number>;
 }
 
@@ -52,19 +52,20 @@ export interface ClusterRead {
 
 /**
  * What is on its way between the partitions. A restored cluster delivers it at once. `completed` contains
- * only the claims of the receiver, because the others end with the sender or with other parcels.
+ * only the claims of the receiver, because the others end with the sender or with other outbox
+ * messages.
  */
 export function undelivered({
   groups,
 }: {
   readonly groups: readonly Pick<GroupRead, 'group' | 'outbox' | 'received'>[];
-}): readonly Parcel[] {
+}): readonly OutboxMessage[] {
   return groups.flatMap(({ group, outbox }) =>
     outbox
-      .filter(({ to, parcel }) => parcel.number > (groups[to]?.received.get(group) ?? 0))
-      .map(({ to, parcel }) => {
-        const claims = parcel.completed?.claims.filter(({ tuple }) => partitionOf(tuple) === to);
-        return { ...parcel, completed: claims && { claims } };
+      .filter(({ to, outboxMessage }) => outboxMessage.number > (groups[to]?.received.get(group) ?? 0))
+      .map(({ to, outboxMessage }) => {
+        const claims = outboxMessage.completed?.claims.filter(({ tuple }) => partitionOf(tuple) === to);
+        return { ...outboxMessage, completed: claims && { claims } };
       }),
   );
 }
@@ -179,10 +180,10 @@ export async function readMapState(
     chunks.push(chunk.slice()),
   );
   const map = decodeMessage(readClusterMapState, Buffer.concat(chunks));
-  const { appliedIndex: index, stampMs } = map;
+  const { appliedIndex: index, timestampMs } = map;
   return {
     map,
-    read: { group: 0, bytes, sha256, index, stampMs, tuples: 0, ...nothing },
+    read: { group: 0, bytes, sha256, index, timestampMs, tuples: 0, ...nothing },
   };
 }
 
@@ -192,15 +193,15 @@ export async function readPartition(
   chunks: Chunks,
   reader: ClusterReader,
 ): Promise<GroupRead> {
-  let head: { readonly index: number; readonly stampMs: number } | undefined;
+  let head: { readonly index: number; readonly timestampMs: number } | undefined;
   let tuples = 0;
   const lost = { tuples: 0, jobs: 0 };
   const bySpace = new Map<SpaceId, number>();
   const received = new Map<number, number>();
-  const sent: SnapshotParcel[] = [];
+  const sent: SnapshotOutboxMessage[] = [];
   const parser = new TupleReader({
-    begun: ({ appliedIndex, stampMs, outbox, lostTuples }) => {
-      head = { index: appliedIndex, stampMs };
+    begun: ({ appliedIndex, timestampMs, outbox, lostTuples }) => {
+      head = { index: appliedIndex, timestampMs };
       lost.tuples = lostTuples;
       for (const { partition, number } of outbox.numbers().received)
         received.set(partition, number);
@@ -215,7 +216,7 @@ export async function readPartition(
       reader.tuple(tuple, whole ?? bytes);
     },
     job: (job) => reader.job?.(job),
-    parcel: (parcel) => sent.push(parcel),
+    outboxMessage: (outboxMessage) => sent.push(outboxMessage),
     history: ({ item }, record = lostRecord) => {
       const isLost = item.kind === 'block' && !item.jobs && record.length === lostRecord.length;
       if (isLost) lost.jobs += item.count;

@@ -10,7 +10,7 @@ import { mapGroup } from '../../core/cluster/placements.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
 import { removeTuple } from '../../core/partition/tuple-changes.ts';
 import { loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
-import { filedIn } from '../../node/groups/repair/records.ts';
+import { spilledIn } from '../../node/groups/repair/records.ts';
 import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
@@ -86,7 +86,7 @@ async function readGroups(
   let homeless = 0;
   for (const partition of partitionIds(partitions)) {
     const recovered = await load(partition);
-    const state = recovered.states.get(partition) ?? emptySpace(partition, epoch);
+    const state = recovered.states.get(partition) ?? emptyState(partition, epoch);
     // After the level was lowered, some of the data can still need the higher one.
     const level = Math.max(state.level, recovered.pastOf(partition).dataLevel);
     const files = filesOf(partition);
@@ -148,18 +148,18 @@ function inDataFolders<Result>(
 function removeDamaged(state: PartitionState, files: FileStore): string | undefined {
   let count = 0;
   let first: FileDamaged | undefined;
-  for (const filed of filedIn(state)) {
-    const records = filed?.addresses.map((address) => files.peek(address)) ?? [];
+  for (const spilled of spilledIn(state)) {
+    const records = spilled?.addresses.map((address) => files.peek(address)) ?? [];
     const damage = records.find((record) => record instanceof FileDamaged);
-    if (filed === undefined || damage === undefined) continue;
+    if (spilled === undefined || damage === undefined) continue;
     const [contents] = records;
     // Of a block, only the filter may be damaged.
-    if (contents instanceof Uint8Array) filed.restore(unpackRecord(contents));
-    else if (filed.abandon !== undefined) filed.abandon();
+    if (contents instanceof Uint8Array) spilled.restore(unpackRecord(contents));
+    else if (spilled.abandon !== undefined) spilled.abandon();
     else {
       first ??= damage;
       count += 1;
-      removeTuple(state, state.tuples.rowOf(filed.key.id as TupleId));
+      removeTuple(state, state.tuples.rowOf(spilled.key.id as TupleId));
     }
   }
   return first && `partition ${state.partition} has lost ${count} of its tuples: ${first.message}`;
@@ -197,11 +197,11 @@ function* chunksOf(
 }
 
 /**
- * An empty partition in place of a missing one. Its ids and parcel numbers continue above those that
- * the missing one has assigned, because clients and other partitions may know them: each restore
- * raises them and the epoch by `restoredIdsSkipped`.
+ * An empty partition in place of a missing one. Its ids and outbox message numbers continue above
+ * those that the missing one has assigned, because clients and other partitions may know them: each
+ * restore raises them and the epoch by `restoredIdsSkipped`.
  */
-function emptySpace(partition: PartitionId, epoch: number): PartitionState {
+function emptyState(partition: PartitionId, epoch: number): PartitionState {
   const state = new PartitionState({ partition });
   // The log of a restored partition continues at this index, so it cannot be 0.
   state.appliedIndex = 1 as LogIndex;

@@ -1,6 +1,6 @@
 /** Converts the map of a backup for a cluster that is created from it. */
 
-import type { StampMs } from '../../base/ids.ts';
+import type { TimestampMs } from '../../base/ids.ts';
 import { logPayloadBytesMax, nodesMax, restoredIdsSkipped } from '../../base/limits.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
 import { type ClusterMapState, type RestoredMap, writeMapEntry } from '../../schema/gen/map.ts';
@@ -10,7 +10,7 @@ import { BackupError } from './backup-error.ts';
  * Maximum size of a new cluster's first log entry without its spaces, in bytes: one description for
  * each node.
  */
-const foundingBytesMax = nodesMax * 2_048;
+const bootstrapBytesMax = nodesMax * 2_048;
 
 /**
  * Converts the map. Throws BackupError if the spaces do not fit into one log entry, because the map
@@ -30,9 +30,9 @@ export function restoredMapOf(
     spaces,
     ...(access === undefined ? {} : { access }),
   };
-  const found = { kind: 'found', clusterId, partitions, replicaCount: 1, founders: [] } as const;
-  const entry = { level, stampMs: 0 as StampMs, command: { ...found, restored } };
-  if (encodeMessage(writeMapEntry, entry).length + foundingBytesMax <= logPayloadBytesMax)
+  const found = { kind: 'bootstrap', clusterId, partitions, replicaCount: 1, initialMembers: [] } as const;
+  const entry = { level, timestampMs: 0 as TimestampMs, command: { ...found, restored } };
+  if (encodeMessage(writeMapEntry, entry).length + bootstrapBytesMax <= logPayloadBytesMax)
     return restored;
   throw new BackupError(
     `cannot restore ${spaces.length} spaces: with their routing rules they do not fit into one log entry`,

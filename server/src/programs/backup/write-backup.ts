@@ -40,9 +40,9 @@ export interface WriteBackupOptions {
 export async function writeBackup(read: Read, options: WriteBackupOptions): Promise<Manifest> {
   const { folder } = options;
   const isNew = await makeFolders(folder);
-  const refusal = `the folder ${folder} has an unfinished backup: if no other backup is writing it, delete it first`;
+  const rejection = `the folder ${folder} has an unfinished backup: if no other backup is writing it, delete it first`;
   const path = join(folder, manifestName);
-  return await createFile(path, join(folder, unfinishedName), refusal, async (file) => {
+  return await createFile(path, join(folder, unfinishedName), rejection, async (file) => {
     const old = (await readdir(folder)).filter((name) => name !== unfinishedName);
     if (old.length > 0)
       throw new BackupError(`the folder ${folder} is not empty: choose an empty or a new one`);
@@ -82,10 +82,10 @@ async function writeGroups(
     });
     // Check now that the map can be restored, rather than when the backup is needed.
     restoredMapOf(map, '0'.repeat(64));
-    const parcels = undelivered({ groups });
+    const outboxMessages = undelivered({ groups });
     const spaces = map.spaces.map(({ name, id }) => {
       let tuples = groups.reduce((sum, { bySpace }) => sum + (bySpace.get(id) ?? 0), 0);
-      for (const { space, tuples: added, completed } of parcels)
+      for (const { space, tuples: added, completed } of outboxMessages)
         if (space === id) tuples += added.length - (completed?.claims.length ?? 0);
       return { name, id: Number(id), tuples };
     });
@@ -103,8 +103,8 @@ async function writeGroups(
   }
 }
 
-function groupFileOf({ group, bytes, sha256, index, stampMs }: GroupRead): GroupFile {
-  return { group, file: fileOf(group), bytes, sha256, index, stampMs };
+function groupFileOf({ group, bytes, sha256, index, timestampMs }: GroupRead): GroupFile {
+  return { group, file: fileOf(group), bytes, sha256, index, timestampMs };
 }
 
 function fileOf(group: number): string {

@@ -50,7 +50,7 @@ const backUpCluster = withClient(
       folder: resolve(folder),
       signal,
       progress,
-      onGroup: groupTeller(format),
+      onGroup: groupNotifier(format),
     };
     const onLoss = lossHandler(given, 'the cluster', 'keep your earlier backups');
     const manifest = await writeBackup(
@@ -72,10 +72,10 @@ async function backUpFolder(data: string, folder: string, options: BackupOptions
     const manifest = await writeBackup((reader) => readFolder(data, onLoss, reader), {
       folder: resolve(folder),
       signal: interrupt.signal,
-      onGroup: groupTeller(output),
+      onGroup: groupNotifier(output),
     });
     print(output === 'json' ? JSON.stringify(manifest) : showContents(manifest));
-    const newestMs = Math.max(...manifest.groups.map(({ stampMs }) => stampMs));
+    const newestMs = Math.max(...manifest.groups.map(({ timestampMs }) => timestampMs));
     say(`
 The newest change on this node is from ${new Date(newestMs).toISOString()}.
 The backup can have changes that were never acknowledged. It lacks those after any damage in the log,
@@ -102,11 +102,11 @@ function lossHandler(
   };
 }
 
-function groupTeller(format: Format): WriteBackupOptions['onGroup'] {
-  return ({ group, tuples, bytes, stampMs }, partitions) => {
+function groupNotifier(format: Format): WriteBackupOptions['onGroup'] {
+  return ({ group, tuples, bytes, timestampMs }, partitions) => {
     const what = group === 0 ? 'the map' : `partition ${group} of ${partitions}`;
     const changed =
-      stampMs === 0 ? 'never changed' : `last changed ${new Date(stampMs).toISOString()}`;
+      timestampMs === 0 ? 'never changed' : `last changed ${new Date(timestampMs).toISOString()}`;
     if (format === 'table') say(`${what}: ${tuples} tuples, ${bytes} bytes, ${changed}`);
   };
 }

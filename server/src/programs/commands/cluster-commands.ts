@@ -26,15 +26,15 @@ import { version } from '../../version.ts';
 import { addUp } from './cluster-up.ts';
 
 /** Pause between two status requests while a command waits, in ms. */
-const lookMs = 500;
+const pollMs = 500;
 /** How often `upgrade` asks again while a node has an old version. It may just have been restarted. */
-const upgradeLooksMax = 10;
+const upgradePollsMax = 10;
 
 /**
  * A command that waits for the state `member` needs this many such answers in a row, because a node
  * can answer with an outdated state.
  */
-const memberLooks = 3;
+const memberPolls = 3;
 
 /** Turns a single node into the first node of a cluster. */
 const firstCommand =
@@ -256,12 +256,12 @@ export async function raise(session: Session, before: number): Promise<number> {
       session.show({ level, before }, text);
       return exitCodes.ok;
     }
-    if (old.length > 0 && looks >= upgradeLooksMax) {
+    if (old.length > 0 && looks >= upgradePollsMax) {
       const missing = `for level ${highest}, first upgrade ${namesOf({ nodes }, old)}`;
       session.show({ level, before }, `${text}; ${missing}`);
       return exitCodes.failed;
     }
-    await pause(lookMs, signal);
+    await pause(pollMs, signal);
     signal.throwIfAborted();
   }
 }
@@ -316,7 +316,7 @@ export async function lower(session: Session, to: number): Promise<void> {
     const now = `waiting for the data of ${names.join(', ')}`;
     if (now !== said) say(now);
     said = now;
-    await pause(lookMs, session.signal);
+    await pause(pollMs, session.signal);
     session.signal.throwIfAborted();
   }
   const next = 'each node can now run a version that supports it';
@@ -369,7 +369,7 @@ async function untilEmpty(session: Session, unit: Unit): Promise<number> {
     const nodes = [current(first), ...others.map(current)] as const;
     const isMember = nodes.some(({ state }) => state === 'member');
     looksAsMember = isMember ? looksAsMember + 1 : 0;
-    if (looksAsMember === memberLooks) {
+    if (looksAsMember === memberPolls) {
       say(
         `tuplet: ${titleOf(unit)} is a member again and keeps its replicas: it came back, or the drain was cancelled`,
       );
@@ -382,7 +382,7 @@ async function untilEmpty(session: Session, unit: Unit): Promise<number> {
     // The output of `-o json` must be one document, so progress goes to standard error.
     else if (now !== said) say(now);
     said = now;
-    await pause(lookMs, signal);
+    await pause(pollMs, signal);
     signal.throwIfAborted();
   }
 }
@@ -391,9 +391,9 @@ function progressOf(described: ClusterDescription, unit: Unit): string {
   const left = partitionsOn(described, ...numbersOf(unit));
   const moving = described.groups.filter(isMoving).length;
   // If no replica is moving, print the problem that prevents it.
-  const obstacles = moving > 0 ? [] : problemsOf(described).map(({ message }) => message);
+  const blockers = moving > 0 ? [] : problemsOf(described).map(({ message }) => message);
   return [
     `${titleOf(unit)} still has replicas of ${left} partitions, ${moving} moving`,
-    ...obstacles,
+    ...blockers,
   ].join('; ');
 }

@@ -30,7 +30,7 @@ interface UpOptions {
 const peerPortsAbove = 100;
 
 /** Pause between two checks whether every partition has a leader, in ms. */
-const lookMs = 100;
+const pollMs = 100;
 
 /** Nodes that have not stopped after this time are killed, in ms. Servers stop within 20 s. */
 const stopMsMax = 30_000;
@@ -92,12 +92,12 @@ async function up(options: UpOptions): Promise<void> {
   const identities = Array.from({ length: nodesMax }, (_, at) =>
     identityIn(join(folder, `node-${at + 1}`)),
   );
-  // A node that lost its data and joined again stores no list of founders.
-  const founders = identities.flatMap((each) => each.founders?.length ?? [])[0];
-  const nodes = options.nodes ?? founders ?? nodesDefault;
-  if (founders !== undefined && founders !== nodes)
+  // A node that lost its data and joined again stores no list of initial members.
+  const initialMembers = identities.flatMap((each) => each.initialMembers?.length ?? [])[0];
+  const nodes = options.nodes ?? initialMembers ?? nodesDefault;
+  if (initialMembers !== undefined && initialMembers !== nodes)
     throw new UsageError(
-      `${folder} has a cluster of ${founders} nodes: leave --nodes out, or choose another folder with --data`,
+      `${folder} has a cluster of ${initialMembers} nodes: leave --nodes out, or choose another folder with --data`,
     );
   const numbers = Array.from({ length: nodes }, (_, at) => at + 1).filter(
     (number) => identities[number - 1]?.expelled === undefined,
@@ -144,7 +144,7 @@ async function up(options: UpOptions): Promise<void> {
     process.exitCode = exitCodes.failed;
   });
   const url = `tuplet://${ports.map((port) => `127.0.0.1:${port}`).join(',')}`;
-  while (starting.size > 0 && !incomplete.signal.aborted) await pause(lookMs, incomplete.signal);
+  while (starting.size > 0 && !incomplete.signal.aborted) await pause(pollMs, incomplete.signal);
   if (await hasLeaders(url, incomplete.signal))
     print(
       `cluster ready: ${url}\n` +
@@ -161,7 +161,7 @@ async function up(options: UpOptions): Promise<void> {
 
 /** Resolves with true when all partitions have a leader, or with false if a node ends before. */
 async function hasLeaders(url: string, signal: AbortSignal): Promise<boolean> {
-  while (await pause(lookMs, signal))
+  while (await pause(pollMs, signal))
     try {
       await using client = await connect(url, { connectTimeoutMs: 1_000 });
       const { nodes, groups } = await client.admin.describeCluster({ signal });
@@ -194,13 +194,13 @@ interface NodePlace extends UpOptions {
 function serveArguments(number: number, place: NodePlace): string[] {
   const { nodes, port, partitions, replicas, logLevel, folder } = place;
   const peer = (each: number): string => `127.0.0.1:${port + peerPortsAbove + each - 1}`;
-  const founders = Array.from({ length: nodes }, (_, at) => `${at + 1}=${peer(at + 1)}`);
+  const initialMembers = Array.from({ length: nodes }, (_, at) => `${at + 1}=${peer(at + 1)}`);
   // All nodes share the memory of this machine.
   const memoryBytes = Math.max(memoryBytesMin, Math.floor(memoryBytesDefault() / nodes));
   return [
     ...['serve', '--data', join(folder, `node-${number}`), '--log-level', logLevel],
     ...['--listen', `127.0.0.1:${port + number - 1}`, '--memory-bytes', String(memoryBytes)],
-    ...['--node', String(number), '--founders', founders.join(','), '--insecure'],
+    ...['--node', String(number), '--initial-members', initialMembers.join(','), '--insecure'],
     ...(partitions !== undefined ? ['--partitions', String(partitions)] : []),
     ...(replicas !== undefined ? ['--replicas', String(replicas)] : []),
   ];

@@ -94,7 +94,7 @@ export function secured(
             onChanged();
             say(message);
           },
-          onRefused: say,
+          onRejected: say,
           onEnding: (endings) => {
             for (const { message } of endings) say(message);
           },

@@ -111,8 +111,8 @@ function conclusion(command: string, done: Imported): string {
   const { line, tuples, ended, interrupted, failure } = done;
   const over = ended === 0 ? '' : `, ${ended} expired tuples skipped`;
   const imported = `${tuples} tuples imported${over}`;
-  const goOn = `continue with: ${command} --after ${line}`;
-  if (interrupted) return `${imported}, up to line ${line}; interrupted\n${goOn}`;
+  const resume = `continue with: ${command} --after ${line}`;
+  if (interrupted) return `${imported}, up to line ${line}; interrupted\n${resume}`;
   if (failure === undefined) return imported;
   const { lines, uncertain, firstLine, message, kept } = failure;
   const perhaps = uncertain === 0 ? '' : `; ${uncertain} of them may have been imported`;
@@ -121,6 +121,6 @@ function conclusion(command: string, done: Imported): string {
     kept.file === undefined
       ? `failed lines, which could not be written to a file (${kept.reason}): ${kept.numbers.join(', ')}${perhaps}`
       : `failed lines were written to ${kept.file}${perhaps}`,
-    `import them first, so that the tuples keep their order; then ${goOn}`,
+    `import them first, so that the tuples keep their order; then ${resume}`,
   ].join('\n');
 }

@@ -53,7 +53,7 @@ Clusters (--insecure is for tests only; for production see docs/guides/secure.md
 Always start a node with the same command.`;
 
 /** Parts of a node that tests replace to simulate failures. */
-type ServeDoors = (
+type ServeEnvironment = (
   dataDir: string,
 ) => Promise<Pick<NodeOptions, 'disk' | 'clock' | 'segmentBytes' | 'scrubPauseMs'>>;
 
@@ -80,7 +80,7 @@ export function logLevelOption(description: string): Option {
   return new Option('--log-level <level>', description).choices(levels);
 }
 
-export function addServe(program: Command, doors?: ServeDoors): void {
+export function addServe(program: Command, environment?: ServeEnvironment): void {
   const serving = program
     .command('serve')
     .description('start a server')
@@ -108,7 +108,7 @@ export function addServe(program: Command, doors?: ServeDoors): void {
     )
     .option(
       '--restore <folder>',
-      'restore a backup into a new cluster; use the same backup on all founders',
+      'restore a backup into a new cluster; use the same backup on all initial members',
     )
     .option(
       '--event-bytes <size>',
@@ -120,8 +120,6 @@ export function addServe(program: Command, doors?: ServeDoors): void {
       'how long it keeps them, such as 30s or 2h; 0: not at all; use the same value on all nodes (default: 10m)',
       parseDuration,
     )
-    .addOption(new Option('--history-bytes <size>').argParser(parseSize(0)).hideHelp())
-    .addOption(new Option('--history-age <duration>').argParser(parseDuration).hideHelp())
     .option(
       '--memory-bytes <size>',
       'resident memory of the server, above which it rejects writes, such as 8GB (default: 3/4 of the machine or container)',
@@ -147,7 +145,7 @@ export function addServe(program: Command, doors?: ServeDoors): void {
     try {
       const options = (await configuration.read()).options as ServeOptions;
       if (options.check === true) await check(options, configuration);
-      else await serve(options, configuration, doors);
+      else await serve(options, configuration, environment);
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
       say(`tuplet: cannot serve: ${error.message}`);
@@ -281,7 +279,7 @@ function checkListens(addresses: StartPlace['listens']): void {
 async function serve(
   options: ServeOptions,
   configuration: Configuration,
-  doors: ServeDoors | undefined,
+  environment: ServeEnvironment | undefined,
 ): Promise<void> {
   const parts = partsOf(options);
   const { cluster, plan } = parts;
@@ -290,7 +288,7 @@ async function serve(
   const recent = new RecentLog();
   const logger = await openLog({ level: options.logLevel, format: options.logFormat, recent });
   for (const warning of configuration.warnings()) logger.warn(warning);
-  if (options.founders !== undefined && cluster?.way.kind === 'join')
+  if (options.initialMembers !== undefined && cluster?.way.kind === 'join')
     logger.info(
       `joining the cluster as a new node, because --founders does not contain ${cluster.advertise}`,
     );
@@ -304,7 +302,7 @@ async function serve(
   const server = { options, configuration, logger, onServing };
   try {
     await (plan === undefined
-      ? runOne(server, { ...parts, recent, doors })
+      ? runOne(server, { ...parts, recent, environment })
       : runMany(server, plan));
   } catch (error) {
     failed(error, { dataDir: resolve(options.data), listens: parts.listens });
@@ -324,10 +322,10 @@ interface Server {
 /** Starts the server's only node in this process. */
 async function runOne(
   server: Server,
-  parts: Parts & { readonly recent: RecentLog; readonly doors: ServeDoors | undefined },
+  parts: Parts & { readonly recent: RecentLog; readonly environment: ServeEnvironment | undefined },
 ): Promise<void> {
   const { options, configuration, logger } = server;
-  const { cluster, clients, reloads, recent, doors } = parts;
+  const { cluster, clients, reloads, recent, environment } = parts;
   let node: RunningNode | undefined;
   let { slow } = options;
   // Install the handlers before the node starts. As process 1 of a container, Node.js would ignore
@@ -346,7 +344,7 @@ async function runOne(
     recent,
     slow: () => slow,
     configuration: () => configuration.text(),
-    node: { ...(await doors?.(resolve(options.data))), ...clients, ...defined({ cluster }) },
+    node: { ...(await environment?.(resolve(options.data))), ...clients, ...defined({ cluster }) },
   });
   server.onServing(node);
 }
@@ -383,9 +381,9 @@ function tellServing(
   options: ServeOptions,
   logger: Logger,
 ): void {
-  const founded = isNew ? ' (a new cluster, because the data folder was empty)' : '';
+  const bootstrapped = isNew ? ' (a new cluster, because the data folder was empty)' : '';
   const ignored = wasRestored ? ` (${restoredBefore})` : '';
-  print(`serving at ${address}, data in ${resolve(options.data)}${founded}${ignored}`);
+  print(`serving at ${address}, data in ${resolve(options.data)}${bootstrapped}${ignored}`);
   const server = `${options.clientTlsCert === undefined ? 'tuplet' : 'tuplets'}://${address}`;
   const target = address === defaultListen ? '' : ` -s ${server}`;
   if (isatty(2)) say(nextSteps(target, options.logLevel));

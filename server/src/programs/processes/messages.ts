@@ -47,7 +47,7 @@ export interface Serving extends FirstNames {
   /** See RunningNode. */
   readonly formerNodes: readonly number[];
   /** Why no process can join this node's machine until an operator acts. */
-  readonly obstacle: string | undefined;
+  readonly blocker: string | undefined;
 }
 
 /** Why a process has ended, and the exit code that says whether a restart can help. */

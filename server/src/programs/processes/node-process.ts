@@ -86,7 +86,7 @@ export async function runNodeProcess(): Promise<void> {
     });
   } catch (error) {
     const { code, text } = explainStart(error, { ...start, dataDir: resolve(options.data) });
-    fail(code, text, error instanceof StartError && error.reason === 'JOIN_REFUSED');
+    fail(code, text, error instanceof StartError && error.reason === 'JOIN_REJECTED');
     return;
   }
   if (start.isLeaving) node.retire();
@@ -118,9 +118,9 @@ async function reportPage(pages: Pages, { id, path, query }: PageOrder): Promise
 function servingOf(node: RunningNode): Serving {
   const { address, isNew, wasRestored, formerNodes } = node;
   const { name = '', machine = '', state = 'member' } = node.record ?? {};
-  const obstacle =
+  const blocker =
     state === 'draining'
       ? `${name} is draining: run \`tuplet cluster undrain ${name}\``
       : undefined;
-  return { address, isNew, wasRestored, formerNodes, name, machine, obstacle };
+  return { address, isNew, wasRestored, formerNodes, name, machine, blocker };
 }

@@ -109,13 +109,13 @@ export function optionsOf(
     advertise: peerAddressOf(plan, 'advertise', process),
     siblings,
   };
-  const founders = cluster.way.kind === 'founders' ? cluster.way.founders.size : 1;
+  const initialMembers = cluster.way.kind === 'initialMembers' ? cluster.way.initialMembers.size : 1;
   const partitionsDefault = Math.min(
     groupMax,
-    Math.max(16, plan.count * Math.max(partitionsPerProcess, founders)),
+    Math.max(16, plan.count * Math.max(partitionsPerProcess, initialMembers)),
   );
   if (process === 1) return { options: flags, cluster, partitionsDefault };
-  // Only process 1 founds a cluster.
+  // Only process 1 bootstraps a cluster.
   const {
     restore: _restore,
     partitions: _partitions,
@@ -125,7 +125,7 @@ export function optionsOf(
   } = flags;
   const { way } = plan.cluster ?? {};
   // A node that has joined only needs these addresses if all servers have moved.
-  const named = way?.kind === 'founders' ? [...way.founders.values()] : (way?.seeds ?? []);
+  const named = way?.kind === 'initialMembers' ? [...way.initialMembers.values()] : (way?.seeds ?? []);
   const seeds = isNew(plan.dataDir, process) ? [peerAddressOf(plan, 'advertise', 1)] : named;
   const name = cluster.name ?? (first?.name || undefined);
   return {
@@ -147,7 +147,7 @@ export function optionsOf(
   };
 }
 
-/** A server that runs alone is a cluster whose only founder is process 1. */
+/** A server that runs alone is a cluster whose only initial member is process 1. */
 function clusterOfOne(
   plan: ProcessPlan,
   socketFolder: string,
@@ -158,8 +158,8 @@ function clusterOfOne(
   if (isBegun === true && joined?.nodes.length !== 1)
     return { credentials, way: { kind: 'join', seeds: [] } };
   const node = 1 as NodeId;
-  const founders = new Map([[node, peerAddressOf(plan, 'advertise', 1)]]);
-  return { credentials, way: { kind: 'founders', node, founders, replicaCount: replicasDefault } };
+  const initialMembers = new Map([[node, peerAddressOf(plan, 'advertise', 1)]]);
+  return { credentials, way: { kind: 'initialMembers', node, initialMembers, replicaCount: replicasDefault } };
 }
 
 function clientAddressOf({ options }: ProcessPlan, address: string, process: number): string {

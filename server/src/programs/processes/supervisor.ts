@@ -142,7 +142,7 @@ export class ServerSupervisor {
 
   /** The slots that the server needs to be ready. New ones do not count while they cannot join. */
   #begun(): readonly Slot[] {
-    const isHindered = this.#hasServed || this.#first()?.obstacle !== undefined;
+    const isHindered = this.#hasServed || this.#first()?.blocker !== undefined;
     return [...this.#slots].filter(({ isWaiting }) => !(isWaiting && isHindered));
   }
 
@@ -168,7 +168,7 @@ export class ServerSupervisor {
       const text = `process ${process}: ${isFirstRemoved ? firstRemoved : end.text}`;
       if (process > 1 && wasRemoved(folderOf(plan.dataDir, process))) {
         slot.isWaiting = true;
-        this.#look();
+        this.#poll();
         logger.info(`process ${process} has left the cluster: waiting until process 1 confirms it`);
         await this.#canDelete(process);
         if (signal.aborted) return;
@@ -195,7 +195,7 @@ export class ServerSupervisor {
       }
     }
     this.#slots.delete(slot);
-    this.#look();
+    this.#poll();
   }
 
   /**
@@ -232,14 +232,14 @@ export class ServerSupervisor {
   #canJoin(process: number): Promise<void> {
     let told: string | undefined;
     return this.#until(() => {
-      const { machine = '', obstacle } = this.#first() ?? {};
-      if (process === this.#options.plan.count && obstacle !== undefined && obstacle !== told)
-        this.#options.logger.warn(`cannot start further processes, because ${obstacle}`);
-      told = obstacle ?? told;
+      const { machine = '', blocker } = this.#first() ?? {};
+      if (process === this.#options.plan.count && blocker !== undefined && blocker !== told)
+        this.#options.logger.warn(`cannot start further processes, because ${blocker}`);
+      told = blocker ?? told;
       const isNext = [...this.#slots].every(
         (slot) => slot.process >= process || slot.running?.serving !== undefined,
       );
-      return isNext && machine !== '' && obstacle === undefined;
+      return isNext && machine !== '' && blocker === undefined;
     });
   }
 
@@ -281,7 +281,7 @@ export class ServerSupervisor {
         let othersBytes = -running.usedBytes;
         for (const each of this.#slots) othersBytes += each.running?.usedBytes ?? 0;
         running.child.send({ kind: 'memory', othersBytes });
-        this.#look();
+        this.#poll();
       },
     );
     slot.running = running;
@@ -291,7 +291,7 @@ export class ServerSupervisor {
     return end;
   }
 
-  #look(): void {
+  #poll(): void {
     for (const watch of [...this.#watchers]) watch();
     const first = this.#first();
     if (this.#hasServed || first === undefined || this.#stopping.signal.aborted) return;

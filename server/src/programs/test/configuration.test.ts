@@ -14,7 +14,7 @@ function serving(
 ): { readonly configuration: Configuration } {
   const command = new Command('serve')
     .option('--memory-bytes <size>', 'memory', parseSize(1))
-    .option('--founders <list>', 'nodes')
+    .option('--initial-members <list>', 'nodes')
     .option('--listen <address>', 'address', 'localhost:7447')
     .option('--insecure', 'no TLS')
     .option('--config <file>', 'file')
@@ -44,7 +44,7 @@ test('the command line overrides the environment, which overrides the file', asy
   t.deepEqual((await configuration.read()).options, {
     memoryBytes: 2e9,
     listen: 'line:1',
-    founders: '1=a:1,2=b:1',
+    'initial-members': '1=a:1,2=b:1',
     config: file,
   });
   t.is(
@@ -118,11 +118,11 @@ test('a reload finds the changes in the file', async (t) => {
     ['memory-bytes', 2e9],
     ['listen', 'localhost:7447'],
   ];
-  const refuse = (options: OptionValues): void => {
+  const reject = (options: OptionValues): void => {
     t.like(options, { memoryBytes: 2e9, listen: 'localhost:7447', config: file });
     throw new Error('these options cannot be combined');
   };
-  await t.throwsAsync(changes(refuse), { message: 'these options cannot be combined' });
+  await t.throwsAsync(changes(reject), { message: 'these options cannot be combined' });
   t.deepEqual(await changes(), expected);
   t.deepEqual(await changes(), []);
 });
@@ -174,8 +174,6 @@ const served: Readonly<Record<string, string>> = {
   'event-bytes': '0',
   'event-age': '1.5m',
   'erase-every': '2h',
-  'history-bytes': '0',
-  'history-age': '1.5m',
   'memory-bytes': '1.5GiB',
   'large-memory-bytes': '1GB',
   'log-level': 'warn',
@@ -192,7 +190,7 @@ const served: Readonly<Record<string, string>> = {
   'max-client-connections': '10',
   'max-client-sessions': '10',
   node: '1',
-  founders: '1=a:1,2=b:1',
+  initialMembers: '1=a:1,2=b:1',
   replicas: '3',
   join: 'a:1,b:1',
   name: 'null',
@@ -227,4 +225,14 @@ test('the output of --check is a file for --config with the same options', async
     t.deepEqual(names.sort(), [...Object.keys(served), 'config', 'check'].sort());
     t.deepEqual((await checked({ TUPLET_CONFIG: fileWith(t, text) })).options, options);
   }
+});
+
+test('an option can have its old name in each source, with the usual priority', async (t) => {
+  const config = fileWith(t, 'founders: 1=file:1');
+  const read = async (args: readonly string[], environment = {}): Promise<OptionValues> =>
+    (await serving(['--config', config, ...args], environment).configuration.read()).options;
+  t.like(await read([]), { initialMembers: '1=file:1', founders: undefined });
+  t.like(await read([], { TUPLET_FOUNDERS: '1=variable:1' }), { initialMembers: '1=variable:1' });
+  t.like(await read(['--founders', '1=old:1']), { initialMembers: '1=old:1' });
+  t.like(await read(['--initial-members', '1=new:1']), { initialMembers: '1=new:1' });
 });

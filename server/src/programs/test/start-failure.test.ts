@@ -22,7 +22,7 @@ const damage = { file: 'log/1', offset: 0 };
 /** Each cause that an operator must remove. A service manager must not restart the server. */
 const permanent: readonly Error[] = [
   new StartError('CERTIFICATES', 'the certificate in node.pem has expired'),
-  new StartError('JOIN_REFUSED', 'the nodes use different message formats'),
+  new StartError('JOIN_REJECTED', 'the nodes use different message formats'),
   new StartError('EXPELLED', 'node 3 was removed from the cluster'),
   new FormatError({ what: 'log', found: 'format 9', read: 'format 4' }),
   new LogDamaged('a frame is missing', damage),

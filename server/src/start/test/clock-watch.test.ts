@@ -1,6 +1,6 @@
 import test from 'ava';
 import { HandClock } from '../../../test/router/bench.ts';
-import type { NodeId, PartitionId, StampMs } from '../../base/ids.ts';
+import type { NodeId, PartitionId, TimestampMs } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { levels } from '../../schema/levels.ts';
 import { ClockWatch } from '../clock-watch.ts';
@@ -19,7 +19,7 @@ function leader(hours: readonly (number | undefined)[], level = levels.levelMax)
     log: { tell: () => undefined },
     cluster: { level, nodes: () => nodes } as unknown as ClusterMap,
     host: {
-      clocks: (nowMs) => [{ partition: 1 as PartitionId, clockMs: (nowMs + setMs) as StampMs }],
+      clocks: (nowMs) => [{ partition: 1 as PartitionId, clockMs: (nowMs + setMs) as TimestampMs }],
       setClock: (_, byMs) => {
         setMs += byMs;
       },

@@ -6,7 +6,7 @@ import { levels } from '../../schema/levels.ts';
 import { Gathering } from '../founders.ts';
 
 const [one, two, three] = [1, 2, 3] as NodeId[] as [NodeId, NodeId, NodeId];
-const founders = new Map([
+const initialMembers = new Map([
   [one, 'a:1'],
   [two, 'b:2'],
   [three, 'c:3'],
@@ -15,7 +15,7 @@ const founders = new Map([
 function gathering(): Gathering {
   return new Gathering({
     self: one,
-    founders,
+    initialMembers,
     listen: { host: '127.0.0.1', port: 0 },
     sockets: hostSockets,
     credentials: { kind: 'insecure' },
@@ -26,21 +26,21 @@ function gathering(): Gathering {
 
 const request = { name: 'n', zone: '', peerAddress: 'x:1', ...levels };
 
-test('founding begins when all founders are present, each with its latest key', (t) => {
+test('bootstrap begins when all initial members are present, each with its latest key', (t) => {
   const at = gathering();
-  t.is(at.founded('k1'), undefined);
-  t.deepEqual(at.heard({ ...request, founder: 2, key: 'old' }), {
-    unavailable: 'there is no cluster yet; missing founders: 3 (c:3)',
+  t.is(at.bootstrapped('k1'), undefined);
+  t.deepEqual(at.heard({ ...request, initialMember: 2, key: 'old' }), {
+    unavailable: 'there is no cluster yet; missing initial members: 3 (c:3)',
   });
-  at.heard({ ...request, founder: 0, key: 'joins' });
-  t.is(at.founded('k1'), undefined);
-  at.heard({ ...request, founder: 3, key: 'k3' });
-  // The founder has lost its disk, and has a new key.
-  at.heard({ ...request, founder: 2, key: 'k2' });
-  const nodes = [...founders].map(([node, address]) => ({ node, address }));
-  t.deepEqual(at.founded('k1'), {
+  at.heard({ ...request, initialMember: 0, key: 'joins' });
+  t.is(at.bootstrapped('k1'), undefined);
+  at.heard({ ...request, initialMember: 3, key: 'k3' });
+  // The initial member has lost its disk, and has a new key.
+  at.heard({ ...request, initialMember: 2, key: 'k2' });
+  const nodes = [...initialMembers].map(([node, address]) => ({ node, address }));
+  t.deepEqual(at.bootstrapped('k1'), {
     joined: { cluster: '', node: one, nodes },
-    founders: [
+    initialMembers: [
       { node: one, key: 'k1' },
       { node: two, key: 'k2' },
       { node: three, key: 'k3' },
@@ -48,21 +48,21 @@ test('founding begins when all founders are present, each with its latest key', 
   });
 });
 
-test('the founders learn their machines', (t) => {
+test('the initial members learn their machines', (t) => {
   const at = gathering();
-  at.heard({ ...request, founder: 2, key: 'k2', machine: 'b' });
-  at.heard({ ...request, founder: 3, key: 'k3' });
-  t.deepEqual(at.founded('k1')?.joined.machines, [{ node: two, machine: 'b' }]);
-  t.like(at.heard({ ...request, founder: 3, key: 'k3', machine: 'a b' }), {
+  at.heard({ ...request, initialMember: 2, key: 'k2', machine: 'b' });
+  at.heard({ ...request, initialMember: 3, key: 'k3' });
+  t.deepEqual(at.bootstrapped('k1')?.joined.machines, [{ node: two, machine: 'b' }]);
+  t.like(at.heard({ ...request, initialMember: 3, key: 'k3', machine: 'a b' }), {
     reason: 'NOT_ADMITTED',
   });
 });
 
-test('a founder with a different list of founders is rejected and does not count', (t) => {
+test('an initial member with a different list of initial members is rejected and does not count', (t) => {
   const at = gathering();
-  for (const founder of [1, 4]) {
-    const verdict = at.heard({ ...request, founder, key: 'k' });
+  for (const initialMember of [1, 4]) {
+    const verdict = at.heard({ ...request, initialMember, key: 'k' });
     t.like(verdict, { reason: 'NOT_ADMITTED' });
   }
-  t.is(at.founded('k1'), undefined);
+  t.is(at.bootstrapped('k1'), undefined);
 });

@@ -15,12 +15,12 @@ const answer = {
 };
 const taken: JoinOutcome = { kind: 'joined', answer };
 
-/** Options for the only founder. */
+/** Options for the only initial member. */
 const gathering: NonNullable<JoinOptions['gathering']> = {
   open: async () => undefined,
-  founded: (key) => ({
+  bootstrapped: (key) => ({
     joined: { cluster: '', node: 1 as NodeId, nodes: [{ node: 1 as NodeId, address: 'me:3' }] },
-    founders: [{ node: 1 as NodeId, key }],
+    initialMembers: [{ node: 1 as NodeId, key }],
   }),
   close: async () => undefined,
 };
@@ -72,8 +72,8 @@ test('a node asks one seed after the other until it is accepted, always with the
 
 test('a node that crashed before the answer came asks again with the same key', async (t) => {
   const disk = new MemoryDisk();
-  const refused: JoinOutcome = { kind: 'refused', message: 'the name is taken' };
-  const first = joining(disk, [refused]);
+  const rejected: JoinOutcome = { kind: 'rejected', message: 'the name is taken' };
+  const first = joining(disk, [rejected]);
   await t.throwsAsync(join(first.options), {
     message: /a:1 rejected this node: the name is taken/,
   });
@@ -113,13 +113,13 @@ test('a single node with data can neither join a cluster nor wait to found one',
   const disk = await withLog(t, 'none');
   await disk.create('log/identity');
   const { options, asked } = joining(disk, []);
-  const waitsForOthers = { ...gathering, founded: () => undefined };
+  const waitsForOthers = { ...gathering, bootstrapped: () => undefined };
   for (const each of [options, { ...options, gathering: waitsForOthers }])
     await t.throwsAsync(join(each), { message: /belongs to a single node/ });
   t.deepEqual(asked, []);
 });
 
-test('a single node becomes the only founder, and does not change until its log was checked', async (t) => {
+test('a single node becomes the only initial member, and does not change until its log was checked', async (t) => {
   const disk = await withLog(t, 'none');
   await disk.create('log/identity');
   const { options, asked } = joining(disk, []);
@@ -128,7 +128,7 @@ test('a single node becomes the only founder, and does not change until its log 
   t.is(await readNodeIdentity(disk), undefined);
   await disk.create('log/000000000001');
   await begun(disk, first);
-  // It is now a founder, even if it is started with the options to join.
+  // It is now an initial member, even if it is started with the options to join.
   t.like(await join(options), { key: first.key, joined: first.joined, isBegun: true });
   t.deepEqual(asked, []);
 });

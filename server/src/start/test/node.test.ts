@@ -82,12 +82,12 @@ test('a node closes in time if its disk answers, and its waiting calls end', asy
   const client = new BareClient(node.address);
   const taking = client.begin(methods.take, { space, template: template('job', 1) });
   while (!(await hasWaiters(client))) {
-    // Each question takes a turn of the node. The take is parked once the node's own session is
+    // Each request takes a turn of the node. The take is parked once the node's own session is
     // open.
   }
-  const refused = t.throwsAsync(taking.answer, { message: /the node is shutting down/ });
+  const rejected = t.throwsAsync(taking.answer, { message: /the node is shutting down/ });
   await node.close();
-  await refused;
+  await rejected;
   client.close();
 });
 
@@ -114,9 +114,9 @@ test('a start logs that an empty disk became a new cluster, and that clients els
   const disk = new MemoryDisk();
   const said: string[] = [];
   const logger = pino({}, { write: (line: string) => void said.push(JSON.parse(line).msg) });
-  const founders = new Map([[1 as NodeId, '192.0.2.1:7448']]);
+  const initialMembers = new Map([[1 as NodeId, '192.0.2.1:7448']]);
   const cluster = {
-    way: { kind: 'founders', node: 1 as NodeId, founders, replicaCount: 3 },
+    way: { kind: 'initialMembers', node: 1 as NodeId, initialMembers, replicaCount: 3 },
     credentials: { kind: 'insecure' },
     listen: '127.0.0.1:0',
   } as const;
@@ -187,7 +187,7 @@ test('if a start fails after the gateway has opened, the gateway is closed', asy
   await node.close();
 });
 
-test('a node that never joined its cluster founds its own, and serves events', async (t) => {
+test('a node that never joined its cluster bootstraps its own, and serves events', async (t) => {
   const disk = new MemoryDisk();
   const joined = { cluster: 'ab'.repeat(16), node: 2 as NodeId, nodes: [] };
   await writeNodeIdentity(disk, { key: 'ab'.repeat(16), joined, isBegun: false });

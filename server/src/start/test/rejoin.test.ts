@@ -45,7 +45,7 @@ test('a damaged node deletes its data only after the cluster has given it a new 
 });
 
 test('a damaged node that the cluster rejects changes nothing [4.31]', async (t) => {
-  const { disk, options } = await damagedNode({ kind: 'refused', message: 'no majority' });
+  const { disk, options } = await damagedNode({ kind: 'rejected', message: 'no majority' });
   const before = await readNodeIdentity(disk);
   t.false(await rejoin(options, 'the log is damaged'));
   t.deepEqual(await readNodeIdentity(disk), before);
@@ -56,7 +56,7 @@ test('a damaged node is admitted only if each of its groups has a running majori
   const verdict = (replicas: number, reachable: readonly number[], address?: string) => {
     const { map } = new PlannedCluster(['', '', ''], 3, replicas);
     const peerAddress = address ?? map.node(two)?.peerAddress ?? '';
-    const request = { key: '', name: '', zone: '', founder: 0, ...levels, peerAddress };
+    const request = { key: '', name: '', zone: '', initialMember: 0, ...levels, peerAddress };
     return rejoinProblem(map, new Set(reachable as NodeId[]), { ...request, replaces: two });
   };
   t.is(verdict(3, [1, 3]), undefined);

@@ -16,7 +16,7 @@ function askedOf(cluster: PlannedCluster, count: number, lost = 0): number {
     asked += 1;
     if (asked > lost) answer(cluster.apply(command));
   };
-  const common = { clock, cluster: cluster.map, change, onRefused: () => undefined };
+  const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
   const self = 1 as NodeId;
   const end = describeSelf({ ...common, self, wanted: {}, replicaCount: count });
   for (let each = 0; each < 3; each += 1) clock.advance(1_000);
@@ -24,7 +24,7 @@ function askedOf(cluster: PlannedCluster, count: number, lost = 0): number {
   return asked;
 }
 
-test('the only founder requests the number of replicas until the map has it', (t) => {
+test('the only initial member requests the number of replicas until the map has it', (t) => {
   const cluster = new PlannedCluster([''], 4, 1);
   t.is(askedOf(cluster, 3, 1), 2);
   t.is(cluster.map.replicaCount, 3);
@@ -43,7 +43,7 @@ test('a node publishes its levels again if its copy of the map was outdated at t
   const clock = new HandClock();
   const self = 1 as NodeId;
   const change = (command: MapCommand): void => void cluster.apply(command);
-  const common = { clock, cluster: cluster.map, change, onRefused: () => undefined };
+  const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
   t.teardown(describeSelf({ ...common, self, wanted: {}, replicaCount: undefined }));
   clock.advance(1_000);
   const { id, key: _, state: _state, ...described } = present(cluster.map.node(self), 'node 1');
@@ -62,7 +62,7 @@ test('a node publishes its machine once', (t) => {
     asked += 1;
     answer(cluster.apply(command));
   };
-  const common = { clock, cluster: cluster.map, change, onRefused: () => undefined };
+  const common = { clock, cluster: cluster.map, change, onRejected: () => undefined };
   t.teardown(describeSelf({ ...common, self, wanted: { machine: 'a' }, replicaCount: undefined }));
   for (let each = 0; each < 3; each += 1) clock.advance(1_000);
   t.is(cluster.map.node(self)?.machine, 'a');

@@ -1,7 +1,7 @@
 import type { ClusterDescription, ClusterNode, ClusterReplica, ReplicaRole } from '@tuplet/client';
 import test from 'ava';
 import { numbersOf, unitCalled } from '../../machines.ts';
-import { problemsOf, stopObstacle } from '../cluster-health.ts';
+import { problemsOf, stopBlocker } from '../cluster-health.ts';
 import { clusterJson, notCounted, showCluster } from '../cluster-status.ts';
 import { sampleJson, showSample } from '../top-command.ts';
 
@@ -21,7 +21,7 @@ function cluster(
       ...{ node, name: `node-${node}`, zone: '', machine: '', state: 'member', reachable: true },
       ...{ peerAddress: `h${node}:7448`, clientAddress: `h${node}:7447` },
       ...{
-        writesRefused: '',
+        writesRejected: '',
         version: '1.0.0',
         clockOffMs: 0,
         uptimeMs: 90_000,
@@ -79,8 +79,8 @@ test('if a leader answers too late, the status does not claim that there is none
 
 test('the alarm of a full node is shown once, also while it accepts writes for a moment', (t) => {
   const alarms = [{ kind: 'MEMORY_FULL', message: 'the memory is full', fix: 'take tuples' }];
-  const listed = (writesRefused: string): readonly string[] =>
-    showCluster(cluster({ 2: { alarms, writesRefused } }), { all: false })
+  const listed = (writesRejected: string): readonly string[] =>
+    showCluster(cluster({ 2: { alarms, writesRejected } }), { all: false })
       .split('\n')
       .filter((line) => line.startsWith('- '));
   t.deepEqual(listed(''), ['- node-2: the memory is full']);
@@ -97,7 +97,7 @@ function kinds(described: ClusterDescription): readonly string[] {
 test('a cluster without problems is healthy, and any one node can be stopped', (t) => {
   t.deepEqual(problemsOf(cluster()), []);
   t.deepEqual(
-    [1, 2, 3].map((node) => stopObstacle(cluster(), node)),
+    [1, 2, 3].map((node) => stopBlocker(cluster(), node)),
     [undefined, undefined, undefined],
   );
   const lines = showCluster(cluster(), { all: false }).split('\n');
@@ -107,8 +107,8 @@ test('a cluster without problems is healthy, and any one node can be stopped', (
 
 test('full disks and full memory are problems, each with a fix', (t) => {
   const described = cluster({
-    2: { writesRefused: 'DISK_FULL' },
-    3: { writesRefused: 'MEMORY_FULL' },
+    2: { writesRejected: 'DISK_FULL' },
+    3: { writesRejected: 'MEMORY_FULL' },
   });
   t.deepEqual(
     problemsOf(described).map(({ message }) => message),
@@ -128,7 +128,7 @@ test('an unreachable node is one problem, not one for each of its replicas', (t)
   ]);
   const reason = 'the cluster map and partitions 1-16 would lose their majority';
   t.deepEqual(
-    [1, 2, 3].map((node) => stopObstacle(described, node)),
+    [1, 2, 3].map((node) => stopBlocker(described, node)),
     [reason, undefined, reason],
   );
 });
@@ -187,17 +187,17 @@ test('a partition that elects a leader does not ask for the node that it can do 
     group.group === 4 ? { ...group, leader: undefined } : group,
   );
   t.regex(problemsOf(described)[0]?.fix ?? '', /^an election takes up to 3 s/);
-  t.is(stopObstacle(described, 3), 'partition 4 has no leader');
+  t.is(stopBlocker(described, 3), 'partition 4 has no leader');
 });
 
 test('a lagging or full replica does not count towards the majority that lets a node stop', (t) => {
   const lagging = cluster({}, { 3: { match: 100 } });
   t.deepEqual(kinds(lagging), ['REPLICA_BEHIND']);
-  t.truthy(stopObstacle(lagging, 1));
-  t.is(stopObstacle(lagging, 3), undefined);
-  t.truthy(stopObstacle(cluster({ 3: { writesRefused: 'DISK_FULL' } }), 2));
+  t.truthy(stopBlocker(lagging, 1));
+  t.is(stopBlocker(lagging, 3), undefined);
+  t.truthy(stopBlocker(cluster({ 3: { writesRejected: 'DISK_FULL' } }), 2));
   // Leaders still count the replicas of a node that was just lost as active.
-  t.truthy(stopObstacle(cluster({ 3: lost }), 2));
+  t.truthy(stopBlocker(cluster({ 3: lost }), 2));
 });
 
 test('while a replica moves, a node can stop only if old and new replicas keep a majority', (t) => {
@@ -208,8 +208,8 @@ test('while a replica moves, a node can stop only if old and new replicas keep a
     replicas: [...group.replicas, joins],
   }));
   t.deepEqual(problemsOf(described), []);
-  t.truthy(stopObstacle(described, 1));
-  t.is(stopObstacle(described, 3), undefined);
+  t.truthy(stopBlocker(described, 1));
+  t.is(stopBlocker(described, 3), undefined);
 });
 
 test('a single node is healthy, and cannot be stopped without an outage', (t) => {
@@ -220,7 +220,7 @@ test('a single node is healthy, and cannot be stopped without an outage', (t) =>
     replicas: replicas.slice(0, 1),
   }));
   t.deepEqual(problemsOf(described), []);
-  t.truthy(stopObstacle(described, 1));
+  t.truthy(stopBlocker(described, 1));
 });
 
 test('a drain that cannot finish names the missing nodes, and an empty node can be removed', (t) => {

@@ -1,13 +1,13 @@
 import type { ClusterDescription, ClusterNode } from '@tuplet/client';
 import test from 'ava';
-import type { Look } from '../rates.ts';
+import type { ClusterSample } from '../rates.ts';
 import { slownesses, slowProblems } from '../slow-nodes.ts';
 
 /** The position of a duration in the counts of a node. Each position doubles the duration. */
 type Bucket = number;
 
 /** Nodes that have measured each kind 10 times, always with the same duration. */
-function looked(kinds: Readonly<Record<string, readonly Bucket[]>>, count = 10): Look {
+function looked(kinds: Readonly<Record<string, readonly Bucket[]>>, count = 10): ClusterSample {
   const [first = []] = Object.values(kinds);
   const nodes = first.map((_, at) => ({
     ...{ node: at + 1, name: `node-${at + 1}`, uptimeMs: 5_000, alarms: [] },
@@ -20,7 +20,7 @@ function looked(kinds: Readonly<Record<string, readonly Bucket[]>>, count = 10):
   return { cluster: cluster as ClusterDescription, atMs: 0 };
 }
 
-function slow(now: Look): readonly number[] {
+function slow(now: ClusterSample): readonly number[] {
   return slownesses(looked({ write: now.cluster.nodes.map(() => -1) }), now).map(
     ({ node }) => node,
   );

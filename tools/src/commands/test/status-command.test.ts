@@ -4,10 +4,10 @@ import type { Session } from '../../session.ts';
 import { status } from '../status-command.ts';
 
 const node = { node: 1, name: 'node-1', zone: '', machine: '', state: 'member', reachable: true };
-const unknown = { writesRefused: '', version: '', alarms: [] };
+const unknown = { writesRejected: '', version: '', alarms: [] };
 const nodes = [{ ...node, ...unknown, clientAddress: '', peerAddress: '' }];
 const healthy = { clusterId: 'c', replicaCount: 1, answeringNode: 1, nodes, groups: [] };
-const full = { ...healthy, nodes: nodes.map((each) => ({ ...each, writesRefused: 'DISK_FULL' })) };
+const full = { ...healthy, nodes: nodes.map((each) => ({ ...each, writesRejected: 'DISK_FULL' })) };
 const silent = new TupletError({
   ...{ reason: 'CONNECTION_LOST', code: 'UNAVAILABLE', message: 'it restarts' },
   ...{ definite: true, retryable: true },

@@ -39,8 +39,8 @@ export function App(): JSX.Element {
     () =>
       followSamples((news) => {
         // The token of a user can end while the page is open.
-        const isRefused = news && 'error' in news && news.error.startsWith('UNAUTHENTICATED');
-        if (hasLogin && (news === undefined || isRefused)) setKnown(false);
+        const isRejected = news && 'error' in news && news.error.startsWith('UNAUTHENTICATED');
+        if (hasLogin && (news === undefined || isRejected)) setKnown(false);
         else if (news === undefined) setProblem(unknownToken);
         else if ('error' in news) setProblem(news.error);
         else {

@@ -149,9 +149,9 @@ function Speeds({ nodes }: { readonly nodes: readonly ShownNode[] }): JSX.Elemen
   );
 }
 
-function Stop({ node: { isReachable, obstacle } }: { readonly node: ShownNode }): JSX.Element {
+function Stop({ node: { isReachable, blocker } }: { readonly node: ShownNode }): JSX.Element {
   if (!isReachable) return <span class="none">–</span>;
-  return obstacle === undefined ? <span class="fine">yes</span> : <>no: {obstacle}</>;
+  return blocker === undefined ? <span class="fine">yes</span> : <>no: {blocker}</>;
 }
 
 function Partitions({

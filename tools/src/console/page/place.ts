@@ -65,11 +65,11 @@ function onClick(event: MouseEvent): void {
 export function usePlace(): Place {
   const [place, setPlace] = useState(currentPlace);
   useEffect(() => {
-    const look = (): void => setPlace(currentPlace());
-    addEventListener('popstate', look);
+    const poll = (): void => setPlace(currentPlace());
+    addEventListener('popstate', poll);
     addEventListener('click', onClick);
     return () => {
-      removeEventListener('popstate', look);
+      removeEventListener('popstate', poll);
       removeEventListener('click', onClick);
     };
   }, []);

@@ -1,11 +1,11 @@
 import { Float, isErrorReason, limits, partitionOfSlot, type RoutingRule } from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, NodeId, SpaceId, StampMs } from '../../../base/ids.ts';
+import type { LogIndex, NodeId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { groupMax, limits as serverLimits, spacesMax } from '../../../base/limits.ts';
 import { decodeMessage, encodeMessage } from '../../../base/wire-fields.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';
 import {
-  type FoundCommand,
+  type BootstrapCommand,
   type MapCommand,
   type MapEntry,
   readClusterMapState,
@@ -37,16 +37,16 @@ const byUser: RoutingRule = {
   moreTags: [],
 };
 
-function apply(map: ClusterMap, command: MapCommand, stampMs = map.stampMs + 1): MapOutcome {
+function apply(map: ClusterMap, command: MapCommand, timestampMs = map.timestampMs + 1): MapOutcome {
   // Encodes and decodes the command, as a replica would.
   const entry = decodeMessage(
     readMapEntry,
-    encodeMessage(writeMapEntry, { level: levels.levelMax, stampMs: stampMs as StampMs, command }),
+    encodeMessage(writeMapEntry, { level: levels.levelMax, timestampMs: timestampMs as TimestampMs, command }),
   );
   return map.apply((map.appliedIndex + 1) as LogIndex, entry);
 }
 
-function found(clusterId: string, partitions: number): FoundCommand {
+function found(clusterId: string, partitions: number): BootstrapCommand {
   const description = {
     name: 'node-1',
     zone: '',
@@ -54,11 +54,11 @@ function found(clusterId: string, partitions: number): FoundCommand {
     clientAddress: '',
     ...levels,
   };
-  const founders = [{ id: 1 as NodeId, ...description }];
-  return { kind: 'found', clusterId, partitions, replicaCount: 3, founders };
+  const initialMembers = [{ id: 1 as NodeId, ...description }];
+  return { kind: 'bootstrap', clusterId, partitions, replicaCount: 3, initialMembers };
 }
 
-function founded(partitions = 16): ClusterMap {
+function bootstrapped(partitions = 16): ClusterMap {
   const map = new ClusterMap();
   apply(map, { kind: 'lead' }, 1_000);
   apply(map, found('0123456789abcdef0123456789abcdef', partitions));
@@ -86,14 +86,14 @@ function drop(map: ClusterMap, name: string, requestId = ''): void {
   apply(map, { kind: 'forget-space', space: outcome.space.id });
 }
 
-function refusal(outcome: MapOutcome): string {
-  return outcome.kind === 'refused'
+function rejection(outcome: MapOutcome): string {
+  return outcome.kind === 'rejected'
     ? `${outcome.problem.reason} ${outcome.problem.field}`
     : outcome.kind;
 }
 
-test('founding fixes the cluster id and the partitions, and creates the space "default"', (t) => {
-  const map = founded(7);
+test('bootstrap fixes the cluster id and the partitions, and creates the space "default"', (t) => {
+  const map = bootstrapped(7);
   t.is(map.partitions, 7);
   t.is(map.clusterId, '0123456789abcdef0123456789abcdef');
   t.is(map.space('default')?.id, 1 as SpaceId);
@@ -101,7 +101,7 @@ test('founding fixes the cluster id and the partitions, and creates the space "d
 });
 
 test('a restored cluster has exactly the spaces of its backup, with their ids and epoch', (t) => {
-  const before = founded(7);
+  const before = bootstrapped(7);
   apply(before, { kind: 'drop-space', name: 'default' });
   created(before, 'orders', { rules: [byUser] });
   const like = created(before, 'more', { like: 'orders' });
@@ -128,8 +128,8 @@ test('a restored cluster has exactly the spaces of its backup, with their ids an
   t.true(created(map, 'new').id > dropped.id);
 });
 
-test('a cluster is founded once: a second attempt changes nothing', (t) => {
-  const map = founded(7);
+test('a cluster is bootstrapped once: a second attempt changes nothing', (t) => {
+  const map = bootstrapped(7);
   const again = found('ff', 16);
   t.is(apply(map, again).kind, 'done');
   t.is(map.partitions, 7);
@@ -138,7 +138,7 @@ test('a cluster is founded once: a second attempt changes nothing', (t) => {
 });
 
 test('each space has its own routing name, and its id is never reused, even if its name is [6.5, 6.12]', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   const first = created(map, 'orders', { rules: [byUser] });
   t.is(first.routingName, 'orders');
   t.deepEqual(first.rules, [byUser]);
@@ -150,7 +150,7 @@ test('each space has its own routing name, and its id is never reused, even if i
 });
 
 test('ids are never reused, whatever was dropped [6.12]', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   const ids = new Set([map.space('default')?.id]);
   for (let round = 0; round < 5; round += 1) {
     for (const name of ['a', 'b', 'c']) ids.add(created(map, name).id);
@@ -160,7 +160,7 @@ test('ids are never reused, whatever was dropped [6.12]', (t) => {
 });
 
 test('each change of the spaces increases the epoch by one, and a rejected one does not', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   created(map, 'a');
   t.is(map.epoch, 2);
   create(map, 'a');
@@ -170,7 +170,7 @@ test('each change of the spaces increases the epoch by one, and a rejected one d
 });
 
 test('a chain of spaces created like each other shares the routing of the first, even if that is dropped (§6) [6.5]', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   created(map, 'first', { rules: [byUser] });
   created(map, 'second', { like: 'first' });
   t.is(apply(map, { kind: 'drop-space', name: 'first' }).kind, 'dropped');
@@ -180,7 +180,7 @@ test('a chain of spaces created like each other shares the routing of the first,
 });
 
 test('names and settings outside their limits are rejected with reason and field', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   created(map, 'taken');
   const many = Array.from({ length: 65 }, (_, tag): RoutingRule => ({ ...byUser, tag }));
   const cases: [string, Partial<SpaceSettings>, string][] = [
@@ -212,7 +212,7 @@ test('names and settings outside their limits are rejected with reason and field
     ['a', { tupleBytesMax: 3_145_729 }, 'VALUE_OUT_OF_RANGE settings.tuple_bytes_max'],
   ];
   for (const [name, settings, expected] of cases) {
-    t.is(refusal(create(map, name, settings)), expected, JSON.stringify([name, settings]));
+    t.is(rejection(create(map, name, settings)), expected, JSON.stringify([name, settings]));
   }
   t.is(create(map, `a${'x'.repeat(127)}`, { rules: many.slice(0, 64) }).kind, 'created');
   // The router already rejects these.
@@ -228,32 +228,32 @@ test('two rules for tags that are equal by value are rejected (§1: 1 equals 1.0
     { ...byUser, tag: 1 },
     { ...byUser, tag: new Float(1) },
   ];
-  t.is(refusal(create(founded(), 'a', { rules })), 'ROUTING_RULE settings.rules');
+  t.is(rejection(create(bootstrapped(), 'a', { rules })), 'ROUTING_RULE settings.rules');
 });
 
 test('the number of spaces is limited, including those that are being dropped', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   for (let count = 1; count < spacesMax; count += 1) created(map, `s${count}`);
-  t.is(refusal(create(map, 'more')), 'SPACES_EXHAUSTED name');
+  t.is(rejection(create(map, 'more')), 'SPACES_EXHAUSTED name');
   const dropped = map.space('s1');
   apply(map, { kind: 'drop-space', name: 's1' });
-  t.is(refusal(create(map, 'more')), 'SPACES_EXHAUSTED name');
+  t.is(rejection(create(map, 'more')), 'SPACES_EXHAUSTED name');
   if (dropped !== undefined) apply(map, { kind: 'forget-space', space: dropped.id });
   t.is(create(map, 'more').kind, 'created');
 });
 
 test('a dropped space is remembered until `forget-space`, and cannot be dropped again', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   const space = created(map, 'a');
   apply(map, { kind: 'drop-space', name: 'a' });
   t.deepEqual(map.dropped(), [space.id]);
-  t.is(refusal(apply(map, { kind: 'drop-space', name: 'a' })), 'SPACE_NOT_FOUND name');
+  t.is(rejection(apply(map, { kind: 'drop-space', name: 'a' })), 'SPACE_NOT_FOUND name');
   apply(map, { kind: 'forget-space', space: space.id });
   t.deepEqual(map.dropped(), []);
 });
 
 test('a name can be reused only after every partition has dropped the old space', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   const { id } = created(map, 'a');
   apply(map, { kind: 'drop-space', name: 'a' });
   const loaded = new ClusterMap(
@@ -261,24 +261,24 @@ test('a name can be reused only after every partition has dropped the old space'
   );
   for (const each of [map, loaded]) {
     t.true(each.isDropping('a'));
-    t.is(refusal(create(each, 'a')), 'SPACE_DROPPING name');
+    t.is(rejection(create(each, 'a')), 'SPACE_DROPPING name');
     apply(each, { kind: 'forget-space', space: id });
     t.false(each.isDropping('a'));
     t.is(create(each, 'a').kind, 'created');
   }
 });
 
-test('a stamp never decreases, and a new space records it', (t) => {
-  const map = founded();
+test('a timestamp never decreases, and a new space records it', (t) => {
+  const map = bootstrapped();
   apply(map, { kind: 'lead' }, 5_000);
   apply(map, { kind: 'lead' }, 4_000);
-  t.is(map.stampMs, 5_000 as StampMs);
+  t.is(map.timestampMs, 5_000 as TimestampMs);
   const outcome = apply(map, { kind: 'create-space', name: 'a', settings: plain }, 4_500);
-  t.is(outcome.kind === 'created' ? outcome.space.createdAtMs : 0, 5_000 as StampMs);
+  t.is(outcome.kind === 'created' ? outcome.space.createdAtMs : 0, 5_000 as TimestampMs);
 });
 
 test('a map loaded from its snapshot equals the original and behaves the same', (t) => {
-  const map = founded(33);
+  const map = bootstrapped(33);
   created(map, 'a', { rules: [byUser, { tag: null, spread: 4_096, fields: [63] }] });
   created(map, 'b', { like: 'a', tupleBytesMax: 3_145_728 });
   created(map, 'gone');
@@ -296,23 +296,23 @@ test('a map loaded from its snapshot equals the original and behaves the same', 
 
 test('a node that joins writes at the lowest level until it knows that of the cluster', (t) => {
   t.is(new ClusterMap().level, levels.levelMin);
-  t.is(founded().level, levels.levelMax);
+  t.is(bootstrapped().level, levels.levelMax);
 });
 
-test('the log of a cluster of 0.8.0 can begin at level 12, but its founding cannot be that old', (t) => {
+test('the log of a cluster of 0.8.0 can begin at level 12, but its bootstrap cannot be that old', (t) => {
   const read = (level: number, command: MapCommand): MapEntry =>
     decodeMessage(
       readMapEntry,
-      encodeMessage(writeMapEntry, { level, stampMs: 1 as StampMs, command }),
+      encodeMessage(writeMapEntry, { level, timestampMs: 1 as TimestampMs, command }),
     );
   t.is(read(12, { kind: 'lead' }).level, 12);
-  const founders = [{ id: 1 as NodeId, ...descriptionOf(1) }];
+  const initialMembers = [{ id: 1 as NodeId, ...descriptionOf(1) }];
   const found = {
-    kind: 'found',
+    kind: 'bootstrap',
     clusterId: 'a'.repeat(32),
     partitions: 1,
     replicaCount: 1,
-    founders,
+    initialMembers,
   } as const;
   t.is(read(16, found).level, 16);
   t.throws(() => read(15, found), { name: 'FormatError', message: /open it with version 0\.8\.0/ });
@@ -328,7 +328,7 @@ test('a level that this version lacks is rejected, even if the records of all no
 });
 
 test('another version, and missing or extra bytes, are rejected', (t) => {
-  const bytes = encodeMessage(writeClusterMapState, founded().state());
+  const bytes = encodeMessage(writeClusterMapState, bootstrapped().state());
   t.throws(() => decodeMessage(readClusterMapState, Uint8Array.of(8, 9, ...bytes.subarray(2))), {
     name: 'FormatError',
   });
@@ -340,7 +340,7 @@ test('another version, and missing or extra bytes, are rejected', (t) => {
   });
   const entry = encodeMessage(writeMapEntry, {
     level: levels.levelMax,
-    stampMs: 1 as StampMs,
+    timestampMs: 1 as TimestampMs,
     command: { kind: 'lead' },
   });
   t.throws(() => decodeMessage(readMapEntry, Uint8Array.of(...entry.subarray(0, 2), 99)), {
@@ -349,7 +349,7 @@ test('another version, and missing or extra bytes, are rejected', (t) => {
 });
 
 test('the routing rules of all spaces together are limited, so that the map fits in a message', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   const rules = Array.from({ length: 64 }, (_, at) => ({
     tag: `${at}`.padEnd(1_000, 'x'),
     spread: 2,
@@ -358,7 +358,7 @@ test('the routing rules of all spaces together are limited, so that the map fits
   let count = 0;
   while (create(map, `s${count}`, { rules }).kind === 'created') count += 1;
   t.true(count > 5 && count < 20, `${count}`);
-  t.is(refusal(create(map, 'more', { like: 's0' })), 'SPACES_EXHAUSTED settings.rules');
+  t.is(rejection(create(map, 'more', { like: 's0' })), 'SPACES_EXHAUSTED settings.rules');
   const { length } = encodeMessage(writeClusterMapState, map.state());
   for (let each = 0; each < 50; each += 1) {
     const requestId = each.toString(16).padStart(4, '0');
@@ -375,7 +375,7 @@ test('the routing rules of all spaces together are limited, so that the map fits
 });
 
 test('a resent change has the same outcome, and does not affect a later space of that name', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   const creation = {
     kind: 'create-space',
     name: 'jobs',
@@ -385,7 +385,7 @@ test('a resent change has the same outcome, and does not affect a later space of
   const removal = { kind: 'drop-space', name: 'jobs', requestId: '0a' } as const;
   const made = apply(map, creation);
   t.like(apply(map, creation), made);
-  t.is(refusal(apply(map, { ...creation, requestId: '0b' })), 'SPACE_EXISTS name');
+  t.is(rejection(apply(map, { ...creation, requestId: '0b' })), 'SPACE_EXISTS name');
   const gone = apply(map, removal);
   t.is(gone.kind, 'dropped');
   const { epoch } = map;
@@ -400,26 +400,26 @@ test('a resent change has the same outcome, and does not affect a later space of
   );
   t.like(apply(other, removal), gone);
   t.deepEqual(other.space('jobs'), later);
-  apply(other, { kind: 'lead' }, other.stampMs + serverLimits.requestResultMs);
+  apply(other, { kind: 'lead' }, other.timestampMs + serverLimits.requestResultMs);
   t.deepEqual(other.state().results, []);
   t.is(apply(other, removal).kind, 'dropped');
 });
 
 test('a rejected change is evaluated again when it is resent', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   const again = {
     kind: 'create-space',
     name: 'default',
     settings: plain,
     requestId: '0a',
   } as const;
-  t.is(refusal(apply(map, again)), 'SPACE_EXISTS name');
+  t.is(rejection(apply(map, again)), 'SPACE_EXISTS name');
   drop(map, 'default');
   t.is(apply(map, again).kind, 'created');
 });
 
 test('the map remembers a limited number of changes, the most recent ones', (t) => {
-  const map = founded();
+  const map = bootstrapped();
   for (let each = 0; each <= 512; each += 1) {
     const requestId = each.toString(16).padStart(4, '0');
     apply(map, { kind: 'create-space', name: 'jobs', settings: plain, requestId });

@@ -6,8 +6,8 @@ import { mapGroup } from '../placements.ts';
 import { nextMove } from '../plan-moves.ts';
 import { descriptionOf, PlannedCluster } from './testing-placement.ts';
 
-/** `machines`: one letter for each founder. */
-function founded(machines: string, partitions = 12): PlannedCluster {
+/** `machines`: one letter for each initial member. */
+function bootstrapped(machines: string, partitions = 12): PlannedCluster {
   return new PlannedCluster(Array(machines.length).fill(''), partitions, 3, [...machines]);
 }
 
@@ -52,16 +52,16 @@ function name(cluster: PlannedCluster, node: number, machine: string): void {
   cluster.apply({ kind: 'describe-node', node: node as NodeId, ...descriptionOf(node), machine });
 }
 
-test('founding gives each machine one voter of each group, and its nodes equal shares [6.15]', (t) => {
-  const cluster = founded('aaaabbbbcccc', 64);
+test('bootstrap gives each machine one voter of each group, and its nodes equal shares [6.15]', (t) => {
+  const cluster = bootstrapped('aaaabbbbcccc', 64);
   t.deepEqual(spreadOf(cluster), ['abc']);
   t.deepEqual(loadsOf(cluster), Array(12).fill(16));
   t.is(nextMove(cluster.map, cluster.alive), undefined);
-  t.deepEqual(spreadOf(founded('aaaaa')), ['a']);
+  t.deepEqual(spreadOf(bootstrapped('aaaaa')), ['a']);
 });
 
 test('the replicas of a lost machine are not replaced on the machines of the others [6.15]', (t) => {
-  const cluster = founded('aabbcc');
+  const cluster = bootstrapped('aabbcc');
   set(cluster, 'gone', 5, 6);
   t.deepEqual(settle(cluster), ['abc']);
   t.like(cluster.apply({ kind: 'begin-move', group: mapGroup, add: 2 as NodeId, remove: 5 }), {
@@ -72,7 +72,7 @@ test('the replicas of a lost machine are not replaced on the machines of the oth
 });
 
 test('the replicas of a lost or draining node move to the other nodes of its machine [6.15]', (t) => {
-  const cluster = founded('aabbcc');
+  const cluster = bootstrapped('aabbcc');
   set(cluster, 'gone', 1);
   set(cluster, 'draining', 3);
   t.deepEqual(settle(cluster), ['abc']);
@@ -80,7 +80,7 @@ test('the replicas of a lost or draining node move to the other nodes of its mac
 });
 
 test('a replica that failed to join does not return beside its successor [6.15]', (t) => {
-  const cluster = founded('a', 1);
+  const cluster = bootstrapped('a', 1);
   const group = 1 as GroupId;
   const [first, second, other] = [...'bbc'].map((machine) => cluster.join('', machine)) as [
     NodeId,
@@ -94,7 +94,7 @@ test('a replica that failed to join does not return beside its successor [6.15]'
 });
 
 test('a single machine gets three replicas when two more machines have joined', (t) => {
-  const cluster = founded('a');
+  const cluster = bootstrapped('a');
   for (const machine of 'aab') cluster.join('', machine);
   cluster.settle();
   t.deepEqual(spreadOf(cluster), ['a']);
@@ -117,7 +117,7 @@ test('naming the machines of running nodes moves replicas, but never removes any
 });
 
 test('quorum counts machines, so a large one does not outweigh two small ones', (t) => {
-  const nodes = founded('aaaaabc').map.nodes();
+  const nodes = bootstrapped('aaaaabc').map.nodes();
   const [large, small, voters] = [
     [1, 2, 3, 4, 5],
     [6, 7],

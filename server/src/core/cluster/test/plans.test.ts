@@ -13,7 +13,7 @@ import type {
 import { levels } from '../../../schema/levels.ts';
 import { emptyConfiguration } from '../../raft/configuration.ts';
 import { ProgressState } from '../../raft/progress.ts';
-import { placeFounding } from '../founding-places.ts';
+import { placeInitialReplicas } from '../founding-places.ts';
 import { type LeaderStatus, nextChange } from '../next-change.ts';
 import { nodeProblem } from '../nodes.ts';
 import { isMoving, mapGroup, stayingOf } from '../placements.ts';
@@ -59,7 +59,7 @@ function check(cluster: PlannedCluster): void {
   }
 }
 
-test('founders get equal shares, in different zones if possible', (t) => {
+test('initial members get equal shares, in different zones if possible', (t) => {
   for (const [zones, count] of [
     [['', '', ''], 3],
     [['', '', '', '', ''], 3],
@@ -68,11 +68,11 @@ test('founders get equal shares, in different zones if possible', (t) => {
     [['', '', '', '', '', '', ''], 5],
   ] as const) {
     for (const partitions of [1, 16, 256]) {
-      const founders = zones.map((zone, at) => ({ id: (at + 1) as NodeId, zone }));
-      const places = placeFounding(founders, partitions, count);
-      const size = Math.min(count, founders.length);
+      const initialMembers = zones.map((zone, at) => ({ id: (at + 1) as NodeId, zone }));
+      const places = placeInitialReplicas(initialMembers, partitions, count);
+      const size = Math.min(count, initialMembers.length);
       t.true(places.every((nodes) => new Set(nodes).size === size));
-      const load = founders.map(({ id }) => places.filter((nodes) => nodes.includes(id)).length);
+      const load = initialMembers.map(({ id }) => places.filter((nodes) => nodes.includes(id)).length);
       const isEven = new Set(zones).size <= 1;
       if (isEven) t.true(spreadOf(load) <= 1, `zones ${zones}, replicas per node ${load}`);
       const zonesMost = Math.min(size, new Set(zones).size);
@@ -80,7 +80,7 @@ test('founders get equal shares, in different zones if possible', (t) => {
         t.true(
           places.every((nodes) => new Set(nodes.map((id) => zones[id - 1])).size === zonesMost),
         );
-      t.deepEqual(places, placeFounding(founders, partitions, count));
+      t.deepEqual(places, placeInitialReplicas(initialMembers, partitions, count));
     }
   }
 });
@@ -103,7 +103,7 @@ test('a drained node ends up empty, and can only then be removed', (t) => {
   const cluster = new PlannedCluster(['', '', '', ''], 16, 3);
   const node = 1 as NodeId;
   const remove = { kind: 'set-node', node, state: 'removed' } as const;
-  t.like(cluster.apply(remove), { kind: 'refused', problem: { reason: 'NODE_NOT_EMPTY' } });
+  t.like(cluster.apply(remove), { kind: 'rejected', problem: { reason: 'NODE_NOT_EMPTY' } });
   cluster.apply({ kind: 'set-node', node, state: 'draining' });
   cluster.settle(() => check(cluster));
   t.true(cluster.map.placements().every(({ replicas }) => !voters(replicas).includes(1)));
@@ -115,7 +115,7 @@ test('a drained node ends up empty, and can only then be removed', (t) => {
     false,
   );
   t.like(cluster.apply({ kind: 'set-node', node, state: 'member' }), {
-    kind: 'refused',
+    kind: 'rejected',
     problem: { reason: 'NODE_REMOVED' },
   });
 });
@@ -145,7 +145,7 @@ test('nodes can be drained until only as many remain as partitions have replicas
     const node = 1 as NodeId;
     cluster.apply({ kind: 'set-node', node, state: 'draining' });
     cluster.settle();
-    t.is(cluster.apply({ kind: 'set-node', node, state: 'removed' }).kind, 'refused');
+    t.is(cluster.apply({ kind: 'set-node', node, state: 'removed' }).kind, 'rejected');
     t.is(cluster.configuration(mapGroup).voters.length, replicas);
   }
 });
@@ -293,9 +293,9 @@ test('after random changes, replicas are balanced, spread over zones and complet
   for (let seed = 1; seed <= 20; seed += 1) {
     const random = new Prng(seed, 'plans');
     const zones = random.chance(1, 2) ? [''] : ['a', 'b', 'c'];
-    const founders = Array.from({ length: random.between(1, 5) }, () => random.pick(zones));
+    const initialMembers = Array.from({ length: random.between(1, 5) }, () => random.pick(zones));
     const cluster = new PlannedCluster(
-      founders,
+      initialMembers,
       random.pick([1, 5, 16, 33]),
       random.pick([1, 3, 5]),
     );
@@ -315,9 +315,9 @@ test('after random changes, replicas are balanced, spread over zones and complet
 test('after random losses and drains, new nodes give every group all its replicas', (t) => {
   for (let seed = 1; seed <= 50; seed += 1) {
     const random = new Prng(seed, 'losses');
-    const founders = Array.from({ length: random.between(1, 6) }, () => '');
-    const replicas = random.between(1, Math.min(5, founders.length));
-    const cluster = new PlannedCluster(founders, random.pick([1, 5]), replicas);
+    const initialMembers = Array.from({ length: random.between(1, 6) }, () => '');
+    const replicas = random.between(1, Math.min(5, initialMembers.length));
+    const cluster = new PlannedCluster(initialMembers, random.pick([1, 5]), replicas);
     const { map, alive } = cluster;
     for (let change = 0; change < 8; change += 1) {
       if (random.chance(1, 3)) cluster.settle();
@@ -453,7 +453,7 @@ test('no two replicas of a group share a machine, while there are enough machine
       return machinesMin();
     };
     for (const { id } of cluster.map.nodes()) describe(id);
-    t.true(machinesMin() < 3, 'founding knows no machines');
+    t.true(machinesMin() < 3, 'bootstrap knows no machines');
     t.is(settle(), 3);
     cluster.apply({ kind: 'set-node', node: 1 as NodeId, state: 'draining' });
     t.is(settle(), 3);
@@ -506,7 +506,7 @@ test('a lost node without a vote on the map does not keep others from being drai
   }
 });
 
-test('the map keeps a quorum if founders repeatedly return as new nodes', (t) => {
+test('the map keeps a quorum if initial members repeatedly return as new nodes', (t) => {
   const cluster = new PlannedCluster(['', '', ''], 4, 3);
   for (let lost = 1 as NodeId, each = 0; each < 4; each += 1) {
     cluster.alive.delete(lost);
@@ -581,9 +581,9 @@ test('a node that asks to join twice is added once, and names are unique', (t) =
   const taken = cluster.apply({ ...add, key: 'cd'.repeat(16) });
   const message =
     'node 4 already has the name four: start this node with another --name, or remove node 4 first if it is lost';
-  t.like(taken, { kind: 'refused', problem: { reason: 'NODE_NAME_TAKEN', message } });
+  t.like(taken, { kind: 'rejected', problem: { reason: 'NODE_NAME_TAKEN', message } });
   const unfit = cluster.apply({ ...add, key: 'cd'.repeat(16), name: 'f our' });
-  t.like(unfit, { kind: 'refused', problem: { reason: 'NODE_DESCRIPTION', field: 'node.name' } });
+  t.like(unfit, { kind: 'rejected', problem: { reason: 'NODE_DESCRIPTION', field: 'node.name' } });
 });
 
 test('a group has one move at a time, of existing replicas, to nodes that accept them', (t) => {
@@ -594,7 +594,7 @@ test('a group has one move at a time, of existing replicas, to nodes that accept
   const there = placement.replicas[0] as ReplicaPlace;
   const begin = (add: NodeId | undefined, remove: number | undefined): string => {
     const outcome = cluster.apply({ kind: 'begin-move', group, add, remove });
-    return outcome.kind === 'refused' ? outcome.problem.reason : outcome.kind;
+    return outcome.kind === 'rejected' ? outcome.problem.reason : outcome.kind;
   };
   t.is(begin(undefined, undefined), 'MOVE_STALE');
   t.is(begin(there.node, undefined), 'MOVE_STALE');
@@ -719,9 +719,9 @@ test('a node on which a replica did not catch up is avoided if there is another 
   const add = [cluster.join(), cluster.join()] as const;
   cluster.apply({ kind: 'begin-pair', group, add });
   const failed = new Map<NodeId, ReadonlySet<GroupId>>();
-  const obstacles = { stuck: new Set([group]), unled: new Set<GroupId>(), failed };
-  const retarget = (): MapCommand | undefined => nextMove(cluster.map, cluster.alive, obstacles);
-  const [, two, three] = present(cluster.map.placement(group), 'it is founded').replicas;
+  const blockers = { stuck: new Set([group]), unled: new Set<GroupId>(), failed };
+  const retarget = (): MapCommand | undefined => nextMove(cluster.map, cluster.alive, blockers);
+  const [, two, three] = present(cluster.map.placement(group), 'it is bootstrapped').replicas;
   failed.set(add[0], new Set([group]));
   const first = present(retarget(), 'the plan changes the move');
   t.like(first, { add: undefined, remove: two?.replica });
@@ -743,7 +743,7 @@ test('a replica that a leader with an old map added back is removed again: the u
   cluster.settle();
   const [one, two] = placesOf(cluster, group);
   const voters = [one.replica, two.replica];
-  const placement = present(cluster.map.placement(group), 'the group is founded');
+  const placement = present(cluster.map.placement(group), 'the group is bootstrapped');
   t.is(placement.replicas.length, 2);
   // A leader with an old map added and removed it again. Its log has the first of these changes.
   const changedAt = (placement.placedAt + 2) as LogIndex;
@@ -753,7 +753,7 @@ test('a replica that a leader with an old map added back is removed again: the u
   const report = nextChange(placement, led, () => false);
   t.deepEqual(report, { kind: 'placed', group, index, voters, learners: [] });
   cluster.apply(report as MapCommand);
-  const after = present(cluster.map.placement(group), 'the group is founded');
+  const after = present(cluster.map.placement(group), 'the group is bootstrapped');
   t.true(after.placedAt >= changedAt);
   t.is(
     nextChange(after, led, () => false),
@@ -879,7 +879,7 @@ test('a draining node gets no replicas, and no group loses its last one', (t) =>
 test('a node cannot be removed while it votes on the map or has a replica', (t) => {
   const remove = (cluster: PlannedCluster, node: NodeId): string => {
     const outcome = cluster.apply({ kind: 'set-node', node, state: 'removed' });
-    if (outcome.kind !== 'refused') return outcome.kind;
+    if (outcome.kind !== 'rejected') return outcome.kind;
     return `${outcome.problem.reason} ${outcome.problem.message}`;
   };
   const young = new PlannedCluster(['', '', '', ''], 1, 3);

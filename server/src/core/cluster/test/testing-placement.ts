@@ -4,7 +4,7 @@
  */
 
 import { assert, present } from '../../../base/assert.ts';
-import type { GroupId, LogIndex, NodeId, StampMs } from '../../../base/ids.ts';
+import type { GroupId, LogIndex, NodeId, TimestampMs } from '../../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../../base/wire-fields.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import {
@@ -56,15 +56,15 @@ export class PlannedCluster {
     replicaCount: number,
     machines: readonly string[] = [],
   ) {
-    const founders = zones.map((zone, at) => ({
+    const initialMembers = zones.map((zone, at) => ({
       id: (at + 1) as NodeId,
       ...descriptionOf(at + 1, zone),
       machine: machines[at],
     }));
     this.apply({ kind: 'lead' });
     const clusterId = '0'.repeat(32);
-    this.apply({ kind: 'found', clusterId, partitions, replicaCount, founders });
-    for (const { id } of founders) this.alive.add(id);
+    this.apply({ kind: 'bootstrap', clusterId, partitions, replicaCount, initialMembers });
+    for (const { id } of initialMembers) this.alive.add(id);
     for (const { group, replicas } of this.map.placements()) {
       const having = (wanted: string): number[] =>
         replicas.filter(({ role }) => role === wanted).map(({ replica }) => replica);
@@ -79,10 +79,10 @@ export class PlannedCluster {
 
   /** Encodes, decodes and applies a command, like a replica. */
   apply(command: MapCommand): MapOutcome {
-    const stampMs = (this.map.stampMs + 1) as StampMs;
+    const timestampMs = (this.map.timestampMs + 1) as TimestampMs;
     const entry = decodeMessage(
       readMapEntry,
-      encodeMessage(writeMapEntry, { level: levels.levelMax, stampMs, command }),
+      encodeMessage(writeMapEntry, { level: levels.levelMax, timestampMs, command }),
     );
     return this.map.apply((this.map.appliedIndex + 1) as LogIndex, entry);
   }
@@ -113,7 +113,7 @@ export class PlannedCluster {
     const next = nextMove(this.map, this.alive);
     if (next === undefined) return false;
     const outcome = this.apply(next);
-    if (outcome.kind === 'refused') throw new Error(outcome.problem.message);
+    if (outcome.kind === 'rejected') throw new Error(outcome.problem.message);
     this.moves += 1;
     return true;
   }

@@ -1,5 +1,5 @@
 /**
- * Sorts the ready tuples that match a template into a queue for each customer, and finds the customer
+ * Sorts the ready tuples that match a template into a queue for each tenant, and finds the tenant
  * with the least work in progress (semantics 7.11).
  */
 import {
@@ -26,7 +26,7 @@ import type { RowFilter } from './walk.ts';
 
 /** A line is built again if it lists twice as many tuples as its space has, and this many more. */
 const staleMax = 1_024;
-/** The key of the queue that customers share if there are too many. */
+/** The key of the queue that tenants share if there are too many. */
 const others = 0;
 
 /** A fair rule of a space. */
@@ -34,7 +34,7 @@ export interface FairTag {
   readonly space: SpaceId;
   /** The key encoding of the tag. */
   readonly tag: Uint8Array;
-  /** The position of the field that names the customer. */
+  /** The position of the field that names the tenant. */
   readonly by: number;
 }
 
@@ -55,8 +55,8 @@ export function hasTag(tuple: Uint8Array, { tag }: FairTag): boolean {
   return equalBytes(tag, 0, tag.length, keys.bytes, 0, keys.position);
 }
 
-/** A hash of the customer of a tuple, above 0. Undefined if the tuple has another tag. */
-function customerOf(tuple: Uint8Array, rule: FairTag): number | undefined {
+/** A hash of the tenant of a tuple, above 0. Undefined if the tuple has another tag. */
+function tenantOf(tuple: Uint8Array, rule: FairTag): number | undefined {
   if (!hasTag(tuple, rule)) return undefined;
   keys.reset();
   writeFieldKey(keys, tuple, offsets, rule.by);
@@ -86,16 +86,16 @@ class Turn {
   }
 }
 
-/** The tuples of one customer. Some may be gone, locked or listed twice. */
-class CustomerQueue extends Turn {
-  readonly customer: number;
+/** The tuples of one tenant. Some may be gone, locked or listed twice. */
+class TenantQueue extends Turn {
+  readonly tenant: number;
   readonly tuples = new AgeQueue();
   /** The highest counter so far. */
   newest = 0;
 
-  constructor(customer: number) {
+  constructor(tenant: number) {
     super();
-    this.customer = customer;
+    this.tenant = tenant;
   }
 }
 
@@ -113,18 +113,18 @@ export class FairLine {
   #unread: Row;
   /** The counters of older tuples that have become ready or unlocked since they were read. */
   readonly #unsorted = new Fifo<number>();
-  readonly #queues = new NumberMap<CustomerQueue>();
+  readonly #queues = new NumberMap<TenantQueue>();
   /** Number of tuples in all queues. */
   #listed = 0;
-  /** The customer of each tuple that a client has or is about to get, by its counter. */
+  /** The tenant of each tuple that a client has or is about to get, by its counter. */
   readonly #inProgress = new NumberMap<number>();
-  /** The number of these tuples, by customer. */
+  /** The number of these tuples, by tenant. */
   readonly #loads = new NumberMap<number>();
-  /** For each load, the queues of the customers that have it. The first has waited longest. */
+  /** For each load, the queues of the tenants that have it. The first has waited longest. */
   readonly #byLoad = new NumberMap<Turn>();
   /** No queue in `#byLoad` has a lower load. */
   #loadMin = 0;
-  /** New queues of customers without work in progress. They get at least every other turn. */
+  /** New queues of tenants without work in progress. They get at least every other turn. */
   readonly #newcomers = new Turn();
   #wasNewcomer = false;
   #isTooCostly = false;
@@ -145,8 +145,8 @@ export class FairLine {
     return !this.#isTooCostly && (this.#unread !== noRow || this.#unsorted.size > 0);
   }
 
-  /** Number of customers with their own queue. */
-  get customers(): number {
+  /** Number of tenants with their own queue. */
+  get tenants(): number {
     return this.#queues.size;
   }
 
@@ -173,10 +173,10 @@ export class FairLine {
   /** Call it when a tuple of the space was unlocked, or was chosen but not locked. */
   unlocked(row: Row): void {
     const { rows } = this.#state.tuples;
-    const customer = this.#inProgress.get(rows.counter(row));
+    const tenant = this.#inProgress.get(rows.counter(row));
     this.changed(row);
-    const queue = customer === undefined ? undefined : this.#queues.get(customer);
-    // No take got the tuple, for example because an offer was declined. Its customer keeps the turn.
+    const queue = tenant === undefined ? undefined : this.#queues.get(tenant);
+    // No take got the tuple, for example because an offer was declined. Its tenant keeps the turn.
     if (queue !== undefined && rows.isReady(row)) this.#place(queue, 'first');
   }
 
@@ -188,24 +188,24 @@ export class FairLine {
     this.#end(this.#lastRemoved);
   }
 
-  /** Counts a tuple as work in progress, until it changes or is unlocked. Returns its customer. */
-  begin(row: Row, knownCustomer?: number): number | undefined {
+  /** Counts a tuple as work in progress, until it changes or is unlocked. Returns its tenant. */
+  begin(row: Row, knownTenant?: number): number | undefined {
     const { tuples } = this.#state;
     const counter = tuples.rows.counter(row);
     if (this.#inProgress.has(counter)) return this.#inProgress.get(counter);
-    const customer =
-      knownCustomer ?? customerOf(tuples.bytesWith(row, [0, this.rule.by]), this.rule);
-    if (customer === undefined) return undefined;
-    this.#inProgress.set(counter, customer);
-    this.#count(customer, 1);
-    return customer;
+    const tenant =
+      knownTenant ?? tenantOf(tuples.bytesWith(row, [0, this.rule.by]), this.rule);
+    if (tenant === undefined) return undefined;
+    this.#inProgress.set(counter, tenant);
+    this.#count(tenant, 1);
+    return tenant;
   }
 
   /**
-   * Sorts tuples into the queues until `matching.bytes` has reached `end`. Beyond `customersMax`, new
-   * customers share a queue.
+   * Sorts tuples into the queues until `matching.bytes` has reached `end`. Beyond `tenantsMax`, new
+   * tenants share a queue.
    */
-  catchUp(end: number, customersMax: number): void {
+  catchUp(end: number, tenantsMax: number): void {
     const { tuples } = this.#state;
     while (this.isBehind && matching.bytes < end) {
       matching.bytes += rowBytes;
@@ -214,12 +214,13 @@ export class FairLine {
       if (row === noRow) continue;
       if (counter === undefined) this.#unread = tuples.rows.next(row);
       if (tuples.rows.isHeld(row)) this.begin(row);
-      else if (tuples.rows.isReady(row)) this.#add(row, customersMax);
+      else if (tuples.rows.isReady(row)) this.#add(row, tenantsMax);
     }
   }
 
   /**
-   * Removes and returns the oldest free tuple of the customer whose turn it is, and calls `begin` for it.
+   * Removes and returns the oldest free tuple of the tenant whose turn it is, and calls `begin` for
+   * it.
    * `noRow` if there is none, or if `matching.bytes` has reached `end`.
    */
   next(isFree: RowFilter, end: number): Row {
@@ -227,24 +228,24 @@ export class FairLine {
     while (this.#queues.size > 0 && !this.#isTooCostly && matching.bytes < end) {
       matching.bytes += rowBytes;
       const isNewcomer = this.#isTurnOfNewcomer();
-      const queue = (isNewcomer ? this.#newcomers : this.#leastLoaded()).next as CustomerQueue;
+      const queue = (isNewcomer ? this.#newcomers : this.#leastLoaded()).next as TenantQueue;
       const row = tuples.rowOfCounter(this.#shift(queue));
       if (row === noRow || !tuples.rows.isReady(row) || !isFree(row)) continue;
       // A tuple that was replaced is listed again.
-      const isSure = !this.#hasReplaced && queue.customer !== others;
-      const customer = isSure ? queue.customer : this.#customerOfMatch(row);
-      if (customer === undefined || (customer !== queue.customer && queue.customer !== others))
+      const isSure = !this.#hasReplaced && queue.tenant !== others;
+      const tenant = isSure ? queue.tenant : this.#tenantOfMatch(row);
+      if (tenant === undefined || (tenant !== queue.tenant && queue.tenant !== others))
         continue;
       this.#wasNewcomer = isNewcomer;
-      this.begin(row, customer);
-      // `begin` has moved the queue of the customer.
-      if (queue.customer === others && queue.tuples.size > 0) this.#place(queue);
+      this.begin(row, tenant);
+      // `begin` has moved the queue of the tenant.
+      if (queue.tenant === others && queue.tuples.size > 0) this.#place(queue);
       return row;
     }
     return noRow;
   }
 
-  /** A customer without load that has waited longer gets every other turn, so that none starves. */
+  /** A tenant without load that has waited longer gets every other turn, so that none starves. */
   #isTurnOfNewcomer(): boolean {
     if (isEmpty(this.#newcomers)) return false;
     const idle = this.#byLoad.get(0);
@@ -261,24 +262,24 @@ export class FairLine {
   }
 
   /** Undefined if the tuple has another tag, or does not match. */
-  #customerOfMatch(row: Row): number | undefined {
+  #tenantOfMatch(row: Row): number | undefined {
     const { tuples, limits } = this.#state;
     const missed = tuples.missedBy(this.template, row, 0, matching.bytes + limits.comparedBytesMax);
-    if (missed === MATCHES) return customerOf(tuples.bytesWith(row, [0, this.rule.by]), this.rule);
+    if (missed === MATCHES) return tenantOf(tuples.bytesWith(row, [0, this.rule.by]), this.rule);
     // Only the usual search can pause between the alternatives of such a template.
     if (missed < this.template.alternatives.length) this.#isTooCostly = true;
     return undefined;
   }
 
-  #add(row: Row, customersMax: number): void {
-    const own = this.#customerOfMatch(row);
+  #add(row: Row, tenantsMax: number): void {
+    const own = this.#tenantOfMatch(row);
     if (own === undefined) return;
-    const customer = this.#queues.size < customersMax || this.#queues.has(own) ? own : others;
-    let queue = this.#queues.get(customer);
+    const tenant = this.#queues.size < tenantsMax || this.#queues.has(own) ? own : others;
+    let queue = this.#queues.get(tenant);
     if (queue === undefined) {
-      queue = new CustomerQueue(customer);
-      this.#queues.set(customer, queue);
-      if (this.#loads.has(customer)) this.#place(queue);
+      queue = new TenantQueue(tenant);
+      this.#queues.set(tenant, queue);
+      if (this.#loads.has(tenant)) this.#place(queue);
       else queue.moveTo(this.#newcomers);
     }
     const counter = this.#state.tuples.rows.counter(row);
@@ -289,7 +290,7 @@ export class FairLine {
     this.#listed += 1;
   }
 
-  #shift(queue: CustomerQueue): number {
+  #shift(queue: TenantQueue): number {
     const counter = present(queue.tuples.first(always), 'a queue must not be empty');
     // This can also remove copies of the counter.
     this.#listed -= queue.tuples.size;
@@ -297,29 +298,29 @@ export class FairLine {
     this.#listed += queue.tuples.size;
     if (queue.tuples.size === 0) {
       queue.moveTo(undefined);
-      this.#queues.delete(queue.customer);
+      this.#queues.delete(queue.tenant);
     }
     return counter;
   }
 
   #end(counter: number): void {
-    const customer = this.#inProgress.get(counter);
-    if (customer === undefined) return;
+    const tenant = this.#inProgress.get(counter);
+    if (tenant === undefined) return;
     this.#inProgress.delete(counter);
-    this.#count(customer, -1);
+    this.#count(tenant, -1);
   }
 
-  #count(customer: number, by: 1 | -1): void {
-    const load = (this.#loads.get(customer) ?? 0) + by;
-    if (load === 0) this.#loads.delete(customer);
-    else this.#loads.set(customer, load);
-    const queue = this.#queues.get(customer);
+  #count(tenant: number, by: 1 | -1): void {
+    const load = (this.#loads.get(tenant) ?? 0) + by;
+    if (load === 0) this.#loads.delete(tenant);
+    else this.#loads.set(tenant, load);
+    const queue = this.#queues.get(tenant);
     if (queue !== undefined) this.#place(queue);
   }
 
   /** Puts a queue into the list of those with the same load. */
-  #place(queue: CustomerQueue, as: 'first' | 'last' = 'last'): void {
-    const load = this.#loads.get(queue.customer) ?? 0;
+  #place(queue: TenantQueue, as: 'first' | 'last' = 'last'): void {
+    const load = this.#loads.get(queue.tenant) ?? 0;
     let head = this.#byLoad.get(load);
     if (head === undefined) {
       head = new Turn();

@@ -36,12 +36,12 @@ export interface Found {
  */
 export class Finder {
   readonly #context: LeaderContext;
-  /** The stamp of an entry that is proposed by the current search. */
-  #stampMs = 0;
+  /** The timestamp of an entry that is proposed by the current search. */
+  #timestampMs = 0;
   /** Whether the tuple is neither locked nor about to expire. */
   readonly #passes: RowFilter = (row) => {
     const { tuples } = this.#context.state;
-    if (tuples.rows.leaseEndMs(row) <= this.#stampMs) return false;
+    if (tuples.rows.leaseEndMs(row) <= this.#timestampMs) return false;
     return !this.#context.locks.isLocked(tuples.idOf(row));
   };
 
@@ -54,7 +54,7 @@ export class Finder {
    * counts as locked.
    */
   isFree(row: Row): boolean {
-    this.#stampMs = this.#context.ports.stampMs();
+    this.#timestampMs = this.#context.ports.timestampMs();
     return this.#passes(row);
   }
 
@@ -76,7 +76,7 @@ export class Finder {
   oldest(query: Query): Found | undefined {
     const { space, template, min, max } = query;
     const state = this.#context.state;
-    this.#stampMs = this.#context.ports.stampMs();
+    this.#timestampMs = this.#context.ports.timestampMs();
     const walk = this.#context.matcher.walk(space, template);
     const tuples: TupleId[] = [];
     let bytes = 0;
@@ -188,9 +188,9 @@ export class Finder {
     let count = 0;
     // Filter before comparing: after an outage, a million expired tuples may not be removed yet.
     const leftOut = (row: Row): boolean =>
-      state.tuples.rows.visible(row, state.stampMs) && !this.#passes(row);
+      state.tuples.rows.visible(row, state.timestampMs) && !this.#passes(row);
     for (let row = walk.next(leftOut); row >= 0; row = walk.next(leftOut)) {
-      if (state.tuples.rows.leaseEndMs(row) > this.#stampMs) locked = state.tuples.idOf(row);
+      if (state.tuples.rows.leaseEndMs(row) > this.#timestampMs) locked = state.tuples.idOf(row);
       else if (expired === 0) expired = state.tuples.idOf(row);
       count += 1;
     }

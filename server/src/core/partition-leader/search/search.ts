@@ -97,7 +97,7 @@ export class Search implements RowObserver {
 
   /**
    * Searches with an index, for at most `bytesMax` (see `matching`). Returns whether the search has
-   * ended. Otherwise, `goOn` starts from the beginning.
+   * ended. Otherwise, `resume` starts from the beginning.
    */
   begin(bytesMax: number): boolean {
     const { space, template, max } = this.#query;
@@ -151,7 +151,7 @@ export class Search implements RowObserver {
   }
 
   /** Reads more tuples, for about `bytesMax`. Returns whether the search has ended. */
-  goOn(bytesMax: number): boolean {
+  resume(bytesMax: number): boolean {
     const { space, template, max } = this.#query;
     const { tuples } = this.#state;
     const chains = this.#matcher.chains(space, template);
@@ -236,13 +236,13 @@ export class Search implements RowObserver {
     const { rows } = this.#state.tuples;
     const { states, failed = false } = this.#query;
     if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
-    return !rows.isReady(row) || rows.leaseEndMs(row) > this.#state.stampMs;
+    return !rows.isReady(row) || rows.leaseEndMs(row) > this.#state.timestampMs;
   }
 
   /** A lease can end without a change of its tuple. */
   #dropExpired(): void {
-    const { tuples, stampMs } = this.#state;
-    tuples.deadlines.visit(stampMs, (row) => {
+    const { tuples, timestampMs } = this.#state;
+    tuples.deadlines.visit(timestampMs, (row) => {
       matching.bytes += skippedRowBytes;
       if (tuples.rows.isReady(row)) this.#mark(row, 0);
       return true;

@@ -54,7 +54,7 @@ export class Searches {
   }
 
   /** Continues the searches of each queue, until they have compared about `bytesMax`. */
-  goOn(bytesMax: number): void {
+  resume(bytesMax: number): void {
     for (const queue of [this.#cheap, this.#costly]) {
       const end = matching.bytes + bytesMax;
       for (let count = queue.length; matching.bytes < end && count > 0; count -= 1) {
@@ -62,7 +62,7 @@ export class Searches {
         if (first === undefined) break;
         const { search, done } = first;
         this.#observers.add(search);
-        if (search.goOn(end - matching.bytes)) {
+        if (search.resume(end - matching.bytes)) {
           this.#observers.delete(search);
           done();
         } else if (this.#queueOf(search) === queue) {

@@ -37,7 +37,7 @@ export class TupleIndex {
   readonly #places = new IndexPlaces();
   #count = 0;
   /** Whether a row was inserted without the values of all fields. */
-  #hasOutlines = false;
+  #hasStubs = false;
   /**
    * For each chain, the last change in its middle: the inserted row, or the predecessor of the
    * removed row. The next insert often belongs beside it.
@@ -72,11 +72,11 @@ export class TupleIndex {
   }
 
   /**
-   * The hashes of further rows that an alternative may match: tuples in files whose outlines lack an
+   * The hashes of further rows that an alternative may match: tuples in files whose stubs lack an
    * indexed field. They are indexed by their tag, or else under 0, so that building an index reads no file.
    */
-  outlineHashes(pattern: CompiledPattern): readonly number[] {
-    if (!this.#hasOutlines) return noHashes;
+  stubHashes(pattern: CompiledPattern): readonly number[] {
+    if (!this.#hasStubs) return noHashes;
     return this.#hasTagAndMore ? [hashOfPattern(pattern, onlyTag), 0] : [0];
   }
 
@@ -86,7 +86,7 @@ export class TupleIndex {
 
   #hashOf(row: Row, bytes: Uint8Array, offsets: FieldOffsets): number {
     if (this.#tuples.hasFields(row, this.fields)) return hashOfTuple(bytes, offsets, this.fields);
-    this.#hasOutlines = true;
+    this.#hasStubs = true;
     const hasTag = this.#hasTagAndMore && this.#tuples.hasFields(row, onlyTag);
     return hasTag ? hashOfTuple(bytes, offsets, onlyTag) : 0;
   }

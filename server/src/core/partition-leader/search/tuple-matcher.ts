@@ -189,7 +189,7 @@ export class TupleMatcher implements RowObserver {
           ? lookup.hashes
           : [hashOfPattern(alternatives[i] as CompiledPattern, fields)];
       for (const hash of hashes) chains.push({ index, hash, row: index.first(hash) });
-      for (const hash of index.outlineHashes(alternatives[i] as CompiledPattern))
+      for (const hash of index.stubHashes(alternatives[i] as CompiledPattern))
         chains.push({ index, hash, row: index.first(hash) });
     }
     return chains;

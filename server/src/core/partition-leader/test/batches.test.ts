@@ -1,7 +1,7 @@
 import test from 'ava';
 import { addressOf } from '../../../base/file-address.ts';
 import type { PartitionId, SessionId } from '../../../base/ids.ts';
-import type { ClaimKey, ClaimTerms, Settlement } from '../../../schema/gen/log.ts';
+import type { ClaimKey, ClaimOptions, Settlement } from '../../../schema/gen/log.ts';
 import {
   any,
   applyDirectly,
@@ -23,7 +23,7 @@ import {
 
 const jobs = template('job', any);
 const job = newTuple('job', new Uint8Array(10_000));
-const terms: ClaimTerms = { timeoutMs: undefined, failuresMax: 3, detached: false };
+const options: ClaimOptions = { timeoutMs: undefined, failuresMax: 3, detached: false };
 /** Room for three jobs. */
 const limits = {
   joinedBytesMax: 30_000,
@@ -34,7 +34,7 @@ const limits = {
 
 /** A session has taken or claimed ten jobs. */
 function held(
-  claim?: ClaimTerms,
+  claim?: ClaimOptions,
   tuple = job,
 ): { group: TestingPartition; session: SessionId; keys: ClaimKey[] } {
   const group = newGroup(1, limits);
@@ -56,12 +56,12 @@ function settle(
   group.receive(1, mutate(group, undefined, { kind: 'settle', space: testSpace, claims }));
   group.settle();
   const result = group.take('result')[0]?.result;
-  return result?.kind === 'unchanged' ? `${result.refusal?.reason}` : `${result?.kind}`;
+  return result?.kind === 'unchanged' ? `${result.rejection?.reason}` : `${result?.kind}`;
 }
 
 test('one request cannot end claims whose tuples are too large together [5.12]', (t) => {
-  const { group, keys } = held(terms);
-  const complete = { kind: 'complete', tuples: [], parcels: [] } as const;
+  const { group, keys } = held(options);
+  const complete = { kind: 'complete', tuples: [], outboxMessages: [] } as const;
   t.is(settle(group, keys, complete), 'REQUEST_TOO_LARGE');
   t.is(settle(group, keys, { kind: 'release', retryMs: 0 }), 'REQUEST_TOO_LARGE');
   t.is(settle(group, keys, { kind: 'extend', timeoutMs: 1_000 }), 'settled');
@@ -71,9 +71,9 @@ test('one request cannot end claims whose tuples are too large together [5.12]',
 
 test('receipts for large tuples use several entries, and no tuple returns', (t) => {
   const { group, session, keys } = held();
-  const { sequence, floor } = operation(session, 1, { floor: 2 });
+  const { sequence, lowWatermark } = operation(session, 1, { lowWatermark: 2 });
   const receipts = keys.map(({ tuple }) => ({ sequence, tuple }));
-  const asked = { call: 2, session, floor, receipts, returned: [], canWait: false };
+  const asked = { call: 2, session, lowWatermark, receipts, returned: [], canWait: false };
   group.receive(1, { kind: 'acknowledge', ...asked });
   t.is(group.proposed.length, 4);
   group.settle();
@@ -83,15 +83,15 @@ test('receipts for large tuples use several entries, and no tuple returns', (t) 
 
 test('joined claims of large tuples end in several entries', (t) => {
   const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
-  const { group, keys } = held({ ...terms, anchor });
+  const { group, keys } = held({ ...options, anchor });
   const from = 2 as PartitionId;
-  const parcels = keys.map((key, at) => ({
+  const outboxMessages = keys.map((key, at) => ({
     number: at + 1,
     space: testSpace,
     tuples: [],
     completed: { claims: [anchor, key] },
   }));
-  group.receiveLeader({ kind: 'deliver', from, parcels });
+  group.receiveLeader({ kind: 'deliver', from, outboxMessages });
   group.settle();
   t.is(group.state.tuples.count, 7);
   t.like(group.between, [{ message: { kind: 'delivered', number: 3 } }]);
@@ -103,7 +103,7 @@ test('joined claims of large tuples end in several entries', (t) => {
 
 for (const cause of ['their claims time out', 'their session ends'])
   test(`the steps of small tuples count towards the size of an entry if ${cause}`, (t) => {
-    const { group, session, keys } = held({ ...terms, timeoutMs: 50 }, newTuple('job', 1));
+    const { group, session, keys } = held({ ...options, timeoutMs: 50 }, newTuple('job', 1));
     settle(group, keys, { kind: 'step', name: 'load', result: job.bytes });
     const ready: number[] = [];
     group.onApplied = () => ready.push(group.state.tuples.counts().ready);
@@ -114,7 +114,7 @@ for (const cause of ['their claims time out', 'their session ends'])
   });
 
 test('the end of a session does not read all its tuples from files for a waiting read', (t) => {
-  const { group, session, keys } = held(terms);
+  const { group, session, keys } = held(options);
   const { tuples, files } = group.state;
   const address = addressOf({ file: 1, offset: 0, length: 10, checksum: 0 });
   for (const { tuple } of keys) tuples.moveOut(tuples.rowOf(tuple), address);
@@ -147,7 +147,7 @@ for (const when of ['after', 'before'])
     const session = withSession(group);
     const anchor = { tuple: 2 * 2 ** 44 + 1, revision: 2 } as ClaimKey;
     const join = (sequence: number, to = anchor): void => {
-      const more = { query: query(jobs, { claim: { ...terms, anchor: to } }) };
+      const more = { query: query(jobs, { claim: { ...options, anchor: to } }) };
       group.receive(1, take(group, operation(session, sequence), jobs, more));
     };
     if (when === 'after') put(group, job, job, job, job, job);
@@ -155,7 +155,7 @@ for (const when of ['after', 'before'])
     if (when === 'before') group.receive(2, write(group, undefined, job, job, job, job, job));
     group.settle();
     join(6);
-    const reasons = group.take('refused').map(({ reason }) => reason);
+    const reasons = group.take('rejected').map(({ reason }) => reason);
     t.deepEqual(reasons, new Array(3).fill('REQUEST_TOO_LARGE'));
     join(7, { ...anchor, revision: 3 } as ClaimKey);
     group.settle();
@@ -168,7 +168,7 @@ for (const end of ['they are completed', 'their session ends', 'their space is d
     const session = withSession(group);
     for (const tuple of [newTuple('job', 1), job])
       put(group, ...Array.from({ length: 10 }, (_, at) => ({ ...tuple, group: at + 1 })));
-    const more = { query: query(jobs, { max: 10, claim: { ...terms, failuresMax: 1 } }) };
+    const more = { query: query(jobs, { max: 10, claim: { ...options, failuresMax: 1 } }) };
     group.receive(1, take(group, operation(session, 1), jobs, more));
     group.settle();
     const keys = group
@@ -178,7 +178,7 @@ for (const end of ['they are completed', 'their session ends', 'their space is d
     const ready: number[] = [];
     group.onApplied = () => ready.push(group.state.tuples.counts().ready);
     if (end === 'they are completed')
-      t.is(settle(group, keys, { kind: 'complete', tuples: [], parcels: [] }), 'REQUEST_TOO_LARGE');
+      t.is(settle(group, keys, { kind: 'complete', tuples: [], outboxMessages: [] }), 'REQUEST_TOO_LARGE');
     else {
       const drop = { kind: 'drop-space', space: testSpace } as const;
       applyDirectly(group, end === 'their session ends' ? { kind: 'end', session } : drop);

@@ -19,7 +19,7 @@ const job = template('job', any);
 const many = 100;
 
 /** Counts the rows that searches look at. */
-function countLooks({
+function countPolls({
   state: {
     tuples: { rows },
   },
@@ -50,7 +50,7 @@ test('takes that only find tuples reserved for others do not search again for ea
     group.receive(1, register(group, operation(session, q), job));
   }
   t.deepEqual(group.kinds(), []);
-  const looks = countLooks(group);
+  const looks = countPolls(group);
   while (group.pending.length > 1) group.commit(1);
   t.deepEqual([group.take('nothing').length, group.take('empty').length], [0, 0]);
   group.commit();
@@ -71,7 +71,7 @@ test('if many takes search again, each turn costs one slice', (t) => {
   const { offer = 0 } = youngest ?? {};
   const accepted = { operation: operation(session, many), call: many, epoch, offer };
   group.receive(1, { kind: 'accept', ...accepted });
-  const looks = countLooks(group);
+  const looks = countPolls(group);
   group.commit();
   let turns = 1;
   for (; group.leader?.hasSlices === true; turns += 1) {

@@ -3,7 +3,7 @@ import type { SessionId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { Settlement } from '../../../schema/gen/log.ts';
 import { noClaim } from '../../partition/jobs.ts';
-import { loadSpace } from '../../partition/test/testing-driver.ts';
+import { loadState } from '../../partition/test/testing-driver.ts';
 import {
   any,
   applyDirectly,
@@ -28,7 +28,7 @@ const budget = 16 * mebibyte;
 
 /** A partition whose space has a quota of 2 MB, a large counter and a small one. */
 function limitedGroup(): TestingPartition {
-  const group = newGroup(1, { historyBytesMax: 0 });
+  const group = newGroup(1, { eventBytesMax: 0 });
   group.map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 2e6 }]]);
   put(group, newTuple('large', 0, new Uint8Array(1e6)), newTuple('small', 0, 0));
   return group;
@@ -42,12 +42,12 @@ function increment(tag: string): Change {
 /** Sends a change. Returns the reason of its rejection, or `result`. */
 function send(
   group: TestingPartition,
-  [session, sequence, floor]: readonly [SessionId, number, number],
+  [session, sequence, lowWatermark]: readonly [SessionId, number, number],
   change: Change,
 ): string {
-  group.receive(1, mutate(group, operation(session, sequence, { floor }), change));
+  group.receive(1, mutate(group, operation(session, sequence, { lowWatermark }), change));
   group.settle();
-  return group.take('refused')[0]?.reason ?? group.kinds().join();
+  return group.take('rejected')[0]?.reason ?? group.kinds().join();
 }
 
 test('the results of all sessions, also those in flight, share the budget of a space [10.13]', (t) => {
@@ -58,14 +58,14 @@ test('the results of all sessions, also those in flight, share the budget of a s
   group.settle();
   t.is(group.take('result').length, 9);
   t.deepEqual(
-    new Set(group.take('refused').map(({ reason }) => reason)),
+    new Set(group.take('rejected').map(({ reason }) => reason)),
     new Set(['SESSION_BUSY']),
   );
   const cut = group.state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(mebibyte); chunk !== undefined; chunk = cut.next(mebibyte))
     chunks.push(chunk.slice());
-  t.is(loadSpace(chunks).heldFor(testSpace), group.state.heldFor(testSpace));
+  t.is(loadState(chunks).heldFor(testSpace), group.state.heldFor(testSpace));
   for (const session of sessions) applyDirectly(group, { kind: 'end', session });
   t.is(group.state.heldFor(testSpace), 0);
 });
@@ -78,7 +78,7 @@ test('over the budget, each session can still make one small change at a time [1
   t.is(send(group, [other, 1, 1], increment('large')), 'SESSION_BUSY');
   t.is(send(group, [other, 2, 1], increment('small')), 'SESSION_BUSY');
   t.is(send(group, [other, 2, 2], increment('small')), 'result');
-  t.is(send(group, [filler, 1, 1], increment('large')), 'result', 'its floor must be able to rise');
+  t.is(send(group, [filler, 1, 1], increment('large')), 'result', 'its low watermark must be able to rise');
   t.is(send(group, [filler, 11, 11], increment('large')), 'result');
   t.is(send(group, [other, 3, 2], increment('large')), 'result');
 });
@@ -120,8 +120,8 @@ test('far over the budget, jobs can be claimed, failed and completed, but not gr
     const [tuple] = group.take('result').flatMap(handed);
     if (tuple === undefined) throw new Error('nothing was claimed');
     const receipts = [{ sequence: operation(session, sequence).sequence, tuple: tuple.id }];
-    const { floor } = operation(session, sequence);
-    applyDirectly(group, { kind: 'receipt', session, floor, receipts, returned: [] });
+    const { lowWatermark } = operation(session, sequence);
+    applyDirectly(group, { kind: 'receipt', session, lowWatermark, receipts, returned: [] });
     const settle = (settlement: Settlement): string => {
       const claims = [{ tuple: tuple.id, revision: tuple.revision, settlement }];
       return send(group, next(), { kind: 'settle', space: testSpace, claims });
@@ -137,7 +137,7 @@ test('far over the budget, jobs can be claimed, failed and completed, but not gr
   t.true(group.state.jobs.heldFor(testSpace) > 0);
   const second = claimJob();
   t.deepEqual(second.reasons, [`${'x'.repeat(16)}...`]);
-  t.is(second.settle({ kind: 'complete', tuples: [], parcels: [] }), 'result');
+  t.is(second.settle({ kind: 'complete', tuples: [], outboxMessages: [] }), 'result');
   t.is(group.state.jobs.heldFor(testSpace), 0);
 });
 
@@ -163,7 +163,7 @@ test('beyond the budget, a user loses the oldest results of its request ids, and
   group.otherRequestBytes = budget;
   sendWithId(0, quiet);
   for (let id = 0; id < 1_000; id += 1) sendWithId(id, busy);
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
   t.true(group.state.requests.heldFor(testSpace) < budget / 256 + 1_000);
   t.deepEqual([isKept(0, busy), isKept(999, busy), isKept(0, quiet)], [false, true, true]);
 });

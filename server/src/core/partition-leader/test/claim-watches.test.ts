@@ -1,6 +1,6 @@
 import test from 'ava';
 import type { LogIndex, TupleId } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import type { WatchClaim } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import {
@@ -22,7 +22,7 @@ import {
 const job = template('job', any);
 
 /** A group with a claimed tuple. */
-function withClaim(limits: Partial<SpaceLimits> = {}): {
+function withClaim(limits: Partial<StateLimits> = {}): {
   readonly group: TestingPartition;
   readonly tuple: StoredTuple;
 } {
@@ -58,68 +58,68 @@ function cancel(group: TestingPartition, tuple: TupleId): void {
 
 const cancelled = { call: 40, reason: 'TUPLE_CANCELLED', message: 'no' } as const;
 
-test('a question about a claim is answered when the claim has ended [5.18]', (t) => {
+test('a request about a claim is answered when the claim has ended [5.18]', (t) => {
   const { group, tuple } = withClaim();
   watch(group, tuple);
   watch(group, tuple);
   t.deepEqual(group.kinds(), []);
   cancel(group, tuple.id);
-  t.like(group.take('refused'), [cancelled], 'a repeated question has one answer');
+  t.like(group.take('rejected'), [cancelled], 'a repeated request has one answer');
   watch(group, tuple);
-  t.like(group.take('refused'), [cancelled], 'a late question, too');
+  t.like(group.take('rejected'), [cancelled], 'a late request, too');
 });
 
-test('a new leader answers a question whose claim has ended before [5.18]', (t) => {
+test('a new leader answers a request whose claim has ended before [5.18]', (t) => {
   const { group, tuple } = withClaim();
   watch(group, tuple);
   group.elect();
   watch(group, tuple);
   t.deepEqual(group.kinds(), []);
   cancel(group, tuple.id);
-  group.take('refused');
+  group.take('rejected');
   group.elect();
   group.holdsConfirmations = true;
   watch(group, tuple);
-  t.deepEqual(group.take('refused'), [], 'this leader may have been replaced');
+  t.deepEqual(group.take('rejected'), [], 'this leader may have been replaced');
   for (const confirm of group.confirmations) confirm();
-  t.like(group.take('refused'), [{ call: 40, reason: 'CLAIM_LOST' }]);
+  t.like(group.take('rejected'), [{ call: 40, reason: 'CLAIM_LOST' }]);
 });
 
-test('a question is dropped with its call or its router', (t) => {
+test('a request is dropped with its call or its router', (t) => {
   const { group, tuple } = withClaim();
   watch(group, tuple);
   watch(group, tuple, { cancelled: true });
   watch(group, tuple, { call: 41 });
   group.leader?.routerGone(4 as never);
   cancel(group, tuple.id);
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
 });
 
-test('a question that does not wait is answered at once [5.18]', (t) => {
+test('a request that does not wait is answered at once [5.18]', (t) => {
   const { group, tuple } = withClaim();
   watch(group, tuple, { waits: false });
   t.like(group.take('done'), [{ call: 40 }]);
   watch(group, tuple, { waits: false, revision: 1 as LogIndex });
-  t.like(group.take('refused'), [{ call: 40, reason: 'CLAIM_LOST' }]);
+  t.like(group.take('rejected'), [{ call: 40, reason: 'CLAIM_LOST' }]);
 });
 
-test('each question counts towards the limit, also if many are about one claim', (t) => {
+test('each request counts towards the limit, also if many are about one claim', (t) => {
   const { group, tuple } = withClaim({ waitersMax: 2 });
   for (const call of [41, 42, 42, 43]) watch(group, tuple, { call });
-  t.like(group.take('refused'), [{ call: 43, reason: 'WAITERS_EXHAUSTED' }]);
+  t.like(group.take('rejected'), [{ call: 43, reason: 'WAITERS_EXHAUSTED' }]);
   watch(group, tuple, { call: 41, cancelled: true });
   watch(group, tuple, { call: 43 });
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
 });
 
 test('while memory is full, workers still learn about the end of their claims [5.18]', (t) => {
   const { group, tuple } = withClaim({ waitersFullMax: 1 });
   group.full = 'memory';
   for (const call of [41, 42]) watch(group, tuple, { call });
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
   cancel(group, tuple.id);
   t.deepEqual(
-    group.take('refused').map(({ call, reason }) => [call, reason]),
+    group.take('rejected').map(({ call, reason }) => [call, reason]),
     [
       [41, 'TUPLE_CANCELLED'],
       [42, 'TUPLE_CANCELLED'],

@@ -10,7 +10,7 @@ import type {
 } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
-import type { ClaimKey, ClaimTerms, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
+import type { ClaimKey, ClaimOptions, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import {
   any,
@@ -36,16 +36,16 @@ import {
 type ReplaceChange = Extract<Change, { readonly kind: 'replace' }>;
 
 const job = template('job', any);
-const terms: ClaimTerms = { timeoutMs: undefined, failuresMax: 3, detached: false };
+const options: ClaimOptions = { timeoutMs: undefined, failuresMax: 3, detached: false };
 
 function claim(
   group: TestingPartition,
   session: SessionId,
   sequence: number,
   matching = job,
-  more: Partial<ClaimTerms> = {},
+  more: Partial<ClaimOptions> = {},
 ): void {
-  const asked = query(matching, { claim: { ...terms, ...more } });
+  const asked = query(matching, { claim: { ...options, ...more } });
   group.receive(1, take(group, operation(session, sequence), matching, { query: asked }));
   group.settle();
 }
@@ -63,13 +63,13 @@ function acknowledge(
   tuple: TupleId,
 ): void {
   const receipts = [{ sequence: sequence as Sequence, tuple }];
-  const floor = (sequence + 1) as Sequence;
+  const lowWatermark = (sequence + 1) as Sequence;
   group.receive(1, {
     kind: 'acknowledge',
     canWait: false,
     call: 7_000,
     session,
-    floor,
+    lowWatermark,
     receipts,
     returned: [],
   });
@@ -95,7 +95,7 @@ function settle(
 }
 
 function complete(...tuples: ReturnType<typeof newTuple>[]): Settlement {
-  return { kind: 'complete', tuples, parcels: [] };
+  return { kind: 'complete', tuples, outboxMessages: [] };
 }
 
 /** The tuples in a state, as their last field. */
@@ -205,10 +205,10 @@ test('tuples are claimed together only if the reasons of their failures fit into
   const session = withSession(group);
   const count = 700;
   put(group, ...Array.from({ length: count }, (_, n) => newTuple('job', n)));
-  const many = { claim: terms, max: count };
+  const many = { claim: options, max: count };
   let got: readonly StoredTuple[] = [];
   for (let attempt = 1; attempt <= 6; attempt += 1) {
-    const asked = query(job, { ...many, claim: { ...terms, failuresMax: 0 } });
+    const asked = query(job, { ...many, claim: { ...options, failuresMax: 0 } });
     group.receive(1, take(group, operation(session, attempt), job, { query: asked }));
     group.settle();
     got = group.take('result').flatMap(handed);
@@ -300,8 +300,8 @@ test('results for another partition arrive once, even if every message is lost o
   for (const sequence of [1, 2]) {
     claim(here, session, sequence);
     const tuple = claimed(here);
-    const parcels = [{ partition: 2 as PartitionId, tuples: [newTuple('far', sequence)] }];
-    t.is(settle(here, tuple, { kind: 'complete', tuples: [], parcels }), 'silent');
+    const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', sequence)] }];
+    t.is(settle(here, tuple, { kind: 'complete', tuples: [], outboxMessages }), 'silent');
   }
   // The first messages are lost. Later ones arrive twice.
   here.between.splice(0);
@@ -339,8 +339,8 @@ test('a take gets a result in flight, and not a newer tuple with its write', (t)
   const group = newGroup(2);
   const session = withSession(group);
   group.receive(1, write(group, undefined, newTuple('other')));
-  const parcels = [{ number: 1, space: testSpace, tuples: [newTuple('far', 1)] }];
-  group.receiveLeader({ kind: 'deliver', from: 1 as PartitionId, parcels });
+  const outboxMessages = [{ number: 1, space: testSpace, tuples: [newTuple('far', 1)] }];
+  group.receiveLeader({ kind: 'deliver', from: 1 as PartitionId, outboxMessages });
   group.receive(1, take(group, operation(session, 1), template('far', any)));
   group.receive(1, write(group, undefined, newTuple('far', 2)));
   group.settle();
@@ -352,9 +352,9 @@ test('a new leader delivers the pending results of the old one, and repeats none
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
-  const parcels = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
-  settle(here, claimed(here), { kind: 'complete', tuples: [], parcels });
-  // The receiver has written the parcel, but its answer is lost with the old leader.
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
+  // The receiver has written the outbox message, but its answer is lost with the old leader.
   for (const { message } of here.between.splice(0)) there.receiveLeader(message);
   there.settle();
   there.between.splice(0);
@@ -373,18 +373,18 @@ test('while a receiver is down, few calls can wait for it, and no result is lost
   put(here, newTuple('job', 1));
   claim(here, session, 1);
   const { id, revision } = claimed(here);
-  const parcels = [1, 2].map((n) => ({
+  const outboxMessages = [1, 2].map((n) => ({
     partition: 2 as PartitionId,
     tuples: [newTuple('far', n)],
   }));
-  const settlement: Settlement = { kind: 'complete', tuples: [], parcels };
+  const settlement: Settlement = { kind: 'complete', tuples: [], outboxMessages };
   const claims = [{ tuple: id, revision, settlement }];
   for (let call = 1; call <= 3; call += 1) {
     const change = { kind: 'settle', space: testSpace, claims } as const;
     here.receive(2, mutate(here, operation(session, 2), change, { call }));
     here.settle();
   }
-  t.like(here.take('refused'), [{ reason: 'WAITERS_EXHAUSTED', inDoubt: true, call: 3 }]);
+  t.like(here.take('rejected'), [{ reason: 'WAITERS_EXHAUSTED', inDoubt: true, call: 3 }]);
   deliverBetween(here, there);
   t.deepEqual(
     here.take('result').map(({ call }) => call),
@@ -400,8 +400,8 @@ test('a repeated call whose results have arrived is answered, however many calls
   const completing = (sequence: number, partition: number): ToLeader => {
     claim(here, session, sequence);
     const { id: tuple, revision } = claimed(here);
-    const parcels = [{ partition: partition as PartitionId, tuples: [newTuple('far', 1)] }];
-    const claims = [{ tuple, revision, settlement: { ...complete(), parcels } as Settlement }];
+    const outboxMessages = [{ partition: partition as PartitionId, tuples: [newTuple('far', 1)] }];
+    const claims = [{ tuple, revision, settlement: { ...complete(), outboxMessages } as Settlement }];
     const change = { kind: 'settle', space: testSpace, claims } as const;
     return mutate(here, operation(session, sequence + 2), change);
   };
@@ -426,7 +426,7 @@ test('SESSION_BUSY: a session with too many claims gets no more, but can settle 
   const tuple = claimed(group);
   acknowledge(group, session, 1, tuple.id);
   claim(group, session, 2);
-  t.like(group.take('refused'), [{ reason: 'SESSION_BUSY' }]);
+  t.like(group.take('rejected'), [{ reason: 'SESSION_BUSY' }]);
   t.is(settle(group, tuple, complete()), undefined);
   claim(group, session, 3);
   t.not(claimed(group).id, tuple.id);
@@ -451,7 +451,7 @@ test('on a full node, results and steps fit into a reserve, and those that add n
   const second = next(2);
   t.is(settle(group, second, larger), 'silent');
   t.is(settle(group, second, complete(...[1, 2, 3, 4].map((n) => newTuple('mail', n)))), 'silent');
-  t.like(group.take('refused'), [{ reason: 'MEMORY_FULL' }, { reason: 'MEMORY_FULL' }]);
+  t.like(group.take('rejected'), [{ reason: 'MEMORY_FULL' }, { reason: 'MEMORY_FULL' }]);
   t.is(settle(group, second, complete(newTuple('out', text))), undefined);
   t.is(settle(group, second, larger), 'CLAIM_LOST');
   // The rest of the log is for takes.
@@ -493,7 +493,7 @@ test('on a full node, a save can grow a tuple, and other replacements cannot [10
     const change = { kind: 'replace', space: testSpace, target, bytes, slot, leaseMs: undefined };
     group.receive(2, mutate(group, undefined, change as ReplaceChange));
     group.settle();
-    return group.take('refused')[0]?.reason ?? group.take('result')[0]?.result.kind;
+    return group.take('rejected')[0]?.reason ?? group.take('result')[0]?.result.kind;
   };
   t.is(replace({ kind: 'claim', tuple, revision }, 'longer'), 'replaced');
   t.is(replace({ kind: 'template', template: job }, 'longer'), 'DISK_FULL');
@@ -510,7 +510,7 @@ test('without room, the result of a step is rejected, and its claim can still en
   group.full = 'memory';
   group.usedReserveBytes = limits.workReserveBytes;
   t.is(settle(group, tuple, { ...step, result: new Uint8Array(1_000) }), 'silent');
-  t.like(group.take('refused'), [{ reason: 'MEMORY_FULL' }]);
+  t.like(group.take('rejected'), [{ reason: 'MEMORY_FULL' }]);
   t.is(settle(group, tuple, { ...step, result: undefined }), undefined);
   t.is(settle(group, tuple, complete()), undefined);
 });
@@ -541,10 +541,10 @@ test('a full receiver writes results while less than twice its reserve is used [
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
-  const parcels = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
   there.full = 'disk';
   there.usedReserveBytes = 2 * limits.workReserveBytes;
-  settle(here, claimed(here), { kind: 'complete', tuples: [], parcels });
+  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
   deliverBetween(here, there);
   t.is(there.state.tuples.counts(testSpace).ready, 0);
   there.usedReserveBytes = limits.workReserveBytes;
@@ -558,10 +558,10 @@ test('results of a dropped space are dropped too, and their sender is notified [
   const session = withSession(here);
   put(here, newTuple('job', 1));
   claim(here, session, 1);
-  const parcels = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
   there.receive(1, { kind: 'drop-space', call: 5, space: testSpace });
   there.settle();
-  settle(here, claimed(here), { kind: 'complete', tuples: [], parcels });
+  settle(here, claimed(here), { kind: 'complete', tuples: [], outboxMessages });
   deliverBetween(here, there);
   t.is(there.state.tuples.counts(testSpace).ready, 0);
   pass(here, 100);
@@ -583,7 +583,7 @@ test('settling a claim of a dropped space fails, and is not logged repeatedly', 
     { kind: 'extend', timeoutMs: 100 },
   ] satisfies Settlement[]) {
     t.is(settle(group, tuple, settlement), 'silent');
-    t.like(group.take('refused'), [{ reason: 'STALE_MAP' }]);
+    t.like(group.take('rejected'), [{ reason: 'STALE_MAP' }]);
   }
 });
 
@@ -644,9 +644,9 @@ function withJoined(): {
 
 test('J1: a joined claim is completed with its anchor, in one entry of its partition', (t) => {
   const { here, there, session, anchor, joined } = withJoined();
-  const parcels = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
-  settle(here, anchor, { kind: 'complete', tuples: [], parcels }, joined);
-  // The client's session ends before the parcel arrives.
+  const outboxMessages = [{ partition: 2 as PartitionId, tuples: [newTuple('far', 1)] }];
+  settle(here, anchor, { kind: 'complete', tuples: [], outboxMessages }, joined);
+  // The client's session ends before the outbox message arrives.
   there.receiveLeader({ kind: 'deliver-end', session, home: 1 as PartitionId });
   there.settle();
   t.is(found(there, 'claimed'), 1);
@@ -656,15 +656,15 @@ test('J1: a joined claim is completed with its anchor, in one entry of its parti
   t.deepEqual([found(there, 'ready'), found(there, 'claimed')], [1, 0]);
 });
 
-test('J2: a joined claim whose anchor has ended returns, but not before a parcel that may complete it', (t) => {
+test('J2: a joined claim whose anchor has ended returns, but not before an outbox message that may complete it', (t) => {
   for (const isCompleted of [true, false]) {
     const { here, there, anchor, joined } = withJoined();
     if (isCompleted) settle(here, anchor, complete(), joined);
     else settle(here, anchor, { kind: 'release', retryMs: 0 });
-    // The parcel is lost.
+    // The outbox message is lost.
     here.between.splice(0);
     pass(there, 2_000);
-    const asked = there.between.splice(0).filter(({ message }) => message.kind === 'ask-claims');
+    const asked = there.between.splice(0).filter(({ message }) => message.kind === 'claims-query');
     t.true(asked.length > 0);
     for (const { message } of asked) here.receiveLeader(message);
     here.settle();
@@ -692,7 +692,7 @@ test('J1: a result cannot replace a tuple of another space', (t) => {
   claim(group, session, 1);
   const anchor = claimed(group);
   const joins = { tuple: anchor.id, revision: anchor.revision };
-  const asked = { ...query(stock, { claim: { ...terms, anchor: joins } }), space: other };
+  const asked = { ...query(stock, { claim: { ...options, anchor: joins } }), space: other };
   group.receive(1, take(group, operation(session, 2), stock, { query: asked }));
   group.settle();
   const joined = claimed(group);
@@ -815,7 +815,7 @@ test('J2: a joined claim whose anchor has ended returns, however many others are
   const joins = { tuple: anchor.id, revision: anchor.revision };
   put(there, ...Array.from({ length: 1_000 }, (_, at) => newTuple('part', at)));
   const part = template('part', any);
-  const many = query(part, { max: 1_000, claim: { ...terms, anchor: joins } });
+  const many = query(part, { max: 1_000, claim: { ...options, anchor: joins } });
   there.receive(1, take(there, operation(session, 3), part, { query: many }));
   there.settle();
   put(here, newTuple('job', 3));

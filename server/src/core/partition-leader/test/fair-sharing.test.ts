@@ -25,7 +25,7 @@ import {
 
 const jobs = template('job', any, any);
 
-/** A partition that shares `['job', customer, value]` fairly, and a client. */
+/** A partition that shares `['job', tenant, value]` fairly, and a client. */
 class Bed {
   readonly group: TestingPartition = newGroup();
   readonly session: SessionId = withSession(this.group);
@@ -39,12 +39,12 @@ class Bed {
     this.group.map.quotas = new Map([[testSpace, { ...noQuotas, fair: [{ tag: 'job', by }] }]]);
   }
 
-  add(customer: Value, count = 1, value?: Value): void {
+  add(tenant: Value, count = 1, value?: Value): void {
     for (let from = 0; from < count; from += 1_000) {
       const length = Math.min(1_000, count - from);
       put(
         this.group,
-        ...Array.from({ length }, (_, at) => newTuple('job', customer, value ?? from + at)),
+        ...Array.from({ length }, (_, at) => newTuple('job', tenant, value ?? from + at)),
       );
     }
   }
@@ -64,30 +64,30 @@ class Bed {
       .flatMap((said) => handed(said).map((tuple) => ({ ...tuple, sequence: said.call })));
   }
 
-  /** Takes one tuple after the other, and returns their customers. `finishes`: each ends at once. */
+  /** Takes one tuple after the other, and returns their tenants. `finishes`: each ends at once. */
   run(count: number, { wanted = jobs, finishes = false } = {}): string {
-    const customers = Array.from({ length: count }, () => {
+    const tenants = Array.from({ length: count }, () => {
       this.ask(wanted);
       const got = this.got();
       if (finishes) for (const tuple of got) this.finish(tuple);
-      return got.map(customerOf).join();
+      return got.map(tenantOf).join();
     });
-    return customers.join('');
+    return tenants.join('');
   }
 
   finish({ id, sequence }: ReturnType<Bed['got']>[number], returns = false): void {
-    const { session, floor, sequence: own } = operation(this.session, sequence);
+    const { session, lowWatermark, sequence: own } = operation(this.session, sequence);
     const receipts = returns ? [] : [{ sequence: own, tuple: id }];
     const returned = returns ? [own] : [];
-    applyDirectly(this.group, { kind: 'receipt', session, floor, receipts, returned });
+    applyDirectly(this.group, { kind: 'receipt', session, lowWatermark, receipts, returned });
   }
 }
 
-function customerOf({ bytes }: StoredTuple): string {
+function tenantOf({ bytes }: StoredTuple): string {
   return String(decodeTuple(bytes)[1]);
 }
 
-test('a take gets a tuple of the customer with the least work in progress [7.11]', (t) => {
+test('a take gets a tuple of the tenant with the least work in progress [7.11]', (t) => {
   const bed = new Bed();
   bed.add('a', 100);
   t.is(bed.run(3), 'aaa');
@@ -100,7 +100,7 @@ test('a tuple that is replaced while it waits counts with its new content [7.11]
   const bed = new Bed();
   const wanted = template('job', any, 'new');
   bed.add('a', 5, 'new');
-  for (const customer of ['b', 'c', 'd']) bed.add(customer, 1, 'new');
+  for (const tenant of ['b', 'c', 'd']) bed.add(tenant, 1, 'new');
   t.is(bed.run(1, { wanted }), 'a');
   const { tuples } = bed.group.state;
   const replace = (age: number, ...fields: Value[]): void => {
@@ -114,9 +114,9 @@ test('a tuple that is replaced while it waits counts with its new content [7.11]
   t.is(bed.run(7, { wanted }), 'daaaaa');
 });
 
-test('customers with equal loads take turns, and each gets its oldest tuple [7.11]', (t) => {
+test('tenants with equal loads take turns, and each gets its oldest tuple [7.11]', (t) => {
   const bed = new Bed();
-  for (const customer of ['a', 'b', 'c']) bed.add(customer, 3);
+  for (const tenant of ['a', 'b', 'c']) bed.add(tenant, 3);
   const order = Array.from({ length: 9 }, () => {
     bed.ask();
     const [tuple] = bed.got();
@@ -130,22 +130,22 @@ test('takes in flight, waiting takes and takes of several tuples share fairly, t
   const bed = new Bed();
   for (let each = 0; each < 4; each += 1) bed.ask();
   const all = ['a', 'a', 'a', 'a', 'a', 'a', 'a', 'a', 'b', 'b', 'b', 'b', 'b', 'b', 'b', 'b'];
-  put(bed.group, ...all.map((customer) => newTuple('job', customer, 0)));
-  const customers = (): string => bed.got().map(customerOf).sort().join('');
+  put(bed.group, ...all.map((tenant) => newTuple('job', tenant, 0)));
+  const tenants = (): string => bed.got().map(tenantOf).sort().join('');
   // These takes get their tuples with the write, before it is known what follows.
-  t.is(customers().length, 4);
+  t.is(tenants().length, 4);
   bed.ask(jobs, 6);
-  t.is(customers(), 'abbbbb');
+  t.is(tenants(), 'abbbbb');
   for (let each = 0; each < 4; each += 1) bed.ask();
-  t.is(customers(), 'aabb');
+  t.is(tenants(), 'aabb');
 });
 
-test('new customers go first, but starve no other [7.11]', (t) => {
+test('new tenants go first, but starve no other [7.11]', (t) => {
   const bed = new Bed();
-  for (const customer of 'abc') bed.add(customer, 100);
+  for (const tenant of 'abc') bed.add(tenant, 100);
   bed.run(4, { finishes: true });
-  const order = [...'uvwxyz'].map((customer) => {
-    bed.add(customer);
+  const order = [...'uvwxyz'].map((tenant) => {
+    bed.add(tenant);
     return bed.run(1, { finishes: true });
   });
   t.is(order.join(''), 'ubvcwa');
@@ -185,7 +185,7 @@ test('priorities come first, and other templates and tags are not affected [7.11
   );
   t.is(bed.run(5, { wanted }), 'abaac');
   t.is(bed.run(2, { wanted: template('job', 'c', any) }), 'cc');
-  put(bed.group, ...['x', 'x', 'y'].map((customer) => newTuple('mail', customer, 0)));
+  put(bed.group, ...['x', 'x', 'y'].map((tenant) => newTuple('mail', tenant, 0)));
   t.is(bed.run(3, { wanted: template('mail', any, any) }), 'xxy');
 });
 
@@ -201,9 +201,9 @@ test('the tuple of an offer that expires has its turn again [7.11]', (t) => {
   t.is(bed.run(1), 'b');
 });
 
-test('a customer keeps its turn if an offer is declined [7.11]', (t) => {
+test('a tenant keeps its turn if an offer is declined [7.11]', (t) => {
   const bed = new Bed();
-  for (const customer of 'ab') bed.add(customer, 20);
+  for (const tenant of 'ab') bed.add(tenant, 20);
   bed.run(2, { finishes: true });
   const order = [1, 2, 3, 4].map((each) => {
     const own = operation(bed.session, 1_000 + each);
@@ -262,44 +262,44 @@ test('takes of single jobs, and many other templates, do not end the fair sharin
   t.is(bed.run(1), 'c');
 });
 
-test('the templates of a space share one limit for customers with their own turn [7.12]', (t) => {
+test('the templates of a space share one limit for tenants with their own turn [7.12]', (t) => {
   const bed = new Bed();
   const { map } = bed.group;
-  // The share of the budget has room for 327 customers.
+  // The share of the budget has room for 327 tenants.
   map.partitions = 128;
   map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 1, fair: [{ tag: 'job', by: 1 }] }]]);
-  for (let customer = 0; customer < 300; customer += 1) bed.add(customer, 3);
+  for (let tenant = 0; tenant < 300; tenant += 1) bed.add(tenant, 3);
   bed.add('a', 3);
   bed.add('b');
-  const customersOf = (wanted: Template): string[] => {
+  const tenantsOf = (wanted: Template): string[] => {
     bed.ask(wanted, 302);
-    return bed.got().map((tuple) => String(customerOf(tuple)));
+    return bed.got().map((tuple) => String(tenantOf(tuple)));
   };
   const others = template('job', any, { kind: 'range', lower: { value: 0 } });
-  t.is(new Set(customersOf(jobs)).size, 302);
-  t.true(new Set(customersOf(others)).size < 290);
+  t.is(new Set(tenantsOf(jobs)).size, 302);
+  t.true(new Set(tenantsOf(others)).size < 290);
 });
 
-test('in random histories, no take waits beside a match, and no customer with less work is passed over [7.11]', (t) => {
+test('in random histories, no take waits beside a match, and no tenant with less work is passed over [7.11]', (t) => {
   for (let seed = 1; seed <= 30; seed += 1) {
     const random = new Prng(seed);
     const bed = new Bed();
     const { group } = bed;
     let held: ReturnType<Bed['got']> = [];
     const ready = new Map<string, number>();
-    const count = (customer: string, by: number): void =>
-      void ready.set(customer, (ready.get(customer) ?? 0) + by);
-    const loadOf = (customer: string): number =>
-      held.filter((tuple) => customerOf(tuple) === customer).length;
+    const count = (tenant: string, by: number): void =>
+      void ready.set(tenant, (ready.get(tenant) ?? 0) + by);
+    const loadOf = (tenant: string): number =>
+      held.filter((tuple) => tenantOf(tuple) === tenant).length;
     for (let step = 0; step < 300; step += 1) {
       const choice = random.below(10);
-      const waiting = [...ready].filter(([, tuples]) => tuples > 0).map(([customer]) => customer);
+      const waiting = [...ready].filter(([, tuples]) => tuples > 0).map(([tenant]) => tenant);
       if (choice < 2) {
-        const [customer, tuples] = [random.pick([...'aaabcde']), 1 + random.below(4)];
-        const all = Array.from({ length: tuples }, () => newTuple('job', customer, step));
+        const [tenant, tuples] = [random.pick([...'aaabcde']), 1 + random.below(4)];
+        const all = Array.from({ length: tuples }, () => newTuple('job', tenant, step));
         group.receive(1, write(group, undefined, ...all));
         bed.got();
-        count(customer, tuples);
+        count(tenant, tuples);
       } else if (choice < 6 && waiting.length > 0) {
         // Takes with the second template remove tuples behind the back of the first.
         bed.ask(
@@ -308,14 +308,14 @@ test('in random histories, no take waits beside a match, and no customer with le
         const [tuple] = bed.got();
         if (tuple === undefined) return t.fail(`seed ${seed}, step ${step}: the take waits`);
         const least = Math.min(...waiting.map(loadOf));
-        t.is(loadOf(customerOf(tuple)), least, `seed ${seed}, step ${step}`);
+        t.is(loadOf(tenantOf(tuple)), least, `seed ${seed}, step ${step}`);
         held.push(tuple);
-        count(customerOf(tuple), -1);
+        count(tenantOf(tuple), -1);
       } else if (choice < 9 && held.length > 0) {
         const tuple = random.pick(held);
         held = held.filter((each) => each !== tuple);
         bed.finish(tuple, choice === 8);
-        if (choice === 8) count(customerOf(tuple), 1);
+        if (choice === 8) count(tenantOf(tuple), 1);
       } else if (random.chance(1, 5)) group.elect();
       else group.pass(10);
     }

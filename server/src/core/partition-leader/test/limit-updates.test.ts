@@ -1,5 +1,5 @@
 import test from 'ava';
-import type { StampMs } from '../../../base/ids.ts';
+import type { TimestampMs } from '../../../base/ids.ts';
 import type { TakeLimit } from '../../../schema/gen/map.ts';
 import {
   any,
@@ -54,7 +54,7 @@ test('the leader logs the take limits of its map once, and the next leader keeps
 
 test('a leader with an older map does not replace newer limits [7.10]', (t) => {
   const group = newGroup();
-  const newer = { mapStampMs: 500 as StampMs, takeLimits: [one] };
+  const newer = { mapTimestampMs: 500 as TimestampMs, takeLimits: [one] };
   applyDirectly(group, { kind: 'limit', space: testSpace, ...newer });
   group.pass(10);
   group.settle();

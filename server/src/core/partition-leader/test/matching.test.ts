@@ -147,13 +147,13 @@ test('after a backlog, indexes use no more memory than the remaining tuples need
   const group = newGroup();
   const backlog = 40_000;
   const ids: TupleId[] = [];
-  const look = (matching: ReturnType<typeof template>): void => {
+  const poll = (matching: ReturnType<typeof template>): void => {
     group.receive(1, read(1, matching, { waitEnded: true }));
     while (group.leader?.hasSlices === true) group.leader.flush();
   };
   for (let at = 0; at < backlog; at += 1_000)
     ids.push(...put(group, ...Array.from({ length: 1_000 }, (_, i) => newTuple(at + i, 'a', 'b'))));
-  look(template(-1, any, any));
+  poll(template(-1, any, any));
   const bytes = (): number => group.leader?.stats().indexBytes ?? 0;
   const bytesAtPeak = bytes();
   t.true(bytesAtPeak > backlog * 12, `${bytesAtPeak}`);
@@ -161,9 +161,9 @@ test('after a backlog, indexes use no more memory than the remaining tuples need
     applyDirectly(group, { kind: 'cancel', operation: undefined, tuple, space: testSpace });
   const bytesAfter = bytes();
   t.true(bytesAfter < bytesAtPeak / 4, `${bytesAfter} of ${bytesAtPeak}`);
-  look(template(any, 'c', any));
-  look(template(any, any, 'c'));
-  look(template(any, 'c', 'c'));
+  poll(template(any, 'c', any));
+  poll(template(any, any, 'c'));
+  poll(template(any, 'c', 'c'));
   t.is(group.leader?.stats().indexes, 4);
   t.true(bytes() - bytesAfter < 3 * 20_000, `${bytes() - bytesAfter} for three more`);
 });

@@ -63,7 +63,7 @@ function newForm(said: Said<'result'> | undefined): readonly Value[] {
 function results(group: TestingPartition): string[] {
   return group.take('result').map(({ result }) => {
     if (result.kind !== 'unchanged') return result.kind;
-    return result.refusal?.reason ?? 'unchanged';
+    return result.rejection?.reason ?? 'unchanged';
   });
 }
 
@@ -107,7 +107,7 @@ test('a request that was answered "nothing" never acts later, even under a new l
     first.map(({ kind }) => kind),
     ['unchanged', 'written', 'unchanged', 'unchanged'],
   );
-  t.like(first[3], { refusal: { reason: 'FIELD_NOT_NUMERIC' } });
+  t.like(first[3], { rejection: { reason: 'FIELD_NOT_NUMERIC' } });
   const row = group.state.tuples.oldest(testSpace);
   send('05', { kind: 'cancel', space: testSpace, tuple: group.state.tuples.idOf(row) });
   group.take('result');
@@ -182,7 +182,7 @@ test('a full disk rejects new data before it is logged [10.2]', (t) => {
   t.deepEqual(results(group), ['written'], 'an applied change gets its result again');
   send(2);
   t.deepEqual(
-    group.take('refused').map(({ reason }) => reason),
+    group.take('rejected').map(({ reason }) => reason),
     ['DISK_FULL'],
   );
   // Changes that free space or add no data still work.
@@ -209,7 +209,7 @@ test('a write-if-absent in a full space finds a match [10.10]', (t) => {
     return [...results(group), ...group.kinds()];
   };
   t.deepEqual(send(1, lock), ['unchanged']);
-  t.deepEqual(send(3, template('lock', 2)), ['refused']);
+  t.deepEqual(send(3, template('lock', 2)), ['rejected']);
   t.is(group.state.tuples.counts().ready, 1);
 });
 
@@ -220,7 +220,7 @@ test('without free memory, writes are rejected and takes continue [10.2]', (t) =
   group.full = 'memory';
   group.receive(1, write(group, operation(session, 1), newTuple('job', 2)));
   t.deepEqual(
-    group.take('refused').map(({ reason }) => reason),
+    group.take('rejected').map(({ reason }) => reason),
     ['MEMORY_FULL'],
   );
   group.receive(1, take(group, operation(session, 2), template('job', any)));
@@ -240,7 +240,7 @@ test('a write to a dropped space is rejected: the caller has an old map [6.7]', 
   send(1);
   t.deepEqual(group.kinds(), ['result'], 'an applied send gets its result again');
   send(2);
-  t.like(group.take('refused')[0], { reason: 'STALE_MAP' });
+  t.like(group.take('rejected')[0], { reason: 'STALE_MAP' });
   t.is(group.pending.length, 0);
 });
 
@@ -251,9 +251,9 @@ test("a write after its space's drop in the log is rejected, even if the node's 
   group.receive(1, write(group, operation(session, 1), newTuple('job', 1)));
   t.is(group.pending.length, 2);
   group.settle();
-  t.like(group.take('refused')[0], { reason: 'STALE_MAP' });
+  t.like(group.take('rejected')[0], { reason: 'STALE_MAP' });
   group.receive(1, take(group, operation(session, 2), template('job', any)));
-  t.like(group.take('refused')[0], { reason: 'STALE_MAP' });
+  t.like(group.take('rejected')[0], { reason: 'STALE_MAP' });
   t.is(group.state.tuples.counts(testSpace).ready, 0);
 });
 
@@ -266,7 +266,7 @@ test('while a replica with room may take over, a full disk only asks for a retry
   group.mayGetRoom = false;
   group.receive(1, write(group, operation(session, 2), newTuple('job', 1)));
   t.deepEqual(
-    group.take('refused').map(({ reason }) => reason),
+    group.take('rejected').map(({ reason }) => reason),
     ['NO_LEADER', 'DISK_FULL'],
   );
 });
@@ -706,10 +706,10 @@ test('changes that wait for locked tuples are rejected beyond a limit', (t) => {
   // Waiting takes do not count towards the limit.
   group.receive(1, register(group, operation(session, 2), counter));
   increment(group, operation(session, 3));
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
   increment(group, operation(session, 4));
   t.deepEqual(
-    group.take('refused').map(({ reason }) => reason),
+    group.take('rejected').map(({ reason }) => reason),
     ['WAITERS_EXHAUSTED'],
   );
   t.is(group.leader?.stats().blocked, 2);

@@ -1,15 +1,15 @@
 import test from 'ava';
-import type { ReaderQuestion } from '../../../schema/gen/coordination.ts';
+import type { ReaderOperation } from '../../../schema/gen/coordination.ts';
 import { newGroup, noQuotas, type TestingPartition, testSpace } from './testing-bed.ts';
 
-function ask(group: TestingPartition, question: ReaderQuestion): void {
+function ask(group: TestingPartition, request: ReaderOperation): void {
   const asked = { call: 1, space: testSpace, user: undefined, cancelled: false };
-  group.receive(1, { kind: 'ask-reader', ...asked, question });
+  group.receive(1, { kind: 'reader-call', ...asked, request });
 }
 
 function create(group: TestingPartition, name: string): void {
-  const terms = { name, id: 1, owner: undefined, template: undefined, kinds: 2 };
-  ask(group, { kind: 'create', terms, slots: undefined });
+  const options = { name, id: 1, owner: undefined, template: undefined, kinds: 2 };
+  ask(group, { kind: 'create', options, slots: undefined });
 }
 
 test('a full node creates no reader, but opens and removes those that exist [12.9]', (t) => {
@@ -20,7 +20,7 @@ test('a full node creates no reader, but opens and removes those that exist [12.
   group.full = 'disk';
   create(group, 'new');
   t.deepEqual(group.proposed, []);
-  t.like(group.take('refused'), [{ reason: 'DISK_FULL' }]);
+  t.like(group.take('rejected'), [{ reason: 'DISK_FULL' }]);
   create(group, 'old');
   ask(group, { kind: 'delete', name: 'old', id: 1 });
   group.settle();

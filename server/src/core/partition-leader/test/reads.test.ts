@@ -43,7 +43,7 @@ test('calls to a dropped space find nothing: its name may belong to another spac
   group.receive(2, take(group, operation(session, 3), job));
   group.receive(2, register(group, operation(session, 4), job));
   t.deepEqual(
-    group.take('refused').map(({ call, reason }) => [call, reason]),
+    group.take('rejected').map(({ call, reason }) => [call, reason]),
     [1, 2, 3, 4].map((call) => [call, 'STALE_MAP']),
   );
 });
@@ -107,9 +107,9 @@ test('a read fails if its tuples do not fit in one answer [3.6]', (t) => {
   put(group, ...[1, 2, 3].map((each) => newTuple('job', each, large)));
   const pairs = template('job', any, any);
   group.receive(2, read(1, pairs, { query: query(pairs, { min: 4, max: 9 }) }));
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
   put(group, newTuple('job', 4, large));
-  t.like(group.take('refused'), [{ reason: 'REQUEST_TOO_LARGE' }]);
+  t.like(group.take('rejected'), [{ reason: 'REQUEST_TOO_LARGE' }]);
 });
 
 test('the end of a wait gives "nothing", a cancel gives no answer', (t) => {

@@ -159,7 +159,7 @@ test('S2: a partition without a leader does not keep the sessions that it has no
   }
 });
 
-test('S3: a late OPEN does not answer a later question of the same epoch [4.7]', (t) => {
+test('S3: a late OPEN does not answer a later request of the same epoch [4.7]', (t) => {
   const { home, other, session } = pair();
   other.receive(1, register(other, operation(session, 1), job));
   for (const { message } of other.between.splice(0)) home.receiveLeader(message);
@@ -180,14 +180,14 @@ test('S1: for a session that an old version has opened, the home applies TOUCH b
   // Versions before 0.5.0 did not log the number of partitions.
   const command = { kind: 'open-session', leaseMs: 10_000, name: '' } as const;
   const index = (home.state.appliedIndex + 1) as LogIndex;
-  home.state.apply(index, { level: 16, stampMs: home.stampMs, command });
+  home.state.apply(index, { level: 16, timestampMs: home.timestampMs, command });
   home.elect(2);
   const session = idIn(home.partition, home.state.sessionCounter) as SessionId;
   other.receive(1, write(other, operation(session, 1), newTuple('job', 1)));
   t.is(other.pending.length, 0);
   t.deepEqual(
     other.between.map(({ to, message }) => [to, message.kind]),
-    [[1, 'ask-open']],
+    [[1, 'open-query']],
   );
   const ask = other.between.splice(0)[0];
   if (ask !== undefined) home.receiveLeader(ask.message);
@@ -206,13 +206,13 @@ test('I4: a take that is closed while parked gets nothing when its session becom
   const { home, other, session } = pair();
   put(other, newTuple('job', 1));
   other.receive(1, take(other, operation(session, 1), job));
-  const floor = 2 as Sequence;
+  const lowWatermark = 2 as Sequence;
   other.receive(1, {
     kind: 'acknowledge',
     canWait: false,
     call: 2,
     session,
-    floor,
+    lowWatermark,
     receipts: [],
     returned: [],
   });
@@ -221,16 +221,16 @@ test('I4: a take that is closed while parked gets nothing when its session becom
   t.is(other.state.tuples.counts().ready, 1);
 });
 
-test('I4: a take that arrives after the floor has closed it gets nothing, even if its session was unknown', (t) => {
+test('I4: a take that arrives after the low watermark has closed it gets nothing, even if its session was unknown', (t) => {
   const { home, other, session } = pair();
   put(other, newTuple('job', 1));
-  const floor = 2 as Sequence;
+  const lowWatermark = 2 as Sequence;
   other.receive(1, {
     kind: 'acknowledge',
     canWait: false,
     call: 2,
     session,
-    floor,
+    lowWatermark,
     receipts: [],
     returned: [],
   });
@@ -239,24 +239,24 @@ test('I4: a take that arrives after the floor has closed it gets nothing, even i
   other.receive(1, take(other, operation(session, 1), job));
   deliverBetween(home, other);
   t.like(other.state.tuples.counts(), { ready: 1, handed: 0 });
-  // The next leader remembers nothing, and finds the floor in the log.
+  // The next leader remembers nothing, and finds the low watermark in the log.
   other.elect();
   other.receive(1, take(other, operation(session, 1), job));
   deliverBetween(home, other);
   t.like(other.state.tuples.counts(), { ready: 1, handed: 0 });
 });
 
-test('S1: the floor of an ended session is confirmed', (t) => {
+test('S1: the low watermark of an ended session is confirmed', (t) => {
   const { home, other, session } = pair();
   home.receive(98, { kind: 'close-session', call: 2, session });
   deliverBetween(home, other);
-  const floor = 2 as Sequence;
+  const lowWatermark = 2 as Sequence;
   other.receive(1, {
     kind: 'acknowledge',
     canWait: false,
     call: 3,
     session,
-    floor,
+    lowWatermark,
     receipts: [],
     returned: [],
   });
@@ -264,7 +264,7 @@ test('S1: the floor of an ended session is confirmed', (t) => {
   t.deepEqual(other.kinds(), ['done']);
 });
 
-test('S1: an unanswered question to the home is repeated', (t) => {
+test('S1: an unanswered request to the home is repeated', (t) => {
   const { other, session } = pair();
   other.receive(1, register(other, operation(session, 1), job));
   other.between.length = 0;
@@ -273,7 +273,7 @@ test('S1: an unanswered question to the home is repeated', (t) => {
   other.pass(30);
   t.deepEqual(
     other.between.map(({ message }) => message.kind),
-    ['ask-open'],
+    ['open-query'],
   );
 });
 
@@ -303,13 +303,13 @@ test('unknown session ids leave nothing in memory, whichever ids callers send', 
   const home = newGroup(1);
   const other = newGroup(2, { parkedBytesMax: 20_000 });
   const receipt = (session: SessionId): void => {
-    const floor = 7 as Sequence;
+    const lowWatermark = 7 as Sequence;
     other.receive(1, {
       kind: 'acknowledge',
       canWait: false,
       call: 1,
       session,
-      floor,
+      lowWatermark,
       receipts: [],
       returned: [],
     });
@@ -321,8 +321,8 @@ test('unknown session ids leave nothing in memory, whichever ids callers send', 
     other.receive(1, take(other, operation(session, 2), job));
   }
   deliverBetween(home, other);
-  const refused = other.take('refused');
-  t.deepEqual([other.take('stop').length, refused.length], [25, 112]);
+  const rejected = other.take('rejected');
+  t.deepEqual([other.take('stop').length, rejected.length], [25, 112]);
   t.is(other.leader?.stats().parked, 0);
   const ended = openSession(home);
   other.receive(1, take(other, operation(ended, 1), job));
@@ -352,7 +352,7 @@ test('S1: parked requests beyond a limit are rejected, except the first', (t) =>
   for (const sequence of [1, 2, 3])
     group.receive(1, write(group, operation(session, sequence), bulk));
   t.deepEqual(
-    group.take('refused').map(({ reason }) => reason),
+    group.take('rejected').map(({ reason }) => reason),
     ['WAITERS_EXHAUSTED', 'WAITERS_EXHAUSTED'],
   );
   t.is(group.leader?.stats().parked, 1);
@@ -386,7 +386,7 @@ test('S1: once the session is known, parked requests continue in order as the pi
   );
 });
 
-test('S3: an OPEN is accepted only as the answer to a pending question of the same epoch', (t) => {
+test('S3: an OPEN is accepted only as the answer to a pending request of the same epoch', (t) => {
   const { other, session } = pair();
   other.receiveLeader({ kind: 'session-state', session, epoch: other.epoch, isOpen: true });
   t.is(other.pending.length, 0);
@@ -593,14 +593,14 @@ test('E3: a receipt is always an entry, and RECEIVED is sent when it is applied'
   group.settle();
   group.kinds();
   if (tuple === undefined) return;
-  const { sequence, floor } = operation(session, 1);
+  const { sequence, lowWatermark } = operation(session, 1);
   const receipts = [{ sequence, tuple }];
   group.receive(1, {
     kind: 'acknowledge',
     canWait: false,
     call: 4,
     session,
-    floor,
+    lowWatermark,
     receipts,
     returned: [],
   });
@@ -627,7 +627,7 @@ test('a partition at its limit of ended sessions does not ask any home about new
   const third = openSession(home);
   send(third);
   t.deepEqual(
-    other.take('refused').map(({ reason }) => reason),
+    other.take('rejected').map(({ reason }) => reason),
     ['SESSIONS_EXHAUSTED'],
   );
   t.deepEqual(other.between, []);
@@ -644,7 +644,7 @@ test('a home or partition rejects sessions beyond its limit', (t) => {
   const session = openSession(home);
   home.receive(98, { kind: 'open-session', call: 2, leaseMs: 1_000, name: '' });
   t.deepEqual(
-    home.take('refused').map(({ reason }) => reason),
+    home.take('rejected').map(({ reason }) => reason),
     ['SESSIONS_EXHAUSTED'],
   );
   const other = newGroup(2, { sessionsMax: 1 });
@@ -652,7 +652,7 @@ test('a home or partition rejects sessions beyond its limit', (t) => {
   other.receive(1, register(other, operation(session, 1), job));
   deliverBetween(home, other);
   t.deepEqual(
-    other.take('refused').map(({ reason }) => reason),
+    other.take('rejected').map(({ reason }) => reason),
     ['SESSIONS_EXHAUSTED'],
   );
 });

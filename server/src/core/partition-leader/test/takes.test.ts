@@ -1,7 +1,7 @@
 import { decodeTuple } from '@tuplet/proto';
 import test from 'ava';
 import type { CallId, Term } from '../../../base/ids.ts';
-import { idleStampMs, limits } from '../../../base/limits.ts';
+import { idleTimestampMs, limits } from '../../../base/limits.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import {
   any,
@@ -315,17 +315,17 @@ test('while memory is full, few takes and reads can wait, and the waiting ones s
   group.receive(1, read(12, job));
   group.receive(1, register(group, operation(session, 2), job));
   t.deepEqual(
-    group.take('refused').map(({ reason }) => reason),
+    group.take('rejected').map(({ reason }) => reason),
     ['WAITERS_EXHAUSTED', 'WAITERS_EXHAUSTED'],
   );
   t.is(group.leader?.stats().waiters, 2);
   group.receive(1, register(group, operation(session, 4), template('tool', any)));
   group.receive(1, take(group, operation(session, 5), template('tool', any)));
   t.is(group.take('offer').length, 1, 'calls that find a match need no room to wait');
-  t.is(group.take('refused').length, 1);
+  t.is(group.take('rejected').length, 1);
   group.full = undefined;
   group.receive(1, register(group, operation(session, 3), job));
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
 });
 
 test('waiters beyond the limit are rejected', (t) => {
@@ -334,7 +334,7 @@ test('waiters beyond the limit are rejected', (t) => {
   group.receive(1, register(group, operation(session, 1), job));
   group.receive(1, register(group, operation(session, 2), job));
   t.deepEqual(
-    group.take('refused').map(({ reason }) => reason),
+    group.take('rejected').map(({ reason }) => reason),
     ['WAITERS_EXHAUSTED'],
   );
 });
@@ -344,7 +344,7 @@ test('takes whose search takes long count towards that limit', (t) => {
   const session = withSession(group);
   put(group, ...Array.from({ length: 10 }, (_, n) => newTuple('tool', n)));
   for (const n of [1, 2, 3]) group.receive(1, register(group, operation(session, n), job));
-  t.like(group.take('refused'), [{ call: 3, reason: 'WAITERS_EXHAUSTED' }]);
+  t.like(group.take('rejected'), [{ call: 3, reason: 'WAITERS_EXHAUSTED' }]);
   group.settle();
   t.is(group.leader?.stats().waiters, 2);
 });
@@ -537,7 +537,7 @@ test('E3: a receipt that can wait is logged with the next entry, or after 100 ms
     const [tuple] = group.take('result').flatMap(handed);
     const op = operation(session, sequence);
     const receipts = tuple === undefined ? [] : [{ sequence: op.sequence, tuple: tuple.id }];
-    const told = { session, floor: op.floor, receipts, returned: [] };
+    const told = { session, lowWatermark: op.lowWatermark, receipts, returned: [] };
     group.receive(1, { kind: 'acknowledge', canWait: true, call: 9, ...told });
   };
   put(group, newTuple('job', 1), newTuple('job', 2));
@@ -566,7 +566,7 @@ test('E3: a receipt does not wait if it lets the next tuple of an ordered group 
     .map(({ id }) => ({ sequence: first.sequence, tuple: id }));
   group.receive(1, take(group, second, job));
   t.is(group.take('result').length, 0);
-  const told = { session, floor: first.floor, receipts, returned: [] };
+  const told = { session, lowWatermark: first.lowWatermark, receipts, returned: [] };
   group.receive(1, { kind: 'acknowledge', canWait: true, call: 9, ...told });
   group.settle();
   t.is(group.take('result').flatMap(handed).length, 1);
@@ -577,8 +577,8 @@ test('E3: a returned take gives its tuple back, and can get no other', (t) => {
   const session = withSession(group);
   const [first, second] = [operation(session, 1), operation(session, 2)];
   const giveBack = (op: SessionOperation): void => {
-    const { sequence, floor } = op;
-    const told = { session, floor, receipts: [], returned: [sequence] };
+    const { sequence, lowWatermark } = op;
+    const told = { session, lowWatermark, receipts: [], returned: [sequence] };
     group.receive(1, { kind: 'acknowledge', canWait: false, call: 9, ...told });
     group.settle();
   };
@@ -663,7 +663,7 @@ test('a tuple that a take of many did not need goes to the next waiter', (t) => 
   t.deepEqual(results, [ids.slice(0, 3), ids.slice(3)]);
 });
 
-test('an operation too far above the floor of its session is busy, and the session keeps its tuples [4.17]', (t) => {
+test('an operation too far above the low watermark of its session is busy, and the session keeps its tuples [4.17]', (t) => {
   const group = newGroup(1, { sessionOperationsMax: 2 });
   const session = withSession(group);
   put(group, newTuple('job', 1), newTuple('job', 2), newTuple('job', 3));
@@ -687,7 +687,7 @@ test('SESSION_BUSY: small unacknowledged tuples count too [4.17]', (t) => {
     group.settle();
   }
   t.deepEqual(
-    group.take('refused').map(({ call, reason }) => [call, reason]),
+    group.take('rejected').map(({ call, reason }) => [call, reason]),
     [[3, 'SESSION_BUSY']],
   );
 });
@@ -724,22 +724,22 @@ test('E5: tuples expire within 100 ms of their deadline, up to a thousand per en
 test('an idle partition removes its old events with a single entry [8.8]', (t) => {
   const group = newGroup();
   put(group, newTuple('job', 1));
-  group.pass(limits.historyMs - 10);
+  group.pass(limits.eventAgeMs - 10);
   t.deepEqual(group.proposed, []);
   group.pass(20);
   t.deepEqual(group.proposed, [{ kind: 'expire', tuples: [] }]);
   group.settle();
   t.is(group.state.eventLog.count, 0);
-  group.pass(3 * limits.historyMs);
+  group.pass(3 * limits.eventAgeMs);
   t.deepEqual(group.proposed, []);
 });
 
 test('an idle partition logs its clock, so that a restart does not take it for an outage [4.33]', (t) => {
   const group = newGroup();
   put(group, newTuple('job', 1));
-  group.pass(limits.historyMs);
+  group.pass(limits.eventAgeMs);
   group.settle();
-  group.pass(idleStampMs);
+  group.pass(idleTimestampMs);
   t.deepEqual(group.proposed, [{ kind: 'expire', tuples: [] }]);
 });
 

@@ -22,11 +22,11 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   Term,
   TupleId,
 } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import type {
   BetweenLeaders,
   Change,
@@ -42,7 +42,7 @@ import type {
   Command,
   Entry,
   NewTuple,
-  RequestRefusal,
+  RequestRejection,
   SessionOperation,
 } from '../../../schema/gen/log.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
@@ -50,7 +50,7 @@ import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
 import { Leader } from '../leader.ts';
-import type { LeaderPorts, MapFacts, Settle } from '../ports.ts';
+import type { LeaderPorts, MapInfo, Settle } from '../ports.ts';
 import { beginWork } from '../work.ts';
 
 export const testSpace: SpaceId = 1 as SpaceId;
@@ -79,19 +79,19 @@ export class TestingPartition {
   usedReserveBytes = 0;
   otherRequestBytes = 0;
   mayGetRoom = false;
-  overQuota: RequestRefusal | undefined;
+  overQuota: RequestRejection | undefined;
   /** The size of the tuples that the last change with a quota has replaced. */
   replacedBytes = 0;
   /** What other partitions of the node hold for each space, in bytes. */
   heldElsewhere = 0;
-  readonly map: MapFacts & {
+  readonly map: MapInfo & {
     quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
     level: number;
     partitions: number;
   } = {
     level: levels.levelMax,
     partitions: 2,
-    stampMs: 1 as StampMs,
+    timestampMs: 1 as TimestampMs,
     quotas: new Map(),
     wasDropped: (space) => this.dropped.has(space),
   };
@@ -103,14 +103,14 @@ export class TestingPartition {
   /** Called for each applied entry. */
   onApplied: ((command: Command) => void) | undefined;
 
-  constructor(partition: number, limits: Partial<SpaceLimits> = {}) {
+  constructor(partition: number, limits: Partial<StateLimits> = {}) {
     this.partition = partition as PartitionId;
     this.state = new PartitionState({ partition: this.partition, limits });
   }
 
-  /** The stamp of an entry that is proposed now. All clocks in the test agree. */
-  get stampMs(): StampMs {
-    return Math.max(this.state.stampMs, this.nowMs) as StampMs;
+  /** The timestamp of an entry that is proposed now. All clocks in the test agree. */
+  get timestampMs(): TimestampMs {
+    return Math.max(this.state.timestampMs, this.nowMs) as TimestampMs;
   }
 
   /**
@@ -132,7 +132,7 @@ export class TestingPartition {
     this.leader = leader;
     const lead = {
       level: levels.levelMax,
-      stampMs: this.stampMs,
+      timestampMs: this.timestampMs,
       command: { kind: 'lead' },
     } satisfies Entry;
     this.#apply((this.state.appliedIndex + 1) as LogIndex, lead);
@@ -219,7 +219,7 @@ export class TestingPartition {
         const index = (this.state.appliedIndex + this.pending.length + 1) as LogIndex;
         this.pending.push({
           index,
-          entry: { level: levels.levelMax, stampMs: this.stampMs, command },
+          entry: { level: levels.levelMax, timestampMs: this.timestampMs, command },
           settle,
         });
         return index;
@@ -241,7 +241,7 @@ export class TestingPartition {
       map: this.map,
       hasRoom: () => this.pending.length < this.inFlightMax,
       nowMs: () => this.nowMs,
-      stampMs: () => this.stampMs,
+      timestampMs: () => this.timestampMs,
       confirm: (run) => {
         if (this.holdsConfirmations) this.confirmations.push(run);
         else run();
@@ -251,7 +251,7 @@ export class TestingPartition {
 }
 
 /** Creates a group with a leader that serves. */
-export function newGroup(partition = 1, limits: Partial<SpaceLimits> = {}): TestingPartition {
+export function newGroup(partition = 1, limits: Partial<StateLimits> = {}): TestingPartition {
   const group = new TestingPartition(partition, limits);
   group.elect();
   return group;
@@ -288,7 +288,7 @@ export function deliverBetween(...groups: readonly TestingPartition[]): void {
 /** Adds an entry to the log that no call has requested. */
 export function applyDirectly(group: TestingPartition, command: Command): void {
   const index = (group.state.appliedIndex + group.pending.length + 1) as LogIndex;
-  group.pending.push({ index, entry: { level: levels.levelMax, stampMs: group.stampMs, command } });
+  group.pending.push({ index, entry: { level: levels.levelMax, timestampMs: group.timestampMs, command } });
   group.settle();
 }
 
@@ -335,13 +335,13 @@ export function query(matching: Template, more: Partial<Query> = {}): Query {
 export function operation(
   session: SessionId,
   sequence: number,
-  { floor = 1 }: { readonly floor?: number } = {},
+  { lowWatermark = 1 }: { readonly lowWatermark?: number } = {},
 ): SessionOperation {
   return {
     kind: 'session',
     session,
     sequence: sequence as Sequence,
-    floor: floor as Sequence,
+    lowWatermark: lowWatermark as Sequence,
   };
 }
 

@@ -10,7 +10,7 @@ import {
 } from '@tuplet/proto';
 import test from 'ava';
 import type { SpaceId } from '../../../base/ids.ts';
-import { limits, type SpaceLimits } from '../../../base/limits.ts';
+import { limits, type StateLimits } from '../../../base/limits.ts';
 import type { Change, ToLeader } from '../../../schema/gen/coordination.ts';
 import {
   any,
@@ -80,7 +80,7 @@ function highestCost(group: TestingPartition): number {
 }
 
 /** A group with large tuples. Only the last one contains no "x". */
-function groupWith(count: number, limits: Partial<SpaceLimits> = {}): TestingPartition {
+function groupWith(count: number, limits: Partial<StateLimits> = {}): TestingPartition {
   const group = newGroup(1, limits);
   for (let at = 1; at < count; at += 1) put(group, largeTuple('x'));
   put(group, largeTuple('y'));
@@ -342,7 +342,7 @@ test('large changes with long searches do not block changes that wait for an ent
     const change: Change = { kind: 'replace', space: testSpace, target, ...large };
     group.receive(3, mutate(group, operation(session, at), change));
   }
-  t.true(group.take('refused').length > 0);
+  t.true(group.take('rejected').length > 0);
   const absent = union([['lock', any]]);
   for (let at = 21; at <= 22; at += 1) {
     const tuple = newTuple('lock', 'x'.repeat(20_000));
@@ -350,5 +350,5 @@ test('large changes with long searches do not block changes that wait for an ent
     const change: Change = { kind: 'write-if-absent', ...lock };
     group.receive(4, mutate(group, operation(session, at), change));
   }
-  t.deepEqual(group.take('refused'), []);
+  t.deepEqual(group.take('rejected'), []);
 });

@@ -71,15 +71,15 @@ export class FinishedJobs {
   }
 
   /** Creates, changes or removes the history of a space. */
-  set(terms: KeepDoneCommand): void {
-    const { stampMs, dropped } = this.#state;
-    const known = this.#spaces.get(terms.space);
-    if (dropped.has(terms.space) || (known?.terms.mapStampMs ?? 0) > terms.mapStampMs) return;
-    if (terms.keepMs === 0) this.drop(terms.space);
+  set(options: KeepDoneCommand): void {
+    const { timestampMs, dropped } = this.#state;
+    const known = this.#spaces.get(options.space);
+    if (dropped.has(options.space) || (known?.options.mapTimestampMs ?? 0) > options.mapTimestampMs) return;
+    if (options.keepMs === 0) this.drop(options.space);
     else if (known === undefined)
-      this.#spaces.set(terms.space, new SpaceHistory(terms, stampMs, this.#state));
+      this.#spaces.set(options.space, new SpaceHistory(options, timestampMs, this.#state));
     else {
-      known.terms = terms;
+      known.options = options;
       this.#trim();
     }
   }
@@ -103,7 +103,7 @@ export class FinishedJobs {
 
   /** Call it before an entry is applied, when the partition's clock has moved. */
   beginEntry(): void {
-    if (this.#dueMs <= this.#state.stampMs) this.#trim();
+    if (this.#dueMs <= this.#state.timestampMs) this.#trim();
   }
 
   /** Call it when the partition's clock is set. See `SpaceHistory.moveTimes`. */
@@ -117,7 +117,7 @@ export class FinishedJobs {
   /** Records the end of a job. Call it while the tuple still exists. */
   add(row: Row, outcome: JobOutcome, reason = ''): void {
     if (this.#spaces.size === 0) return;
-    const { tuples, jobs, stampMs: endedAtMs } = this.#state;
+    const { tuples, jobs, timestampMs: endedAtMs } = this.#state;
     const history = this.#spaces.get(tuples.rows.space(row));
     if (history === undefined) return;
     const stored = tuples.stored(row);
@@ -135,13 +135,13 @@ export class FinishedJobs {
   /** The end of a job is not recorded, so the history is only complete from now on. */
   skip(row: Row): void {
     const history = this.#spaces.get(this.#state.tuples.rows.space(row));
-    if (history !== undefined) history.sinceMs = this.#state.stampMs + 1;
+    if (history !== undefined) history.sinceMs = this.#state.timestampMs + 1;
   }
 
   /** The items of a snapshot of the present state. The state can change while they are read. */
   items(): Iterable<SavedItem> {
-    const cuts = [...this.#spaces.values()].map(({ terms, sinceMs, cutMs, blocks, open }) => ({
-      head: { kind: 'history', terms, sinceMs, cutMs } as const,
+    const cuts = [...this.#spaces.values()].map(({ options, sinceMs, cutMs, blocks, open }) => ({
+      head: { kind: 'history', options, sinceMs, cutMs } as const,
       blocks: [...blocks, open],
     }));
     return (function* () {
@@ -155,9 +155,9 @@ export class FinishedJobs {
   /** Loading: adds an item, whose memory can be reused afterwards. Throws DecodeError. */
   load({ item, address }: SavedItem): void {
     if (item.kind === 'history') {
-      if (this.#loading !== undefined || this.#spaces.has(item.terms.space))
+      if (this.#loading !== undefined || this.#spaces.has(item.options.space))
         throw malformed('a history is incomplete, or appears twice');
-      this.#loading = new SpaceHistory(item.terms, item.sinceMs, this.#state);
+      this.#loading = new SpaceHistory(item.options, item.sinceMs, this.#state);
       this.#loading.cutMs = item.cutMs;
     } else if (item.kind === 'filter') {
       const { saved, jobs } = required(this.#unfiltered);
@@ -179,7 +179,7 @@ export class FinishedJobs {
     if (!history.load({ first, count, firstMs, lastMs, size, closedAt, agesFromMs, place }))
       throw malformed('a block of a history does not fit');
     if (closedAt > 0) return;
-    this.#spaces.set(history.terms.space, history);
+    this.#spaces.set(history.options.space, history);
     this.#dueMs = Math.min(this.#dueMs, history.dueMs);
     this.#loading = undefined;
   }
@@ -187,7 +187,7 @@ export class FinishedJobs {
   #trim(): void {
     this.#dueMs = Number.POSITIVE_INFINITY;
     for (const history of this.#spaces.values()) {
-      history.trim(this.#state.stampMs);
+      history.trim(this.#state.timestampMs);
       this.#dueMs = Math.min(this.#dueMs, history.dueMs);
     }
   }

@@ -48,7 +48,7 @@ export interface Block extends JobRange {
 type HistoryState = Pick<PartitionState, 'files' | 'limits' | 'appliedIndex'>;
 
 export class SpaceHistory {
-  terms: KeepDoneCommand;
+  options: KeepDoneCommand;
   /** The history has every job that has ended at this time or later. */
   sinceMs: number;
   /** The end of the newest job that the size limit has removed. 0 if there is none. */
@@ -58,13 +58,13 @@ export class SpaceHistory {
   readonly #blocks: Block[] = [];
   /** Size of the closed blocks, and of those among them that are in memory. */
   #closedBytes = 0;
-  #unfiledBytes = 0;
+  #unspilledBytes = 0;
   /** The open block. Bytes are only added, so that views of it stay valid. */
   #writer = newWriter();
   #open = { first: 1, count: 0, firstMs: 0, lastMs: 0 };
 
-  constructor(terms: KeepDoneCommand, sinceMs: number, state: HistoryState) {
-    this.terms = terms;
+  constructor(options: KeepDoneCommand, sinceMs: number, state: HistoryState) {
+    this.options = options;
     this.sinceMs = sinceMs;
     this.#state = state;
   }
@@ -98,18 +98,18 @@ export class SpaceHistory {
 
   /** Size of the jobs that are in memory, in bytes. */
   get heldBytes(): number {
-    return this.#unfiledBytes + this.#writer.position;
+    return this.#unspilledBytes + this.#writer.position;
   }
 
   /** Size of the closed blocks that are still in memory, in bytes. */
-  get unfiledBytes(): number {
-    return this.#unfiledBytes;
+  get unspilledBytes(): number {
+    return this.#unspilledBytes;
   }
 
   /** These blocks, the oldest first. */
-  unfiled(): readonly Block[] {
+  unspilled(): readonly Block[] {
     const found: Block[] = [];
-    for (let [at, left] = [this.#blocks.length - 1, this.#unfiledBytes]; left > 0; at -= 1) {
+    for (let [at, left] = [this.#blocks.length - 1, this.#unspilledBytes]; left > 0; at -= 1) {
       const block = this.#blocks[at] as Block;
       if (block.place.kind !== 'memory') continue;
       found.push(block);
@@ -122,7 +122,7 @@ export class SpaceHistory {
   get dueMs(): number {
     const [oldest] = this.#blocks;
     const oldestMs = oldest === undefined ? Number.POSITIVE_INFINITY : endMs(oldest);
-    return Math.min(this.#closeMs, oldestMs + this.terms.keepMs);
+    return Math.min(this.#closeMs, oldestMs + this.options.keepMs);
   }
 
   get #isFull(): boolean {
@@ -131,12 +131,12 @@ export class SpaceHistory {
 
   get #closeMs(): number {
     if (this.#open.count === 0) return Number.POSITIVE_INFINITY;
-    return this.#open.firstMs + Math.max(blockMsMin, Math.floor(this.terms.keepMs / blockShare));
+    return this.#open.firstMs + Math.max(blockMsMin, Math.floor(this.options.keepMs / blockShare));
   }
 
   /** Whether the size limit has removed jobs that are not old enough yet. */
-  isCut(stampMs: number): boolean {
-    return this.cutMs > 0 && this.cutMs + this.terms.keepMs > stampMs;
+  isCut(timestampMs: number): boolean {
+    return this.cutMs > 0 && this.cutMs + this.options.keepMs > timestampMs;
   }
 
   /** The newest block with a job below this number. */
@@ -157,12 +157,12 @@ export class SpaceHistory {
   }
 
   /** Closes the open block if it is full or old, and removes the blocks beyond the limits. */
-  trim(stampMs: number): void {
-    if (this.#isFull || this.#closeMs <= stampMs) this.#close();
-    const { keepMs, bytesMax } = this.terms;
+  trim(timestampMs: number): void {
+    if (this.#isFull || this.#closeMs <= timestampMs) this.#close();
+    const { keepMs, bytesMax } = this.options;
     let count = 0;
     for (const block of this.#blocks) {
-      const isOld = endMs(block) + keepMs <= stampMs;
+      const isOld = endMs(block) + keepMs <= timestampMs;
       // One job that is larger than the limit must not remove itself.
       const isNewest = count === this.#blocks.length - 1;
       if (!isOld && (this.#closedBytes <= bytesMax || isNewest)) break;
@@ -251,8 +251,8 @@ export class SpaceHistory {
     const sum = (blocks: readonly Block[]): number =>
       blocks.reduce((bytes, { size }) => bytes + size, 0);
     assert(sum(this.#blocks) === this.#closedBytes, 'wrong size of a history');
-    const unfiled = this.#blocks.filter(({ place }) => place.kind === 'memory');
-    assert(sum(unfiled) === this.#unfiledBytes, 'wrong memory size of a history');
+    const unspilled = this.#blocks.filter(({ place }) => place.kind === 'memory');
+    assert(sum(unspilled) === this.#unspilledBytes, 'wrong memory size of a history');
     const counts = this.#blocks.reduce((all, { count }) => all + count, this.#open.count);
     assert(counts === this.count, 'the jobs of a history must be numbered without gaps');
   }
@@ -268,7 +268,7 @@ export class SpaceHistory {
   #kept(block: Block): Block {
     const { place, size } = block;
     this.#closedBytes += size;
-    if (place.kind === 'memory') this.#unfiledBytes += size;
+    if (place.kind === 'memory') this.#unspilledBytes += size;
     else
       for (const address of [place.jobs, place.filter]) if (address) this.#state.files.use(address);
     return block;
@@ -276,7 +276,7 @@ export class SpaceHistory {
 
   #release({ place, size }: Block): void {
     this.#closedBytes -= size;
-    if (place.kind === 'memory') this.#unfiledBytes -= size;
+    if (place.kind === 'memory') this.#unspilledBytes -= size;
     else
       for (const address of [place.jobs, place.filter])
         if (address) this.#state.files.release(address);

@@ -6,16 +6,16 @@
  */
 
 import { copyBytes, malformed, Reader, Writer } from '@tuplet/proto';
-import type { LogIndex, Slot, SpaceId, StampMs, TupleId } from '../../../base/ids.ts';
+import type { LogIndex, Slot, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
 import type { EventPlace, JobInfo } from '../../../schema/gen/results.ts';
 import { type Row, RowContent, stateNumbers, tupleStates } from '../tuples/rows.ts';
 import type { TupleStore } from '../tuples/tuple-store.ts';
 import type { Room } from './byte-log.ts';
-import type { HistoryKind, SpaceEvent } from './history.ts';
+import type { LoggedEventKind, SpaceEvent } from './history.ts';
 
 /** The stored number of each kind of event. */
-export const historyKinds = {
+export const loggedEventKinds = {
   written: 1,
   taken: 2,
   returned: 3,
@@ -30,8 +30,8 @@ export const historyKinds = {
   changed: 12,
 } as const;
 
-const kindOf = new Map<number, HistoryKind>(
-  (Object.keys(historyKinds) as HistoryKind[]).map((kind) => [historyKinds[kind], kind]),
+const kindOf = new Map<number, LoggedEventKind>(
+  (Object.keys(loggedEventKinds) as LoggedEventKind[]).map((kind) => [loggedEventKinds[kind], kind]),
 );
 
 // Offsets of the fields in an event. For a value with more than 32 bits, `…High` contains the upper
@@ -45,9 +45,9 @@ const stateShift = 5;
 const slotAt = 2;
 const positionAt = 4;
 const revisionAt = 8;
-const stampAt = 12;
+const timestampAt = 12;
 const revisionHighAt = 16;
-const stampHighAt = 18;
+const timestampHighAt = 18;
 const spaceAt = 20;
 const idAt = 24;
 const idHighAt = 28;
@@ -75,7 +75,7 @@ export const eventHeadBytes = 64;
 export interface EventHead {
   revision: number;
   position: number;
-  stampMs: number;
+  timestampMs: number;
 }
 
 /**
@@ -104,7 +104,7 @@ export function dueAt(dueMs: number): EventMore {
 const nothing = new Uint8Array(0);
 
 /** Selects events. */
-export type EventFilter = (space: SpaceId, kind: HistoryKind | undefined) => boolean;
+export type EventFilter = (space: SpaceId, kind: LoggedEventKind | undefined) => boolean;
 
 /** Reused for every event, because one entry passes all events of a partition to `blankedIf`. */
 const blank = new Uint8Array(eventHeadBytes);
@@ -118,13 +118,13 @@ export function blankedIf(isBlanked: EventFilter, record: Uint8Array): Uint8Arra
   copyBytes(blank, 0, record, 0, eventHeadBytes);
   const kind = kindOf.get(blankView.getUint8(kindAt) & kindMask);
   if (!isBlanked(blankView.getUint32(spaceAt, true) as SpaceId, kind)) return record;
-  blankView.setUint8(kindAt, historyKinds.ready | (stateNumbers.ready << stateShift));
+  blankView.setUint8(kindAt, loggedEventKinds.ready | (stateNumbers.ready << stateShift));
   blankView.setUint32(spaceAt, 0, true);
   blankView.setUint32(sizeAt, 0, true);
   return blank;
 }
 
-function isFailure(kind: HistoryKind): boolean {
+function isFailure(kind: LoggedEventKind): boolean {
   return kind === 'failed' || kind === 'dead';
 }
 
@@ -136,7 +136,7 @@ const content = new RowContent();
  * tuple can have a thousand steps.
  */
 export function eventBytes(
-  kind: HistoryKind,
+  kind: LoggedEventKind,
   tuples: TupleStore,
   row: Row,
   more: EventMore | undefined,
@@ -150,7 +150,7 @@ export function eventBytes(
 /** Writes an event about the current state of a row. The caller has reserved the memory. */
 export function putEvent(
   { bytes, view, writeAt: at }: Room,
-  kind: HistoryKind,
+  kind: LoggedEventKind,
   head: EventHead,
   tuples: TupleStore,
   row: Row,
@@ -159,14 +159,14 @@ export function putEvent(
   const { rows, slabs } = tuples;
   rows.read(row, content);
   const { leaseEndMs } = content;
-  const isFiled = content.stubBytes > 0;
-  const fields = kind === 'changed' ? nothing : isFiled ? tuples.bytesOf(row) : undefined;
+  const isSpilled = content.stubBytes > 0;
+  const fields = kind === 'changed' ? nothing : isSpilled ? tuples.bytesOf(row) : undefined;
   const size = fields?.length ?? content.size;
-  const happened = historyKinds[kind] | (stateNumbers[content.state] << stateShift);
+  const happened = loggedEventKinds[kind] | (stateNumbers[content.state] << stateShift);
   view.setUint32(at, 1 | (happened << 8) | (content.slot << 16), true);
   view.setUint32(at + positionAt, head.position, true);
   putWide(view, at + revisionAt, at + revisionHighAt, head.revision);
-  putWide(view, at + stampAt, at + stampHighAt, head.stampMs);
+  putWide(view, at + timestampAt, at + timestampHighAt, head.timestampMs);
   view.setUint32(at + spaceAt, content.space, true);
   const id = tuples.idOf(row);
   view.setUint32(at + idAt, id, true);
@@ -184,23 +184,23 @@ export function putEvent(
   if (more !== undefined) bytes.set(more.bytes, at + eventHeadBytes + size);
 }
 
-/** Reads the position and stamp of the event at offset `at`. */
+/** Reads the position and timestamp of the event at offset `at`. */
 export function readHead(view: DataView, at: number, head: EventHead): void {
   head.revision = wide(view, at + revisionAt, at + revisionHighAt);
   head.position = view.getUint32(at + positionAt, true);
-  head.stampMs = wide(view, at + stampAt, at + stampHighAt);
+  head.timestampMs = wide(view, at + timestampAt, at + timestampHighAt);
 }
 
-/** Position of an event in the history. */
+/** Position of an event in the event log. */
 export function placeOf(record: Uint8Array): EventPlace {
-  const head = { revision: 0, position: 0, stampMs: 0 };
+  const head = { revision: 0, position: 0, timestampMs: 0 };
   readHead(viewOf(record), 0, head);
   return { revision: head.revision as LogIndex, position: head.position };
 }
 
 /** When an event happened. */
-export function stampOf(record: Uint8Array): StampMs {
-  return wide(viewOf(record), stampAt, stampHighAt) as StampMs;
+export function eventTimestampMs(record: Uint8Array): TimestampMs {
+  return wide(viewOf(record), timestampAt, timestampHighAt) as TimestampMs;
 }
 
 /** The slot of an event's tuple. */
@@ -210,7 +210,7 @@ export function slotOf(record: Uint8Array): Slot {
 
 /** Returns an event about the current state of a row, in memory of its own. */
 export function encodeEvent(
-  kind: HistoryKind,
+  kind: LoggedEventKind,
   head: EventHead,
   tuples: TupleStore,
   row: Row,
@@ -250,7 +250,7 @@ function idIn(view: DataView): TupleId {
 export function tuplesIn(record: Uint8Array): readonly Uint8Array[] {
   const oldAt = eventHeadBytes + viewOf(record).getUint32(sizeAt, true);
   const tuple = record.subarray(eventHeadBytes, oldAt);
-  const isReplaced = (viewOf(record).getUint8(kindAt) & kindMask) === historyKinds.replaced;
+  const isReplaced = (viewOf(record).getUint8(kindAt) & kindMask) === loggedEventKinds.replaced;
   return isReplaced ? [tuple, record.subarray(oldAt)] : [tuple];
 }
 
@@ -271,7 +271,7 @@ const noJob: JobInfo = {
 export function decodeEvent(record: Uint8Array): SpaceEvent {
   const view = viewOf(record);
   const kind = required(kindOf.get(view.getUint8(kindAt) & kindMask));
-  const head = { revision: 0, position: 0, stampMs: 0 };
+  const head = { revision: 0, position: 0, timestampMs: 0 };
   readHead(view, 0, head);
   const oldAt = eventHeadBytes + view.getUint32(sizeAt, true);
   const replaced = kind === 'replaced';
@@ -285,7 +285,7 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
     place: { revision: head.revision as LogIndex, position: head.position },
     kind,
     last: endsRevision(record),
-    stampMs: head.stampMs as StampMs,
+    timestampMs: head.timestampMs as TimestampMs,
     space: view.getUint32(spaceAt, true) as SpaceId,
     slot: view.getUint16(slotAt, true) as Slot,
     tuple: {
@@ -293,11 +293,11 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
       revision: wide(view, tupleRevisionAt, tupleRevisionHighAt) as LogIndex,
       bytes: record.slice(eventHeadBytes, oldAt),
       deliveries: view.getUint32(deliveriesAt, true) & deliveriesMask,
-      writtenAtMs: wide(view, writtenAt, writtenHighAt) as StampMs,
-      leaseEndMs: leaseEndMs === 0 ? undefined : (leaseEndMs as StampMs),
+      writtenAtMs: wide(view, writtenAt, writtenHighAt) as TimestampMs,
+      leaseEndMs: leaseEndMs === 0 ? undefined : (leaseEndMs as TimestampMs),
       state: required(tupleStates[view.getUint8(kindAt) >>> stateShift]),
       failures: failures === 0 ? undefined : failures,
-      job: dueMs === 0 ? undefined : { ...noJob, dueMs: dueMs as StampMs },
+      job: dueMs === 0 ? undefined : { ...noJob, dueMs: dueMs as TimestampMs },
       trace: undefined,
       originalId: undefined,
     },

@@ -5,8 +5,8 @@
 
 import { malformed, NumberMap, type Reader } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { LogIndex, Slot, SpaceId, StampMs } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import type { EventPlace, StoredTuple } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
 import type { Row } from '../tuples/rows.ts';
@@ -21,25 +21,25 @@ import {
   encodeEvent,
   eventBytes,
   eventHeadBytes,
-  historyKinds,
+  loggedEventKinds,
   lastFlagAt,
   placeOf,
   putEvent,
   readHead,
-  stampOf,
+  eventTimestampMs,
 } from './event-codec.ts';
 import type { NamedReaders } from './named-readers.ts';
 
 /** What has happened to a tuple. When a space is dropped, its tuples count as cancelled. */
-export type HistoryKind = keyof typeof historyKinds;
+export type LoggedEventKind = keyof typeof loggedEventKinds;
 
 /** A change of one tuple. */
 export interface SpaceEvent {
   readonly place: EventPlace;
-  readonly kind: HistoryKind;
+  readonly kind: LoggedEventKind;
   /** Whether this is the last event of its revision. */
   readonly last: boolean;
-  readonly stampMs: StampMs;
+  readonly timestampMs: TimestampMs;
   readonly space: SpaceId;
   readonly slot: Slot;
   /** The tuple after the event, or before its removal. */
@@ -54,22 +54,22 @@ export interface SpaceEvent {
  * How old the events can be, and how many bytes they can use together. Older ones are evicted. If a
  * limit is 0, no events are kept.
  */
-type HistoryLimits = Pick<SpaceLimits, 'historyBytesMax' | 'historyMs'>;
+type EventLimits = Pick<StateLimits, 'eventBytesMax' | 'eventAgeMs'>;
 
 /** Negative if `a` is before `b`, 0 if they are equal, otherwise positive. */
 export function comparePlaces(a: EventPlace, b: EventPlace): number {
   return a.revision - b.revision || a.position - b.position;
 }
 
-/** The event history of one partition. */
-export class EventHistory {
+/** The event log of one partition. */
+export class EventLog {
   readonly #log = new ByteLog();
-  readonly #limits: HistoryLimits;
+  readonly #limits: EventLimits;
   readonly #keepsNone: boolean;
   // Invariant: the position of the newest evicted event.
   readonly #cut: EventHead = noEvent();
   readonly #last: EventHead = noEvent();
-  /** The oldest event. Its stamp is Infinity if there is none. */
+  /** The oldest event. Its timestamp is Infinity if there is none. */
   readonly #oldest: EventHead = noEvent();
   /** The first event of the last records that were loaded. */
   readonly #loaded: EventHead = noEvent();
@@ -81,9 +81,9 @@ export class EventHistory {
   #foundAt = 0;
   readonly #counts = new NumberMap<number[]>();
 
-  constructor(limits: HistoryLimits) {
+  constructor(limits: EventLimits) {
     this.#limits = limits;
-    this.#keepsNone = limits.historyBytesMax === 0 || limits.historyMs === 0;
+    this.#keepsNone = limits.eventBytesMax === 0 || limits.eventAgeMs === 0;
   }
 
   /** Position of the newest event ever added. New streams start here. */
@@ -102,7 +102,7 @@ export class EventHistory {
 
   /**
    * Number of events of a space since this replica was loaded, for metrics. The index is the number of
-   * the kind in `historyKinds`. The array changes in place. Undefined if there were none.
+   * the kind in `loggedEventKinds`. The array changes in place. Undefined if there were none.
    */
   countsOf(space: SpaceId): readonly number[] | undefined {
     return this.#counts.get(space);
@@ -114,11 +114,11 @@ export class EventHistory {
   }
 
   /**
-   * When the oldest event becomes too old, if no entry follows the one with this stamp. Infinity if
-   * there are no events.
+   * When the oldest event becomes too old, if no entry follows the one with this timestamp.
+   * Infinity if there are no events.
    */
-  forgetMs(stampMs: StampMs): number {
-    return this.#log.count === 0 ? Number.POSITIVE_INFINITY : stampMs + this.#limits.historyMs;
+  forgetMs(timestampMs: TimestampMs): number {
+    return this.#log.count === 0 ? Number.POSITIVE_INFINITY : timestampMs + this.#limits.eventAgeMs;
   }
 
   /** Size of the encoded events, in bytes. */
@@ -162,20 +162,20 @@ export class EventHistory {
   }
 
   /** Adds an event about the current state of a row. */
-  add(kind: HistoryKind, state: EventSource, row: Row, more?: EventMore): void {
-    const { tuples, appliedIndex, stampMs } = state;
+  add(kind: LoggedEventKind, state: EventSource, row: Row, more?: EventMore): void {
+    const { tuples, appliedIndex, timestampMs } = state;
     const space = tuples.rows.space(row);
     let counts = this.#counts.get(space);
     if (counts === undefined) {
-      counts = new Array(1 + Object.keys(historyKinds).length).fill(0);
+      counts = new Array(1 + Object.keys(loggedEventKinds).length).fill(0);
       this.#counts.set(space, counts);
     }
-    counts[historyKinds[kind]] = (counts[historyKinds[kind]] ?? 0) + 1;
+    counts[loggedEventKinds[kind]] = (counts[loggedEventKinds[kind]] ?? 0) + 1;
     const last = this.#last;
     const isFirst = last.revision !== appliedIndex;
     last.position = isFirst ? 0 : last.position + 1;
     last.revision = appliedIndex;
-    last.stampMs = stampMs;
+    last.timestampMs = timestampMs;
     if (state.readers.spaces.size > 0) this.#offer(kind, state, row, more);
     if (this.#keepsNone) {
       copyHead(last, this.#cut);
@@ -197,21 +197,21 @@ export class EventHistory {
   /**
    * Call it after an entry was applied. Evicts events beyond the limits.
    */
-  endEntry(stampMs: StampMs): void {
-    const { historyBytesMax, historyMs } = this.#limits;
+  endEntry(timestampMs: TimestampMs): void {
+    const { eventBytesMax, eventAgeMs } = this.#limits;
     // After an idle time there may be 100,000 old events. Evicting them one by one takes 10 ms.
-    if (this.#last.stampMs + historyMs <= stampMs) this.#cutAll();
+    if (this.#last.timestampMs + eventAgeMs <= timestampMs) this.#cutAll();
     while (
-      this.#log.payloadBytes > historyBytesMax ||
-      this.#oldest.stampMs + historyMs <= stampMs
+      this.#log.payloadBytes > eventBytesMax ||
+      this.#oldest.timestampMs + eventAgeMs <= timestampMs
     ) {
       this.#cutFirst();
     }
   }
 
   /** Call it when the clock is set. Events with a date in the future would keep deleted data for too long. */
-  cutFuture(nowMs: StampMs): void {
-    if (this.#last.stampMs > nowMs + this.#limits.historyMs) this.#cutAll();
+  cutFuture(nowMs: TimestampMs): void {
+    if (this.#last.timestampMs > nowMs + this.#limits.eventAgeMs) this.#cutAll();
   }
 
   /** Removes the content of some events. Streams pass over them, and their cursors stay valid. */
@@ -248,20 +248,20 @@ export class EventHistory {
     if (begin === log.first) copyHead(this.#loaded, this.#oldest);
     let newest = begin;
     while (log.next(newest) < log.end) newest = log.next(newest);
-    // After the clock was set back, this stamp decides which events are removed.
-    this.#last.stampMs = stampOf(log.at(newest));
+    // After the clock was set back, this timestamp decides which events are removed.
+    this.#last.timestampMs = eventTimestampMs(log.at(newest));
     return count;
   }
 
-  /** Loading: sets the positions of the newest evicted event and of the end of the history. */
+  /** Loading: sets the positions of the newest evicted event and of the end of the event log. */
   loadPlaces(cut: EventPlace, last: EventPlace): void {
-    copyHead({ ...cut, stampMs: 0 }, this.#cut);
-    // `load` sets the stamp if there are events.
-    copyHead({ ...last, stampMs: Number.POSITIVE_INFINITY }, this.#last);
+    copyHead({ ...cut, timestampMs: 0 }, this.#cut);
+    // `load` sets the timestamp if there are events.
+    copyHead({ ...last, timestampMs: Number.POSITIVE_INFINITY }, this.#last);
   }
 
   /** Checks positions, marks, limits and counters. Expensive, for tests. */
-  verify(stampMs: StampMs): void {
+  verify(timestampMs: TimestampMs): void {
     let previous = this.cutPlace;
     let ended = true;
     let count = 0;
@@ -275,39 +275,39 @@ export class EventHistory {
           'the last event of a revision must be marked',
         );
       // After the clock was set back, later events can be older than the first one.
-      else assert(event.stampMs + this.#limits.historyMs > stampMs, 'old events must be removed');
+      else assert(event.timestampMs + this.#limits.eventAgeMs > timestampMs, 'old events must be removed');
       ended = event.last;
       previous = place;
       count += 1;
     }
     assert(ended, 'the last event of a revision must be marked');
     assert(count === this.#log.count, 'wrong number of events');
-    assert(comparePlaces(previous, this.lastPlace) === 0, 'the history must end at its last place');
-    assert(this.#log.payloadBytes <= this.#limits.historyBytesMax, 'the history exceeds its limit');
+    assert(comparePlaces(previous, this.lastPlace) === 0, 'the event log must end at its last place');
+    assert(this.#log.payloadBytes <= this.#limits.eventBytesMax, 'the event log exceeds its limit');
   }
 
   /** Gives the newest event to named readers. */
-  #offer(kind: HistoryKind, { tuples, readers }: EventSource, row: Row, more?: EventMore): void {
+  #offer(kind: LoggedEventKind, { tuples, readers }: EventSource, row: Row, more?: EventMore): void {
     const encode = (): Uint8Array => encodeEvent(kind, this.#last, tuples, row, more);
-    readers.add(tuples.rows.space(row), historyKinds[kind], tuples.rows.slot(row), encode);
+    readers.add(tuples.rows.space(row), loggedEventKinds[kind], tuples.rows.slot(row), encode);
   }
 
   #cutAll(): void {
     if (this.#log.count === 0) return;
     copyHead(this.#last, this.#cut);
     this.#log.cutAll();
-    this.#oldest.stampMs = Number.POSITIVE_INFINITY;
+    this.#oldest.timestampMs = Number.POSITIVE_INFINITY;
   }
 
   #cutFirst(): void {
     const log = this.#log;
     const oldest = this.#oldest;
     const cut = this.#cut;
-    // `cut` can be newer than the oldest event if the history was turned off for a while.
+    // `cut` can be newer than the oldest event if the event log was turned off for a while.
     const later = oldest.revision - cut.revision || oldest.position - cut.position;
     if (later > 0) copyHead(oldest, cut);
     log.cutFirst();
-    if (log.count === 0) oldest.stampMs = Number.POSITIVE_INFINITY;
+    if (log.count === 0) oldest.timestampMs = Number.POSITIVE_INFINITY;
     else readHead(log.viewOf(log.first), log.startOf(log.first), oldest);
   }
 }
@@ -316,19 +316,19 @@ export class EventHistory {
 interface EventSource {
   /** Log index of the entry. */
   readonly appliedIndex: LogIndex;
-  readonly stampMs: StampMs;
+  readonly timestampMs: TimestampMs;
   readonly tuples: TupleStore;
   readonly readers: NamedReaders;
 }
 
 function noEvent(): EventHead {
-  return { revision: 0, position: 0, stampMs: Number.POSITIVE_INFINITY };
+  return { revision: 0, position: 0, timestampMs: Number.POSITIVE_INFINITY };
 }
 
 function copyHead(from: EventHead, to: EventHead): void {
   to.revision = from.revision;
   to.position = from.position;
-  to.stampMs = from.stampMs;
+  to.timestampMs = from.timestampMs;
 }
 
 function placeIn({ revision, position }: EventHead): EventPlace {

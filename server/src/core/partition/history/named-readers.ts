@@ -5,11 +5,11 @@
  */
 import { malformed } from '@tuplet/proto';
 import { assert, unreachable } from '../../../base/assert.ts';
-import type { Slot, SpaceId, StampMs } from '../../../base/ids.ts';
+import type { Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { readersMax, restoredIdsSkipped } from '../../../base/limits.ts';
-import type { CreateReader, ReaderCommand, ReaderTerms } from '../../../schema/gen/log.ts';
+import type { CreateReader, ReaderCommand, ReaderOptions } from '../../../schema/gen/log.ts';
 import type { ReaderItem, SavedReader } from '../../../schema/gen/snapshot.ts';
-import { historyKinds, labelOf, slotOf } from './event-codec.ts';
+import { loggedEventKinds, labelOf, slotOf } from './event-codec.ts';
 
 /** Approximate memory of an event without its record, in bytes. It is part of the log format. */
 const eventOverheadBytes = 256;
@@ -27,7 +27,7 @@ export interface KeptEvent {
 
 /** A reader in one partition, with the events that it has not finished. */
 export class NamedReader {
-  readonly terms: ReaderTerms;
+  readonly options: ReaderOptions;
   /** It needs no event up to this number. */
   position: number;
   /** Whether it has exceeded the limit. It then has no events, and gets none. */
@@ -38,10 +38,10 @@ export class NamedReader {
   #events: (KeptEvent | undefined)[] = [];
   #first = 0;
 
-  constructor({ terms, slots, position, overflowed }: SavedReader) {
+  constructor({ options, slots, position, overflowed }: SavedReader) {
     // Copy the template, because the memory of entries and chunks is reused. `slice` would not copy a
     // Buffer.
-    this.terms = { ...terms, template: terms.template && new Uint8Array(terms.template) };
+    this.options = { ...options, template: options.template && new Uint8Array(options.template) };
     this.#slots = slots && new Set(slots.slots);
     this.position = position;
     this.overflowed = overflowed;
@@ -58,7 +58,7 @@ export class NamedReader {
 
   /** `kind` is the stored number of a kind. */
   wants(kind: number, slot: Slot): boolean {
-    if (this.overflowed || (this.terms.kinds & (1 << kind)) === 0) return false;
+    if (this.overflowed || (this.options.kinds & (1 << kind)) === 0) return false;
     return this.#slots === undefined || this.#slots.has(slot);
   }
 
@@ -84,8 +84,8 @@ export class NamedReader {
   }
 
   saved(): SavedReader {
-    const { terms, position, overflowed } = this;
-    return { terms, slots: this.#slots && { slots: [...this.#slots] }, position, overflowed };
+    const { options, position, overflowed } = this;
+    return { options, slots: this.#slots && { slots: [...this.#slots] }, position, overflowed };
   }
 }
 
@@ -97,7 +97,7 @@ export interface SpaceReaders {
   counter: number;
   bytes: number;
   bytesMax: number;
-  mapStampMs: StampMs;
+  mapTimestampMs: TimestampMs;
 }
 
 /** The named readers of all spaces in one partition. */
@@ -144,20 +144,20 @@ export class NamedReaders {
   }
 
   /** Applies an entry. `newId` returns an id that this partition has never used. */
-  apply({ space, bytesMax, mapStampMs, change }: ReaderCommand, newId: () => number): void {
+  apply({ space, bytesMax, mapTimestampMs, change }: ReaderCommand, newId: () => number): void {
     this.changes += 1;
-    const kept = this.spaces.get(space) ?? noReaders({ counter: 0, bytesMax, mapStampMs });
-    if (mapStampMs >= kept.mapStampMs) {
+    const kept = this.spaces.get(space) ?? noReaders({ counter: 0, bytesMax, mapTimestampMs });
+    if (mapTimestampMs >= kept.mapTimestampMs) {
       kept.bytesMax = bytesMax;
-      kept.mapStampMs = mapStampMs;
+      kept.mapTimestampMs = mapTimestampMs;
     }
     if (change?.kind === 'create') create(kept, change, newId);
     else if (change !== undefined) {
       const reader = kept.readers.get(change.name);
       if (change.kind === 'advance') {
-        if (reader?.terms.id === change.id) advance(kept, reader, change.through);
+        if (reader?.options.id === change.id) advance(kept, reader, change.through);
       } else if (change.kind === 'delete') {
-        if (reader !== undefined && reader.terms.id <= change.id) remove(kept, reader);
+        if (reader !== undefined && reader.options.id <= change.id) remove(kept, reader);
       } else unreachable(change);
     }
     enforceLimit(kept);
@@ -173,9 +173,9 @@ export class NamedReaders {
   /** The present state as items of a snapshot. They do not change if the state does. */
   items(): Iterable<ReaderItem> {
     const cuts = [...this.spaces].map(([space, kept]) => {
-      const { bytesMax, mapStampMs, counter } = kept;
+      const { bytesMax, mapTimestampMs, counter } = kept;
       const readers = [...kept.readers.values()].map((reader) => reader.saved());
-      const head = { kind: 'readers', space, bytesMax, mapStampMs, counter, readers } as const;
+      const head = { kind: 'readers', space, bytesMax, mapTimestampMs, counter, readers } as const;
       return { head, events: [...kept.events.values()] };
     });
     return (function* (): Generator<ReaderItem> {
@@ -190,7 +190,7 @@ export class NamedReaders {
   load(item: ReaderItem): void {
     if (item.kind === 'readers') {
       const kept = noReaders(item);
-      for (const saved of item.readers) kept.readers.set(saved.terms.name, new NamedReader(saved));
+      for (const saved of item.readers) kept.readers.set(saved.options.name, new NamedReader(saved));
       this.spaces.set(item.space, kept);
       this.#loading = kept;
       return;
@@ -198,7 +198,7 @@ export class NamedReaders {
     const kept = this.#loading;
     if (kept === undefined) throw malformed('an event comes before its readers');
     const event = { number: item.number, record: new Uint8Array(item.record), readers: 0 };
-    const kind = historyKinds[labelOf(event.record).kind];
+    const kind = loggedEventKinds[labelOf(event.record).kind];
     const slot = slotOf(event.record);
     for (const reader of kept.readers.values())
       if (reader.position < event.number && reader.wants(kind, slot)) reader.push(event);
@@ -214,7 +214,7 @@ export class NamedReaders {
     for (const [space, kept] of this.spaces) {
       if (!spaces.has(space)) this.spaces.delete(space);
       kept.counter += restoredIdsSkipped;
-      kept.mapStampMs = 0 as StampMs;
+      kept.mapTimestampMs = 0 as TimestampMs;
     }
   }
 
@@ -237,9 +237,9 @@ export class NamedReaders {
 function noReaders({
   counter,
   bytesMax,
-  mapStampMs,
-}: Pick<SpaceReaders, 'counter' | 'bytesMax' | 'mapStampMs'>): SpaceReaders {
-  return { readers: new Map(), events: new Map(), counter, bytes: 0, bytesMax, mapStampMs };
+  mapTimestampMs,
+}: Pick<SpaceReaders, 'counter' | 'bytesMax' | 'mapTimestampMs'>): SpaceReaders {
+  return { readers: new Map(), events: new Map(), counter, bytes: 0, bytesMax, mapTimestampMs };
 }
 
 function bytesOf({ record }: KeptEvent): number {
@@ -251,20 +251,20 @@ function keep(kept: SpaceReaders, event: KeptEvent): void {
   kept.bytes += bytesOf(event) + (event.readers - 1) * sharingBytes;
 }
 
-function create(kept: SpaceReaders, { terms, slots }: CreateReader, newId: () => number): void {
-  const known = kept.readers.get(terms.name);
-  if (known !== undefined && known.terms.id >= terms.id) return;
+function create(kept: SpaceReaders, { options, slots }: CreateReader, newId: () => number): void {
+  const known = kept.readers.get(options.name);
+  if (known !== undefined && known.options.id >= options.id) return;
   // A removal of the older one was interrupted.
   if (known !== undefined) remove(kept, known);
   if (kept.readers.size >= readersMax) return;
-  const own = { ...terms, id: terms.id || newId() };
-  const reader = new NamedReader({ terms: own, slots, position: kept.counter, overflowed: false });
-  kept.readers.set(terms.name, reader);
+  const own = { ...options, id: options.id || newId() };
+  const reader = new NamedReader({ options: own, slots, position: kept.counter, overflowed: false });
+  kept.readers.set(options.name, reader);
 }
 
 function remove(kept: SpaceReaders, reader: NamedReader): void {
   advance(kept, reader, kept.counter);
-  kept.readers.delete(reader.terms.name);
+  kept.readers.delete(reader.options.name);
 }
 
 function advance(kept: SpaceReaders, reader: NamedReader, through: number): void {
@@ -283,8 +283,8 @@ function enforceLimit(kept: SpaceReaders): void {
   while (kept.bytes > kept.bytesMax) {
     const readers = [...kept.readers.values()];
     const sums = new Map<string | undefined, number>();
-    const sumOf = ({ terms }: NamedReader): number => sums.get(terms.owner) ?? 0;
-    for (const each of readers) sums.set(each.terms.owner, sumOf(each) + each.bytes);
+    const sumOf = ({ options }: NamedReader): number => sums.get(options.owner) ?? 0;
+    for (const each of readers) sums.set(each.options.owner, sumOf(each) + each.bytes);
     const reader = readers.reduce((a, b) =>
       (sumOf(b) - sumOf(a) || b.bytes - a.bytes) > 0 ? b : a,
     );

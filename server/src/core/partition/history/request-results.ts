@@ -7,8 +7,8 @@
 import { type Hash64, hashInto, NumberMap, Reader, Writer } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { DeadlineHeap } from '../../../base/deadline-heap.ts';
-import type { SpaceId, StampMs } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import { decodeMessage, enter, leave } from '../../../base/wire-fields.ts';
 import { type RequestOperation, readRequestOperation } from '../../../schema/gen/log.ts';
 import type { Result, StoredTuple } from '../../../schema/gen/results.ts';
@@ -20,7 +20,7 @@ import {
 import { ByteLog, type ByteLogCut } from './byte-log.ts';
 
 type RequestResultLimits = Pick<
-  SpaceLimits,
+  StateLimits,
   'requestResultMs' | 'requestResultBytesMax' | 'requestResultYoungMs'
 >;
 
@@ -61,11 +61,11 @@ export class RequestResults {
   readonly #writer = new Writer();
   #bytes = 0;
   /**
-   * The stamp with which the present leader began. 0: unknown. The clock of a single
+   * The timestamp with which the present leader began. 0: unknown. The clock of a single
    * node can jump there (semantics 4.24), so until the leader has served for long enough, no result is too
    * old.
    */
-  ledSinceMs: StampMs | 0 = 0;
+  ledSinceMs: TimestampMs | 0 = 0;
 
   constructor(limits: RequestResultLimits) {
     this.#limits = limits;
@@ -107,14 +107,14 @@ export class RequestResults {
   /** Stores the result of a new request, at the level of the entry that contains it. */
   add(
     request: RequestOperation,
-    { level, stampMs }: { readonly level: number; readonly stampMs: StampMs },
+    { level, timestampMs }: { readonly level: number; readonly timestampMs: TimestampMs },
     result: Result,
   ): void {
     const writer = this.#writer;
     writer.reset();
     writer.level = level;
-    writeRequestResult(writer, { request, stampMs, result: withoutLarge(result) });
-    this.#append(writer.view(), request, stampMs);
+    writeRequestResult(writer, { request, timestampMs, result: withoutLarge(result) });
+    this.#append(writer.view(), request, timestampMs);
   }
 
   /**
@@ -122,19 +122,19 @@ export class RequestResults {
    * largest share, so that no user shortens the memory of others. Also removes some of those that
    * are too old.
    */
-  endEntry(stampMs: StampMs): void {
+  endEntry(timestampMs: TimestampMs): void {
     const { requestResultMs, requestResultBytesMax, requestResultYoungMs } = this.#limits;
-    const oldMs = stampMs - requestResultYoungMs;
+    const oldMs = timestampMs - requestResultYoungMs;
     for (let each = 0; this.#bytes > requestResultBytesMax; each += 1) {
       const key = this.#largest();
-      const isYoung = (this.#shares.get(key)?.oldestStampMs ?? 0) > oldMs;
+      const isYoung = (this.#shares.get(key)?.oldestTimestampMs ?? 0) > oldMs;
       const canStay = isYoung || each >= forgottenMax;
       if (canStay && this.#bytes <= requestResultBytesMax * youngFactor) break;
       this.#cutFirst(key);
     }
-    if (stampMs - this.ledSinceMs < requestResultMs) return;
+    if (timestampMs - this.ledSinceMs < requestResultMs) return;
     for (let each = 0; each < forgottenMax; each += 1) {
-      const key = this.#oldest.takeDue(stampMs - requestResultMs);
+      const key = this.#oldest.takeDue(timestampMs - requestResultMs);
       if (key === undefined) return;
       this.#cutFirst(key);
     }
@@ -154,8 +154,8 @@ export class RequestResults {
 
   /** Loading: adds an encoded result. Throws DecodeError if it is invalid. Add the oldest first. */
   load(record: Uint8Array): void {
-    const { request, stampMs } = decode(record);
-    this.#append(record, request, stampMs);
+    const { request, timestampMs } = decode(record);
+    this.#append(record, request, timestampMs);
   }
 
   /** Checks that every result can be found and that the limit is met. Expensive, for tests. */
@@ -165,8 +165,8 @@ export class RequestResults {
     assert(this.#sumOf(({ bytes }) => bytes) === this.#bytes, 'wrong size of results');
     const bytesMax = this.#limits.requestResultBytesMax * youngFactor;
     assert(this.#bytes <= bytesMax, 'the results exceed their limit');
-    const oldest = Math.min(...shares.map(({ oldestStampMs }) => oldestStampMs));
-    assert(oldest === this.#oldest.nextMs, 'wrong stamp of the oldest result');
+    const oldest = Math.min(...shares.map(({ oldestTimestampMs }) => oldestTimestampMs));
+    assert(oldest === this.#oldest.nextMs, 'wrong timestamp of the oldest result');
   }
 
   #sumOf(numberOf: (share: Share) => number): number {
@@ -175,11 +175,11 @@ export class RequestResults {
     return sum;
   }
 
-  #append(record: Uint8Array, request: RequestOperation, stampMs: StampMs): void {
+  #append(record: Uint8Array, request: RequestOperation, timestampMs: TimestampMs): void {
     const key = shareOf(request);
     const share = this.#shares.get(key) ?? new Share();
     this.#shares.set(key, share);
-    if (share.count === 0) this.#oldest.set(key, stampMs);
+    if (share.count === 0) this.#oldest.set(key, timestampMs);
     share.append(record, request);
     this.#count(request, record.length, 1);
   }
@@ -204,7 +204,7 @@ export class RequestResults {
     const { bytes } = share;
     const request = share.cutFirst();
     this.#count(request, bytes - share.bytes, -1);
-    if (share.count > 0) this.#oldest.set(key, share.oldestStampMs);
+    if (share.count > 0) this.#oldest.set(key, share.oldestTimestampMs);
     else {
       this.#oldest.delete(key);
       this.#shares.delete(key);
@@ -228,8 +228,8 @@ class Share {
     return this.#log.payloadBytes;
   }
 
-  get oldestStampMs(): number {
-    return decodeHead(this.#log.at(this.#log.first)).stampMs;
+  get oldestTimestampMs(): number {
+    return decodeHead(this.#log.at(this.#log.first)).timestampMs;
   }
 
   get heldBytes(): number {
@@ -314,7 +314,7 @@ function decodeHead(record: Uint8Array): Omit<RequestResult, 'result'> {
   const request = readRequestOperation(reader);
   leave(reader, end);
   reader.tag();
-  return { request, stampMs: reader.uint64() as StampMs };
+  return { request, timestampMs: reader.uint64() as TimestampMs };
 }
 
 /** Decodes a result without sharing memory with the record. */

@@ -1,14 +1,14 @@
 /**
  * Creates a partition of a new cluster from a snapshot in a backup. Contains the tuples of the old
  * cluster, and the finished steps of their work. Tuples that were handed over or claimed are returned
- * to the space. Claims that have joined others continue, because a parcel may complete them (J2).
- * Sessions, request results and events are left out, because they belong to clients of the old
- * cluster. Named readers keep their events, and spaces their history.
+ * to the space. Claims that have joined others continue, because an outbox message may complete
+ * them (J2). Sessions, request results and events are left out, because they belong to clients of
+ * the old cluster. Named readers keep their events, and spaces their history.
  */
 import { malformed } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import type { SpaceId } from '../../../base/ids.ts';
-import { restoredIdsSkipped, type SpaceLimits } from '../../../base/limits.ts';
+import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import type { ReadRecord } from '../files.ts';
 import { failedOf, noClaim } from '../jobs.ts';
@@ -23,7 +23,7 @@ const countersPerPartition = 2 ** 44;
  * Add the chunks of a snapshot in order; they can have any size. Every replica creates the same
  * state.
  */
-export class RestoredSpace {
+export class RestoredState {
   readonly #spaces: ReadonlySet<SpaceId>;
   readonly #reader: TupleReader;
   /** Jobs with failures, finished steps, traces or attempts, those of schedules, stopped ones, and joined claims. */
@@ -34,7 +34,7 @@ export class RestoredSpace {
    * `spaces` lists the existing spaces. Skips tuples of other spaces, because those were being
    * dropped.
    */
-  constructor(spaces: ReadonlySet<SpaceId>, limits: Partial<SpaceLimits> = {}, read?: ReadRecord) {
+  constructor(spaces: ReadonlySet<SpaceId>, limits: Partial<StateLimits> = {}, read?: ReadRecord) {
     this.#spaces = spaces;
     this.#reader = new TupleReader(
       {
@@ -44,9 +44,9 @@ export class RestoredSpace {
         },
         tuple: (tuple, bytes) =>
           this.#load(present(this.#state, 'a snapshot must begin with a header'), tuple, bytes),
-        // The receiver's snapshot says whether it has already written this parcel.
-        parcel: ({ to, parcel }) => {
-          if (this.#spaces.has(parcel.space)) this.#state?.outbox.load(to, parcel);
+        // The receiver's snapshot says whether it has already written this outbox message.
+        outboxMessage: ({ to, outboxMessage }) => {
+          if (this.#spaces.has(outboxMessage.space)) this.#state?.outbox.load(to, outboxMessage);
         },
         reader: (item) => this.#state?.readers.load(item),
         history: (saved) => this.#state?.finished.load(saved),

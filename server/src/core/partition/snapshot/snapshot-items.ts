@@ -4,7 +4,7 @@
 import { copyBytes, type Writer } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { addressBytes } from '../../../base/file-address.ts';
-import type { Sequence, SessionId, StampMs, TupleId } from '../../../base/ids.ts';
+import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import {
   decodeMessage,
   lengthTag,
@@ -19,7 +19,7 @@ import {
   readRequestResult,
   type SnapshotEnd,
   type SnapshotJob,
-  type SnapshotParcel,
+  type SnapshotOutboxMessage,
   writeEndedSession,
   writeHistoryItem,
   writeHomeSession,
@@ -31,7 +31,7 @@ import {
   writeSnapshotEnd,
   writeSnapshotHeader,
   writeSnapshotJob,
-  writeSnapshotParcel,
+  writeSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { ByteRun } from '../history/byte-log.ts';
@@ -59,7 +59,7 @@ export const ItemField = {
   events: 8,
   returning: 9,
   job: 10,
-  parcel: 11,
+  outboxMessage: 11,
   end: 12,
   reader: 13,
   address: 14,
@@ -82,7 +82,7 @@ export function noItems(): ItemCounts {
     operations: 0,
     returning: 0,
     jobs: 0,
-    parcels: 0,
+    outboxMessages: 0,
     readers: undefined,
     histories: undefined,
   };
@@ -117,7 +117,7 @@ export function writeHeader(
     level,
     partition: state.partition,
     appliedIndex: state.appliedIndex,
-    stampMs: state.stampMs,
+    timestampMs: state.timestampMs,
     tupleCounter: state.tupleCounter,
     sessionCounter: state.sessionCounter,
     cut: state.eventLog.cutPlace,
@@ -136,7 +136,7 @@ export function writeHeader(
  * Writes the item of a tuple, with its length first. The length is computed before, because adding
  * it later would move the bytes, and a snapshot can have a million tuples.
  *
- * Of a tuple in a file, it writes the address and the outline, unless it gets the `whole` tuple.
+ * Of a tuple in a file, it writes the address and the stub, unless it gets the `whole` tuple.
  */
 export function writeTuple(
   writer: Writer,
@@ -146,9 +146,9 @@ export function writeTuple(
   whole?: Uint8Array,
 ): void {
   const { revision, space, slot, writtenAtMs, leaseEndMs, deliveries, place } = row;
-  const isOutline = row.stubBytes > 0 && whole === undefined;
-  const size = isOutline ? row.stubBytes - addressBytes : row.size;
-  if (isOutline) {
+  const isStub = row.stubBytes > 0 && whole === undefined;
+  const size = isStub ? row.stubBytes - addressBytes : row.size;
+  if (isStub) {
     // Like `writeRawItem`, but without a view.
     writer.uint32(2 + addressBytes);
     writer.reserve(2 + addressBytes);
@@ -173,7 +173,7 @@ export function writeTuple(
   if (isDue) length += 1 + numberSize(row.dueMs);
   if (row.group > 0) length += 1 + numberSize(row.group);
   if (size > 0) length += 1 + numberSize(size) + size;
-  if (isOutline) length += 1 + numberSize(row.size);
+  if (isStub) length += 1 + numberSize(row.size);
   if (row.originalId > 0) length += 1 + numberSize(row.originalId);
   const itemLength = 1 + numberSize(length) + length;
   writer.uint32(itemLength);
@@ -193,12 +193,12 @@ export function writeTuple(
   if (row.group > 0) at = putNumber(target, at, tupleTags.group, row.group);
   if (size > 0) {
     at = putNumber(target, at, tupleTags.bytes, size);
-    const from = slabs.startOf(place) + (isOutline ? addressBytes : 0);
+    const from = slabs.startOf(place) + (isStub ? addressBytes : 0);
     if (whole === undefined) copyBytes(target, at, slabs.chunkOf(place), from, from + size);
     else target.set(whole, at);
     at += size;
   }
-  if (isOutline) at = putNumber(target, at, tupleTags.size, row.size);
+  if (isStub) at = putNumber(target, at, tupleTags.size, row.size);
   if (row.originalId > 0) at = putNumber(target, at, tupleTags.originalId, row.originalId);
   writer.position = at;
 }
@@ -207,15 +207,15 @@ export function writeKnown(
   writer: Writer,
   {
     id,
-    floor,
+    lowWatermark,
     closed,
   }: {
     readonly id: SessionId;
-    readonly floor: Sequence;
+    readonly lowWatermark: Sequence;
     readonly closed: readonly Sequence[];
   },
 ): void {
-  writeItem(writer, ItemField.known, writeKnownSession, { session: id, floor, closed });
+  writeItem(writer, ItemField.known, writeKnownSession, { session: id, lowWatermark, closed });
 }
 
 export function writeOperation(writer: Writer, operation: OperationRecord): void {
@@ -229,7 +229,7 @@ export function writeHome(writer: Writer, home: HomeSession): void {
   writeItem(writer, ItemField.home, writeHomeSession, content);
 }
 
-export function writeEnded(writer: Writer, session: SessionId, endedAtMs: StampMs): void {
+export function writeEnded(writer: Writer, session: SessionId, endedAtMs: TimestampMs): void {
   writeItem(writer, ItemField.ended, writeEndedSession, { session, endedAtMs });
 }
 
@@ -303,13 +303,13 @@ export function writeJob(writer: Writer, job: SnapshotJob): void {
   writeItem(writer, ItemField.job, writeSnapshotJob, job);
 }
 
-/** The parcels in the outbox, in order for each receiver. */
-export function* parcelItems({ outbox }: PartitionState): Generator<SnapshotParcel> {
-  for (const to of outbox.receivers()) for (const parcel of outbox.to(to)) yield { to, parcel };
+/** The outbox messages in the outbox, in order for each receiver. */
+export function* outboxMessageItems({ outbox }: PartitionState): Generator<SnapshotOutboxMessage> {
+  for (const to of outbox.receivers()) for (const outboxMessage of outbox.to(to)) yield { to, outboxMessage };
 }
 
-export function writeParcelItem(writer: Writer, parcel: SnapshotParcel): void {
-  writeItem(writer, ItemField.parcel, writeSnapshotParcel, parcel);
+export function writeOutboxMessageItem(writer: Writer, outboxMessage: SnapshotOutboxMessage): void {
+  writeItem(writer, ItemField.outboxMessage, writeSnapshotOutboxMessage, outboxMessage);
 }
 
 export function writeReader(writer: Writer, item: ReaderItem): void {

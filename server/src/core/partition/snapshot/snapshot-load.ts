@@ -6,7 +6,7 @@
 import { malformed, Reader } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { TupleId } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import {
   readEndedSession,
@@ -19,7 +19,7 @@ import {
   readSnapshotEnd,
   readSnapshotHeader,
   readSnapshotJob,
-  readSnapshotParcel,
+  readSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import type { ReadRecord } from '../files.ts';
 import { noClaim } from '../jobs.ts';
@@ -38,7 +38,7 @@ import { LoadedTuple, readAddress, readTuple } from './tuple-load.ts';
 
 /** Add the chunks of a snapshot in order; they can have any size. */
 export class SnapshotLoader {
-  readonly #limits: Partial<SpaceLimits>;
+  readonly #limits: Partial<StateLimits>;
   readonly #counts = noItems();
   #state: PartitionState | undefined;
   #last = 0;
@@ -54,7 +54,7 @@ export class SnapshotLoader {
   /** The address of the next item's record. */
   #address: FileAddress | undefined;
 
-  constructor(limits: Partial<SpaceLimits> = {}, read?: ReadRecord) {
+  constructor(limits: Partial<StateLimits> = {}, read?: ReadRecord) {
     this.#limits = limits;
     this.#read = read;
   }
@@ -68,7 +68,7 @@ export class SnapshotLoader {
    * Does a part of the final work, for about a millisecond. Call it after the last chunk until it
    * returns false.
    */
-  goOn(): boolean {
+  resume(): boolean {
     this.#lists ??= required(this.#state).tuples.finishLoad();
     return this.#lists.next().done !== true;
   }
@@ -80,7 +80,7 @@ export class SnapshotLoader {
     const state = required(this.#state);
     if (this.#counts.tuples !== this.#expected)
       throw malformed('the number of tuples differs from the header');
-    while (this.goOn());
+    while (this.resume());
     const { handed, claimed } = state.tuples.counts();
     if (handed !== this.#handed) throw malformed('a tuple is handed over, but to no operation');
     if (claimed !== this.#claimed) throw malformed('a tuple is claimed, but has no job');
@@ -141,11 +141,11 @@ export class SnapshotLoader {
       this.#counts.events += state.eventLog.load(reader);
     } else if (field === ItemField.returning) this.#loadReturning(reader, state);
     else if (field === ItemField.job) this.#loadJob(reader, state);
-    else if (field === ItemField.parcel) {
-      // Copy the parcel, because the memory of the chunk is reused.
-      const { to, parcel } = readSnapshotParcel(new Reader(rest(reader).slice()));
-      state.outbox.load(to, parcel);
-      this.#counts.parcels += 1;
+    else if (field === ItemField.outboxMessage) {
+      // Copy the outbox message, because the memory of the chunk is reused.
+      const { to, outboxMessage } = readSnapshotOutboxMessage(new Reader(rest(reader).slice()));
+      state.outbox.load(to, outboxMessage);
+      this.#counts.outboxMessages += 1;
     } else if (field === ItemField.reader) {
       state.readers.load(readReaderItem(reader));
       this.#counts.readers = (this.#counts.readers ?? 0) + 1;
@@ -165,9 +165,9 @@ export class SnapshotLoader {
   }
 
   #loadKnown(reader: Reader, state: PartitionState): void {
-    const { session, floor, closed } = readKnownSession(reader);
+    const { session, lowWatermark, closed } = readKnownSession(reader);
     if (state.sessions.state(session) !== 'unknown') throw malformed('a session appears twice');
-    state.sessions.know(session, floor);
+    state.sessions.know(session, lowWatermark);
     this.#known = required(state.sessions.known(session));
     for (const sequence of closed) this.#known.operations.set(sequence, closedOperation);
     this.#counts.known += 1;
@@ -232,7 +232,7 @@ export class SnapshotLoader {
 /** Reads the header. Returns an empty state and the number of tuples that follow. */
 export function readHeader(
   reader: Reader,
-  limits: Partial<SpaceLimits>,
+  limits: Partial<StateLimits>,
   read?: ReadRecord,
 ): { readonly state: PartitionState; readonly tuples: number } {
   const header = readSnapshotHeader(reader);
@@ -240,7 +240,7 @@ export function readHeader(
   state.level = header.entryLevel ?? header.level;
   state.snapshotLevel = header.level;
   state.appliedIndex = header.appliedIndex;
-  state.stampMs = header.stampMs;
+  state.timestampMs = header.timestampMs;
   state.tupleCounter = header.tupleCounter;
   state.sessionCounter = header.sessionCounter;
   state.requests.ledSinceMs = header.ledSinceMs ?? 0;

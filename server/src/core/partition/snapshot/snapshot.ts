@@ -12,7 +12,7 @@ import type {
   ReaderItem,
   OperationRecord as SavedOperation,
   SnapshotJob,
-  SnapshotParcel,
+  SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { SavedItem } from '../finished/finished-jobs.ts';
@@ -24,7 +24,7 @@ import {
   ItemField,
   jobItems,
   noItems,
-  parcelItems,
+  outboxMessageItems,
   returningItems,
   writeEnd,
   writeEnded,
@@ -35,7 +35,7 @@ import {
   writeJob,
   writeKnown,
   writeOperation,
-  writeParcelItem,
+  writeOutboxMessageItem,
   writeRawItem,
   writeReader,
   writeRequest,
@@ -49,7 +49,7 @@ const chunkBytes = 256 * 1_024;
 /** A session with its operations. Contains tuple ids, because rows differ between replicas. */
 interface SavedSession {
   readonly id: SessionId;
-  readonly floor: Sequence;
+  readonly lowWatermark: Sequence;
   readonly closed: readonly Sequence[];
   readonly operations: readonly SavedOperation[];
 }
@@ -69,12 +69,12 @@ export class SnapshotCut {
   readonly #saved = new Map<KnownSession, SavedSession | undefined>();
   readonly #home: readonly HomeSession[];
   readonly #endedIds: Float64Array;
-  readonly #endedStamps: Float64Array;
+  readonly #endedTimestamps: Float64Array;
   readonly #requests: readonly ByteLogCut[];
   readonly #history: ByteLogCut;
   readonly #returning: readonly (readonly TupleId[])[];
   readonly #jobs: Iterable<SnapshotJob>;
-  readonly #parcels: readonly SnapshotParcel[];
+  readonly #outboxMessages: readonly SnapshotOutboxMessage[];
   readonly #readers: Iterable<ReaderItem>;
   readonly #histories: Iterable<SavedItem>;
   readonly #items: Generator<void>;
@@ -88,8 +88,8 @@ export class SnapshotCut {
   constructor(state: PartitionState, level: number = state.level) {
     this.#state = state;
     this.#jobs = jobItems(state);
-    this.#parcels = [...parcelItems(state)];
-    if (level < levels.levelMax) checkWritable(level, jobItems(state), this.#parcels);
+    this.#outboxMessages = [...outboxMessageItems(state)];
+    if (level < levels.levelMax) checkWritable(level, jobItems(state), this.#outboxMessages);
     this.#readers = state.readers.items();
     this.#histories = state.finished.items();
     this.#item((writer) => writeHeader(writer, state, level));
@@ -102,7 +102,7 @@ export class SnapshotCut {
     };
     this.#home = [...state.sessions.allHome()];
     this.#endedIds = Float64Array.from(state.sessions.allEnded().keys());
-    this.#endedStamps = Float64Array.from(state.sessions.allEnded().values());
+    this.#endedTimestamps = Float64Array.from(state.sessions.allEnded().values());
     this.#requests = state.requests.cut();
     this.#history = state.eventLog.cut();
     this.#returning = [...returningItems(state)];
@@ -177,7 +177,7 @@ export class SnapshotCut {
     }
     for (const [i, session] of this.#endedIds.entries()) {
       counts.ended += 1;
-      const endedMs = this.#endedStamps[i];
+      const endedMs = this.#endedTimestamps[i];
       this.#item((writer) => writeEnded(writer, session as SessionId, endedMs as never));
       yield;
     }
@@ -203,9 +203,9 @@ export class SnapshotCut {
       this.#item((writer) => writeJob(writer, job));
       yield;
     }
-    counts.parcels = this.#parcels.length;
-    for (const parcel of this.#parcels) {
-      this.#item((writer) => writeParcelItem(writer, parcel));
+    counts.outboxMessages = this.#outboxMessages.length;
+    for (const outboxMessage of this.#outboxMessages) {
+      this.#item((writer) => writeOutboxMessageItem(writer, outboxMessage));
       yield;
     }
     for (const item of this.#readers) {
@@ -240,7 +240,7 @@ export class SnapshotCut {
 /** A session as it is now. */
 export function saveKnown(
   { tuples }: PartitionState,
-  { id, floor, operations }: KnownSession,
+  { id, lowWatermark, operations }: KnownSession,
 ): SavedSession {
   const closed: Sequence[] = [];
   const saved: SavedOperation[] = [];
@@ -249,14 +249,14 @@ export function saveKnown(
     if (handed.length === 0 && change === undefined) closed.push(sequence);
     else saved.push({ sequence, change, atMs, handed: handed.map((row) => tuples.idOf(row)) });
   }
-  return { id, floor, closed, operations: saved };
+  return { id, lowWatermark, closed, operations: saved };
 }
 
 /** Throws LevelTooLow before any tuples are written, because that can be gigabytes of work. */
 function checkWritable(
   level: number,
   jobs: Iterable<SnapshotJob>,
-  parcels: readonly SnapshotParcel[],
+  outboxMessages: readonly SnapshotOutboxMessage[],
 ): void {
   const writer = new Writer();
   writer.level = level;
@@ -264,8 +264,8 @@ function checkWritable(
     writer.reset();
     writeJob(writer, job);
   }
-  for (const parcel of parcels) {
+  for (const outboxMessage of outboxMessages) {
     writer.reset();
-    writeParcelItem(writer, parcel);
+    writeOutboxMessageItem(writer, outboxMessage);
   }
 }

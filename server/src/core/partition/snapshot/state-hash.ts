@@ -12,7 +12,7 @@ import { type Row, RowContent } from '../tuples/rows.ts';
 import { saveKnown } from './snapshot.ts';
 import {
   jobItems,
-  parcelItems,
+  outboxMessageItems,
   returningItems,
   writeEnded,
   writeHeader,
@@ -21,7 +21,7 @@ import {
   writeJob,
   writeKnown,
   writeOperation,
-  writeParcelItem,
+  writeOutboxMessageItem,
   writeReader,
   writeReturning,
   writeTuple,
@@ -82,7 +82,7 @@ export function stateHashOf(state: PartitionState): bigint {
     position += 1;
   }
   for (const job of jobItems(state)) sum.add(0, (writer) => writeJob(writer, job));
-  for (const parcel of parcelItems(state)) sum.add(0, (writer) => writeParcelItem(writer, parcel));
+  for (const outboxMessage of outboxMessageItems(state)) sum.add(0, (writer) => writeOutboxMessageItem(writer, outboxMessage));
   for (const item of state.readers.items()) sum.add(0, (writer) => writeReader(writer, item));
   addHistories(sum, state);
   return sum.value;
@@ -92,7 +92,7 @@ export function stateHashOf(state: PartitionState): bigint {
 function addHistories(sum: Sum, { finished, files }: PartitionState): void {
   let space = 0;
   for (const { item, address } of finished.items()) {
-    if (item.kind === 'history') space = item.terms.space;
+    if (item.kind === 'history') space = item.options.space;
     if (item.kind === 'filter') continue;
     const whole = item.kind === 'block' && address ? { ...item, jobs: files.read(address) } : item;
     sum.add(space, (writer) => writeHistory(writer, whole));

@@ -4,7 +4,7 @@
  */
 import { limits, malformed, type Reader } from '@tuplet/proto';
 import { addressBytes, type FileAddress } from '../../../base/file-address.ts';
-import type { LogIndex, Slot, SpaceId, StampMs } from '../../../base/ids.ts';
+import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import {
   lengthTag,
   nextTag,
@@ -15,7 +15,7 @@ import {
 } from '../../../base/wire-fields.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { outlineBytesMax } from '../tuples/outline.ts';
+import { stubBytesMax } from '../tuples/outline.ts';
 import { type TupleColumns, tupleStates } from '../tuples/rows.ts';
 
 type TupleField =
@@ -60,7 +60,7 @@ export class LoadedTuple implements TupleColumns {
   revision: LogIndex = 0 as LogIndex;
   space: SpaceId = 0 as SpaceId;
   slot: Slot = 0 as Slot;
-  writtenAtMs: StampMs = 0 as StampMs;
+  writtenAtMs: TimestampMs = 0 as TimestampMs;
   leaseEndMs: number = Number.POSITIVE_INFINITY;
   deliveries = 0;
   failures = 0;
@@ -72,7 +72,7 @@ export class LoadedTuple implements TupleColumns {
   from = 0;
   /** End of the tuple's bytes in the reader's buffer. */
   to = 0;
-  /** If those bytes are only its outline: the size of the whole tuple. Otherwise 0. */
+  /** If those bytes are only its stub: the size of the whole tuple. Otherwise 0. */
   size = 0;
   /** Where the whole tuple then is: in a file of this node, or in this record. */
   address: FileAddress | undefined;
@@ -103,12 +103,12 @@ export function readTuple(
   if (tuple.counter > tupleCounter)
     throw malformed('the id of a tuple is above the highest id in the header');
   if (tuple.size > 0 !== ((tuple.address ?? tuple.record) !== undefined))
-    throw malformed('a tuple has only one of an outline and a record');
+    throw malformed('a tuple has only one of a stub and a record');
   if (
     tuple.size > limits.tupleBytesMax ||
-    (tuple.size > 0 && tuple.to - tuple.from > outlineBytesMax)
+    (tuple.size > 0 && tuple.to - tuple.from > stubBytesMax)
   )
-    throw malformed('a tuple or its outline is too large');
+    throw malformed('a tuple or its stub is too large');
 }
 
 /** Like `readTuple`, but does not check whether the tuple fits into its snapshot. */
@@ -145,6 +145,6 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
   tuple.revision = positive(revision) as LogIndex;
   tuple.space = positive(space) as SpaceId;
   tuple.slot = slot as Slot;
-  tuple.writtenAtMs = writtenAtMs as StampMs;
+  tuple.writtenAtMs = writtenAtMs as TimestampMs;
   tuple.deliveries = deliveries;
 }

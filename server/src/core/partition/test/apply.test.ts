@@ -14,7 +14,7 @@ import {
   away,
   Driver,
   home,
-  loadSpace,
+  loadState,
   op,
   other,
   replacing,
@@ -31,7 +31,7 @@ test('§2: admit checks in this order: unknown or ended, closed, busy', (t) => {
   t.is(d.state.sessions.admit(op(away, 5)), 'ok');
   t.is(d.state.sessions.admit(op(away, 10)), 'ok');
   t.is(d.state.sessions.admit(op(away, 11)), 'busy');
-  t.is(d.state.sessions.admit(op(away, 11, 2)), 'ok', 'its own floor counts');
+  t.is(d.state.sessions.admit(op(away, 11, 2)), 'ok', 'its own low watermark counts');
   d.giveBack(away, 5);
   t.is(d.state.sessions.admit(op(away, 5)), 'closed');
   d.giveBack(away, 9, 6);
@@ -246,7 +246,7 @@ test('E3: each of several tuples needs its own receipt', (t) => {
   t.deepEqual(d.ready(), ['a', 'c']);
 });
 
-test('E3: a receipt counts even if its own message raises the floor past it', (t) => {
+test('E3: a receipt counts even if its own message raises the low watermark past it', (t) => {
   const d = new Driver();
   d.know(away);
   const id = d.write('a');
@@ -256,7 +256,7 @@ test('E3: a receipt counts even if its own message raises the floor past it', (t
   t.deepEqual(d.events(), ['written a', 'taken a']);
 });
 
-test('§2: every entry of a session raises its floor, and unacknowledged tuples below it are given back [4.21]', (t) => {
+test('§2: every entry of a session raises its low watermark, and unacknowledged tuples below it are given back [4.21]', (t) => {
   const d = new Driver();
   d.know(away);
   d.know(other);
@@ -268,7 +268,7 @@ test('§2: every entry of a session raises its floor, and unacknowledged tuples 
   t.deepEqual(d.events().slice(-2), ['returned a', 'returned b']);
   t.is(d.state.tuples.stored(d.state.tuples.rowOf(a)).deliveries, 1);
   t.is(d.state.sessions.admit(op(away, 2)), 'closed');
-  // A hand-over within another session's write also raises the receiver's floor.
+  // A hand-over within another session's write also raises the receiver's low watermark.
   d.do({
     kind: 'write',
     operation: op(other, 1),
@@ -387,7 +387,7 @@ test('E4: each entry gives back a batch, and the rest stays reserved until GIVE-
   t.is(d.events().length, length);
 });
 
-test('a raised floor gives back one batch per entry, whatever else the entry does [4.21]', (t) => {
+test('a raised low watermark gives back one batch per entry, whatever else the entry does [4.21]', (t) => {
   const d = new Driver({ batchTuplesMax: 2 });
   d.know(away);
   const ids = ['a', 'b', 'c', 'd'].map((text) => d.write(text)) as TupleId[];
@@ -400,7 +400,7 @@ test('a raised floor gives back one batch per entry, whatever else the entry doe
   t.is(
     d.state.returns.count,
     2,
-    'a receipt below the floor does not count, and a floor adds nothing',
+    'a receipt below the low watermark does not count, and a low watermark adds nothing',
   );
   d.do({ kind: 'give-back' });
   t.deepEqual(d.ready(), ['a', 'b', 'c', 'd']);
@@ -429,9 +429,9 @@ test('E5: only ready tuples whose lease is over expire [4.28]', (t) => {
     d.write('c', { leaseMs: 10 }),
   ];
   d.hand(op(away, 1), c);
-  t.deepEqual(d.state.expiredRows((d.stampMs + 9) as never), []);
+  t.deepEqual(d.state.expiredRows((d.timestampMs + 9) as never), []);
   d.do({ kind: 'lead' }, 10);
-  t.deepEqual(d.state.expiredRows(d.state.stampMs), [a]);
+  t.deepEqual(d.state.expiredRows(d.state.timestampMs), [a]);
   d.do({ kind: 'expire', tuples: [a, b, c] });
   t.deepEqual(d.ready(), ['b']);
   t.like(d.state.tuples.counts(), { ready: 1, handed: 1 });
@@ -441,16 +441,16 @@ test('E5: only ready tuples whose lease is over expire [4.28]', (t) => {
   t.is(d.state.tuples.rowOf(c), -1 as never);
 });
 
-test('a tuple whose deadline equals the stamp is invisible forever [4.25]', (t) => {
+test('a tuple whose deadline equals the timestamp is invisible forever [4.25]', (t) => {
   const d = new Driver();
   d.know(away);
   const id = d.write('a', { leaseMs: 10 });
   const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(id));
   d.do({ kind: 'lead' }, 10);
-  t.false(d.state.tuples.rows.visible(d.state.tuples.rowOf(id), d.state.stampMs));
+  t.false(d.state.tuples.rows.visible(d.state.tuples.rowOf(id), d.state.timestampMs));
   t.is(taken(d.hand(op(away, 1), id)), 'miss');
   t.like(d.do(replacing(id, revision, 'A', { leaseMs: 99 })), {
-    result: { kind: 'unchanged', refusal: { reason: 'REVISION_CHANGED' } },
+    result: { kind: 'unchanged', rejection: { reason: 'REVISION_CHANGED' } },
   });
   t.like(d.cancel(id), { result: { kind: 'cancelled', found: false } });
   const renewed = d.do({
@@ -463,16 +463,16 @@ test('a tuple whose deadline equals the stamp is invisible forever [4.25]', (t) 
   t.like(renewed, { result: { kind: 'renewed', found: false } });
 });
 
-test("a lease starts at the entry's stamp, and a renewal replaces it, even while handed over", (t) => {
+test("a lease starts at the entry's timestamp, and a renewal replaces it, even while handed over", (t) => {
   const d = new Driver();
   d.know(away);
   const id = d.write('a', { leaseMs: 10 });
-  t.is(d.state.tuples.deadlines.nextMs, d.stampMs + 10);
+  t.is(d.state.tuples.deadlines.nextMs, d.timestampMs + 10);
   d.hand(op(away, 1), id);
   t.is(d.state.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
   d.do({ kind: 'renew', operation: undefined, tuple: id, leaseMs: 100, space: home }, 5);
   d.end(away);
-  t.is(d.state.tuples.deadlines.nextMs, d.stampMs + 100);
+  t.is(d.state.tuples.deadlines.nextMs, d.timestampMs + 100);
   d.do({ kind: 'renew', operation: undefined, tuple: id, leaseMs: undefined, space: home });
   t.is(d.state.tuples.deadlines.nextMs, Number.POSITIVE_INFINITY);
 });
@@ -490,7 +490,7 @@ test('a replacement keeps id, age and lease, and its revision is its log positio
   t.is(after.writtenAtMs, before.writtenAtMs);
   t.is(after.revision, d.state.appliedIndex);
   d.do(replacing(id, after.revision, 'A', { leaseMs: 5 }));
-  t.is(d.state.tuples.stored(d.state.tuples.rowOf(id)).leaseEndMs, (d.stampMs + 5) as never);
+  t.is(d.state.tuples.stored(d.state.tuples.rowOf(id)).leaseEndMs, (d.timestampMs + 5) as never);
   const [event] = d.allEvents().slice(-1);
   t.is(event?.kind, 'replaced');
   t.deepEqual(event?.old, { revision: after.revision, bytes: new Uint8Array(Buffer.from('A')) });
@@ -543,14 +543,14 @@ test('a dropped space accepts no writes, even after a snapshot, but resent ones 
   const cut = d.state.beginSnapshot();
   const chunks = [cut.next(1e9) as Uint8Array];
   cut.abort();
-  const loaded = loadSpace(chunks);
+  const loaded = loadState(chunks);
   for (const state of [d.state, loaded]) {
     t.true(state.dropped.has(home));
     t.false(state.dropped.has(2 as SpaceId));
     const apply = (command: Command): string =>
       state.apply((state.appliedIndex + 1) as LogIndex, {
         level: levels.levelMax,
-        stampMs: state.stampMs,
+        timestampMs: state.timestampMs,
         command,
       }).kind;
     t.is(apply(write(2)), 'miss');
@@ -584,7 +584,7 @@ test('a batch of a dropped space is limited in bytes, but has at least one tuple
   t.deepEqual(d.ready(), ['ef']);
 });
 
-test('the results and tuples of a session are counted until its floor passes them [4.17]', (t) => {
+test('the results and tuples of a session are counted until its low watermark passes them [4.17]', (t) => {
   const d = new Driver();
   d.know(away);
   const id = d.write('twelve bytes');
@@ -604,18 +604,18 @@ test('entries are applied in order, and each once', (t) => {
   d.write('a');
   const lead = {
     level: levels.levelMax,
-    stampMs: d.state.stampMs,
+    timestampMs: d.state.timestampMs,
     command: { kind: 'lead' },
   } as const;
   t.throws(() => d.state.apply(1 as LogIndex, lead), { message: /in order/ });
   t.throws(() => d.state.apply(3 as LogIndex, lead), { message: /in order/ });
 });
 
-test('the stamp never decreases, whatever an entry contains [4.24]', (t) => {
+test('the timestamp never decreases, whatever an entry contains [4.24]', (t) => {
   const d = new Driver();
   d.do({ kind: 'lead' }, 100);
   d.do({ kind: 'lead' }, -500);
-  t.is(d.state.stampMs, 1_000_100 as never);
+  t.is(d.state.timestampMs, 1_000_100 as never);
 });
 
 test('a job has the time of its last failure, also after a snapshot [5.11]', (t) => {
@@ -629,6 +629,6 @@ test('a job has the time of its last failure, also after a snapshot [5.11]', (t)
   };
   const failedAtMs = (state = d.state) => state.described(state.tuples.rowOf(id)).job?.failedAtMs;
   for (const sequence of [1, 2]) crash(sequence);
-  t.is(failedAtMs(), d.state.stampMs);
-  t.is(failedAtMs(loadSpace([d.state.beginSnapshot().next(1e9) as Uint8Array])), d.state.stampMs);
+  t.is(failedAtMs(), d.state.timestampMs);
+  t.is(failedAtMs(loadState([d.state.beginSnapshot().next(1e9) as Uint8Array])), d.state.timestampMs);
 });

@@ -33,7 +33,7 @@ test('the events of a copy show its deliveries, and that it is no longer ready [
   const d = new Driver();
   t.deepEqual(copy(d, { deliveries: 1 }), ['written ready 1']);
   const replaces = (2 ** 44 + 1) as TupleId;
-  const events = copy(d, { deliveries: 2, dueMs: d.stampMs + 1_000 }, { replaces });
+  const events = copy(d, { deliveries: 2, dueMs: d.timestampMs + 1_000 }, { replaces });
   t.deepEqual(events, ['replaced ready 2', 'returned delayed 2']);
 });
 

@@ -9,7 +9,7 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
 import { PartitionState } from '../partition-state.ts';
 import type { Row } from '../tuples/rows.ts';
-import { loadSpace, resultIn } from './testing-driver.ts';
+import { loadState, resultIn } from './testing-driver.ts';
 import { readEvents } from './testing-events.ts';
 import {
   type Choice,
@@ -24,16 +24,16 @@ import {
   testSpaces,
   testUsers,
 } from './testing-history.ts';
-import { SpaceModel } from './testing-model.ts';
+import { StateModel } from './testing-model.ts';
 
 const { TUPLET_SPACE_RUNS = '120' } = env;
 const numRuns = Number(TUPLET_SPACE_RUNS);
-const limits = { ...testLimits, historyBytesMax: 1e9, batchBytesMax: 1e9 };
+const limits = { ...testLimits, eventBytesMax: 1e9, batchBytesMax: 1e9 };
 
 /** Compares everything that is visible of a space with the model. */
-function compare(state: PartitionState, model: SpaceModel): void {
+function compare(state: PartitionState, model: StateModel): void {
   strictEqual(state.appliedIndex, model.index);
-  strictEqual(state.stampMs, model.stampMs);
+  strictEqual(state.timestampMs, model.timestampMs);
   for (const id of testSpaces) compareLists(state, model, id);
   for (const [id, tuple] of model.tuples) {
     const row = state.tuples.rowOf(id);
@@ -54,8 +54,8 @@ function compare(state: PartitionState, model: SpaceModel): void {
     state.tuples.deadlines.nextMs,
     Math.min(Infinity, ...timed.map(({ endMs }) => endMs)),
   );
-  const over = timed.filter(({ endMs }) => endMs <= model.stampMs).map(({ id }) => id);
-  const expired = state.expiredRows(model.stampMs);
+  const over = timed.filter(({ endMs }) => endMs <= model.timestampMs).map(({ id }) => id);
+  const expired = state.expiredRows(model.timestampMs);
   if (over.length <= limits.batchTuplesMax) deepStrictEqual(new Set(expired), new Set(over));
   for (const { id, state: tupleState, claim, reasons, dueMs, steps } of model.tuples.values()) {
     const { job } = state.described(state.tuples.rowOf(id));
@@ -65,9 +65,9 @@ function compare(state: PartitionState, model: SpaceModel): void {
     deepStrictEqual(job?.reasons ?? [], reasons);
     deepStrictEqual(job?.steps ?? [], steps);
   }
-  const parcels = state.outbox.receivers().flatMap((to) => state.outbox.to(to));
+  const outboxMessages = state.outbox.receivers().flatMap((to) => state.outbox.to(to));
   deepStrictEqual(
-    parcels.map(({ number, tuples }) => [number, tuples.map(valuesOf)]),
+    outboxMessages.map(({ number, tuples }) => [number, tuples.map(valuesOf)]),
     model.outbox
       .toSorted((a, b) => a.to - b.to || a.number - b.number)
       .map(({ number, tuples }) => [number, tuples.map(valuesOf)]),
@@ -80,7 +80,7 @@ function valuesOf({ slot, bytes, leaseMs, delayMs, group }: NewTuple): readonly 
   return [slot, Buffer.from(bytes), leaseMs, delayMs, group];
 }
 
-function compareLists(state: PartitionState, model: SpaceModel, id: SpaceId): void {
+function compareLists(state: PartitionState, model: StateModel, id: SpaceId): void {
   const all: TupleId[] = [];
   for (let row = state.tuples.oldest(id); row >= 0; row = state.tuples.rows.next(row))
     all.push(state.tuples.idOf(row));
@@ -94,7 +94,7 @@ function compareLists(state: PartitionState, model: SpaceModel, id: SpaceId): vo
     strictEqual(count, model.listed(id, tupleState as TupleState).length);
 }
 
-function compareSessions(state: PartitionState, model: SpaceModel): void {
+function compareSessions(state: PartitionState, model: StateModel): void {
   for (const session of testSessions) {
     const expected = model.known.has(session)
       ? 'known'
@@ -116,7 +116,7 @@ function compareSessions(state: PartitionState, model: SpaceModel): void {
         kind: 'session',
         session,
         sequence,
-        floor: 1 as Sequence,
+        lowWatermark: 1 as Sequence,
       };
       compareOperation(state, model, operation);
       strictEqual(state.sessions.admit(operation), model.admit(operation));
@@ -130,11 +130,11 @@ function compareSessions(state: PartitionState, model: SpaceModel): void {
   }
 }
 
-function compareOperation(state: PartitionState, model: SpaceModel, operation: Operation): void {
+function compareOperation(state: PartitionState, model: StateModel, operation: Operation): void {
   deepStrictEqual(resultIn(state, operation), model.result(operation));
 }
 
-function compareHistory(state: PartitionState, model: SpaceModel): void {
+function compareHistory(state: PartitionState, model: StateModel): void {
   const events = readEvents(state.eventLog, state.eventLog.cutPlace, 1e6, 1e9);
   deepStrictEqual(events, model.events);
 }
@@ -162,7 +162,7 @@ function mirror(state: PartitionState): { ready: Map<Row, TupleId>; present: Map
 
 function behavesLikeModel(history: readonly Choice[]): void {
   const state = new PartitionState({ partition: testPartition, limits });
-  const model = new SpaceModel(testPartition, testLimits);
+  const model = new StateModel(testPartition, testLimits);
   const heard = mirror(state);
   for (const [i, choice] of history.entries()) {
     const entry = entryOf(model, choice);
@@ -214,8 +214,8 @@ test('a snapshot that is cut while entries continue equals the state at its inde
     fc.nat({ max: 400 }),
     (before, during, after, size) => {
       const state = new PartitionState({ partition: testPartition, limits });
-      const model = new SpaceModel(testPartition, testLimits);
-      const twin = new SpaceModel(testPartition, testLimits);
+      const model = new StateModel(testPartition, testLimits);
+      const twin = new StateModel(testPartition, testLimits);
       const during2: { index: LogIndex; entry: ReturnType<typeof entryOf> }[] = [];
       let index = 0;
       const step = (choice: Choice) => {
@@ -250,7 +250,7 @@ test('a snapshot that is cut while entries continue equals the state at its inde
       for (let chunk = cut.next(size + 1); chunk !== undefined; chunk = cut.next(size + 1)) {
         chunks.push(chunk);
       }
-      const loaded = loadSpace(chunks, limits);
+      const loaded = loadState(chunks, limits);
       loaded.verify();
       strictEqual(loaded.stateHash(), hash);
       compare(loaded, twin);

@@ -1,14 +1,14 @@
 import test from 'ava';
-import type { StampMs } from '../../../base/ids.ts';
+import type { TimestampMs } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
-import { Driver, loadSpace } from './testing-driver.ts';
+import { Driver, loadState } from './testing-driver.ts';
 
 test('leases end in order after some have kept their dates and others have not [4.33]', (t) => {
   const d = new Driver();
-  const toMs = d.stampMs as StampMs;
+  const toMs = d.timestampMs as TimestampMs;
   const leases = Array.from({ length: 60 }, (_, at) => 20_000 + ((at * 7_919) % 9_000));
   for (const leaseMs of leases) d.write('older', { leaseMs });
-  d.stampMs += 10_000;
+  d.timestampMs += 10_000;
   for (const leaseMs of leases) d.write('newer', { leaseMs: leaseMs - 5_000 });
   const hash = d.state.stateHash();
   const cut = d.state.beginSnapshot();
@@ -16,22 +16,22 @@ test('leases end in order after some have kept their dates and others have not [
   for (const afterMs of [16_000, 22_000, 27_000]) {
     const due = leases.filter((ms) => ms <= afterMs).length;
     const dueNewer = leases.filter((ms) => ms - 5_000 <= afterMs).length;
-    t.is(d.state.expiredRows((toMs + afterMs) as StampMs).length, due + dueNewer);
+    t.is(d.state.expiredRows((toMs + afterMs) as TimestampMs).length, due + dueNewer);
   }
-  t.is(loadSpace([cut.next(1e9) as Uint8Array]).stateHash(), hash, 'a snapshot keeps its times');
+  t.is(loadState([cut.next(1e9) as Uint8Array]).stateHash(), hash, 'a snapshot keeps its times');
 });
 
 test('a replica that was loaded from a snapshot keeps the same events if the clock is set [4.33]', (t) => {
   const d = new Driver();
   const sameAfter = (command: Command, afterMs = 0): void => {
-    const state = loadSpace([d.state.beginSnapshot().next(1e9) as Uint8Array]);
-    const loaded = Object.assign(new Driver(), { state, stampMs: d.stampMs });
+    const state = loadState([d.state.beginSnapshot().next(1e9) as Uint8Array]);
+    const loaded = Object.assign(new Driver(), { state, timestampMs: d.timestampMs });
     for (const each of [d, loaded]) each.do(command, afterMs);
     t.deepEqual(loaded.events(), d.events());
   };
   d.write('before');
-  sameAfter({ kind: 'set-clock', toMs: (d.stampMs - 60_000) as StampMs });
-  d.stampMs -= 60_000;
+  sameAfter({ kind: 'set-clock', toMs: (d.timestampMs - 60_000) as TimestampMs });
+  d.timestampMs -= 60_000;
   d.write('after');
-  sameAfter({ kind: 'lead' }, d.state.limits.historyMs);
+  sameAfter({ kind: 'lead' }, d.state.limits.eventAgeMs);
 });

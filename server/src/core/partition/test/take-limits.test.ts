@@ -1,8 +1,8 @@
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import type { Slot, StampMs, TupleId } from '../../../base/ids.ts';
+import type { Slot, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { TakeLimit } from '../../../schema/gen/map.ts';
-import { away, Driver, home, loadSpace, op, other, replacing, tuple } from './testing-driver.ts';
+import { away, Driver, home, loadState, op, other, replacing, tuple } from './testing-driver.ts';
 
 /** A space with a limit, and a session that takes its tuples. */
 class Shop extends Driver {
@@ -13,7 +13,7 @@ class Shop extends Driver {
     super();
     this.#tag = tag;
     const takeLimits = [{ tag, fields: [], atOnce: 0, max: 0, perMs: 0, ...limit }];
-    this.do({ kind: 'limit', space: home, mapStampMs: 1 as StampMs, takeLimits });
+    this.do({ kind: 'limit', space: home, mapTimestampMs: 1 as TimestampMs, takeLimits });
     this.know(away);
   }
 
@@ -47,8 +47,8 @@ class Shop extends Driver {
 
   /** Does what is due, as the leader would. */
   tick(afterMs: number): void {
-    const stampMs = (this.stampMs + afterMs) as StampMs;
-    this.do({ kind: 'expire', tuples: this.state.expiredRows(stampMs) }, afterMs);
+    const timestampMs = (this.timestampMs + afterMs) as TimestampMs;
+    this.do({ kind: 'expire', tuples: this.state.expiredRows(timestampMs) }, afterMs);
   }
 }
 
@@ -57,8 +57,8 @@ test('takes count for the rest of their period after the clock was set [7.9, 4.3
     const shop = new Shop({ max: 2, perMs: 1_000 });
     shop.add(4);
     t.is(shop.takeAll(), 2);
-    shop.do({ kind: 'set-clock', toMs: (shop.stampMs + byMs) as StampMs });
-    shop.stampMs += byMs;
+    shop.do({ kind: 'set-clock', toMs: (shop.timestampMs + byMs) as TimestampMs });
+    shop.timestampMs += byMs;
     shop.tick(999);
     t.is(shop.takeAll(), 0);
     shop.tick(1);
@@ -71,7 +71,7 @@ test('no period has more takes than its limit, and hardly fewer [7.9]', (t) => {
   shop.add(300);
   const takes: number[] = [];
   for (let step = 0; step < 250; step += 1) {
-    for (let count = shop.takeAll(); count > 0; count -= 1) takes.push(shop.stampMs);
+    for (let count = shop.takeAll(); count > 0; count -= 1) takes.push(shop.timestampMs);
     shop.tick(10);
   }
   for (const from of takes)
@@ -156,7 +156,7 @@ test('tuples follow their tag when it begins or ceases to share a limit, also af
         const takeLimits = limits.map(([tag = '', ...moreTags]) => ({
           ...{ tag, moreTags, fields: [1], atOnce: 1, max: 9, perMs: 1_000 },
         }));
-        shop.do({ kind: 'limit', space: home, mapStampMs: 2 as StampMs, takeLimits });
+        shop.do({ kind: 'limit', space: home, mapTimestampMs: 2 as TimestampMs, takeLimits });
       };
       set(before);
       for (const tag of 'babababa')
@@ -164,13 +164,13 @@ test('tuples follow their tag when it begins or ceases to share a limit, also af
       const first = shop.state.tuples.idOf(shop.state.tuples.oldestReady(home));
       shop.hand(op(away, 1), first);
       const restored = new Shop({ atOnce: 1 });
-      restored.state = loadSpace([shop.state.beginSnapshot().next(1e9) as Uint8Array]);
+      restored.state = loadState([shop.state.beginSnapshot().next(1e9) as Uint8Array]);
       set(after);
       restored.do({
         kind: 'limit',
         ...(shop.state.takeLimits.of(home) ?? {
           space: home,
-          mapStampMs: 2 as StampMs,
+          mapTimestampMs: 2 as TimestampMs,
           takeLimits: [],
         }),
       });
@@ -211,19 +211,19 @@ function raised(level?: number): Shop {
   shop.do({ ...command, absence: undefined, handOvers: [] });
   shop.level = level ?? shop.level;
   const takeLimits = [{ tag: 'job', fields: [1], atOnce: 2, max: 0, perMs: 0 }];
-  shop.do({ kind: 'limit', space: home, mapStampMs: 2 as StampMs, takeLimits });
+  shop.do({ kind: 'limit', space: home, mapTimestampMs: 2 as TimestampMs, takeLimits });
   return shop;
 }
 
 test('a change of a limit leaves many groups to later entries, also after a snapshot [7.10]', (t) => {
   const shop = raised();
-  const loaded = loadSpace([shop.state.beginSnapshot().next(1e9) as Uint8Array]);
+  const loaded = loadState([shop.state.beginSnapshot().next(1e9) as Uint8Array]);
   const queued = [shop.state.tuples.counts().queued];
   for (let entries = 0; entries < 3; entries += 1) {
     const command = { kind: 'expire', tuples: loaded.takeLimits.postponedTuples() } as const;
     shop.do(command);
-    const { appliedIndex, level, stampMs } = shop.state;
-    loaded.apply(appliedIndex, { level, stampMs, command });
+    const { appliedIndex, level, timestampMs } = shop.state;
+    loaded.apply(appliedIndex, { level, timestampMs, command });
     queued.push(shop.state.tuples.counts().queued);
   }
   t.deepEqual(queued, [2_500, 1_500, 500, 0]);

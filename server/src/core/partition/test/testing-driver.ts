@@ -16,10 +16,10 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import type {
   Command,
   NewTuple,
@@ -27,7 +27,7 @@ import type {
   ReplaceCommand,
   SessionOperation,
 } from '../../../schema/gen/log.ts';
-import type { Refusal, Result } from '../../../schema/gen/results.ts';
+import type { Rejection, Result } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
 import { earlierOf } from '../apply.ts';
 import type { SpaceEvent } from '../history/history.ts';
@@ -43,20 +43,20 @@ export const other: SessionId = (9 * 2 ** 44 + 2) as SessionId;
 /** The default space for writes. */
 export const home: SpaceId = 1 as SpaceId;
 
-/** Creates an operation. The default floor is 1. */
-export function op(session: SessionId, sequence: number, floor = 1): SessionOperation {
+/** Creates an operation. The default low watermark is 1. */
+export function op(session: SessionId, sequence: number, lowWatermark = 1): SessionOperation {
   return {
     kind: 'session',
     session,
     sequence: sequence as Sequence,
-    floor: floor as Sequence,
+    lowWatermark: lowWatermark as Sequence,
   };
 }
 
 /** Loads a space from all chunks of a snapshot, in order. Throws DecodeError if they are invalid. */
-export function loadSpace(
+export function loadState(
   chunks: Iterable<Uint8Array>,
-  limits: Partial<SpaceLimits> = {},
+  limits: Partial<StateLimits> = {},
 ): PartitionState {
   const loader = new SnapshotLoader(limits);
   for (const chunk of chunks) loader.add(chunk);
@@ -66,21 +66,21 @@ export function loadSpace(
 /** A space and its clock. */
 export class Driver {
   state: PartitionState;
-  stampMs = 1_000_000;
+  timestampMs = 1_000_000;
   /** The level of the next entries. */
   level: number = levels.levelMax;
 
-  constructor(limits: Partial<SpaceLimits> = {}) {
+  constructor(limits: Partial<StateLimits> = {}) {
     this.state = new PartitionState({ partition: 1 as PartitionId, limits });
   }
 
   /** Applies a command after some ms and checks the whole state. */
   do(command: Command, afterMs = 0): Outcome {
-    this.stampMs += afterMs;
+    this.timestampMs += afterMs;
     const index = (this.state.appliedIndex + 1) as LogIndex;
     const outcome = this.state.apply(index, {
       level: this.level,
-      stampMs: this.stampMs as StampMs,
+      timestampMs: this.timestampMs as TimestampMs,
       command,
     });
     this.state.verify();
@@ -110,15 +110,15 @@ export class Driver {
     return this.do({ kind: 'hand', operation, tuples });
   }
 
-  receipt(session: SessionId, sequence: number, id: TupleId, floor = 1): Outcome {
+  receipt(session: SessionId, sequence: number, id: TupleId, lowWatermark = 1): Outcome {
     const receipts = [{ sequence: sequence as Sequence, tuple: id }];
-    return this.do({ kind: 'receipt', session, floor: floor as Sequence, receipts, returned: [] });
+    return this.do({ kind: 'receipt', session, lowWatermark: lowWatermark as Sequence, receipts, returned: [] });
   }
 
-  /** Returns a take, and raises the floor. */
-  giveBack(session: SessionId, sequence: number, floor = 1): Outcome {
+  /** Returns a take, and raises the low watermark. */
+  giveBack(session: SessionId, sequence: number, lowWatermark = 1): Outcome {
     const returned = [sequence as Sequence];
-    return this.do({ kind: 'receipt', session, floor: floor as Sequence, receipts: [], returned });
+    return this.do({ kind: 'receipt', session, lowWatermark: lowWatermark as Sequence, receipts: [], returned });
   }
 
   end(session: SessionId): Outcome {
@@ -190,7 +190,7 @@ export function tuple(text: string, leaseMs?: number, slot = 0): NewTuple {
 }
 
 /** The texts of the tuples that were handed over, or why there are none. */
-export function taken(outcome: Outcome): string[] | Refusal | Outcome['kind'] {
+export function taken(outcome: Outcome): string[] | Rejection | Outcome['kind'] {
   if (outcome.kind === 'stop') return outcome.why;
   if (outcome.kind !== 'result' || outcome.result.kind !== 'handed') return outcome.kind;
   return outcome.result.tuples.map(({ bytes }) => Buffer.from(bytes).toString());

@@ -1,15 +1,15 @@
 import type { LogIndex } from '../../../base/ids.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
 import { decodeEvent } from '../history/event-codec.ts';
-import type { EventHistory, SpaceEvent } from '../history/history.ts';
+import type { EventLog, SpaceEvent } from '../history/history.ts';
 
 /** The position before every event. */
 export const beforeAllEvents: EventPlace = { revision: 0 as LogIndex, position: 0 };
 
-/** Like `EventHistory.records`, but returns decoded events. */
+/** Like `EventLog.records`, but returns decoded events. */
 export function readEvents(
-  eventLog: EventHistory,
-  ...limits: Parameters<EventHistory['records']>
+  eventLog: EventLog,
+  ...limits: Parameters<EventLog['records']>
 ): readonly SpaceEvent[] | 'compacted' {
   const records = eventLog.records(...limits);
   return records === 'compacted' ? records : records.map(decodeEvent);

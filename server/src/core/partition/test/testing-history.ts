@@ -11,11 +11,11 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
 import type {
-  ClaimTerms,
+  ClaimOptions,
   Command,
   ContentChange,
   Entry,
@@ -27,7 +27,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import { levels } from '../../../schema/levels.ts';
 import { templateOf } from './testing-driver.ts';
-import type { ModelLimits, SpaceModel } from './testing-model.ts';
+import type { ModelLimits, StateModel } from './testing-model.ts';
 
 export const testPartition: PartitionId = 3 as PartitionId;
 /**
@@ -51,7 +51,7 @@ export const testUsers: readonly (string | undefined)[] = [
 export const testLimits: ModelLimits = {
   endedMarkMs: 1_000,
   requestResultMs: 900,
-  historyMs: 500,
+  eventAgeMs: 500,
   batchTuplesMax: 4,
 };
 
@@ -74,7 +74,7 @@ export function choices(commands: number): fc.Arbitrary<Choice[]> {
   return fc.array(choice, { minLength: 1, maxLength: commands, size: 'max' });
 }
 
-type Make = (model: SpaceModel, choice: Choice) => Command;
+type Make = (model: StateModel, choice: Choice) => Command;
 
 /** Functions that create commands. Frequent commands are listed several times. */
 const makers: readonly Make[] = [
@@ -109,9 +109,9 @@ const makers: readonly Make[] = [
 ];
 
 /** Creates the entry for some random numbers. It also depends on the state of the model. */
-export function entryOf(model: SpaceModel, choice: Choice): Entry {
-  const stampMs = (Math.max(model.stampMs, 1_000) + choice.stepMs) as StampMs;
-  return { level: levelOf(choice), stampMs, command: pick(makers, choice.kind)(model, choice) };
+export function entryOf(model: StateModel, choice: Choice): Entry {
+  const timestampMs = (Math.max(model.timestampMs, 1_000) + choice.stepMs) as TimestampMs;
+  return { level: levelOf(choice), timestampMs, command: pick(makers, choice.kind)(model, choice) };
 }
 
 /** The level is lowered from time to time. */
@@ -127,15 +127,15 @@ function pick<T>(from: readonly T[], by: number): T {
   return from[by % from.length] as T;
 }
 
-/** Creates an operation of a session, usually with a low floor. */
+/** Creates an operation of a session, usually with a low low watermark. */
 function sessionOperation(choice: Choice): SessionOperation {
   const sequence = pick(testSequences, Math.floor(choice.b / 8));
-  const floor = choice.d % 5 === 0 ? 1 + (choice.c % sequence) : 1;
+  const lowWatermark = choice.d % 5 === 0 ? 1 + (choice.c % sequence) : 1;
   return {
     kind: 'session',
     session: pick(testSessions, choice.b),
     sequence,
-    floor: floor as Sequence,
+    lowWatermark: lowWatermark as Sequence,
     ...(choice.d % 4 === 0 ? { opens: true } : {}),
   };
 }
@@ -152,7 +152,7 @@ function requested(choice: Choice): RequestOperation {
   return { kind: 'request', requestId, space, user };
 }
 
-function anyTuple(model: SpaceModel, by: number): TupleId {
+function anyTuple(model: StateModel, by: number): TupleId {
   const gone = (testPartition * 2 ** 44 + 1 + (by % 90)) as TupleId;
   const ids = [...model.tuples.keys()];
   return by % 7 === 0 || ids.length === 0 ? gone : pick(ids, by);
@@ -169,22 +169,22 @@ function newTuple(by: number): NewTuple {
   };
 }
 
-function makeLimit(model: SpaceModel, choice: Choice): Command {
+function makeLimit(model: StateModel, choice: Choice): Command {
   const { a, b, c, d } = choice;
   const some = [
     { tag: a % 5, fields: b % 3 === 0 ? [1] : [], atOnce: c % 3, max: d % 4, perMs: 1 + (d % 90) },
     { tag: (a + 1) % 5, fields: [1], atOnce: 1 + (c % 2), max: 0, perMs: 0 },
   ];
-  const mapStampMs = Math.max(1, model.stampMs - (b % 5)) as StampMs;
+  const mapTimestampMs = Math.max(1, model.timestampMs - (b % 5)) as TimestampMs;
   return {
     kind: 'limit',
     space: pick(testSpaces, b),
-    mapStampMs,
+    mapTimestampMs,
     takeLimits: some.slice(0, d % 3),
   };
 }
 
-function makeWrite(model: SpaceModel, choice: Choice): Command {
+function makeWrite(model: StateModel, choice: Choice): Command {
   const tuples = [newTuple(choice.a)];
   for (let i = 1; i < 1 + (choice.d % 3); i += 1) tuples.push(newTuple(choice.a + i * 13));
   const space = pick(testSpaces, choice.b);
@@ -212,17 +212,17 @@ function makeWrite(model: SpaceModel, choice: Choice): Command {
   };
 }
 
-function makeHand(model: SpaceModel, choice: Choice): Command {
+function makeHand(model: StateModel, choice: Choice): Command {
   const tuples = [anyTuple(model, choice.a)];
   const space = pick(testSpaces, choice.c);
   for (const id of model.listed(space, 'ready').slice(0, choice.c % 3)) {
     if (!tuples.includes(id)) tuples.push(id);
   }
-  const claim = choice.a % 2 === 0 ? undefined : claimTerms(choice);
+  const claim = choice.a % 2 === 0 ? undefined : claimOptions(choice);
   return { kind: 'hand', operation: sessionOperation(choice), tuples, claim };
 }
 
-function claimTerms(choice: Choice): ClaimTerms {
+function claimOptions(choice: Choice): ClaimOptions {
   return {
     timeoutMs: choice.b % 3 === 0 ? 1 + (choice.b % 200) : undefined,
     failuresMax: choice.c % 4,
@@ -233,7 +233,7 @@ function claimTerms(choice: Choice): ClaimTerms {
 }
 
 /** Usually settles a claimed or a failed tuple. */
-function makeSettle(model: SpaceModel, choice: Choice): Command {
+function makeSettle(model: StateModel, choice: Choice): Command {
   const known = [...model.tuples.values()].filter(
     ({ state, failures }) =>
       state === 'claimed' || state === 'dead' || (state === 'delayed' && failures !== undefined),
@@ -241,13 +241,13 @@ function makeSettle(model: SpaceModel, choice: Choice): Command {
   const tuple = known.length === 0 ? anyTuple(model, choice.a) : pick(known, choice.a).id;
   const now = model.tuples.get(tuple)?.revision ?? (1 as LogIndex);
   const tuples = [newTuple(choice.c), newTuple(choice.d)].slice(0, choice.b % 3);
-  const parcels = [1, 2]
+  const outboxMessages = [1, 2]
     .map((n) => ({ partition: n as PartitionId, tuples: [newTuple(choice.a + n)] }))
     .slice(0, choice.c % 3);
   const settlement = pick<Settlement>(
     [
-      { kind: 'complete', tuples, parcels },
-      { kind: 'complete', tuples, parcels: [] },
+      { kind: 'complete', tuples, outboxMessages },
+      { kind: 'complete', tuples, outboxMessages: [] },
       {
         ...{ kind: 'fail', reason: `r${choice.d % 9}`, isFinal: choice.a % 5 === 0 },
         retryMs: (choice.d % 3) * (choice.a % 50),
@@ -264,7 +264,7 @@ function makeSettle(model: SpaceModel, choice: Choice): Command {
   const other = known.find((each) => each.space === space && each.id !== tuple);
   const claims = [{ tuple, revision, settlement }];
   if (other !== undefined && choice.a % 3 === 0) {
-    const done: Settlement = { kind: 'complete', tuples: [], parcels: [] };
+    const done: Settlement = { kind: 'complete', tuples: [], outboxMessages: [] };
     claims.push({ tuple: other.id, revision: other.revision, settlement: done });
   }
   return { kind: 'settle', operation: operation(choice), space, claims };
@@ -275,24 +275,24 @@ function stepOf({ a, b, d }: Choice): Settlement {
   return { kind: 'step', name: `s${b % 3}`, result, atMs: undefined };
 }
 
-function makeDeliver(model: SpaceModel, choice: Choice): Command {
+function makeDeliver(model: StateModel, choice: Choice): Command {
   const from = ((choice.a % 2) + 1) as PartitionId;
   const first = Math.max(1, (model.received.get(from) ?? 0) + 1 - (choice.b % 2));
-  const parcels = [first, first + 1].map((number) => ({
+  const outboxMessages = [first, first + 1].map((number) => ({
     number,
     space: pick(testSpaces, choice.c),
     tuples: [newTuple(choice.d + number)],
   }));
-  return { kind: 'deliver', from, parcels };
+  return { kind: 'deliver', from, outboxMessages };
 }
 
-function makeDelivered(model: SpaceModel, choice: Choice): Command {
+function makeDelivered(model: StateModel, choice: Choice): Command {
   const to = ((choice.a % 2) + 1) as PartitionId;
   return { kind: 'delivered', to, number: 1 + (choice.b % ((model.sent.get(to) ?? 0) + 1)) };
 }
 
 /** Usually confirms tuples that were handed over, so that they are removed. */
-function makeReceipt(model: SpaceModel, choice: Choice): Command {
+function makeReceipt(model: StateModel, choice: Choice): Command {
   const session = pick([...model.known.keys(), ...testSessions.slice(0, 1)], choice.a);
   const receipts: { sequence: Sequence; tuple: TupleId }[] = [];
   for (const [sequence, record] of model.known.get(session)?.operations ?? []) {
@@ -302,17 +302,17 @@ function makeReceipt(model: SpaceModel, choice: Choice): Command {
   }
   const sequence = pick(testSequences, choice.c);
   if (choice.c % 3 === 0) receipts.push({ sequence, tuple: anyTuple(model, choice.d) });
-  const floor = (choice.d % 4 === 0 ? 1 + (choice.c % 7) : 1) as Sequence;
+  const lowWatermark = (choice.d % 4 === 0 ? 1 + (choice.c % 7) : 1) as Sequence;
   return {
     kind: 'receipt',
     session,
-    floor,
+    lowWatermark,
     receipts: receipts.slice(0, 1 + (choice.d % 3)),
     returned: choice.b % 3 === 0 ? [pick(testSequences, choice.d)] : [],
   };
 }
 
-function makeReplace(model: SpaceModel, choice: Choice): Command {
+function makeReplace(model: StateModel, choice: Choice): Command {
   const tuple = anyTuple(model, choice.a);
   const { revision = 1, slot = 0, group } = model.tuples.get(tuple) ?? {};
   const space = spaceOf(model, tuple, choice);
@@ -339,7 +339,7 @@ function makeReplace(model: SpaceModel, choice: Choice): Command {
   return { kind: 'replace', operation: operation(choice), tuple, change };
 }
 
-function makeCancel(model: SpaceModel, choice: Choice): Command {
+function makeCancel(model: StateModel, choice: Choice): Command {
   const tuple = anyTuple(model, choice.a);
   return {
     kind: 'cancel',
@@ -351,7 +351,7 @@ function makeCancel(model: SpaceModel, choice: Choice): Command {
   };
 }
 
-function makeRenew(model: SpaceModel, choice: Choice): Command {
+function makeRenew(model: StateModel, choice: Choice): Command {
   const leaseMs = choice.d % 3 === 0 ? undefined : 1 + (choice.d % 400);
   const tuple = anyTuple(model, choice.a);
   const space = spaceOf(model, tuple, choice);
@@ -359,19 +359,19 @@ function makeRenew(model: SpaceModel, choice: Choice): Command {
 }
 
 /** The space of a tuple, or sometimes another one. */
-function spaceOf(model: SpaceModel, tuple: TupleId, { d }: Choice): SpaceId {
+function spaceOf(model: StateModel, tuple: TupleId, { d }: Choice): SpaceId {
   return d % 9 === 0 ? (7 as SpaceId) : (model.tuples.get(tuple)?.space ?? (1 as SpaceId));
 }
 
-function makeUnchanged(_model: SpaceModel, choice: Choice): Command {
-  const refusal =
+function makeUnchanged(_model: StateModel, choice: Choice): Command {
+  const rejection =
     choice.b % 2 === 0 ? undefined : ({ reason: 'ROUTE_CHANGES', message: 'no' } as const);
-  return { kind: 'unchanged', operation: operation(choice), refusal };
+  return { kind: 'unchanged', operation: operation(choice), rejection };
 }
 
-function makeExpire(model: SpaceModel, choice: Choice): Command {
+function makeExpire(model: StateModel, choice: Choice): Command {
   const ids = [...model.tuples.values()]
-    .filter((t) => Math.min(t.leaseEndMs ?? Infinity, t.dueMs) <= model.stampMs + choice.stepMs)
+    .filter((t) => Math.min(t.leaseEndMs ?? Infinity, t.dueMs) <= model.timestampMs + choice.stepMs)
     .map((t) => t.id);
   return { kind: 'expire', tuples: [...new Set([...ids, anyTuple(model, choice.a)])].slice(0, 9) };
 }

@@ -20,13 +20,13 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
 import type {
   Absence,
   CancelCommand,
-  ClaimTerms,
+  ClaimOptions,
   Command,
   Debounce,
   DeliverCommand,
@@ -55,7 +55,7 @@ import type {
   UnchangedCommand,
   WriteCommand,
 } from '../../../schema/gen/log.ts';
-import type { Refusal, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
+import type { Rejection, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
 import type { SpaceEvent } from '../history/history.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
@@ -69,18 +69,18 @@ interface ModelTuple {
   state: TupleState;
   deliveries: number;
   failures: number | undefined;
-  writtenAtMs: StampMs;
-  leaseEndMs: StampMs | undefined;
+  writtenAtMs: TimestampMs;
+  leaseEndMs: TimestampMs | undefined;
   dueMs: number;
   group: number;
   /** The values that share its take limit. Undefined if it has none. */
   limitGroup: string | undefined;
-  claim: { session: SessionId | 0; sequence: number; terms: ClaimTerms; atMs: StampMs } | undefined;
+  claim: { session: SessionId | 0; sequence: number; options: ClaimOptions; atMs: TimestampMs } | undefined;
   /** The terms of the claim, if the claim ended with its session. */
-  lost: ClaimTerms | undefined;
+  lost: ClaimOptions | undefined;
   crashes: number;
   reasons: string[];
-  failedAtMs?: StampMs | undefined;
+  failedAtMs?: TimestampMs | undefined;
   steps: readonly Step[];
   stop: { reason: string; isEnding: boolean } | undefined;
 }
@@ -93,7 +93,7 @@ interface ModelOperation {
 }
 
 interface ModelSession {
-  floor: number;
+  lowWatermark: number;
   readonly closed: Set<number>;
   operations: Map<number, ModelOperation>;
 }
@@ -102,7 +102,7 @@ interface ModelSession {
 export interface ModelLimits {
   readonly endedMarkMs: number;
   readonly requestResultMs: number;
-  readonly historyMs: number;
+  readonly eventAgeMs: number;
   readonly batchTuplesMax: number;
 }
 
@@ -114,7 +114,7 @@ function matches(template: Template, bytes: Uint8Array): boolean {
 }
 
 /** The state of a partition. */
-export class SpaceModel {
+export class StateModel {
   readonly partition: PartitionId;
   readonly limits: ModelLimits;
   readonly tuples: Map<TupleId, ModelTuple> = new Map();
@@ -135,13 +135,13 @@ export class SpaceModel {
   readonly outbox: { to: PartitionId; number: number; space: SpaceId; tuples: NewTuple[] }[] = [];
   readonly sent: Map<PartitionId, number> = new Map();
   readonly received: Map<PartitionId, number> = new Map();
-  requests: { key: string; stampMs: number; result: Result }[] = [];
+  requests: { key: string; timestampMs: number; result: Result }[] = [];
   ledSinceMs = 0;
   events: SpaceEvent[] = [];
   /** Whether the level has `changed` and blank events. */
   #hasChanged = false;
   index = 0 as LogIndex;
-  stampMs = 0 as StampMs;
+  timestampMs = 0 as TimestampMs;
   tupleCounter = 0;
   sessionCounter = 0;
 
@@ -167,8 +167,8 @@ export class SpaceModel {
     this.#level = entry.level;
     this.#hasChanged = entry.level >= featureLevels.changedEvent;
     if (!this.#hasChanged) this.#blank(({ kind }) => kind === 'changed');
-    const lastMs = this.stampMs;
-    this.stampMs = Math.max(this.stampMs, entry.stampMs) as StampMs;
+    const lastMs = this.timestampMs;
+    this.timestampMs = Math.max(this.timestampMs, entry.timestampMs) as TimestampMs;
     const before = this.events.length;
     this.#returned = 0;
     const outcome = this.#command(entry.command);
@@ -177,26 +177,26 @@ export class SpaceModel {
     if (this.events.length > before && last !== undefined) {
       this.events[this.events.length - 1] = { ...last, last: true };
     }
-    const { endedMarkMs, requestResultMs, historyMs } = this.limits;
-    const now = this.stampMs;
+    const { endedMarkMs, requestResultMs, eventAgeMs } = this.limits;
+    const now = this.timestampMs;
     for (const [id, at] of this.ended) if (at + endedMarkMs <= now) this.ended.delete(id);
     this.#forgetContents(lastMs);
     if (this.ledSinceMs + requestResultMs <= now)
-      this.requests = this.requests.filter((r) => r.stampMs + requestResultMs > now);
-    this.events = this.events.filter((e) => e.stampMs + historyMs > now);
+      this.requests = this.requests.filter((r) => r.timestampMs + requestResultMs > now);
+    this.events = this.events.filter((e) => e.timestampMs + eventAgeMs > now);
     return outcome;
   }
 
   /** Semantics 4.32: once in each period, old results of sessions lose their tuples. */
   #forgetContents(lastMs: number): void {
     const periodMs = this.limits.requestResultMs;
-    const oldMs = this.stampMs - periodMs;
-    const isNewPeriod = Math.floor(lastMs / periodMs) < Math.floor(this.stampMs / periodMs);
+    const oldMs = this.timestampMs - periodMs;
+    const isNewPeriod = Math.floor(lastMs / periodMs) < Math.floor(this.timestampMs / periodMs);
     const bytes = new Uint8Array();
     for (const { operations } of this.known.values())
       for (const record of operations.values()) {
         if (this.#level < featureLevels.resultTimes) record.atMs = undefined;
-        const { change, atMs = this.stampMs } = record;
+        const { change, atMs = this.timestampMs } = record;
         if (!isNewPeriod || Math.max(atMs, this.ledSinceMs) > oldMs) continue;
         if (change?.kind === 'replaced')
           record.change = {
@@ -245,7 +245,7 @@ export class SpaceModel {
     const job = {
       session: claim?.session || undefined,
       claimedAtMs: claim?.atMs,
-      dueMs: dueMs === Infinity ? undefined : (dueMs as StampMs),
+      dueMs: dueMs === Infinity ? undefined : (dueMs as TimestampMs),
       reasons,
       crashes: crashes || undefined,
       steps,
@@ -255,11 +255,11 @@ export class SpaceModel {
     return { ...this.stored(id), job };
   }
 
-  admit(operation: SessionOperation): 'ok' | Refusal {
-    const { session, sequence, floor } = operation;
+  admit(operation: SessionOperation): 'ok' | Rejection {
+    const { session, sequence, lowWatermark } = operation;
     const known = this.known.get(session);
     if (known === undefined) return this.ended.has(session) ? 'ended' : 'unknown-session';
-    const isClosed = sequence < Math.max(known.floor, floor) || known.closed.has(sequence);
+    const isClosed = sequence < Math.max(known.lowWatermark, lowWatermark) || known.closed.has(sequence);
     return isClosed ? 'closed' : 'ok';
   }
 
@@ -329,7 +329,7 @@ export class SpaceModel {
       case 'limit':
         return this.#limit(command);
       case 'lead':
-        this.ledSinceMs = this.stampMs;
+        this.ledSinceMs = this.timestampMs;
         return { kind: 'done' };
       default:
         return unreachable(command);
@@ -337,8 +337,8 @@ export class SpaceModel {
   }
 
   #limit(command: LimitCommand): Outcome {
-    const { space, mapStampMs, takeLimits } = command;
-    if ((this.takeLimits.get(space)?.mapStampMs ?? 0) > mapStampMs) return { kind: 'done' };
+    const { space, mapTimestampMs, takeLimits } = command;
+    if ((this.takeLimits.get(space)?.mapTimestampMs ?? 0) > mapTimestampMs) return { kind: 'done' };
     this.takeLimits.delete(space);
     if (takeLimits.length > 0) this.takeLimits.set(space, command);
     for (const { space: its, limitGroup } of this.tuples.values())
@@ -383,7 +383,7 @@ export class SpaceModel {
   }
 
   #counting(group: string): number[] {
-    return (this.takes.get(group) ?? []).filter((endMs) => endMs > this.stampMs);
+    return (this.takes.get(group) ?? []).filter((endMs) => endMs > this.timestampMs);
   }
 
   /** Whether a tuple can be ready now. */
@@ -418,7 +418,7 @@ export class SpaceModel {
         ({ limitGroup, state }) =>
           limitGroup === group && ['ready', 'handed', 'claimed'].includes(state),
       ).length;
-      if (this.#room(group) > 0) first.dueMs = this.stampMs;
+      if (this.#room(group) > 0) first.dueMs = this.timestampMs;
       else if (atOnce > 0 && busy >= atOnce) first.dueMs = Infinity;
       else first.dueMs = Math.min(...this.#counting(group));
     }
@@ -431,14 +431,14 @@ export class SpaceModel {
     if (early !== undefined) return early;
     if (this.dropped.has(space)) return { kind: 'miss' };
     if (absence && this.#isPresent(command, absence))
-      return this.#finish(command.operation, { kind: 'unchanged', refusal: undefined });
+      return this.#finish(command.operation, { kind: 'unchanged', rejection: undefined });
     if (command.debounce && !this.#debounce(space, command.debounce)) return { kind: 'miss' };
     const ids = command.tuples.map((tuple) => this.#writeOne(space, tuple));
     const result: Result = { kind: 'written', tuples: ids.map((id) => this.#written(id)) };
     this.#remember(command.operation, result);
     const handOvers = command.handOvers.map(({ tuple, to, claim }): OperationOutcome => {
       if (to.opens) this.#know(to);
-      this.#floor(to);
+      this.#lowWatermark(to);
       const admitted = this.admit(to);
       if (admitted !== 'ok') return { kind: 'stop', why: admitted };
       const earlier = this.result(to);
@@ -484,7 +484,7 @@ export class SpaceModel {
     this.tupleCounter += 1;
     const id = (this.partition * perPartition + this.tupleCounter) as TupleId;
     const group = tuple.group ?? 0;
-    const dueMs = tuple.delayMs === undefined ? Infinity : this.stampMs + tuple.delayMs;
+    const dueMs = tuple.delayMs === undefined ? Infinity : this.timestampMs + tuple.delayMs;
     const isBusy = group > 0 && this.#members(group).length > 0;
     const limitGroup = group > 0 ? undefined : this.#limitGroupOf(space, tuple.bytes);
     const whenDue = this.#admits(limitGroup, false) ? 'ready' : 'queued';
@@ -497,7 +497,7 @@ export class SpaceModel {
       state: isBusy ? 'queued' : dueMs < Infinity ? 'delayed' : whenDue,
       deliveries: 0,
       failures: undefined,
-      writtenAtMs: this.stampMs,
+      writtenAtMs: this.timestampMs,
       leaseEndMs: this.#leaseEnd(tuple.leaseMs),
       dueMs,
       group,
@@ -513,7 +513,7 @@ export class SpaceModel {
     return id;
   }
 
-  #written(id: TupleId): { id: TupleId; revision: LogIndex; leaseEndMs: StampMs | undefined } {
+  #written(id: TupleId): { id: TupleId; revision: LogIndex; leaseEndMs: TimestampMs | undefined } {
     const { revision, leaseEndMs } = this.stored(id);
     return { id, revision, leaseEndMs };
   }
@@ -532,7 +532,7 @@ export class SpaceModel {
   }
 
   #becomeReady(tuple: ModelTuple): void {
-    if (tuple.dueMs < Infinity && tuple.dueMs > this.stampMs) {
+    if (tuple.dueMs < Infinity && tuple.dueMs > this.timestampMs) {
       tuple.state = 'delayed';
       return;
     }
@@ -547,12 +547,12 @@ export class SpaceModel {
     if (early !== undefined) return early;
     if (this.dropped.has(command.space)) return { kind: 'miss' };
     const lost: number[] = [];
-    const parcels = command.claims.flatMap((claimed, position) => {
+    const outboxMessages = command.claims.flatMap((claimed, position) => {
       const sent = this.#settleOne(command.space, claimed);
       if (sent === undefined) lost.push(position);
       return sent ?? [];
     });
-    const result: Result = { kind: 'settled', lost, parcels };
+    const result: Result = { kind: 'settled', lost, outboxMessages };
     this.#remember(command.operation, result);
     return { kind: 'result', result };
   }
@@ -574,12 +574,12 @@ export class SpaceModel {
       Object.assign(tuple, { failures: undefined, revision: this.index, reasons: [], crashes: 0 });
       tuple.failedAtMs = undefined;
       const { retryMs } = settlement;
-      tuple.dueMs = retryMs > 0 ? this.stampMs + retryMs : Infinity;
+      tuple.dueMs = retryMs > 0 ? this.timestampMs + retryMs : Infinity;
       const whenDue = this.#admits(tuple.limitGroup, false) ? 'ready' : 'queued';
       tuple.state = isBusy ? 'queued' : retryMs > 0 ? 'delayed' : whenDue;
       this.#event('returned', tuple.id);
     } else if (!isCurrent || tuple.state !== 'claimed') return undefined;
-    else if (settlement.kind === 'extend') tuple.dueMs = this.stampMs + settlement.timeoutMs;
+    else if (settlement.kind === 'extend') tuple.dueMs = this.timestampMs + settlement.timeoutMs;
     else if (settlement.kind === 'step') {
       tuple.steps = [...tuple.steps.filter(({ name }) => name !== settlement.name), settlement];
       this.#event('changed', tuple.id);
@@ -591,7 +591,7 @@ export class SpaceModel {
         this.#event('completed', tuple.id);
         this.#remove(tuple.id);
         for (const each of settlement.tuples) this.#writeOne(tuple.space, each);
-        return settlement.parcels.map(({ partition, tuples: sent }) => {
+        return settlement.outboxMessages.map(({ partition, tuples: sent }) => {
           const number = (this.sent.get(partition) ?? 0) + 1;
           this.sent.set(partition, number);
           this.outbox.push({ to: partition, number, space: tuple.space, tuples: [...sent] });
@@ -602,8 +602,8 @@ export class SpaceModel {
     return [];
   }
 
-  #deliver({ from, parcels }: DeliverCommand): Outcome {
-    for (const { number, space, tuples } of parcels) {
+  #deliver({ from, outboxMessages }: DeliverCommand): Outcome {
+    for (const { number, space, tuples } of outboxMessages) {
       if (number <= (this.received.get(from) ?? 0)) continue;
       this.received.set(from, number);
       if (!this.dropped.has(space)) for (const tuple of tuples) this.#writeOne(space, tuple);
@@ -631,13 +631,13 @@ export class SpaceModel {
     }: { reason: string; isCrash?: boolean } & Partial<FailClaim>,
   ): void {
     const isCrash = how.isCrash === true;
-    const { failuresMax = 0, crashesMax } = tuple.claim?.terms ?? tuple.lost ?? {};
+    const { failuresMax = 0, crashesMax } = tuple.claim?.options ?? tuple.lost ?? {};
     if (this.#removeIfOver(tuple)) return;
     tuple.deliveries += 1;
     tuple.failures = (tuple.failures ?? 0) + 1;
     if (isCrash) tuple.crashes += 1;
     tuple.reasons = [...tuple.reasons, reason].slice(-5);
-    tuple.failedAtMs = this.stampMs;
+    tuple.failedAtMs = this.timestampMs;
     const max = isCrash ? (crashesMax ?? (failuresMax < 2 ? failuresMax : 30)) : failuresMax;
     const count = isCrash ? tuple.crashes : tuple.failures - tuple.crashes;
     if (isFinal || (max > 0 && count >= max)) {
@@ -659,7 +659,7 @@ export class SpaceModel {
     const retryMs = tuple.stop?.isEnding === false ? 0 : pauseMs;
     Object.assign(tuple, { claim: undefined, lost: undefined });
     tuple.revision = this.index;
-    tuple.dueMs = retryMs > 0 ? this.stampMs + retryMs : Infinity;
+    tuple.dueMs = retryMs > 0 ? this.timestampMs + retryMs : Infinity;
     const whenDue = this.#admits(tuple.limitGroup, true) ? 'ready' : 'queued';
     tuple.state = retryMs > 0 ? 'delayed' : whenDue;
     this.#event(kind, tuple.id, undefined, reason);
@@ -699,17 +699,17 @@ export class SpaceModel {
       if (held?.claim === undefined) this.#remove(tuple);
       else {
         held.claim.sequence = 0;
-        if (held.claim.terms.detached) held.claim.session = 0;
+        if (held.claim.options.detached) held.claim.session = 0;
       }
       if (record.handed.length === 0) close(known, sequence);
     }
     for (const sequence of command.returned) {
-      if (known === undefined || sequence < known.floor) continue;
+      if (known === undefined || sequence < known.lowWatermark) continue;
       const handed = known.operations.get(sequence)?.handed ?? [];
       close(known, sequence);
       this.#unreceived(handed);
     }
-    this.#floor(command);
+    this.#lowWatermark(command);
     return { kind: 'received' };
   }
 
@@ -719,21 +719,21 @@ export class SpaceModel {
     const { operation, change } = command;
     const tuple = this.tuples.get(command.tuple);
     const isHere = tuple?.space === change.space;
-    const refuse = (reason: ErrorReason, message: string): Outcome =>
-      this.#finish(operation, { kind: 'unchanged', refusal: { reason, message } });
+    const reject = (reason: ErrorReason, message: string): Outcome =>
+      this.#finish(operation, { kind: 'unchanged', rejection: { reason, message } });
     if (change.kind === 'replace' && change.target.kind === 'version') {
       if (!isHere || tuple.revision !== change.target.revision)
-        return refuse('REVISION_CHANGED', 'the tuple has changed since this revision');
+        return reject('REVISION_CHANGED', 'the tuple has changed since this revision');
       if (tuple.state !== 'ready') {
         const message = `the tuple is ${tuple.state}, and only ready tuples can be replaced`;
-        return refuse('REVISION_CHANGED', message);
+        return reject('REVISION_CHANGED', message);
       }
       if (!this.#visible(tuple.id))
-        return refuse('REVISION_CHANGED', 'the tuple has changed since this revision');
+        return reject('REVISION_CHANGED', 'the tuple has changed since this revision');
     } else if (change.kind === 'replace' && change.target.kind === 'claim') {
       const isClaimed = isHere && tuple.state === 'claimed';
       if (!isClaimed || tuple.revision !== change.target.revision)
-        return refuse('CLAIM_LOST', 'the claim has ended');
+        return reject('CLAIM_LOST', 'the claim has ended');
     } else {
       const { template } = change.kind === 'replace' ? (change.target as TemplateTarget) : change;
       if (!isHere || !this.#visible(tuple.id) || !matches(template, tuple.bytes))
@@ -744,18 +744,18 @@ export class SpaceModel {
       const [first, ...others] = decodeTuple(tuple.bytes);
       const sum = Number(first) + Number(decodeValue(change.delta));
       const bytes = encodeTuple([sum, ...others]);
-      if (this.#changesLimit(tuple, bytes)) return refuse('GROUP_CHANGES', otherLimit);
+      if (this.#changesLimit(tuple, bytes)) return reject('GROUP_CHANGES', otherLimit);
       tuple.bytes = bytes;
     } else {
       if (change.slot !== tuple.slot) {
         const message = `the new tuple belongs to slot ${change.slot}, but the old one to slot ${tuple.slot}`;
-        return refuse('ROUTE_CHANGES', message);
+        return reject('ROUTE_CHANGES', message);
       }
       if ((change.group ?? 0) !== tuple.group) {
         const message = 'the new tuple belongs to another ordered group than the old one';
-        return refuse('GROUP_CHANGES', message);
+        return reject('GROUP_CHANGES', message);
       }
-      if (this.#changesLimit(tuple, change.bytes)) return refuse('GROUP_CHANGES', otherLimit);
+      if (this.#changesLimit(tuple, change.bytes)) return reject('GROUP_CHANGES', otherLimit);
       tuple.bytes = change.bytes.slice();
       if (change.leaseMs !== undefined) tuple.leaseEndMs = this.#leaseEnd(change.leaseMs);
     }
@@ -763,7 +763,7 @@ export class SpaceModel {
     else {
       this.#forgetTake(tuple);
       tuple.claim = { ...tuple.claim, sequence: 0 };
-      if (tuple.claim.terms.detached) tuple.claim.session = 0;
+      if (tuple.claim.options.detached) tuple.claim.session = 0;
     }
     this.#event('replaced', tuple.id, { revision: old.revision, bytes: old.bytes });
     return this.#finish(operation, { kind: 'replaced', old, new: this.stored(tuple.id) });
@@ -823,7 +823,7 @@ export class SpaceModel {
   #unchanged(command: UnchangedCommand): Outcome {
     const early = this.#begin(command.operation);
     if (early !== undefined) return early;
-    const result: Result = { kind: 'unchanged', refusal: command.refusal };
+    const result: Result = { kind: 'unchanged', rejection: command.rejection };
     this.#remember(command.operation, result);
     return { kind: 'result', result };
   }
@@ -832,7 +832,7 @@ export class SpaceModel {
     for (const id of command.tuples) {
       const tuple = this.tuples.get(id);
       if (tuple === undefined || tuple.state === 'handed') continue;
-      const isDue = tuple.dueMs <= this.stampMs;
+      const isDue = tuple.dueMs <= this.timestampMs;
       if (tuple.state === 'claimed') {
         if (!isDue) continue;
         this.#forgetTake(tuple);
@@ -869,7 +869,7 @@ export class SpaceModel {
   #know(command: Pick<KnowCommand, 'session'>): Outcome {
     const open = !this.ended.has(command.session);
     if (open && !this.known.has(command.session)) {
-      this.known.set(command.session, { floor: 1, closed: new Set(), operations: new Map() });
+      this.known.set(command.session, { lowWatermark: 1, closed: new Set(), operations: new Map() });
     }
     return { kind: 'session', open };
   }
@@ -882,11 +882,11 @@ export class SpaceModel {
     const lost: TupleId[] = [];
     for (const tuple of [...this.tuples.values()].sort((a, b) => a.id - b.id)) {
       if (tuple.claim?.session !== command.session) continue;
-      if (tuple.claim.terms.detached) {
+      if (tuple.claim.options.detached) {
         tuple.claim = { ...tuple.claim, session: 0, sequence: 0 };
         continue;
       }
-      tuple.lost = tuple.claim.terms;
+      tuple.lost = tuple.claim.options;
       Object.assign(tuple, { state: 'handed', claim: undefined, dueMs: Infinity });
       lost.push(tuple.id);
     }
@@ -894,7 +894,7 @@ export class SpaceModel {
     const home = this.home.get(command.session);
     if (home !== undefined) home.state = 'ended';
     const isMarked = home === undefined || home.touched.has(this.partition);
-    if (isMarked && !this.ended.has(command.session)) this.ended.set(command.session, this.stampMs);
+    if (isMarked && !this.ended.has(command.session)) this.ended.set(command.session, this.timestampMs);
     return { kind: 'done' };
   }
 
@@ -926,7 +926,7 @@ export class SpaceModel {
     if (operation === undefined) return undefined;
     if (operation.kind === 'session') {
       if (operation.opens) this.#know(operation);
-      this.#floor(operation);
+      this.#lowWatermark(operation);
       const admitted = this.admit(operation);
       if (admitted !== 'ok') return { kind: 'stop', why: admitted };
     }
@@ -938,12 +938,12 @@ export class SpaceModel {
     return [...(known?.operations ?? [])].sort(([a], [b]) => a - b);
   }
 
-  #floor({ session, floor }: { readonly session: SessionId; readonly floor: Sequence }): void {
+  #lowWatermark({ session, lowWatermark }: { readonly session: SessionId; readonly lowWatermark: Sequence }): void {
     const known = this.known.get(session);
-    if (known === undefined || floor <= known.floor) return;
-    known.floor = floor;
+    if (known === undefined || lowWatermark <= known.lowWatermark) return;
+    known.lowWatermark = lowWatermark;
     for (const [sequence, record] of this.#sorted(known)) {
-      if (sequence >= floor) continue;
+      if (sequence >= lowWatermark) continue;
       known.operations.delete(sequence);
       this.#unreceived(record.handed);
     }
@@ -979,7 +979,7 @@ export class SpaceModel {
     }
   }
 
-  #handTo(operation: SessionOperation, ids: TupleId[], terms: ClaimTerms | undefined): Result {
+  #handTo(operation: SessionOperation, ids: TupleId[], options: ClaimOptions | undefined): Result {
     for (const id of ids) {
       const tuple = this.tuples.get(id);
       if (tuple === undefined) throw new Error('tuples to be handed over exist');
@@ -987,9 +987,9 @@ export class SpaceModel {
       if (tuple.limitGroup !== undefined && max > 0)
         this.takes.set(tuple.limitGroup, [
           ...(this.takes.get(tuple.limitGroup) ?? []),
-          this.stampMs + perMs,
+          this.timestampMs + perMs,
         ]);
-      if (terms === undefined) {
+      if (options === undefined) {
         tuple.state = 'handed';
         this.#event('taken', id);
         continue;
@@ -998,8 +998,8 @@ export class SpaceModel {
       tuple.state = 'claimed';
       if (tuple.stop !== undefined) tuple.stop.isEnding = true;
       tuple.revision = this.index;
-      tuple.claim = { session, sequence, terms, atMs: this.stampMs };
-      tuple.dueMs = terms.timeoutMs === undefined ? Infinity : this.stampMs + terms.timeoutMs;
+      tuple.claim = { session, sequence, options, atMs: this.timestampMs };
+      tuple.dueMs = options.timeoutMs === undefined ? Infinity : this.timestampMs + options.timeoutMs;
       this.#event('claimed', id);
     }
     this.#record(operation).handed = ids;
@@ -1022,9 +1022,9 @@ export class SpaceModel {
     if (operation.kind === 'session') {
       const record = this.#record(operation);
       record.change = result;
-      record.atMs = this.stampMs;
+      record.atMs = this.timestampMs;
     } else {
-      this.requests.push({ key: keyOf(operation), stampMs: this.stampMs, result });
+      this.requests.push({ key: keyOf(operation), timestampMs: this.timestampMs, result });
     }
   }
 
@@ -1044,7 +1044,7 @@ export class SpaceModel {
   }
 
   #over(tuple: ModelTuple): boolean {
-    return tuple.leaseEndMs !== undefined && tuple.leaseEndMs <= this.stampMs;
+    return tuple.leaseEndMs !== undefined && tuple.leaseEndMs <= this.timestampMs;
   }
 
   #visible(id: TupleId): boolean {
@@ -1052,8 +1052,8 @@ export class SpaceModel {
     return tuple !== undefined && tuple.state === 'ready' && !this.#over(tuple);
   }
 
-  #leaseEnd(leaseMs: number | undefined): StampMs | undefined {
-    return leaseMs === undefined ? undefined : ((this.stampMs + leaseMs) as StampMs);
+  #leaseEnd(leaseMs: number | undefined): TimestampMs | undefined {
+    return leaseMs === undefined ? undefined : ((this.timestampMs + leaseMs) as TimestampMs);
   }
 
   #remove(id: TupleId): void {
@@ -1071,7 +1071,7 @@ export class SpaceModel {
     const fields = kind === 'changed' && { bytes: new Uint8Array() };
     if (!isInPlace && tuple.limitGroup !== undefined) this.#changed.add(tuple.limitGroup);
     const hasDue = kind === 'written' && tuple.state === 'delayed';
-    const dueMs = tuple.dueMs as StampMs;
+    const dueMs = tuple.dueMs as TimestampMs;
     const due = { session: undefined, claimedAtMs: undefined, dueMs, reasons: [], steps: [] };
     const previous = this.events.at(-1)?.place;
     const position = previous?.revision === this.index ? previous.position + 1 : 0;
@@ -1079,7 +1079,7 @@ export class SpaceModel {
       place: { revision: this.index, position },
       kind,
       last: false,
-      stampMs: this.stampMs,
+      timestampMs: this.timestampMs,
       space: tuple.space,
       slot: tuple.slot,
       tuple: { ...this.stored(id), ...fields, job: hasDue ? due : undefined },

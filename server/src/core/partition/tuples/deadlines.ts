@@ -64,13 +64,13 @@ export class Deadlines {
     }
   }
 
-  /** Calls `visit` for rows whose time has come by `stampMs`, until `visit` returns false. */
-  visit(stampMs: number, visit: (row: Row) => boolean): void {
+  /** Calls `visit` for rows whose time has come by `timestampMs`, until `visit` returns false. */
+  visit(timestampMs: number, visit: (row: Row) => boolean): void {
     const open = [0];
     for (let at = open.pop(); at !== undefined; at = open.pop()) {
       if (at >= this.#count) continue;
       const row = this.#get(at);
-      if (this.#rows.deadlineMs(row) > stampMs) continue;
+      if (this.#rows.deadlineMs(row) > timestampMs) continue;
       if (!visit(row)) return;
       open.push(2 * at + 2, 2 * at + 1);
     }

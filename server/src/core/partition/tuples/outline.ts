@@ -1,10 +1,10 @@
 /**
- * The outline of a tuple that is in a file: the tuple without its large values, which is enough to
+ * The stub of a tuple that is in a file: the tuple without its large values, which is enough to
  * compare it with most templates.
  *
- * An outline is encoded like a tuple. A value that is not complete has its kind and its original
+ * A stub is encoded like a tuple. A value that is not complete has its kind and its original
  * length, but the length ends with a superfluous zero byte, which no canonical value has. A list or
- * record then has the outlines of all its elements, or nothing.
+ * record then has the stubs of all its elements, or nothing.
  */
 import {
   type CompiledMatcher,
@@ -26,33 +26,33 @@ import {
 const valueBytesMax = 64;
 /** The same for a tag: a text of 64 bytes with its kind and length. TagCounts needs it. */
 export const storedTagBytesMax = 66;
-/** If an outline would be too large, only values up to this size stay complete: all numbers. */
+/** If a stub would be too large, only values up to this size stay complete: all numbers. */
 const tinyBytesMax = 11;
-/** Maximum size of the outline of a list or record that is a field, in bytes. */
+/** Maximum size of the stub of a list or record that is a field, in bytes. */
 const fieldBytesMax = 320;
 /** The same with only tiny values. Enough for a record with about 30 keys. */
 const tinyFieldBytesMax = 640;
 /** The same inside another list or record, so that it leaves room for its neighbours. */
 const nestedBytesMax = 160;
-/** No outline is larger, in bytes. 64 tiny values and a tag always fit. */
-export const outlineBytesMax = 960;
+/** No stub is larger, in bytes. 64 tiny values and a tag always fit. */
+export const stubBytesMax = 960;
 
 /** The tag before a field, an element and an entry. */
 const elementTag = 0x0a;
 const writer = new Writer(1_024);
 const offsets = new FieldOffsets();
 
-/** Returns the outline of a canonical tuple. It is valid until the next call. */
-export function outlineOf(tuple: Uint8Array): Uint8Array {
+/** Returns the stub of a canonical tuple. It is valid until the next call. */
+export function stubOf(tuple: Uint8Array): Uint8Array {
   offsets.scan(tuple);
   if (!writeFields(tuple, valueBytesMax, fieldBytesMax)) {
     writeFields(tuple, valueBytesMax, tinyFieldBytesMax, tinyBytesMax);
-    if (writer.position > outlineBytesMax) writeFields(tuple, tinyBytesMax, 0);
+    if (writer.position > stubBytesMax) writeFields(tuple, tinyBytesMax, 0);
   }
   return writer.view();
 }
 
-/** Returns whether the outline is small enough, and has the keys of each field that is a record. */
+/** Returns whether the stub is small enough, and has the keys of each field that is a record. */
 function writeFields(
   tuple: Uint8Array,
   wholeMax: number,
@@ -71,7 +71,7 @@ function writeFields(
       hasKeys &&= tuple[start] !== StoredTag.RECORD;
     writer.close(mark);
   }
-  return hasKeys && writer.position <= outlineBytesMax;
+  return hasKeys && writer.position <= stubBytesMax;
 }
 
 /** Returns false if it has left out the whole content. */
@@ -123,26 +123,26 @@ function endOf(bytes: Uint8Array, at: number): number {
   return contentStart(bytes, at) + lengthAt(bytes, at + 1);
 }
 
-/** Whether the value at `start` of an outline is the same as in its tuple. */
-export function isComplete(outline: Uint8Array, start: number): boolean {
+/** Whether the value at `start` of a stub is the same as in its tuple. */
+export function isComplete(stub: Uint8Array, start: number): boolean {
   // Only kinds from strings on have a length.
-  if ((outline[start] as number) < StoredTag.STRING) return true;
-  const content = contentStart(outline, start);
-  return content === start + 2 || outline[content - 1] !== 0;
+  if ((stub[start] as number) < StoredTag.STRING) return true;
+  const content = contentStart(stub, start);
+  return content === start + 2 || stub[content - 1] !== 0;
 }
 
 const damagedField = encodeTuple([damagedText]);
 
 /**
  * Returns a tuple that takes the place of one whose file is damaged. It has the complete fields of the
- * outline, and the text `tuplet/damaged` for each other field.
+ * stub, and the text `tuplet/damaged` for each other field.
  */
-export function placeholderOf(outline: Uint8Array): Uint8Array {
-  const fields = new FieldOffsets().scan(outline);
+export function placeholderOf(stub: Uint8Array): Uint8Array {
+  const fields = new FieldOffsets().scan(stub);
   const parts: number[] = [];
   for (let field = 0, from = 0; field < fields.arity; from = fields.end(field), field += 1) {
-    const isKnown = isComplete(outline, fields.start(field));
-    parts.push(...(isKnown ? outline.subarray(from, fields.end(field)) : damagedField));
+    const isKnown = isComplete(stub, fields.start(field));
+    parts.push(...(isKnown ? stub.subarray(from, fields.end(field)) : damagedField));
   }
   return Uint8Array.from(parts);
 }
@@ -150,15 +150,15 @@ export function placeholderOf(outline: Uint8Array): Uint8Array {
 /** Whether a template matches. Undefined if only the whole tuple can tell. */
 type Verdict = boolean | undefined;
 
-/** Compares a template with the outline whose fields are in `fields`. */
-export function matchOutline(
+/** Compares a template with the stub whose fields are in `fields`. */
+export function matchStub(
   { alternatives }: Template,
-  outline: Uint8Array,
+  stub: Uint8Array,
   fields: FieldOffsets,
 ): Verdict {
   let verdict: Verdict = false;
   for (const pattern of alternatives) {
-    const one = matchFields(pattern, outline, fields);
+    const one = matchFields(pattern, stub, fields);
     if (one === true) return true;
     if (one === undefined) verdict = undefined;
   }
@@ -167,16 +167,16 @@ export function matchOutline(
 
 function matchFields(
   { matchers, rest }: CompiledPattern,
-  outline: Uint8Array,
+  stub: Uint8Array,
   fields: FieldOffsets,
 ): Verdict {
   if (fields.arity < matchers.length || (!rest && fields.arity > matchers.length)) return false;
   const kind = matchers[0]?.kind;
-  if (kind !== 'actual' && kind !== 'any-of' && isSchedule(outline, fields)) return false;
+  if (kind !== 'actual' && kind !== 'any-of' && isSchedule(stub, fields)) return false;
   let verdict: Verdict = true;
   for (let at = 0; at < matchers.length && verdict !== false; at += 1) {
     const matcher = matchers[at] as CompiledMatcher;
-    verdict = both(verdict, matchPart(matcher, outline, fields.start(at), fields.end(at)));
+    verdict = both(verdict, matchPart(matcher, stub, fields.start(at), fields.end(at)));
   }
   return verdict;
 }
@@ -187,23 +187,23 @@ function both(one: Verdict, other: Verdict): Verdict {
 
 function matchPart(
   matcher: CompiledMatcher,
-  outline: Uint8Array,
+  stub: Uint8Array,
   start: number,
   end: number,
 ): Verdict {
-  if (isComplete(outline, start)) return matchValue(matcher, outline, start, end);
-  const kind = outline[start];
-  const content = contentStart(outline, start);
+  if (isComplete(stub, start)) return matchValue(matcher, stub, start, end);
+  const kind = stub[start];
+  const content = contentStart(stub, start);
   switch (matcher.kind) {
     case 'any':
     case 'formal':
     case 'number-range':
-      return matchValue(matcher, outline, start, end);
+      return matchValue(matcher, stub, start, end);
     case 'actual': {
       if (matcher.bytes[matcher.start] !== kind) return false;
       // Equal lists and records can differ in length, because 1 equals 1.0.
       if (kind === StoredTag.LIST || kind === StoredTag.RECORD) return undefined;
-      const isAsLong = lengthAt(matcher.bytes, matcher.start + 1) === lengthAt(outline, start + 1);
+      const isAsLong = lengthAt(matcher.bytes, matcher.start + 1) === lengthAt(stub, start + 1);
       return isAsLong ? undefined : false;
     }
     case 'octet-range':
@@ -212,32 +212,32 @@ function matchPart(
     case 'any-of':
       return undefined;
     case 'negation': {
-      const verdict = matchPart(matcher.matcher, outline, start, end);
+      const verdict = matchPart(matcher.matcher, stub, start, end);
       return verdict === undefined ? undefined : !verdict;
     }
     case 'list':
     case 'list-of':
       if (kind !== StoredTag.LIST) return false;
-      return content === end ? undefined : matchElements(matcher, outline, content, end);
+      return content === end ? undefined : matchElements(matcher, stub, content, end);
     case 'record':
       if (kind !== StoredTag.RECORD) return false;
-      return content === end ? undefined : matchEntries(matcher, outline, content, end);
+      return content === end ? undefined : matchEntries(matcher, stub, content, end);
   }
 }
 
 function matchElements(
   list: Extract<CompiledMatcher, { readonly kind: 'list' | 'list-of' }>,
-  outline: Uint8Array,
+  stub: Uint8Array,
   start: number,
   end: number,
 ): Verdict {
   let verdict: Verdict = true;
   let count = 0;
-  for (let at = start; at < end; at = endOf(outline, at), count += 1) {
+  for (let at = start; at < end; at = endOf(stub, at), count += 1) {
     const matcher = list.kind === 'list' ? list.pattern.matchers[count] : list.matcher;
     if (matcher === undefined) return list.kind === 'list' && list.pattern.rest && verdict;
-    const element = contentStart(outline, at);
-    verdict = both(verdict, matchPart(matcher, outline, element, endOf(outline, at)));
+    const element = contentStart(stub, at);
+    verdict = both(verdict, matchPart(matcher, stub, element, endOf(stub, at)));
   }
   return list.kind === 'list' && count < list.pattern.matchers.length ? false : verdict;
 }
@@ -245,21 +245,21 @@ function matchElements(
 /** Both sides are sorted by key. */
 function matchEntries(
   { entries }: Extract<CompiledMatcher, { readonly kind: 'record' }>,
-  outline: Uint8Array,
+  stub: Uint8Array,
   start: number,
   end: number,
 ): Verdict {
   let verdict: Verdict = true;
   let count = 0;
-  for (let at = start; at < end; at = endOf(outline, at)) {
+  for (let at = start; at < end; at = endOf(stub, at)) {
     const wanted = entries[count];
     if (wanted === undefined) break;
     const { bytes, start: from, end: to } = wanted.key;
-    const key = contentStart(outline, at);
-    const keyEnd = endOf(outline, key);
-    if (compareBytes(outline, contentStart(outline, key), keyEnd, bytes, from, to) !== 0) continue;
-    const value = contentStart(outline, keyEnd);
-    verdict = both(verdict, matchPart(wanted.matcher, outline, value, endOf(outline, at)));
+    const key = contentStart(stub, at);
+    const keyEnd = endOf(stub, key);
+    if (compareBytes(stub, contentStart(stub, key), keyEnd, bytes, from, to) !== 0) continue;
+    const value = contentStart(stub, keyEnd);
+    verdict = both(verdict, matchPart(wanted.matcher, stub, value, endOf(stub, at)));
     count += 1;
   }
   return count === entries.length && verdict;

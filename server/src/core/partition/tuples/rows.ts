@@ -6,7 +6,7 @@
 
 import type { Brand } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import type { LogIndex, Slot, SpaceId, StampMs } from '../../../base/ids.ts';
+import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { Place } from './slabs.ts';
 
@@ -21,7 +21,7 @@ export const noRow: Row = -1 as Row;
 export interface TupleColumns {
   readonly counter: number;
   readonly revision: LogIndex;
-  readonly writtenAtMs: StampMs;
+  readonly writtenAtMs: TimestampMs;
   readonly space: SpaceId;
   readonly slot: Slot;
   readonly state: TupleState;
@@ -47,7 +47,7 @@ export const limitGroupsFrom: number = 2 ** 52;
 export class RowContent implements TupleColumns {
   counter = 0;
   revision: LogIndex = 0 as LogIndex;
-  writtenAtMs: StampMs = 0 as StampMs;
+  writtenAtMs: TimestampMs = 0 as TimestampMs;
   space: SpaceId = 0 as SpaceId;
   slot: Slot = 0 as Slot;
   state: TupleState = 'ready';
@@ -67,7 +67,7 @@ const pageShift = 10;
 export const pageRows: number = 1 << pageShift;
 const pageMask = pageRows - 1;
 const two32 = 2 ** 32;
-/** Counters, revisions and stamps use 48 bits. */
+/** Counters, revisions and timestamps use 48 bits. */
 const wideMax = 2 ** 48;
 
 // The 32-bit columns of a row are next to each other, and so are its 16-bit columns. Most readers
@@ -204,9 +204,9 @@ export class TupleRows {
     return wide(words[wordOf(row) + revisionLow], halves[halfOf(row) + revisionHigh]) as LogIndex;
   }
 
-  writtenAtMs(row: Row): StampMs {
+  writtenAtMs(row: Row): TimestampMs {
     const { words, halves } = this.#page(row);
-    return wide(words[wordOf(row) + writtenLow], halves[halfOf(row) + writtenHigh]) as StampMs;
+    return wide(words[wordOf(row) + writtenLow], halves[halfOf(row) + writtenHigh]) as TimestampMs;
   }
 
   space(row: Row): SpaceId {
@@ -336,9 +336,9 @@ export class TupleRows {
     return this.leaseEndMs(row);
   }
 
-  /** Whether the tuple is ready and its lease ends after the stamp (semantics 4.25). */
-  visible(row: Row, stampMs: StampMs): boolean {
-    return this.isReady(row) && this.leaseEndMs(row) > stampMs;
+  /** Whether the tuple is ready and its lease ends after the timestamp (semantics 4.25). */
+  visible(row: Row, timestampMs: TimestampMs): boolean {
+    return this.isReady(row) && this.leaseEndMs(row) > timestampMs;
   }
 
   /** Creates a row for a tuple with `size` bytes at `place`. */
@@ -622,7 +622,7 @@ export function readCell(page: PageColumns, cell: number, content: RowContent): 
   if (state === undefined) return false;
   content.counter = wide(words[word + counterLow], halves[half + counterHigh]);
   content.revision = wide(words[word + revisionLow], halves[half + revisionHigh]) as LogIndex;
-  content.writtenAtMs = wide(words[word + writtenLow], halves[half + writtenHigh]) as StampMs;
+  content.writtenAtMs = wide(words[word + writtenLow], halves[half + writtenHigh]) as TimestampMs;
   content.space = words[word + spaceColumn] as SpaceId;
   content.slot = halves[half + slotColumn] as Slot;
   content.state = state;

@@ -13,7 +13,9 @@ import type { TupleStore } from './tuple-store.ts';
 
 /** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */
 export const countedTagsMax = 63;
-/** Number of rows that one question scans for the oldest tuple of a tag. The next question continues. */
+/**
+ * Number of rows that one request scans for the oldest tuple of a tag. The next request continues.
+ */
 const scannedRowsMax = 50_000;
 /** Added to the number of a row's tag while its tuple waits for another attempt. */
 const retryingFlag = 128;

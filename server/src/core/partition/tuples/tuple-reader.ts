@@ -3,7 +3,7 @@
  * FormatError for an unknown format, and DecodeError for other invalid input.
  */
 import { malformed, Reader } from '@tuplet/proto';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import {
   type ReaderItem,
@@ -11,9 +11,9 @@ import {
   readReaderItem,
   readSnapshotEnd,
   readSnapshotJob,
-  readSnapshotParcel,
+  readSnapshotOutboxMessage,
   type SnapshotJob,
-  type SnapshotParcel,
+  type SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import type { ReadRecord } from '../files.ts';
 import type { SavedItem } from '../finished/finished-jobs.ts';
@@ -35,7 +35,7 @@ interface TupleListener {
    */
   tuple(tuple: LoadedTuple, bytes: Uint8Array): void;
   /** Called for tuples that were not delivered to another partition yet. */
-  parcel?(parcel: SnapshotParcel): void;
+  outboxMessage?(outboxMessage: SnapshotOutboxMessage): void;
   /** Called after all tuples, for each one that is claimed, has failed or has steps. */
   job?(job: SnapshotJob): void;
   /** Called for named readers and their events. The item is valid only during the call. */
@@ -47,7 +47,7 @@ interface TupleListener {
 /** Add the chunks of a snapshot in order; they can have any size. */
 export class TupleReader {
   readonly #listener: TupleListener;
-  readonly #limits: Partial<SpaceLimits>;
+  readonly #limits: Partial<StateLimits>;
   readonly #stream = new ItemStream((field, reader) => this.#item(field, reader));
   readonly #tuple = new LoadedTuple();
   readonly #read: ReadRecord | undefined;
@@ -56,7 +56,7 @@ export class TupleReader {
   #count = 0;
   #hasEnded = false;
 
-  constructor(listener: TupleListener, limits: Partial<SpaceLimits> = {}, read?: ReadRecord) {
+  constructor(listener: TupleListener, limits: Partial<StateLimits> = {}, read?: ReadRecord) {
     this.#read = read;
     this.#listener = listener;
     this.#limits = limits;
@@ -89,8 +89,8 @@ export class TupleReader {
   #content(field: number, reader: Reader): void {
     if (field === ItemField.header) this.#begin(reader);
     else if (field === ItemField.tuple) this.#see(reader, required(this.#state));
-    else if (field === ItemField.parcel)
-      this.#listener.parcel?.(readSnapshotParcel(this.#copied(reader)));
+    else if (field === ItemField.outboxMessage)
+      this.#listener.outboxMessage?.(readSnapshotOutboxMessage(this.#copied(reader)));
     else if (field === ItemField.job) this.#listener.job?.(readSnapshotJob(this.#copied(reader)));
     else if (field === ItemField.reader) this.#listener.reader?.(readReaderItem(reader));
     else if (field === ItemField.history) {

@@ -12,7 +12,7 @@ import {
   type PartitionId,
   partitionOf,
   type SpaceId,
-  type StampMs,
+  type TimestampMs,
   type TupleId,
 } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
@@ -20,7 +20,7 @@ import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { PartitionFiles } from '../files.ts';
 import { AgeList } from './age-list.ts';
 import { Deadlines } from './deadlines.ts';
-import { isComplete, matchOutline, outlineOf, placeholderOf } from './outline.ts';
+import { isComplete, matchStub, stubOf, placeholderOf } from './outline.ts';
 import { RowIndex } from './row-index.ts';
 import { noRow, type Row, RowContent, type TupleColumns, TupleRows } from './rows.ts';
 import { rowsByAge } from './rows-by-age.ts';
@@ -93,11 +93,11 @@ export function totalOf(counts: Counts): number {
   return ready + handed + claimed + delayed + queued + dead;
 }
 
-/** What the slabs have of a tuple in a file: its address, then its outline. */
-function stubOf(address: FileAddress, outline: Uint8Array): Uint8Array {
+/** What the slabs have of a tuple in a file: its address, then its stub. */
+function storedStubOf(address: FileAddress, stub: Uint8Array): Uint8Array {
   stubMemory.set(address);
-  stubMemory.set(outline, addressBytes);
-  return stubMemory.subarray(0, addressBytes + outline.length);
+  stubMemory.set(stub, addressBytes);
+  return stubMemory.subarray(0, addressBytes + stub.length);
 }
 const stubMemory = new Uint8Array(1_023);
 
@@ -120,7 +120,7 @@ export class TupleStore {
   /** Size of the large tuples that are in memory, in bytes. */
   largeBytes = 0;
   /** Size of the tuples that are in files, uncompressed, in bytes. */
-  filedBytes = 0;
+  spilledBytes = 0;
   readonly #files: PartitionFiles;
   /** The number of tuples in each file that has any. */
   readonly #fileCounts = new Map<number, number>();
@@ -177,7 +177,7 @@ export class TupleStore {
   /** Like `bytesOf`, but only these fields are sure to be complete. So it rarely reads a file. */
   bytesWith(row: Row, fields: readonly number[]): Uint8Array {
     if (this.rows.stubBytes(row) === 0) return this.bytesOf(row);
-    if (this.hasFields(row, fields)) return this.#stubOf(row).subarray(addressBytes);
+    if (this.hasFields(row, fields)) return this.#storedStubOf(row).subarray(addressBytes);
     matching.bytes += fileReadBytes + this.rows.size(row);
     return this.#copyOf(row);
   }
@@ -190,8 +190,8 @@ export class TupleStore {
   }
 
   /**
-   * Finds the fields of a tuple, or of its outline if it is in a file. Returns the memory that they are
-   * in, because creating a view would take longer than a comparison.
+   * Finds the fields of a tuple, or of its stub if it is in a file. Returns the memory that they
+   * are in, because creating a view would take longer than a comparison.
    */
   scan(row: Row, fields: FieldOffsets): Uint8Array {
     const place = this.rows.place(row);
@@ -226,20 +226,20 @@ export class TupleStore {
     return this.#fileCounts.keys();
   }
 
-  /** The outline of a tuple, wherever it is. Valid until the next call. */
-  outline(row: Row): Uint8Array {
-    return this.rows.stubBytes(row) > 0 ? this.bytesWith(row, []) : outlineOf(this.bytesOf(row));
+  /** The stub of a tuple, wherever it is. Valid until the next call. */
+  stub(row: Row): Uint8Array {
+    return this.rows.stubBytes(row) > 0 ? this.bytesWith(row, []) : stubOf(this.bytesOf(row));
   }
 
-  /** The tuple is now durable at this address. Keeps only its outline in memory. */
+  /** The tuple is now durable at this address. Keeps only its stub in memory. */
   moveOut(row: Row, address: FileAddress): void {
-    const stub = stubOf(address, this.outline(row));
+    const storedStub = storedStubOf(address, this.stub(row));
     this.#dropBytes(row);
-    this.#setStub(row, stub);
+    this.#setStub(row, storedStub);
   }
 
   /** Moves a tuple from its file into memory. `bytes` are the contents of its record. */
-  bringBack(row: Row, bytes: Uint8Array): void {
+  moveIn(row: Row, bytes: Uint8Array): void {
     assert(bytes.length === this.rows.size(row), 'the copy of a tuple must have its size');
     this.#dropBytes(row);
     this.rows.setStub(row, this.slabs.add(bytes), 0);
@@ -255,7 +255,7 @@ export class TupleStore {
   missedBy(template: Template, row: Row, from?: number, end?: number): number {
     const chunk = this.scan(row, offsets);
     if (this.rows.stubBytes(row) === 0) return missedBy(template, chunk, offsets, from, end);
-    const verdict = matchOutline(template, chunk, offsets);
+    const verdict = matchStub(template, chunk, offsets);
     if (verdict !== undefined) return verdict ? MATCHES : template.alternatives.length;
     const bytes = this.#copyOf(row);
     const missed = missedBy(template, bytes, offsets.scan(bytes), from, end);
@@ -279,7 +279,7 @@ export class TupleStore {
       bytes,
       deliveries,
       writtenAtMs,
-      leaseEndMs: leaseEndMs === Number.POSITIVE_INFINITY ? undefined : (leaseEndMs as StampMs),
+      leaseEndMs: leaseEndMs === Number.POSITIVE_INFINITY ? undefined : (leaseEndMs as TimestampMs),
       state,
       failures: failures === 0 ? undefined : failures,
       job: undefined,
@@ -326,10 +326,10 @@ export class TupleStore {
   }
 
   /** Number of ready tuples of a space whose lease is over, but that are not removed yet. */
-  expiredIn(space: SpaceId, stampMs: StampMs): number {
+  expiredIn(space: SpaceId, timestampMs: TimestampMs): number {
     const { rows } = this;
     let count = 0;
-    this.deadlines.visit(stampMs, (row) => {
+    this.deadlines.visit(timestampMs, (row) => {
       if (rows.isReady(row) && rows.space(row) === space) count += 1;
       return true;
     });
@@ -377,7 +377,7 @@ export class TupleStore {
   /**
    * Loading: adds a tuple whose bytes are `source` from `from` to `to`. Tuples can arrive in any
    * order. Returns false and changes nothing if the id already exists. Call `finishLoad` after the
-   * last tuple. For a tuple in a file, these bytes are its outline.
+   * last tuple. For a tuple in a file, these bytes are its stub.
    */
   load(
     columns: TupleColumns & { readonly address?: FileAddress | undefined; readonly size?: number },
@@ -398,7 +398,7 @@ export class TupleStore {
       this.#countLarge(to - from);
     } else {
       row = this.rows.add(columns, 0, size);
-      this.#setStub(row, stubOf(address, source.subarray(from, to)));
+      this.#setStub(row, storedStubOf(address, source.subarray(from, to)));
     }
     this.#index.add(row);
     return true;
@@ -496,10 +496,10 @@ export class TupleStore {
    * Tuples whose lease, delay or claim has ended by this time: at most `max`, and at most
    * `bytesMax` bytes but at least one.
    */
-  due(stampMs: StampMs, max: number, bytesMax: number): TupleId[] {
+  due(timestampMs: TimestampMs, max: number, bytesMax: number): TupleId[] {
     const ids: TupleId[] = [];
     let bytes = 0;
-    this.deadlines.visit(stampMs, (row) => {
+    this.deadlines.visit(timestampMs, (row) => {
       bytes += this.rows.size(row);
       if (ids.length > 0 && bytes > bytesMax) return false;
       ids.push(this.idOf(row));
@@ -544,7 +544,7 @@ export class TupleStore {
     const live = new Map<number, number>();
     let tuples = 0;
     let leased = 0;
-    let filedBytes = 0;
+    let spilledBytes = 0;
     let largeBytes = 0;
     for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row) {
       if (rows.isFree(row)) continue;
@@ -554,10 +554,10 @@ export class TupleStore {
       const chunk = this.slabs.chunkNumberOf(rows.place(row));
       const size = rows.stubBytes(row) || rows.size(row);
       live.set(chunk, (live.get(chunk) ?? 0) + Math.ceil(size / 4) * 4);
-      if (rows.stubBytes(row) > 0) filedBytes += rows.size(row);
+      if (rows.stubBytes(row) > 0) spilledBytes += rows.size(row);
       else if (size >= this.#largeBytesMin) largeBytes += size;
     }
-    assert(filedBytes === this.filedBytes, 'wrong size of the tuples in files');
+    assert(spilledBytes === this.spilledBytes, 'wrong size of the tuples in files');
     assert(largeBytes === this.largeBytes, 'wrong size of the large tuples');
     this.slabs.verify(live);
     this.deadlines.verify();
@@ -590,7 +590,7 @@ export class TupleStore {
     return this.slabs.shortCopy(this.rows.place(row), this.rows.size(row));
   }
 
-  #stubOf(row: Row): Uint8Array {
+  #storedStubOf(row: Row): Uint8Array {
     return this.slabs.view(this.rows.place(row), this.rows.stubBytes(row));
   }
 
@@ -599,8 +599,8 @@ export class TupleStore {
     const held = this.#heldCopies.get(row);
     if (held !== undefined) return held;
     if (this.#lastCopy?.row !== row) {
-      const read = this.#files.read(this.#stubOf(row));
-      if (read === undefined) return placeholderOf(this.outline(row));
+      const read = this.#files.read(this.#storedStubOf(row));
+      if (read === undefined) return placeholderOf(this.stub(row));
       this.#lastCopy = { row, bytes: read };
     }
     const { bytes } = this.#lastCopy;
@@ -624,10 +624,10 @@ export class TupleStore {
     if (size >= this.#largeBytesMin) this.largeBytes += size;
   }
 
-  #setStub(row: Row, stub: Uint8Array): void {
-    this.rows.setStub(row, this.slabs.addApart(stub), stub.length);
-    this.#files.use(stub);
-    this.#countFiled(row, 1);
+  #setStub(row: Row, storedStub: Uint8Array): void {
+    this.rows.setStub(row, this.slabs.addApart(storedStub), storedStub.length);
+    this.#files.use(storedStub);
+    this.#countSpilled(row, 1);
   }
 
   /** Frees the bytes of a tuple, or its stub and its record. */
@@ -636,17 +636,17 @@ export class TupleStore {
     const size = this.rows.size(row);
     const stubBytes = this.rows.stubBytes(row);
     if (stubBytes > 0) {
-      this.#files.release(this.#stubOf(row));
-      this.#countFiled(row, -1);
+      this.#files.release(this.#storedStubOf(row));
+      this.#countSpilled(row, -1);
       this.#dropHeldCopy(row);
       if (this.#lastCopy?.row === row) this.#lastCopy = undefined;
     } else if (size >= this.#largeBytesMin) this.largeBytes -= size;
     this.slabs.remove(this.rows.place(row), stubBytes || size);
   }
 
-  #countFiled(row: Row, by: 1 | -1): void {
-    this.filedBytes += by * this.rows.size(row);
-    const { file } = placeAt(this.#stubOf(row));
+  #countSpilled(row: Row, by: 1 | -1): void {
+    this.spilledBytes += by * this.rows.size(row);
+    const { file } = placeAt(this.#storedStubOf(row));
     const count = (this.#fileCounts.get(file) ?? 0) + by;
     if (count === 0) this.#fileCounts.delete(file);
     else this.#fileCounts.set(file, count);

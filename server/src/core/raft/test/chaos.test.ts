@@ -28,8 +28,8 @@ class Witness {
   readonly #committed = new Map<number, string>();
   readonly #terms = new Map<number, number>();
 
-  look(group: TestGroup): void {
-    for (const replica of group.replicas) this.#lookAt(replica);
+  poll(group: TestGroup): void {
+    for (const replica of group.replicas) this.#inspect(replica);
   }
 
   /** For each read, the highest commit index of any replica when it was requested. */
@@ -52,7 +52,7 @@ class Witness {
     return this.#leaders.size;
   }
 
-  #lookAt(replica: TestReplica): void {
+  #inspect(replica: TestReplica): void {
     const { id, node, storage } = replica;
     node.verify();
     const { term, role, committed } = node.status();
@@ -178,10 +178,10 @@ function run(seed: number, options: TestOptions): Witness {
     if (prng.chance(1, 8)) witness.read(group, prng.pick(group.replicas), step);
     if (Math.floor(step / phaseSteps) % 2 === 0) randomStep(group, prng, old, step);
     else calmStep(group, prng, old, step);
-    witness.look(group);
+    witness.poll(group);
   }
   endFaults(group, old);
-  witness.look(group);
+  witness.poll(group);
   return witness;
 }
 

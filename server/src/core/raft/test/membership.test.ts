@@ -82,8 +82,8 @@ test('a new leader changes nothing until it has applied its whole log', (t) => {
   exchange(2);
   exchange(3);
   t.is(two.node.role, Role.leader);
-  const refused = { kind: 'replaced', reason: 'change pending' } as const;
-  t.deepEqual(two.node.proposeChange(change([add(4)])), refused);
+  const rejected = { kind: 'replaced', reason: 'change pending' } as const;
+  t.deepEqual(two.node.proposeChange(change([add(4)])), rejected);
   group.settle();
   t.is(two.node.proposeChange(change([add(4)])).kind, 'appended');
 });
@@ -341,9 +341,9 @@ test('the commit index in a vote request counts only if its entry is the same', 
   one.restart();
   one.node.step(new Message(MessageKind.vote, 3, 1, term + 1));
   t.true(one.node.status().committed < lastIndex);
-  const refusal = new Message(MessageKind.preVoteAnswer, 2, 1, term);
-  [refusal.reject, refusal.commit, refusal.commitTerm] = [true, lastIndex, term];
-  one.node.step(refusal);
+  const rejection = new Message(MessageKind.preVoteAnswer, 2, 1, term);
+  [rejection.reject, rejection.commit, rejection.commitTerm] = [true, lastIndex, term];
+  one.node.step(rejection);
   t.is(one.node.status().committed, lastIndex);
 });
 
@@ -479,7 +479,7 @@ test('a simple change adds or removes at most one voter', (t) => {
   const from = configurationOf([1, 2, 3]);
   const reasonOf = (steps: readonly ChangeStep[]): string => {
     const outcome = changeSimply(from, steps);
-    return outcome.kind === 'refused' ? outcome.reason : outcome.kind;
+    return outcome.kind === 'rejected' ? outcome.reason : outcome.kind;
   };
   t.is(reasonOf([add(4), learn(5)]), 'changed');
   t.is(reasonOf([add(4), add(5)]), 'more than one voter');
@@ -518,7 +518,7 @@ test('after any sequence of changes, configurations are valid and majorities ove
       let before = configurationOf([1, 2, 3]);
       for (const wish of wishes) {
         const outcome = applyChange(before, wish);
-        if (outcome.kind === 'refused') continue;
+        if (outcome.kind === 'rejected') continue;
         const after = outcome.configuration;
         assertConfiguration(after);
         t.true(after.voters.length > 0);

@@ -100,8 +100,8 @@ test('§5.1 a request with a stale term is rejected', (t) => {
   answersOf(two, appendOf({ from: 3, to: 2, term: 1, previous: [1, 1] }, entriesOf([1, 1, 1], 2)));
   t.is(two.node.log.lastIndex, last);
   t.is(two.lead, 1);
-  const [refusal, ...rest] = answersOf(two, voteOf(3, 2, 1, [99, 99]));
-  t.deepEqual([refusal?.reject, refusal?.term, rest], [true, two.node.term, []]);
+  const [rejection, ...rest] = answersOf(two, voteOf(3, 2, 1, [99, 99]));
+  t.deepEqual([rejection?.reject, rejection?.term, rest], [true, two.node.term, []]);
 });
 
 test('§5.2 servers start up as followers', (t) => {
@@ -150,7 +150,7 @@ test('§5.2 a follower that hears from its leader remains a follower', (t) => {
   }
 });
 
-for (const [size, granted, refused, role] of [
+for (const [size, granted, rejected, role] of [
   [1, 0, 0, Role.leader],
   [3, 1, 0, Role.leader],
   [3, 0, 1, Role.candidate],
@@ -162,12 +162,12 @@ for (const [size, granted, refused, role] of [
   [4, 1, 0, Role.candidate],
   [4, 2, 0, Role.leader],
 ] as const) {
-  test(`§5.2 of ${size} servers, ${granted} more votes and ${refused} rejections lead to role ${role}`, (t) => {
+  test(`§5.2 of ${size} servers, ${granted} more votes and ${rejected} rejections lead to role ${role}`, (t) => {
     const group = new TestGroup(size, plain);
     const one = group.replica(1);
     one.node.campaign();
     one.run();
-    for (let at = 0; at < granted + refused; at += 1) {
+    for (let at = 0; at < granted + rejected; at += 1) {
       one.node.step(voteAnswer(one, 2 + at, at < granted));
     }
     t.is(one.node.role, role);
@@ -504,8 +504,8 @@ test("thesis 3.8 a server's term does not decrease when it restarts", (t) => {
   answersOf(one, appendOf({ from: 2, to: 1, term: 9, previous: [1, 1] }));
   one.restart();
   t.is(one.node.term, 9);
-  const [refusal] = answersOf(one, voteOf(3, 1, 8, [99, 99]));
-  t.deepEqual([refusal?.reject, refusal?.term], [true, 9]);
+  const [rejection] = answersOf(one, voteOf(3, 1, 8, [99, 99]));
+  t.deepEqual([rejection?.reject, rejection?.term], [true, 9]);
 });
 
 test('thesis 3.10 the target of a transfer campaigns at once, without waiting and without a pre-vote', (t) => {

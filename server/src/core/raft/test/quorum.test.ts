@@ -25,14 +25,14 @@ test('without voters, every index is reached and every vote is won', (t) => {
 
 test('a vote is decided exactly when no further answer can change it', (t) => {
   fc.assert(
-    fc.property(fc.nat(9), fc.nat(9), fc.nat(9), (granted, refused, open) => {
-      const voters = granted + refused + open;
+    fc.property(fc.nat(9), fc.nat(9), fc.nat(9), (granted, rejected, open) => {
+      const voters = granted + rejected + open;
       fc.pre(voters > 0);
       const outcome = (yes: number): boolean => yes * 2 > voters;
       const best = outcome(granted + open);
       const worst = outcome(granted);
       const expected = best === worst ? (best ? 'won' : 'lost') : 'pending';
-      t.is(majorityVote(voters, granted, refused), expected);
+      t.is(majorityVote(voters, granted, rejected), expected);
     }),
   );
 });

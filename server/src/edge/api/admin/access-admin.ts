@@ -3,7 +3,7 @@
 import { rights, timestampOfMs } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { accessProblem, accessSizeProblem } from '../../access/access-book.ts';
-import { RefusedError } from '../decode.ts';
+import { RejectedError } from '../decode.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap } from './map-failure.ts';
 
@@ -18,7 +18,7 @@ export const accessMethods: AdminMethods<'describeAccess' | 'setAccess'> = {
     const sorted = { roles: [...roles].sort(byName), users: [...users].sort(byName).map(dated) };
     const encoded = contract.Access.encode(sorted);
     const problem = accessProblem({ roles, users }) ?? accessSizeProblem(encoded);
-    if (problem !== undefined) throw new RefusedError(problem);
+    if (problem !== undefined) throw new RejectedError(problem);
     const before = contract.Access.decode(ports.map.access ?? new Uint8Array());
     const given = encoded.length === 0 ? {} : { access: encoded };
     await changeMap(ports, { kind: 'set-access', revision, ...given }, 'done');

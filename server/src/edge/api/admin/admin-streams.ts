@@ -4,11 +4,11 @@
  */
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import * as contract from '@tuplet/proto/contract';
-import type { Messenger } from '../../../node/messenger/messenger.ts';
-import { RefusedError, receivedBytes } from '../decode.ts';
+import type { PeerTransport } from '../../../node/messenger/messenger.ts';
+import { RejectedError, receivedBytes } from '../decode.ts';
 import { callerOf } from '../gate.ts';
 import { type ReadGroupPorts, readGroupMethod } from '../read-group.ts';
-import { failureOf, grpcErrorOf, isRefusal } from '../status.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 
 /** The methods of AdminService in this file. */
 export type StreamName = 'readGroup' | 'snapshotCluster' | 'readDiagnostics';
@@ -25,13 +25,13 @@ export type Diagnostics = () => Promise<readonly DiagnosticFile[]>;
 
 /** Functions of the node that these methods call. */
 export interface StreamPorts extends ReadGroupPorts {
-  readonly snapshotCluster: Messenger['snapshotCluster'];
+  readonly snapshotCluster: PeerTransport['snapshotCluster'];
   readonly diagnostics: Diagnostics;
   /** Logs an internal error. */
   failed(error: unknown): void;
 }
 
-/** Functions that answer decoded requests. They throw RefusedError to reject one. */
+/** Functions that answer decoded requests. They throw RejectedError to reject one. */
 export type AdminStreams = {
   readonly [Name in keyof Methods]: (
     request: ReturnType<Methods[Name]['request']['decode']>,
@@ -46,7 +46,7 @@ export function adminStreams(ports: StreamPorts): Record<keyof Methods, (stream:
   return {
     readGroup: handlerOf(ports, 'readGroup', readGroupMethod()),
     snapshotCluster: handlerOf(ports, 'snapshotCluster', async function* snapshot(_, ports) {
-      throw new RefusedError(yield* ports.snapshotCluster());
+      throw new RejectedError(yield* ports.snapshotCluster());
     }),
     readDiagnostics: handlerOf(ports, 'readDiagnostics', async function* read(_, { diagnostics }) {
       for (const { name, text } of await diagnostics()) yield { name, text: withoutSecrets(text) };
@@ -61,9 +61,9 @@ function handlerOf<Name extends keyof Methods>(
 ): (stream: Stream) => void {
   const { request, response } = contract.AdminService.methods[name];
   const answer = async (stream: Stream): Promise<void> => {
-    const refusal = callerOf(stream.metadata)?.refusalOf(name);
-    if (refusal !== undefined) throw new RefusedError(refusal);
-    const decoded = request.decode(receivedBytes(stream.request), 'refuse');
+    const rejection = callerOf(stream.metadata)?.rejectionOf(name);
+    if (rejection !== undefined) throw new RejectedError(rejection);
+    const decoded = request.decode(receivedBytes(stream.request), 'reject');
     for await (const message of run(decoded as never, ports)) {
       if (stream.cancelled || stream.destroyed) return;
       const bytes = Buffer.from(response.encode(message as never));
@@ -75,7 +75,7 @@ function handlerOf<Name extends keyof Methods>(
     // The client has disconnected, so ignore the error.
     stream.on('error', () => undefined);
     answer(stream).catch((error: unknown) => {
-      if (!isRefusal(error)) ports.failed(error);
+      if (!isRejection(error)) ports.failed(error);
       stream.emit('error', grpcErrorOf(failureOf(error)));
     });
   };

@@ -27,9 +27,9 @@ import type {
 import { featureLevels } from '../../../schema/levels.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
-import { durationMs, RefusedError, receivedBytes, requestIdOf } from '../decode.ts';
+import { durationMs, RejectedError, receivedBytes, requestIdOf } from '../decode.ts';
 import { callerOf, clientText } from '../gate.ts';
-import { failureOf, grpcStatusOf, isRefusal } from '../status.ts';
+import { failureOf, grpcStatusOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import type { StreamName } from './admin-streams.ts';
 import { type ClusterPorts, clusterMethods } from './cluster-admin.ts';
@@ -60,7 +60,7 @@ export interface AdminPorts {
   };
   /** Changes the cluster map. */
   readonly change: MapPort['change'];
-  readonly spaces: Pick<SpaceDirectory, 'settle' | 'lookAtMap'>;
+  readonly spaces: Pick<SpaceDirectory, 'settle' | 'checkMap'>;
   readonly call: Router['call'];
   readonly cluster: ClusterPorts;
   /** Logs a change by a client to spaces, nodes or leaders, such as `set node-2 to draining`. */
@@ -87,7 +87,7 @@ interface AdminClient {
   changed(change: string): void;
 }
 
-/** Functions that answer decoded requests. They throw RefusedError to reject one. */
+/** Functions that answer decoded requests. They throw RejectedError to reject one. */
 export type AdminMethods<Name extends keyof Methods> = {
   readonly [Each in Name]: (
     request: ReturnType<Methods[Each]['request']['decode']>,
@@ -117,12 +117,12 @@ function handlerOf<Name extends keyof Methods>(
 ): Handler {
   const { request, response } = contract.AdminService.methods[name];
   const answer = async (call: ServerUnaryCall<Buffer, Buffer>): Promise<Buffer> => {
-    const decoded = request.decode(receivedBytes(call.request), 'refuse');
+    const decoded = request.decode(receivedBytes(call.request), 'reject');
     const caller = callerOf(call.metadata);
     // Clients ask for the routing of a space before they use it, so this needs any right in it.
     const space = name === 'describeSpace' ? (decoded as { name: string }) : undefined;
-    const refusal = caller?.refusalOf(name, space && { name: space.name });
-    if (refusal !== undefined) throw new RefusedError(refusal);
+    const rejection = caller?.rejectionOf(name, space && { name: space.name });
+    if (rejection !== undefined) throw new RejectedError(rejection);
     const client = clientText(caller, call.getPeer());
     const changed = (change: string): void => ports.changed?.(client, change);
     const found = await run(decoded as never, ports, { caller, changed });
@@ -133,7 +133,7 @@ function handlerOf<Name extends keyof Methods>(
     void answer(call).then(
       (bytes) => callback(null, bytes),
       (error: unknown) => {
-        if (!isRefusal(error)) ports.failed(error);
+        if (!isRejection(error)) ports.failed(error);
         callback(grpcStatusOf(failureOf(error)));
       },
     );
@@ -154,7 +154,7 @@ const spaceMethods: AdminMethods<
     await changeMap(ports, await atLevel({ kind: 'set-quotas', name, ...change }, ports), 'done');
     changed(`set the quotas of space ${name}`);
     // The caller may read the quotas through this node right away.
-    await new Promise(ports.spaces.lookAtMap);
+    await new Promise(ports.spaces.checkMap);
     return {};
   },
   dropSpace: async ({ name, requestId }, ports, { changed }) => {
@@ -166,7 +166,7 @@ const spaceMethods: AdminMethods<
   listSpaces: async (_, { map }, { caller }) => {
     const spaces = map
       .spaces()
-      .filter(({ name }) => caller?.refusalOf('describeSpace', { name }) === undefined)
+      .filter(({ name }) => caller?.rejectionOf('describeSpace', { name }) === undefined)
       .sort((one, other) => (one.name < other.name ? -1 : 1));
     return { spaces: spaces.map(descriptionOf), mapEpoch: map.epoch };
   },
@@ -176,7 +176,7 @@ const spaceMethods: AdminMethods<
     );
     const record = map.space(name);
     if (failure !== undefined || record === undefined)
-      throw new RefusedError(failure ?? noSpace(name, 'name'));
+      throw new RejectedError(failure ?? noSpace(name, 'name'));
     const { epoch, partitions } = map;
     return { space: descriptionOf(record), mapEpoch: epoch, partitions };
   },
@@ -196,11 +196,11 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
   },
   explainTake: async ({ space, template }, { call }) => {
     if (template === null)
-      throw new RefusedError(invalid('REQUEST_INVALID', 'template', 'missing'));
+      throw new RejectedError(invalid('REQUEST_INVALID', 'template', 'missing'));
     const states = ['ready'] as const;
     const request = { kind: 'count', space: { name: space }, template, states } as const;
     const answer = await new Promise<Answer>((done) => call({ ...request, explains: true }, done));
-    if (isFailure(answer)) throw new RefusedError(answer);
+    if (isFailure(answer)) throw new RejectedError(answer);
     const found = answer.kind === 'counted' ? (answer.searches ?? []) : [];
     const searches = found
       .map(({ index, ...search }) => ({ ...search, indexFields: index }))
@@ -219,7 +219,7 @@ async function atLevel(command: SetQuotasCommand, ports: AdminPorts): Promise<Se
   await catchUp(spaces);
   if (cluster.map.level >= featureLevels.keptQuotas) return command;
   const quotas = mergeQuotas(map.space(command.name)?.settings.quotas, command);
-  if (quotas !== undefined && 'reason' in quotas) throw new RefusedError(problemFailure(quotas));
+  if (quotas !== undefined && 'reason' in quotas) throw new RejectedError(problemFailure(quotas));
   return { ...command, quotas, kept: undefined };
 }
 
@@ -276,7 +276,7 @@ function quotasOf(quotas: contract.SpaceQuotas | null, field: string): SpaceQuot
 function tagOf(bytes: Uint8Array | null, field: string): ReturnType<typeof decodeValue> {
   if (bytes !== null) return decodeValue(bytes);
   const message = 'missing; each rule and take limit must have a tag';
-  throw new RefusedError(invalid('ROUTING_RULE', field, message));
+  throw new RejectedError(invalid('ROUTING_RULE', field, message));
 }
 
 function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {

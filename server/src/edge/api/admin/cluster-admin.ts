@@ -17,7 +17,7 @@ import {
 } from '../../../core/cluster/nodes.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
 import { type Failure, invalid } from '../../../node/client-calls/failure.ts';
-import type { Messenger } from '../../../node/messenger/messenger.ts';
+import type { PeerTransport } from '../../../node/messenger/messenger.ts';
 import type { StatusDetails } from '../../../node/questions/answers.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
 import type {
@@ -28,7 +28,7 @@ import type {
 } from '../../../schema/gen/map.ts';
 import type { Caller } from '../../access/caller.ts';
 import { summedTags } from '../../monitoring/space-metrics.ts';
-import { RefusedError } from '../decode.ts';
+import { RejectedError } from '../decode.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap, problemFailure } from './map-failure.ts';
 
@@ -44,20 +44,20 @@ const leaderlessMsMax = 500;
 /** Timeout of a leadership transfer that an operator has requested, in ms. */
 const transferMsMax = 5_000;
 /** How often the node checks whether a requested leadership transfer is complete, in ms. */
-const transferLookMs = 50;
+const transferPollMs = 50;
 
 /** Functions of the node that these methods call. */
 export interface ClusterPorts {
   readonly clock: Clock;
   readonly map: ClusterMap;
-  readonly messenger: Pick<
-    Messenger,
+  readonly peerTransport: Pick<
+    PeerTransport,
     'acceptLoss' | 'change' | 'directory' | 'handOver' | 'reachable'
   >;
   /** Whether this node accepts connections from other nodes. */
   readonly hearsOthers: boolean;
   readonly nodeOf: (group: GroupId, replica: number) => NodeId | undefined;
-  readonly statusOf: Messenger['statusOf'];
+  readonly statusOf: PeerTransport['statusOf'];
   /** The highest level of the version that a node runs now. Undefined: it is not connected. */
   readonly levelMaxOf: (node: NodeId) => number | undefined;
 }
@@ -68,17 +68,17 @@ export const clusterMethods: AdminMethods<
   describeCluster: async ({ sessions, ...details }, { cluster }, { caller }) => {
     if (sessions.length > manyMax) {
       const message = `must have at most ${manyMax} sessions, got ${sessions.length}`;
-      throw new RefusedError(invalid('REQUEST_TOO_LARGE', 'sessions', message, manyMax));
+      throw new RejectedError(invalid('REQUEST_TOO_LARGE', 'sessions', message, manyMax));
     }
     const wanted = { ...details, sessions: sessions as SessionId[] };
     const described = describedOf(cluster, await askUntilLed(cluster, wanted));
     return caller === undefined ? described : visibleTo(caller, described);
   },
-  setNodeState: async ({ node, state }, { cluster: { messenger } }, { changed }) => {
+  setNodeState: async ({ node, state }, { cluster: { peerTransport } }, { changed }) => {
     const command = { kind: 'set-node', node: node as NodeId, state: stateOf(state) } as const;
-    const problem = numberProblem(command.node) ?? reachableProblem(command, messenger.reachable());
-    if (problem !== undefined) throw new RefusedError(problemFailure(problem));
-    const { node: record } = await changeMap(messenger, command, 'node');
+    const problem = numberProblem(command.node) ?? reachableProblem(command, peerTransport.reachable());
+    if (problem !== undefined) throw new RejectedError(problemFailure(problem));
+    const { node: record } = await changeMap(peerTransport, command, 'node');
     changed(`set ${record.name} to ${record.state}`);
     return { node: recordOf(record) };
   },
@@ -88,7 +88,7 @@ export const clusterMethods: AdminMethods<
     return { leader: node };
   },
   setLevel: async ({ level: asked }, { cluster, spaces }, { changed }) => {
-    const { map, messenger } = cluster;
+    const { map, peerTransport } = cluster;
     await catchUp(spaces);
     if (asked === 0 || asked > map.level) checkVersionsKnown(cluster);
     // A node with an older version may have come back after the level was raised.
@@ -96,17 +96,17 @@ export const clusterMethods: AdminMethods<
     // An operator who names a level wants to keep it.
     const held = asked !== 0;
     if (level !== map.level || held !== map.isLevelHeld) {
-      await changeMap(messenger, { kind: 'set-level', level, held }, 'done');
+      await changeMap(peerTransport, { kind: 'set-level', level, held }, 'done');
       changed(`set the level of the cluster to ${level}`);
       // The caller may use a new feature through this node right away.
-      await new Promise(spaces.lookAtMap);
+      await new Promise(spaces.checkMap);
     }
     return { level };
   },
-  acceptLoss: async (_, { cluster: { map, messenger } }, { changed }) => {
+  acceptLoss: async (_, { cluster: { map, peerTransport } }, { changed }) => {
     for (const partition of partitionIds(map.partitions)) {
-      const failure = await messenger.acceptLoss(partition);
-      if (failure !== undefined) throw new RefusedError(failure);
+      const failure = await peerTransport.acceptLoss(partition);
+      if (failure !== undefined) throw new RejectedError(failure);
     }
     changed('accepted the loss of tuples');
     return {};
@@ -142,7 +142,7 @@ function checkVersionsKnown({ map, levelMaxOf }: ClusterPorts): void {
     const running = levelMaxOf(id) ?? levelMax;
     if (running === levelMax) continue;
     const message = `${name} supports level ${running}, but the cluster map still has ${levelMax} for it: try again; if the error persists, check the log of ${name}`;
-    throw new RefusedError(invalid('NO_LEADER', '', message));
+    throw new RejectedError(invalid('NO_LEADER', '', message));
   }
 }
 
@@ -161,7 +161,7 @@ const roles: Readonly<Record<ReplicaRole, WireRole>> = {
 };
 
 /** The error for writes on a node whose disk or memory is full. */
-const refusals: Readonly<Record<Full, ErrorReason>> = {
+const rejections: Readonly<Record<Full, ErrorReason>> = {
   disk: 'DISK_FULL',
   memory: 'MEMORY_FULL',
 };
@@ -170,37 +170,37 @@ function stateOf(wire: WireState): NodeState {
   const state = (Object.keys(states) as NodeState[]).find((each) => states[each] === wire);
   if (state !== undefined) return state;
   const message = 'must be member, draining, gone or removed';
-  throw new RefusedError(invalid('REQUEST_INVALID', 'state', message));
+  throw new RejectedError(invalid('REQUEST_INVALID', 'state', message));
 }
 
 /** Transfers a group's leadership to a node. Resolves when that node leads. */
 async function transfer(
-  { clock, map, messenger }: ClusterPorts,
+  { clock, map, peerTransport }: ClusterPorts,
   group: GroupId,
   node: NodeId,
 ): Promise<void> {
-  const refuse = (reason: Failure['reason'], message: string): never => {
-    throw new RefusedError(invalid(reason, reason === 'NO_LEADER' ? '' : 'node', message));
+  const reject = (reason: Failure['reason'], message: string): never => {
+    throw new RejectedError(invalid(reason, reason === 'NO_LEADER' ? '' : 'node', message));
   };
   const place = map.placement(group)?.replicas.find((each) => each.node === node);
   if (place?.role !== 'voter')
-    return refuse('NODE_NOT_FOUND', `node ${node} has no voting replica of ${groupsText([group])}`);
-  const full = messenger.directory.fullOf(node);
+    return reject('NODE_NOT_FOUND', `node ${node} has no voting replica of ${groupsText([group])}`);
+  const full = peerTransport.directory.fullOf(node);
   if (full !== undefined)
-    refuse(refusals[full], `node ${node} cannot become a leader while its ${full} is full`);
+    reject(rejections[full], `node ${node} cannot become a leader while its ${full} is full`);
   const untilMs = clock.monotonicMs() + transferMsMax;
   let isAsked = false;
   for (;;) {
-    const from = messenger.directory.leaderOf(group)?.node;
+    const from = peerTransport.directory.leaderOf(group)?.node;
     if (from === node) return;
     if (clock.monotonicMs() >= untilMs)
-      refuse(
+      reject(
         'NO_LEADER',
         `node ${node} did not become leader of ${groupsText([group])} within ${transferMsMax} ms`,
       );
-    if (!isAsked && from !== undefined) messenger.handOver({ group, from, to: place.replica });
+    if (!isAsked && from !== undefined) peerTransport.handOver({ group, from, to: place.replica });
     isAsked ||= from !== undefined;
-    await new Promise<void>((resolve) => clock.after(transferLookMs, resolve));
+    await new Promise<void>((resolve) => clock.after(transferPollMs, resolve));
   }
 }
 
@@ -225,7 +225,7 @@ async function askUntilLed(ports: ClusterPorts, details: StatusDetails): Promise
 
 /** Asks nodes, by default all reachable ones. Leaves out those that do not answer within a second. */
 async function askAll(
-  { clock, messenger, statusOf }: ClusterPorts,
+  { clock, peerTransport, statusOf }: ClusterPorts,
   details: StatusDetails,
 ): Promise<readonly Said[]> {
   const askedMs = clock.wallMs();
@@ -238,7 +238,7 @@ async function askAll(
       };
       statusOf(node, heard, details, statusWaitMs);
     });
-  const said = await Promise.all([...messenger.reachable()].map(ask));
+  const said = await Promise.all([...peerTransport.reachable()].map(ask));
   return said.filter((each) => each !== undefined);
 }
 
@@ -251,7 +251,7 @@ function describedOf(
   ports: ClusterPorts,
   said: readonly Said[],
 ): contract.DescribeClusterResponseInit {
-  const { map, messenger } = ports;
+  const { map, peerTransport } = ports;
   const spaces = new Map<string, SpaceLoad>();
   for (const load of said.flatMap((each) => each.spaces))
     spaces.set(load.name, sumOf(load, spaces.get(load.name)));
@@ -260,7 +260,7 @@ function describedOf(
     // After a downgrade, versions that do not support the data cannot run yet.
     level: Math.max(map.level, ...said.map(({ dataLevel }) => dataLevel)),
     replicaCount: map.replicaCount,
-    answeringNode: messenger.directory.self,
+    answeringNode: peerTransport.directory.self,
     nodes: map.nodes().map((node) =>
       nodeOf(
         ports,
@@ -308,20 +308,20 @@ function recordOf({ id, state, ...node }: NodeRecord): contract.ClusterNodeInit 
 }
 
 function nodeOf(
-  { messenger, hearsOthers }: ClusterPorts,
+  { peerTransport, hearsOthers }: ClusterPorts,
   record: NodeRecord,
   said: Said | undefined,
 ): contract.ClusterNodeInit {
   const { id, clientAddress } = record;
-  const { directory } = messenger;
+  const { directory } = peerTransport;
   const full = directory.fullOf(id);
   const { uptimeMs, ...resources } = said?.health ?? { uptimeMs: undefined };
   return {
     ...recordOf(record),
     ...(hearsOthers ? {} : { peerAddress: '' }),
     clientAddress: directory.nodes().find((each) => each.id === id)?.clientAddress ?? clientAddress,
-    reachable: messenger.reachable().has(id),
-    writesRefused: full === undefined ? '' : refusals[full],
+    reachable: peerTransport.reachable().has(id),
+    writesRejected: full === undefined ? '' : rejections[full],
     version: said?.version ?? '',
     dataLevel: said?.dataLevel ?? 0,
     clockOffMs: said?.clockOffMs ?? 0,

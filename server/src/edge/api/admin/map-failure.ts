@@ -5,19 +5,19 @@ import { type Failure, invalid, noMapLeader } from '../../../node/client-calls/f
 import type { SpaceDirectory } from '../../../node/client-calls/routing.ts';
 import type { MapPort } from '../../../node/groups/map-port.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';
-import { RefusedError } from '../decode.ts';
+import { RejectedError } from '../decode.ts';
 
 /**
  * Resolves when this node's copy of the map has all earlier changes. After a restart or without a quorum,
- * it can lack them. Rejects with RefusedError if the map has no leader.
+ * it can lack them. Rejects with RejectedError if the map has no leader.
  */
-export async function catchUp(spaces: Pick<SpaceDirectory, 'lookAtMap'>): Promise<void> {
-  if (await new Promise(spaces.lookAtMap)) return;
+export async function catchUp(spaces: Pick<SpaceDirectory, 'checkMap'>): Promise<void> {
+  if (await new Promise(spaces.checkMap)) return;
   const message = 'the cluster map (group 0) has no leader at the moment';
-  throw new RefusedError({ ...noMapLeader, message });
+  throw new RejectedError({ ...noMapLeader, message });
 }
 
-/** Changes the map. Rejects with RefusedError if the outcome is not of this kind. */
+/** Changes the map. Rejects with RejectedError if the outcome is not of this kind. */
 export function changeMap<Kind extends MapOutcome['kind']>(
   { change }: { readonly change: MapPort['change'] },
   command: Parameters<MapPort['change']>[0],
@@ -26,14 +26,14 @@ export function changeMap<Kind extends MapOutcome['kind']>(
   return new Promise((resolve, reject) =>
     change(command, (outcome) => {
       if (outcome.kind === kind) resolve(outcome as Extract<MapOutcome, { readonly kind: Kind }>);
-      else reject(new RefusedError(refusalOf(outcome)));
+      else reject(new RejectedError(rejectionOf(outcome)));
     }),
   );
 }
 
 /** The error for an unexpected result of a map change. */
-function refusalOf(outcome: MapOutcome): Failure {
-  if (outcome.kind === 'refused') return problemFailure(outcome.problem);
+function rejectionOf(outcome: MapOutcome): Failure {
+  if (outcome.kind === 'rejected') return problemFailure(outcome.problem);
   const message = 'the cluster map answered with the result of another operation';
   return { reason: 'INTERNAL', message };
 }

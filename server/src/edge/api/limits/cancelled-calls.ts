@@ -17,7 +17,7 @@ export function limitResets(server: Server): void {
 }
 
 /**
- * After this many calls that were cancelled in quick succession, a client must continue on a new
+ * After this many calls that were cancelled in quick fast failover, a client must continue on a new
  * connection. Node.js breaks a connection after 1,000, and many can be cancelled at once.
  */
 const cancelledCallsMax = 500;
@@ -75,7 +75,7 @@ export function drain(session: Http2Session): void {
     return true;
   };
   session.goaway();
-  // GOAWAY will refuse the streams that are already on their way, and the client then resends them.
+  // GOAWAY will reject the streams that are already on their way, and the client then resends them.
   session
     .removeAllListeners('stream')
     .on('stream', (stream) => stream.on('error', () => undefined));

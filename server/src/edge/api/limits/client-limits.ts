@@ -3,7 +3,7 @@ import type { Account } from '../../../node/client-calls/account.ts';
 import type { Failure } from '../../../node/client-calls/failure.ts';
 import type { AnswerListener, Request } from '../../../node/client-calls/request.ts';
 import type { Caller } from '../../access/caller.ts';
-import { RefusedError } from '../decode.ts';
+import { RejectedError } from '../decode.ts';
 
 /** The limits of one client on this node. */
 export interface ClientBounds {
@@ -85,7 +85,7 @@ export class ClientLimits {
   }
 
   /** Returns the reason if a client cannot make a call over a connection, otherwise undefined. */
-  refusalOf(caller: Caller | undefined, peer: string): Failure | undefined {
+  rejectionOf(caller: Caller | undefined, peer: string): Failure | undefined {
     const client = clientOf(caller, peer);
     const users = this.#connections.get(peer);
     if (client === undefined || users === undefined || users.has(client)) return undefined;
@@ -101,7 +101,7 @@ export class ClientLimits {
     const { clientConnectionsMax: limit } = this.#bounds;
     if (size >= limit)
       return exhausted('CONNECTIONS_EXHAUSTED', `${client} has ${size} connections`, limit);
-    const full = its.account?.refusal('connections');
+    const full = its.account?.rejection('connections');
     if (full !== undefined) return full;
     its.connections.add(peer);
     recount(its);
@@ -112,7 +112,7 @@ export class ClientLimits {
 
   /**
    * Counts the session that a request opens, renews or closes. Returns the listener for its answer.
-   * Throws RefusedError if the client has too many sessions.
+   * Throws RejectedError if the client has too many sessions.
    */
   counting(
     { caller, peer }: { readonly caller: Caller | undefined; readonly peer: string },
@@ -149,13 +149,13 @@ export class ClientLimits {
   }
 
   #checkSessions(client: string, { sessions, account }: Client): void {
-    const full = account?.refusal('connections');
-    if (full !== undefined) throw new RefusedError({ ...full, reason: 'SESSIONS_EXHAUSTED' });
+    const full = account?.rejection('connections');
+    if (full !== undefined) throw new RejectedError({ ...full, reason: 'SESSIONS_EXHAUSTED' });
     const { clientSessionsMax: limit } = this.#bounds;
     if (sessions.size >= limit) forgetEnded(sessions, this.#nowMs());
     if (sessions.size < limit) return;
     const what = `${client} has ${sessions.size} sessions`;
-    throw new RefusedError(exhausted('SESSIONS_EXHAUSTED', what, limit));
+    throw new RejectedError(exhausted('SESSIONS_EXHAUSTED', what, limit));
   }
 
   #checkOpenings(client: string, its: Client): void {
@@ -166,7 +166,7 @@ export class ClientLimits {
     if (openedMs > nowMs + openingsMs) {
       const message = `${client} has opened ${limit} sessions on this node within a minute, which is the limit; use one client for many calls`;
       const reason = 'SESSIONS_EXHAUSTED';
-      throw new RefusedError({ reason, message, limit, retryMs: 1_000 });
+      throw new RejectedError({ reason, message, limit, retryMs: 1_000 });
     }
     its.openedMs = openedMs;
   }

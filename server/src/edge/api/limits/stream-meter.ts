@@ -21,7 +21,7 @@ const smallBytesMax = 16 * 1_024;
 /** Compressed messages up to this size come first, in bytes. They could be large, but rarely are. */
 const keepAliveBytesMax = 256;
 /** How often a stream checks whether a larger one has room, in ms. */
-const roomLookMs = 20;
+const roomPollMs = 20;
 /** What Node.js buffers for a stream that is not read: its own limit and the window of HTTP/2, in bytes. */
 const backlogBytes = 128 * 1_024;
 /** Each message begins with whether it is compressed, and its length (gRPC over HTTP/2). */
@@ -122,7 +122,7 @@ export class StreamMeter {
     const hasBacklog = this.#call.stream.readableLength > 0;
     if (hasBacklog === this.#hasBacklog) return;
     this.#hasBacklog = hasBacklog;
-    const full = hasBacklog ? this.account.refusal('waits', 'high') : undefined;
+    const full = hasBacklog ? this.account.rejection('waits', 'high') : undefined;
     this.add('waits', hasBacklog ? backlogBytes : -backlogBytes);
     if (full !== undefined) this.onFull(full);
   }
@@ -148,15 +148,15 @@ export class StreamMeter {
     const isSmall = bytes + this.#keptBytes <= smallBytesMax;
     // It could not wait for this, because all streams that have the room may be waiting too.
     const full =
-      isSmall || this.#use !== 'waits' ? undefined : this.account.refusal('waits', 'high');
+      isSmall || this.#use !== 'waits' ? undefined : this.account.rejection('waits', 'high');
     if (full !== undefined) {
       this.onFull(full);
       return;
     }
     const priority = length <= keepAliveBytesMax ? 'high' : 'low';
-    if (!isSmall && this.account.refusal('requests', priority) !== undefined) {
+    if (!isSmall && this.account.rejection('requests', priority) !== undefined) {
       clearTimeout(this.#timer);
-      this.#timer = setTimeout(this.#read, roomLookMs);
+      this.#timer = setTimeout(this.#read, roomPollMs);
       return;
     }
     this.add('requests', messageBytes + bytes);

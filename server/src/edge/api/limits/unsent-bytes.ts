@@ -45,27 +45,27 @@ export class UnsentBytes {
    * Returns an error if a reply of this size must be rejected. A connection without waiting replies
    * accepts any size, unless its user has no room.
    */
-  refusal(receiver: Receiver, bytes: number): Failure | undefined {
+  rejection(receiver: Receiver, bytes: number): Failure | undefined {
     const { perConnectionMax, max } = this.#limits;
     if (receiver.account !== undefined && bytes <= smallBytesMax) return undefined;
-    const ofUser = this.#userRefusal(receiver);
+    const ofUser = this.#userRejection(receiver);
     if (ofUser !== undefined) return ofUser;
     const own = this.#byConnection.get(receiver.peer) ?? 0;
-    if (own > 0 && own + bytes > perConnectionMax) return refused(perConnectionMax);
-    if (own > 0 && this.#all + bytes > max) return refused(max);
+    if (own > 0 && own + bytes > perConnectionMax) return rejected(perConnectionMax);
+    if (own > 0 && this.#all + bytes > max) return rejected(max);
     return undefined;
   }
 
   /** Whether the user, or this connection of the user, must read before it gets more. */
   isFull(receiver: Receiver, priority?: Priority): boolean {
-    return this.#userRefusal(receiver, priority) !== undefined;
+    return this.#userRejection(receiver, priority) !== undefined;
   }
 
-  #userRefusal({ peer, account }: Receiver, priority?: Priority): Failure | undefined {
+  #userRejection({ peer, account }: Receiver, priority?: Priority): Failure | undefined {
     if (account === undefined) return undefined;
     const limit = connectionShare * account.limitBytes();
     const own = this.#byConnection.get(peer) ?? 0;
-    return own >= limit ? refused(limit) : account.refusal('answers', priority);
+    return own >= limit ? rejected(limit) : account.rejection('answers', priority);
   }
 
   /** Adds a reply that was given to the connection. */
@@ -83,12 +83,12 @@ export class UnsentBytes {
   }
 }
 
-function refused(limit: number): Failure {
+function rejected(limit: number): Failure {
   const message = `unread replies would exceed ${limit} bytes; read faster, or request fewer tuples at a time`;
   return { reason: 'OVERLOADED', message, retryMs: 1_000, limit };
 }
 
 /** The error instead of the reply to a call that may have had an effect. A retry gets its result. */
-export function replyDropped(refusal: Failure): Failure {
-  return { ...refusal, reason: 'SLOW_CONSUMER', retryMs: 100 };
+export function replyDropped(rejection: Failure): Failure {
+  return { ...rejection, reason: 'SLOW_CONSUMER', retryMs: 100 };
 }

@@ -8,11 +8,11 @@ import { type Failure, isFailure } from '../../../node/client-calls/failure.ts';
 import type { Answer, AnswerListener, SpaceRef } from '../../../node/client-calls/request.ts';
 import type { Router } from '../../../node/client-calls/router.ts';
 import type { Caller } from '../../access/caller.ts';
-import { RefusedError, receivedBytes, spaceOf } from '../decode.ts';
+import { RejectedError, receivedBytes, spaceOf } from '../decode.ts';
 import { callerOf } from '../gate.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import type { SendAway } from '../lost-quorum.ts';
-import { failureOf, grpcErrorOf, isRefusal } from '../status.ts';
+import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 import { type ReaderClient, readerMethods } from './reader-methods.ts';
 
 /** What these calls use of their gateway. */
@@ -42,14 +42,14 @@ export function readerHandler(ports: ReaderPorts, name: Name): (stream: Stream) 
     call.serve(name).then(
       () => call.end(),
       (error: unknown) => {
-        if (!isRefusal(error)) ports.failed(error);
+        if (!isRejection(error)) ports.failed(error);
         call.end(failureOf(error));
       },
     );
   };
 }
 
-/** One call of a client. After it has ended, its open questions never get an answer. */
+/** One call of a client. After it has ended, its open requests never get an answer. */
 class OpenReaderCall implements SendAway {
   readonly #ports: ReaderPorts;
   readonly #stream: Stream;
@@ -71,14 +71,14 @@ class OpenReaderCall implements SendAway {
 
   async serve(name: Name): Promise<void> {
     const method = contract.ReaderService.methods[name];
-    const request = method.request.decode(receivedBytes(this.#stream.request), 'refuse');
+    const request = method.request.decode(receivedBytes(this.#stream.request), 'reject');
     const ref = spaceOf('reader' in request ? (request.reader?.space ?? null) : request.space);
-    const refusal = this.#caller?.refusalOf(name, ref);
-    if (refusal !== undefined) throw new RefusedError(refusal);
+    const rejection = this.#caller?.rejectionOf(name, ref);
+    if (rejection !== undefined) throw new RejectedError(rejection);
     const { spaces } = this.#ports.router;
     const failure = await new Promise<Failure | undefined>((done) => spaces.settle(ref, done));
     const space = failure ?? spaces.resolve(ref);
-    if (isFailure(space)) throw new RefusedError(space);
+    if (isFailure(space)) throw new RejectedError(space);
     if (this.#isOver) return;
     if (name === 'openReader') this.#ports.streams.add(this);
     // By name, because the version of the map can change while the call is open.
@@ -86,7 +86,7 @@ class OpenReaderCall implements SendAway {
     await readerMethods[name](request as never, {
       space,
       user: this.#caller?.owner?.name,
-      ask: (partition, question) => this.#ask(named, partition, question),
+      ask: (partition, request) => this.#ask(named, partition, request),
       send: (message: unknown) => this.#send(method.response.encode(message as never)),
       inTurn: (bytes, work) => this.#inTurn(bytes, work),
       pause: (ms) => this.#pause(ms),
@@ -109,7 +109,7 @@ class OpenReaderCall implements SendAway {
   #ask(
     space: SpaceRef,
     partition: PartitionId,
-    question: Parameters<ReaderClient['ask']>[1],
+    request: Parameters<ReaderClient['ask']>[1],
   ): ReturnType<ReaderClient['ask']> {
     return new Promise((resolve, reject) => {
       if (this.#isOver) return;
@@ -118,15 +118,15 @@ class OpenReaderCall implements SendAway {
       const answered = (answer: Answer): void => {
         isAnswered = true;
         this.#asked.delete(number);
-        if (isFailure(answer)) reject(new RefusedError(answer));
+        if (isFailure(answer)) reject(new RejectedError(answer));
         else if (answer.kind === 'readers') resolve(answer);
         else reject(new Error(`a call about readers got the answer ${answer.kind}`));
       };
       const listener: AnswerListener = Object.assign(answered, { isInternal: true });
       const owner = this.#caller?.owner;
-      const waitMs = question.kind === 'watch' ? Number.POSITIVE_INFINITY : 0;
-      const request = { space, partition, user: owner?.name, question, waitMs };
-      number = this.#ports.router.call({ kind: 'reader', ...request }, listener, 0, owner);
+      const waitMs = request.kind === 'watch' ? Number.POSITIVE_INFINITY : 0;
+      const routed = { space, partition, user: owner?.name, request, waitMs };
+      number = this.#ports.router.call({ kind: 'reader', ...routed }, listener, 0, owner);
       if (!isAnswered) this.#asked.add(number);
     });
   }
@@ -157,11 +157,11 @@ class OpenReaderCall implements SendAway {
     });
   }
 
-  /** Counts bytes as an unsent reply until `#sent`. Throws RefusedError if there are too many. */
+  /** Counts bytes as an unsent reply until `#sent`. Throws RejectedError if there are too many. */
   #reserve(bytes: number): void {
     const { unsent } = this.#ports;
-    const refusal = unsent.refusal(this.#receiver, bytes);
-    if (refusal !== undefined) throw new RefusedError(refusal);
+    const rejection = unsent.rejection(this.#receiver, bytes);
+    if (rejection !== undefined) throw new RejectedError(rejection);
     unsent.add(this.#receiver, bytes);
     this.#unsentBytes = bytes;
   }

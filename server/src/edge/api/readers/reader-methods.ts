@@ -6,23 +6,23 @@
  */
 import { FieldOffsets, manyMax, matching, matchTuple, type Template } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import type { PartitionId, StampMs, Term } from '../../../base/ids.ts';
+import type { PartitionId, TimestampMs, Term } from '../../../base/ids.ts';
 import { nameBytesMax, readersMax, readerTemplateBytesMax } from '../../../base/limits.ts';
 import {
   decodeEvent,
-  historyKinds,
+  loggedEventKinds,
   tuplesIn,
 } from '../../../core/partition/history/event-codec.ts';
-import type { HistoryKind } from '../../../core/partition/history/history.ts';
+import type { LoggedEventKind } from '../../../core/partition/history/history.ts';
 import { type Failure, isFailure } from '../../../node/client-calls/failure.ts';
 import type { RoutedSpace } from '../../../node/client-calls/routing.ts';
 import type {
-  ReaderQuestion,
+  ReaderOperation,
   ReaderState,
   ReadersAnswer,
 } from '../../../schema/gen/coordination.ts';
-import type { ReaderTerms } from '../../../schema/gen/log.ts';
-import { RefusedError, refuse } from '../decode.ts';
+import type { ReaderOptions } from '../../../schema/gen/log.ts';
+import { RejectedError, reject } from '../decode.ts';
 import { instant } from '../encode.ts';
 import { eventOf, fitsMessage, kindTo } from '../notify-handler.ts';
 
@@ -32,23 +32,23 @@ const heartbeatMs = 5_000;
 const comparedBytesMax = 1_048_576;
 const namePattern = /^\w[\w.:@/-]{0,99}$/;
 const firstPartition = 1 as PartitionId;
-const allKinds = (Object.keys(historyKinds) as HistoryKind[]).filter((kind) => kind !== 'changed');
+const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter((kind) => kind !== 'changed');
 
 /** The client of a call, and how the call reaches partitions. */
 export interface ReaderClient<Message = never> {
   readonly space: RoutedSpace;
   /** Undefined for administrators, and without access control. */
   readonly user: string | undefined;
-  /** Rejects with RefusedError. */
+  /** Rejects with RejectedError. */
   ask(
     partition: PartitionId,
-    question: ReaderQuestion,
+    request: ReaderOperation,
   ): Promise<ReadersAnswer & { readonly epoch: Term }>;
   /** Resolves when the connection has accepted the message. Send only one at a time. */
   readonly send: (message: Message) => Promise<void>;
   /**
    * Runs work on so many bytes in a turn that has time for it, because thousands of answers can arrive
-   * together. Rejects with RefusedError if too many bytes wait.
+   * together. Rejects with RejectedError if too many bytes wait.
    */
   inTurn<Result>(bytes: number, work: () => Result): Promise<Result>;
   pause(ms: number): Promise<void>;
@@ -56,7 +56,7 @@ export interface ReaderClient<Message = never> {
 
 type Methods = typeof contract.ReaderService.methods;
 
-/** Functions that serve decoded requests. They throw RefusedError to reject one. */
+/** Functions that serve decoded requests. They throw RejectedError to reject one. */
 export const readerMethods: {
   readonly [Name in keyof Methods]: (
     request: ReturnType<Methods[Name]['request']['decode']>,
@@ -68,16 +68,16 @@ export const readerMethods: {
     const id = request.readerId || (await create(request, client));
     // Also shows whether the reader was removed while the others were created.
     const { readers } = await client.ask(firstPartition, { kind: 'list' });
-    const { terms } = usable(client, { name, id }, readers);
-    await follow(client, terms);
+    const { options } = usable(client, { name, id }, readers);
+    await follow(client, options);
   },
 
   fetchEvents: async ({ reader, max }, client) => {
     const { partition, ...named } = refOf(reader, client);
     if (max < 1 || max > manyMax)
-      refuse('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
+      reject('REQUEST_INVALID', 'max', `must be 1 to ${manyMax}, got ${max}`, manyMax);
     const answer = await client.ask(partition, { kind: 'fetch', ...named, max });
-    const { template } = targetOf(client, usable(client, named, answer.readers).terms.template);
+    const { template } = targetOf(client, usable(client, named, answer.readers).options.template);
     const bytes = answer.events.reduce((sum, { record }) => sum + record.length, 0);
     const replies = await client.inTurn(bytes, () => repliesOf(answer.events, template, partition));
     for (const reply of replies) await client.send(reply);
@@ -92,9 +92,9 @@ export const readerMethods: {
 
   listReaders: async (_, client) => {
     const states = await listAll(client);
-    const names = [...new Set(states.map(({ terms }) => terms.name))].sort();
+    const names = [...new Set(states.map(({ options }) => options.name))].sort();
     const readers = names.map((name) =>
-      descriptionOf(states.filter(({ terms }) => terms.name === name)),
+      descriptionOf(states.filter(({ options }) => options.name === name)),
     );
     await client.send({ readers });
   },
@@ -102,12 +102,12 @@ export const readerMethods: {
   removeReader: async (request, client) => {
     const name = checkedName(request.name, 'name');
     // Users get only their own readers.
-    const states = (await listAll(client)).filter(({ terms }) => terms.name === name);
+    const states = (await listAll(client)).filter(({ options }) => options.name === name);
     if (states.length > 0) {
-      const id = Math.max(...states.map(({ terms }) => terms.id));
-      const question = { kind: 'delete', name, id } as const;
-      await client.ask(firstPartition, question);
-      await Promise.all(others(client).map((partition) => client.ask(partition, question)));
+      const id = Math.max(...states.map(({ options }) => options.id));
+      const request = { kind: 'delete', name, id } as const;
+      await client.ask(firstPartition, request);
+      await Promise.all(others(client).map((partition) => client.ask(partition, request)));
     }
     await client.send({ found: states.length > 0 });
   },
@@ -147,30 +147,30 @@ async function create(request: contract.OpenReaderRequest, client: ReaderClient)
   const template = request.template?.slice();
   if (template !== undefined && template.length > readerTemplateBytesMax) {
     const message = `the template of a named reader can have at most ${readerTemplateBytesMax} bytes, got ${template.length}`;
-    refuse('REQUEST_TOO_LARGE', 'template', message, readerTemplateBytesMax);
+    reject('REQUEST_TOO_LARGE', 'template', message, readerTemplateBytesMax);
   }
   const slots = space.slotsOf(targetOf(client, template).template);
   const kinds = kindBitsOf(request.kinds);
-  const createIn = async (partition: PartitionId, terms: ReaderTerms): Promise<ReaderTerms> => {
+  const createIn = async (partition: PartitionId, options: ReaderOptions): Promise<ReaderOptions> => {
     const here = slots && { slots: slots.filter((slot) => space.partitionOf(slot) === partition) };
-    const { readers } = await client.ask(partition, { kind: 'create', terms, slots: here });
-    if (readers.length === 0) throw new RefusedError(tooManyReaders(client));
-    return usable(client, { name, id: terms.id || undefined }, readers).terms;
+    const { readers } = await client.ask(partition, { kind: 'create', options, slots: here });
+    if (readers.length === 0) throw new RejectedError(tooManyReaders(client));
+    return usable(client, { name, id: options.id || undefined }, readers).options;
   };
-  const terms = await createIn(firstPartition, { name, id: 0, owner: user, template, kinds });
-  const isSame = Buffer.compare(terms.template ?? noBytes, template ?? noBytes) === 0;
-  if (!isSame || terms.kinds !== kinds) {
+  const options = await createIn(firstPartition, { name, id: 0, owner: user, template, kinds });
+  const isSame = Buffer.compare(options.template ?? noBytes, template ?? noBytes) === 0;
+  if (!isSame || options.kinds !== kinds) {
     const message = `reader ${name} exists with ${isSame ? 'other kinds of events' : 'another template'}: use a new name, or remove the reader and its events with ${removal(client, name)}`;
-    throw new RefusedError({ reason: 'READER_DIFFERS', message });
+    throw new RejectedError({ reason: 'READER_DIFFERS', message });
   }
-  await Promise.all(others(client).map((partition) => createIn(partition, terms)));
-  return terms.id;
+  await Promise.all(others(client).map((partition) => createIn(partition, options)));
+  return options.id;
 }
 
 /** Tells the client which partitions have events, until the call ends. */
 async function follow(
   client: ReaderClient<contract.OpenReaderResponseInit>,
-  { name, id, template }: ReaderTerms,
+  { name, id, template }: ReaderOptions,
 ): Promise<void> {
   const ready = new Set<PartitionId>();
   let isDue = true;
@@ -215,19 +215,19 @@ function usable(
   { name, id }: { readonly name: string; readonly id: number | undefined },
   readers: readonly ReaderState[],
 ): ReaderState {
-  const state = readers.find(({ terms }) => terms.name === name);
+  const state = readers.find(({ options }) => options.name === name);
   const { user, space } = client;
-  if (state === undefined || state.terms.id !== (id ?? state.terms.id)) {
+  if (state === undefined || state.options.id !== (id ?? state.options.id)) {
     const message = `reader ${name} was removed; start it again to get the events from then on`;
-    throw new RefusedError({ reason: 'READER_NOT_FOUND', message });
+    throw new RejectedError({ reason: 'READER_NOT_FOUND', message });
   }
-  if (user !== undefined && state.terms.owner !== user) {
+  if (user !== undefined && state.options.owner !== user) {
     const message = `reader ${name} does not belong to user ${user}; use another name`;
-    throw new RefusedError({ reason: 'PERMISSION_DENIED', message });
+    throw new RejectedError({ reason: 'PERMISSION_DENIED', message });
   }
   if (!state.overflowed) return state;
   const message = `reader ${name} has lost events, because it exceeded the limit of its space (now ${state.bytesMax} bytes in a partition): remove it with ${removal(client, name)}, and start it again; to keep more, use \`tuplet space set ${space.record.name} --max-reader-bytes SIZE\``;
-  throw new RefusedError({ reason: 'READER_OVERFLOWED', message, limit: state.bytesMax });
+  throw new RejectedError({ reason: 'READER_OVERFLOWED', message, limit: state.bytesMax });
 }
 
 function tooManyReaders({ space }: ReaderClient): Failure {
@@ -251,16 +251,16 @@ async function listAll(client: ReaderClient): Promise<readonly ReaderState[]> {
 
 /** Adds up the states of a reader in all partitions. */
 function descriptionOf(all: readonly ReaderState[]): contract.ReaderDescriptionInit {
-  const { terms, bytesMax } = all.reduce((a, b) => (b.terms.id > a.terms.id ? b : a));
-  const states = all.filter((state) => state.terms.id === terms.id);
-  const stamps = states.flatMap(({ oldestMs }) => (oldestMs === 0 ? [] : oldestMs));
+  const { options, bytesMax } = all.reduce((a, b) => (b.options.id > a.options.id ? b : a));
+  const states = all.filter((state) => state.options.id === options.id);
+  const timestamps = states.flatMap(({ oldestMs }) => (oldestMs === 0 ? [] : oldestMs));
   return {
-    name: terms.name,
-    owner: terms.owner,
-    template: terms.template,
-    kinds: allKinds.filter((kind) => terms.kinds & bitOf(kind)).map((kind) => kindTo[kind]),
+    name: options.name,
+    owner: options.owner,
+    template: options.template,
+    kinds: allKinds.filter((kind) => options.kinds & bitOf(kind)).map((kind) => kindTo[kind]),
     events: states.reduce((sum, { events }) => sum + events, 0),
-    oldestAt: stamps.length === 0 ? null : instant(Math.min(...stamps) as StampMs),
+    oldestAt: timestamps.length === 0 ? null : instant(Math.min(...timestamps) as TimestampMs),
     bytes: Math.max(...states.map(({ bytes }) => bytes)),
     bytesMax,
     overflowed: states.some(({ overflowed }) => overflowed),
@@ -270,17 +270,17 @@ function descriptionOf(all: readonly ReaderState[]): contract.ReaderDescriptionI
 function targetOf({ space }: ReaderClient, template: Uint8Array | undefined) {
   if (template === undefined) return { template, partitions: space.everywhere() };
   const target = space.target(template, 'template');
-  if (isFailure(target)) throw new RefusedError(target);
+  if (isFailure(target)) throw new RejectedError(target);
   return target;
 }
 
-function bitOf(kind: HistoryKind): number {
-  return 1 << historyKinds[kind];
+function bitOf(kind: LoggedEventKind): number {
+  return 1 << loggedEventKinds[kind];
 }
 
 function kindBitsOf(kinds: readonly contract.EventKind[]): number {
   if (kinds.some((kind) => !allKinds.some((known) => kindTo[known] === kind)))
-    refuse('REQUEST_INVALID', 'kinds', 'a named reader cannot get PRESENT or CHANGED');
+    reject('REQUEST_INVALID', 'kinds', 'a named reader cannot get PRESENT or CHANGED');
   return allKinds
     .filter((kind) => kinds.length === 0 || kinds.includes(kindTo[kind]))
     .reduce((bits, kind) => bits | bitOf(kind), 0);
@@ -289,21 +289,21 @@ function kindBitsOf(kinds: readonly contract.EventKind[]): number {
 function checkedName(name: string, field: string): string {
   if (namePattern.test(name)) return name;
   const message = `must have 1 to 100 letters, digits and characters of _.:@/-, and begin with a letter or a digit, got ${JSON.stringify(name.slice(0, 110))}`;
-  return refuse('REQUEST_INVALID', field, message);
+  return reject('REQUEST_INVALID', field, message);
 }
 
 function refOf(ref: contract.ReaderRef | null, { space }: ReaderClient) {
-  if (ref === null) refuse('REQUEST_INVALID', 'reader', 'missing');
+  if (ref === null) reject('REQUEST_INVALID', 'reader', 'missing');
   const { readerId: id, consumer } = ref;
   const partition = space.everywhere().find((each) => each === ref.partition);
   if (partition === undefined) {
     const message = `must be 1 to ${space.everywhere().length}, got ${ref.partition}`;
-    refuse('REQUEST_INVALID', 'reader.partition', message);
+    reject('REQUEST_INVALID', 'reader.partition', message);
   }
   const bytes = Buffer.byteLength(consumer);
   if (bytes < 1 || bytes > nameBytesMax) {
     const message = `must have 1 to ${nameBytesMax} bytes, got ${bytes}`;
-    refuse('REQUEST_INVALID', 'reader.consumer', message, nameBytesMax);
+    reject('REQUEST_INVALID', 'reader.consumer', message, nameBytesMax);
   }
   return { partition, name: checkedName(ref.name, 'reader.name'), id, consumer };
 }

@@ -101,7 +101,7 @@ const calls: readonly (readonly [Right[] | 'user', contract.CallRequestInit])[] 
     'user',
     {
       kind: 'acknowledge',
-      value: { ...session, floor: 1, receipts: [{ sequence: 1, tupleId: claim.tupleId }] },
+      value: { ...session, lowWatermark: 1, receipts: [{ sequence: 1, tupleId: claim.tupleId }] },
     },
   ],
 ];
@@ -306,21 +306,21 @@ test('errors do not tell a user which other spaces exist', async (t) => {
 test('missing, wrong and expired tokens are rejected with the reason', async (t) => {
   const { url, admin, user } = await start(t);
   await user('worker', ['read']);
-  const refusal = async (token?: string): Promise<string> => {
+  const rejection = async (token?: string): Promise<string> => {
     await using client = await connect(url, token === undefined ? {} : { token });
     const error = await t.throwsAsync(client.space('default').count(), { instanceOf: TupletError });
     t.true(error?.definite);
     return `${error?.reason}: ${error?.message}`;
   };
-  t.regex(await refusal(), /^UNAUTHENTICATED: .*requires a token: set TUPLET_TOKEN/);
-  t.regex(await refusal('wrong'), /^UNAUTHENTICATED: .*the token is unknown/);
+  t.regex(await rejection(), /^UNAUTHENTICATED: .*requires a token: set TUPLET_TOKEN/);
+  t.regex(await rejection('wrong'), /^UNAUTHENTICATED: .*the token is unknown/);
   const { token, hash } = createToken();
   const expiresAt = new Timestamp(1_600_000_000);
   await admin.admin.changeAccess(({ roles, users }) => ({
     roles,
     users: users.map((each) => ({ ...each, tokens: [{ hash, expiresAt }] })),
   }));
-  t.regex(await refusal(token), /^UNAUTHENTICATED: .*the token expired at 2020-09-13/);
+  t.regex(await rejection(token), /^UNAUTHENTICATED: .*the token expired at 2020-09-13/);
 });
 
 test('no call fails while the token of a client is replaced', async (t) => {
@@ -375,9 +375,9 @@ test("a deleted user's waiting calls end, and a changed role takes effect on the
   const { admin, user, client } = await start(t);
   const worker = await client(await user('worker', ['take', 'read', 'notify', 'write']));
   const space = worker.space('default');
-  const refused = async (call: Promise<unknown>): Promise<string | undefined> =>
+  const rejected = async (call: Promise<unknown>): Promise<string | undefined> =>
     (await t.throwsAsync(call, { instanceOf: TupletError }))?.reason;
-  const taking = refused(space.take(['job', m.int]));
+  const taking = rejected(space.take(['job', m.int]));
   const events = space.notify();
   await events.ready;
   // A change that does not reduce the user's rights leaves the stream open.
@@ -392,8 +392,8 @@ test("a deleted user's waiting calls end, and a changed role takes effect on the
   await admin.space('default').write(['seen', 1]);
   const { value } = await events.next();
   t.deepEqual(value?.tuple, ['seen', 1]);
-  const reading = refused(space.read(['job', m.int], { waitMs: 60_000 }));
-  const watching = refused(events.next());
+  const reading = rejected(space.read(['job', m.int], { waitMs: 60_000 }));
+  const watching = rejected(events.next());
   await admin.admin.changeAccess(({ roles }) => ({ roles, users: [] }));
   t.is(await reading, 'UNAUTHENTICATED');
   t.is(await watching, 'UNAUTHENTICATED');
@@ -463,10 +463,10 @@ test('a worker keeps trying while the identity provider is unreachable', async (
   const { publicKey, privateKey } = await generateKeyPair('ES256');
   const key = await exportJWK(publicKey);
   let isAway = true;
-  let refused: () => void = () => undefined;
-  const asked = new Promise<void>((resolve) => (refused = resolve));
+  let rejected: () => void = () => undefined;
+  const asked = new Promise<void>((resolve) => (rejected = resolve));
   const provider = createServer((_, response) => {
-    if (isAway) response.writeHead(503).end(refused);
+    if (isAway) response.writeHead(503).end(rejected);
     else response.end(JSON.stringify({ keys: [key] }));
   }).listen(0, '127.0.0.1');
   await once(provider, 'listening');
@@ -506,30 +506,30 @@ test('the server delays each further rejection of wrong credentials', async (t) 
 
 test('contradictory roles and users are rejected with the fix', async (t) => {
   const { admin } = await start(t);
-  const refusal = async (access: object): Promise<string> => {
+  const rejection = async (access: object): Promise<string> => {
     const change = admin.admin.changeAccess((old) => ({ ...old, ...access }));
     return (await t.throwsAsync(change, { instanceOf: TupletError }))?.message ?? '';
   };
   const role = { name: 'a', admin: false, grants: [] };
-  t.regex(await refusal({ roles: [role, role] }), /role a is listed twice/);
+  t.regex(await rejection({ roles: [role, role] }), /role a is listed twice/);
   t.regex(
-    await refusal({ roles: [{ ...role, grants: [{ spaces: '*x', rights: ['read'] }] }] }),
+    await rejection({ roles: [{ ...role, grants: [{ spaces: '*x', rights: ['read'] }] }] }),
     /grant for "\*x": expected a space such as jobs, a prefix such as jobs\/\*, or \*/,
   );
   t.regex(
-    await refusal({ users: [{ name: 'u', roles: ['none'], tokens: [] }] }),
+    await rejection({ users: [{ name: 'u', roles: ['none'], tokens: [] }] }),
     /user u has the role none, which does not exist/,
   );
   t.regex(
-    await refusal({ users: [{ name: 'u', roles: [], tokens: [{ hash: new Uint8Array(3) }] }] }),
+    await rejection({ users: [{ name: 'u', roles: [], tokens: [{ hash: new Uint8Array(3) }] }] }),
     /no SHA-256 hash of 32 bytes/,
   );
   const expiresAt = new Timestamp(-9_000_000_000_000);
   t.regex(
-    await refusal({ users: [{ name: 'u', roles: [], tokens: [{ ...createToken(), expiresAt }] }] }),
+    await rejection({ users: [{ name: 'u', roles: [], tokens: [{ ...createToken(), expiresAt }] }] }),
     /a token of user u has an invalid expiry/,
   );
-  t.regex(await refusal({ users: [{ name: 'a,b', roles: [], tokens: [] }] }), /without commas/);
+  t.regex(await rejection({ users: [{ name: 'a,b', roles: [], tokens: [] }] }), /without commas/);
 });
 
 test('a notification that begins with all tuples needs the right to read, and a list only that [10.8]', async (t) => {

@@ -28,13 +28,13 @@ const counter = { space, template: template('counter', any, any) };
 /** The bytes in the account of each user, and the users whose account has been full. */
 const counted = new Map<string, number>();
 const rejected = new Set<string>();
-const { add, refusal } = Account.prototype;
+const { add, rejection } = Account.prototype;
 Account.prototype.add = function (use, bytes) {
   counted.set(this.user, (counted.get(this.user) ?? 0) + bytes);
   add.call(this, use, bytes);
 };
-Account.prototype.refusal = function (use, priority) {
-  const failure = refusal.call(this, use, priority);
+Account.prototype.rejection = function (use, priority) {
+  const failure = rejection.call(this, use, priority);
   if (failure !== undefined) rejected.add(this.user);
   return failure;
 };

@@ -5,7 +5,7 @@ import { receivedBytes, requestOf } from '../decode.ts';
 
 test('the parts of a message that are kept are copies, so the message itself can be freed', (t) => {
   const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: 'job' }] }]);
-  const operation = { sessionId: 1, sequence: 1, floor: 1 };
+  const operation = { sessionId: 1, sequence: 1, lowWatermark: 1 };
   const encoded = ExchangeRequest.encode({
     calls: [
       {
@@ -25,7 +25,7 @@ test('the parts of a message that are kept are copies, so the message itself can
   const slab = Buffer.alloc(65_536);
   slab.set(encoded, 1_000);
   const message = slab.subarray(1_000, 1_000 + encoded.length);
-  const [call] = ExchangeRequest.decode(receivedBytes(message), 'refuse').calls;
+  const [call] = ExchangeRequest.decode(receivedBytes(message), 'reject').calls;
   if (call?.request?.kind !== 'take') throw new Error('the take is there');
   const request = requestOf(call.request);
   if (request.kind !== 'take') throw new Error('the take is asked for');
@@ -42,7 +42,7 @@ test('the result of a step must be a value', (t) => {
       claim: { tupleId: 1, revision: 1 },
       outcome: { kind: 'step', value: { name: 'pay', result } },
     });
-    return requestOf({ kind: 'settle', value: SettleRequest.decode(encoded, 'refuse') });
+    return requestOf({ kind: 'settle', value: SettleRequest.decode(encoded, 'reject') });
   };
   t.notThrows(settle(encodeValue('paid')));
   t.like(t.throws(settle(Uint8Array.of(0xff))), { failure: { field: 'step.result' } });

@@ -24,7 +24,7 @@ test('calls that wait in a space end when it is dropped, wherever they wait', as
   await client.call(admin.createSpace, { name: 'jobs' });
   const { sessionId } = await client.call(contract.SessionService.methods.openSession, {});
   const identity = (sequence: number): contract.OperationIdInit => ({
-    kind: { kind: 'session', value: { sessionId, sequence, floor: 1 } },
+    kind: { kind: 'session', value: { sessionId, sequence, lowWatermark: 1 } },
   });
   const pinned = template('job', any);
   const open = template(any, 1);

@@ -64,10 +64,10 @@ function sharedTuple(copies: { count: number }): Answer {
     copies.count += 1;
     return Uint8Array.prototype.slice.apply(bytes, range) as Uint8Array<ArrayBuffer>;
   };
-  const facts = { id: 1, revision: 1, deliveries: 0, writtenAtMs: 0, leaseEndMs: undefined };
+  const info = { id: 1, revision: 1, deliveries: 0, writtenAtMs: 0, leaseEndMs: undefined };
   return {
     kind: 'found',
-    tuples: [{ ...facts, bytes, state: 'ready' }],
+    tuples: [{ ...info, bytes, state: 'ready' }],
     delivery: undefined,
   } as unknown as Answer;
 }

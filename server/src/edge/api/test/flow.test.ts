@@ -73,8 +73,8 @@ test('unread answers are limited, including those of unary calls', async (t) => 
         stream.on('end', () => resolve(GrpcCode.OK));
       }),
   );
-  const refused = await Promise.race(codes);
-  t.is(refused, GrpcCode.RESOURCE_EXHAUSTED);
+  const rejected = await Promise.race(codes);
+  t.is(rejected, GrpcCode.RESOURCE_EXHAUSTED);
   for (const stream of streams) stream.resume();
   const ended = await Promise.all(codes);
   t.true(ended.includes(GrpcCode.OK));

@@ -32,7 +32,7 @@ async function openSession({ client }: Bench): Promise<number> {
 }
 
 function inSession(sessionId: number, sequence: number): contract.OperationIdInit {
-  const value = { sessionId, sequence, floor: sequence };
+  const value = { sessionId, sequence, lowWatermark: sequence };
   return { kind: { kind: 'session', value } };
 }
 
@@ -205,7 +205,7 @@ test('a tuple that is taken in a session stays handed over until its receipt [4.
   const again = await client.call(methods.take, { ...ask, operation: inSession(sessionId, 1) });
   t.is(again.found?.tupleId, tupleId, 'a repeated operation returns the same tuple');
   const receipts = [{ sequence: 1, tupleId }];
-  const acknowledge = { sessionId, floor: 1, receipts };
+  const acknowledge = { sessionId, lowWatermark: 1, receipts };
   t.deepEqual((await client.call(methods.acknowledge, acknowledge)).received, receipts);
   t.deepEqual((await client.call(methods.acknowledge, acknowledge)).received, receipts);
   t.is((await client.call(methods.count, handed)).count, 0);
@@ -260,7 +260,7 @@ test('a take of a session can be returned over another connection [4.12]', async
     });
     await client.call(methods.count, { space });
     const returned = [{ sequence, partition: 0 }];
-    const told = await other.call(methods.acknowledge, { sessionId, floor: 1, returned });
+    const told = await other.call(methods.acknowledge, { sessionId, lowWatermark: 1, returned });
     t.deepEqual(told.returned, returned);
   }
   await client.call(methods.write, { space, tuple: tuple('job', 1) });
@@ -336,13 +336,13 @@ const invalid: readonly (readonly [
   ],
   [
     'REQUEST_INVALID',
-    'operation.session.floor',
+    'operation.session.lowWatermark',
     (c) =>
       c.failure(methods.write, {
         space,
         tuple: tuple('a'),
         operation: {
-          kind: { kind: 'session', value: { sessionId: 1, sequence: 1, floor: 2 } },
+          kind: { kind: 'session', value: { sessionId: 1, sequence: 1, lowWatermark: 2 } },
         },
       }),
   ],
@@ -515,9 +515,9 @@ test('a stream has a limited number of open calls', async (t) => {
   const value = { space, template: template('job', any) };
   for (let callId = 1; callId <= 4; callId += 1)
     exchange.send({ callId, request: { kind: 'read', value } });
-  const refused = await exchange.reply(4);
-  if (refused?.kind !== 'error') return t.fail();
-  const failure = readStatus(refused.value);
+  const rejected = await exchange.reply(4);
+  if (rejected?.kind !== 'error') return t.fail();
+  const failure = readStatus(rejected.value);
   t.is(failure.reason, 'TOO_MANY_IN_FLIGHT');
   t.is(failure.code, GrpcCode.RESOURCE_EXHAUSTED);
   t.true((failure.retryAfterMs ?? 0) > 0);

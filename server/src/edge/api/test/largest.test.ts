@@ -110,8 +110,8 @@ test('a routing rule for a tag of more than a kilobyte is rejected, because each
   const settings = (length: number): contract.SpaceSettingsInit => ({
     rules: [{ tag: tag(length), spread: 2, fields: [1] }],
   });
-  const refused = { name: 'large', settings: settings(1_022) };
-  const failure = await client.failure(admin.createSpace, refused);
+  const rejected = { name: 'large', settings: settings(1_022) };
+  const failure = await client.failure(admin.createSpace, rejected);
   t.is(failure.reason, 'ROUTING_RULE');
   t.is(failure.metadata.get('field'), 'settings.rules[0].tag');
   await client.call(admin.createSpace, { name: 'large', settings: settings(1_021) });

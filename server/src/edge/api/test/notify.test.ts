@@ -9,7 +9,7 @@ import { any, HandClock, RouterBench, template, tuple } from '../../../../test/r
 import { readNext } from '../../../core/partition/listing.ts';
 import { Driver, home, tuple as newTuple } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
-import type { HistoryReader } from '../../../node/notify/histories.ts';
+import type { EventReader } from '../../../node/notify/histories.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { notifyHandler } from '../notify-handler.ts';
 
@@ -146,7 +146,7 @@ test('cursors are sent at least every 1,000 events, and with heartbeats [8.6]', 
   stream.stream.cancel();
 });
 
-test('a cursor older than the history is rejected [8.9]', async (t) => {
+test('a cursor older than the event log is rejected [8.9]', async (t) => {
   const { node, client } = await start(t);
   const stream = client.notify({ space, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);
@@ -209,13 +209,13 @@ test('a consumer that stops reading slows no other client and misses nothing [8.
 const nothing = { kind: 'events', records: [] } as const;
 
 /**
- * A stream over one partition with this history. The test decides when its connection accepts
+ * A stream over one partition with this event log. The test decides when its connection accepts
  * messages.
  */
-function follow(t: ExecutionContext, read: HistoryReader['read']) {
+function follow(t: ExecutionContext, read: EventReader['read']) {
   const clock = new HandClock();
   let wake: () => void = () => undefined;
-  const history: HistoryReader = {
+  const eventLog: EventReader = {
     bounds: (_after, answer) => answer({ last: beforeAllEvents, cut: beforeAllEvents }),
     close: () => undefined,
     read,
@@ -223,13 +223,13 @@ function follow(t: ExecutionContext, read: HistoryReader['read']) {
   const handler = notifyHandler({
     unsent: new UnsentBytes({ perConnectionMax: 1, max: 1 }),
     spaces: new RouterBench({ partitions: 1 }).router.spaces,
-    histories: {
+    eventSources: {
       clusterId: '0',
       levelProblem: () => undefined,
-      historyBytesMax: 100_000,
+      eventBytesMax: 100_000,
       open: (_partition, run) => {
         wake = run;
-        return history;
+        return eventLog;
       },
       nowMs: () => clock.monotonicMs(),
     },
@@ -268,7 +268,7 @@ test('a consumer that does not read has at most one message in flight [8.10]', (
     clock.turn();
   }
   t.is(taken.length, 2);
-  t.true(reads <= 4, 'the history is read only for the next message of 256 KiB');
+  t.true(reads <= 4, 'the event log is read only for the next message of 256 KiB');
   stream.emit('cancelled');
 });
 
@@ -319,7 +319,7 @@ test('events with the largest tuples fit in their messages: both forms, and seve
   const { openSession, closeSession } = contract.SessionService.methods;
   const { sessionId } = await client.call(openSession, {});
   for (const sequence of [1, 2]) {
-    const value = { sessionId, sequence, floor: 1 };
+    const value = { sessionId, sequence, lowWatermark: 1 };
     const operation = { kind: { kind: 'session', value } } as const;
     const search = { space: large, template: template('l', any, any), wait: ifExists };
     await client.call(methods.take, { ...search, operation });

@@ -111,9 +111,9 @@ test('a stopping node gives back the tuples that no client has received', async 
   await first.client.call(methods.write, { space, tuple: tuple('job', 1) });
   const waiting = first.client.begin(methods.take, { space, template: template('none', any) });
   await first.client.call(methods.count, { space });
-  const refused = t.throwsAsync(waiting.answer);
+  const rejected = t.throwsAsync(waiting.answer);
   await first.node.close();
-  t.like(await refused, { code: status.UNAVAILABLE });
+  t.like(await rejected, { code: status.UNAVAILABLE });
   const second = await start(t, { disk: first.node.disk });
   const { found } = await second.client.call(methods.take, {
     space,

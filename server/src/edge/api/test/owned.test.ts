@@ -34,7 +34,7 @@ async function setUp(t: ExecutionContext) {
 
 /** An operation of a session, as its client would send it next. */
 function next(sessionId: number, sequence: number) {
-  return { sessionId, sequence, floor: 1 };
+  return { sessionId, sequence, lowWatermark: 1 };
 }
 
 function inSession(sessionId: number, sequence: number): contract.OperationIdInit {
@@ -73,7 +73,7 @@ test('the session of another user does not exist for a client [10.9]', async (t)
     await bob.call(sessions.closeSession, { sessionId });
     await bob.call(methods.acknowledge, {
       sessionId,
-      floor: 99,
+      lowWatermark: 99,
       returned: [{ sequence: 1, partition: 0 }],
     });
     const exchange = bob.exchange();
@@ -149,15 +149,15 @@ test('in a cluster, each node finds out whom a session belongs to', async (t) =>
   const adminTokenFile = join(folder, 'admin-token');
   writeFileSync(adminTokenFile, adminToken);
   const ports = await freePorts(2);
-  const founders = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
   const nodes = await Promise.all(
-    [...founders].map(([node, listen]) =>
+    [...initialMembers].map(([node, listen]) =>
       startNode({
         ...{ disk: new MemoryDisk(), partitions: 4, segmentBytes: 8_388_608 },
         ...{ listen: '127.0.0.1:0', access: { adminTokenFile } },
         cluster: {
           ...{ listen, advertise: listen, credentials: { kind: 'insecure' } },
-          way: { kind: 'founders', node, founders, replicaCount: 1 },
+          way: { kind: 'initialMembers', node, initialMembers, replicaCount: 1 },
         },
       }),
     ),

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { Slices } from '../../../base/slices.ts';
-import { historyKinds } from '../../../core/partition/history/event-codec.ts';
+import { loggedEventKinds } from '../../../core/partition/history/event-codec.ts';
 import { stateNumbers } from '../../../core/partition/tuples/rows.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { readerHandler } from '../readers/reader-handlers.ts';
@@ -11,9 +11,9 @@ import { readerHandler } from '../readers/reader-handlers.ts';
 test('fetches that are answered together are spread over turns, and only as many wait as fit', async (t) => {
   // An event of a tuple with 200 bytes.
   const record = new Uint8Array(264);
-  record[1] = historyKinds.written | (stateNumbers.ready << 5);
+  record[1] = loggedEventKinds.written | (stateNumbers.ready << 5);
   record[52] = 200;
-  const readers = [{ terms: { name: 'it', id: 1 } }];
+  const readers = [{ options: { name: 'it', id: 1 } }];
   const answer = { kind: 'readers', readers, events: [{ number: 1, record }] };
   const spaces = {
     settle: (_: unknown, done: () => void) => done(),

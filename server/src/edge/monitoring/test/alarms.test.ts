@@ -52,19 +52,19 @@ const causes: Readonly<Record<AlarmKind, Partial<NodeCondition>>> = {
 test('each condition raises its own alarm once, until it is over', (t) => {
   const heard: string[] = [];
   const alarms = new Alarms((kind, alarm) => heard.push(`${kind} ${alarm?.message ?? 'over'}`));
-  alarms.look(healthy, 0);
+  alarms.poll(healthy, 0);
   t.deepEqual(heard, []);
   let nowMs = 0;
   for (const [kind, cause] of Object.entries(causes)) {
     const ill = { ...healthy, ...cause };
-    alarms.look(ill, nowMs);
-    alarms.look(ill, nowMs);
+    alarms.poll(ill, nowMs);
+    alarms.poll(ill, nowMs);
     t.deepEqual(
       alarms.all().map((alarm) => alarm.kind),
       [kind],
     );
     nowMs += 60_000;
-    alarms.look(healthy, nowMs);
+    alarms.poll(healthy, nowMs);
     t.regex(heard.splice(0).join('; '), new RegExp(`^${kind} [^;]+; ${kind} over$`));
   }
 });
@@ -74,7 +74,7 @@ test('an event raises an alarm until a minute after the time that it names', (t)
   alarms.raise('DATA_DAMAGED', 'a file is damaged', 0);
   alarms.raise('DATA_LOST', 'a history has lost jobs', 23 * 3_600_000);
   const kindsAt = (nowMs: number): readonly string[] => {
-    alarms.look(healthy, nowMs);
+    alarms.poll(healthy, nowMs);
     return alarms.all().map(({ kind }) => kind);
   };
   t.deepEqual(kindsAt(59_000), ['DATA_LOST', 'DATA_DAMAGED']);
@@ -87,17 +87,17 @@ test('an alarm whose cause comes and goes starts only once', (t) => {
   const alarms = new Alarms((kind, alarm) => heard.push(`${kind} ${alarm !== undefined}`));
   const slow = { ...healthy, ...causes.SLOW_FSYNC };
   for (let nowMs = 0; nowMs < 180_000; nowMs += 2_000) {
-    alarms.look(slow, nowMs);
-    alarms.look(healthy, nowMs + 1_000);
+    alarms.poll(slow, nowMs);
+    alarms.poll(healthy, nowMs + 1_000);
   }
   t.deepEqual(heard, ['SLOW_FSYNC true']);
 });
 
 test('a lack of CPU, which also delays syncs, does not count as a slow disk', (t) => {
   const alarms = new Alarms(() => undefined);
-  alarms.look({ ...healthy, syncMs: 300, loopMs: 90 }, 0);
+  alarms.poll({ ...healthy, syncMs: 300, loopMs: 90 }, 0);
   t.deepEqual(alarms.all(), []);
-  alarms.look({ ...healthy, syncMs: 300, loopMs: 20 }, 0);
+  alarms.poll({ ...healthy, syncMs: 300, loopMs: 20 }, 0);
   t.true(alarms.has('SLOW_FSYNC'));
 });
 
@@ -110,7 +110,7 @@ function alarmsIn(...seconds: (readonly [number, readonly number[]])[]): readonl
   for (const [lateMs, syncsMs] of seconds) {
     syncs.count += syncsMs.length;
     for (const ms of syncsMs) syncs.sum += ms / 1_000;
-    alarms.look({ ...healthy, ...delays.look(lateMs, syncs) }, 0);
+    alarms.poll({ ...healthy, ...delays.poll(lateMs, syncs) }, 0);
   }
   return started;
 }
@@ -137,8 +137,8 @@ test('a disk or memory that is full raises one alarm, also if it was nearly full
     const alarms = new Alarms((kind, alarm) => heard.push(`${kind} ${alarm !== undefined}`));
     const nearly = { ...healthy, disk: freeSpaceOf(100e9, full === 'disk' ? 1e9 : 90e9) };
     const ill = full === 'disk' ? nearly : { ...healthy, memoryShare: 0.99 };
-    alarms.look(ill, 0);
-    alarms.look({ ...ill, full }, 1_000);
+    alarms.poll(ill, 0);
+    alarms.poll({ ...ill, full }, 1_000);
     const name = full.toUpperCase();
     t.deepEqual(heard, [
       `${name}_NEARLY_FULL true`,
@@ -149,36 +149,36 @@ test('a disk or memory that is full raises one alarm, also if it was nearly full
       alarms.all().map(({ kind }) => kind),
       [`${name}_FULL`],
     );
-    alarms.look(ill, 61_000);
+    alarms.poll(ill, 61_000);
     t.true(alarms.has(`${name}_NEARLY_FULL` as AlarmKind), 'it has room again, but not much');
   }
 });
 
 test('an alarm that stops service ends with its cause', (t) => {
   const alarms = new Alarms(() => undefined);
-  alarms.look({ ...healthy, ...causes.DISK_HUNG }, 0);
+  alarms.poll({ ...healthy, ...causes.DISK_HUNG }, 0);
   t.true(alarms.has('DISK_HUNG'));
-  alarms.look(healthy, 1_000);
+  alarms.poll(healthy, 1_000);
   t.false(alarms.has('DISK_HUNG'));
 });
 
 test('an expired certificate stops service only if clients cannot connect because of it', (t) => {
   for (const stopsClients of [true, false]) {
     const alarms = new Alarms(() => undefined);
-    alarms.look({ ...healthy, ...certificate(true, stopsClients) }, 0);
+    alarms.poll({ ...healthy, ...certificate(true, stopsClients) }, 0);
     t.like(alarms.all(), [{ kind: 'CERTIFICATE_EXPIRED', stopsService: stopsClients }]);
-    alarms.look(healthy, 1_000);
+    alarms.poll(healthy, 1_000);
     t.is(alarms.has('CERTIFICATE_EXPIRED'), !stopsClients);
   }
 });
 
 test('the message says how much of the disk is free', (t) => {
   const alarms = new Alarms(() => undefined);
-  alarms.look({ ...healthy, ...causes.DISK_NEARLY_FULL }, 0);
+  alarms.poll({ ...healthy, ...causes.DISK_NEARLY_FULL }, 0);
   t.is(
     alarms.all()[0]?.message,
     'the disk is nearly full: 9.0 GB of 100.0 GB are free (below 10.0 GB, writes can soon fail)',
   );
-  alarms.look({ ...healthy, disk: freeSpaceOf(800e6, 0) }, 0);
+  alarms.poll({ ...healthy, disk: freeSpaceOf(800e6, 0) }, 0);
   t.regex(alarms.all()[0]?.message ?? '', /: 0 MB of 800 MB are free \(below 268 MB, /);
 });

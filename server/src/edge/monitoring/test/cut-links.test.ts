@@ -36,26 +36,26 @@ function cutLinks(
 test('a node that only other nodes reach counts as cut off', (t) => {
   const links = { linked: [second], isThirdActive: true };
   const cut = cutLinks(links);
-  t.deepEqual(cut.look(0), []);
-  t.deepEqual(cut.look(linkCutMs - 1), []);
-  t.deepEqual(cut.look(linkCutMs), ['node-3']);
+  t.deepEqual(cut.poll(0), []);
+  t.deepEqual(cut.poll(linkCutMs - 1), []);
+  t.deepEqual(cut.poll(linkCutMs), ['node-3']);
   links.linked.push(third);
-  t.deepEqual(cut.look(linkCutMs), []);
+  t.deepEqual(cut.poll(linkCutMs), []);
 });
 
 test('a node that is down is not reported as cut off', (t) => {
   const cut = cutLinks({ linked: [second], isThirdActive: false });
-  cut.look(0);
-  t.deepEqual(cut.look(linkCutMs), []);
+  cut.poll(0);
+  t.deepEqual(cut.poll(linkCutMs), []);
 });
 
 test('with a longer heartbeat, the leaders need longer to notice that a node has failed', (t) => {
   const links = { linked: [second], isThirdActive: true };
   const cut = cutLinks(links, heartbeatMsMax);
-  cut.look(0);
+  cut.poll(0);
   // A leader counts a silent replica as active for up to 20 heartbeats, and is asked every 5 s.
-  t.deepEqual(cut.look(5_000 + 20 * heartbeatMsMax), []);
-  t.deepEqual(cut.look(5_000 + 30 * heartbeatMsMax), ['node-3']);
+  t.deepEqual(cut.poll(5_000 + 20 * heartbeatMsMax), []);
+  t.deepEqual(cut.poll(5_000 + 30 * heartbeatMsMax), ['node-3']);
 });
 
 test('a machine is named instead of its nodes if all of them are cut off', (t) => {
@@ -70,8 +70,8 @@ test('a machine is named instead of its nodes if all of them are cut off', (t) =
     heartbeatMs: () => raftTickMs,
     nodeOf: (_group, replica) => replica as NodeId,
   });
-  cut.look(0);
-  t.deepEqual(cut.look(linkCutMs), ['machine c']);
+  cut.poll(0);
+  t.deepEqual(cut.poll(linkCutMs), ['machine c']);
   linked.add(third);
-  t.deepEqual(cut.look(linkCutMs), ['node-4']);
+  t.deepEqual(cut.poll(linkCutMs), ['node-4']);
 });

@@ -16,21 +16,21 @@ async function start(t: ExecutionContext) {
     await once(socket, 'connect');
     return socket;
   };
-  const look = async (): Promise<number> => (await fetch(`http://${port.address}/livez`)).status;
-  return { clock, silent, look };
+  const poll = async (): Promise<number> => (await fetch(`http://${port.address}/livez`)).status;
+  return { clock, silent, poll };
 }
 
 test('health checks are answered even if silent connections use up the limit', async (t) => {
-  const { silent, look } = await start(t);
+  const { silent, poll } = await start(t);
   for (let each = 0; each < 128; each += 1) await silent();
-  t.is(await look(), 200);
+  t.is(await poll(), 200);
 });
 
 test('a silent connection is closed after its time limit', async (t) => {
-  const { clock, silent, look } = await start(t);
+  const { clock, silent, poll } = await start(t);
   const closed = once(await silent(), 'close');
   // The port accepts connections in order, so it knows the silent one now.
-  await look();
+  await poll();
   clock.advance(30_000);
   await closed;
   t.pass();

@@ -1,7 +1,7 @@
 import { connect } from '@tuplet/client';
 import test from 'ava';
 import type { PartitionId, SpaceId } from '../../../base/ids.ts';
-import { historyKinds } from '../../../core/partition/history/event-codec.ts';
+import { loggedEventKinds } from '../../../core/partition/history/event-codec.ts';
 import { hostClock } from '../../../node/system/clock.ts';
 import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 import { startNode } from '../../../start/node.ts';
@@ -21,7 +21,7 @@ function bench() {
     history: {
       countsOf: () => {
         const counts = new Array(12).fill(0);
-        counts[historyKinds.written] = written.get(partition) ?? 0;
+        counts[loggedEventKinds.written] = written.get(partition) ?? 0;
         return counts;
       },
     },
@@ -58,7 +58,7 @@ function bench() {
 }
 
 test('the values of a space are added up over its partitions, but not its quotas', async (t) => {
-  const totals = new SpaceTotals(bench().sources).look();
+  const totals = new SpaceTotals(bench().sources).poll();
   const { tuples, bytes, oldestReadyMs, waiting, reads } = totals.get('b') ?? {};
   t.deepEqual([tuples?.ready, bytes, oldestReadyMs, waiting, reads], [2, 20, 8_000, 3, 7]);
   const text = await metricsText(spaceMetrics(totals).map(collect));
@@ -76,7 +76,7 @@ test('events are counted on the leader, and only since the start', (t) => {
   const { written, leads, sources } = bench();
   written.set(1, 100);
   const totals = new SpaceTotals(sources);
-  const count = (): number | undefined => totals.look().get('a')?.events.written;
+  const count = (): number | undefined => totals.poll().get('a')?.events.written;
   t.is(count(), 0);
   written.set(1, 105);
   t.is(count(), 5);

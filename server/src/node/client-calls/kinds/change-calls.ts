@@ -24,7 +24,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, identityReused, invalid, isFailure, refusedBy } from '../failure.ts';
+import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
 import type {
   Answer,
   CancelRequest,
@@ -37,7 +37,7 @@ import type {
   WriteManyRequest,
   WriteRequest,
 } from '../request.ts';
-import { type PlacedTuple, type RoutedSpace, refusedArgument, type Target } from '../routing.ts';
+import { type PlacedTuple, type RoutedSpace, rejectedArgument, type Target } from '../routing.ts';
 import { MutationCall } from './mutation.ts';
 import { SplitWriteCall } from './split-write.ts';
 
@@ -224,7 +224,7 @@ function increment(request: IncrementRequest, space: RoutedSpace): Plan | Failur
     return invalid('ROUTE_CHANGES', 'field', message);
   }
   const delta = canonicalValue(request.delta);
-  if (isProblem(delta)) return refusedArgument(delta, 'delta');
+  if (isProblem(delta)) return rejectedArgument(delta, 'delta');
   if (delta.length > numberBytesMax || numberOf(decodeValue(delta)) === undefined)
     return invalid('FIELD_NOT_NUMERIC', 'delta', 'delta must be an int or a float');
   const partition = present(target.partitions[0], 'a pinned template must have a partition');
@@ -292,7 +292,7 @@ function settlementOf(
     return { settlement: outcome, bytes: Buffer.byteLength(outcome.reason) };
   if (outcome.kind === 'step' && outcome.result !== undefined) {
     const result = canonicalValue(outcome.result);
-    if (isProblem(result)) return refusedArgument(result, `${field}step.result`);
+    if (isProblem(result)) return rejectedArgument(result, `${field}step.result`);
     return { settlement: { ...outcome, result }, bytes: result.length };
   }
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
@@ -308,8 +308,8 @@ function settlementOf(
     else part.push(placed.tuple);
   }
   parts.delete(partition);
-  const parcels = [...parts].map(([to, parcel]) => ({ partition: to, tuples: parcel }));
-  return { settlement: { kind: 'complete', tuples, parcels }, bytes };
+  const outboxMessages = [...parts].map(([to, outboxMessage]) => ({ partition: to, tuples: outboxMessage }));
+  return { settlement: { kind: 'complete', tuples, outboxMessages }, bytes };
 }
 
 export function noSuchId(field: string, tuple: TupleId): Failure {
@@ -350,7 +350,7 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
     case 'cancelled':
       return { kind: 'removed', found: result.found };
     case 'unchanged':
-      if (result.refusal !== undefined) return refusedBy({ partition, ...result.refusal });
+      if (result.rejection !== undefined) return rejectedBy({ partition, ...result.rejection });
       if (kind === 'write-if-absent') return { kind: 'written', tuple: undefined };
       return kind === 'settle' ? identityReused : { kind: 'replaced', change: undefined };
     case 'handed':

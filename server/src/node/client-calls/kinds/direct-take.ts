@@ -9,7 +9,7 @@ import {
   inDoubt,
   noLeader,
   outcomeUnknown,
-  refusedBy,
+  rejectedBy,
   stopped,
 } from '../failure.ts';
 import type { Answer } from '../request.ts';
@@ -74,9 +74,9 @@ export class DirectTake implements Call {
           this.#isCancelled ? { kind: 'cancelled' } : { kind: 'nothing', scope: 'linearizable' },
         );
         return;
-      case 'refused':
+      case 'rejected':
         if (message.epoch !== this.#epoch) return;
-        this.#ports.answer(this.#number, this.#sent === 1 ? refusedBy(message) : inDoubt(message));
+        this.#ports.answer(this.#number, this.#sent === 1 ? rejectedBy(message) : inDoubt(message));
         return;
       default: // NOT-LEADER: the next leader gets the take.
     }

@@ -7,23 +7,23 @@ import type { Failure } from '../failure.ts';
  * another user. The router finds out, then replaces the placeholder with the real call or rejects
  * the call. Until then nothing is sent.
  */
-export class LookingCall implements Call {
+export class MapLookupCall implements Call {
   readonly #ports: CallPorts;
   readonly #number: CallId;
-  readonly #look: () => void;
+  readonly #poll: () => void;
   readonly #late: Failure;
   isWaitEnded = false;
 
-  /** `look` finds out and then replaces this call. `late` is the failure if that takes too long. */
-  constructor(ports: CallPorts, number: CallId, look: () => void, late: Failure) {
+  /** `poll` finds out and then replaces this call. `late` is the failure if that takes too long. */
+  constructor(ports: CallPorts, number: CallId, poll: () => void, late: Failure) {
     this.#ports = ports;
     this.#number = number;
-    this.#look = look;
+    this.#poll = poll;
     this.#late = late;
   }
 
   start(): void {
-    this.#look();
+    this.#poll();
   }
 
   endWait(): void {

@@ -4,7 +4,7 @@ import type { Change, FromLeader } from '../../../schema/gen/coordination.ts';
 import type { Operation } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, inDoubt, noLeader, outcomeUnknown, refusedBy, stopped } from '../failure.ts';
+import { type Failure, inDoubt, noLeader, outcomeUnknown, rejectedBy, stopped } from '../failure.ts';
 
 /**
  * A change in one partition, sent to its leader. It does not wait.
@@ -57,16 +57,16 @@ export class MutationCall implements Call {
       case 'stop':
         this.#settled(stopped(message.why));
         return;
-      case 'refused':
+      case 'rejected':
         // A late answer of an earlier leader. The current one may have applied the change since then.
         if (message.epoch !== this.#sentTo) return;
         // Even if this message had no effect, an earlier one may have had.
         this.#settled(
-          this.#inDoubt || message.inDoubt === true ? inDoubt(message) : refusedBy(message),
+          this.#inDoubt || message.inDoubt === true ? inDoubt(message) : rejectedBy(message),
         );
         return;
       case 'not-leader':
-        this.#refusedBy(message.epoch, message.definite);
+        this.#rejectedBy(message.epoch, message.definite);
         return;
       default:
         return; // A late answer to another kind of call.
@@ -95,7 +95,7 @@ export class MutationCall implements Call {
     this.#fail();
   }
 
-  #refusedBy(epoch: Term, definite: boolean): void {
+  #rejectedBy(epoch: Term, definite: boolean): void {
     if (this.#sentTo === undefined || epoch < this.#sentTo) return;
     this.#sentTo = undefined;
     if (!definite) this.#inDoubt = true;

@@ -14,8 +14,8 @@ import type { Answer, Receipt, Request, ReturnedTake } from '../request.ts';
 /** Unconfirmed receipts are resent after this time, in ms. */
 const receiptAgainMs = 200;
 /**
- * How many sequence numbers such a session uses above its floor. Below the 4,096 that a session can
- * use (semantics 4.17).
+ * How many sequence numbers such a session uses above its low watermark. Below the 4,096 that a
+ * session can use (semantics 4.17).
  */
 const ownSessionOperationsMax = 4_000;
 
@@ -74,7 +74,8 @@ interface Open {
 
 /**
  * The node's own sessions, for takes from clients without a session (semantics 4.23). They are
- * opened when needed and kept alive. The number of operations above a session's floor is limited.
+ * opened when needed and kept alive. The number of operations above a session's low watermark is
+ * limited.
  */
 export class NodeSessions {
   readonly #ports: OwnSessionPorts;
@@ -109,8 +110,8 @@ export class NodeSessions {
   tick(): void {
     for (const session of this.#sessions) {
       session.tick();
-      // This session has expired, or had no free sequence numbers while an old take held its floor
-      // back. It closes when it owes no receipts and that take has ended.
+      // This session has expired, or had no free sequence numbers while an old take held its low
+      // watermark back. It closes when it owes no receipts and that take has ended.
       if (session !== this.#current || !session.admits) session.close();
     }
   }
@@ -148,7 +149,7 @@ class OwnSession {
   #keeping = false;
   #nextSequence = 1 as Sequence;
   /** No operation below this is open. */
-  #floor = 1 as Sequence;
+  #lowWatermark = 1 as Sequence;
   /** Open operations, the oldest first. */
   readonly #open: Map<number, Open> = new Map();
   #waiting: Borrower[] = [];
@@ -164,9 +165,9 @@ class OwnSession {
   /** Whether the session accepts more operations. */
   get admits(): boolean {
     if (this.#state === 'gone' || this.#hasLapsed) return false;
-    // A partition accepts a limited number of operations above the floor, finished or not.
+    // A partition accepts a limited number of operations above the low watermark, finished or not.
     const { length } = this.#waiting;
-    return this.#nextSequence - this.#floor + length < ownSessionOperationsMax;
+    return this.#nextSequence - this.#lowWatermark + length < ownSessionOperationsMax;
   }
 
   get owesReceipts(): boolean {
@@ -262,7 +263,7 @@ class OwnSession {
         kind: 'session',
         session,
         sequence,
-        floor: this.#floor,
+        lowWatermark: this.#lowWatermark,
       },
       isHeld: () => this.#isHeld(),
       empty: () => this.#close(open),
@@ -312,7 +313,7 @@ class OwnSession {
       if (partition !== undefined) returned.push({ sequence, partition });
     }
     const session = present(this.#id, 'an open session must have an id');
-    const told = { session, floor: this.#floor, receipts, returned };
+    const told = { session, lowWatermark: this.#lowWatermark, receipts, returned };
     this.#ports.call({ kind: 'acknowledge', ...told }, (answer) => {
       if (answer.kind !== 'received') return; // `tick` sends it again.
       for (const { sequence, tuple } of answer.receipts) {
@@ -367,7 +368,7 @@ class OwnSession {
 
   #close({ sequence }: Open): void {
     this.#open.delete(sequence);
-    while (this.#floor < this.#nextSequence && !this.#open.has(this.#floor))
-      this.#floor = (this.#floor + 1) as Sequence;
+    while (this.#lowWatermark < this.#nextSequence && !this.#open.has(this.#lowWatermark))
+      this.#lowWatermark = (this.#lowWatermark + 1) as Sequence;
   }
 }

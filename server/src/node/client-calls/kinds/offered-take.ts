@@ -3,7 +3,7 @@ import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
 import type { FromLeader, Query } from '../../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, noLeader, outcomeUnknown, refusedBy, stopped } from '../failure.ts';
+import { type Failure, noLeader, outcomeUnknown, rejectedBy, stopped } from '../failure.ts';
 import type { Answer } from '../request.ts';
 import { queryAfter, type Taking, takenAnswer } from './direct-take.ts';
 
@@ -41,7 +41,7 @@ export class OfferedTake implements Call {
   #isWaitEnded: boolean;
   #isCancelled = false;
   /** A rejection that arrived while an acceptance was in flight. */
-  #refusal: Failure | undefined;
+  #rejection: Failure | undefined;
 
   constructor(ports: CallPorts, number: CallId, taking: Taking) {
     const { partitions } = taking;
@@ -81,8 +81,8 @@ export class OfferedTake implements Call {
         this.#mark(at, empty);
         this.#conclude();
         return;
-      case 'refused':
-        this.#refusal = refusedBy(message);
+      case 'rejected':
+        this.#rejection = rejectedBy(message);
         this.#conclude();
         return;
       default: // NOT-LEADER: the next leader gets the take.
@@ -166,7 +166,7 @@ export class OfferedTake implements Call {
   #conclude(): boolean {
     if (this.#acceptance !== undefined) return false;
     if (this.#isCancelled) this.#finish({ kind: 'cancelled' });
-    else if (this.#refusal !== undefined) this.#finish(this.#refusal);
+    else if (this.#rejection !== undefined) this.#finish(this.#rejection);
     else if (this.#isWaitEnded && this.#bits.every((bits) => (bits & empty) !== 0)) {
       this.#finish({ kind: 'nothing', scope: 'each-partition' });
     } else return false;

@@ -1,10 +1,10 @@
 import type { CallId, PartitionId } from '../../../base/ids.ts';
-import type { AskReader, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
+import type { ReaderRequest, FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { CallPorts } from '../call.ts';
 import type { Answer } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
-type Query = Pick<AskReader, 'space' | 'user' | 'question'>;
+type Query = Pick<ReaderRequest, 'space' | 'user' | 'request'>;
 
 /** Asks one partition about named readers. */
 export class ReaderCall extends RepeatableCall {
@@ -18,7 +18,7 @@ export class ReaderCall extends RepeatableCall {
   }
 
   protected override messageTo(_: PartitionId, call: CallId): ToLeader {
-    return { kind: 'ask-reader', call, ...this.query, cancelled: false };
+    return { kind: 'reader-call', call, ...this.query, cancelled: false };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
@@ -31,8 +31,8 @@ export class ReaderCall extends RepeatableCall {
   }
 
   abandon(): void {
-    if (this.query.question.kind !== 'watch') return;
+    if (this.query.request.kind !== 'watch') return;
     const message = { call: this.number, ...this.query, cancelled: true };
-    this.ports.send(this.#partition, { kind: 'ask-reader', ...message });
+    this.ports.send(this.#partition, { kind: 'reader-call', ...message });
   }
 }

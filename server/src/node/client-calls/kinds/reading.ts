@@ -148,7 +148,7 @@ export class ReadCall extends SearchCall {
  * partition counts at a different time.
  */
 export class CountCall extends SearchCall {
-  readonly #question: Omit<Count, 'kind' | 'call'>;
+  readonly #request: Omit<Count, 'kind' | 'call'>;
   readonly #searches: PartitionSearch[] = [];
   #sum = 0;
 
@@ -156,21 +156,21 @@ export class CountCall extends SearchCall {
     ports: CallPorts,
     number: CallId,
     partitions: readonly PartitionId[],
-    question: Omit<Count, 'kind' | 'call'>,
+    request: Omit<Count, 'kind' | 'call'>,
   ) {
     super(ports, number, partitions);
-    this.#question = question;
+    this.#request = request;
   }
 
   protected override messageTo(_: PartitionId, call: CallId): ToLeader {
-    return { kind: 'count', call, ...this.#question };
+    return { kind: 'count', call, ...this.#request };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind !== 'counted') return undefined;
     const { partition, count, plan } = message;
     this.#sum += count;
-    if (this.#question.explains !== true) return { kind: 'counted', count: this.#sum };
+    if (this.#request.explains !== true) return { kind: 'counted', count: this.#sum };
     if (plan !== undefined) this.#searches.push({ partition, matches: count, ...plan });
     return { kind: 'counted', count: this.#sum, searches: this.#searches };
   }

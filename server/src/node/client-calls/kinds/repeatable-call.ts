@@ -1,7 +1,7 @@
 import type { CallId, PartitionId, Term } from '../../../base/ids.ts';
 import type { FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import { type Call, type CallPorts, leadershipAfter } from '../call.ts';
-import { noLeader, outcomeUnknown, refusedBy, stopped } from '../failure.ts';
+import { noLeader, outcomeUnknown, rejectedBy, stopped } from '../failure.ts';
 import type { Answer } from '../request.ts';
 
 /**
@@ -44,8 +44,8 @@ export abstract class RepeatableCall implements Call {
       case 'stop':
         this.end(stopped(message.why));
         return;
-      case 'refused':
-        if (!isLate) this.end(refusedBy(message));
+      case 'rejected':
+        if (!isLate) this.end(rejectedBy(message));
         return;
       case 'not-leader':
         if (isLate) return;
@@ -90,9 +90,9 @@ export abstract class RepeatableCall implements Call {
   }
 
   /** Asks the partition's leader, unless that leader has just rejected the message. */
-  #ask(partition: PartitionId, refusedBy: Term | undefined): void {
+  #ask(partition: PartitionId, rejectedBy: Term | undefined): void {
     const asked = this.open.get(partition);
-    const epoch = leadershipAfter(this.ports.epochOf(partition), asked, refusedBy);
+    const epoch = leadershipAfter(this.ports.epochOf(partition), asked, rejectedBy);
     this.open.set(partition, epoch);
     if (epoch !== undefined) this.ports.send(partition, this.messageTo(partition, this.number));
   }

@@ -29,12 +29,12 @@ export class AcknowledgeCall extends RepeatableCall {
   }
 
   protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
-    const { session, floor, canWait = false } = this.#request;
+    const { session, lowWatermark, canWait = false } = this.#request;
     const receipts = this.#receiptsOf(partition);
     const returned = this.#request.returned
       .filter((each) => each.partition === partition || each.partition === 0)
       .map(({ sequence }) => sequence);
-    return { kind: 'acknowledge', call, session, floor, receipts, returned, canWait };
+    return { kind: 'acknowledge', call, session, lowWatermark, receipts, returned, canWait };
   }
 
   #receiptsOf(partition: PartitionId): readonly Receipt[] {
@@ -60,29 +60,29 @@ export class AcknowledgeCall extends RepeatableCall {
 }
 
 /** A request to a session's home partition. */
-type HomeQuestion = OpenSessionRequest | KeepSessionRequest | CloseSessionRequest;
+type HomeRequest = OpenSessionRequest | KeepSessionRequest | CloseSessionRequest;
 
 /**
  * Opens, keeps alive or closes a session at its home partition. If a resent request opens a second
  * session, that one expires, because no client keeps it alive.
  */
 export class HomeCall extends RepeatableCall {
-  readonly #question: HomeQuestion;
+  readonly #request: HomeRequest;
 
-  constructor(ports: CallPorts, number: CallId, home: PartitionId, question: HomeQuestion) {
+  constructor(ports: CallPorts, number: CallId, home: PartitionId, request: HomeRequest) {
     super(ports, number, [home]);
-    this.#question = question;
+    this.#request = request;
   }
 
   protected override messageTo(_: PartitionId, call: CallId): ToLeader {
-    return { call, ...this.#question };
+    return { call, ...this.#request };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
     switch (message.kind) {
       case 'session-opened': {
         const { session, leaseMs } = message;
-        const isNew = this.#question.kind === 'open-session';
+        const isNew = this.#request.kind === 'open-session';
         return isNew
           ? { kind: 'session-opened', session, leaseMs }
           : { kind: 'session-kept', leaseMs };

@@ -117,7 +117,7 @@ test("only the map's leader asks the leaders of all partitions to drop a space",
     t.deepEqual(cluster.host(node).map.cluster.dropped(), []);
     t.is((asked.get(node)?.length ?? 0) > 0, node === leader);
   }
-  t.is(asked.get(leader)?.length, 4, 'one question per partition');
+  t.is(asked.get(leader)?.length, 4, 'one request per partition');
 });
 
 test('a new leader of the map continues the drops of the old one', async (t) => {
@@ -161,7 +161,7 @@ test('a leader rejects writes to a dropped space, even if its own map is older [
   t.is(cluster.host(leader).map.cluster.space('jobs')?.id, old, 'the map of this node is outdated');
   const router = cluster.router(leader);
   const write = router.write(partitions[0] as PartitionId, ['a'], { space: old });
-  t.like(await cluster.answer(router, write), { kind: 'refused', reason: 'STALE_MAP' });
+  t.like(await cluster.answer(router, write), { kind: 'rejected', reason: 'STALE_MAP' });
   t.is(left(cluster, partitions[0] as PartitionId, old)[0], 0);
 });
 

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { any, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
 import type { PartitionId, Sequence, SessionId, Term } from '../../../base/ids.ts';
-import { holdLookMs, holdMsMax } from '../../../base/limits.ts';
+import { holdPollMs, holdMsMax } from '../../../base/limits.ts';
 import type { Call } from '../call.ts';
 import { LeaderNews } from '../leader-news.ts';
 import type { Request } from '../request.ts';
@@ -10,8 +10,8 @@ const jobs = { name: 'jobs' };
 
 function take(sequence: number): Request {
   const session = (2 ** 44 + 1) as SessionId;
-  const floor = 1 as Sequence;
-  const numbers = { sequence: sequence as Sequence, floor };
+  const lowWatermark = 1 as Sequence;
+  const numbers = { sequence: sequence as Sequence, lowWatermark };
   const operation = { kind: 'session', session, ...numbers } as const;
   const waitMs = Number.POSITIVE_INFINITY;
   const pinned = template('job', any);
@@ -93,7 +93,7 @@ test('many calls with large templates send little per turn, and wait for a busy 
   bench.clock.turn();
   t.is(bench.sent().length, first, 'a busy partition delays the others only for a while');
   bench.overloaded.clear();
-  bench.clock.advance(holdLookMs);
+  bench.clock.advance(holdPollMs);
   for (let turn = 0; turn < 200; turn += 1) bench.clock.turn();
   t.is(bench.sent().length, 400 * 16 - 3 * first);
 });

@@ -25,7 +25,7 @@ function operation(): SessionOperation {
     kind: 'session',
     session: (2 ** 44 + 1) as SessionId,
     sequence: 3 as Sequence,
-    floor: 3 as Sequence,
+    lowWatermark: 3 as Sequence,
   };
 }
 
@@ -256,7 +256,7 @@ test('write many has an outcome for each tuple, even if one partition fails [3.2
   t.deepEqual(answers, []);
   if (failing === undefined) return t.fail();
   bench.reply(failing.message, failing.to, {
-    kind: 'refused',
+    kind: 'rejected',
     reason: 'DISK_FULL',
     message: 'the disk is full',
   });
@@ -320,7 +320,7 @@ test('a rejection has a reason', (t) => {
   const bench = new RouterBench();
   const known = bench.call(write());
   const first = bench.one('mutate');
-  bench.reply(first, first.to, { kind: 'refused', reason: 'SESSION_BUSY', message: 'busy' });
+  bench.reply(first, first.to, { kind: 'rejected', reason: 'SESSION_BUSY', message: 'busy' });
   t.is(reasonOf(known.answers[0]), 'SESSION_BUSY');
 });
 
@@ -328,8 +328,8 @@ test('a rejection in doubt is an unknown outcome, because an earlier send may ha
   const bench = new RouterBench();
   const known = bench.call(write({ operation: operation() }));
   const first = bench.one('mutate');
-  const refusal = { kind: 'refused', reason: 'DISK_FULL', message: 'full' } as const;
-  bench.reply(first, first.to, { ...refusal, inDoubt: true });
+  const rejection = { kind: 'rejected', reason: 'DISK_FULL', message: 'full' } as const;
+  bench.reply(first, first.to, { ...rejection, inDoubt: true });
   const [answer] = known.answers;
   t.like(answer, {
     reason: 'OUTCOME_UNKNOWN',
@@ -370,7 +370,7 @@ test('write if absent needs a template pinned to the slot of the tuple [3.3]', (
     t.is(reasonOf(bench.call(request(absent)).answers[0]), 'NOT_PINNED');
   const { answers } = bench.call(request(template('job', 1)));
   const sent = bench.one('mutate');
-  const result = { kind: 'unchanged', refusal: undefined } as const;
+  const result = { kind: 'unchanged', rejection: undefined } as const;
   bench.reply(sent, sent.to, { kind: 'result', result });
   t.deepEqual(answers, [{ kind: 'written', tuple: undefined }]);
 });
@@ -592,7 +592,7 @@ test('receipts go to the partitions of their tuples, and the answer lists the co
   const { answers } = bench.call({
     kind: 'acknowledge',
     session: operation().session,
-    floor: 1 as Sequence,
+    lowWatermark: 1 as Sequence,
     receipts,
     returned: [],
   });
@@ -631,7 +631,7 @@ test('a session id without a valid partition is rejected without asking any lead
       takeOf(stray, template('job', any)),
       takeOf(stray, template(any, 1)),
       { kind: 'cancel', space: jobs, operation: stray, tuple },
-      { kind: 'acknowledge', session, floor: 1 as Sequence, receipts: [], returned: [] },
+      { kind: 'acknowledge', session, lowWatermark: 1 as Sequence, receipts: [], returned: [] },
       { kind: 'keep-session', session },
       { kind: 'close-session', session },
     ];
@@ -739,11 +739,11 @@ test('a router at its limit of calls still keeps sessions alive and accepts rece
     reasonOf(bench.call({ kind: 'open-session', leaseMs: 10_000, name: '' }).answers[0]),
     'OVERLOADED',
   );
-  const { session, floor } = operation();
-  const receipts = [{ sequence: floor, tuple: (2 ** 44 + 1) as TupleId }];
+  const { session, lowWatermark } = operation();
+  const receipts = [{ sequence: lowWatermark, tuple: (2 ** 44 + 1) as TupleId }];
   bench.call({ kind: 'keep-session', session });
   bench.one('keep-session');
-  bench.call({ kind: 'acknowledge', session, floor, receipts, returned: [] });
+  bench.call({ kind: 'acknowledge', session, lowWatermark, receipts, returned: [] });
   bench.one('acknowledge');
   bench.call({ kind: 'close-session', session });
   bench.one('close-session');
@@ -805,8 +805,8 @@ test('watches of claims leave room for the calls that end these claims [5.18]', 
     waitMs: Number.POSITIVE_INFINITY,
   };
   const bench = new RouterBench({ limits: { callsMax: 20 } });
-  const refusals = Array.from({ length: 20 }, () => reasonOf(bench.call(watch).answers[0]));
-  t.is(refusals.indexOf('OVERLOADED'), 18);
+  const rejections = Array.from({ length: 20 }, () => reasonOf(bench.call(watch).answers[0]));
+  t.is(rejections.indexOf('OVERLOADED'), 18);
   t.deepEqual(bench.call(write()).answers, []);
 });
 
@@ -824,7 +824,7 @@ const repeatables: readonly {
     request: {
       kind: 'acknowledge',
       session: (2 ** 44 + 1) as SessionId,
-      floor: 1 as Sequence,
+      lowWatermark: 1 as Sequence,
       receipts: [{ sequence: 1 as Sequence, tuple: (2 ** 44 + 9) as TupleId }],
       returned: [],
     },
@@ -843,7 +843,7 @@ for (const { kind, request } of repeatables) {
       for (const partition of [1, 2, 3, 4]) bench.lead(partition, 4);
       const { answers } = bench.call(request);
       const first = bench.one(kind);
-      bench.refuse(first, first.to, epoch);
+      bench.reject(first, first.to, epoch);
       t.deepEqual(bench.sent(), [], 'a deposed leader is not asked again');
       if (epoch > 4) {
         bench.lead(first.to, epoch);
@@ -861,16 +861,16 @@ for (const { kind, request } of repeatables) {
     bench.call(request);
     const first = bench.one(kind);
     bench.epochs.set(first.to, 2 as Term);
-    bench.refuse(first, first.to, 1);
+    bench.reject(first, first.to, 1);
     t.is(bench.one(kind).to, first.to);
-    bench.refuse(first, first.to, 1);
+    bench.reject(first, first.to, 1);
     t.deepEqual(bench.sent(), [], 'a repeated rejection causes no new call');
   });
 }
 
 test('the next leader to ask is newer than both the one that was asked and the one that rejected', (t) => {
   const term = (number: number | undefined): Term | undefined => number as Term | undefined;
-  for (const [present, asked, refusedBy, next] of [
+  for (const [present, asked, rejectedBy, next] of [
     [undefined, undefined, undefined, undefined],
     [5, undefined, undefined, 5],
     [5, 5, undefined, 5],
@@ -884,7 +884,7 @@ test('the next leader to ask is newer than both the one that was asked and the o
     [6, 5, 5, 6],
     [6, 5, 6, undefined],
   ]) {
-    t.is(leadershipAfter(term(present), term(asked), term(refusedBy)), term(next));
+    t.is(leadershipAfter(term(present), term(asked), term(rejectedBy)), term(next));
   }
 });
 
@@ -896,7 +896,7 @@ test('if a link breaks and the same leader is reachable again, repeatable calls 
     write({ operation: once }),
     read(),
     { kind: 'count', space: jobs, template: template('job', any), states: ['ready'] },
-    { kind: 'acknowledge', session: once.session, floor: 1 as Sequence, receipts, returned: [] },
+    { kind: 'acknowledge', session: once.session, lowWatermark: 1 as Sequence, receipts, returned: [] },
     closing,
     takeOf(once, template('job', 1)),
     takeOf(once, template(any, 1)),
@@ -950,10 +950,10 @@ test('if an earlier leader answers a read, the waiter at the next one is removed
 
 for (const kind of ['close-session', 'acknowledge'] as const) {
   test(`the outcome of ${kind} is unknown if its link broke and no leader was reached again`, (t) => {
-    const { session, floor } = operation();
-    const receipts = [{ sequence: floor, tuple: (2 ** 44 + 1) as TupleId }];
+    const { session, lowWatermark } = operation();
+    const receipts = [{ sequence: lowWatermark, tuple: (2 ** 44 + 1) as TupleId }];
     const request: Request =
-      kind === 'acknowledge' ? { kind, session, floor, receipts, returned: [] } : { kind, session };
+      kind === 'acknowledge' ? { kind, session, lowWatermark, receipts, returned: [] } : { kind, session };
     const bench = new RouterBench();
     const { answers } = bench.call(request);
     bench.breakLink(bench.one(kind).to);
@@ -961,11 +961,11 @@ for (const kind of ['close-session', 'acknowledge'] as const) {
     t.deepEqual(answers.map(reasonOf), ['OUTCOME_UNKNOWN']);
 
     const other = new RouterBench();
-    const refused = other.call(request);
+    const rejected = other.call(request);
     const asked = other.one(kind);
     other.lead(asked.to, undefined);
-    other.refuse(asked, asked.to, 1);
+    other.reject(asked, asked.to, 1);
     other.clock.advance(11_000);
-    t.deepEqual(refused.answers.map(reasonOf), ['NO_LEADER']);
+    t.deepEqual(rejected.answers.map(reasonOf), ['NO_LEADER']);
   });
 }

@@ -78,9 +78,9 @@ const endedAt = (home: number, to = 1): CoordinationItem => ({
   message: { kind: 'deliver-end', session: 1 as SessionId, home: home as PartitionId },
 });
 const asksFor = (group: number, number = 1): CoordinationItem => ({
-  kind: 'ask',
+  kind: 'rpc-call',
   call: number,
-  question: { kind: 'read-index', group: group as GroupId },
+  request: { kind: 'read-index', group: group as GroupId },
 });
 bound(
   'a group',
@@ -215,12 +215,12 @@ bound(
   [opens(0, 'a'), opens(3_600_001, 'a'), opens(1, 'a'.repeat(129))],
 );
 
-const refuses = (part: object): CoordinationItem =>
-  answer({ ...answers.refused(prng), ...part } as Answer);
+const rejects = (part: object): CoordinationItem =>
+  answer({ ...answers.rejected(prng), ...part } as Answer);
 bound(
-  'a refusal',
-  [refuses({}), refuses({ message: 'é'.repeat(2_000) })],
-  [refuses({ reason: 'NO_SUCH_REASON' }), refuses({ reason: '' }), refuses({ reason: 'toString' })],
+  'a rejection',
+  [rejects({}), rejects({ message: 'é'.repeat(2_000) })],
+  [rejects({ reason: 'NO_SUCH_REASON' }), rejects({ reason: '' }), rejects({ reason: 'toString' })],
 );
 const { tuples } = answers.found(new Prng(8));
 const found = (count: number): CoordinationItem =>
@@ -242,9 +242,9 @@ bound(
 );
 
 const changesMap = (command: MapCommand): CoordinationItem => ({
-  kind: 'ask',
+  kind: 'rpc-call',
   call: 1,
-  question: { kind: 'change-map', command },
+  request: { kind: 'change-map', command },
 });
 const drops = (name: string): CoordinationItem => changesMap({ kind: 'drop-space', name });
 bound('the name of a space', [drops('n'.repeat(128))], [drops('n'.repeat(129))]);

@@ -53,7 +53,7 @@ const runtime = loaded['tuplet.internal.v1.CoordinationBatch'] as MessageTypeDef
 test('an item that cannot be encoded leaves no bytes in its batch', (t) => {
   const writer = new BatchWriter(coordinationBatch, 3 as NodeId, 4 as NodeId);
   const command = { kind: 'drop-space', name: '\ud800' } as const;
-  t.throws(() => writer.add({ kind: 'ask', call: 1, question: { kind: 'change-map', command } }));
+  t.throws(() => writer.add({ kind: 'rpc-call', call: 1, request: { kind: 'change-map', command } }));
   const item = anyItem(new Prng(1, 'items'));
   t.true(writer.add(item));
   t.deepEqual(plain(read(writer.finish()).items), plain([item]));
@@ -93,7 +93,7 @@ test('random batches are decoded unchanged, in order', (t) => {
 });
 
 /** The decoded batch, or undefined if it is rejected. Any other exception fails the test. */
-function readOrRefused(bytes: Uint8Array): Batch<CoordinationItem> | undefined {
+function readOrRejected(bytes: Uint8Array): Batch<CoordinationItem> | undefined {
   try {
     return read(bytes);
   } catch (error) {
@@ -118,7 +118,7 @@ test('a truncated batch is rejected, or has fewer items', (t) => {
     const whole = encode(...some);
     for (let end = 0; end < whole.length; end += 1) {
       // The transport keeps the length of a batch, so a batch can end after any item.
-      const found = readOrRefused(whole.subarray(0, end));
+      const found = readOrRejected(whole.subarray(0, end));
       if (found === undefined) continue;
       ok(found.items.length < some.length);
       deepStrictEqual(plain(found.items), plain(some.slice(0, found.items.length)));
@@ -139,7 +139,7 @@ test('a batch with a flipped bit is rejected, or decodes to another valid batch'
       for (const bit of [at % 8, (at + 3) % 8]) {
         const changed = Buffer.from(whole);
         changed[at] = (changed[at] as number) ^ (1 << bit);
-        const found = readOrRefused(changed);
+        const found = readOrRejected(changed);
         if (found === undefined) continue;
         const { from, to, items } = found;
         deepStrictEqual(plain(read(encode(...items)).items), plain(items));

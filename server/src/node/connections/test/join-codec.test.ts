@@ -30,7 +30,7 @@ const request: JoinRequest = {
   zone: 'b',
   machine: 'm',
   peerAddress: 'd:7448',
-  founder: 3,
+  initialMember: 3,
   replaces: 2 as NodeId,
   ...levels,
 };

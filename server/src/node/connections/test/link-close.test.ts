@@ -41,7 +41,7 @@ test.serial(
     await gone.links.close();
     a.know(b, [silent, wire.address], stranger, [gone, goneAddress]);
     b.know(a);
-    await Promise.all([a.heard('connected 2'), a.heard('refused 4 CLUSTER')]);
+    await Promise.all([a.heard('connected 2'), a.heard('rejected 4 CLUSTER')]);
     const two = nodeId(2);
     const snapshots = [1, 2, 3].map(() => a.links.sendSnapshot(two, Uint8Array.of(1), endless()));
     for (let at = 0; at < 50; at += 1) a.links.send(two, Lane.raft, new Uint8Array(100_000));

@@ -6,7 +6,7 @@ import { levels } from '../../../schema/levels.ts';
 import { Lane } from '../lane.ts';
 import { encodeHello, writeFrames } from '../peer-codec.ts';
 import { linkTickMs } from '../peer-link.ts';
-import { refusalTrailer } from '../peer-service.ts';
+import { rejectionTrailer } from '../peer-service.ts';
 
 const two = nodeId(2);
 
@@ -17,10 +17,10 @@ async function closeAll(...nodes: readonly TestNode[]): Promise<void> {
 /**
  * Checks that the node was rejected once, is not connected, and waits long before it tries again.
  */
-async function staysRefused(t: ExecutionContext, node: TestNode): Promise<void> {
+async function staysRejected(t: ExecutionContext, node: TestNode): Promise<void> {
   const { ticks } = node;
   await node.until(() => node.ticks >= ticks + 3);
-  t.is(node.refusals.length, 1);
+  t.is(node.rejections.length, 1);
   t.false(node.links.isConnected(two));
   const dials = node.delaysMs.filter((ms) => ms !== linkTickMs && ms !== 2_000);
   t.true(dials.length > 0);
@@ -35,9 +35,9 @@ test('nodes of different clusters reject each other, and retry with long pauses'
   const b = await TestNode.open({ node: 2, cluster: 'c2' });
   a.know(b);
   b.know(a);
-  await Promise.all([a.heard('refused 2 CLUSTER'), b.heard('refused 1 CLUSTER')]);
-  await Promise.all([a.heard('refusing 2 CLUSTER'), b.heard('refusing 1 CLUSTER')]);
-  await staysRefused(t, a);
+  await Promise.all([a.heard('rejected 2 CLUSTER'), b.heard('rejected 1 CLUSTER')]);
+  await Promise.all([a.heard('rejecting 2 CLUSTER'), b.heard('rejecting 1 CLUSTER')]);
+  await staysRejected(t, a);
   t.regex(a.links.states[0]?.failure ?? '', /the nodes belong to different clusters, c1 and c2/);
   await closeAll(a, b);
 });
@@ -48,12 +48,12 @@ test('a rejection is reported once, and its connection is closed', async (t) => 
   const wires = [await TestWire.before(stranger), await TestWire.before(stranger)];
   for (const [at, wire] of wires.entries()) {
     a.know([stranger, wire.address]);
-    await stranger.until(() => stranger.count('refusing 1 CLUSTER') > at * 3);
+    await stranger.until(() => stranger.count('rejecting 1 CLUSTER') > at * 3);
     const { ticks } = a;
     await a.until(() => a.ticks > ticks && wire.connections === 0);
     t.is(wire.endedBy, 'dialler', 'the caller closes the connection first');
   }
-  t.deepEqual(a.events, ['refused 2 CLUSTER']);
+  t.deepEqual(a.events, ['rejected 2 CLUSTER']);
   for (const wire of wires) wire.close();
   await closeAll(a, stranger);
 });
@@ -73,10 +73,10 @@ test('a node that is not the expected one is rejected', async (t) => {
   const b = await TestNode.open({ node: 2 });
   three.know(a);
   a.know([b, three.address]);
-  await a.heard('refused 2 WRONG_NODE');
+  await a.heard('rejected 2 WRONG_NODE');
   const { ticks } = a;
   await a.until(() => a.ticks >= ticks + 10);
-  t.is(a.refusals.length, 1, 'it tries again, but reports this once');
+  t.is(a.rejections.length, 1, 'it tries again, but reports this once');
   t.false(a.links.isConnected(two));
   t.is(a.links.states[0]?.failure, 'this is node 3, not node 2');
   await closeAll(a, b, three);
@@ -90,9 +90,9 @@ test("another node at a peer's first address is reported, but not while the peer
   three.know(a);
   a.know([b, first.address, second.address]);
   await a.until(() => a.links.states[0]?.failure === 'this is node 3, not node 2');
-  t.is(a.count('refused 2 WRONG_NODE'), 0);
+  t.is(a.count('rejected 2 WRONG_NODE'), 0);
   first.target = three;
-  await a.heard('refused 2 WRONG_NODE');
+  await a.heard('rejected 2 WRONG_NODE');
   for (const wire of [first, second]) wire.close();
   await closeAll(a, b, three);
 });
@@ -104,7 +104,7 @@ test('a node with the same number as this one is rejected', async (t) => {
   a.know(b);
   // Its map has node 1's address for another node.
   twin.know([b, a.address]);
-  await twin.heard('refused 2 WRONG_NODE');
+  await twin.heard('rejected 2 WRONG_NODE');
   const hello = {
     cluster: 'c1',
     from: nodeId(1),
@@ -119,7 +119,7 @@ test('a node with the same number as this one is rejected', async (t) => {
   } as const;
   const { code, details, metadata } = await endOf(a.address, encodeHello(hello));
   t.is(code, status.FAILED_PRECONDITION);
-  t.deepEqual(metadata.get(refusalTrailer), ['OWN_NODE']);
+  t.deepEqual(metadata.get(rejectionTrailer), ['OWN_NODE']);
   t.is(details, 'the caller claims to be node 1, but this node has that number');
   await closeAll(a, twin, b);
 });
@@ -128,7 +128,7 @@ test('a second process with the identity of a connected node is rejected until t
   const [a, b] = await pair();
   const copy = await TestNode.open({ node: 2, life: 99 });
   copy.know(a);
-  await copy.heard('refused 1 TWICE');
+  await copy.heard('rejected 1 TWICE');
   t.true(a.links.isConnected(two), 'the existing link is not affected');
   t.is(a.count('broken 2'), 0);
   await b.links.close();
@@ -164,8 +164,8 @@ test('an unknown node is rejected, and connected as soon as it is known', async 
   const a = await TestNode.open({ node: 1 });
   const b = await TestNode.open({ node: 2 });
   a.know(b);
-  await a.heard('refused 2 UNKNOWN_NODE');
-  await staysRefused(t, a);
+  await a.heard('rejected 2 UNKNOWN_NODE');
+  await staysRejected(t, a);
   const { ticks } = a;
   b.know(a);
   await Promise.all([a.heard('connected 2'), b.heard('connected 1')]);
@@ -180,7 +180,7 @@ test('a node that does not support the level of the cluster is rejected, and lea
   a.links.setLevel(99);
   b.know(a);
   a.know(b);
-  await b.heard('refused 1 LEVEL');
+  await b.heard('rejected 1 LEVEL');
   t.is(a.count('connected 2'), 0);
   a.links.setLevel(levels.levelMax);
   await Promise.all([a.heard('connected 2'), b.heard('connected 1')]);
@@ -191,7 +191,7 @@ test('an invalid hello is rejected', async (t) => {
   const a = await TestNode.open({ node: 1 });
   for (const first of [writeFrames([]), writeFrames([Uint8Array.of(1)]), Buffer.of(0xff)]) {
     const { metadata } = await endOf(a.address, first);
-    t.deepEqual(metadata.get(refusalTrailer), ['MALFORMED']);
+    t.deepEqual(metadata.get(rejectionTrailer), ['MALFORMED']);
   }
   await closeAll(a);
 });
@@ -202,6 +202,6 @@ test('a link ends when its peer is no longer known', async (t) => {
   await b.heard('broken 1');
   t.false(a.links.isConnected(two));
   t.deepEqual(a.events, ['connected 2'], 'the node that ends the link gets no event');
-  await b.heard('refused 1 UNKNOWN_NODE');
+  await b.heard('rejected 1 UNKNOWN_NODE');
   await closeAll(a, b);
 });

@@ -317,9 +317,9 @@ test('a restarted peer is linked once its earlier process is silent, even withou
   t.true(a.links.isConnected(two), 'a new address alone changes nothing');
   later.know(a);
   await Promise.all([a.heard('connected 2', 2), later.heard('connected 1')]);
-  const links = a.events.filter((event) => !event.startsWith('refusing'));
+  const links = a.events.filter((event) => !event.startsWith('rejecting'));
   t.deepEqual(links, ['connected 2', 'broken 2', 'connected 2']);
-  t.true(a.count('refusing 2 TWICE') > 0, 'the node was rejected as a duplicate at first');
+  t.true(a.count('rejecting 2 TWICE') > 0, 'the node was rejected as a duplicate at first');
   t.true(a.ticks - ticks < 25, 'node 1 connects, so node 2 need not retry');
   wireToA.close();
   wireToEarlier.close();

@@ -274,15 +274,15 @@ test('modified bytes are rejected, or decode to another valid batch', (t) => {
 test('an unknown field, a repeated field and one out of order are rejected', (t) => {
   const good = [...encode(one(MessageKind.timeoutNow))];
   t.deepEqual(good, [0x08, 1, 0x10, 2, 0x1a, 10, 0x08, 7, 0x10, 11, 0x18, 11, 0x20, 12, 0x28, 13]);
-  const refused = (...raw: number[]) =>
+  const rejected = (...raw: number[]) =>
     t.throws(() => read(Uint8Array.from(raw)), { instanceOf: DecodeError });
-  refused();
-  refused(...good.slice(2));
-  refused(0x08, 1);
-  refused(0x10, 2, 0x08, 1);
-  refused(...good, 0x08, 1);
-  refused(...good, 0x28, 1);
-  const inside = (...raw: number[]) => refused(0x08, 1, 0x10, 2, 0x1a, raw.length, ...raw);
+  rejected();
+  rejected(...good.slice(2));
+  rejected(0x08, 1);
+  rejected(0x10, 2, 0x08, 1);
+  rejected(...good, 0x08, 1);
+  rejected(...good, 0x28, 1);
+  const inside = (...raw: number[]) => rejected(0x08, 1, 0x10, 2, 0x1a, raw.length, ...raw);
   const least = [0x10, 8, 0x18, 11, 0x20, 12];
   t.notThrows(() => read(Uint8Array.from([...good.slice(0, 4), 0x1a, 6, ...least])));
   inside(...least, 0x10, 8);
@@ -304,7 +304,7 @@ test('an unknown field, a repeated field and one out of order are rejected', (t)
 });
 
 test('a message whose content does not match its kind is rejected', (t) => {
-  const refused = (value: RaftBatch) =>
+  const rejected = (value: RaftBatch) =>
     throws(() => read(encode(value)), DecodeError, JSON.stringify(value));
   const entry = new Entry(2, 6, EntryKind.normal, new Uint8Array(1));
   const next = new Entry(2, 8, EntryKind.normal, new Uint8Array(1));
@@ -315,23 +315,23 @@ test('a message whose content does not match its kind is rejected', (t) => {
     configuration: { voters: [1], outgoing: [], learners: [], learnersNext: [], autoLeave: false },
     payload: new Uint8Array(0),
   };
-  refused(one(MessageKind.append, { index: 6, entries: [entry] }));
-  refused(one(MessageKind.append, { index: 5, entries: [entry, next] }));
-  refused(one(MessageKind.append, { index: 5, entries: [{ ...entry, term: 0 as Term }] }));
-  refused(one(MessageKind.append, { index: 5, entries: [{ ...entry, kind: 2 as EntryKind }] }));
-  refused(one(MessageKind.append, { index: 0, entries: [given] }));
-  refused(one(MessageKind.heartbeat, { index: 5, entries: [entry] }));
-  refused(one(MessageKind.snapshot));
-  refused(one(MessageKind.append, { snapshot: state }));
-  refused(one(MessageKind.snapshot, { snapshot: { ...state, index: 0 } }));
-  refused(one(MessageKind.snapshot, { snapshot: { ...state, term: 0 } }));
+  rejected(one(MessageKind.append, { index: 6, entries: [entry] }));
+  rejected(one(MessageKind.append, { index: 5, entries: [entry, next] }));
+  rejected(one(MessageKind.append, { index: 5, entries: [{ ...entry, term: 0 as Term }] }));
+  rejected(one(MessageKind.append, { index: 5, entries: [{ ...entry, kind: 2 as EntryKind }] }));
+  rejected(one(MessageKind.append, { index: 0, entries: [given] }));
+  rejected(one(MessageKind.heartbeat, { index: 5, entries: [entry] }));
+  rejected(one(MessageKind.snapshot));
+  rejected(one(MessageKind.append, { snapshot: state }));
+  rejected(one(MessageKind.snapshot, { snapshot: { ...state, index: 0 } }));
+  rejected(one(MessageKind.snapshot, { snapshot: { ...state, term: 0 } }));
   const { configuration: good } = state;
   for (const bad of [
     [2, 1],
     [1, 1],
   ]) {
     const learners = { ...good, learners: bad };
-    refused(one(MessageKind.snapshot, { snapshot: { ...state, configuration: learners } }));
+    rejected(one(MessageKind.snapshot, { snapshot: { ...state, configuration: learners } }));
   }
   t.notThrows(() => read(encode(one(MessageKind.snapshot, { snapshot: state }))));
 });

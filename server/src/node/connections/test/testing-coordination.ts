@@ -8,10 +8,10 @@ import type {
   BetweenLeaders,
   Change,
   CoordinationItem,
-  HistoryOutcome,
+  EventsOutcome,
   MapOutcome,
-  Question,
-  QuestionAnswer,
+  RpcRequest,
+  RpcResponse,
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
 import type { MapCommand } from '../../../schema/gen/map.ts';
@@ -28,8 +28,8 @@ import {
   items,
   mapOutcomes,
   placementCommands,
-  questionAnswers,
-  questions,
+  rpcResponses,
+  requests,
   results,
   spaceCommands,
   toLeaderItem,
@@ -89,22 +89,22 @@ export const everyKind: readonly ItemKind[] = [
     partition: 7 as PartitionId,
     message,
   })),
-  ...kindsOf<Question>(['ask'], questions, (_, question) => ({ kind: 'ask', call: 7, question })),
-  ...kindsOf<QuestionAnswer>(['reply'], questionAnswers, replyOf),
-  ...kindsOf<HistoryOutcome>(['reply', 'readHistory'], historyOutcomes, (prng, outcome) =>
-    replyOf(prng, { kind: 'read-history', outcome }),
+  ...kindsOf<RpcRequest>(['ask'], requests, (_, request) => ({ kind: 'rpc-call', call: 7, request })),
+  ...kindsOf<RpcResponse>(['reply'], rpcResponses, replyOf),
+  ...kindsOf<EventsOutcome>(['reply', 'readHistory'], historyOutcomes, (prng, outcome) =>
+    replyOf(prng, { kind: 'read-events', outcome }),
   ),
   ...kindsOf<MapCommand>(
-    ['ask', 'changeMap'],
+    ['rpc-call', 'changeMap'],
     { ...spaceCommands, ...placementCommands } as never,
-    (_, command) => ({ kind: 'ask', call: 7, question: { kind: 'change-map', command } }),
+    (_, command) => ({ kind: 'rpc-call', call: 7, request: { kind: 'change-map', command } }),
   ),
   ...kindsOf<MapOutcome>(['reply', 'changeMap'], mapOutcomes, (prng, outcome) =>
     replyOf(prng, { kind: 'change-map', outcome }),
   ),
 ];
 
-function replyOf(_: Prng, answer: QuestionAnswer): CoordinationItem {
+function replyOf(_: Prng, answer: RpcResponse): CoordinationItem {
   return { kind: 'reply', call: 7, answer };
 }
 

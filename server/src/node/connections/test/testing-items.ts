@@ -27,7 +27,7 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   Term,
   TupleId,
 } from '../../../base/ids.ts';
@@ -38,19 +38,19 @@ import type {
   CoordinationItem,
   FromLeader,
   Full,
-  HistoryOutcome,
+  EventsOutcome,
   MapOutcome,
   Query,
-  Question,
-  QuestionAnswer,
-  ReaderQuestion,
+  RpcRequest,
+  RpcResponse,
+  ReaderOperation,
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
 import type {
   ClaimKey,
   NewTuple,
   Operation,
-  ReaderTerms,
+  ReaderOptions,
   SessionOperation,
   Settlement,
 } from '../../../schema/gen/log.ts';
@@ -58,7 +58,7 @@ import type {
   CreateSpaceCommand,
   DropMapSpaceCommand,
   ForgetSpaceCommand,
-  FoundCommand,
+  BootstrapCommand,
   LeadMapCommand,
   MapCommand,
   NodeDescription,
@@ -68,7 +68,7 @@ import type {
 } from '../../../schema/gen/map.ts';
 import type {
   EventPlace,
-  Refusal,
+  Rejection,
   Result,
   StoredTuple,
   TupleState,
@@ -170,7 +170,7 @@ function session(prng: Prng): SessionOperation {
     kind: 'session',
     session: wide<SessionId>(prng),
     sequence: wide<Sequence>(prng),
-    floor: wide<Sequence>(prng),
+    lowWatermark: wide<Sequence>(prng),
   };
 }
 
@@ -195,8 +195,8 @@ function storedTuple(prng: Prng): StoredTuple {
     revision: wide<LogIndex>(prng),
     bytes: tupleBytes(prng),
     deliveries: prng.pick([0, prng.uint32()]),
-    writtenAtMs: orZero(prng) as StampMs,
-    leaseEndMs: maybe(prng, orZero) as StampMs | undefined,
+    writtenAtMs: orZero(prng) as TimestampMs,
+    leaseEndMs: maybe(prng, orZero) as TimestampMs | undefined,
     state: prng.pick(['ready', 'handed']),
   };
 }
@@ -209,7 +209,7 @@ export const results: Makers<Result> = {
     tuples: several(prng, 1, (inner) => ({
       id: wide<TupleId>(inner),
       revision: wide<LogIndex>(inner),
-      leaseEndMs: maybe(inner, orZero) as StampMs | undefined,
+      leaseEndMs: maybe(inner, orZero) as TimestampMs | undefined,
     })),
   }),
   replaced: (prng) => {
@@ -221,16 +221,16 @@ export const results: Makers<Result> = {
   renewed: (prng) => ({
     kind: 'renewed',
     found: flag(prng),
-    leaseEndMs: maybe(prng, orZero) as StampMs | undefined,
+    leaseEndMs: maybe(prng, orZero) as TimestampMs | undefined,
   }),
   unchanged: (prng) => ({
     kind: 'unchanged',
-    refusal: maybe(prng, () => ({ reason: 'ROUTE_CHANGES', message: 'no' })),
+    rejection: maybe(prng, () => ({ reason: 'ROUTE_CHANGES', message: 'no' })),
   }),
   settled: (prng) => ({
     kind: 'settled',
     lost: several(prng, 0, (inner) => inner.below(1_000)),
-    parcels: several(prng, 0, (inner) => ({
+    outboxMessages: several(prng, 0, (inner) => ({
       partition: partition(inner),
       number: 1 + inner.uint32(),
     })),
@@ -242,7 +242,7 @@ function settlement(prng: Prng): Settlement {
     {
       kind: 'complete',
       tuples: several(prng, 0, newTuple),
-      parcels: several(prng, 0, (inner) => ({
+      outboxMessages: several(prng, 0, (inner) => ({
         partition: partition(inner),
         tuples: several(inner, 1, newTuple),
       })),
@@ -364,7 +364,7 @@ export const toLeaders: Makers<ToLeader> = {
     canWait: true,
     call: call(prng),
     session: wide<SessionId>(prng),
-    floor: wide<Sequence>(prng),
+    lowWatermark: wide<Sequence>(prng),
     receipts: several(prng, 0, (inner) => ({
       sequence: wide<Sequence>(inner),
       tuple: wide<TupleId>(inner),
@@ -388,19 +388,19 @@ export const toLeaders: Makers<ToLeader> = {
     session: wide<SessionId>(prng),
   }),
   'drop-space': (prng) => ({ kind: 'drop-space', call: call(prng), space: space(prng) }),
-  'ask-reader': (prng) => {
+  'reader-call': (prng) => {
     const reader = { name: 'billing', id: wide<number>(prng) };
     const consumer = shortWord(prng);
-    const question = prng.pick<ReaderQuestion>([
+    const request = prng.pick<ReaderOperation>([
       { kind: 'list' },
-      { kind: 'create', terms: readerTerms(prng), slots: { slots: [0, 4_095] as Slot[] } },
+      { kind: 'create', options: readerOptions(prng), slots: { slots: [0, 4_095] as Slot[] } },
       { kind: 'delete', ...reader },
       { kind: 'watch', ...reader, epoch: orZero(prng), turn: orZero(prng) },
       { kind: 'fetch', ...reader, consumer, max: prng.between(1, 1_000) },
       { kind: 'finish', ...reader, consumer, through: orZero(prng), continues: flag(prng) },
     ]);
     const asked = { call: call(prng), space: space(prng), cancelled: flag(prng) };
-    return { kind: 'ask-reader', ...asked, user: flag(prng) ? 'ann' : undefined, question };
+    return { kind: 'reader-call', ...asked, user: flag(prng) ? 'ann' : undefined, request };
   },
   'watch-claim': (prng) => ({
     kind: 'watch-claim',
@@ -422,13 +422,13 @@ export const answers: Makers<Answer> = {
   }),
   stop: (prng) => ({
     kind: 'stop',
-    why: prng.pick<Refusal>(['ended', 'closed', 'busy', 'unknown-session']),
+    why: prng.pick<Rejection>(['ended', 'closed', 'busy', 'unknown-session']),
   }),
   miss: (prng) => ({ kind: 'miss', offerEpoch: epoch(prng), offer: wide(prng) }),
   empty: () => ({ kind: 'empty' }),
   nothing: () => ({ kind: 'nothing' }),
-  refused: (prng) => ({
-    kind: 'refused',
+  rejected: (prng) => ({
+    kind: 'rejected',
     reason: prng.pick(['DISK_FULL', 'SESSION_BUSY', 'INCREMENT_OVERFLOW']),
     message: shortWord(prng),
     inDoubt: flag(prng),
@@ -444,7 +444,7 @@ export const answers: Makers<Answer> = {
   readers: (prng) => ({
     kind: 'readers',
     readers: several(prng, 0, () => ({
-      ...{ terms: readerTerms(prng), overflowed: flag(prng), events: orZero(prng) },
+      ...{ options: readerOptions(prng), overflowed: flag(prng), events: orZero(prng) },
       ...{ bytes: orZero(prng), oldestMs: orZero(prng), bytesMax: orZero(prng) },
     })),
     events: several(prng, 0, () => ({ number: orZero(prng), record: new Uint8Array(64) })),
@@ -461,8 +461,8 @@ const claimKey = (prng: Prng): ClaimKey => ({
 
 /** Messages between leaders by kind. */
 export const betweenLeaders: Makers<BetweenLeaders> = {
-  'ask-open': (prng) => ({
-    kind: 'ask-open',
+  'open-query': (prng) => ({
+    kind: 'open-query',
     session: wide<SessionId>(prng),
     from: partition(prng),
     epoch: epoch(prng),
@@ -484,7 +484,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   deliver: (prng) => ({
     kind: 'deliver',
     from: partition(prng),
-    parcels: several(prng, 1, (inner) => ({
+    outboxMessages: several(prng, 1, (inner) => ({
       number: 1 + inner.uint32(),
       space: space(inner),
       tuples: several(inner, 0, newTuple),
@@ -493,8 +493,8 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
     })),
   }),
   delivered: (prng) => ({ kind: 'delivered', from: partition(prng), number: 1 + prng.uint32() }),
-  'ask-claims': (prng) => ({
-    kind: 'ask-claims',
+  'claims-query': (prng) => ({
+    kind: 'claims-query',
     from: partition(prng),
     claims: several(prng, 1, (inner) => ({ claim: claimKey(inner), anchor: claimKey(inner) })),
   }),
@@ -554,13 +554,13 @@ function spaceRecord(prng: Prng): SpaceRecord {
     settings: its,
     routingName: its.like ?? name,
     rules: its.like === undefined ? its.rules : rules(prng),
-    createdAtMs: orZero(prng) as StampMs,
+    createdAtMs: orZero(prng) as TimestampMs,
   };
 }
 
 type SpaceCommand = CreateSpaceCommand | DropMapSpaceCommand | ForgetSpaceCommand;
 /** Only the leader of the map creates these. */
-type StartCommand = LeadMapCommand | FoundCommand;
+type StartCommand = LeadMapCommand | BootstrapCommand;
 
 /** Changes of spaces by kind. */
 export const spaceCommands: Makers<SpaceCommand> = {
@@ -651,8 +651,8 @@ export const mapOutcomes: Makers<MapOutcome> = {
     },
   }),
   done: () => ({ kind: 'done' }),
-  refused: (prng) => ({
-    kind: 'refused',
+  rejected: (prng) => ({
+    kind: 'rejected',
     problem: {
       reason: prng.pick(['SPACE_EXISTS', 'NO_LEADER', 'OUTCOME_UNKNOWN']),
       field: shortWord(prng),
@@ -673,7 +673,7 @@ export function fromLeaderItem(prng: Prng, answer: Answer): CoordinationItem {
 }
 
 /** Answers to history requests by kind. */
-export const historyOutcomes: Makers<HistoryOutcome> = {
+export const historyOutcomes: Makers<EventsOutcome> = {
   cut: (prng) => ({ kind: 'cut', place: place(prng) }),
   events: (prng) => ({
     kind: 'events',
@@ -688,8 +688,8 @@ export const historyOutcomes: Makers<HistoryOutcome> = {
   }),
 };
 
-/** Questions between nodes by kind. */
-export const questions: Makers<Question> = {
+/** Requests between nodes by kind. */
+export const requests: Makers<RpcRequest> = {
   'change-map': (prng) => ({
     kind: 'change-map',
     command: prng.pick([
@@ -714,8 +714,8 @@ export const questions: Makers<Question> = {
     withWaiting: flag(prng),
     sessions: some(prng, (its) => wide<SessionId>(its)),
   }),
-  'read-history': (prng) => ({
-    kind: 'read-history',
+  'read-events': (prng) => ({
+    kind: 'read-events',
     partition: partition(prng),
     after: maybe(prng, place),
     bytesMax: prng.between(0, 262_144),
@@ -753,8 +753,8 @@ export const questions: Makers<Question> = {
   }),
 };
 
-/** Answers to these questions by kind. */
-export const questionAnswers: Makers<QuestionAnswer> = {
+/** Answers to these requests by kind. */
+export const rpcResponses: Makers<RpcResponse> = {
   'change-map': (prng) => ({
     kind: 'change-map',
     outcome: prng.pick(Object.values<(prng: Prng) => MapOutcome>(mapOutcomes))(prng),
@@ -768,16 +768,16 @@ export const questionAnswers: Makers<QuestionAnswer> = {
     })),
   }),
   'read-index': (prng) => ({ kind: 'read-index', index: wide<LogIndex>(prng) }),
-  'read-history': (prng) => ({
-    kind: 'read-history',
-    outcome: prng.pick(Object.values<(prng: Prng) => HistoryOutcome>(historyOutcomes))(prng),
+  'read-events': (prng) => ({
+    kind: 'read-events',
+    outcome: prng.pick(Object.values<(prng: Prng) => EventsOutcome>(historyOutcomes))(prng),
   }),
   'find-finished': (prng) => ({
     kind: 'find-finished',
     jobs: some(prng, (its) => ({
       ...{ number: orZero(its), bytes: its.below(2 ** 20) },
       job: {
-        ...{ endedAtMs: wide<StampMs>(its), outcome: 'dead', tuple: storedTuple(its) },
+        ...{ endedAtMs: wide<TimestampMs>(its), outcome: 'dead', tuple: storedTuple(its) },
         ...{ reason: shortWord(its), attempts: [], steps: [] },
       },
     })),
@@ -791,7 +791,7 @@ export const questionAnswers: Makers<QuestionAnswer> = {
     kind: 'read-group-part',
     read: wide(prng),
     part: Uint8Array.of(1, 2, 3),
-    refusal: prng.pick(['not-led', 'no-room', 'ending', 'ended'] as const),
+    rejection: prng.pick(['not-led', 'no-room', 'ending', 'ended'] as const),
   }),
   'no-answer': () => ({ kind: 'no-answer' }),
   'read-status': (prng) => ({
@@ -885,15 +885,15 @@ export const items: {
       writes: orZero(its),
     })),
   }),
-  ask: (prng) => ({
-    kind: 'ask',
+  'rpc-call': (prng) => ({
+    kind: 'rpc-call',
     call: call(prng),
-    question: prng.pick(Object.values<(prng: Prng) => Question>(questions))(prng),
+    request: prng.pick(Object.values<(prng: Prng) => RpcRequest>(requests))(prng),
   }),
   reply: (prng) => ({
     kind: 'reply',
     call: call(prng),
-    answer: prng.pick(Object.values<(prng: Prng) => QuestionAnswer>(questionAnswers))(prng),
+    answer: prng.pick(Object.values<(prng: Prng) => RpcResponse>(rpcResponses))(prng),
   }),
 };
 
@@ -907,7 +907,7 @@ export function anyItem(prng: Prng): CoordinationItem {
   return items[prng.pick(kinds)](prng);
 }
 
-function readerTerms(prng: Prng): ReaderTerms {
+function readerOptions(prng: Prng): ReaderOptions {
   const template = flag(prng) ? Uint8Array.of(1, 2) : undefined;
   const owner = flag(prng) ? 'ann' : undefined;
   return { name: 'billing', id: orZero(prng), owner, template, kinds: prng.below(4_096) };

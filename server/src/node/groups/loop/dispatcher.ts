@@ -54,7 +54,7 @@ export class Dispatcher {
     if (group === undefined) this.#answerNotLeader(to, from, message);
     else if (this.#parts.life.isServing && group.epoch !== undefined) {
       if (!beginsWork(message) || this.#hasRoom(group, 1)) group.inbox.push(from, message);
-      else group.refuse(from, message);
+      else group.reject(from, message);
     } else if (!this.#parts.life.runs) return;
     else group.sayNotLeader(from, message);
     this.#parts.loop.wake(group);
@@ -208,7 +208,7 @@ export class Inbox {
 /** Whether a message starts new work, so that it can be rejected when the inbox is full. */
 function beginsWork(message: ToLeader): boolean {
   switch (message.kind) {
-    case 'ask-reader':
+    case 'reader-call':
       return !message.cancelled;
     case 'take':
     case 'mutate':

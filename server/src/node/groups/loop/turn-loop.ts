@@ -4,13 +4,13 @@ import type { Cancel, Clock } from '../../../base/doors.ts';
 import { raftTickMs, tickMs, turnSliceMs } from '../../../base/limits.ts';
 import { noReplica } from '../../../core/raft/message.ts';
 import { Role } from '../../../core/raft/state.ts';
-import { CommitTeller } from '../commit-teller.ts';
+import { CommitNotifier } from '../commit-teller.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
 import type { TurnBatch } from '../replica.ts';
-import { Successions } from '../successions.ts';
+import { FastFailovers } from '../successions.ts';
 import { inTurn, Slice, type Worker } from './slice.ts';
 
 /**
@@ -66,7 +66,7 @@ type LoopParts = Pick<
   | 'snapshotter'
   | 'installer'
   | 'eraser'
-  | 'filer'
+  | 'spiller'
   | 'repairer'
   | 'compactor'
 >;
@@ -107,8 +107,8 @@ export class TurnLoop {
   readonly #options: HostOptions;
   readonly #parts: LoopParts;
   readonly #slice: Slice;
-  readonly #successions: Successions;
-  readonly #commits: CommitTeller;
+  readonly #failovers: FastFailovers;
+  readonly #commits: CommitNotifier;
   /** When each pending batch was given to the log, the oldest first. */
   readonly #writingSinceMs = new Fifo<number>();
   /** Passes messages to leaders. */
@@ -157,8 +157,8 @@ export class TurnLoop {
     this.#clock = clock;
     this.#heartbeatMs = heartbeatMs;
     this.#slice = new Slice(clock);
-    this.#successions = new Successions(random, (group) => parts.room.letsOthersLead(group));
-    this.#commits = new CommitTeller(clock, (group) => this.wake(group));
+    this.#failovers = new FastFailovers(random, (group) => parts.room.letsOthersLead(group));
+    this.#commits = new CommitNotifier(clock, (group) => this.wake(group));
     this.#raftTickAtMs = this.#slice.nowMs + heartbeatMs();
     this.#restTickAtMs = this.#slice.nowMs + restTickMs;
     this.#commitWriteAtMs = this.#slice.nowMs + commitWriteMs;
@@ -219,7 +219,7 @@ export class TurnLoop {
 
   #electSoon(group: AnyGroup, lost: number): void {
     const { nowMs } = this;
-    this.#successions.begin(group, lost, nowMs);
+    this.#failovers.begin(group, lost, nowMs);
     this.#tickIn(0, nowMs);
   }
 
@@ -269,7 +269,7 @@ export class TurnLoop {
     const startMs = this.#clock.monotonicMs();
     this.#flushedMs = 0;
     this.#settleRoles(this.#active, startMs);
-    if (this.#drained === undefined) this.#parts.room.look(startMs);
+    if (this.#drained === undefined) this.#parts.room.poll(startMs);
     this.#drain();
     this.#flush();
     this.#append();
@@ -289,7 +289,7 @@ export class TurnLoop {
     if (this.#drained === undefined) {
       this.#parts.repairer.tick(nowMs);
       this.#parts.eraser.tick(nowMs);
-      this.#parts.filer.tick(nowMs, this.stats.bytes);
+      this.#parts.spiller.tick(nowMs, this.stats.bytes);
       this.#parts.snapshotter.tick(nowMs, this.stats.bytes);
     }
     const tookMs = nowMs - startMs;
@@ -334,7 +334,7 @@ export class TurnLoop {
   #settleRoles(groups: readonly AnyGroup[], nowMs: number): void {
     for (const group of groups) {
       group.settleRole(nowMs);
-      group.goOnHandingOver(nowMs);
+      group.resumeHandOver(nowMs);
     }
   }
 
@@ -343,7 +343,7 @@ export class TurnLoop {
     const batch: TurnBatch = { writes: [], pending: [] };
     for (const group of this.#active) {
       const { replica } = group;
-      if (!replica.isAlone) this.#commits.look(group);
+      if (!replica.isAlone) this.#commits.poll(group);
       if (!replica.hasWork) continue;
       replica.collect(batch);
       group.settleRole(this.#slice.nowMs);
@@ -419,7 +419,7 @@ export class TurnLoop {
     // While the disk hangs, Raft's time stands still.
     let inMs = this.#isDiskHung ? idleTickMs : Math.min(idleTickMs, this.#raftTickAtMs - nowMs);
     if (this.#rests()) inMs = this.#restTickAtMs - nowMs;
-    if (this.#successions.size > 0) inMs = 0;
+    if (this.#failovers.size > 0) inMs = 0;
     for (const group of this.#active) if (group.hasOffers) inMs = 0;
     for (const group of this.#groups) inMs = Math.min(inMs, group.dueInMs(nowMs));
     this.#tickIn(inMs, nowMs);
@@ -446,12 +446,12 @@ export class TurnLoop {
   #tick(): void {
     if (this.#stopped) return;
     const nowMs = this.#clock.monotonicMs();
-    this.#lookAtDisk(nowMs, nowMs - this.#tickAtMs);
+    this.#checkDisk(nowMs, nowMs - this.#tickAtMs);
     this.#tickAtMs = 0;
     if (this.#isDiskHung) for (const group of this.#groups) group.giveUpLeadership(nowMs);
     else {
       this.#tickReplicas(nowMs);
-      this.#successions.tick(nowMs);
+      this.#failovers.tick(nowMs);
     }
     // This tick, or messages since the last turn, may have ended a leadership.
     this.#settleRoles(this.#groups, nowMs);
@@ -481,7 +481,7 @@ export class TurnLoop {
    * after a pause of the process, the answers of the disk are still unread. After a long pause, the
    * disk gets its time again, because the process could not begin the next step of the write.
    */
-  #lookAtDisk(nowMs: number, lateMs: number): void {
+  #checkDisk(nowMs: number, lateMs: number): void {
     const hungMs = diskHungTicks * this.#heartbeatMs();
     if (lateMs >= hungMs / 2 && !this.#isDiskHung) this.#resumedMs = nowMs;
     const sinceMs = this.#writingSinceMs.first();

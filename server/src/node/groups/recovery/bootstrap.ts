@@ -1,5 +1,5 @@
 import { type GroupId, type LogIndex, type PartitionId, randomId } from '../../../base/ids.ts';
-import { foundingLearners } from '../../../core/cluster/machines.ts';
+import { bootstrapLearners } from '../../../core/cluster/machines.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../../core/cluster/placements.ts';
 import type { LogWrite } from '../../storage/entry.ts';
@@ -11,10 +11,10 @@ import { MapGroup } from '../map-group.ts';
 import type { PartitionGroup } from '../partition-group.ts';
 import type { ReplicaStart } from '../replica.ts';
 import {
-  type Founding,
-  foundingPast,
-  foundingStart,
-  foundingWrite,
+  type Bootstrap,
+  bootstrapPast,
+  bootstrapStart,
+  bootstrapWrite,
   joiningStart,
   joiningWrite,
   lone,
@@ -32,31 +32,31 @@ const partitionCountDefault = 16;
 export function mapStart(options: HostOptions, recovered: RecoveredState): GroupStart {
   const start = recovered.replicas.get(mapGroup);
   if (start !== undefined) return { start, past: recovered.pastOf(mapGroup) };
-  const { founding = lone, ifEmpty } = options;
-  const { replica } = founding;
+  const { bootstrap = lone, ifEmpty } = options;
+  const { replica } = bootstrap;
   if (ifEmpty === 'join') return { start: joiningStart(mapGroup, replica), past: noPast };
-  const learners = foundingLearners(founding.founders);
+  const learners = bootstrapLearners(bootstrap.initialMembers);
   return {
-    start: foundingStart(mapGroup, replica, mapFounders(founding), learners),
-    past: foundingPast,
+    start: bootstrapStart(mapGroup, replica, mapInitialMembers(bootstrap), learners),
+    past: bootstrapPast,
   };
 }
 
-function mapFounders({ founders }: Founding): readonly number[] {
-  return founders.map(({ id }) => id);
+function mapInitialMembers({ initialMembers }: Bootstrap): readonly number[] {
+  return initialMembers.map(({ id }) => id);
 }
 
-type BootstrapParts = Pick<HostParts, 'life' | 'storage' | 'groups' | 'replicas' | 'loop'>;
+type GroupStarterParts = Pick<HostParts, 'life' | 'storage' | 'groups' | 'replicas' | 'loop'>;
 
 /**
  * Creates the groups that a node starts with. Group 0 comes first, because it contains the list of
  * partitions. The partitions follow: those on disk, and in a new cluster those that this node
  * creates, empty or from a backup.
  */
-export class Bootstrap {
+export class GroupStarter {
   readonly #options: HostOptions;
-  readonly #founding: Founding;
-  readonly #parts: BootstrapParts;
+  readonly #bootstrap: Bootstrap;
+  readonly #parts: GroupStarterParts;
   readonly #recovered: RecoveredState;
   readonly #isEmpty: boolean;
   #hasPartitions = false;
@@ -64,9 +64,9 @@ export class Bootstrap {
   #restoring: Promise<void> = Promise.resolve();
   #whenServing: (() => void) | undefined;
 
-  constructor(options: HostOptions, parts: BootstrapParts, recovered: RecoveredState) {
+  constructor(options: HostOptions, parts: GroupStarterParts, recovered: RecoveredState) {
     this.#options = options;
-    this.#founding = options.founding ?? lone;
+    this.#bootstrap = options.bootstrap ?? lone;
     this.#parts = parts;
     this.#recovered = recovered;
     this.#isEmpty = !recovered.replicas.has(mapGroup);
@@ -101,13 +101,13 @@ export class Bootstrap {
   async run(): Promise<void> {
     const { map } = this.#parts.groups;
     this.#recovered.forget(mapGroup);
-    const { replica } = this.#founding;
+    const { replica } = this.#bootstrap;
     if (this.isNew) {
-      const learners = foundingLearners(this.#founding.founders);
-      await this.#durable(foundingWrite(mapGroup, replica, this.#foundersOf(mapGroup), learners));
-      this.#passFounding(map);
+      const learners = bootstrapLearners(this.#bootstrap.initialMembers);
+      await this.#durable(bootstrapWrite(mapGroup, replica, this.#initialMembersOf(mapGroup), learners));
+      this.#passBootstrap(map);
     } else if (this.#isEmpty) await this.#durable(joiningWrite(mapGroup, replica));
-    if (map.map.founded) await this.#parts.life.step((resolve) => this.#makePartitions(resolve));
+    if (map.map.bootstrapped) await this.#parts.life.step((resolve) => this.#makePartitions(resolve));
     if (this.#isAlone) {
       await this.#parts.life.step((resolve) => {
         this.#whenServing = resolve;
@@ -121,12 +121,12 @@ export class Bootstrap {
 
   /** Call it when group 0 starts to serve on this node. */
   mapServes(): void {
-    if (this.#parts.groups.map.map.founded) this.partitionServes();
+    if (this.#parts.groups.map.map.bootstrapped) this.partitionServes();
     else this.#foundCluster();
   }
 
   /** Call it when this node has applied the log entry that creates the cluster. */
-  clusterFounded(): void {
+  clusterBootstrapped(): void {
     this.#makePartitions(() => this.partitionServes());
   }
 
@@ -152,10 +152,10 @@ export class Bootstrap {
   #foundCluster(): void {
     const { random, restore, partitionsDefault = partitionCountDefault } = this.#options;
     const { partitions = restore?.partitions ?? partitionsDefault } = this.#options;
-    const { founders, replicaCount } = this.#founding;
+    const { initialMembers, replicaCount } = this.#bootstrap;
     const clusterId = randomId(random);
     const command = {
-      ...({ kind: 'found', clusterId, partitions, replicaCount, founders } as const),
+      ...({ kind: 'bootstrap', clusterId, partitions, replicaCount, initialMembers } as const),
       ...(restore === undefined ? {} : { restored: restore.map }),
     };
     this.#parts.groups.map.call(command, this.#parts.loop.nowMs, () => undefined);
@@ -165,20 +165,20 @@ export class Bootstrap {
   #makePartitions(made: () => void): void {
     const { partitions, backup } = this.#parts.groups.map.map;
     const { replicas, buried } = this.#recovered;
-    const founded: PartitionId[] = [];
+    const bootstrapped: PartitionId[] = [];
     for (const partition of partitionIds(partitions)) {
       const start = replicas.get(partition);
       if (start !== undefined && !this.#isUnrestored(start))
         this.#parts.replicas.add({ start, past: this.#recovered.pastOf(partition) });
-      else if (!buried.has(partition) && this.#founds(partition)) founded.push(partition);
+      else if (!buried.has(partition) && this.#bootstraps(partition)) bootstrapped.push(partition);
     }
     const { restore } = this.#options;
-    const problem = restoreProblem(backup, restore?.map.backup, founded.length > 0);
-    this.#wasRestored = restore !== undefined && !this.#isEmpty && founded.length === 0;
+    const problem = restoreProblem(backup, restore?.map.backup, bootstrapped.length > 0);
+    this.#wasRestored = restore !== undefined && !this.#isEmpty && bootstrapped.length === 0;
     if (problem !== undefined) this.#parts.life.fail(problem);
-    else if (restore === undefined || founded.length === 0) this.#foundAll(founded, made);
+    else if (restore === undefined || bootstrapped.length === 0) this.#foundAll(bootstrapped, made);
     else {
-      this.#restoring = this.#restoreAll(founded, restore).then(
+      this.#restoring = this.#restoreAll(bootstrapped, restore).then(
         () => this.#made(made),
         (error: unknown) =>
           this.#parts.life.fail(error instanceof Error ? error : new Error(String(error))),
@@ -196,13 +196,13 @@ export class Bootstrap {
 
   /** Restores partitions from a backup, one after the other to save memory. */
   async #restoreAll(partitions: readonly PartitionId[], restore: Restore): Promise<void> {
-    const { replica } = this.#founding;
-    const { clock, spaceLimits = {} } = this.#options;
+    const { replica } = this.#bootstrap;
+    const { clock, stateLimits = {} } = this.#options;
     const isEnding = (): boolean => this.#parts.life.isEnding;
-    const around = { storage: this.#parts.storage, clock, limits: spaceLimits, restore, isEnding };
+    const around = { storage: this.#parts.storage, clock, limits: stateLimits, restore, isEnding };
     for (const partition of partitions) {
-      const founders = this.#foundersOf(partition);
-      const restored = await restorePartition({ partition, replica, founders }, around);
+      const initialMembers = this.#initialMembersOf(partition);
+      const restored = await restorePartition({ partition, replica, initialMembers }, around);
       if (restored === undefined || isEnding()) return;
       this.#recovered.states.set(partition, restored.state);
       const group = this.#parts.replicas.add(restored);
@@ -211,17 +211,17 @@ export class Bootstrap {
     }
   }
 
-  #foundAll(founded: readonly PartitionId[], made: () => void): void {
-    const { replica } = this.#founding;
-    const writes = founded.map((partition) =>
-      foundingWrite(partition, replica, this.#foundersOf(partition)),
+  #foundAll(bootstrapped: readonly PartitionId[], made: () => void): void {
+    const { replica } = this.#bootstrap;
+    const writes = bootstrapped.map((partition) =>
+      bootstrapWrite(partition, replica, this.#initialMembersOf(partition)),
     );
     this.#parts.storage.log.append(writes, () => {
       if (!this.#parts.life.runs) return;
-      for (const partition of founded) {
-        const start = foundingStart(partition, replica, this.#foundersOf(partition));
-        const group = this.#parts.replicas.add({ start, past: foundingPast });
-        this.#passFounding(group);
+      for (const partition of bootstrapped) {
+        const start = bootstrapStart(partition, replica, this.#initialMembersOf(partition));
+        const group = this.#parts.replicas.add({ start, past: bootstrapPast });
+        this.#passBootstrap(group);
         if (this.#isAlone) group.replica.campaign();
       }
       this.#parts.loop.wakeAll();
@@ -233,29 +233,29 @@ export class Bootstrap {
    * Marks the first log entries of a group as applied. They list its replicas and do not change the
    * state machine.
    */
-  #passFounding(group: MapGroup | PartitionGroup): void {
+  #passBootstrap(group: MapGroup | PartitionGroup): void {
     const state = group instanceof MapGroup ? group.map : group.state;
-    for (const at of this.#foundersOf(group.id).keys()) state.pass((at + 1) as LogIndex);
+    for (const at of this.#initialMembersOf(group.id).keys()) state.pass((at + 1) as LogIndex);
   }
 
   /**
    * Whether a crash interrupted the restore: the replica exists, but does not contain the backup.
    */
   #isUnrestored(start: ReplicaStart): boolean {
-    const isFirst = start.id === this.#founding.replica && this.#founds(start.group);
+    const isFirst = start.id === this.#bootstrap.replica && this.#bootstraps(start.group);
     return this.#parts.groups.map.map.backup !== '' && isFirst && isUnrestored(start);
   }
 
-  #founds(group: GroupId): boolean {
-    return this.#foundersOf(group).includes(this.#founding.replica);
+  #bootstraps(group: GroupId): boolean {
+    return this.#initialMembersOf(group).includes(this.#bootstrap.replica);
   }
 
   /**
-   * Ids of a group's first replicas. They never change, so a founder that starts late creates the
-   * same group as the others.
+   * Ids of a group's first replicas. They never change, so an initial member that starts late
+   * creates the same group as the others.
    */
-  #foundersOf(group: GroupId): readonly number[] {
-    if (group === mapGroup) return mapFounders(this.#founding);
-    return this.#founding.replicasOf?.(group) ?? this.#parts.groups.map.map.foundersOf(group);
+  #initialMembersOf(group: GroupId): readonly number[] {
+    if (group === mapGroup) return mapInitialMembers(this.#bootstrap);
+    return this.#bootstrap.replicasOf?.(group) ?? this.#parts.groups.map.map.initialMembersOf(group);
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Creates the first log entries and the replicas of a new group. Every founder writes the same
- * first log entries to its disk.
+ * Creates the first log entries and the replicas of a new group. Every initial member writes the
+ * same first log entries to its disk.
  */
 
 import type { GroupId, LogIndex, NodeId, Term } from '../../../base/ids.ts';
@@ -9,23 +9,23 @@ import { StepKind, Transition } from '../../../core/raft/change.ts';
 import { encodeChange } from '../../../core/raft/change-codec.ts';
 import { configurationOf, emptyConfiguration } from '../../../core/raft/configuration.ts';
 import { Entry, EntryKind, noBytes } from '../../../core/raft/message.ts';
-import type { Founder } from '../../../schema/gen/map.ts';
+import type { InitialMember } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { LogWrite } from '../../storage/entry.ts';
 import { type GroupPast, noPast } from '../group.ts';
 import type { ReplicaStart } from '../replica.ts';
 
-/** The founders of a cluster, and this node's place among them. */
-export interface Founding {
+/** The initial members of a cluster, and this node's place among them. */
+export interface Bootstrap {
   /** Id of this node's first replica in each group. */
   readonly replica: number;
   /**
-   * Returns the ids of a partition's first replicas, sorted, the same on every founder. Overrides
-   * the cluster map.
+   * Returns the ids of a partition's first replicas, sorted, the same on every initial member.
+   * Overrides the cluster map.
    */
   replicasOf?(group: GroupId): readonly number[];
-  /** All founders, sorted by id. They are the first nodes in the cluster map. */
-  readonly founders: readonly Founder[];
+  /** All initial members, sorted by id. They are the first nodes in the cluster map. */
+  readonly initialMembers: readonly InitialMember[];
   /** Planned number of replicas per partition. */
   readonly replicaCount: number;
 }
@@ -33,47 +33,47 @@ export interface Founding {
 /**
  * Creates each group with one replica on each of the given nodes. `replica` is the id on this node.
  */
-export function foundingAll(replica: number, nodes: readonly number[]): Founding {
+export function bootstrapAll(replica: number, nodes: readonly number[]): Bootstrap {
   return {
     replica,
-    founders: nodes.map((id) => founderAt(id as NodeId, `127.0.0.1:${firstPeerPort + id - 1}`)),
+    initialMembers: nodes.map((id) => initialMemberAt(id as NodeId, `127.0.0.1:${firstPeerPort + id - 1}`)),
     replicaCount: nodes.length,
   };
 }
 
-/** The entry of a founder in the map, until the node publishes its own description. */
-export function founderAt(id: NodeId, peerAddress: string): Founder {
+/** The entry of an initial member in the map, until the node publishes its own description. */
+export function initialMemberAt(id: NodeId, peerAddress: string): InitialMember {
   return { id, name: `node-${id}`, zone: '', peerAddress, clientAddress: '', ...levels };
 }
 
-/** First peer port for founders without an address: a single node, and nodes in tests. */
+/** First peer port for initial members without an address: a single node, and nodes in tests. */
 const firstPeerPort = 7_448;
 
 /** A single node. The planned number of replicas applies when more nodes join. */
-export const lone: Founding = { ...foundingAll(1, [1]), replicaCount: replicasDefault };
+export const lone: Bootstrap = { ...bootstrapAll(1, [1]), replicaCount: replicasDefault };
 
 /** Term of a group's first entries. No replica was elected in it. */
-export const foundingTerm: Term = 1 as Term;
+export const bootstrapTerm: Term = 1 as Term;
 
 /** The history of a new group, which contains only its first entries. */
-export const foundingPast: GroupPast = { ...noPast, appliedTerm: foundingTerm };
+export const bootstrapPast: GroupPast = { ...noPast, appliedTerm: bootstrapTerm };
 
-/** The first entries of a group. Each adds one founder. All are committed from the start. */
-function foundingEntries(replicas: readonly number[], learners: readonly number[]): Entry[] {
+/** The first entries of a group. Each adds one initial member. All are committed from the start. */
+function bootstrapEntries(replicas: readonly number[], learners: readonly number[]): Entry[] {
   return replicas.map((replica, at) => {
     const steps = [
       { kind: learners.includes(replica) ? StepKind.learner : StepKind.voter, replica },
     ];
     const payload = encodeChange({ transition: Transition.auto, steps, context: noBytes });
-    return new Entry(foundingTerm, at + 1, EntryKind.change, payload);
+    return new Entry(bootstrapTerm, at + 1, EntryKind.change, payload);
   });
 }
 
 /**
- * The write to the log that creates a founder's replica. It must be on disk before the replica sends
- * any message. `learners`: those of `replicas` that have no vote.
+ * The write to the log that creates an initial member's replica. It must be on disk before the
+ * replica sends any message. `learners`: those of `replicas` that have no vote.
  */
-export function foundingWrite(
+export function bootstrapWrite(
   group: GroupId,
   replica: number,
   replicas: readonly number[],
@@ -82,13 +82,13 @@ export function foundingWrite(
   return {
     group,
     replica: { replica, state: 'living' },
-    entries: foundingEntries(replicas, learners),
-    hardState: { term: foundingTerm, vote: 0, commit: replicas.length },
+    entries: bootstrapEntries(replicas, learners),
+    hardState: { term: bootstrapTerm, vote: 0, commit: replicas.length },
   };
 }
 
-/** The start state of a founder's replica, after its batch is on disk. */
-export function foundingStart(
+/** The start state of an initial member's replica, after its batch is on disk. */
+export function bootstrapStart(
   group: GroupId,
   replica: number,
   replicas: readonly number[],
@@ -103,10 +103,10 @@ export function foundingStart(
     configuration,
     applied,
     log: {
-      hardState: { term: foundingTerm, vote: 0, commit: applied },
+      hardState: { term: bootstrapTerm, vote: 0, commit: applied },
       baseIndex: 0,
       baseTerm: 0,
-      entries: foundingEntries(replicas, learners),
+      entries: bootstrapEntries(replicas, learners),
       snapshot: null,
     },
   };

@@ -8,7 +8,7 @@ import { assert, present } from '../../../base/assert.ts';
 import type { Clock, Disk } from '../../../base/doors.ts';
 import { FormatError } from '../../../base/format-error.ts';
 import type { GroupId, LogIndex, PartitionId } from '../../../base/ids.ts';
-import { type SpaceLimits, snapshotTailShare, turnSliceMs } from '../../../base/limits.ts';
+import { type StateLimits, snapshotTailShare, turnSliceMs } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { mapGroup } from '../../../core/cluster/placements.ts';
@@ -55,14 +55,14 @@ export class RecoveredState {
   readonly buried: Map<GroupId, number> = new Map();
   /** Reads the node's files. It is set when the storage is open, after the snapshots were read. */
   read: ReadRecord = noFiles;
-  readonly #limits: Partial<SpaceLimits>;
+  readonly #limits: Partial<StateLimits>;
 
-  constructor(limits: Partial<SpaceLimits> = {}) {
+  constructor(limits: Partial<StateLimits> = {}) {
     this.#limits = limits;
   }
 
   /** Limits of each partition's state that replace those in `base/limits.ts`. */
-  get limits(): Partial<SpaceLimits> {
+  get limits(): Partial<StateLimits> {
     return this.#limits;
   }
 
@@ -85,7 +85,7 @@ export class RecoveredState {
 }
 
 interface OpenDataOptions extends Omit<StorageOptions, 'reading'> {
-  readonly spaceLimits?: Partial<SpaceLimits>;
+  readonly stateLimits?: Partial<StateLimits>;
 }
 
 /**
@@ -97,7 +97,7 @@ export async function openData(
   clock: Clock,
   options: OpenDataOptions,
 ): Promise<OpenedData> {
-  const state = new RecoveredState(options.spaceLimits);
+  const state = new RecoveredState(options.stateLimits);
   const loading = new Map<GroupId, LoadingGroup>();
   const { storage, recovered, warnings } = await Storage.open(disk, clock, {
     ...options,
@@ -195,7 +195,7 @@ interface LoadingGroup {
 }
 
 function loadingOf(group: GroupId, state: RecoveredState): LoadingGroup {
-  return group === mapGroup ? new LoadingMap() : new LoadingSpace(state);
+  return group === mapGroup ? new LoadingMap() : new LoadingState(state);
 }
 
 class LoadingMap implements LoadingGroup {
@@ -211,7 +211,7 @@ class LoadingMap implements LoadingGroup {
   }
 }
 
-class LoadingSpace implements LoadingGroup {
+class LoadingState implements LoadingGroup {
   readonly #loader: SnapshotLoader;
 
   constructor(recovered: RecoveredState) {
@@ -315,7 +315,7 @@ function configurationAfter(before: Configuration, { payload }: Entry): Configur
 }
 
 function levelOf({ map, states }: RecoveredState, group: GroupId): number {
-  return group === mapGroup ? map.level : (spaces.get(group as PartitionId)?.snapshotLevel ?? 0);
+  return group === mapGroup ? map.level : (states.get(group as PartitionId)?.snapshotLevel ?? 0);
 }
 
 /**
@@ -356,10 +356,10 @@ function isNothing({ kind, payload }: Entry): boolean {
 function checkComplete({ map, replicas, states }: RecoveredState): void {
   const start = replicas.get(mapGroup);
   const isShared = start !== undefined && !isAlone(start.configuration, start.id);
-  if (!map.founded && isShared) return;
+  if (!map.bootstrapped && isShared) return;
   for (const partition of states.keys()) {
     if (partition <= map.partitions) continue;
-    const message = map.founded
+    const message = map.bootstrapped
       ? `the data folder has partition ${partition}, but the cluster map has only ${map.partitions}`
       : `the data folder has partition ${partition}, but no cluster map`;
     throw new StartError('DATA_INCOMPLETE', message);

@@ -1,13 +1,13 @@
 /**
- * Creates a partition from a backup. Every founder starts with the same snapshot instead of the
- * first log entries. The log continues at the backup's last index.
+ * Creates a partition from a backup. Every initial member starts with the same snapshot instead of
+ * the first log entries. The log continues at the backup's last index.
  */
 
 import type { Clock } from '../../../base/doors.ts';
 import type { PartitionId } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
-import { RestoredSpace } from '../../../core/partition/snapshot/restored-space.ts';
+import { RestoredState } from '../../../core/partition/snapshot/restored-space.ts';
 import { configurationOf, membersOf } from '../../../core/raft/configuration.ts';
 import { encodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { noBytes } from '../../../core/raft/message.ts';
@@ -19,7 +19,7 @@ import type { Storage } from '../../storage/storage.ts';
 import { type GroupPast, noPast } from '../group.ts';
 import type { ReplicaStart } from '../replica.ts';
 import { withAddresses } from '../snapshots/snapshot-records.ts';
-import { foundingTerm, joiningWrite } from './founding.ts';
+import { bootstrapTerm, joiningWrite } from './founding.ts';
 import { StartError } from './start-error.ts';
 
 /** The backup for a new cluster. Its files were already checked. */
@@ -43,22 +43,22 @@ interface RestoredPartition {
 
 /**
  * Returns an error if this node's backup differs from the one that the cluster was created with.
- * All founders need the same backup, or the replicas of a partition would differ. `isFounding`:
- * some partitions do not exist yet.
+ * All initial members need the same backup, or the replicas of a partition would differ.
+ * `isBootstrapping`: some partitions do not exist yet.
  */
 export function restoreProblem(
-  founded: string,
+  bootstrapped: string,
   named: string | undefined,
-  isFounding: boolean,
+  isBootstrapping: boolean,
 ): StartError | undefined {
-  if (named === founded || (named === undefined && !isFounding)) return undefined;
-  if (named === undefined && founded === '') return undefined;
-  const began = founded === '' ? 'without a backup' : `from backup ${short(founded)}`;
+  if (named === bootstrapped || (named === undefined && !isBootstrapping)) return undefined;
+  if (named === undefined && bootstrapped === '') return undefined;
+  const began = bootstrapped === '' ? 'without a backup' : `from backup ${short(bootstrapped)}`;
   const has =
     named === undefined
       ? 'this node was started without --restore'
       : `this node was started with backup ${short(named)}`;
-  const advice = restoreAdvice(founded, isFounding);
+  const advice = restoreAdvice(bootstrapped, isBootstrapping);
   return new StartError('BACKUP_OTHER', `the cluster was created ${began}, but ${has}; ${advice}`);
 }
 
@@ -66,17 +66,17 @@ export function restoreProblem(
  * Returns advice for the operator. It must never suggest to empty the folders of a cluster that is
  * in use.
  */
-function restoreAdvice(founded: string, isFounding: boolean): string {
-  if (!isFounding) return 'leave --restore out, which only applies to a new cluster';
-  if (founded !== '') return 'use that backup with --restore';
-  return 'to restore the backup, empty the data folders of all founders and start each with --restore';
+function restoreAdvice(bootstrapped: string, isBootstrapping: boolean): string {
+  if (!isBootstrapping) return 'leave --restore out, which only applies to a new cluster';
+  if (bootstrapped !== '') return 'use that backup with --restore';
+  return 'to restore the backup, empty the data folders of all initial members and start each with --restore';
 }
 
 function short(backup: string): string {
   return backup.slice(0, 12);
 }
 
-/** Whether the replica of a founder exists, but does not contain the backup. */
+/** Whether the replica of an initial member exists, but does not contain the backup. */
 export function isUnrestored({ log, applied, configuration }: ReplicaStart): boolean {
   return applied === 0 && log.entries.length === 0 && membersOf(configuration).length === 0;
 }
@@ -100,7 +100,7 @@ export async function restorePartition(
 
 async function restoreWith(
   records: FileWriter,
-  { partition, replica, founders }: Beginning,
+  { partition, replica, initialMembers }: Beginning,
   around: Surroundings,
 ): Promise<RestoredPartition | undefined> {
   const { storage, restore } = around;
@@ -108,22 +108,22 @@ async function restoreWith(
   if (storage.log.replicaOf(partition) === undefined)
     await storage.log.save(joiningWrite(partition, replica));
   const spaces = new Set(restore.map.spaces.map(({ id }) => id));
-  const restoring = new RestoredSpace(spaces, around.limits, (at) => storage.files.read(at));
+  const restoring = new RestoredState(spaces, around.limits, (at) => storage.files.read(at));
   for await (const chunk of withAddresses(restore.chunksOf(partition), records, storage)) {
     if (around.isEnding()) return undefined;
     restoring.add(chunk);
   }
   const state = restoring.finish();
-  const configuration = configurationOf(founders);
+  const configuration = configurationOf(initialMembers);
   const index = state.appliedIndex;
-  const mark: SnapshotMark = { group: partition, index, term: foundingTerm };
+  const mark: SnapshotMark = { group: partition, index, term: bootstrapTerm };
   const files = storage.files.named(state.files.used.keys());
   const origin = { replica, context: encodeConfiguration(configuration), files };
   const bytes = await writeSnapshot(state, mark, { origin, around });
   if (bytes === undefined) return undefined;
-  const hardState = { term: foundingTerm, vote: 0, commit: index };
+  const hardState = { term: bootstrapTerm, vote: 0, commit: index };
   await storage.log.save({ group: partition, mark, hardState });
-  const snapshot = { index, term: foundingTerm, configuration, payload: noBytes };
+  const snapshot = { index, term: bootstrapTerm, configuration, payload: noBytes };
   return {
     state,
     start: {
@@ -134,7 +134,7 @@ async function restoreWith(
       log: {
         hardState,
         baseIndex: index,
-        baseTerm: foundingTerm,
+        baseTerm: bootstrapTerm,
         entries: [],
         snapshot,
       },
@@ -142,7 +142,7 @@ async function restoreWith(
     past: {
       ...noPast,
       snapshotBytes: state.stateBytes,
-      appliedTerm: foundingTerm,
+      appliedTerm: bootstrapTerm,
       dataLevel: state.level,
     },
   };
@@ -152,13 +152,13 @@ interface Beginning {
   readonly partition: PartitionId;
   readonly replica: number;
   /** Ids of the first replicas on all nodes. */
-  readonly founders: readonly number[];
+  readonly initialMembers: readonly number[];
 }
 
 interface Surroundings {
   readonly storage: Storage;
   readonly clock: Clock;
-  readonly limits: Partial<SpaceLimits>;
+  readonly limits: Partial<StateLimits>;
   readonly restore: Restore;
   /** Whether the host is closing. This stops the restore. */
   readonly isEnding: () => boolean;

@@ -25,13 +25,13 @@ export function checkOptions({ partitions: wanted, restore }: HostOptions): void
 export function checkData(options: HostOptions, recovered: RecoveredState): void {
   const { map, replicas } = recovered;
   const wanted = options.partitions;
-  if (map.founded && wanted !== undefined && wanted !== map.partitions) {
+  if (map.bootstrapped && wanted !== undefined && wanted !== map.partitions) {
     const message = `the cluster has ${map.partitions} partitions, which cannot be changed to ${wanted}`;
     throw new StartError('PARTITIONS_FIXED', message);
   }
   checkAlone(options, recovered);
-  if (options.ifEmpty === 'refuse' && !replicas.has(mapGroup)) {
-    throw new StartError('NOT_FOUNDED', 'the data of this node is missing');
+  if (options.ifEmpty === 'reject' && !replicas.has(mapGroup)) {
+    throw new StartError('NOT_BOOTSTRAPPED', 'the data of this node is missing');
   }
 }
 
@@ -56,7 +56,7 @@ function checkAlone({ peers }: HostOptions, { map, replicas }: RecoveredState): 
     }
     const members = membersOf(configuration).join(', ');
     const message = `the data belongs to a cluster of the nodes ${members}, but --founders and --join are missing`;
-    throw new StartError('FOUNDERS_OTHER', message);
+    throw new StartError('INITIAL_MEMBERS_OTHER', message);
   }
 }
 

@@ -9,11 +9,11 @@ import type { Copy, CopyKey } from '../../../schema/gen/coordination.ts';
 import { FileDamaged } from '../../storage/damage.ts';
 import { type FileStore, packRecord, unpackRecord } from '../../storage/file-store.ts';
 
-/** `filedIn` lets its caller pause after this many rows. Checking them takes about 0.1 ms. */
+/** `spilledIn` lets its caller pause after this many rows. Checking them takes about 0.1 ms. */
 const sliceRows = 4_096;
 
 /** A tuple or a block of finished jobs that is in files. The state can change while it is kept. */
-export interface Filed {
+export interface Spilled {
   readonly key: CopyKey;
   /** Size of the contents in bytes. */
   readonly size: number;
@@ -28,17 +28,17 @@ export interface Filed {
 }
 
 /** Yields all that a state has in files. Yields undefined from time to time, so that the caller can pause. */
-export function* filedIn(state: PartitionState): Generator<Filed | undefined> {
+export function* spilledIn(state: PartitionState): Generator<Spilled | undefined> {
   const { tuples, finished } = state;
-  for (let row = 0 as Row; row < tuples.rows.rowCount && tuples.filedBytes > 0; row++) {
-    if (tuples.fileOf(row) !== undefined) yield filedTuple(state, row);
+  for (let row = 0 as Row; row < tuples.rows.rowCount && tuples.spilledBytes > 0; row++) {
+    if (tuples.fileOf(row) !== undefined) yield spilledTuple(state, row);
     else if (row % sliceRows === 0) yield undefined;
   }
   for (const history of [...finished.spaces.values()])
-    for (const block of [...history.blocks]) yield filedBlock(history, block);
+    for (const block of [...history.blocks]) yield spilledBlock(history, block);
 }
 
-function filedTuple(state: PartitionState, row: Row): Filed {
+function spilledTuple(state: PartitionState, row: Row): Spilled {
   const { tuples } = state;
   const id = tuples.idOf(row);
   const address = Uint8Array.from(tuples.addressOf(row) as FileAddress);
@@ -49,17 +49,17 @@ function filedTuple(state: PartitionState, row: Row): Filed {
     addresses: [address],
     restore: (contents) => {
       const now = tuples.rowOf(id) === row ? tuples.addressOf(row) : undefined;
-      if (now?.every((byte, at) => byte === address[at])) tuples.bringBack(row, contents);
+      if (now?.every((byte, at) => byte === address[at])) tuples.moveIn(row, contents);
     },
   };
 }
 
 /** Undefined if the block is in memory. */
-function filedBlock(history: SpaceHistory, block: Block): Filed | undefined {
+function spilledBlock(history: SpaceHistory, block: Block): Spilled | undefined {
   const { place, first, size, closedAt, count } = block;
   if (place.kind === 'memory') return undefined;
   return {
-    key: { space: history.terms.space, id: first },
+    key: { space: history.options.space, id: first },
     size,
     version: closedAt,
     addresses:
@@ -88,7 +88,7 @@ export function copyOf(state: PartitionState, files: FileStore, { space, id }: C
     version: state.isTainted ? 0 : version,
     isDamaged: false,
   });
-  const filed = (address: FileAddress | undefined, version: number): Copy => {
+  const spilled = (address: FileAddress | undefined, version: number): Copy => {
     const record = address && files.peek(address);
     if (record === undefined || record instanceof FileDamaged) return damaged;
     return found(unpackRecord(record), version);
@@ -98,23 +98,23 @@ export function copyOf(state: PartitionState, files: FileStore, { space, id }: C
     if (row === noRow) return absent;
     const address = state.tuples.addressOf(row);
     const version = tupleVersion(state, row);
-    return address ? filed(address, version) : found(state.tuples.kept(row).bytes, version);
+    return address ? spilled(address, version) : found(state.tuples.kept(row).bytes, version);
   }
   const block = state.finished.spaces.get(space as SpaceId)?.blockBefore(id + 1);
   if (block?.first !== id) return absent;
   const { place, closedAt } = block;
-  return place.kind === 'memory' ? found(place.jobs, closedAt) : filed(place.jobs, closedAt);
+  return place.kind === 'memory' ? found(place.jobs, closedAt) : spilled(place.jobs, closedAt);
 }
 
 /**
- * Whether a copy has the contents that were filed. The replicas may have applied different entries, so
- * either the version or the checksum of the record must prove it.
+ * Whether a copy has the contents that were spilled. The replicas may have applied different
+ * entries, so either the version or the checksum of the record must prove it.
  */
-export function isCopyOf(filed: Filed, { contents, version }: Copy, files: FileStore): boolean {
-  if (contents.length !== filed.size) return false;
-  if (version > 0 && version === filed.version) return true;
-  const [address] = filed.addresses;
+export function isCopyOf(spilled: Spilled, { contents, version }: Copy, files: FileStore): boolean {
+  if (contents.length !== spilled.size) return false;
+  if (version > 0 && version === spilled.version) return true;
+  const [address] = spilled.addresses;
   if (address === undefined) return false;
-  const record = packRecord(filed.key.space, contents, files.checksum);
+  const record = packRecord(spilled.key.space, contents, files.checksum);
   return word(record, 0) === placeAt(address).checksum;
 }

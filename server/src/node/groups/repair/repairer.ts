@@ -15,7 +15,7 @@ import { FileDamaged } from '../../storage/damage.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
-import { copyOf, type Filed, filedIn, isCopyOf } from './records.ts';
+import { copyOf, type Spilled, spilledIn, isCopyOf } from './records.ts';
 
 /** Size of the copies in one answer, in bytes. Calls between the two nodes wait behind it. */
 const batchBytes = 256 * 1_024;
@@ -24,7 +24,7 @@ const sliceItems = 1_024;
 /** Pause before the replicas are asked again for what they could not send, in ms. */
 const againMs = 1_000;
 /** How far the copies can be ahead of the node that writes them to files again, in bytes. */
-const unfiledBytesMax = 16 * 1_024 * 1_024;
+const unspilledBytesMax = 16 * 1_024 * 1_024;
 
 interface RepairerParts extends Pick<HostParts, 'storage' | 'groups' | 'life'> {
   /** Schedules a turn of the loop. */
@@ -99,16 +99,16 @@ export class Repairer {
   async *#damagedIn(
     attempt: Attempt,
     damages: ReadonlyMap<number, unknown>,
-  ): AsyncGenerator<readonly Filed[]> {
+  ): AsyncGenerator<readonly Spilled[]> {
     const { files } = this.#parts.storage;
-    const batch: Filed[] = [];
+    const batch: Spilled[] = [];
     let [count, bytes] = [0, 0];
-    for (const filed of filedIn(attempt.state)) {
-      const suspect = filed?.addresses.filter((at) => damages.has(placeAt(at).file)) ?? [];
-      if (filed !== undefined && (suspect.length > 0 || filed.addresses.length === 0)) {
+    for (const spilled of spilledIn(attempt.state)) {
+      const suspect = spilled?.addresses.filter((at) => damages.has(placeAt(at).file)) ?? [];
+      if (spilled !== undefined && (suspect.length > 0 || spilled.addresses.length === 0)) {
         const isIntact = suspect.every((at) => !(files.peek(at) instanceof FileDamaged));
-        if (suspect.length === 0 || !isIntact) batch.push(filed);
-        bytes += filed.size;
+        if (suspect.length === 0 || !isIntact) batch.push(spilled);
+        bytes += spilled.size;
       }
       count += 1;
       if (count < sliceItems && bytes < batchBytes && batch.length < manyMax) continue;
@@ -127,7 +127,7 @@ export class Repairer {
     await new Promise<void>((resolve) => this.#clock.soon(resolve));
     while (
       attempt.restored > 0 &&
-      tuples.largeBytes > largeMemoryBytes + unfiledBytesMax &&
+      tuples.largeBytes > largeMemoryBytes + unspilledBytesMax &&
       this.#isCurrent(attempt)
     ) {
       this.#parts.wake();
@@ -136,40 +136,40 @@ export class Repairer {
   }
 
   /** Asks one voter after the other, until all of a batch is restored. */
-  async #fetch(attempt: Attempt, batch: readonly Filed[]): Promise<void> {
+  async #fetch(attempt: Attempt, batch: readonly Spilled[]): Promise<void> {
     const { files } = this.#parts.storage;
     const { replica } = attempt.group;
     // The own copy of a block is enough if only its filter is damaged.
     const sources = new Set([replica.id, ...votersOf(replica.configuration)]);
     const missing = new Set(batch);
-    const mayExist = new Set<Filed>();
+    const mayExist = new Set<Spilled>();
     for (const source of sources) {
       const asked = [...missing];
       const copies = asked.length === 0 ? [] : await this.#copiesAt(attempt, source, asked);
       if (!this.#isCurrent(attempt)) return;
-      for (const [at, filed] of asked.entries()) {
+      for (const [at, spilled] of asked.entries()) {
         const copy = copies?.[at];
-        if (copy !== undefined && isCopyOf(filed, copy, files)) {
-          filed.restore(copy.contents.slice());
-          missing.delete(filed);
+        if (copy !== undefined && isCopyOf(spilled, copy, files)) {
+          spilled.restore(copy.contents.slice());
+          missing.delete(spilled);
           attempt.restored += 1;
-        } else if (copy?.isDamaged !== true) mayExist.add(filed);
+        } else if (copy?.isDamaged !== true) mayExist.add(spilled);
       }
     }
-    for (const filed of missing) {
+    for (const spilled of missing) {
       // A history must not stop its partition. Each check of the files asks for its blocks again.
-      if (filed.abandon !== undefined) {
-        const count = filed.abandon();
-        if (!mayExist.has(filed)) attempt.lostJobs += count;
-      } else if (mayExist.has(filed)) attempt.isOpen = true;
-      else attempt.lostTuples.push(filed.key.id as TupleId);
+      if (spilled.abandon !== undefined) {
+        const count = spilled.abandon();
+        if (!mayExist.has(spilled)) attempt.lostJobs += count;
+      } else if (mayExist.has(spilled)) attempt.isOpen = true;
+      else attempt.lostTuples.push(spilled.key.id as TupleId);
     }
   }
 
   async #copiesAt(
     { group, state }: Attempt,
     replica: number,
-    wanted: readonly Filed[],
+    wanted: readonly Spilled[],
   ): Promise<readonly Copy[] | undefined> {
     const keys = wanted.map(({ key }) => key);
     if (replica !== group.replica.id)

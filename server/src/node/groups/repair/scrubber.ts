@@ -8,7 +8,7 @@ import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
-import { filedIn } from './records.ts';
+import { spilledIn } from './records.ts';
 
 /** The scrubber pauses after it has read this many bytes. */
 const stepBytes = 256 * 1_024;
@@ -115,11 +115,11 @@ export class Scrubber {
     const { storage, loop, repairer } = this.#parts;
     const { state } = group;
     let hasLostBlock = false;
-    for (const filed of filedIn(state)) {
+    for (const spilled of spilledIn(state)) {
       if (group.isRemoved || group.state !== state) return;
-      hasLostBlock ||= filed?.addresses.length === 0;
+      hasLostBlock ||= spilled?.addresses.length === 0;
       let bytes = listedBytes;
-      for (const address of filed?.addresses ?? []) {
+      for (const address of spilled?.addresses ?? []) {
         const record = storage.files.check(address);
         if (record instanceof FileDamaged) loop.wake(group);
         else bytes += Math.max(readBytesMin, record.length);

@@ -2,7 +2,7 @@ import { DecodeError, hash64 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { type Clock, DiskError } from '../../../base/doors.ts';
 import type { GroupId, LogIndex, Term } from '../../../base/ids.ts';
-import type { SpaceLimits } from '../../../base/limits.ts';
+import type { StateLimits } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
@@ -46,7 +46,7 @@ export class SnapshotInstaller {
   count = 0;
   readonly #clock: Clock;
   readonly #storage: Storage;
-  readonly #limits: Partial<SpaceLimits>;
+  readonly #limits: Partial<StateLimits>;
   readonly #quiet: (group: GroupId) => Promise<void>;
   readonly #onFatal: (error: Error) => void;
   readonly #onWarning: (message: string) => void;
@@ -64,7 +64,7 @@ export class SnapshotInstaller {
   constructor(options: {
     clock: Clock;
     storage: Storage;
-    limits: Partial<SpaceLimits>;
+    limits: Partial<StateLimits>;
     onFatal: (error: Error) => void;
     onWarning: (message: string) => void;
     /**
@@ -249,7 +249,7 @@ export class SnapshotInstaller {
         loader.add(chunk);
         await pause();
       }
-      while (loader.goOn()) await pause();
+      while (loader.resume()) await pause();
       return loader.finish();
     } catch (error) {
       this.#tellUnreadable(group.id, error);

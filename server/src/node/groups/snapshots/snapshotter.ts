@@ -77,9 +77,9 @@ const logBytesShare = 3;
  * How often an idle node checks whether a snapshot is due, in ms. The check reads all groups, so it
  * costs more than the rest of a tick.
  */
-const lookMs = 100;
+const pollMs = 100;
 /** It also checks after this share of `snapshotTailBytes` was written. */
-const lookShare = 1 / 64;
+const pollShare = 1 / 64;
 
 /** A snapshot whose state is fixed, but not written yet. */
 interface Begun {
@@ -127,8 +127,8 @@ export class Snapshotter {
   /** The group of the current or last snapshot. */
   #at: GroupId | undefined;
   #stopping = false;
-  #lookAtMs = 0;
-  #lookedBytes = 0;
+  #pollAtMs = 0;
+  #scannedBytes = 0;
   #notBeforeMs = 0;
   #lowerAtMs = 0;
   /**
@@ -174,10 +174,10 @@ export class Snapshotter {
 
   /** Call it after each turn. `writtenBytes`: size of all entries since the start. */
   tick(nowMs: number, writtenBytes: number): void {
-    const isQuiet = writtenBytes - this.#lookedBytes < lookShare * this.#tailBytes;
-    if (isQuiet && nowMs < this.#lookAtMs && !this.#isFull) return;
-    this.#lookAtMs = nowMs + lookMs;
-    this.#lookedBytes = writtenBytes;
+    const isQuiet = writtenBytes - this.#scannedBytes < pollShare * this.#tailBytes;
+    if (isQuiet && nowMs < this.#pollAtMs && !this.#isFull) return;
+    this.#pollAtMs = nowMs + pollMs;
+    this.#scannedBytes = writtenBytes;
     this.poke();
   }
 

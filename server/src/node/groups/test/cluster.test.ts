@@ -10,7 +10,7 @@ import type {
   LogIndex,
   PartitionId,
   SessionId,
-  StampMs,
+  TimestampMs,
   Term,
 } from '../../../base/ids.ts';
 import { raftTickMs } from '../../../base/limits.ts';
@@ -96,7 +96,7 @@ test('an entry that the other nodes cannot read stops neither them nor the parti
   // As if a newer version had written a field without a level.
   const entry = {
     level: levels.levelMax,
-    stampMs: 1 as StampMs,
+    timestampMs: 1 as TimestampMs,
     command: { kind: 'lead' },
   } as const;
   const payload = Uint8Array.of(...encodeMessage(writeEntry, entry), 0xf8, 0x01, 1);
@@ -201,12 +201,12 @@ test('a replica with a shortened log does not start, so its vote cannot lose ack
   for (const node of cluster.nodes) node.crash(true);
   cluster.heal();
   cut.disk.shorten('log/000000000001', 20_000);
-  const refused: unknown[] = [];
-  cut.boot().catch((error: unknown) => refused.push(error));
+  const rejected: unknown[] = [];
+  cut.boot().catch((error: unknown) => rejected.push(error));
   await cluster.boot(behind);
   await cluster.run(5_000);
   t.is(behind.host?.epochOf(p1), undefined, 'there is no majority');
-  t.true(refused[0] instanceof LogDamaged);
+  t.true(rejected[0] instanceof LogDamaged);
   await cluster.boot(leader);
   const next = await cluster.leaderOf(p1);
   t.is(readyCount(next), 100);
@@ -255,9 +255,9 @@ test('a deposed leader answers no read, even if it does not know that it was dep
   t.false(router.kinds(asked).includes('counted'), router.kinds(asked).join());
   t.is(old.host?.epochOf(p1), undefined);
   const later = router.count(p1);
-  const refused = await cluster.answer(router, later);
-  t.is(refused.kind, 'not-leader');
-  t.is(refused.epoch, next.host?.epochOf(p1) ?? (0 as Term));
+  const rejected = await cluster.answer(router, later);
+  t.is(rejected.kind, 'not-leader');
+  t.is(rejected.epoch, next.host?.epochOf(p1) ?? (0 as Term));
 });
 
 test('Raft messages that arrive before a turn take effect before its requests', async (t) => {
@@ -279,7 +279,7 @@ test('Raft messages that arrive before a turn take effect before its requests', 
 
 test('a follower that is far behind gets a snapshot and converges', async (t) => {
   // Without a history, snapshots are smaller than the log that they replace.
-  const cluster = await HostCluster.start({ snapshotTailBytes: 4_000, historyBytesMax: 0 });
+  const cluster = await HostCluster.start({ snapshotTailBytes: 4_000, eventBytesMax: 0 });
   const leader = await cluster.leaderOf(p1);
   const [behind] = cluster.others(leader) as [ClusterNode];
   behind.crash(true);
@@ -302,7 +302,7 @@ test('a follower that is far behind gets a snapshot and converges', async (t) =>
 });
 
 test('a follower can continue from the log even if the leader has written another snapshot', async (t) => {
-  const cluster = await HostCluster.start({ snapshotTailBytes: 8_000, historyBytesMax: 0 });
+  const cluster = await HostCluster.start({ snapshotTailBytes: 8_000, eventBytesMax: 0 });
   const leader = await cluster.leaderOf(p1);
   const [behind] = cluster.others(leader) as [ClusterNode];
   const newest = (): string | undefined =>
@@ -326,7 +326,7 @@ test('a follower can continue from the log even if the leader has written anothe
 });
 
 test('a replica can be added as a learner, promoted, and removed without leaving files', async (t) => {
-  const cluster = await HostCluster.start({ nodes: 4, founders: 3, snapshotTailBytes: 4_000 });
+  const cluster = await HostCluster.start({ nodes: 4, initialMembers: 3, snapshotTailBytes: 4_000 });
   const joiner = cluster.node(4);
   await load(cluster, await cluster.leaderOf(p1), 60);
   await cluster.boot(joiner);
@@ -365,17 +365,17 @@ test('a replica can be added as a learner, promoted, and removed without leaving
   await cluster.boot(joiner);
   t.is(new Set(await cluster.agree(p1)).size, 1);
 
-  // A founder whose replica was removed does not create a new one.
-  const founder = cluster.node(3);
+  // An initial member whose replica was removed does not create a new one.
+  const initialMember = cluster.node(3);
   await cluster.change(p1, { kind: StepKind.remove, replica: 3 });
   await cluster.run(3_000);
-  await bury(cluster, founder);
-  t.deepEqual(filesOf(founder), []);
-  founder.crash(true);
-  await cluster.boot(founder);
+  await bury(cluster, initialMember);
+  t.deepEqual(filesOf(initialMember), []);
+  initialMember.crash(true);
+  await cluster.boot(initialMember);
   await cluster.run(2_000);
-  t.is(founder.host?.replicaOf(p1), undefined);
-  t.deepEqual(filesOf(founder), []);
+  t.is(initialMember.host?.replicaOf(p1), undefined);
+  t.deepEqual(filesOf(initialMember), []);
   t.deepEqual(cluster.fatal, []);
 });
 
@@ -413,13 +413,13 @@ for (const machine of [false, true]) {
   });
 }
 
-test('a cluster is founded once, with one id, in whatever order its founders start', async (t) => {
+test('a cluster is bootstrapped once, with one id, in whatever order its initial members start', async (t) => {
   const cluster = new HostCluster({ seed: 5 });
   await cluster.boot(cluster.node(2));
   await cluster.run(5_000);
   t.false(
-    cluster.host(cluster.node(2)).map.cluster.founded,
-    'a single founder of three founds no cluster',
+    cluster.host(cluster.node(2)).map.cluster.bootstrapped,
+    'a single initial member of three bootstraps no cluster',
   );
   await cluster.boot(cluster.node(1));
   await cluster.leaderOf(p1);
@@ -432,15 +432,15 @@ test('a cluster is founded once, with one id, in whatever order its founders sta
   await cluster.boot(...cluster.nodes);
   await cluster.leaderOf(p2);
   t.deepEqual([...ids()], [id]);
-  // A repeated founding adds no entries: the founders are voters in both groups.
+  // A repeated bootstrap adds no entries: the initial members are voters in both groups.
   for (const node of cluster.nodes) {
     t.deepEqual(node.host?.replicaOf(0 as GroupId)?.configuration.voters, [1, 2, 3]);
     t.deepEqual(node.host?.replicaOf(p1)?.configuration.voters, [1, 2, 3]);
   }
 });
 
-test('founders that lose power at any disk call of their first start still found one cluster', async (t) => {
-  const cuts = { starting: 0, founding: 0, electing: 0 };
+test('initial members that lose power at any disk call of their first start still found one cluster', async (t) => {
+  const cuts = { starting: 0, bootstrap: 0, electing: 0 };
   for (let cut = 1; ; cut += 1) {
     const cluster = new HostCluster({ seed: cut, partitions: 1 });
     const [one, two] = [cluster.node(1), cluster.node(2)];
@@ -457,7 +457,7 @@ test('founders that lose power at any disk call of their first start still found
     if (calls < cut) break;
     if (cluster.nodes.some(({ host }) => host === undefined)) cuts.starting += 1;
     else if (cluster.nodes.every(({ host }) => host?.replicaOf(p1) === undefined))
-      cuts.founding += 1;
+      cuts.bootstrap += 1;
     else cuts.electing += 1;
     for (const node of [one, two]) {
       node.disk.onCall = undefined;
@@ -475,12 +475,12 @@ test('founders that lose power at any disk call of their first start still found
     t.deepEqual(cluster.fatal, []);
   }
   t.true(cuts.starting > 20);
-  t.true(cuts.founding > 10);
+  t.true(cuts.bootstrap > 10);
   t.true(cuts.electing > 10);
 });
 
-test('a joining node founds nothing, and the commit index is written in time', async (t) => {
-  const cluster = await HostCluster.start({ nodes: 4, founders: 3 });
+test('a joining node bootstraps nothing, and the commit index is written in time', async (t) => {
+  const cluster = await HostCluster.start({ nodes: 4, initialMembers: 3 });
   const leader = await cluster.leaderOf(p1);
   const router = cluster.router(leader);
   await cluster.answer(router, router.write(p1, ['a']));
@@ -495,17 +495,17 @@ test('a joining node founds nothing, and the commit index is written in time', a
   }
 });
 
-test("a leadership's stamps start at the median of the voters' clocks [4.24]", async (t) => {
+test("a leadership's timestamps start at the median of the voters' clocks [4.24]", async (t) => {
   const base = 1_700_000_000_000;
   const cluster = await HostCluster.start({ wallMs: [base, base + 1_000_000_000, base + 500] });
   for (let life = 0; life < 4; life += 1) {
     const leader = await cluster.leaderOf(p1);
     const router = cluster.router(leader);
     await cluster.answer(router, router.write(p1, [life]));
-    const stampMs = leader.host?.stateOfPartition(p1).stampMs ?? 0;
+    const timestampMs = leader.host?.stateOfPartition(p1).timestampMs ?? 0;
     const trueMs = base + cluster.scheduler.nowMs;
-    t.true(stampMs > trueMs - 5_000, `${stampMs - trueMs}`);
-    t.true(stampMs < trueMs + 5_000, `${stampMs - trueMs}`);
+    t.true(timestampMs > trueMs - 5_000, `${timestampMs - trueMs}`);
+    t.true(timestampMs < trueMs + 5_000, `${timestampMs - trueMs}`);
     const [target] = cluster.others(leader) as [ClusterNode];
     leader.host?.handOver(p1, target.id);
     await cluster.until(

@@ -6,7 +6,7 @@ import type { SimDisk } from '../../../../sim/disk.ts';
 import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
 import { present } from '../../../base/assert.ts';
 import type { PartitionId, Sequence, SpaceId, TupleId } from '../../../base/ids.ts';
-import { idleStampMs } from '../../../base/limits.ts';
+import { idleTimestampMs } from '../../../base/limits.ts';
 import { jobTestOf, withoutMatches } from '../../../core/partition/finished/block-search.ts';
 import type { HostOptions } from '../host-options.ts';
 
@@ -19,7 +19,7 @@ const options: Partial<HostOptions> = {
   partitions: 1,
   eraseMs,
   largeMemoryBytes: 0,
-  spaceLimits: { historyMs: eventsMs, requestResultMs: eventsMs, doneBlockBytes: 5_000 },
+  stateLimits: { eventAgeMs: eventsMs, requestResultMs: eventsMs, doneBlockBytes: 5_000 },
   hashesCuts: true,
 };
 
@@ -72,13 +72,13 @@ test('a node with nothing to erase rewrites nothing, although it logs its clock 
   await world.time.run(boundMs);
   const state = (): unknown => [host.stats().snapshots, world.disk.files()];
   const [before, frame] = [state(), host.logFrame];
-  await world.time.run(idleStampMs + 2 * eraseMs);
+  await world.time.run(idleTimestampMs + 2 * eraseMs);
   t.notDeepEqual(host.logFrame, frame);
   t.deepEqual(state(), before);
 });
 
 test('a dropped space leaves the folder within a minute, with its events [4.32]', async (t) => {
-  const { world, host, write } = await started({ eraseMs: undefined, spaceLimits: {} });
+  const { world, host, write } = await started({ eraseMs: undefined, stateLimits: {} });
   await world.createSpace(host, 'people');
   await write('person', { space: present(host.map.cluster.space('people'), 'it exists').id });
   await world.dropSpace(host, 'people');
@@ -121,7 +121,7 @@ test('a session that stays open does not keep the tuple that it has replaced [4.
   const after = { slot: tuples.rows.slot(row), bytes: encodeTuple(['job']), leaseMs: undefined };
   const replace = router.send(p1, {
     kind: 'mutate',
-    operation: { kind: 'session', session: opened.session, sequence, floor: sequence },
+    operation: { kind: 'session', session: opened.session, sequence, lowWatermark: sequence },
     epoch: present(host.epochOf(p1), 'it leads'),
     change: { kind: 'replace', space: defaultSpace, target, ...after },
   });

@@ -7,7 +7,7 @@ import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
 import {
   backlog,
   filesOn,
-  filing,
+  spilling,
   job,
   jobsIn,
   p1,
@@ -28,7 +28,7 @@ test('large tuples leave the memory, and a start does not read them [4.30]', asy
   const readNow = world.disk.readNow.bind(world.disk);
   world.disk.readNow = () => t.fail('a file was read');
   const again = await world.start(options);
-  t.true(again.stateOfPartition(p1).tuples.filedBytes > 190 * tupleBytes);
+  t.true(again.stateOfPartition(p1).tuples.spilledBytes > 190 * tupleBytes);
   world.disk.readNow = readNow;
   t.is(jobsIn(again).length, 200);
   await world.close(again);
@@ -126,8 +126,8 @@ test('a follower that catches up gets only the tuples that it lacks [4.30]', asy
   const cluster = await HostCluster.start({
     partitions: 1,
     snapshotTailBytes: 4_000,
-    historyBytesMax: 0,
-    filing: { ...filing, largeBytesMin: 1_024 },
+    eventBytesMax: 0,
+    spilling: { ...spilling, largeBytesMin: 1_024 },
   });
   const leader = await cluster.leaderOf(p1);
   const router = cluster.router(leader);
@@ -158,10 +158,10 @@ test('a follower that catches up gets only the tuples that it lacks [4.30]', asy
   t.deepEqual(cluster.fatal, []);
 });
 
-test('a tuple does not get the contents of a removed one, if its leader changes while that is filed [4.30]', async (t) => {
+test('a tuple does not get the contents of a removed one, if its leader changes while that is spilled [4.30]', async (t) => {
   const cluster = await HostCluster.start({
     partitions: 1,
-    filing: { ...filing, largeBytesMin: 1_024 },
+    spilling: { ...spilling, largeBytesMin: 1_024 },
   });
   const old = await cluster.leaderOf(p1);
   const [next] = cluster.others(old) as [ClusterNode];

@@ -12,7 +12,7 @@ import { Storage } from '../../storage/storage.ts';
 const map = 0 as GroupId;
 const partition = 1 as GroupId;
 
-/** A node that was founded and stopped, and whose storage another version has then changed. */
+/** A node that was bootstrapped and stopped, and whose storage another version has then changed. */
 async function written(write: (storage: Storage, next: LogIndex) => Promise<void>, group: GroupId) {
   const world = new HostWorld();
   const host = await world.start({ partitions: 1, snapshotTailBytes: 1 });
@@ -49,7 +49,7 @@ function snapshot(group: GroupId, change: (chunk: Uint8Array, context: Uint8Arra
   };
 }
 
-async function refused(t: ExecutionContext, world: HostWorld, told: RegExp): Promise<void> {
+async function rejected(t: ExecutionContext, world: HostWorld, told: RegExp): Promise<void> {
   const files = world.disk.files();
   const error = await t.throwsAsync(world.start(), { instanceOf: FormatError });
   t.regex(error?.message ?? '', told);
@@ -69,14 +69,14 @@ test('an entry of another level is rejected with its file, both levels and a fix
   const world = await written(entry(partition, Uint8Array.of(0x08, 77, 0xff, 0xff)), partition);
   const told =
     /^log\/00000000000\d: the log entry has level 77, this version reads levels? 16( to \d+)?$/;
-  await refused(t, world, told);
+  await rejected(t, world, told);
 });
 
 test('a cluster map entry of another level is rejected the same way', async (t) => {
   const world = await written(entry(map, Uint8Array.of(0x08, 77)), map);
   const told =
     /^log\/00000000000\d: the cluster map's log entry has level 77, this version reads levels? 16( to \d+)?$/;
-  await refused(t, world, told);
+  await rejected(t, world, told);
 });
 
 test('a snapshot of another level is rejected with its file, both levels and a fix', async (t) => {
@@ -88,7 +88,7 @@ test('a snapshot of another level is rejected with its file, both levels and a f
   );
   const told =
     /^snapshots\/001-\d+-\d+8: the snapshot has level 77, this version reads levels? 16( to \d+)?$/;
-  await refused(t, world, told);
+  await rejected(t, world, told);
 });
 
 test('a cluster map snapshot of another level is rejected the same way', async (t) => {
@@ -100,14 +100,14 @@ test('a cluster map snapshot of another level is rejected the same way', async (
   );
   const told =
     /^snapshots\/000-\d+-\d+8: the cluster map's snapshot has level 77, this version reads levels? 16( to \d+)?$/;
-  await refused(t, world, told);
+  await rejected(t, world, told);
 });
 
 test('a configuration change of another format is rejected the same way', async (t) => {
   const world = await written(entry(partition, Uint8Array.of(77), 1), partition);
   const told =
     /^log\/00000000000\d: the change of a configuration has format 77, this version reads format 1$/;
-  await refused(t, world, told);
+  await rejected(t, world, told);
 });
 
 test('a configuration of another format in a snapshot is rejected the same way', async (t) => {
@@ -119,5 +119,5 @@ test('a configuration of another format in a snapshot is rejected the same way',
   );
   const told =
     /^snapshots\/001-\d+-\d+8: the configuration has format 77, this version reads format 1$/;
-  await refused(t, world, told);
+  await rejected(t, world, told);
 });

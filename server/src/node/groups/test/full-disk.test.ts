@@ -17,7 +17,7 @@ const small: Partial<HostOptions> = {
   segmentBytes: 640 * 1024,
   reserveBytesMin: 80 * 1024,
   snapshotTailBytes: 40 * 1024,
-  spaceLimits: { historyBytesMax: 80 * 1024 },
+  stateLimits: { eventBytesMax: 80 * 1024 },
 };
 /** Number of calls that are sent together. */
 const atOnce = 64;
@@ -106,8 +106,8 @@ for (const bytes of [1_000, 9_000]) {
 
 test('a history loses its oldest jobs if it keeps the disk full, but not while tuples do [13.3]', async (t) => {
   const world = new HostWorld(1, { capacityBytes });
-  const spaceLimits = { ...small.spaceLimits, doneBlockBytes: 8_192 };
-  const host = await world.start({ ...small, partitions: 1, spaceLimits, fileBytes: 320 * 1024 });
+  const stateLimits = { ...small.stateLimits, doneBlockBytes: 8_192 };
+  const host = await world.start({ ...small, partitions: 1, stateLimits, fileBytes: 320 * 1024 });
   const quotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0, keepDoneMs: 86_400_000 };
   await world.createSpace(host, 'kept', { quotas: quotas as SpaceQuotas });
   const space = (defaultSpace + 1) as SpaceId;
@@ -137,6 +137,6 @@ test('a history loses its oldest jobs if it keeps the disk full, but not while t
   await world.time.run(6 * againMs);
   t.not(await write(), undefined);
   t.true((history()?.cutMs ?? 0) > 0 && (history()?.count ?? 0) > 0);
-  t.is(history()?.terms.bytesMax, doneBytesDefault, 'the history can grow again');
+  t.is(history()?.options.bytesMax, doneBytesDefault, 'the history can grow again');
   await world.close(host);
 });

@@ -34,7 +34,7 @@ async function write(cluster: HostCluster, leaseMs = longMs): Promise<string> {
     const router = cluster.router(await cluster.leaderOf(p1));
     const answer = await cluster.answer(router, router.write(p1, [text], { leaseMs }));
     router.detach();
-    if (answer.kind === 'refused') return answer.reason;
+    if (answer.kind === 'rejected') return answer.reason;
     if (answer.kind !== 'not-leader') return answer.kind;
   }
 }
@@ -201,7 +201,7 @@ function fullFollower(rooms: Record<number, ReturnType<Peers['roomAt']>>, logRoo
     peers,
     onWarning: () => undefined,
   });
-  room.look(0);
+  room.poll(0);
   return (nowMs: number, index: number, commit: number, id: number = p1): boolean => {
     const append = new Message(MessageKind.append, 2, 1, 5);
     append.entries = [new Entry(5, index, EntryKind.normal, noBytes)];
@@ -289,7 +289,7 @@ test('the reserve for workers counts what was added since the node became full [
   const usedAfter = (bytes: number, now: Full | undefined): number => {
     slabs.liveBytes += bytes;
     full = now;
-    room.look(0);
+    room.poll(0);
     return room.usedReserveBytes;
   };
   t.is(usedAfter(0, 'memory'), 0);

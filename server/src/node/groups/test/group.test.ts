@@ -204,8 +204,8 @@ test('if the target of a transfer is lost, the old leader ends its term and may 
   t.is(members.all.filter(({ group: { epoch } }) => epoch !== undefined).length, 1);
 });
 
-/** The stamp of the first entry of replica 1's leadership, with these wall clocks. */
-function firstStampOf(
+/** The timestamp of the first entry of replica 1's leadership, with these wall clocks. */
+function firstTimestampOf(
   walls: readonly number[],
   options: { readonly silent?: readonly number[]; readonly lastMs?: number } = {},
 ): number | undefined {
@@ -217,45 +217,45 @@ function firstStampOf(
     members.of(2).replica.resign();
     members.exchange();
   }
-  const before = members.of(1).group.stamps.length;
+  const before = members.of(1).group.timestamps.length;
   for (const [at, wallMs] of walls.entries()) members.of(at + 1).wallMs = wallMs;
   for (const id of options.silent ?? []) members.cut.add(id);
   members.lead(1);
-  return members.of(1).group.stamps[before];
+  return members.of(1).group.timestamps[before];
 }
 
-test("a leadership's stamps start at the lower median of the voters' wall clocks (§4) [4.24]", (t) => {
-  t.is(firstStampOf([5_000]), 5_000, 'alone');
-  t.is(firstStampOf([5_000, 7_000]), 5_000, 'a single clock');
-  t.is(firstStampOf([7_000, 5_000]), 5_000, 'the lower of two');
-  t.is(firstStampOf([5_000, 7_000, 9_000]), 7_000, 'the middle of three');
-  t.is(firstStampOf([900_000_000, 5_000, 7_000]), 7_000, "the leader's own clock is far ahead");
-  t.is(firstStampOf([5_000, 900_000_000, 7_000]), 7_000, "a voter's clock is far ahead");
+test("a leadership's timestamps start at the lower median of the voters' wall clocks (§4) [4.24]", (t) => {
+  t.is(firstTimestampOf([5_000]), 5_000, 'alone');
+  t.is(firstTimestampOf([5_000, 7_000]), 5_000, 'a single clock');
+  t.is(firstTimestampOf([7_000, 5_000]), 5_000, 'the lower of two');
+  t.is(firstTimestampOf([5_000, 7_000, 9_000]), 7_000, 'the middle of three');
+  t.is(firstTimestampOf([900_000_000, 5_000, 7_000]), 7_000, "the leader's own clock is far ahead");
+  t.is(firstTimestampOf([5_000, 900_000_000, 7_000]), 7_000, "a voter's clock is far ahead");
   t.is(
-    firstStampOf([900_000_000, 5_000, 1], { silent: [3] }),
+    firstTimestampOf([900_000_000, 5_000, 1], { silent: [3] }),
     5_000,
     'the third replica does not vote',
   );
 });
 
-test("stamps continue from the last one if the voters' clocks are behind it [4.24]", (t) => {
-  t.is(firstStampOf([5_000, 6_000, 7_000], { lastMs: 8_000 }), 8_000);
-  t.is(firstStampOf([5_000, 9_000, 9_500], { lastMs: 8_000 }), 9_000);
+test("timestamps continue from the last one if the voters' clocks are behind it [4.24]", (t) => {
+  t.is(firstTimestampOf([5_000, 6_000, 7_000], { lastMs: 8_000 }), 8_000);
+  t.is(firstTimestampOf([5_000, 9_000, 9_500], { lastMs: 8_000 }), 9_000);
 });
 
-test("stamps advance while there is no leader, even if a voter's wall clock is far behind [4.24]", (t) => {
+test("timestamps advance while there is no leader, even if a voter's wall clock is far behind [4.24]", (t) => {
   const members = wordMembers(3);
   members.lead(2);
   members.tick(2);
-  const last = members.of(2).group.stamps.at(-1) ?? 0;
+  const last = members.of(2).group.timestamps.at(-1) ?? 0;
   members.cut.add(2);
   members.nowMs += 60_000;
   members.of(3).wallMs = 1;
   const { group } = members.lead(1);
-  t.is(group.stamps.at(-1), last + 60_000);
+  t.is(group.timestamps.at(-1), last + 60_000);
 });
 
-test('stamps continue from the end of the log, even if it was not applied when the leadership began', (t) => {
+test('timestamps continue from the end of the log, even if it was not applied when the leadership began', (t) => {
   const members = wordMembers(3);
   for (const [id, wallMs] of [1_000_000, 1_000_000, 1_000].entries())
     members.of(id + 1).wallMs = wallMs;
@@ -274,14 +274,14 @@ test('stamps continue from the end of the log, even if it was not applied when t
     return !brings;
   };
   members.exchange();
-  const late = group.stamps.at(-1) ?? 0;
+  const late = group.timestamps.at(-1) ?? 0;
   t.is(late, 1_000_000 + 7_200_000);
   members.loses = () => false;
   members.cut.add(1);
   const next = members.lead(3).group;
-  t.is(next.stamps.at(-2), late, 'the clock of the new leader is behind the log');
-  t.is(next.stampMs(members.nowMs) as number, late);
-  t.is(next.stampMs(members.nowMs + 5) as number, late + 5);
+  t.is(next.timestamps.at(-2), late, 'the clock of the new leader is behind the log');
+  t.is(next.timestampMs(members.nowMs) as number, late);
+  t.is(next.timestampMs(members.nowMs + 5) as number, late + 5);
 });
 
 test('wall clocks count only in the election that they were sent for', (t) => {
@@ -292,11 +292,11 @@ test('wall clocks count only in the election that they were sent for', (t) => {
   for (const id of [2, 3]) group.votedFor(id, 1, 900_000_000);
   members.cut.add(2);
   members.lead(1);
-  t.deepEqual(group.stamps, [5_000], "the leader's own clock and that of replica 3");
+  t.deepEqual(group.timestamps, [5_000], "the leader's own clock and that of replica 3");
 
   const alone = wordMembers(1);
   alone.of(1).group.votedFor(2, 1, 500);
-  t.deepEqual(alone.lead(1).group.stamps, [1_000], 'the vote came in an earlier term');
+  t.deepEqual(alone.lead(1).group.timestamps, [1_000], 'the vote came in an earlier term');
 });
 
 test('a late vote of an earlier term changes nothing', (t) => {
@@ -305,7 +305,7 @@ test('a late vote of an earlier term changes nothing', (t) => {
   group.votedFor(2, 2, 500);
   group.votedFor(3, 1, 900_000_000);
   group.votedFor(4, 1, 900_000_000);
-  t.deepEqual(members.lead(1).group.stamps, [500]);
+  t.deepEqual(members.lead(1).group.timestamps, [500]);
 });
 
 test('reads that wait for confirmation end with the leadership, and do not return in a later one (L2)', (t) => {

@@ -1,6 +1,6 @@
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import type { GroupId, Slot, StampMs, TupleId } from '../../../base/ids.ts';
+import type { GroupId, Slot, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { SpaceHistory } from '../../../core/partition/finished/space-history.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
@@ -8,21 +8,23 @@ import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { FileStore, FileWriter } from '../../storage/file-store.ts';
 import { hostChecksum as checksum } from '../../system/checksum.ts';
 import { MemoryDisk } from '../../system/memory-disk.ts';
-import { fileBlocks, lostRecord } from '../history-filer.ts';
+import { spillBlocks, lostRecord } from '../history-filer.ts';
 import { withAddresses, withRecords } from '../snapshots/snapshot-records.ts';
 
 const limits = { doneBlockBytes: 1 };
 const group = 1 as GroupId;
 
-/** A replica that has finished so many jobs. Each is a block, and the first `filed` are in a file. */
-async function replicaOf(jobs: number, filed: number) {
+/**
+ * A replica that has finished so many jobs. Each is a block, and the first `spilled` are in a file.
+ */
+async function replicaOf(jobs: number, spilled: number) {
   const files = await FileStore.open(new MemoryDisk(), { checksum });
   const driver = new Driver();
   const { partition } = driver.state;
   const state = new PartitionState({ partition, limits, read: (address) => files.read(address) });
   driver.state = state;
-  const terms = { space: home, mapStampMs: 1 as StampMs, keepMs: 60_000, bytesMax: 2 ** 20 };
-  driver.do({ kind: 'keep-done', ...terms });
+  const options = { space: home, mapTimestampMs: 1 as TimestampMs, keepMs: 60_000, bytesMax: 2 ** 20 };
+  driver.do({ kind: 'keep-done', ...options });
   const writer = new FileWriter(files, group);
   for (let job = 1; job <= jobs; job += 1) {
     const tuples = [{ slot: 0 as Slot, bytes: encodeTuple(['job', job]), leaseMs: undefined }];
@@ -30,7 +32,7 @@ async function replicaOf(jobs: number, filed: number) {
     driver.do({ kind: 'write', space: home, tuples, ...others });
     driver.cancel((2 ** 44 + job) as TupleId);
     const append: FileWriter['append'] = (records) => writer.append(records);
-    if (job <= filed) await fileBlocks(historyIn(state), append, checksum, async () => true);
+    if (job <= spilled) await spillBlocks(historyIn(state), append, checksum, async () => true);
   }
   return { files, state };
 }

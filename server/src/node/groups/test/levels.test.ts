@@ -10,7 +10,7 @@ import {
 } from '../../../../sim/host-world.ts';
 import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
 import { present } from '../../../base/assert.ts';
-import type { CallId, PartitionId, SessionId, StampMs, TupleId } from '../../../base/ids.ts';
+import type { CallId, PartitionId, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import type { MapOutcome } from '../../../schema/gen/coordination.ts';
 import { writeEntry } from '../../../schema/gen/log.ts';
@@ -153,7 +153,7 @@ test('entries that are not applied count as data, because an older version could
   await setLevel(cluster, low);
   const leader = await cluster.leaderOf(p1);
   cluster.isolate(leader);
-  const entry = { level: high, stampMs: 1 as StampMs, command: { kind: 'lead' } } as const;
+  const entry = { level: high, timestampMs: 1 as TimestampMs, command: { kind: 'lead' } } as const;
   leader.host?.replicaOf(p1)?.propose(encodeMessage(writeEntry, entry));
   t.is(leader.host?.dataLevel, high);
 });
@@ -183,7 +183,7 @@ test('a leader applies only what the level allows in the log, as its followers d
   const settlement = {
     kind: 'complete',
     tuples: [{ ...tupleOf(p1, ['due']), schedule: 'nightly' }],
-    parcels: [],
+    outboxMessages: [],
   } as const;
   for (const sequence of [1, 2]) {
     await cluster.answer(router, router.write(p1, ['job']));

@@ -2,19 +2,19 @@ import test from 'ava';
 import { defaultSpace, tupleOf } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
 import type { Clock } from '../../../base/doors.ts';
-import type { LogIndex, PartitionId, SessionId, StampMs, Term } from '../../../base/ids.ts';
+import type { LogIndex, PartitionId, SessionId, TimestampMs, Term } from '../../../base/ids.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import type { FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Payloads } from '../loop/payloads.ts';
 import { Slice } from '../loop/slice.ts';
 import { PartitionGroup } from '../partition-group.ts';
-import { foundingStart } from '../recovery/founding.ts';
+import { bootstrapStart } from '../recovery/founding.ts';
 import { Replica, type TurnBatch } from '../replica.ts';
 import { type MakeGroup, Members } from './testing-groups.ts';
 
 const partition = 1 as PartitionId;
-/** The founding has term 1, the first election term 2. */
+/** The bootstrap has term 1, the first election term 2. */
 const term = 2 as Term;
 
 /** A clock that does not move, so that no slice ends. */
@@ -42,7 +42,7 @@ class Fixture {
   readonly slice = new Slice(clock);
   readonly #state = new PartitionState({ partition });
   readonly #replica = new Replica(
-    foundingStart(partition, 1, [1]),
+    bootstrapStart(partition, 1, [1]),
     { send: () => undefined },
     { random: new Prng(1, 'partition-group') },
   );
@@ -62,7 +62,7 @@ class Fixture {
       room: { ...room, fullFor: () => this.full },
       map: {
         ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },
-        ...{ quotas: new Map(), stampMs: 0 as StampMs },
+        ...{ quotas: new Map(), timestampMs: 0 as TimestampMs },
       },
       serving: (_partition, epoch) => this.serving.push(epoch),
       steppedDown: (_partition, epoch) => this.steppedDown.push(epoch),
@@ -208,9 +208,9 @@ test('messages in the inbox when a leadership ends get a definite not-leader', (
   t.is(group.waitingCount, 0);
   t.is(group.leader, undefined);
   t.deepEqual(fixture.steppedDown, [term]);
-  const refused = fixture.sent.filter(({ kind }) => kind === 'not-leader');
+  const rejected = fixture.sent.filter(({ kind }) => kind === 'not-leader');
   t.deepEqual(
-    refused.map((each) => [each.call, each.kind === 'not-leader' && each.definite]),
+    rejected.map((each) => [each.call, each.kind === 'not-leader' && each.definite]),
     [
       [2, true],
       [3, true],
@@ -220,7 +220,7 @@ test('messages in the inbox when a leadership ends get a definite not-leader', (
     fixture.sent.some(({ call }) => call === 1),
     'a proposed change may still take effect, so it gets no answer',
   );
-  for (const { epoch } of refused) t.is(epoch, term, 'the answer names the old leadership');
+  for (const { epoch } of rejected) t.is(epoch, term, 'the answer names the old leadership');
 });
 
 test('a rejection never names an older leadership than the one that was asked', (t) => {
@@ -251,7 +251,7 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
       room,
       map: {
         ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },
-        ...{ quotas: new Map(), stampMs: 0 as StampMs },
+        ...{ quotas: new Map(), timestampMs: 0 as TimestampMs },
       },
       serving: () => undefined,
       steppedDown: () => undefined,
@@ -271,7 +271,7 @@ test('a new leader continues with a clock that was set back, even if it has not 
   members.tick(1);
   for (const member of members.all) member.wallMs = 1_000;
   members.of(2).isApplyHeld = true;
-  group.setClock(1_000 - group.stampMs(members.nowMs), members.nowMs);
+  group.setClock(1_000 - group.timestampMs(members.nowMs), members.nowMs);
   t.false(group.takesWork, 'its state still has the old clock');
   members.exchange();
   t.true(group.takesWork);
@@ -280,7 +280,7 @@ test('a new leader continues with a clock that was set back, even if it has not 
   members.of(2).isApplyHeld = false;
   members.tick(1);
   t.true(next.takesWork);
-  t.true(next.state.stampMs < 60_000);
+  t.true(next.state.timestampMs < 60_000);
 });
 
 test('a leader does not search while other replicas may have applied more (I5)', (t) => {

@@ -1,13 +1,13 @@
 import { compileTemplate, encodeTemplate, matching, Template } from '@tuplet/proto';
 import test from 'ava';
 import { defaultSpace, HostWorld, tupleOf } from '../../../../sim/host-world.ts';
-import type { GroupId, LogIndex, PartitionId, SpaceId, StampMs, Term } from '../../../base/ids.ts';
+import type { GroupId, LogIndex, PartitionId, SpaceId, TimestampMs, Term } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { PartitionHost } from '../partition-host.ts';
-import { foundingAll } from '../recovery/founding.ts';
+import { bootstrapAll } from '../recovery/founding.ts';
 
 const mapGroup = 0 as GroupId;
 const p1 = 1 as PartitionId;
@@ -31,7 +31,7 @@ const largeBytes = 500_000;
 /** An entry of the cluster map with so many bytes. */
 function largeChange(): Uint8Array {
   const command = { kind: 'set-access', access: new Uint8Array(largeBytes), revision: 0 } as const;
-  return encodeMessage(writeMapEntry, { level: levels.levelMax, stampMs: 1 as StampMs, command });
+  return encodeMessage(writeMapEntry, { level: levels.levelMax, timestampMs: 1 as TimestampMs, command });
 }
 
 test('an empty data folder becomes a cluster of 16 partitions with the space "default" [6.6]', async (t) => {
@@ -43,7 +43,7 @@ test('an empty data folder becomes a cluster of 16 partitions with the space "de
   await world.close(host);
 });
 
-test('a founded cluster keeps its number of partitions, and rejects another [6.6]', async (t) => {
+test('a bootstrapped cluster keeps its number of partitions, and rejects another [6.6]', async (t) => {
   const world = new HostWorld();
   const first = await world.start({ partitions: 3 });
   const { clusterId } = first.map.cluster;
@@ -73,7 +73,7 @@ test('an entry that cannot be encoded fails its call, and the node continues [10
   const failed = await world.answer(router, router.write(p1, ['a'], { leaseMs: 0.5 }));
   t.like(failed, {
     kind: 'result',
-    result: { kind: 'unchanged', refusal: { reason: 'INTERNAL' } },
+    result: { kind: 'unchanged', rejection: { reason: 'INTERNAL' } },
   });
   const written = await world.answer(router, router.write(p1, ['a']));
   t.like(written, { kind: 'result', result: { kind: 'written' } });
@@ -95,7 +95,7 @@ test('a restarted node without history rejects cursors, even those from its prev
   const place = eventLog.lastPlace;
   await world.close(first);
 
-  const without = await world.start({ spaceLimits: { historyBytesMax: 0 } });
+  const without = await world.start({ stateLimits: { eventBytesMax: 0 } });
   await write(without);
   const none = without.stateOfPartition(p1).eventLog;
   t.is(none.count, 0);
@@ -260,45 +260,45 @@ test('a term is durable before anything is proposed in it', async (t) => {
   t.true(cuts > 5, `${cuts} cuts`);
 });
 
-test('stamps never decrease, even if the wall clock jumps back between two starts (§4: time) [4.24]', async (t) => {
+test('timestamps never decrease, even if the wall clock jumps back between two starts (§4: time) [4.24]', async (t) => {
   const world = new HostWorld();
   const first = await world.start({ partitions: 1 });
   const router = world.router(first);
   await world.time.run(5_000);
   await world.answer(router, router.write(p1, ['a']));
-  const { stampMs } = first.stateOfPartition(p1);
-  t.true(stampMs >= world.wallFromMs + 5_000);
+  const { timestampMs } = first.stateOfPartition(p1);
+  t.true(timestampMs >= world.wallFromMs + 5_000);
   await world.close(first);
   world.wallFromMs -= 86_400_000;
   const second = await world.start({ partitions: 1 });
-  t.true(second.stateOfPartition(p1).stampMs >= stampMs);
-  const before = second.stateOfPartition(p1).stampMs;
+  t.true(second.stateOfPartition(p1).timestampMs >= timestampMs);
+  const before = second.stateOfPartition(p1).timestampMs;
   await world.time.run(1_000);
   const again = world.router(second);
   await world.answer(again, again.write(p1, ['b']));
-  const passed = second.stateOfPartition(p1).stampMs - before;
+  const passed = second.stateOfPartition(p1).timestampMs - before;
   t.true(passed >= 1_000 && passed < 1_100, `the clock continues: ${passed} ms`);
   await world.close(second);
 });
 
-test('stamps do not follow a wall clock that jumps while the node runs (§4: time) [4.24]', async (t) => {
+test('timestamps do not follow a wall clock that jumps while the node runs (§4: time) [4.24]', async (t) => {
   const world = new HostWorld();
   const host = await world.start({ partitions: 1 });
   const router = world.router(host);
   await world.answer(router, router.write(p1, ['a']));
-  const before = host.stateOfPartition(p1).stampMs;
+  const before = host.stateOfPartition(p1).timestampMs;
   world.wallFromMs += 3_600_000;
   await world.answer(router, router.write(p1, ['b']));
-  t.true(host.stateOfPartition(p1).stampMs - before < 100);
+  t.true(host.stateOfPartition(p1).timestampMs - before < 100);
   await world.close(host);
 });
 
-test('stamps advance to a wall clock that is ahead at the start (§4: time)', async (t) => {
+test('timestamps advance to a wall clock that is ahead at the start (§4: time)', async (t) => {
   const world = new HostWorld();
   await world.close(await world.start({ partitions: 1 }));
   world.wallFromMs += 3_600_000;
   const host = await world.start({ partitions: 1 });
-  t.true(host.stateOfPartition(p1).stampMs >= world.wallFromMs);
+  t.true(host.stateOfPartition(p1).timestampMs >= world.wallFromMs);
   await world.close(host);
 });
 
@@ -348,8 +348,8 @@ test('a closing host admits nothing new, and stores and answers all admitted cal
   const late = router.write(p1, ['late']);
   await world.time.until(closing);
   t.true(before.every((call) => router.kinds(call).join() === 'result'));
-  const refused = router.last(late);
-  t.true(refused?.kind === 'not-leader' && refused.definite);
+  const rejected = router.last(late);
+  t.true(rejected?.kind === 'not-leader' && rejected.definite);
   world.crash();
   const again = await world.start();
   t.is(again.stateOfPartition(p1).tuples.counts(defaultSpace).ready, 100);
@@ -408,10 +408,10 @@ test('a full inbox rejects new work as definite, and reports that it is busy bef
   t.true(host.ready(p2));
   const other = router.count(p2);
   await world.time.run(100);
-  const refused = calls.filter((call) => router.last(call)?.kind === 'refused');
-  t.is(refused.length, 10);
-  const answer = router.last(refused[0] ?? 0);
-  t.is(answer?.kind === 'refused' ? answer.reason : '', 'TOO_MANY_IN_FLIGHT');
+  const rejected = calls.filter((call) => router.last(call)?.kind === 'rejected');
+  t.is(rejected.length, 10);
+  const answer = router.last(rejected[0] ?? 0);
+  t.is(answer?.kind === 'rejected' ? answer.reason : '', 'TOO_MANY_IN_FLIGHT');
   t.is(router.last(other)?.kind, 'counted');
   t.true(host.ready(p1));
   await world.close(host);
@@ -489,9 +489,9 @@ test('a created space is durable when the call is answered, and observers of the
   t.is(created.kind, 'created');
   t.true(changes > 0);
   const again = await world.createSpace(host, 'orders');
-  t.is(again.kind === 'refused' ? again.problem.reason : '', 'SPACE_EXISTS');
+  t.is(again.kind === 'rejected' ? again.problem.reason : '', 'SPACE_EXISTS');
   const invalid = await world.createSpace(host, '');
-  t.is(invalid.kind === 'refused' ? invalid.problem.reason : '', 'SPACE_NAME');
+  t.is(invalid.kind === 'rejected' ? invalid.problem.reason : '', 'SPACE_NAME');
   world.crash();
   const next = await world.start();
   t.truthy(next.map.cluster.space('orders'));
@@ -503,7 +503,7 @@ test('a change that replicas could not decode is not written to the log of the c
   const host = await world.start({ partitions: 1 });
   for (const length of [129, 5_000_000]) {
     const dropped = await world.dropSpace(host, 'n'.repeat(length));
-    t.is(dropped.kind === 'refused' ? dropped.problem.reason : '', 'REQUEST_INVALID');
+    t.is(dropped.kind === 'rejected' ? dropped.problem.reason : '', 'REQUEST_INVALID');
   }
   t.is((await world.createSpace(host, 'orders')).kind, 'created');
   await world.close(host);
@@ -539,7 +539,7 @@ test('a write to a dropped space is rejected, not silently lost [6.7]', async (t
   const space = created.kind === 'created' ? created.space.id : (0 as SpaceId);
   await world.dropSpace(host, 'orders');
   const answer = await world.answer(router, router.write(p1, ['late'], { space }));
-  t.like(answer, { kind: 'refused', reason: 'STALE_MAP' });
+  t.like(answer, { kind: 'rejected', reason: 'STALE_MAP' });
   t.is(host.stateOfPartition(p1).tuples.counts(space).ready, 0);
   await world.close(host);
 });
@@ -576,7 +576,7 @@ test('a full disk rejects writes as definite, and accepts them again once it has
   let written = 0;
   for (let each = 0; each < 100; each += 1) {
     const answer = await world.answer(router, router.mutate(p1, change));
-    if (answer.kind === 'refused') {
+    if (answer.kind === 'rejected') {
       t.is(answer.reason, 'DISK_FULL');
       break;
     }
@@ -588,7 +588,7 @@ test('a full disk rejects writes as definite, and accepts them again once it has
   const open = router.send(p1, { kind: 'open-session', leaseMs: 10_000, name: '' });
   t.is((await world.answer(router, open)).kind, 'session-opened');
   const space = await world.createSpace(host, 'more');
-  t.is(space.kind === 'refused' ? space.problem.reason : '', 'DISK_FULL');
+  t.is(space.kind === 'rejected' ? space.problem.reason : '', 'DISK_FULL');
   world.disk.capacityBytes = Number.POSITIVE_INFINITY;
   await world.time.run(3_000);
   t.is((await world.answer(router, router.mutate(p1, change))).kind, 'result');
@@ -652,7 +652,7 @@ test('after its leadership has ended, the map rejects changes even between turns
   t.true(host.replicaOf(mapGroup)?.leads);
   host.receiveRaft(mapGroup, new Message(MessageKind.heartbeat, 2, 1, 99));
   const outcome = await world.createSpace(host, 'late');
-  t.is(outcome.kind === 'refused' ? outcome.problem.reason : outcome.kind, 'NO_LEADER');
+  t.is(outcome.kind === 'rejected' ? outcome.problem.reason : outcome.kind, 'NO_LEADER');
 });
 
 test('a transfer of the map waits for open changes, and is abandoned if no node takes over', async (t) => {
@@ -679,12 +679,12 @@ test('removing a leading replica answers its waiting calls and frees their memor
   t.is(host.stats().inboxBytes, 0);
 });
 
-test('a founder that has applied nothing yet writes its snapshot in the term of its first entries', async (t) => {
+test('an initial member that has applied nothing yet writes its snapshot in the term of its first entries', async (t) => {
   const world = new HostWorld();
-  const founding = foundingAll(1, [1, 2, 3]);
-  const options = { peers: nobody, founding, partitions: 2, segmentBytes: 1024 * 1024 };
+  const bootstrap = bootstrapAll(1, [1, 2, 3]);
+  const options = { peers: nobody, bootstrap, partitions: 2, segmentBytes: 1024 * 1024 };
   const host = await world.start(options);
-  // Uncommitted entries fill the log until the founding entries need a snapshot to make room.
+  // Uncommitted entries fill the log until the bootstrap entries need a snapshot to make room.
   for (let index = 3; index < 17; index += 1) {
     const append = new Message(MessageKind.append, 2, 1, 5);
     append.index = index;
@@ -704,8 +704,8 @@ test('a founder that has applied nothing yet writes its snapshot in the term of 
 
 test("a follower with a stalled disk drops its leaders' entries, and accepts them again afterwards", async (t) => {
   const world = new HostWorld();
-  const founding = foundingAll(1, [1, 2, 3]);
-  const host = await world.start({ peers: nobody, founding, partitions: 2 });
+  const bootstrap = bootstrapAll(1, [1, 2, 3]);
+  const host = await world.start({ peers: nobody, bootstrap, partitions: 2 });
   const send = (index: number): void => {
     const append = new Message(MessageKind.append, 2, 1, 5);
     append.index = index - 1;

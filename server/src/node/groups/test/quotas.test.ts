@@ -87,22 +87,22 @@ test('each completed claim needs room for its own results, and none is too fast 
   };
   const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
   const quotas = new Quotas(options as unknown as QuotasOptions);
-  const refusalOf = (...results: readonly number[]): string | undefined => {
+  const rejectionOf = (...results: readonly number[]): string | undefined => {
     const claims = results.map((count) => ({
       tuple: 7,
-      settlement: { kind: 'complete', tuples: Array(count).fill({ bytes: [0] }), parcels: [] },
+      settlement: { kind: 'complete', tuples: Array(count).fill({ bytes: [0] }), outboxMessages: [] },
     }));
     const change = { kind: 'settle', space: defaultSpace, claims };
-    return quotas.refusalOf(change as unknown as Parameters<Quotas['refusalOf']>[0], 0)?.reason;
+    return quotas.rejectionOf(change as unknown as Parameters<Quotas['rejectionOf']>[0], 0)?.reason;
   };
   quotas.heard(p1, [{ space: defaultSpace, tuples: 0, bytes: 0, writes: 100 }]);
-  t.is(refusalOf(1, 1, 1, 3), undefined);
-  t.is(refusalOf(4, 0, 0, 0), 'REQUEST_TOO_LARGE');
+  t.is(rejectionOf(1, 1, 1, 3), undefined);
+  t.is(rejectionOf(4, 0, 0, 0), 'REQUEST_TOO_LARGE');
   quotas.heard(p1, [{ space: defaultSpace, tuples: 2, bytes: 0, writes: 0 }]);
-  t.is(refusalOf(3, 0, 0, 0), undefined);
+  t.is(rejectionOf(3, 0, 0, 0), undefined);
   quotas.heard(p1, [{ space: defaultSpace, tuples: 3, bytes: 0, writes: 0 }]);
-  t.is(refusalOf(3, 0, 0, 0), 'SPACE_FULL');
-  t.is(refusalOf(1, 1, 1, 1), undefined);
+  t.is(rejectionOf(3, 0, 0, 0), 'SPACE_FULL');
+  t.is(rejectionOf(1, 1, 1, 1), undefined);
 });
 
 test('completed work that keeps its tuple needs room for each result [10.10]', (t) => {
@@ -113,14 +113,14 @@ test('completed work that keeps its tuple needs room for each result [10.10]', (
   const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
   const quotas = new Quotas(options as unknown as QuotasOptions);
   quotas.heard(p1, [{ space: defaultSpace, tuples: 4, bytes: 0, writes: 0 }]);
-  const refusalOf = (returned?: object): string | undefined => {
-    const settlement = { kind: 'complete', tuples: [{ bytes: [0] }], parcels: [] };
+  const rejectionOf = (returned?: object): string | undefined => {
+    const settlement = { kind: 'complete', tuples: [{ bytes: [0] }], outboxMessages: [] };
     const claims = [{ tuple: 7, revision: 1, settlement, returned }];
     const change = { kind: 'settle', space: defaultSpace, claims };
-    return quotas.refusalOf(change as unknown as Parameters<Quotas['refusalOf']>[0], 9)?.reason;
+    return quotas.rejectionOf(change as unknown as Parameters<Quotas['rejectionOf']>[0], 9)?.reason;
   };
-  t.is(refusalOf(), undefined);
-  t.is(refusalOf({ claims: [{ tuple: 7, revision: 1 }] }), 'SPACE_FULL');
+  t.is(rejectionOf(), undefined);
+  t.is(rejectionOf({ claims: [{ tuple: 7, revision: 1 }] }), 'SPACE_FULL');
 });
 
 test('a transaction that adds no tuple, and a save, fit into a space that is full and too fast [10.10]', (t) => {
@@ -131,16 +131,16 @@ test('a transaction that adds no tuple, and a save, fit into a space that is ful
   const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
   const quotas = new Quotas(options as unknown as QuotasOptions);
   quotas.heard(p1, [{ space: defaultSpace, tuples: 4, bytes: 0, writes: 100 }]);
-  const refusalOf = (change: object): string | undefined =>
-    quotas.refusalOf({ space: defaultSpace, ...change } as Change, 9)?.reason;
+  const rejectionOf = (change: object): string | undefined =>
+    quotas.rejectionOf({ space: defaultSpace, ...change } as Change, 9)?.reason;
   const transaction = (...joined: readonly number[]): object => {
-    const settlement = { kind: 'complete', tuples: Array(2).fill({ bytes: [0] }), parcels: [] };
+    const settlement = { kind: 'complete', tuples: Array(2).fill({ bytes: [0] }), outboxMessages: [] };
     const claims = joined.map((tuple) => ({ tuple, revision: 1 }));
     return { kind: 'settle', claims: [{ tuple: idIn(p1, 1), settlement, joined: { claims } }] };
   };
-  t.is(refusalOf(transaction(idIn(p1, 2))), undefined);
-  t.is(refusalOf(transaction(idIn(p1, 1))), 'SPACE_FULL', 'a claim counts once');
-  t.is(refusalOf(transaction(idIn(p2, 2))), 'SPACE_FULL', 'that claim may not exist');
-  t.is(refusalOf({ kind: 'replace', target: { kind: 'claim' }, bytes: [0] }), undefined);
-  t.is(refusalOf({ kind: 'replace', target: { kind: 'version' }, bytes: [0] }), 'WRITE_RATE');
+  t.is(rejectionOf(transaction(idIn(p1, 2))), undefined);
+  t.is(rejectionOf(transaction(idIn(p1, 1))), 'SPACE_FULL', 'a claim counts once');
+  t.is(rejectionOf(transaction(idIn(p2, 2))), 'SPACE_FULL', 'that claim may not exist');
+  t.is(rejectionOf({ kind: 'replace', target: { kind: 'claim' }, bytes: [0] }), undefined);
+  t.is(rejectionOf({ kind: 'replace', target: { kind: 'version' }, bytes: [0] }), 'WRITE_RATE');
 });

@@ -65,9 +65,9 @@ test('a new term is written at once, even if no message waits for it', (t) => {
   // The first message clears the vote of an earlier term, the second only changes the term.
   for (const term of [9, 10]) {
     // A rejection needs no answer.
-    const refusal = new Message(MessageKind.preVoteAnswer, 3, 2, term);
-    refusal.reject = true;
-    follower.replica.step(refusal);
+    const rejection = new Message(MessageKind.preVoteAnswer, 3, 2, term);
+    rejection.reject = true;
+    follower.replica.step(rejection);
     const batch = follower.collect();
     t.deepEqual(follower.sent, []);
     t.is(batch.writes.length, 1);

@@ -3,7 +3,7 @@ import { Prng } from '../../../../test/prng.ts';
 import type { GroupId } from '../../../base/ids.ts';
 import { configurationOf } from '../../../core/raft/configuration.ts';
 import type { AnyGroup } from '../groups.ts';
-import { Successions } from '../successions.ts';
+import { FastFailovers } from '../successions.ts';
 
 /** A group that records when its replica campaigns. */
 class FakeGroup {
@@ -27,17 +27,17 @@ class FakeGroup {
 }
 
 /** Runs ticks of 10 ms, starting at 0. */
-function pass(successions: Successions, groups: readonly FakeGroup[], untilMs: number): void {
+function pass(failovers: FastFailovers, groups: readonly FakeGroup[], untilMs: number): void {
   for (let nowMs = 0; nowMs <= untilMs; nowMs += 10) {
     for (const group of groups) group.nowMs = nowMs;
-    successions.tick(nowMs);
+    failovers.tick(nowMs);
   }
 }
 
-function begun(groups: readonly FakeGroup[], lost = 1, letsOthersLead = false): Successions {
-  const successions = new Successions(new Prng(1, 'successions'), () => letsOthersLead);
-  for (const group of groups) successions.begin(group as unknown as AnyGroup, lost, 0);
-  return successions;
+function begun(groups: readonly FakeGroup[], lost = 1, letsOthersLead = false): FastFailovers {
+  const failovers = new FastFailovers(new Prng(1, 'failovers'), () => letsOthersLead);
+  for (const group of groups) failovers.begin(group as unknown as AnyGroup, lost, 0);
+  return failovers;
 }
 
 test('after the loss of a leader, replicas campaign one after the other, in an order that varies by group', (t) => {
@@ -67,39 +67,39 @@ test('a learner that cannot campaign does not wait forever', (t) => {
   for (const voters of [[1], []]) {
     const learner = new FakeGroup(1, 4);
     learner.replica.configuration = configurationOf(voters);
-    const successions = begun([learner]);
-    pass(successions, [learner], 1_200);
-    t.is(successions.size, 0);
+    const failovers = begun([learner]);
+    pass(failovers, [learner], 1_200);
+    t.is(failovers.size, 0);
   }
 });
 
 test('a replica stops trying to campaign if it finds a leader or its group is removed', (t) => {
   const [led, gone] = [new FakeGroup(1, 3), new FakeGroup(2, 3)] as const;
-  const successions = begun([led, gone]);
-  t.is(successions.size, 2);
+  const failovers = begun([led, gone]);
+  t.is(failovers.size, 2);
   led.replica.lead = 2;
   gone.isRemoved = true;
-  pass(successions, [led, gone], 1_000);
+  pass(failovers, [led, gone], 1_000);
   t.deepEqual([led.askedMs, gone.askedMs], [[], []]);
-  t.is(successions.size, 0);
+  t.is(failovers.size, 0);
 });
 
 test('a replica waits with its campaign while another one is running', (t) => {
   const group = new FakeGroup(0, 2);
-  const successions = begun([group]);
+  const failovers = begun([group]);
   group.replica.term = 6;
-  pass(successions, [group], 50);
+  pass(failovers, [group], 50);
   t.deepEqual(group.askedMs, []);
-  pass(successions, [group], 600);
+  pass(failovers, [group], 600);
   t.true(group.askedMs.length > 0);
 });
 
 test('a replica campaigns a few times with pauses, then leaves it to the election timeout', (t) => {
   const group = new FakeGroup(0, 2);
-  const successions = begun([group]);
-  pass(successions, [group], 60_000);
+  const failovers = begun([group]);
+  pass(failovers, [group], 60_000);
   t.is(group.askedMs.length, 5);
-  t.is(successions.size, 0);
+  t.is(failovers.size, 0);
   for (const [at, askedMs] of group.askedMs.entries()) {
     if (at > 0) t.true(askedMs - (group.askedMs[at - 1] ?? 0) >= 60);
   }
@@ -107,18 +107,18 @@ test('a replica campaigns a few times with pauses, then leaves it to the electio
 
 test('a replica does not campaign while its vote is being written, but soon after a failed election', (t) => {
   const group = new FakeGroup(0, 2);
-  const successions = begun([group]);
+  const failovers = begun([group]);
   // Entries of the lost leader that are still being written do not delay the campaign.
   group.replica.isWriting = true;
-  pass(successions, [group], 20);
+  pass(failovers, [group], 20);
   t.is(group.askedMs.length, 1);
   group.replica.term += 1;
-  pass(successions, [group], 1_000);
+  pass(failovers, [group], 1_000);
   t.is(group.askedMs.length, 1);
   group.replica.isWriting = false;
   for (let nowMs = 1_010; nowMs <= 1_400; nowMs += 10) {
     group.nowMs = nowMs;
-    successions.tick(nowMs);
+    failovers.tick(nowMs);
   }
   t.true(group.askedMs.length > 1);
 });

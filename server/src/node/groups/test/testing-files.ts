@@ -10,15 +10,15 @@ import type { PartitionHost } from '../partition-host.ts';
 
 export const p1: PartitionId = 1 as PartitionId;
 export const tupleBytes = 2_000;
-export const filing: { largeMemoryBytes: number; fileBytes: number } = {
+export const spilling: { largeMemoryBytes: number; fileBytes: number } = {
   largeMemoryBytes: 0,
   fileBytes: 32_000,
 };
 export const small: Partial<HostOptions> = {
-  ...filing,
+  ...spilling,
   partitions: 1,
   snapshotTailBytes: 20_000,
-  spaceLimits: { historyBytesMax: 5_000 },
+  stateLimits: { eventBytesMax: 5_000 },
   hashesCuts: true,
 };
 

@@ -14,7 +14,7 @@ import { levels } from '../../../schema/levels.ts';
 import type { Group, GroupPast, GroupSurroundings } from '../group.ts';
 import { Payloads } from '../loop/payloads.ts';
 import { Slice } from '../loop/slice.ts';
-import { foundingStart, joiningStart } from '../recovery/founding.ts';
+import { bootstrapStart, joiningStart } from '../recovery/founding.ts';
 import { Replica, type ReplicaPorts, type ReplicaStart, type TurnBatch } from '../replica.ts';
 
 /** This clock stands still, so that slices never end. */
@@ -82,7 +82,7 @@ export class Member<G extends Pick<DrivenGroup, keyof DrivenGroup>> {
   turn(nowMs: number): void {
     this.slice.begin(1);
     this.group.settleRole(nowMs);
-    this.group.goOnHandingOver(nowMs);
+    this.group.resumeHandOver(nowMs);
     this.collect(nowMs);
     if (!this.isDiskHeld) while (this.batches.length > 0) this.write();
     if (!this.isApplyHeld) this.group.applyCommitted(this.slice, Number.POSITIVE_INFINITY);
@@ -125,7 +125,7 @@ export class Members<G extends Pick<DrivenGroup, keyof DrivenGroup>> {
     this.#make = make;
     const ids = Array.from({ length: count }, (_, at) => at + 1);
     for (const replica of ids) {
-      this.all.push(new Member(foundingStart(groupId, replica, ids), make));
+      this.all.push(new Member(bootstrapStart(groupId, replica, ids), make));
     }
   }
 

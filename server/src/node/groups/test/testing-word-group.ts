@@ -1,6 +1,6 @@
 /** A group for tests. Its commands are words, and it records what happens. */
 import type { Writer } from '@tuplet/proto';
-import type { LogIndex, StampMs } from '../../../base/ids.ts';
+import type { LogIndex, TimestampMs } from '../../../base/ids.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Group, type GroupCut, type GroupEntry, type GroupPast } from '../group.ts';
 import { type MakeGroup, Members } from './testing-groups.ts';
@@ -12,10 +12,10 @@ export class WordGroup extends Group<string> {
   readonly decoded: string[] = [];
   /** The starts and ends of leaderships: `serve` with the term, or `end`. */
   readonly leaderships: string[] = [];
-  readonly stamps: number[] = [];
+  readonly timestamps: number[] = [];
   protected readonly leadCommand = 'lead';
   #applied: LogIndex;
-  #stampMs = 0 as StampMs;
+  #timestampMs = 0 as TimestampMs;
 
   constructor(options: {
     base: ConstructorParameters<typeof Group<string>>;
@@ -55,27 +55,27 @@ export class WordGroup extends Group<string> {
   }
 
   protected readonly writeEntry = (writer: Writer, entry: GroupEntry<string>): void =>
-    writer.raw(new TextEncoder().encode(`${entry.stampMs} ${entry.command}`));
+    writer.raw(new TextEncoder().encode(`${entry.timestampMs} ${entry.command}`));
 
   protected override decode(payload: Uint8Array): GroupEntry<string> {
-    const [stampMs = '', command = ''] = new TextDecoder().decode(payload).split(' ');
+    const [timestampMs = '', command = ''] = new TextDecoder().decode(payload).split(' ');
     this.decoded.push(command);
-    return { level: levels.levelMax, stampMs: Number(stampMs) as StampMs, command };
+    return { level: levels.levelMax, timestampMs: Number(timestampMs) as TimestampMs, command };
   }
 
   protected override applyCommand(index: LogIndex, entry: GroupEntry<string>): void {
     this.#applied = index;
-    if (entry.stampMs > this.#stampMs) this.#stampMs = entry.stampMs;
+    if (entry.timestampMs > this.#timestampMs) this.#timestampMs = entry.timestampMs;
     this.words.push(entry.command);
-    this.stamps.push(entry.stampMs);
+    this.timestamps.push(entry.timestampMs);
   }
 
   protected override pass(index: LogIndex): void {
     this.#applied = index;
   }
 
-  protected override get stateStampMs(): StampMs {
-    return this.#stampMs;
+  protected override get stateTimestampMs(): TimestampMs {
+    return this.#timestampMs;
   }
 
   protected override beginServing(): void {

@@ -39,12 +39,12 @@ test('a take in a session with a remote home gets the tuple, and its receipt rem
   t.like(host.stateOfPartition(p2).tuples.counts(defaultSpace), { ready: 0, handed: 1 });
   t.true(host.stateOfPartition(p1).sessions.home(me)?.touched.has(p2));
   const receipts = [{ sequence: operationOf(me, 1).sequence, tuple: id }];
-  const { floor } = operationOf(me, 2);
+  const { lowWatermark } = operationOf(me, 2);
   const call = router.send(p2, {
     kind: 'acknowledge',
     canWait: false,
     session: me,
-    floor,
+    lowWatermark,
     receipts,
     returned: [],
   });
@@ -131,19 +131,19 @@ test('while the disk is full, takes, receipts and expiry work, and retried write
   const before = await write(1);
   world.disk.capacityBytes = world.disk.usedBytes();
   let sequence = 2;
-  let refused: FromLeader | undefined;
-  for (; sequence < 500 && refused === undefined; sequence += 1) {
+  let rejected: FromLeader | undefined;
+  for (; sequence < 500 && rejected === undefined; sequence += 1) {
     const answer = await write(sequence);
-    if (answer.kind === 'refused') refused = answer;
+    if (answer.kind === 'rejected') rejected = answer;
   }
-  t.is(refused?.kind === 'refused' ? refused.reason : '', 'DISK_FULL');
+  t.is(rejected?.kind === 'rejected' ? rejected.reason : '', 'DISK_FULL');
   const again = await write(1);
   t.deepEqual(
     again.kind === 'result' ? again.result : again.kind,
     before.kind === 'result' ? before.result : '',
   );
   const retried = await write(sequence - 1);
-  t.is(retried.kind, 'refused', 'a retried write is rejected again');
+  t.is(retried.kind, 'rejected', 'a retried write is rejected again');
   const one = await world.answer(router, router.take(p1, operationOf(me, 1_000), 'job'));
   t.deepEqual([...taken(one).fields], ['job', 1]);
   await world.time.run(3_000);

@@ -8,7 +8,7 @@ const small = new Uint8Array(1);
 test('a large history page is answered as if there were no replica, a small one is sent', (t) => {
   const page = (bytes: Uint8Array): CoordinationItem => {
     const outcome = { kind: 'events', records: [bytes] } as const;
-    return { kind: 'reply', call: 1, answer: { kind: 'read-history', outcome } };
+    return { kind: 'reply', call: 1, answer: { kind: 'read-events', outcome } };
   };
   const answer = { kind: 'no-answer' } as const;
   t.deepEqual(rejectLarge(page(large), 1), { kind: 'reply', call: 1, answer });
@@ -19,14 +19,14 @@ test('a large history page is answered as if there were no replica, a small one 
 test('large answers about named readers are rejected before they break a crowded link', (t) => {
   const kindOf = (records: Uint8Array[], templates: Uint8Array[], fullness = 1): unknown => {
     const events = records.map((record) => ({ number: 1, record }));
-    const readers = templates.map((template) => ({ terms: { template } }));
+    const readers = templates.map((template) => ({ options: { template } }));
     const item = { kind: 'from-leader', message: { kind: 'readers', events, readers } };
     const sent = rejectLarge(item as unknown as CoordinationItem, fullness);
     return sent.kind === 'from-leader' && sent.message.kind;
   };
   const template = new Uint8Array(4_096);
-  t.is(kindOf([large], []), 'refused');
-  t.is(kindOf([], [template, template]), 'refused');
+  t.is(kindOf([large], []), 'rejected');
+  t.is(kindOf([], [template, template]), 'rejected');
   t.is(kindOf([], [template]), 'readers', 'the answer to a change is always sent');
   t.is(kindOf([large], [], 0.1), 'readers');
 });

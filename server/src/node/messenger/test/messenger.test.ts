@@ -104,7 +104,7 @@ test('on a congested link, large reads are rejected and small ones are not', (t)
     bench.b.fullness = fullness;
     say([found, other]);
     const [read, ...rest] = router.delivered.splice(0);
-    t.like(read, fullness > 0 ? { kind: 'refused', reason: 'OVERLOADED', call: 5 } : found);
+    t.like(read, fullness > 0 ? { kind: 'rejected', reason: 'OVERLOADED', call: 5 } : found);
     t.deepEqual(rest, [other]);
   }
 });
@@ -137,7 +137,7 @@ test('a waiting result is dropped if its link breaks or its call is withdrawn', 
   bench.leadsAtB(p1, 3);
   bench.b.fullness = 1;
   say([taken(1, 1), taken(2, 1)]);
-  const numbers = { session: 1 as SessionId, sequence: 1 as Sequence, floor: 1 as Sequence };
+  const numbers = { session: 1 as SessionId, sequence: 1 as Sequence, lowWatermark: 1 as Sequence };
   const operation = { kind: 'session', ...numbers } as const;
   bench.a.mesh.partitions().send(p1, 11, { kind: 'withdraw', call: 1, operation });
   bench.turns();
@@ -300,12 +300,12 @@ test('a message between leaders goes to the current leader', (t) => {
   const bench = new Bench();
   bench.a.mesh.partitions().attach(new FakeRouter(11));
   bench.turns();
-  const question = { kind: 'ask-open', session: 2 ** 44 + 1, from: p2, epoch: 3 } as never;
-  bench.a.mesh.sendLeader(p1, question);
+  const request = { kind: 'open-query', session: 2 ** 44 + 1, from: p2, epoch: 3 } as never;
+  bench.a.mesh.sendLeader(p1, request);
   bench.turns();
   t.deepEqual(bench.b.host.between, [], 'the leader is unknown');
   bench.leadsAtB(p1, 3);
-  bench.a.mesh.sendLeader(p1, question);
+  bench.a.mesh.sendLeader(p1, request);
   bench.turns();
   t.deepEqual(bench.b.host.between, [p1]);
 });

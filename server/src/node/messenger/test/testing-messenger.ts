@@ -1,4 +1,4 @@
-/** Connects two messengers directly, without nodes or sockets, for tests. */
+/** Connects two peer transports directly, without nodes or sockets, for tests. */
 
 import { HandClock } from '../../../../test/router/bench.ts';
 import type { Cancel } from '../../../base/doors.ts';
@@ -9,7 +9,7 @@ import type {
   PartitionId,
   RouterId,
   SpaceId,
-  StampMs,
+  TimestampMs,
   Term,
 } from '../../../base/ids.ts';
 import type { Message } from '../../../core/raft/message.ts';
@@ -20,7 +20,7 @@ import type { MapAnswer } from '../../groups/map-group.ts';
 import type { MapPort } from '../../groups/map-port.ts';
 import type { RouterPort } from '../../groups/routers.ts';
 import type { IndexAnswer } from '../../notify/replica-ages.ts';
-import { Messenger, type MessengerHost, type MessengerLinks } from '../messenger.ts';
+import { PeerTransport, type PeerTransportHost, type PeerTransportLinks } from '../messenger.ts';
 
 export const one: NodeId = 1 as NodeId;
 export const two: NodeId = 2 as NodeId;
@@ -34,13 +34,13 @@ export function created(name: string, epoch: number): MapOutcome {
     failuresMax: undefined,
     quotas: undefined,
   };
-  const createdAtMs = 5 as StampMs;
+  const createdAtMs = 5 as TimestampMs;
   const id = epoch as SpaceId;
   const space: SpaceRecord = { id, name, settings, routingName: name, rules: [], createdAtMs };
   return { kind: 'created', space, epoch };
 }
 
-/** The part of a cluster map that a messenger uses. */
+/** The part of a cluster map that a peer transport uses. */
 function fakeCluster(map: FakeMap): MapPort['cluster'] {
   return {
     get epoch() {
@@ -119,10 +119,10 @@ export class FakeHost {
   readonly map: FakeMap = new FakeMap();
   isReady = true;
   /** Requests for a committed index, which the test answers. */
-  readonly questions: { readonly group: GroupId; readonly answer: IndexAnswer }[] = [];
+  readonly rpc: { readonly group: GroupId; readonly answer: IndexAnswer }[] = [];
 
   readIndex(group: GroupId, answer: IndexAnswer): void {
-    this.questions.push({ group, answer });
+    this.rpc.push({ group, answer });
   }
   send(to: PartitionId, from: RouterId, message: ToLeader): void {
     this.sent.push({ to, from, message });
@@ -171,7 +171,7 @@ interface Frame {
 
 /** One node of the bench. */
 export class BenchNode {
-  readonly mesh: Messenger;
+  readonly mesh: PeerTransport;
   readonly host: FakeHost = new FakeHost();
   readonly frames: Frame[] = [];
   readonly warnings: string[] = [];
@@ -180,7 +180,7 @@ export class BenchNode {
   readonly connected: Set<NodeId> = new Set();
   /** How full the lanes to all other nodes are, from 0 to 1. */
   fullness = 0;
-  readonly links: MessengerLinks = {
+  readonly links: PeerTransportLinks = {
     isConnected: (peer) => this.connected.has(peer),
     fullness: () => this.fullness,
     send: (to, lane, bytes) => {
@@ -192,14 +192,14 @@ export class BenchNode {
   };
 
   constructor(self: NodeId, clock: HandClock) {
-    this.mesh = new Messenger({
+    this.mesh = new PeerTransport({
       self,
       clock,
       nodeOf: (_group, replica) => replica as NodeId,
       onWarning: (message) => this.warnings.push(message),
       onLeaving: (node) => this.leaving.push(node),
     });
-    this.mesh.open(this.host as unknown as MessengerHost, this.links);
+    this.mesh.open(this.host as unknown as PeerTransportHost, this.links);
   }
 }
 

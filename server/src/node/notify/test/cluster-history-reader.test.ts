@@ -7,9 +7,9 @@ import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
 import type { CoordinationItem } from '../../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
-import { answersOf, type HistoryHost } from '../../questions/answers.ts';
-import { Questions } from '../../questions/questions.ts';
-import { ClusterHistoryReader, type HistorySources } from '../cluster-history-reader.ts';
+import { answersOf, type EventHost } from '../../questions/answers.ts';
+import { PeerRpc } from '../../questions/questions.ts';
+import { ClusterEventReader, type EventsSources } from '../cluster-history-reader.ts';
 import { positionMax } from '../histories.ts';
 
 const p3 = 3 as PartitionId;
@@ -24,8 +24,8 @@ class Holder {
   keepsUp = true;
   readonly #observers = new Set<() => void>();
 
-  readonly host: HistoryHost = {
-    historyBytesMax: limits.historyBytesMax,
+  readonly host: EventHost = {
+    eventBytesMax: limits.eventBytesMax,
     hasReplica: () => this.hasReplica,
     stateOfPartition: () => this.driver.state,
     onApplied: (_partition, run) => {
@@ -44,7 +44,7 @@ class Holder {
   }
 }
 
-/** Node 1 reads the history of nodes 2 and 3. The test breaks the links. */
+/** Node 1 reads the event log of nodes 2 and 3. The test breaks the links. */
 class Bench {
   readonly clock = new HandClock();
   readonly own = new Holder();
@@ -52,7 +52,7 @@ class Bench {
     [two, new Holder()],
     [three, new Holder()],
   ]);
-  readonly #questions = new Map<NodeId, Questions>();
+  readonly #rpc = new Map<NodeId, PeerRpc>();
   readonly #linked = new Set<NodeId>();
   /** The nodes that node 1 has asked, in order. */
   readonly asked: NodeId[] = [];
@@ -62,7 +62,7 @@ class Bench {
   decided: LogIndex | undefined = 7 as LogIndex;
   woken = 0;
   #changed: () => void = () => undefined;
-  readonly reader: ClusterHistoryReader;
+  readonly reader: ClusterEventReader;
 
   constructor(pageBytes = 100_000) {
     const { clock } = this;
@@ -71,15 +71,15 @@ class Bench {
       const ages = { keepsUp: () => holder.keepsUp, ageMs: () => 0 };
       const answers = answersOf({ clock, host: holder.host, ages } as never);
       const isLinked = (to: NodeId): boolean => this.#linked.has(to);
-      this.#questions.set(node, new Questions({ self: node, clock, answers, isLinked, say }));
+      this.#rpc.set(node, new PeerRpc({ self: node, clock, answers, isLinked, say }));
     }
     for (const node of this.others.keys()) this.link(node);
-    const sources: HistorySources = {
+    const sources: EventsSources = {
       clock,
       host: this.own.host,
-      ask: (to, ...what) => {
+      invoke: (to, ...what) => {
         this.asked.push(to);
-        this.#of(one).ask(to, ...what);
+        this.#of(one).invoke(to, ...what);
       },
       isOwn: () => this.isOwn,
       isOnlyVoter: () => this.isOnlyVoter,
@@ -93,7 +93,7 @@ class Bench {
     const wake = (): void => {
       this.woken += 1;
     };
-    this.reader = new ClusterHistoryReader(sources, p3, wake, pageBytes);
+    this.reader = new ClusterEventReader(sources, p3, wake, pageBytes);
   }
 
   link(node: NodeId): void {
@@ -122,28 +122,28 @@ class Bench {
     return events.records.map((record) => placeOf(record).revision);
   }
 
-  #of(node: NodeId): Questions {
-    const questions = this.#questions.get(node);
-    if (questions === undefined) throw new Error('there are three');
-    return questions;
+  #of(node: NodeId): PeerRpc {
+    const rpc = this.#rpc.get(node);
+    if (rpc === undefined) throw new Error('there are three');
+    return rpc;
   }
 
   #deliver(from: NodeId, to: NodeId, item: CoordinationItem): void {
     const reply = (answer: CoordinationItem): void => {
       if (this.#linked.has(to)) this.#deliver(to, from, answer);
     };
-    if (item.kind === 'ask') this.#of(to).asked(item, reply);
+    if (item.kind === 'rpc-call') this.#of(to).asked(item, reply);
     if (item.kind === 'reply') this.#of(to).replied(from, item);
   }
 }
 
 const at = (revision: number): EventPlace => ({ revision: revision as LogIndex, position: 0 });
 
-test('the history of another node is read page by page, each event once and in order', (t) => {
+test('the event log of another node is read page by page, each event once and in order', (t) => {
   const bench = new Bench();
   bench.write('a');
   bench.write('b');
-  t.deepEqual(bench.read(beforeAllEvents), [], 'the history is requested from another node');
+  t.deepEqual(bench.read(beforeAllEvents), [], 'the event log is requested from another node');
   t.is(bench.woken, 1);
   const first = bench.read(beforeAllEvents);
   if (typeof first === 'string') return t.fail();
@@ -151,7 +151,7 @@ test('the history of another node is read page by page, each event once and in o
   const [a, b] = first as [number, number];
   t.deepEqual(bench.read(at(a)), [b]);
   t.deepEqual(bench.read(at(b)), []);
-  // The question waits at the other node until there is an event.
+  // The request waits at the other node until there is an event.
   t.is(bench.asked.length, 2);
   bench.write('c');
   t.is(bench.woken, 2);
@@ -262,13 +262,13 @@ test('a new stream starts after all answered operations, even if the local repli
   bench.write('old');
   const written = eventLog.lastPlace.revision;
   let begin: EventPlace = beforeAllEvents;
-  const ask = (): void =>
+  const invoke = (): void =>
     bench.reader.bounds(undefined, (bounds) => {
       begin = bounds?.last ?? beforeAllEvents;
     });
   // The partition has no leader yet.
   bench.decided = undefined;
-  ask();
+  invoke();
   t.is(begin, beforeAllEvents);
   bench.decided = (written + 1) as LogIndex;
   bench.clock.advance(100);
@@ -279,7 +279,7 @@ test('a new stream starts after all answered operations, even if the local repli
   t.deepEqual(bench.read(begin), [written + 2]);
 });
 
-test("a reader buffers no more of another node's history than its limit [8.10]", (t) => {
+test("a reader buffers no more of another node's event log than its limit [8.10]", (t) => {
   const bench = new Bench(1_000);
   for (let each = 0; each < 100; each += 1) bench.write('x'.repeat(100));
   bench.read(beforeAllEvents);
@@ -306,16 +306,16 @@ test('a paused consumer continues when a replica is available again', (t) => {
 test('a position beyond the end is checked again, because the leader may be about to apply it', (t) => {
   const bench = new Bench();
   const ends: (number | undefined)[] = [];
-  const ask = (after: EventPlace): void =>
+  const invoke = (after: EventPlace): void =>
     bench.reader.bounds(after, (bounds) => ends.push(bounds?.last.revision));
-  ask(at(8));
+  invoke(at(8));
   t.deepEqual(ends, []);
   bench.decided = 8 as LogIndex;
   bench.clock.advance(100);
   t.deepEqual(ends, [8]);
   // A position that no leader knows counts as lost after a while, in which a hung disk would have
   // been noticed.
-  ask(at(9));
+  invoke(at(9));
   bench.clock.advance(9_900);
   t.deepEqual(ends, [8]);
   bench.clock.advance(300);

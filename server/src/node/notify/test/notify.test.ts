@@ -1,19 +1,19 @@
 import { encodeTemplate, Kind, matching, type Value } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
-import { ownHistories } from '../../../../sim/own-histories.ts';
+import { ownEventSources } from '../../../../sim/own-histories.ts';
 import { HandClock, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
-import type { LogIndex, PartitionId, Slot, SpaceId, StampMs } from '../../../base/ids.ts';
+import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { limits, notifyEventsMax } from '../../../base/limits.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { levels } from '../../../schema/levels.ts';
 import { type Failure, isFailure } from '../../client-calls/failure.ts';
-import type { Histories } from '../histories.ts';
+import type { EventSources } from '../histories.ts';
 import type { NotifyStream, Wanted } from '../notify.ts';
 import { type NotifyRequest, openNotify } from '../notify-start.ts';
 
 const everything: Wanted = { states: ['ready', 'claimed'], failed: false, follows: true };
 
-/** Partitions with a history, and a stream over them. */
+/** Partitions with an event log, and a stream over them. */
 class Bench {
   readonly clock = new HandClock();
   readonly spaces: readonly PartitionState[];
@@ -25,14 +25,14 @@ class Bench {
   isTelling = true;
   readonly #observers = new Map<number, () => void>();
 
-  readonly #historyBytesMax: number;
+  readonly #eventBytesMax: number;
 
-  constructor(partitions: number, historyBytesMax: number = limits.historyBytesMax) {
-    this.#historyBytesMax = historyBytesMax;
+  constructor(partitions: number, eventBytesMax: number = limits.eventBytesMax) {
+    this.#eventBytesMax = eventBytesMax;
     this.spaces = Array.from(
       { length: partitions },
       (_, at) =>
-        new PartitionState({ partition: (at + 1) as PartitionId, limits: { historyBytesMax } }),
+        new PartitionState({ partition: (at + 1) as PartitionId, limits: { eventBytesMax } }),
     );
   }
 
@@ -43,7 +43,7 @@ class Bench {
     const bytes = tuple('job', last);
     state.apply((state.appliedIndex + 1) as LogIndex, {
       level: levels.levelMax,
-      stampMs: 0 as StampMs,
+      timestampMs: 0 as TimestampMs,
       command: {
         kind: 'write',
         operation: undefined,
@@ -66,7 +66,7 @@ class Bench {
 
   begin(asked: Partial<NotifyRequest>): NotifyStream | Failure {
     const { spaces } = new RouterBench({ partitions: this.spaces.length }).router;
-    const sources = { spaces, histories: this.#histories() };
+    const sources = { spaces, eventSources: this.#eventSources() };
     const now = {
       ...{ template: undefined, kinds: new Set<never>(), cursor: undefined, seen: [] },
       ...{ present: everything, unreadable: undefined },
@@ -80,16 +80,16 @@ class Bench {
     return outcome;
   }
 
-  #histories(): Histories {
+  #eventSources(): EventSources {
     const host = {
-      historyBytesMax: this.#historyBytesMax,
+      eventBytesMax: this.#eventBytesMax,
       stateOfPartition: (partition: PartitionId) => this.#space(partition),
       onApplied: (partition: PartitionId, run: () => void) => {
         this.#observers.set(partition, run);
         return () => undefined;
       },
     };
-    const own = ownHistories(host, '0', this.clock);
+    const own = ownEventSources(host, '0', this.clock);
     return {
       ...own,
       open: (...what) => {

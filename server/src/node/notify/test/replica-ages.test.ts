@@ -15,7 +15,7 @@ class Bench {
     clock: this.clock,
     replicas: () => [p1],
     stateOfPartition: () => this.space,
-    ask: (_partition, answer) => this.asked.push(answer),
+    invoke: (_partition, answer) => this.asked.push(answer),
   });
 
   constructor() {

@@ -19,7 +19,7 @@ class Bench {
   readonly handedOver: LeaderMove[] = [];
   readonly leaders = new Map<GroupId, NodeId>();
   /** A node that rejects leaderships. */
-  refusing: NodeId | undefined;
+  rejecting: NodeId | undefined;
   /** A node that rejects writes. */
   full: NodeId | undefined;
   readonly slow = new Set<NodeId>();
@@ -43,7 +43,7 @@ class Bench {
       handOver: (move) => {
         this.handedOver.push(move);
         const node = this.planned.map.nodeOf(move.group, move.to);
-        if (node !== undefined && node !== this.refusing) this.leaders.set(move.group, node);
+        if (node !== undefined && node !== this.rejecting) this.leaders.set(move.group, node);
       },
       change: (command, answer) => {
         this.placed.push(command);
@@ -219,13 +219,13 @@ test('a full node gets no replicas for balance until it has room', (t) => {
 test('a node that rejects leaderships is asked once a minute, and the others continuously', (t) => {
   const bench = new Bench(3, 16);
   const node = 3 as NodeId;
-  bench.refusing = node;
+  bench.rejecting = node;
   const asked = (): number =>
     bench.handedOver.filter(({ group, to }) => bench.planned.map.nodeOf(group, to) === node).length;
   bench.clock.advance(35_000);
   t.is(asked(), 1);
   t.is(bench.handedOver.length, 9);
-  bench.refusing = undefined;
+  bench.rejecting = undefined;
   bench.clock.advance(60_000);
   t.true(asked() > 4);
 });

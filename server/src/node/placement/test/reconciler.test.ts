@@ -227,7 +227,7 @@ test('a configuration is reported once a majority has applied it, and repeated u
     },
   ]);
   const problem = { reason: 'NO_LEADER', field: '', message: '' } as const;
-  host.answer?.({ kind: 'refused', problem });
+  host.answer?.({ kind: 'rejected', problem });
   host.clock.advance(100);
   t.is(host.placed.length, 2, 'the report was not accepted, so it is repeated');
 });

@@ -19,13 +19,13 @@ async function led(): Promise<Bench> {
 function change(at: BenchNode, command: MapCommand): string[] {
   const told: string[] = [];
   at.mesh.change(command, (outcome) =>
-    told.push(outcome.kind === 'refused' ? outcome.problem.reason : outcome.kind),
+    told.push(outcome.kind === 'rejected' ? outcome.problem.reason : outcome.kind),
   );
   return told;
 }
 
-function refusal(reason: MapProblem['reason']): MapOutcome {
-  return { kind: 'refused', problem: { reason, field: '', message: 'no' } };
+function rejection(reason: MapProblem['reason']): MapOutcome {
+  return { kind: 'rejected', problem: { reason, field: '', message: 'no' } };
 }
 
 test("a change goes to the map's leader, and is answered when the caller's node shows it", async (t) => {
@@ -38,7 +38,7 @@ test("a change goes to the map's leader, and is answered when the caller's node 
     bench.b.host.map.asked.map(({ command }) => command.kind),
     ['drop-space', 'create-space'],
   );
-  bench.b.host.map.answer(refusal('SPACE_NOT_FOUND'));
+  bench.b.host.map.answer(rejection('SPACE_NOT_FOUND'));
   bench.b.host.map.answer(created('jobs', 3));
   await bench.settle();
   t.deepEqual(other, ['SPACE_NOT_FOUND']);
@@ -54,7 +54,7 @@ test('a change is answered after a while, even if the map of the node lags', asy
   const told = [change(bench.a, create), change(bench.a, create)];
   await bench.settle();
   bench.b.host.map.answer(created('jobs', 3));
-  bench.b.host.map.answer(refusal('SPACE_EXISTS'));
+  bench.b.host.map.answer(rejection('SPACE_EXISTS'));
   await bench.pass(900);
   t.deepEqual(told, [[], []]);
   await bench.pass(100);
@@ -78,11 +78,11 @@ test('a change that did not happen is sent to the next leader', async (t) => {
     const bench = await led();
     const told = change(bench.a, create);
     await bench.settle();
-    bench.b.host.map.answer(refusal(reason));
+    bench.b.host.map.answer(rejection(reason));
     await bench.settle();
     bench.a.host.map.lead(4);
     await bench.pass(100);
-    bench.a.host.map.answer(refusal('SPACES_EXHAUSTED'));
+    bench.a.host.map.answer(rejection('SPACES_EXHAUSTED'));
     await bench.settle();
     t.deepEqual(told, ['SPACES_EXHAUSTED']);
   }
@@ -92,13 +92,13 @@ test('a name that partitions still remove is retried as soon as the map changes'
   const bench = await led();
   const told = change(bench.a, create);
   await bench.settle();
-  bench.b.host.map.answer(refusal('SPACE_DROPPING'));
+  bench.b.host.map.answer(rejection('SPACE_DROPPING'));
   await bench.settle();
   t.is(bench.b.host.map.asked.length, 0);
   bench.a.host.map.apply(2);
   await bench.settle();
   t.is(bench.b.host.map.asked.length, 1);
-  bench.b.host.map.answer(refusal('SPACE_DROPPING'));
+  bench.b.host.map.answer(rejection('SPACE_DROPPING'));
   await bench.settle();
   bench.break();
   await bench.pass(10_000);
@@ -118,7 +118,7 @@ test('if a link breaks, the outcome of its changes is unknown, and late answers 
   bench.b.host.map.answer(created('jobs', 1));
   await bench.settle();
   t.deepEqual(next, []);
-  bench.b.host.map.answer(refusal('SPACE_NOT_FOUND'));
+  bench.b.host.map.answer(rejection('SPACE_NOT_FOUND'));
   await bench.settle();
   t.deepEqual(next, ['SPACE_NOT_FOUND']);
 });
@@ -134,7 +134,7 @@ test('a request that the map remembers is resent if its answer was lost', async 
   bench.a.host.map.lead(4);
   await bench.pass(100);
   t.like(bench.a.host.map.asked[0]?.command, { name: 'jobs', requestId: '0a' });
-  bench.a.host.map.answer(refusal('OUTCOME_UNKNOWN'));
+  bench.a.host.map.answer(rejection('OUTCOME_UNKNOWN'));
   await bench.pass(100);
   bench.a.host.map.answer(created('jobs', 1));
   await bench.settle();
@@ -148,7 +148,7 @@ test('a resent request that does not reach the map has an unknown outcome', asyn
   bench.break();
   bench.a.host.map.lead(4);
   await bench.pass(100);
-  bench.a.host.map.answer(refusal('DISK_FULL'));
+  bench.a.host.map.answer(rejection('DISK_FULL'));
   await bench.settle();
   t.deepEqual(told, ['OUTCOME_UNKNOWN'], 'the first leader may have made the change');
 });
@@ -191,22 +191,22 @@ test('a stopping node ends its waiting changes first, and finally all changes', 
 });
 
 /** Reads the map from a node, and returns the list of its answers. */
-function look(at: BenchNode): boolean[] {
+function poll(at: BenchNode): boolean[] {
   const told: boolean[] = [];
-  at.mesh.partitions().lookAtMap((isSeen) => told.push(isSeen));
+  at.mesh.partitions().checkMap((isSeen) => told.push(isSeen));
   return told;
 }
 
-/** Answers the oldest question that a node's host was asked. */
+/** Answers the oldest request that a node's host was asked. */
 function answer(at: BenchNode, index: number | undefined): void {
-  at.host.questions.shift()?.answer(index as LogIndex | undefined);
+  at.host.rpc.shift()?.answer(index as LogIndex | undefined);
 }
 
 test('a node that lags behind the map waits until it has caught up with the leader', async (t) => {
   const bench = await led();
-  const told = look(bench.a);
+  const told = poll(bench.a);
   await bench.settle();
-  t.is(bench.b.host.questions[0]?.group, 0 as GroupId);
+  t.is(bench.b.host.rpc[0]?.group, 0 as GroupId);
   answer(bench.b, 7);
   await bench.settle();
   bench.a.host.map.apply(6, 'jobs');
@@ -218,16 +218,16 @@ test('a node that lags behind the map waits until it has caught up with the lead
   t.is(bench.clock.timers, 0);
 });
 
-test('one question serves all reads that started before it was sent, and no later ones', async (t) => {
+test('one request serves all reads that started before it was sent, and no later ones', async (t) => {
   const bench = await led();
-  const first = look(bench.b);
-  const second = [look(bench.b), look(bench.b)];
-  t.is(bench.b.host.questions.length, 1);
+  const first = poll(bench.b);
+  const second = [poll(bench.b), poll(bench.b)];
+  t.is(bench.b.host.rpc.length, 1);
   answer(bench.b, 1);
   await bench.settle();
   t.deepEqual(first, [true]);
   t.deepEqual(second, [[], []], 'this answer may be older than the later reads');
-  t.is(bench.b.host.questions.length, 1, 'later reads share the next question');
+  t.is(bench.b.host.rpc.length, 1, 'later reads share the next request');
   answer(bench.b, 1);
   await bench.settle();
   t.deepEqual(second, [[true], [true]]);
@@ -235,20 +235,20 @@ test('one question serves all reads that started before it was sent, and no late
 
 test('if a node does not lead or is lost, the next leader is asked, until the read times out', async (t) => {
   const bench = await led();
-  const told = look(bench.a);
+  const told = poll(bench.a);
   await bench.settle();
   answer(bench.b, undefined);
   await bench.settle();
-  t.is(bench.b.host.questions.length, 0, 'there is a pause before the next question');
+  t.is(bench.b.host.rpc.length, 0, 'there is a pause before the next request');
   await bench.pass(100);
-  t.is(bench.b.host.questions.length, 1);
+  t.is(bench.b.host.rpc.length, 1);
   bench.break();
   bench.a.host.map.lead(4);
   await bench.pass(100);
   answer(bench.a, 1);
   await bench.settle();
   t.deepEqual(told, [true]);
-  const late = look(bench.a);
+  const late = poll(bench.a);
   await bench.pass(5_100);
   t.deepEqual(late, [false]);
   answer(bench.a, 1);

@@ -40,7 +40,7 @@ async function imageOf(seed: number, rests: boolean): Promise<Image> {
   return { world, model, digest };
 }
 
-type Verdict = 'refused' | 'harmless' | 'harmless, by the older snapshot' | 'last frame lost';
+type Verdict = 'rejected' | 'harmless' | 'harmless, by the older snapshot' | 'last frame lost';
 
 async function flip(
   image: Image,
@@ -59,7 +59,7 @@ async function flip(
     if (found === image.digest) return older ? 'harmless, by the older snapshot' : 'harmless';
     return found;
   } catch (error) {
-    if (error instanceof LogDamaged) return 'refused';
+    if (error instanceof LogDamaged) return 'rejected';
     throw error;
   } finally {
     world.crash();
@@ -110,14 +110,14 @@ test('a flipped bit in an idle log or in a snapshot is detected or harmless, 200
       const verdict = await flip(image, file, at, flips % 8);
       const kind = `${file.slice(0, file.indexOf('/'))}: ${verdict}`;
       verdicts.set(kind, (verdicts.get(kind) ?? 0) + 1);
-      if (verdict !== 'refused' && !verdict.startsWith('harmless')) {
+      if (verdict !== 'rejected' && !verdict.startsWith('harmless')) {
         t.fail(`seed ${seed}: bit ${flips % 8} of ${file} at ${at}: ${verdict}`);
         return;
       }
     }
   }
   t.log(Object.fromEntries(verdicts));
-  t.true((verdicts.get('log: refused') ?? 0) > 30);
+  t.true((verdicts.get('log: rejected') ?? 0) > 30);
   t.true((verdicts.get('snapshots: harmless, by the older snapshot') ?? 0) > 15);
 });
 
@@ -128,13 +128,13 @@ test("checksums cover every bit of an idle log's frames, of a snapshot and of th
     world.disk.files().find((name) => /^log\/\d{12}$/.test(name)),
     'a segment',
   );
-  for (let at = 0; at < 120; at++) t.is(await flip(image, segment, at, at % 8), 'refused');
-  for (let at = 0; at < 32; at++) t.is(await flip(image, 'log/identity', at, at % 8), 'refused');
+  for (let at = 0; at < 120; at++) t.is(await flip(image, segment, at, at % 8), 'rejected');
+  for (let at = 0; at < 32; at++) t.is(await flip(image, 'log/identity', at, at % 8), 'rejected');
   for (const file of world.disk.files().filter((name) => /^snapshots\/\d/.test(name))) {
     const { length } = present(world.disk.contents(file), 'the content of the file');
     for (let at = 0; at < length; at += at < 64 || at > length - 40 ? 1 : 397) {
       const verdict = await flip(image, file, at, at % 8);
-      t.true(verdict === 'refused' || verdict.startsWith('harmless'), `${file} ${at}: ${verdict}`);
+      t.true(verdict === 'rejected' || verdict.startsWith('harmless'), `${file} ${at}: ${verdict}`);
     }
   }
 });
@@ -150,7 +150,7 @@ test('a flipped bit in a log that was cut off while busy costs at most its last 
         ? { file: last.file, at: last.from + (image.world.random.uint32() % (last.to - last.from)) }
         : place(image.world);
       const verdict = await flip(image, file, at, flips % 8);
-      if (verdict === 'refused' || verdict.startsWith('harmless')) continue;
+      if (verdict === 'rejected' || verdict.startsWith('harmless')) continue;
       t.true(file === last.file && at >= last.from && at < last.to, `seed ${seed}: ${verdict}`);
       t.true(
         image.model.digests().includes(verdict),

@@ -49,9 +49,9 @@ test('if the newest snapshot is unreadable, the older one and the log are enough
   t.regex(warnings[0] ?? '', /it cannot be read: .*snapshots\/001-.*an older one is used/);
   await snapshotAt(world, storage, 202, 300);
   world.disk.loseSector(snapshotName(markOf(1, 300)), 90);
-  const refused = world.time.until(storage.confirm(group));
+  const rejected = world.time.until(storage.confirm(group));
   await t.throwsAsync(
-    refused,
+    rejected,
     { instanceOf: SnapshotDamaged },
     'the damaged snapshot is replaced by a new one',
   );
@@ -117,8 +117,8 @@ test('an idle group releases the log once its snapshot is confirmed, unless that
   t.deepEqual(storage.log.holders(), [{ group: 2 as GroupId, needs: 'repeated-mark' }]);
   const before = storage.log.segmentCount();
   world.disk.flipBit(snapshotName(markOf(2, 1)), 40, 1);
-  const refused = world.time.until(storage.confirm(2 as GroupId));
-  await t.throwsAsync(refused, { instanceOf: SnapshotDamaged });
+  const rejected = world.time.until(storage.confirm(2 as GroupId));
+  await t.throwsAsync(rejected, { instanceOf: SnapshotDamaged });
   t.is(storage.log.segmentCount(), before);
   world.disk.flipBit(snapshotName(markOf(2, 1)), 40, 1);
   await world.time.until(storage.confirm(2 as GroupId));

@@ -13,7 +13,7 @@ import { type KeptGroup, type Survey, survey } from '../survey.ts';
 
 const segment = 'log/000000000001';
 
-async function look(world: DiskWorld): Promise<Survey> {
+async function poll(world: DiskWorld): Promise<Survey> {
   return await world.time.until(survey(world.disk, hostChecksum));
 }
 
@@ -50,7 +50,7 @@ async function written(last: number, bytes = 0): Promise<DiskWorld> {
 test('an intact folder is reported as intact, and stays unchanged', async (t) => {
   const world = await written(5);
   const before = world.disk.files().map((name) => [name, world.disk.contents(name)]);
-  const found = await look(world);
+  const found = await poll(world);
   t.is(found.damage, undefined);
   t.deepEqual(lasts(found), { 1: 5, 2: 5 });
   t.deepEqual(
@@ -63,13 +63,13 @@ test('an unfinished write does not count as damage', async (t) => {
   const world = await written(5);
   const file = await world.time.until(world.disk.open(segment));
   await world.time.until(file.write(40_000, new Uint8Array(100).fill(7)));
-  t.is((await look(world)).damage, undefined);
+  t.is((await poll(world)).damage, undefined);
 });
 
 test('a damaged log is kept up to the damage', async (t) => {
   const world = await written(30, 4000);
   damage(world, 'index 12;');
-  const found = await look(world);
+  const found = await poll(world);
   t.regex(found.damage ?? '', /^the log is damaged: .* \(log\/000000000001, .*, frame 13\)$/);
   t.deepEqual(lasts(found), { 1: 11, 2: 11 });
 });
@@ -81,7 +81,7 @@ test('a missing segment before the spare ones counts as damage', async (t) => {
   t.true(segments.length > begun.length, 'there are spare segments');
   const newest = present(begun.at(-1), 'a segment');
   await world.time.until(world.disk.remove(newest));
-  const found = await look(world);
+  const found = await poll(world);
   t.regex(found.damage ?? '', new RegExp(`a segment is missing \\(${newest}`));
   const { 1: last = 0 } = lasts(found);
   t.true(last > 0 && last < 30);
@@ -102,7 +102,7 @@ for (const [where, offset, last] of [
       await world.append(storage.log, entryOf(1, index, 1, new Uint8Array(5_000)));
     await world.time.until(storage.close());
     world.disk.loseSector(segment, offset);
-    const found = await look(world);
+    const found = await poll(world);
     t.regex(
       found.damage ?? '',
       /it cannot be read: .* \(log\/000000000001, offset \d+, frame \d+\)/,
@@ -114,7 +114,7 @@ for (const [where, offset, last] of [
 test('without a readable watermark, all frames are kept', async (t) => {
   const world = await written(5);
   world.disk.loseSector('log/identity', 4096);
-  const found = await look(world);
+  const found = await poll(world);
   t.regex(found.damage ?? '', /watermark .*log\/identity/);
   t.deepEqual(lasts(found), { 1: 5, 2: 5 });
 });
@@ -126,7 +126,7 @@ test('a snapshot that is newer than the damage is kept', async (t) => {
   await world.time.until(storage.complete(writer, 1n));
   await world.time.until(storage.close());
   damage(world, 'index 12;');
-  t.deepEqual(lasts(await look(world)), { 1: 25, 2: 11 });
+  t.deepEqual(lasts(await poll(world)), { 1: 25, 2: 11 });
 });
 
 /** A log that starts after the older of two snapshots of group 1. */
@@ -150,11 +150,11 @@ async function confirmed(): Promise<DiskWorld> {
 test('if the log does not replace a damaged snapshot, the older snapshot is kept', async (t) => {
   const world = await confirmed();
   world.disk.flipBit(snapshotName(markOf(1, 20)), 50, 1);
-  const found = await look(world);
+  const found = await poll(world);
   t.is(found.damage, 'the log lacks entries of partition 1');
   t.deepEqual(lasts(found), { 1: 10, 2: 30, 3: 20 });
   world.disk.flipBit(snapshotName(markOf(1, 10)), 50, 1);
-  t.deepEqual(lasts(await look(world)), { 2: 30, 3: 20 });
+  t.deepEqual(lasts(await poll(world)), { 2: 30, 3: 20 });
 });
 
 test('without a readable log, only the snapshots are kept', async (t) => {
@@ -168,11 +168,11 @@ test('without a readable log, only the snapshots are kept', async (t) => {
     await world.time.until(storage.complete(writer, 1n));
     await world.time.until(storage.close());
     world.disk.flipBit(name, at, 1);
-    const found = await look(world);
+    const found = await poll(world);
     t.regex(found.damage ?? '', /^the log is damaged/);
     t.deepEqual(lasts(found), { 1: 3 });
   }
-  await t.throwsAsync(look(new DiskWorld()), { name: 'NothingToSurvey' });
+  await t.throwsAsync(poll(new DiskWorld()), { name: 'NothingToSurvey' });
 });
 
 /** A storage after random work, now idle. */
@@ -220,7 +220,7 @@ test('after random damage, what is kept equals an earlier state of each group', 
       const name = present(files[below(files.length)], 'a file');
       world.disk.flipBit(name, below(world.disk.contents(name)?.length ?? 0), below(8));
     }
-    const found = await look(world);
+    const found = await poll(world);
     const histories = model.digests().map((digest) => digest.split(' '));
     for (const [position, group] of modelGroups.entries()) {
       const text = await logText(world, found.kept.get(group));

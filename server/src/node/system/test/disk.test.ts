@@ -107,7 +107,7 @@ class Watch {
   quiet(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve);
-      this.#look();
+      this.#poll();
     });
   }
 
@@ -136,12 +136,12 @@ class Watch {
       return await call;
     } finally {
       this.#underWay -= 1;
-      this.#look();
+      this.#poll();
     }
   }
 
   /** Checks in the next turn, because a caller makes its next call in a microtask. */
-  #look(): void {
+  #poll(): void {
     hostClock.soon(() => {
       if (this.#underWay > 0) return;
       for (const resolve of this.#waiting.splice(0)) resolve();

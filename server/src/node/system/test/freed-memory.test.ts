@@ -24,42 +24,42 @@ function processOf({ busy = 0 } = {}) {
 test('an idle process returns its memory to the system after data was removed', (t) => {
   const process = processOf();
   const memory = new FreedMemory(process);
-  for (let look = 0; look < 10; look += 1) memory.look(0);
+  for (let poll = 0; poll < 10; poll += 1) memory.poll(0);
   t.is(process.releases, 0, 'there is no unused memory');
   process.usedBytes += 300_000_000;
-  memory.look(300_000_000);
+  memory.poll(300_000_000);
   t.is(process.releases, 0, 'data is in use');
   process.usedBytes -= 300_000_000;
   process.freeBytes = 300_000_000;
-  for (let look = 0; look < 10; look += 1) memory.look(0);
+  for (let poll = 0; poll < 10; poll += 1) memory.poll(0);
   t.is(process.residentBytes(), 100_000_000);
   t.is(process.releases, 2);
   process.freeBytes = 30_000_000;
-  memory.look(0);
+  memory.poll(0);
   t.is(process.releases, 2, 'too little memory is unused');
 });
 
 test('a process keeps a little free memory during a short pause', (t) => {
   const process = processOf({ busy: 0.5 });
   const memory = new FreedMemory(process);
-  memory.look(0);
+  memory.poll(0);
   process.freeBytes = 80_000_000;
   process.busy = 0;
-  for (let look = 0; look < 12; look += 1) memory.look(0);
+  for (let poll = 0; poll < 12; poll += 1) memory.poll(0);
   t.is(process.releases, 0);
-  memory.look(0);
+  memory.poll(0);
   t.is(process.releases, 1, 'a minute has passed');
 });
 
 test('a busy process returns only large amounts of memory', (t) => {
   const process = processOf({ busy: 0.5 });
   const memory = new FreedMemory(process);
-  memory.look(0);
+  memory.poll(0);
   process.freeBytes = 500_000_000;
-  memory.look(0);
+  memory.poll(0);
   t.is(process.releases, 0);
   process.freeBytes = 600_000_000;
-  memory.look(0);
+  memory.poll(0);
   t.is(process.releases, 1);
 });
 

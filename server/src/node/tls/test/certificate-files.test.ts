@@ -9,7 +9,7 @@ const ignored = (): void => undefined;
 
 /** The verdict on these certificate files if other nodes connect to `host`. */
 async function checked(paths: CertificatePaths, host = '127.0.0.1'): Promise<string> {
-  const silent = { onChanged: ignored, onRefused: ignored, onEnding: ignored };
+  const silent = { onChanged: ignored, onRejected: ignored, onEnding: ignored };
   try {
     await certificatesFrom(paths, { host, wallMs: () => Date.now(), ...silent });
     return 'good';
@@ -89,14 +89,14 @@ test('changed certificate files are reloaded, and the old ones stay in use if th
     host: '127.0.0.1',
     wallMs: () => Date.now(),
     onChanged: told,
-    onRefused: told,
+    onRejected: told,
     onEnding: ignored,
-    lookMs: 20,
+    pollMs: 20,
   });
   const before = tls.current;
-  const refused = says(/the previous ones stay in use: .*node.key is not the key/);
+  const rejected = says(/the previous ones stay in use: .*node.key is not the key/);
   copyFileSync(other.sign('node').certificate, paths.certificate);
-  await refused;
+  await rejected;
   t.is(tls.current, before);
   const again = says(/reloaded certificates: .*node.pem/);
   const { certificate } = signed(by);
@@ -115,18 +115,18 @@ test('reloading on request reads the files at once, and logs errors again', asyn
     host: '127.0.0.1',
     wallMs: () => Date.now(),
     onChanged: (message) => void log.emit('changed', message),
-    onRefused: (message) => void log.emit('refused', message),
+    onRejected: (message) => void log.emit('rejected', message),
     onEnding: ignored,
     onReload: (run) => {
       reload = run;
     },
-    lookMs: 3_600_000,
+    pollMs: 3_600_000,
   });
   copyFileSync(other.sign('node').certificate, paths.certificate);
   for (let each = 0; each < 2; each += 1) {
-    const refused = once(log, 'refused');
+    const rejected = once(log, 'rejected');
     reload();
-    t.regex(String(await refused), /node.key is not the key/);
+    t.regex(String(await rejected), /node.key is not the key/);
   }
   const { certificate } = signed(by);
   const changed = once(log, 'changed');
@@ -152,20 +152,20 @@ async function warnings(
   await certificatesFrom(paths, {
     host: '127.0.0.1',
     wallMs: () => {
-      looked.emit('look');
+      looked.emit('poll');
       return nowMs;
     },
     onChanged: ignored,
-    onRefused: ignored,
+    onRejected: ignored,
     // The CA's own certificate has expired by then, and is logged too.
     onEnding: (endings) =>
       void own.push(...endings.filter(({ isOwn }) => isOwn).map(({ message }) => message)),
-    lookMs: 5,
+    pollMs: 5,
   });
   const counts: number[] = [];
   for (const days of daysLeft) {
     nowMs = wallMs(days);
-    await once(looked, 'look');
+    await once(looked, 'poll');
     counts.push(own.length);
   }
   return [counts, own[0]];
@@ -193,7 +193,7 @@ test('a revocation list is logged before it expires, because then all clients ar
   appendFileSync(paths.authority, by.revoke('node'));
   const told = new Promise<readonly string[]>((resolve) => {
     void certificatesFrom(paths, {
-      ...{ host: '127.0.0.1', onChanged: ignored, onRefused: ignored, lookMs: 5 },
+      ...{ host: '127.0.0.1', onChanged: ignored, onRejected: ignored, pollMs: 5 },
       wallMs: () => Date.now() + 1.5 * 86_400_000,
       onEnding: (endings) => resolve(endings.map(({ message }) => message)),
     });
@@ -206,7 +206,7 @@ test('a renewed certificate leaves the list of those that expire soon, and the o
   if (by === undefined) return;
   const paths = signed(by, { valid: ['20200101000000Z', '20400301120000Z'] });
   const lists = new EventEmitter();
-  const options = { host: '127.0.0.1', onChanged: ignored, onRefused: ignored, lookMs: 5 };
+  const options = { host: '127.0.0.1', onChanged: ignored, onRejected: ignored, pollMs: 5 };
   const first = once(lists, 'list');
   await certificatesFrom(paths, {
     ...options,

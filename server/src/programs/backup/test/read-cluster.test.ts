@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { encodeTuple, errorRow } from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, NodeId, PartitionId, Slot, StampMs, TupleId } from '../../../base/ids.ts';
+import type { LogIndex, NodeId, PartitionId, Slot, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
@@ -25,7 +25,7 @@ const tuples = 40;
 
 function mapState(partitions: number): Uint8Array {
   const map = new ClusterMap();
-  const founder = {
+  const initialMember = {
     id: 1 as NodeId,
     name: 'one',
     zone: '',
@@ -34,13 +34,13 @@ function mapState(partitions: number): Uint8Array {
     ...levels,
   };
   const command = {
-    kind: 'found',
+    kind: 'bootstrap',
     clusterId: 'ab'.repeat(16),
     partitions,
     replicaCount: 1,
-    founders: [founder],
+    initialMembers: [initialMember],
   } as const;
-  map.apply(1 as LogIndex, { level: levels.levelMax, stampMs: 5 as StampMs, command });
+  map.apply(1 as LogIndex, { level: levels.levelMax, timestampMs: 5 as TimestampMs, command });
   return encodeMessage(writeClusterMapState, map.state());
 }
 
@@ -179,17 +179,17 @@ test('of two exports to one file, or two backups to one folder, one succeeds and
     const ends = await Promise.allSettled([run(), run()]);
     return ends.map((end) => (end.status === 'rejected' ? end.reason.message : 'whole')).sort();
   };
-  const [exportRefused, exported] = await both(() =>
+  const [exportRejected, exported] = await both(() =>
     exportCluster(clientOf(0).client, { file, space: undefined, signal, onGroup }),
   );
   t.is(exported, 'whole');
-  t.regex(exportRefused ?? '', /all.ndjson.part already exists: if no other export is writing it/);
+  t.regex(exportRejected ?? '', /all.ndjson.part already exists: if no other export is writing it/);
   t.is(readFileSync(file, 'utf8').split('\n').length, 1 + tuples + 1);
-  const [backupRefused, backedUp] = await both(() =>
+  const [backupRejected, backedUp] = await both(() =>
     writeBackup(from(clientOf(0).client), { folder: backup, signal, onGroup }),
   );
   t.is(backedUp, 'whole');
-  t.regex(backupRefused ?? '', /has an unfinished backup: if no other backup is writing it/);
+  t.regex(backupRejected ?? '', /has an unfinished backup: if no other backup is writing it/);
   t.is((await openBackup(backup)).manifest.tuples, tuples);
 });
 
@@ -269,8 +269,8 @@ test('an export has each tuple of a transaction once, even while it is on its wa
   const joined = claimed(stock, 'stock 5', done);
   claimed(stock, 'money', open);
   const result = { ...written(texts('stock 4')), leaseMs: undefined, replaces: joined.tuple };
-  const parcels = [{ partition: 1 as PartitionId, tuples: [result] }];
-  const settlement = { kind: 'complete', tuples: [], parcels } as const;
+  const outboxMessages = [{ partition: 1 as PartitionId, tuples: [result] }];
+  const settlement = { kind: 'complete', tuples: [], outboxMessages } as const;
   const claims = [{ ...done, settlement, joined: { claims: [joined] } }];
   jobs.do({ kind: 'settle', operation: undefined, space: home, claims });
 
@@ -284,9 +284,9 @@ test('an export has each tuple of a transaction once, even while it is on its wa
     return lines.map((line) => JSON.parse(line).tuple[0]).sort();
   };
   t.deepEqual(await exported(), ['money', 'open job', 'stock 4']);
-  // The receiver has written the parcel, but not confirmed it yet.
+  // The receiver has written the outbox message, but not confirmed it yet.
   const sent = jobs.state.outbox.to(1 as PartitionId);
-  stock.do({ kind: 'deliver', from: 2 as PartitionId, parcels: sent });
+  stock.do({ kind: 'deliver', from: 2 as PartitionId, outboxMessages: sent });
   t.deepEqual(await exported(), ['money', 'open job', 'stock 4']);
 });
 
@@ -296,13 +296,13 @@ test('reading stops at an error that a retry cannot fix', async (t) => {
   t.is(readings(), 1);
 });
 
-test('a tuple that a parcel will complete is counted once, however many parcels name it', (t) => {
+test('a tuple that an outbox message will complete is counted once, however many outbox messages name it', (t) => {
   const claims = [1, 2, 3].map((partition) => ({
     tuple: (partition * 2 ** 44 + 1) as TupleId,
     revision: 7 as LogIndex,
   }));
-  const parcel = { number: 1, space: home, tuples: [], completed: { claims } };
-  const outbox = [2, 3].map((to) => ({ to: to as PartitionId, parcel }));
+  const outboxMessage = { number: 1, space: home, tuples: [], completed: { claims } };
+  const outbox = [2, 3].map((to) => ({ to: to as PartitionId, outboxMessage }));
   const received = new Map();
   const groups = [0, 1, 2, 3].map((group) => ({
     ...{ group, received },

@@ -11,16 +11,16 @@ import type {
   PartitionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
 import { restoredIdsSkipped } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
-import { away, loadSpace, op, other } from '../../../core/partition/test/testing-driver.ts';
+import { away, loadState, op, other } from '../../../core/partition/test/testing-driver.ts';
 import { Entry, EntryKind } from '../../../core/raft/message.ts';
-import { foundingTerm, foundingWrite, lone } from '../../../node/groups/recovery/founding.ts';
+import { bootstrapTerm, bootstrapWrite, lone } from '../../../node/groups/recovery/founding.ts';
 import type { LogWrite } from '../../../node/storage/entry.ts';
 import { Storage } from '../../../node/storage/storage.ts';
 import { hostChecksum } from '../../../node/system/checksum.ts';
@@ -35,10 +35,10 @@ import { openBackup } from '../open-backup.ts';
 import { readFolder } from '../read-folder.ts';
 import { writeBackup } from '../write-backup.ts';
 
-const stamp = { level: levels.levelMax, stampMs: 1_000 as StampMs };
+const timestamp = { level: levels.levelMax, timestampMs: 1_000 as TimestampMs };
 const map = 0 as GroupId;
 const first = 1 as PartitionId;
-const founders = [1, 2, 3];
+const initialMembers = [1, 2, 3];
 
 function temporaryFolder(t: ExecutionContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-folder-'));
@@ -46,7 +46,7 @@ function temporaryFolder(t: ExecutionContext): string {
   return folder;
 }
 
-/** The folder of one of three nodes. Only the founding entries are known to be committed. */
+/** The folder of one of three nodes. Only the bootstrap entries are known to be committed. */
 async function nodeFolder(
   t: ExecutionContext,
   fill: (storage: Storage, append: (write: LogWrite) => Promise<void>) => Promise<void>,
@@ -61,20 +61,20 @@ async function nodeFolder(
   return folder;
 }
 
-/** Founds a cluster of two partitions that was restored once before. */
-function founded(): LogWrite {
-  const found = { kind: 'found', clusterId: 'c'.repeat(32), partitions: 2, ...lone } as const;
+/** Bootstraps a cluster of two partitions that was restored once before. */
+function bootstrapped(): LogWrite {
+  const found = { kind: 'bootstrap', clusterId: 'c'.repeat(32), partitions: 2, ...lone } as const;
   const fresh = new ClusterMap();
-  fresh.apply(1 as LogIndex, { ...stamp, command: found });
+  fresh.apply(1 as LogIndex, { ...timestamp, command: found });
   const { spaces, nextSpaceId } = fresh.state();
   const restored = { backup: 'b', epoch: restoredIdsSkipped, nextSpaceId, spaces };
-  const payload = encodeMessage(writeMapEntry, { ...stamp, command: { ...found, restored } });
+  const payload = encodeMessage(writeMapEntry, { ...timestamp, command: { ...found, restored } });
   return entry(map, 4, payload);
 }
 
 /** An entry of the first partition. */
 function logged(index: number, command: Command, level: number = levels.levelMax): LogWrite {
-  return entry(first, index, encodeMessage(writeEntry, { ...stamp, level, command }));
+  return entry(first, index, encodeMessage(writeEntry, { ...timestamp, level, command }));
 }
 
 function written(index: number, space = 1): LogWrite {
@@ -86,11 +86,11 @@ function written(index: number, space = 1): LogWrite {
     tuples: [tuple],
     ...conditions,
   } as const;
-  return entry(first, index, encodeMessage(writeEntry, { ...stamp, command }));
+  return entry(first, index, encodeMessage(writeEntry, { ...timestamp, command }));
 }
 
 function entry(group: GroupId, index: number, payload: Uint8Array): LogWrite {
-  return { group, entries: [new Entry(foundingTerm, index, EntryKind.normal, payload)] };
+  return { group, entries: [new Entry(bootstrapTerm, index, EntryKind.normal, payload)] };
 }
 
 async function backedUp(
@@ -110,12 +110,12 @@ async function backedUp(
 
 test('a backup from a folder has the newest snapshot and all entries, and changes nothing', async (t) => {
   const data = await nodeFolder(t, async (storage, append) => {
-    for (const group of [map, first, 2 as GroupId]) await append(foundingWrite(group, 1, founders));
-    await append(founded());
+    for (const group of [map, first, 2 as GroupId]) await append(bootstrapWrite(group, 1, initialMembers));
+    await append(bootstrapped());
     for (const index of [4, 5]) await append(written(index));
     const state = new PartitionState({ partition: first });
     for (const index of [1, 2, 3]) state.pass(index as LogIndex);
-    const mark = { group: first, index: 3 as LogIndex, term: foundingTerm };
+    const mark = { group: first, index: 3 as LogIndex, term: bootstrapTerm };
     const writer = await storage.snapshots.begin(mark, { replica: 1, context: new Uint8Array(0) });
     const cut = state.beginSnapshot();
     for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) await writer.add(chunk);
@@ -137,8 +137,8 @@ test('a backup from a folder has the newest snapshot and all entries, and change
 
 test('after the level was lowered, a backup from a folder contains the data that needs the higher one', async (t) => {
   const data = await nodeFolder(t, async (_storage, append) => {
-    for (const group of [map, first, 2 as GroupId]) await append(foundingWrite(group, 1, founders));
-    await append(founded());
+    for (const group of [map, first, 2 as GroupId]) await append(bootstrapWrite(group, 1, initialMembers));
+    await append(bootstrapped());
     await append(logged(4, { kind: 'know', session: away }));
     await append(written(5));
     const tuple = (2 ** 44 + 1) as TupleId;
@@ -153,9 +153,9 @@ test('after the level was lowered, a backup from a folder contains the data that
 
 test('a missing partition is only accepted explicitly, and the empty one repeats no number', async (t) => {
   const data = await nodeFolder(t, async (_, append) => {
-    for (const group of [map, first]) await append(foundingWrite(group, 1, founders));
+    for (const group of [map, first]) await append(bootstrapWrite(group, 1, initialMembers));
     await append({ group: 2 as GroupId, replica: { replica: 1, state: 'living' } });
-    await append(founded());
+    await append(bootstrapped());
     await append(written(4));
   });
   await t.throwsAsync(backedUp(t, data), { message: '1 of 2 partitions are missing (2)' });
@@ -163,7 +163,7 @@ test('a missing partition is only accepted explicitly, and the empty one repeats
   const { folder, manifest } = await backedUp(t, data, losses);
   t.deepEqual(losses, ['1 of 2 partitions are missing (2)']);
   t.is(manifest.tuples, 1);
-  const empty = loadSpace([readFileSync(join(folder, 'partition-002.snapshot'))]);
+  const empty = loadState([readFileSync(join(folder, 'partition-002.snapshot'))]);
   t.is(empty.appliedIndex, 1 as LogIndex);
   // The restore of this backup skips as many again.
   t.is(empty.outbox.add(first, { space: 1 as SpaceId, tuples: [] }).number, restoredIdsSkipped + 1);
@@ -171,8 +171,8 @@ test('a missing partition is only accepted explicitly, and the empty one repeats
 
 test('damaged data, and tuples whose space is not known yet, are only left out explicitly', async (t) => {
   const data = await nodeFolder(t, async (_, append) => {
-    for (const group of [map, first, 2 as GroupId]) await append(foundingWrite(group, 1, founders));
-    await append(founded());
+    for (const group of [map, first, 2 as GroupId]) await append(bootstrapWrite(group, 1, initialMembers));
+    await append(bootstrapped());
     for (const [index, space] of [[4], [5, 99], [6], [7]] as const)
       await append(written(index, space));
   });
@@ -195,6 +195,6 @@ test('a folder that is in use, has no data or no cluster map is rejected', async
   await t.throwsAsync(backedUp(t, data), {
     message: `data folder ${data}: it contains no log and no snapshots`,
   });
-  const young = await nodeFolder(t, (_, append) => append(foundingWrite(first, 1, founders)));
+  const young = await nodeFolder(t, (_, append) => append(bootstrapWrite(first, 1, initialMembers)));
   await t.throwsAsync(backedUp(t, young), { message: /has no cluster map/ });
 });

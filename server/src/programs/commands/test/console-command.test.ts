@@ -3,8 +3,8 @@ import { entranceOf } from '../console-command.ts';
 
 test('a console for other machines needs a certificate', async (t) => {
   const options = { server: '', readOnly: false };
-  const refused = (more: object) =>
+  const rejected = (more: object) =>
     t.throwsAsync(entranceOf({ ...options, listen: '0.0.0.0:7480', ...more }, {} as never));
-  t.regex((await refused({}))?.message ?? '', /--tls-cert .* ssh -L 7480:127\.0\.0\.1:7480 HOST/);
-  t.regex((await refused({ tlsKey: 'page.key' }))?.message ?? '', /set both/);
+  t.regex((await rejected({}))?.message ?? '', /--tls-cert .* ssh -L 7480:127\.0\.0\.1:7480 HOST/);
+  t.regex((await rejected({ tlsKey: 'page.key' }))?.message ?? '', /set both/);
 });

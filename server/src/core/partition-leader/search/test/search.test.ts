@@ -2,7 +2,7 @@ import { FieldOffsets, matching, matchTuple, type Template } from '@tuplet/proto
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
 import type { SessionId, TupleId } from '../../../../base/ids.ts';
-import type { SpaceLimits } from '../../../../base/limits.ts';
+import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
 import { levels } from '../../../../schema/levels.ts';
@@ -35,7 +35,7 @@ const upTo = (value: number): Template => template(any, range(0, value));
 function visibleMatches({ state }: TestingPartition, matching: Template | undefined): TupleId[] {
   const ids: TupleId[] = [];
   for (let row = state.tuples.oldestReady(testSpace); row >= 0; row = state.tuples.nextReady(row)) {
-    if (!state.tuples.rows.visible(row, state.stampMs)) continue;
+    if (!state.tuples.rows.visible(row, state.timestampMs)) continue;
     const bytes = state.tuples.bytesOf(row);
     if (matching !== undefined && !matchTuple(matching, bytes, offsets.scan(bytes))) continue;
     ids.push(state.tuples.idOf(row));
@@ -65,13 +65,13 @@ class Schedule {
   #session: SessionId;
   #sessions = 1;
   #calls = 0;
-  /** Number of answers that came in a later turn than the question. */
+  /** Number of answers that came in a later turn than the request. */
   late = 0;
   /** Number of answers whose tuples were all gone when they were given. */
   gone = 0;
   violation: string | undefined;
 
-  constructor(seed: number, limits: Partial<SpaceLimits>) {
+  constructor(seed: number, limits: Partial<StateLimits>) {
     this.#prng = new Prng(seed, 'searches');
     this.group = newGroup(1, limits);
     this.#session = withSession(this.group);
@@ -98,7 +98,7 @@ class Schedule {
     this.#check(true);
   }
 
-  /** Runs until every question is answered, and ends the wait of those that wait for more. */
+  /** Runs until every request is answered, and ends the wait of those that wait for more. */
   end(): void {
     for (const asked of this.#asked.values()) {
       if ('kind' in asked) this.group.receive(3, { ...asked, waitEnded: true });
@@ -170,7 +170,7 @@ class Schedule {
     const index = group.state.appliedIndex + group.pending.length + 1;
     group.pending.push({
       index: index as never,
-      entry: { level: levels.levelMax, stampMs: group.stampMs, command: { kind: 'know', session } },
+      entry: { level: levels.levelMax, timestampMs: group.timestampMs, command: { kind: 'know', session } },
     });
     this.#session = session;
   }

@@ -1,19 +1,19 @@
 import { encodeTuple } from '@tuplet/proto';
 import test from 'ava';
-import type { Slot, StampMs, TupleId } from '../../../../base/ids.ts';
+import type { Slot, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { Settlement } from '../../../../schema/gen/log.ts';
 import type { PartitionState } from '../../partition-state.ts';
-import { away, Driver, home, loadSpace, op } from '../../test/testing-driver.ts';
+import { away, Driver, home, loadState, op } from '../../test/testing-driver.ts';
 import type { SpaceHistory } from '../space-history.ts';
 
 const hourMs = 3_600_000;
 const limits = { doneBlockBytes: 1_000 };
 
-function keep(driver: Driver, keepMs: number, bytesMax = 2 ** 20, mapStampMs = 5): void {
+function keep(driver: Driver, keepMs: number, bytesMax = 2 ** 20, mapTimestampMs = 5): void {
   driver.do({
     kind: 'keep-done',
     space: home,
-    mapStampMs: mapStampMs as StampMs,
+    mapTimestampMs: mapTimestampMs as TimestampMs,
     keepMs,
     bytesMax,
   });
@@ -47,29 +47,29 @@ function chunksOf(cut: ReturnType<PartitionState['beginSnapshot']>): Uint8Array[
 test('a job stays for its time, and at most an eighth longer, also in an idle partition [13.3]', (t) => {
   const driver = new Driver();
   keep(driver, 8 * hourMs);
-  const beganMs = driver.stampMs;
+  const beganMs = driver.timestampMs;
   finish(driver, 20, hourMs / 10);
   for (let count = 20; count > 0; count = historyOf(driver).count) {
-    driver.do({ kind: 'expire', tuples: [] }, driver.state.finished.dueMs - driver.stampMs);
+    driver.do({ kind: 'expire', tuples: [] }, driver.state.finished.dueMs - driver.timestampMs);
     const removed = 20 - historyOf(driver).count;
-    const ageOf = (job: number): number => driver.stampMs - beganMs - (job * hourMs) / 10;
+    const ageOf = (job: number): number => driver.timestampMs - beganMs - (job * hourMs) / 10;
     t.true(removed === 0 || ageOf(removed) >= 8 * hourMs, 'none is removed early');
     t.true(ageOf(21 - count) <= 9 * hourMs, 'none is removed late');
   }
-  t.false(historyOf(driver).isCut(driver.stampMs));
+  t.false(historyOf(driver).isCut(driver.timestampMs));
   t.is(driver.state.finished.dueMs, Number.POSITIVE_INFINITY);
 });
 
 test('jobs keep their age when the clock is set, also in a snapshot [13.3, 4.33]', (t) => {
   for (const byMs of [-100 * hourMs, 100 * hourMs]) {
     const driver = new Driver();
-    driver.stampMs = 200 * hourMs;
+    driver.timestampMs = 200 * hourMs;
     keep(driver, 8 * hourMs);
     finish(driver, 3);
-    driver.do({ kind: 'set-clock', toMs: (driver.stampMs + byMs) as StampMs });
-    driver.stampMs += byMs;
+    driver.do({ kind: 'set-clock', toMs: (driver.timestampMs + byMs) as TimestampMs });
+    driver.timestampMs += byMs;
     t.is(driver.state.eventLog.bytes, 0, 'no event keeps a tuple until a date in the future');
-    driver.state = loadSpace(chunksOf(driver.state.beginSnapshot()));
+    driver.state = loadState(chunksOf(driver.state.beginSnapshot()));
     driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
     t.is(historyOf(driver).count, 3);
     driver.do({ kind: 'expire', tuples: [] }, 1);
@@ -81,8 +81,8 @@ test('after the clock was set, a history can go back to level 16, and keeps its 
   const driver = new Driver();
   keep(driver, 8 * hourMs);
   finish(driver, 3);
-  driver.do({ kind: 'set-clock', toMs: (driver.stampMs + 100 * hourMs) as StampMs });
-  driver.stampMs += 100 * hourMs;
+  driver.do({ kind: 'set-clock', toMs: (driver.timestampMs + 100 * hourMs) as TimestampMs });
+  driver.timestampMs += 100 * hourMs;
   driver.level = 16;
   driver.do({ kind: 'expire', tuples: [] }, 8 * hourMs - 1);
   t.is(historyOf(driver).count, 3);
@@ -97,7 +97,7 @@ test('the size limit removes the oldest jobs, and says so until they would be to
   t.true(history.bytes > 3_500 && history.bytes <= 6_000);
   t.is(history.sinceMs, history.blocks[0]?.firstMs ?? 0);
   t.deepEqual(
-    [history.isCut(driver.stampMs), history.isCut(driver.stampMs + hourMs)],
+    [history.isCut(driver.timestampMs), history.isCut(driver.timestampMs + hourMs)],
     [true, false],
   );
 });
@@ -105,12 +105,12 @@ test('the size limit removes the oldest jobs, and says so until they would be to
 test('a snapshot has the history and the attempts of its beginning [13.6]', (t) => {
   const driver = new Driver(limits);
   keep(driver, hourMs, 3_000);
-  t.is(loadSpace(chunksOf(driver.state.beginSnapshot())).finished.spaces.get(home)?.count, 0);
+  t.is(loadState(chunksOf(driver.state.beginSnapshot())).finished.spaces.get(home)?.count, 0);
   finish(driver, 14, 1);
   driver.know(away);
   const claim = { timeoutMs: undefined, failuresMax: 1, detached: false, worker: 'ann' };
   driver.do({ kind: 'hand', operation: op(away, 1), tuples: [write(driver)], claim });
-  const [hash, { stampMs }] = [driver.state.stateHash(), driver];
+  const [hash, { timestampMs }] = [driver.state.stateHash(), driver];
   const cut = driver.state.beginSnapshot();
   const continued = (its: Driver): bigint => {
     its.end(away);
@@ -118,7 +118,7 @@ test('a snapshot has the history and the attempts of its beginning [13.6]', (t) 
     return its.state.stateHash();
   };
   const later = continued(driver);
-  const other = Object.assign(new Driver(), { state: loadSpace(chunksOf(cut), limits), stampMs });
+  const other = Object.assign(new Driver(), { state: loadState(chunksOf(cut), limits), timestampMs });
   t.is(other.state.stateHash(), hash);
   t.is(continued(other), later);
 });
@@ -134,7 +134,7 @@ test('neither an older map nor a lower level removes a history, only its own com
   keep(driver, 0, 0, 4);
   t.is(historyOf(driver).count, 10);
   keep(driver, 0, 0, 6);
-  t.is(loadSpace(chunksOf(driver.state.beginSnapshot())).stateHash(), driver.state.stateHash());
+  t.is(loadState(chunksOf(driver.state.beginSnapshot())).stateHash(), driver.state.stateHash());
   t.is(driver.state.finished.spaces.size, 0);
 });
 
@@ -163,7 +163,7 @@ test('a job ends although its last step has a result that is not a value', (t) =
   const revision = driver.state.appliedIndex;
   const settlements: Settlement[] = [
     { kind: 'step', name: 'tuplet/end', result: Uint8Array.of(0xff) },
-    { kind: 'complete', tuples: [], parcels: [] },
+    { kind: 'complete', tuples: [], outboxMessages: [] },
   ];
   const claims = settlements.map((settlement) => ({ tuple, revision, settlement }));
   driver.do({ kind: 'settle', operation: op(away, 2), space: home, claims });

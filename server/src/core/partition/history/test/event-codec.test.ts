@@ -1,6 +1,6 @@
 import test from 'ava';
 import fc from 'fast-check';
-import type { LogIndex, PartitionId, Slot, SpaceId, StampMs } from '../../../../base/ids.ts';
+import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
 import type { TupleColumns } from '../../tuples/rows.ts';
 import { TupleStore } from '../../tuples/tuple-store.ts';
@@ -10,19 +10,19 @@ import {
   type EventMore,
   eventBytes,
   eventHeadBytes,
-  historyKinds,
+  loggedEventKinds,
   placeOf,
   putEvent,
   reasonFor,
 } from '../event-codec.ts';
-import type { HistoryKind } from '../history.ts';
+import type { LoggedEventKind } from '../history.ts';
 
 const partition = 3 as PartitionId;
 const before = 5;
 
 interface Written {
-  readonly kind: HistoryKind;
-  readonly head: { revision: number; position: number; stampMs: number };
+  readonly kind: LoggedEventKind;
+  readonly head: { revision: number; position: number; timestampMs: number };
   readonly columns: TupleColumns;
   readonly bytes: Uint8Array;
   readonly more: EventMore | undefined;
@@ -44,7 +44,7 @@ test('events are encoded in memory and in snapshots as specified in snapshot.pro
   const columns = {
     counter: 0x0102_0304_0506,
     revision: 0x1112_1314_1516 as LogIndex,
-    writtenAtMs: 0x2122_2324_2526 as StampMs,
+    writtenAtMs: 0x2122_2324_2526 as TimestampMs,
     space: 0x3132_3334 as SpaceId,
     slot: 0x0a42 as Slot,
     state: 'ready' as const,
@@ -54,13 +54,13 @@ test('events are encoded in memory and in snapshots as specified in snapshot.pro
     dueMs: Number.POSITIVE_INFINITY,
     group: 0,
   };
-  const head = { revision: 0x7172_7374_7576, position: 0x4142_4344, stampMs: 0x5152_5354_5556 };
+  const head = { revision: 0x7172_7374_7576, position: 0x4142_4344, timestampMs: 0x5152_5354_5556 };
   const bytes = new Uint8Array([0xa1, 0xa2, 0xa3]);
   const old = { revision: 0x0d0e_0f10_1112 as LogIndex, bytes: new Uint8Array([0xb1]) };
   const event = encode(t, { kind: 'replaced', head, columns, bytes, more: old });
   const expected = [
     '01 24 42 0a  44 43 42 41', // last, kind and state, slot; position
-    '76 75 74 73  56 55 54 53', // revision, stamp
+    '76 75 74 73  56 55 54 53', // revision, timestamp
     '72 71  52 51  34 33 32 31', // their upper halves; space
     '06 05 04 03  02 31 00 00', // id: partition 3 is 0x3000 × 2^32
     '16 15 14 13  26 25 24 23', // revision of the form, written
@@ -76,11 +76,11 @@ const wide = fc.integer({ min: 1, max: 2 ** 48 - 1 });
 const word = fc.nat({ max: 2 ** 32 - 1 });
 const size = { minLength: 1, maxLength: 300 };
 // `changed` has no fields of the tuple.
-const kinds = (Object.keys(historyKinds) as HistoryKind[]).filter((kind) => kind !== 'changed');
+const kinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter((kind) => kind !== 'changed');
 const columnsOf = fc.record({
   counter: fc.integer({ min: 1, max: 2 ** 44 - 1 }),
   revision: wide as fc.Arbitrary<LogIndex>,
-  writtenAtMs: fc.nat({ max: 2 ** 48 - 1 }) as fc.Arbitrary<StampMs>,
+  writtenAtMs: fc.nat({ max: 2 ** 48 - 1 }) as fc.Arbitrary<TimestampMs>,
   space: word as fc.Arbitrary<SpaceId>,
   slot: fc.nat({ max: 4_095 }) as fc.Arbitrary<Slot>,
   state: fc.constantFrom<TupleState[]>('ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'),
@@ -96,7 +96,7 @@ const noJob = { session: undefined, claimedAtMs: undefined, reasons: [], steps: 
 test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
   const event = fc.record({
     kind: fc.constantFrom(...kinds),
-    head: fc.record({ revision: wide, position: word, stampMs: wide }),
+    head: fc.record({ revision: wide, position: word, timestampMs: wide }),
     columns: columnsOf,
     bytes: fc.uint8Array(size),
     old: fc.uint8Array(size),
@@ -118,7 +118,7 @@ test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
         place: { revision: revision as LogIndex, position },
         kind,
         last: true,
-        stampMs: head.stampMs as StampMs,
+        timestampMs: head.timestampMs as TimestampMs,
         space: columns.space,
         slot: columns.slot,
         tuple: {

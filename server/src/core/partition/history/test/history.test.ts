@@ -1,9 +1,9 @@
 import test from 'ava';
-import type { LogIndex, StampMs, TupleId } from '../../../../base/ids.ts';
+import type { LogIndex, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import { limits } from '../../../../base/limits.ts';
 import type { EventPlace } from '../../../../schema/gen/results.ts';
 import { levels } from '../../../../schema/levels.ts';
-import { away, Driver, home, loadSpace, op, replacing, tuple } from '../../test/testing-driver.ts';
+import { away, Driver, home, loadState, op, replacing, tuple } from '../../test/testing-driver.ts';
 import { beforeAllEvents, readEvents } from '../../test/testing-events.ts';
 
 function place(revision: number, position: number): EventPlace {
@@ -41,7 +41,7 @@ test('each kind of event appears in commit order, and the last one of an entry i
   ] as never);
   t.deepEqual([...new Set(d.allEvents().map((e) => e.space))], [home]);
   t.deepEqual(
-    d.allEvents().map((e) => e.stampMs - 1_000_000),
+    d.allEvents().map((e) => e.timestampMs - 1_000_000),
     [0, 0, 0, 0, 3, 3, 3, 53, 53],
   );
 });
@@ -63,8 +63,8 @@ test('reading can start at any position, and returns at least one event up to a 
   t.deepEqual(readEvents(eventLog, place(999, 0), 7, 1e9), []);
 });
 
-test('the history is cut by size and by age, and older positions are reported as compacted [8.8, 8.9]', (t) => {
-  const d = new Driver({ historyBytesMax: 1_000, historyMs: 600_000 });
+test('the event log is cut by size and by age, and older positions are reported as compacted [8.8, 8.9]', (t) => {
+  const d = new Driver({ eventBytesMax: 1_000, eventAgeMs: 600_000 });
   for (let i = 0; i < 50; i += 1) d.write('x'.repeat(60));
   const { eventLog } = d.state;
   t.true(eventLog.bytes <= 1_000);
@@ -81,31 +81,31 @@ test('the history is cut by size and by age, and older positions are reported as
   t.is(readEvents(eventLog, cutPlace, 1, 1e9), 'compacted');
 });
 
-test('after a pause, a single entry cuts the whole history, even in a loaded space [8.8]', (t) => {
+test('after a pause, a single entry cuts the whole event log, even in a loaded space [8.8]', (t) => {
   const d = new Driver();
   for (let i = 0; i < 5; i += 1) d.write('a');
   const { eventLog } = d.state;
   const { lastPlace } = eventLog;
-  t.is(d.state.nextForgetMs(), d.state.stampMs + limits.historyMs);
+  t.is(d.state.nextForgetMs(), d.state.timestampMs + limits.eventAgeMs);
   const cut = d.state.beginSnapshot();
   const chunks: Uint8Array[] = [];
   for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) chunks.push(chunk);
-  const loaded = loadSpace(chunks);
+  const loaded = loadState(chunks);
   for (const state of [d.state, loaded]) {
     state.apply((state.appliedIndex + 1) as LogIndex, {
       level: levels.levelMax,
-      stampMs: (state.stampMs + limits.historyMs) as StampMs,
+      timestampMs: (state.timestampMs + limits.eventAgeMs) as TimestampMs,
       command: { kind: 'expire', tuples: [] },
     });
     state.verify();
-    t.is(state.heldBytes.history, 0);
+    t.is(state.heldBytes.eventLog, 0);
     t.deepEqual(state.eventLog.cutPlace, lastPlace);
     t.is(state.nextForgetMs(), Number.POSITIVE_INFINITY);
   }
 });
 
-test('a disabled history keeps nothing, and always reports it', (t) => {
-  const d = new Driver({ historyBytesMax: 0 });
+test('a disabled event log keeps nothing, and always reports it', (t) => {
+  const d = new Driver({ eventBytesMax: 0 });
   const before = d.state.eventLog.lastPlace;
   d.write('a');
   t.is(d.state.eventLog.count, 0);
@@ -114,11 +114,11 @@ test('a disabled history keeps nothing, and always reports it', (t) => {
 });
 
 test('memory blocks are freed when all their events are cut', (t) => {
-  const d = new Driver({ historyBytesMax: 100_000 });
+  const d = new Driver({ eventBytesMax: 100_000 });
   for (let i = 0; i < 3_000; i += 1) {
     d.state.apply((d.state.appliedIndex + 1) as LogIndex, {
       level: levels.levelMax,
-      stampMs: d.state.stampMs,
+      timestampMs: d.state.timestampMs,
       command: {
         kind: 'write',
         operation: undefined,
@@ -129,6 +129,6 @@ test('memory blocks are freed when all their events are cut', (t) => {
       },
     });
   }
-  t.true(d.state.heldBytes.history < 300_000);
+  t.true(d.state.heldBytes.eventLog < 300_000);
   d.state.verify();
 });

@@ -1,9 +1,9 @@
 import { Writer } from '@tuplet/proto';
 import test from 'ava';
-import type { SpaceId, StampMs, TupleId } from '../../../../base/ids.ts';
+import type { SpaceId, TimestampMs, TupleId } from '../../../../base/ids.ts';
 import type { Operation, RequestOperation } from '../../../../schema/gen/log.ts';
 import type { PartitionState } from '../../partition-state.ts';
-import { Driver, home, loadSpace, replacing, resultIn, tuple } from '../../test/testing-driver.ts';
+import { Driver, home, loadState, replacing, resultIn, tuple } from '../../test/testing-driver.ts';
 import { RequestResults } from '../request-results.ts';
 
 function request(n: number, space: SpaceId = home): RequestOperation {
@@ -52,7 +52,7 @@ test('requests whose ids have the same hash have their own results [4.16]', (t) 
   write(d, first);
   write(d, second);
   t.is(d.ready().length, 2);
-  const loaded = loadSpace(chunksOf(d.state));
+  const loaded = loadState(chunksOf(d.state));
   for (const state of [d.state, loaded]) {
     state.verify();
     t.notDeepEqual(resultIn(state, first), resultIn(state, second));
@@ -66,12 +66,12 @@ test('requests whose ids have the same hash have their own results [4.16]', (t) 
 });
 
 test('an idle partition forgets its results with later entries [4.16]', (t) => {
-  const d = new Driver({ historyBytesMax: 0 });
+  const d = new Driver({ eventBytesMax: 0 });
   for (let n = 0; n < 600; n += 1) write(d, request(n));
-  t.is(d.state.nextForgetMs(), d.stampMs + 600_000);
-  d.stampMs += 600_000;
+  t.is(d.state.nextForgetMs(), d.timestampMs + 600_000);
+  d.timestampMs += 600_000;
   for (let entries = 0; entries < 3; entries += 1) {
-    t.true(d.state.nextForgetMs() <= d.stampMs);
+    t.true(d.state.nextForgetMs() <= d.timestampMs);
     d.do({ kind: 'expire', tuples: [] });
   }
   t.is(d.state.nextForgetMs(), Number.POSITIVE_INFINITY);
@@ -79,14 +79,14 @@ test('an idle partition forgets its results with later entries [4.16]', (t) => {
 });
 
 test('no result is too old until its leader has served for 5 minutes, because the clock can jump before [4.16]', (t) => {
-  const d = new Driver({ historyBytesMax: 0 });
+  const d = new Driver({ eventBytesMax: 0 });
   const { requestResultMs } = d.state.limits;
   write(d, request(1));
   d.do({ kind: 'lead' }, 10 * requestResultMs);
   t.true(resultIn(d.state, request(1)) !== undefined);
-  t.is(d.state.nextForgetMs(), d.stampMs + requestResultMs);
-  const copy = loadSpace(chunksOf(d.state));
-  for (const state of [d.state, copy]) t.is(d.stampMs, state.requests.ledSinceMs);
+  t.is(d.state.nextForgetMs(), d.timestampMs + requestResultMs);
+  const copy = loadState(chunksOf(d.state));
+  for (const state of [d.state, copy]) t.is(d.timestampMs, state.requests.ledSinceMs);
   d.do({ kind: 'expire', tuples: [] }, requestResultMs - 1);
   t.true(resultIn(d.state, request(1)) !== undefined);
   d.do({ kind: 'expire', tuples: [] }, 1);
@@ -162,7 +162,7 @@ test('a replica with a snapshot forgets the same results as the others', (t) => 
     const user = `0000000${(n * n) % 7}000000aa`;
     for (const driver of [d, restored])
       write(driver, { ...request(n, (1 + (n % 3)) as SpaceId), user }, n % 11);
-    if (n % 50 === 0) restored.state = loadSpace(chunksOf(restored.state), limits);
+    if (n % 50 === 0) restored.state = loadState(chunksOf(restored.state), limits);
     t.is(restored.state.stateHash(), d.state.stateHash());
   }
 });
@@ -196,7 +196,7 @@ test('a request id counts only in its own space, even after a snapshot [4.16]', 
   t.is(resultIn(d.state, request(1, there)), undefined);
   t.like(d.cancel(9 as TupleId, request(1, there)), { result: { kind: 'cancelled' } });
   for (let n = 2; n < 300; n += 1) write(d, request(n, n % 2 === 0 ? home : there));
-  const loaded = loadSpace(chunksOf(d.state));
+  const loaded = loadState(chunksOf(d.state));
   loaded.verify();
   t.is(loaded.stateHash(), d.state.stateHash());
   for (const state of [d.state, loaded]) {
@@ -221,7 +221,7 @@ test('a result is stored at the level of its entry', (t) => {
   try {
     results.add(
       request(1),
-      { level: 99, stampMs: 5 as StampMs },
+      { level: 99, timestampMs: 5 as TimestampMs },
       { kind: 'cancelled', found: true },
     );
   } finally {
@@ -235,9 +235,9 @@ test('after a pause, each entry forgets some of the old results, not all at once
   const limits = { requestResultMs: 1_000, requestResultBytesMax: 1e6, requestResultYoungMs: 0 };
   const results = new RequestResults(limits);
   const result = { kind: 'cancelled', found: false } as const;
-  const entry = { level: 16, stampMs: 5 as StampMs };
+  const entry = { level: 16, timestampMs: 5 as TimestampMs };
   for (let n = 0; n < 2_000; n += 1) results.add(request(n), entry, result);
-  const later = 1_005 as StampMs;
+  const later = 1_005 as TimestampMs;
   results.endEntry(later);
   t.is(results.count, 2_000 - 256);
   for (let each = 0; each < 7; each += 1) results.endEntry(later);
@@ -253,11 +253,11 @@ test('after a pause, the same applies to results that are no longer young [4.16]
   };
   const results = new RequestResults(limits);
   const result = { kind: 'cancelled', found: false } as const;
-  const entry = { level: 16, stampMs: 5 as StampMs };
+  const entry = { level: 16, timestampMs: 5 as TimestampMs };
   for (let n = 0; n < 2_000; n += 1) results.add(request(n), entry, result);
   const { bytes } = results;
   t.true(bytes > 30_000 && bytes <= 80_000, `${bytes}`);
-  const later = 500 as StampMs;
+  const later = 500 as TimestampMs;
   results.endEntry(later);
   t.is(results.count, 2_000 - 256);
   for (let each = 0; each < 7; each += 1) results.endEntry(later);

@@ -2,8 +2,8 @@ import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, PartitionId, SessionId, SpaceId, TupleId } from '../../../../base/ids.ts';
 import type { PartitionState } from '../../partition-state.ts';
-import { away, Driver, home, loadSpace, op, tuple } from '../../test/testing-driver.ts';
-import { RestoredSpace } from '../restored-space.ts';
+import { away, Driver, home, loadState, op, tuple } from '../../test/testing-driver.ts';
+import { RestoredState } from '../restored-space.ts';
 
 const second = 2 as SpaceId;
 const both: ReadonlySet<SpaceId> = new Set([home, second]);
@@ -16,7 +16,7 @@ function chunksOf(state: PartitionState, size = 1e9): Uint8Array[] {
 }
 
 function restored(chunks: readonly Uint8Array[], spaces = both): Driver {
-  const restoring = new RestoredSpace(spaces);
+  const restoring = new RestoredState(spaces);
   for (const chunk of chunks) restoring.add(chunk);
   const d = new Driver();
   d.state = restoring.finish();
@@ -46,12 +46,12 @@ test('a handed-over tuple is given back in its old place, with one more delivery
   t.is(d.state.tuples.stored(d.state.tuples.rowOf((2 ** 44 + 1) as TupleId)).deliveries, 0);
 });
 
-test('a restored space keeps the log index and the stamp, but no sessions, results or events', (t) => {
+test('a restored space keeps the log index and the timestamp, but no sessions, results or events', (t) => {
   const before = held();
   before.do({ kind: 'open-session', leaseMs: 5_000, name: '' });
   const d = restored(chunksOf(before.state));
   t.is(d.state.appliedIndex, before.state.appliedIndex);
-  t.is(d.state.stampMs, before.state.stampMs);
+  t.is(d.state.timestampMs, before.state.timestampMs);
   t.deepEqual(d.events(), []);
   t.is(d.state.sessions.state(away), 'unknown');
   t.like(d.hand(op(away, 1), (2 ** 44 + 1) as TupleId), { kind: 'stop' });
@@ -67,7 +67,7 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   const originalIn = ({ tuples }: PartitionState): unknown =>
     tuples.stored(tuples.oldest(home)).originalId;
   d.do({ ...write, space: home, tuples });
-  t.is(originalIn(loadSpace(chunksOf(d.state))), 77);
+  t.is(originalIn(loadState(chunksOf(d.state))), 77);
   t.is(originalIn(restored(chunksOf(d.state)).state), 77);
   d.cancel(d.state.tuples.idOf(d.state.tuples.oldest(home)));
   const own = d.write('b');
@@ -75,7 +75,7 @@ test('a copy keeps the id of its original in snapshots and backups [3.38]', (t) 
   d.do({ ...write, space: home, tuples });
   d.level = 16;
   d.cancel(own);
-  t.is(originalIn(loadSpace(chunksOf(d.state))), undefined);
+  t.is(originalIn(loadState(chunksOf(d.state))), undefined);
 });
 
 test('a restored space skips the ids that the original cluster may have used since', (t) => {
@@ -106,7 +106,7 @@ test('results on their way to another partition continue, with numbers that no r
           settlement: {
             kind: 'complete',
             tuples: [],
-            parcels: [{ partition: 7 as PartitionId, tuples: [tuple(`for ${text}`)] }],
+            outboxMessages: [{ partition: 7 as PartitionId, tuples: [tuple(`for ${text}`)] }],
           },
         },
       ],
@@ -123,28 +123,28 @@ test('results on their way to another partition continue, with numbers that no r
   t.true((given.find(({ partition }) => partition === 7)?.number ?? 0) > (newest ?? 0));
 });
 
-test('a claim that has joined another one continues, so that a parcel can complete it [5.14]', (t) => {
+test('a claim that has joined another one continues, so that an outbox message can complete it [5.14]', (t) => {
   const before = new Driver();
   before.know(away);
   const joined = before.write('stock');
   const worked = before.write('job');
   const anchor = { tuple: (2 * 2 ** 44 + 1) as TupleId, revision: 5 as LogIndex };
-  const terms = { timeoutMs: undefined, failuresMax: 0, detached: false };
-  const hand = { kind: 'hand', claim: { ...terms, anchor }, tuples: [joined] } as const;
+  const options = { timeoutMs: undefined, failuresMax: 0, detached: false };
+  const hand = { kind: 'hand', claim: { ...options, anchor }, tuples: [joined] } as const;
   before.do({ ...hand, operation: op(away, 1) });
-  before.do({ ...hand, operation: op(away, 2), tuples: [worked], claim: terms });
+  before.do({ ...hand, operation: op(away, 2), tuples: [worked], claim: options });
   const d = restored(chunksOf(before.state));
   t.deepEqual(d.ready(), ['job']);
   const { revision } = d.state.tuples.stored(d.state.tuples.rowOf(joined));
   const completed = { claims: [anchor, { tuple: joined, revision }] };
-  const parcel = {
+  const outboxMessage = {
     number: 1,
     space: home,
     tuples: [tuple('less')],
     completed,
     returned: undefined,
   };
-  d.do({ kind: 'deliver', from: 2 as PartitionId, parcels: [parcel] });
+  d.do({ kind: 'deliver', from: 2 as PartitionId, outboxMessages: [outboxMessage] });
   t.deepEqual(d.ready(), ['job', 'less']);
   t.like(d.state.tuples.counts(), { ready: 2, claimed: 0 });
 });

@@ -12,7 +12,7 @@ import {
   away,
   Driver,
   home,
-  loadSpace,
+  loadState,
   op,
   other,
   replacing,
@@ -94,7 +94,7 @@ test('chunks of any size load the same space', (t) => {
     const chunks = chunksOf(d.state, size);
     t.true(chunks.slice(0, -1).every((chunk) => chunk.length === size));
     t.true(Buffer.concat(chunks).equals(whole));
-    const copy = loadSpace(chunks);
+    const copy = loadState(chunks);
     copy.verify();
     t.is(copy.stateHash(), d.state.stateHash());
   }
@@ -103,7 +103,7 @@ test('chunks of any size load the same space', (t) => {
 test('a snapshot at a lower level has the same content, also the results of requests', (t) => {
   const { state } = full();
   const cut = state.beginSnapshot(levels.levelMin);
-  const copy = loadSpace([cut.next(1e9) ?? new Uint8Array(0)]);
+  const copy = loadState([cut.next(1e9) ?? new Uint8Array(0)]);
   t.is(copy.level, levels.levelMin);
   const request = { kind: 'request', requestId: 'cc', space: home } as const;
   t.truthy(resultIn(copy, request));
@@ -127,8 +127,8 @@ test('a partition that was loaded from a snapshot at a higher level than its las
   d.level = levels.levelMin;
   d.do({ kind: 'give-back' });
   const copy = new Driver();
-  copy.state = loadSpace([d.state.beginSnapshot(levels.levelMax).next(1e9) ?? new Uint8Array(0)]);
-  copy.stampMs = d.stampMs;
+  copy.state = loadState([d.state.beginSnapshot(levels.levelMax).next(1e9) ?? new Uint8Array(0)]);
+  copy.timestampMs = d.timestampMs;
   t.is(copy.state.snapshotLevel, levels.levelMax);
   for (const level of [levels.levelMax, levels.levelMin, levels.levelMax]) {
     for (const each of [d, copy]) {
@@ -188,7 +188,7 @@ function eventsOf(run: Buffer): Buffer[] {
 
 test('an empty space survives its snapshot', (t) => {
   const d = new Driver();
-  const copy = loadSpace(chunksOf(d.state, 100));
+  const copy = loadState(chunksOf(d.state, 100));
   t.is(copy.stateHash(), d.state.stateHash());
   t.is(copy.partition, d.state.partition);
 });
@@ -197,28 +197,28 @@ test('a snapshot that is truncated or has extra bytes is rejected', (t) => {
   const d = full();
   const whole = Buffer.concat(chunksOf(d.state, 1e9));
   for (let size = 0; size < whole.length; size += 13) {
-    t.throws(() => loadSpace([whole.subarray(0, size)]), { instanceOf: DecodeError });
+    t.throws(() => loadState([whole.subarray(0, size)]), { instanceOf: DecodeError });
   }
-  t.throws(() => loadSpace([whole, new Uint8Array([0])]), { instanceOf: DecodeError });
-  t.throws(() => loadSpace([whole, whole]), { instanceOf: DecodeError });
+  t.throws(() => loadState([whole, new Uint8Array([0])]), { instanceOf: DecodeError });
+  t.throws(() => loadState([whole, whole]), { instanceOf: DecodeError });
 });
 
 test('a snapshot with a modified byte never loads as the same state', (t) => {
   const d = full();
   const whole = Buffer.concat(chunksOf(d.state, 1e9));
   const hash = d.state.stateHash();
-  let refused = 0;
+  let rejected = 0;
   for (let at = 0; at < whole.length; at += 1) {
     const changed = Buffer.from(whole);
     changed[at] = (changed[at] as number) ^ 1;
     try {
-      if (loadSpace([changed]).stateHash() === hash) t.fail(`byte ${at}`);
+      if (loadState([changed]).stateHash() === hash) t.fail(`byte ${at}`);
     } catch {
       // Rejected as malformed or by an assertion. In a file, the checksum would reject it first.
-      refused += 1;
+      rejected += 1;
     }
   }
-  t.true(refused > whole.length / 8, `${refused} of ${whole.length}`);
+  t.true(rejected > whole.length / 8, `${rejected} of ${whole.length}`);
 });
 
 test('only one snapshot is cut at a time, and abandoning it frees its memory', (t) => {
@@ -229,7 +229,7 @@ test('only one snapshot is cut at a time, and abandoning it frees its memory', (
   cut.abort();
   cut.abort();
   d.write('z', { space: 3 });
-  const copy = loadSpace(chunksOf(d.state, 50));
+  const copy = loadState(chunksOf(d.state, 50));
   t.is(copy.stateHash(), d.state.stateHash());
 });
 
@@ -274,8 +274,8 @@ test('states that differ in a single detail have different hashes', (t) => {
 test('a loaded space assigns new ids, remembers requests, and gives back unacknowledged tuples [4.14]', (t) => {
   const d = full();
   const twin = new Driver();
-  twin.state = loadSpace(chunksOf(d.state, 500), bounds);
-  twin.stampMs = d.stampMs;
+  twin.state = loadState(chunksOf(d.state, 500), bounds);
+  twin.timestampMs = d.timestampMs;
   for (const driver of [d, twin]) {
     driver.write('new', { space: 3 });
     driver.end(away);
@@ -307,5 +307,5 @@ test('tuples of 3 MiB and their replacements fit in a snapshot with small chunks
   d.do(replacing(id, 1, big.slice(1)));
   const chunks = chunksOf(d.state, 262_144);
   t.true(chunks.every((chunk) => chunk.length <= 262_144));
-  t.is(loadSpace(chunks).stateHash(), d.state.stateHash());
+  t.is(loadState(chunks).stateHash(), d.state.stateHash());
 });

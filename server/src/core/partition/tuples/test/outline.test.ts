@@ -12,7 +12,7 @@ import {
 } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../../test/prng.ts';
-import { matchOutline, outlineBytesMax, outlineOf } from '../outline.ts';
+import { matchStub, stubBytesMax, stubOf } from '../outline.ts';
 
 const offsets = new FieldOffsets();
 
@@ -23,8 +23,8 @@ function templateOf(matchers: readonly MatcherSpec[], rest = false): Template {
 }
 
 function verdictOf(template: Template, tuple: Uint8Array): boolean | undefined {
-  const outline = outlineOf(tuple);
-  return matchOutline(template, outline, offsets.scan(outline));
+  const stub = stubOf(tuple);
+  return matchStub(template, stub, offsets.scan(stub));
 }
 
 function randomValue(random: Prng, depth = 0): Value {
@@ -71,8 +71,8 @@ function matcherNear(random: Prng, value: Value): MatcherSpec {
   ]);
 }
 
-test('an outline never contradicts its tuple, and is never too large [4.30]', (t) => {
-  const random = new Prng(1, 'outlines');
+test('a stub never contradicts its tuple, and is never too large [4.30]', (t) => {
+  const random = new Prng(1, 'stubs');
   const counts = new Map<boolean | undefined, number>();
   for (let round = 0; round < 4_000; round += 1) {
     const length = random.pick([1, 2, 2, 3, 3, 3, 3, 20]);
@@ -84,12 +84,12 @@ test('an outline never contradicts its tuple, and is never too large [4.30]', (t
     const verdict = verdictOf(template, tuple);
     counts.set(verdict, (counts.get(verdict) ?? 0) + 1);
     const isMatch = matchTuple(template, tuple, offsets.scan(tuple));
-    if (verdict === !isMatch || outlineOf(tuple).length > outlineBytesMax) t.fail(`round ${round}`);
+    if (verdict === !isMatch || stubOf(tuple).length > stubBytesMax) t.fail(`round ${round}`);
   }
   t.true([true, false, undefined].every((verdict) => (counts.get(verdict) ?? 0) > 200));
 });
 
-test('the usual templates of workers need only the outline', (t) => {
+test('the usual templates of workers need only the stub', (t) => {
   const text: MatcherSpec = { kind: 'formal', formal: Kind.STRING };
   const is = (value: Value): MatcherSpec => ({ kind: 'actual', value });
   const record = (entries: Record<string, MatcherSpec>): MatcherSpec => ({
@@ -100,7 +100,7 @@ test('the usual templates of workers need only the outline', (t) => {
   const tuple = encodeTuple(['mail', mail]);
   const verdict = (matcher: MatcherSpec, of = tuple) =>
     verdictOf(templateOf([is('mail'), matcher]), of);
-  t.true(outlineOf(tuple).length < 64);
+  t.true(stubOf(tuple).length < 64);
   t.true(verdict({ kind: 'any' }));
   t.true(verdict(record({ to: text, body: text })));
   t.true(verdict(record({ to: is('ada@example.com') })));
@@ -111,5 +111,5 @@ test('the usual templates of workers need only the outline', (t) => {
   const wide = encodeTuple(['mail', new Map([...mail, ...keys])]);
   t.true(verdict(record({ to: text, body: text }), wide));
   const longest = encodeTuple(['t'.repeat(64), ...Array.from({ length: 63 }, () => -(2n ** 63n))]);
-  t.true(outlineOf(longest).length <= outlineBytesMax);
+  t.true(stubOf(longest).length <= stubBytesMax);
 });

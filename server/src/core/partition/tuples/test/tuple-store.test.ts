@@ -4,7 +4,7 @@ import type {
   PartitionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
   TupleId,
 } from '../../../../base/ids.ts';
 import { noRow, type Row } from '../rows.ts';
@@ -28,7 +28,7 @@ function filled(count: number, leaseMs?: (counter: number) => number): TupleStor
       {
         counter,
         revision: counter as LogIndex,
-        writtenAtMs: 5 as StampMs,
+        writtenAtMs: 5 as TimestampMs,
         space,
         slot: 0 as Slot,
         ...fresh,
@@ -87,7 +87,7 @@ test('tuples that are loaded in any order are listed by age, a few lists at a ti
   }
   const tuples = new TupleStore(2 as PartitionId);
   const bytes = new Uint8Array(8);
-  const columns = { revision: 1 as LogIndex, writtenAtMs: 5 as StampMs, space, slot: 0 as Slot };
+  const columns = { revision: 1 as LogIndex, writtenAtMs: 5 as TimestampMs, space, slot: 0 as Slot };
   for (const counter of counters) tuples.load({ ...columns, ...fresh, counter }, bytes, 0, 8);
   let listed = 0;
   for (const _ of tuples.finishLoad()) {
@@ -110,7 +110,7 @@ test('rows of removed tuples are reused, and pages do not grow', (t) => {
         {
           counter: counter + 5_000,
           revision: 1 as LogIndex,
-          writtenAtMs: 5 as StampMs,
+          writtenAtMs: 5 as TimestampMs,
           space,
           slot: 0 as Slot,
           ...fresh,
@@ -198,7 +198,7 @@ test('bytes that are freed while a snapshot uses them stay unchanged', (t) => {
 test('large tuples have their own memory, which is freed with them', (t) => {
   const tuples = new TupleStore(2 as PartitionId);
   const bytes = new Uint8Array(3 * 1024 * 1024).fill(3);
-  const columns = { revision: 1 as LogIndex, writtenAtMs: 5 as StampMs, space, slot: 0 as Slot };
+  const columns = { revision: 1 as LogIndex, writtenAtMs: 5 as TimestampMs, space, slot: 0 as Slot };
   const row = tuples.add({ ...columns, ...fresh, counter: 1 }, bytes);
   t.true(Buffer.from(tuples.bytesOf(row)).equals(bytes));
   t.is(tuples.slabs.heldBytes, bytes.length);
@@ -251,15 +251,15 @@ test('a reader whose tuple was handed over in the meantime continues with the ne
 test('due deadlines are returned in any order, with limits on number and bytes', (t) => {
   const tuples = filled(2_000, (counter) => 10 + ((counter * 7_919) % 500));
   t.is(tuples.deadlines.nextMs, 10);
-  const due = tuples.due(100 as StampMs, 5_000, 1e9);
+  const due = tuples.due(100 as TimestampMs, 5_000, 1e9);
   const expected = Array.from({ length: 2_000 }, (_, i) => i + 1)
     .filter((counter) => 10 + ((counter * 7_919) % 500) <= 100)
     .map((counter) => 2 * 2 ** 44 + counter);
   t.deepEqual([...due].sort((a, b) => a - b) as number[], expected);
-  t.is(tuples.due(100 as StampMs, 7, 1e9).length, 7);
-  t.is(tuples.due(100 as StampMs, 7, 1).length, 1);
+  t.is(tuples.due(100 as TimestampMs, 7, 1e9).length, 7);
+  t.is(tuples.due(100 as TimestampMs, 7, 1).length, 1);
   for (const id of due) tuples.remove(tuples.rowOf(id));
-  t.is(tuples.due(100 as StampMs, 7, 1e9).length, 0);
+  t.is(tuples.due(100 as TimestampMs, 7, 1e9).length, 0);
   tuples.verify();
 });
 
@@ -270,7 +270,7 @@ test('tuples in answers share memory, and those that are kept have their own', (
     {
       counter: count + 1,
       revision: 1 as LogIndex,
-      writtenAtMs: 5 as StampMs,
+      writtenAtMs: 5 as TimestampMs,
       space,
       slot: 0 as Slot,
       ...fresh,

@@ -10,14 +10,14 @@ const client = { caller: undefined, changed: () => undefined };
 
 /** `catchUp` updates this node's copy of the map, and returns whether the map has a leader. */
 function portsOf(cluster: object, catchUp = () => true): AdminPorts {
-  const spaces = { lookAtMap: (run: (isSeen: boolean) => void) => run(catchUp()) };
+  const spaces = { checkMap: (run: (isSeen: boolean) => void) => run(catchUp()) };
   return { cluster: cluster as ClusterPorts, spaces } as AdminPorts;
 }
 
 test('an invalid node number is rejected locally, because messages between nodes cannot contain it', async (t) => {
   const placed: MapCommand[] = [];
   const ports = portsOf({
-    messenger: {
+    peerTransport: {
       reachable: () => new Set<NodeId>(),
       change: (command: MapCommand) => void placed.push(command),
     },
@@ -42,7 +42,7 @@ test('nodes are described with their version and clock difference', async (t) =>
   const ports = portsOf({
     clock: { wallMs: () => nowMs, monotonicMs: () => nowMs, after: () => () => undefined },
     map: { nodes: () => [...nodes, { id: 5 }], placements: () => [] },
-    messenger: {
+    peerTransport: {
       reachable: () => new Set([1, 2, 3, 4]),
       directory: { self: 1, nodes: () => [], fullOf: () => undefined },
     },
@@ -80,7 +80,7 @@ test('while a leadership moves, its partition is not described as without a lead
       },
     },
     map: { nodes: () => [], placements: () => [placement] },
-    messenger: { reachable: () => new Set([1]), directory: { self: 1 } },
+    peerTransport: { reachable: () => new Set([1]), directory: { self: 1 } },
     nodeOf: () => 1,
     statusOf: (_node: NodeId, answer: (status: object) => void) => {
       asked += 1;
@@ -108,7 +108,7 @@ test('the level of a cluster is kept if it is named, and can rise again after an
   };
   const reachable = () => new Set<NodeId>();
   const clock = { wallMs: () => 0 };
-  const ports = portsOf({ map, messenger: { change, reachable }, clock, levelMaxOf: () => 12 });
+  const ports = portsOf({ map, peerTransport: { change, reachable }, clock, levelMaxOf: () => 12 });
   for (const level of [0, 12, 12, 0])
     t.deepEqual(await clusterMethods.setLevel({ level }, ports, client), { level: 12 });
   t.deepEqual(commands, [
@@ -121,7 +121,7 @@ test('an upgrade never lowers the level, even if a node has an older version', a
   const map = { level: 13, isLevelHeld: false, nodes: () => [{ state: 'member', levelMax: 12 }] };
   const ports = portsOf({
     map,
-    messenger: { change: () => t.fail() },
+    peerTransport: { change: () => t.fail() },
     levelMaxOf: () => undefined,
   });
   t.deepEqual(await clusterMethods.setLevel({ level: 0 }, ports, client), { level: 13 });
@@ -132,7 +132,7 @@ test('the level does not rise until the map has the version that each node runs'
   const map = { level: 15, isLevelHeld: false, nodes: () => [record] };
   const change = (_: MapCommand, done: (outcome: object) => void): void => done({ kind: 'done' });
   let runs = 16;
-  const ports = portsOf({ map, messenger: { change }, levelMaxOf: () => runs });
+  const ports = portsOf({ map, peerTransport: { change }, levelMaxOf: () => runs });
   const set = async (level: number) => await clusterMethods.setLevel({ level }, ports, client);
   for (const level of [0, 16])
     t.like(await t.throwsAsync(set(level)), { failure: { reason: 'NO_LEADER' } });
@@ -152,7 +152,7 @@ test('a node with an outdated map sets the level, and answers when it has applie
     done({ kind: 'done' });
   };
   let hasLeader = false;
-  const ports = portsOf({ map, messenger: { change }, levelMaxOf: () => 16 }, () => {
+  const ports = portsOf({ map, peerTransport: { change }, levelMaxOf: () => 16 }, () => {
     if (hasLeader) Object.assign(map, committed);
     return hasLeader;
   });
@@ -166,7 +166,7 @@ test('a node with an outdated map sets the level, and answers when it has applie
 test('a leadership is not transferred to a full node', async (t) => {
   const ports = portsOf({
     map: { placement: () => ({ replicas: [{ node: 2, replica: 5, role: 'voter' }] }) },
-    messenger: { directory: { fullOf: () => 'disk' } },
+    peerTransport: { directory: { fullOf: () => 'disk' } },
   });
   const transfer = clusterMethods.transferLeadership({ group: 1, node: 2 }, ports, client);
   const message = 'node 2 cannot become a leader while its disk is full';

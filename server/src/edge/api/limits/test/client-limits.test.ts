@@ -75,7 +75,7 @@ test('sessions that were never answered count for a minute at most [10.12]', (t)
   const limits = new ClientLimits(bounds, () => nowMs);
   const client = { caller: undefined, peer: '10.0.0.1:5000' };
   limits.opened(client.peer);
-  t.is(limits.refusalOf(undefined, client.peer), undefined);
+  t.is(limits.rejectionOf(undefined, client.peer), undefined);
   const open = () =>
     limits.counting(
       client,
@@ -106,7 +106,7 @@ test('a client that opens and closes sessions all the time leaves room for other
   };
   const connect = (peer: string): void => {
     limits.opened(peer);
-    t.is(limits.refusalOf(undefined, peer), undefined);
+    t.is(limits.rejectionOf(undefined, peer), undefined);
   };
   connect('10.0.0.1:5000');
   for (let at = 0; at < 6_000; at += 1) openAndClose('10.0.0.1:5000');

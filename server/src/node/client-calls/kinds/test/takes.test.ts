@@ -194,10 +194,10 @@ test('C5: STOP ends the take, and the other partitions are notified', (t) => {
 });
 
 test('a rejection ends a take unless an acceptance is in flight', (t) => {
-  const refused = { kind: 'refused', reason: 'SESSION_BUSY', message: '' } as const;
+  const rejected = { kind: 'rejected', reason: 'SESSION_BUSY', message: '' } as const;
   const caller = unpinned();
   offer(caller, one, 7);
-  receive(caller, two, refused);
+  receive(caller, two, rejected);
   t.deepEqual(caller.answers, []);
   receive(caller, one, { kind: 'miss', offerEpoch: epoch, offer: 7 });
   t.deepEqual(caller.told(), ['SESSION_BUSY', two]);
@@ -268,12 +268,12 @@ test('C4: "nothing" counts only from the latest leader, a result from any', (t) 
 });
 
 test('C1: a rejected take has an unknown outcome if it was sent before [10.2]', (t) => {
-  const refused = { kind: 'refused', reason: 'SESSION_BUSY', message: '' } as const;
+  const rejected = { kind: 'rejected', reason: 'SESSION_BUSY', message: '' } as const;
   const [first, second] = [direct(), direct()];
-  receive(first, one, refused);
+  receive(first, one, rejected);
   second.take.linkBroken(one);
   second.take.newEpoch(one, epoch);
-  receive(second, one, refused);
+  receive(second, one, rejected);
   t.deepEqual(
     [first, second].map((caller) => caller.told()[0]),
     ['SESSION_BUSY', 'OUTCOME_UNKNOWN'],

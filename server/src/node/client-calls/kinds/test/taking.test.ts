@@ -21,7 +21,7 @@ function operation(): SessionOperation {
     kind: 'session',
     session: (2 ** 44 + 1) as SessionId,
     sequence: 3 as Sequence,
-    floor: 3 as Sequence,
+    lowWatermark: 3 as Sequence,
   };
 }
 
@@ -152,7 +152,7 @@ test('4.23 takes without a session share a session of the node, which the first 
   bench.clock.turn();
   const receipt = bench.one('acknowledge');
   t.deepEqual(receipt.receipts, [{ sequence: 1 as Sequence, tuple: tuples[0]?.id as never }]);
-  t.is(receipt.floor as number, 1, 'the sequence stays open until the receipt is confirmed');
+  t.is(receipt.lowWatermark as number, 1, 'the sequence stays open until the receipt is confirmed');
   bench.clock.advance(250);
   t.is(
     bench.one('acknowledge').receipts.length,
@@ -184,7 +184,7 @@ test('4.23 a tuple that a client did not get returns at once, even while an olde
   answer.delivery?.lost();
   bench.clock.turn();
   const first = bench.one('acknowledge');
-  t.deepEqual([first.to as number, first.returned.map(Number), first.floor as number], [1, [2], 1]);
+  t.deepEqual([first.to as number, first.returned.map(Number), first.lowWatermark as number], [1, [2], 1]);
   bench.clock.advance(250);
   const again = bench.one('acknowledge');
   t.deepEqual(again.returned.map(Number), [2], 'until the partition confirms it');
@@ -197,12 +197,12 @@ test('4.23 a tuple that a client did not get returns at once, even while an olde
 test('K3 a take with an unknown outcome is returned', (t) => {
   const { bench, answers } = own({ waitMs: Number.POSITIVE_INFINITY }, {}, {});
   const [, ...rejected] = bench.sent();
-  const refusal = { kind: 'refused', reason: 'TOO_MANY_IN_FLIGHT', message: 'full' } as const;
+  const rejection = { kind: 'rejected', reason: 'TOO_MANY_IN_FLIGHT', message: 'full' } as const;
   for (const { to, message } of rejected) {
     bench.breakLink(to);
     bench.lead(to, 1);
     bench.sent();
-    bench.reply(message, to, refusal);
+    bench.reply(message, to, rejection);
   }
   t.deepEqual(answers[1]?.map(reasonOf), ['OUTCOME_UNKNOWN']);
   t.deepEqual(bench.sent(), [], 'the overloaded partition gets one message for all of them');
@@ -374,7 +374,7 @@ test('a long-waiting take does not use up the sequence numbers of later ones', (
       takes += 1;
     } else return t.fail();
   }
-  t.is(takes, 3_999, 'a leader remembers 4,096 sequences above the floor');
+  t.is(takes, 3_999, 'a leader remembers 4,096 sequences above the low watermark');
   t.not(used, session);
   bench.reply(waiting, waiting.to, { kind: 'nothing' });
   bench.clock.advance(30);

@@ -1,14 +1,14 @@
 import test from 'ava';
 import { DiskWorld } from '../../../../../sim/disk-world.ts';
 import type { GroupId, LogIndex } from '../../../../base/ids.ts';
-import { foundingStart, foundingWrite, joiningStart } from '../founding.ts';
+import { bootstrapStart, bootstrapWrite, joiningStart } from '../founding.ts';
 import { openData } from '../recovery.ts';
 
 const group = 0 as GroupId;
 
-test('all founders start with the same log, and differ only in their own id', (t) => {
+test('all initial members start with the same log, and differ only in their own id', (t) => {
   const all = [2, 3, 7];
-  const writes = all.map((replica) => foundingWrite(group, replica, all));
+  const writes = all.map((replica) => bootstrapWrite(group, replica, all));
   const [first, ...others] = writes;
   for (const other of others) {
     t.deepEqual(other.entries, first?.entries);
@@ -29,23 +29,23 @@ test('all founders start with the same log, and differ only in their own id', (t
   );
 });
 
-test('a power cut directly after a group is founded loses nothing of it', async (t) => {
+test('a power cut directly after a group is bootstrapped loses nothing of it', async (t) => {
   for (const all of [[1], [1, 2, 3]]) {
     for (const replica of all) {
       const world = new DiskWorld(replica);
       const { storage } = await world.openStorage();
-      await world.write(storage.log, foundingWrite(group, replica, all));
+      await world.write(storage.log, bootstrapWrite(group, replica, all));
       world.crash();
       const options = { ...world.options(), reserveBytesMin: 16_384 };
       const { recovered } = await world.time.until(openData(world.disk, world.time.clock, options));
       const start = recovered.replicas.get(group);
-      const made = foundingStart(group, replica, all);
+      const made = bootstrapStart(group, replica, all);
       t.is(start?.id, replica);
       t.deepEqual(start?.configuration, made.configuration);
       t.is(start?.applied, made.applied);
       t.is(recovered.map.appliedIndex, all.length as LogIndex);
       t.deepEqual(start?.log.hardState, made.log.hardState);
-      t.false(recovered.map.founded);
+      t.false(recovered.map.bootstrapped);
       // A single replica needs no applied entries. With several, the others may ask for them.
       t.is(start?.log.entries.length, all.length === 1 ? 0 : all.length);
     }

@@ -1,26 +1,26 @@
 import test from 'ava';
 import { DiskWorld } from '../../../../../sim/disk-world.ts';
-import type { GroupId, LogIndex, StampMs, Term } from '../../../../base/ids.ts';
+import type { GroupId, LogIndex, TimestampMs, Term } from '../../../../base/ids.ts';
 import { encodeMessage } from '../../../../base/wire-fields.ts';
 import { StepKind, Transition } from '../../../../core/raft/change.ts';
 import { encodeChange } from '../../../../core/raft/change-codec.ts';
 import { Entry, EntryKind, noBytes } from '../../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../../schema/gen/map.ts';
 import { levels } from '../../../../schema/levels.ts';
-import { foundingWrite, lone } from '../founding.ts';
+import { bootstrapWrite, lone } from '../founding.ts';
 import { openData, type RecoveredState } from '../recovery.ts';
 
 const group = 0 as GroupId;
 const term = 2 as Term;
 
-/** The entry that founds the cluster. */
+/** The entry that bootstraps the cluster. */
 function found(index: number): Entry {
-  const { founders, replicaCount } = lone;
+  const { initialMembers, replicaCount } = lone;
   const head = { clusterId: 'c'.repeat(32), partitions: 1 };
-  const command = { kind: 'found', ...head, founders, replicaCount } as const;
+  const command = { kind: 'bootstrap', ...head, initialMembers, replicaCount } as const;
   const payload = encodeMessage(writeMapEntry, {
     level: levels.levelMax,
-    stampMs: 1 as StampMs,
+    timestampMs: 1 as TimestampMs,
     command,
   });
   return new Entry(term, index, EntryKind.normal, payload);
@@ -32,7 +32,7 @@ function creation(index: number): Entry {
   const command = { kind: 'create-space', name: `s${index}`, settings } as const;
   const payload = encodeMessage(writeMapEntry, {
     level: levels.levelMax,
-    stampMs: index as StampMs,
+    timestampMs: index as TimestampMs,
     command,
   });
   return new Entry(term, index, EntryKind.normal, payload);
@@ -46,13 +46,13 @@ function learner(index: number): Entry {
 
 /** What a start recovers from these entries if `commit` was known. */
 async function recoveredFrom(
-  founders: readonly number[],
+  initialMembers: readonly number[],
   entries: readonly Entry[],
   commit: number,
 ): Promise<RecoveredState> {
   const world = new DiskWorld(1);
   const { storage } = await world.openStorage();
-  await world.write(storage.log, foundingWrite(group, 1, founders));
+  await world.write(storage.log, bootstrapWrite(group, 1, initialMembers));
   await world.write(storage.log, { group, entries, hardState: { term, vote: 1, commit } });
   world.crash();
   const options = { ...world.options(), reserveBytesMin: 16_384 };
@@ -91,20 +91,20 @@ test('durable entries count as committed only up to the change that added a seco
   t.is(start?.applied, 3 as LogIndex);
   t.deepEqual(start?.configuration.learners, [9]);
   t.is(start?.log.entries.length, 5, 'the learner may need the entries');
-  t.true(recovered.map.founded);
+  t.true(recovered.map.bootstrapped);
   t.falsy(recovered.map.space('s4'));
 });
 
-for (const [founders, opens] of [
+for (const [initialMembers, opens] of [
   [[1, 2, 3], true],
   [[1], false],
 ] as const) {
-  test(`without a founded map, a partition ${opens ? 'waits for it' : 'has lost it'}, with ${founders.length} founders`, async (t) => {
+  test(`without a bootstrapped map, a partition ${opens ? 'waits for it' : 'has lost it'}, with ${initialMembers.length} initial members`, async (t) => {
     const world = new DiskWorld(1);
     const { storage } = await world.openStorage();
 
     for (const each of [group, 1 as GroupId])
-      await world.write(storage.log, foundingWrite(each, 1, founders));
+      await world.write(storage.log, bootstrapWrite(each, 1, initialMembers));
     world.crash();
     const options = { ...world.options(), reserveBytesMin: 16_384 };
     const opening = world.time.until(openData(world.disk, world.time.clock, options));
@@ -114,7 +114,7 @@ for (const [founders, opens] of [
       return;
     }
     const { recovered } = await opening;
-    t.false(recovered.map.founded);
+    t.false(recovered.map.bootstrapped);
     t.deepEqual([...recovered.replicas.keys()], [0, 1] as never);
   });
 }

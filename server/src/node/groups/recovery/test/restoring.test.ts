@@ -1,4 +1,4 @@
-/** Backs up a cluster, and founds other clusters from the backup. */
+/** Backs up a cluster, and bootstraps other clusters from the backup. */
 
 import { decodeTuple } from '@tuplet/proto';
 import test from 'ava';
@@ -111,7 +111,7 @@ test('a backup contains every operation that was answered before it, and can sta
   t.deepEqual(world.fatal, []);
 });
 
-test('all founders start with the same state, and a late one joins them', async (t) => {
+test('all initial members start with the same state, and a late one joins them', async (t) => {
   const { restore } = await backup();
   const cluster = await HostCluster.start({ nodes: 5, restoreOf: () => restore });
   for (const partition of [p1, p2])
@@ -129,7 +129,7 @@ test('all founders start with the same state, and a late one joins them', async 
   t.deepEqual(cluster.fatal, []);
 });
 
-test('a founder without the common backup, or with a different one, does not start', async (t) => {
+test('an initial member without the common backup, or with a different one, does not start', async (t) => {
   const { restore } = await backup();
   const own: Restore = { ...restore, map: { ...restore.map, backup: 'b2' } };
   for (const [third, told] of [
@@ -153,7 +153,7 @@ test('a founder without the common backup, or with a different one, does not sta
   }
 });
 
-test('a backup is rejected for a cluster that was founded without one', async (t) => {
+test('a backup is rejected for a cluster that was bootstrapped without one', async (t) => {
   const { restore } = await backup();
   const world = new HostWorld(3);
   await world.close(await world.start({ partitions: 2 }));
@@ -165,7 +165,7 @@ test('a backup is rejected for a cluster that was founded without one', async (t
   );
 });
 
-test('if a founder without the backup came first, the others explain how to start over', async (t) => {
+test('if an initial member without the backup came first, the others explain how to start over', async (t) => {
   const { restore } = await backup();
   const restoreOf = (node: number): Restore | undefined => (node === 3 ? restore : undefined);
   const cluster = new HostCluster({ nodes: 3, restoreOf, seed: 1 });
@@ -173,22 +173,22 @@ test('if a founder without the backup came first, the others explain how to star
   await cluster.leaderOf(p1);
   await cluster.boot(cluster.node(3));
   await cluster.until(() => cluster.fatal.length > 0, 'it stops');
-  t.regex(cluster.fatal[0] ?? '', /empty the data folders of all founders and start each with/);
+  t.regex(cluster.fatal[0] ?? '', /empty the data folders of all initial members and start each with/);
 });
 
 test('after a crash at any point, a restore either has not begun or is completed by the next start', async (t) => {
   const { restore } = await backup();
-  let [refused, whole] = [0, 0];
+  let [rejected, whole] = [0, 0];
   for (let afterMs = 1; afterMs < 60; afterMs += 1) {
     const world = new HostWorld(afterMs);
     const opening = world.start({ restore });
     opening.catch(() => undefined);
     await world.time.run(afterMs);
     world.crash();
-    // Without the backup, the node either has everything, explains what it needs, or has founded
-    // nothing yet.
+    // Without the backup, the node either has everything, explains what it needs, or has
+    // bootstrapped nothing yet.
     try {
-      const host = await world.start({ partitions: 2, ifEmpty: 'refuse' });
+      const host = await world.start({ partitions: 2, ifEmpty: 'reject' });
       if (host.map.cluster.backup === 'b1') {
         t.deepEqual(words(host, p1), ['a', 'b', 'c'], String(afterMs));
         whole += 1;
@@ -197,7 +197,7 @@ test('after a crash at any point, a restore either has not begun or is completed
       continue;
     } catch (error) {
       t.true(error instanceof StartError, String(error));
-      refused += Number((error as StartError).reason === 'BACKUP_OTHER');
+      rejected += Number((error as StartError).reason === 'BACKUP_OTHER');
     }
     const host = await world.start({ restore });
     t.false(host.wasRestored, String(afterMs));
@@ -205,7 +205,7 @@ test('after a crash at any point, a restore either has not begun or is completed
     t.deepEqual(words(host, p2), ['x'], String(afterMs));
     await world.close(host);
   }
-  t.true(refused > 3, `only ${refused} starts were refused`);
+  t.true(rejected > 3, `only ${rejected} starts were rejected`);
   t.true(whole > 3, `only ${whole} restores were complete`);
 });
 

@@ -12,7 +12,7 @@ import type { PartitionHost } from '../../partition-host.ts';
 import {
   backlog,
   filesOn,
-  filing,
+  spilling,
   job,
   jobsIn,
   p1,
@@ -124,7 +124,7 @@ test('more lost tuples than fit into one entry are all removed [4.31]', async (t
   const world = new HostWorld();
   const host = await world.start({
     ...small,
-    spaceLimits: { batchTuplesMax: 5 },
+    stateLimits: { batchTuplesMax: 5 },
     hashesCuts: false,
   });
   await write(world, world.router(host), 40);
@@ -160,8 +160,8 @@ async function three(seed = 1) {
     seed,
     partitions: 1,
     snapshotTailBytes: 20_000,
-    historyBytesMax: 10_000,
-    filing: { ...filing, largeBytesMin: 1_024 },
+    eventBytesMax: 10_000,
+    spilling: { ...spilling, largeBytesMin: 1_024 },
   });
   const leader = await cluster.leaderOf(p1);
   const ids = await write(cluster, cluster.router(leader), 60);

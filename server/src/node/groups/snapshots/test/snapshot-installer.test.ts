@@ -9,7 +9,7 @@ import type {
   PartitionId,
   Slot,
   SpaceId,
-  StampMs,
+  TimestampMs,
 } from '../../../../base/ids.ts';
 import { PartitionState } from '../../../../core/partition/partition-state.ts';
 import { writeRawItem } from '../../../../core/partition/snapshot/snapshot-items.ts';
@@ -176,7 +176,7 @@ test.serial(
     } as const;
     for (let index = 1; index <= 10; index += 1) {
       const command = { ...write, space: 1 as SpaceId, tuples };
-      state.apply(index as LogIndex, { level: levels.levelMax, stampMs: 1 as StampMs, command });
+      state.apply(index as LogIndex, { level: levels.levelMax, timestampMs: 1 as TimestampMs, command });
     }
     const content = contentIn(state);
     const world = new Receiver(1);

@@ -3,7 +3,7 @@ import test from 'ava';
 import { HostCluster } from '../../../../../sim/host-cluster.ts';
 import { defaultSpace, HostWorld } from '../../../../../sim/host-world.ts';
 import type { PartitionId } from '../../../../base/ids.ts';
-import { RestoredSpace } from '../../../../core/partition/snapshot/restored-space.ts';
+import { RestoredState } from '../../../../core/partition/snapshot/restored-space.ts';
 import type { PartitionHost } from '../../partition-host.ts';
 
 const p1 = 1 as PartitionId;
@@ -13,7 +13,7 @@ const p2 = 2 as PartitionId;
 async function words(host: PartitionHost, snapshot: number, partition = p1): Promise<unknown> {
   const chunks = await host.stateOf(partition, snapshot);
   if (typeof chunks === 'string') return chunks;
-  const restoring = new RestoredSpace(new Set([defaultSpace]));
+  const restoring = new RestoredState(new Set([defaultSpace]));
   for await (const chunk of chunks) restoring.add(chunk);
   const state = restoring.finish();
   const found: unknown[] = [];

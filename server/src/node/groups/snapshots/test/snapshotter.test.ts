@@ -61,7 +61,7 @@ class FollowerWorld extends HostWorld {
     return await this.start({
       ...more,
       snapshotTailBytes: tailBytes,
-      spaceLimits: { historyBytesMax: 0, historyMs: 0 },
+      stateLimits: { eventBytesMax: 0, eventAgeMs: 0 },
       peers: {
         send: () => undefined,
         flush: () => undefined,
@@ -169,7 +169,7 @@ test('a snapshot in progress is abandoned when most of its tuples have been take
     partitions: 1,
     segmentBytes: 16 * 2 ** 20,
     snapshotTailBytes: 5_000_000,
-    spaceLimits: { historyBytesMax: 0, historyMs: 0 },
+    stateLimits: { eventBytesMax: 0, eventAgeMs: 0 },
     onEvent: (event) => {
       if (event.kind === 'snapshot-cut' && event.group === 1) cuts.push(event.bytes);
     },

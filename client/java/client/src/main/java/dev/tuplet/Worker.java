@@ -168,19 +168,19 @@ public final class Worker implements AutoCloseable {
     try {
       claim.complete(results);
       return null;
-    } catch (TupletException refused) {
-      if (Claim.FULL.contains(refused.reason())) {
+    } catch (TupletException rejected) {
+      if (Claim.FULL.contains(rejected.reason())) {
         Sender.LOG.log(
-            Level.WARNING, "the work on " + shown(claim) + " is repeated: " + refused.getMessage());
+            Level.WARNING, "the work on " + shown(claim) + " is repeated: " + rejected.getMessage());
         claim.release(FULL_PAUSE);
         return null;
       }
-      if (refused.code().equals("INVALID_ARGUMENT")) return unstorable(refused);
-      if (refused.retryable()
-          || refused.reason().equals("CLIENT_CLOSED")
-          || Claim.ENDED.contains(refused.reason())) throw refused;
+      if (rejected.code().equals("INVALID_ARGUMENT")) return unstorable(rejected);
+      if (rejected.retryable()
+          || rejected.reason().equals("CLIENT_CLOSED")
+          || Claim.ENDED.contains(rejected.reason())) throw rejected;
       // Without an error, the tuple would return at once, and the handler would run in a loop.
-      return refused;
+      return rejected;
     } catch (RuntimeException | StackOverflowError invalid) {
       return unstorable(invalid);
     }
