@@ -42,7 +42,7 @@ export async function consolePages(folder: string, tuples: number): Promise<Resu
   const url = `tuplet://${server.address}`;
   const client = await connect(url, { sessionLeaseMs });
   const args = ['console', '-s', url, '--listen', '127.0.0.1:0'];
-  const command = `${checkout}/server/dist/src/programs/main.js`;
+  const command = `${checkout}/server/bin/tuplet.js`;
   const browser = await chromium.launch({
     executablePath: process.env['CHROMIUM'] ?? '/usr/bin/chromium',
     args: ['--no-sandbox'],

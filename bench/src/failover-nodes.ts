@@ -6,7 +6,7 @@ import { type Client, connect } from '@tuplet/client';
 import { type FailoverNetwork, failoverNetwork } from './failover-network.ts';
 
 const command = fileURLToPath(
-  new URL('../../../server/dist/src/programs/main.js', import.meta.url),
+  new URL('../../../server/bin/tuplet.js', import.meta.url),
 );
 const clientPort = 7447;
 const peerPort = 7448;

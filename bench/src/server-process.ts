@@ -9,7 +9,7 @@ const here = dirname(fileURLToPath(import.meta.url));
 /** The root of this checkout. */
 export const checkout: string = join(here, '../../..');
 /** Paths relative to the root of a checkout. */
-const command = 'server/dist/src/programs/main.js';
+const command = 'server/bin/tuplet.js';
 const preload = join(here, 'probe/preload.js');
 
 /** Options for starting a server. */

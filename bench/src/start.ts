@@ -63,7 +63,7 @@ function noFigures(): Figures {
 
 function versionMs(root: string): number {
   const beganMs = performance.now();
-  spawnSync(process.execPath, [join(root, 'server/dist/src/programs/main.js'), '--version']);
+  spawnSync(process.execPath, [join(root, 'server/bin/tuplet.js'), '--version']);
   return performance.now() - beganMs;
 }
 

@@ -1,6 +1,6 @@
 /** `TupletError`, the only error of the SDK: its properties, reasons and codes. */
 import { type ErrorReason, shortMessage } from '@tuplet/proto';
-import type { Written } from './written.ts';
+import type { Written } from './tuples/written.ts';
 
 /** The result for one tuple of `writeMany`. */
 export type WriteOutcome =

@@ -7,7 +7,7 @@ export {
   type Right,
   type Role,
   type User,
-} from './access.ts';
+} from './admin/access.ts';
 export type {
   Admin,
   ClusterSnapshot,
@@ -17,7 +17,7 @@ export type {
   PartitionStatus,
   ReadGroupOptions,
   ReadNodeOptions,
-} from './admin.ts';
+} from './admin/admin.ts';
 export {
   type Job,
   metaOf,
@@ -27,9 +27,9 @@ export {
   type Trace,
   type TupleMeta,
   type TupleReference,
-} from './answers.ts';
-export type { BatchHandler, Outcome } from './batch.ts';
-export type { Claim } from './claim.ts';
+} from './tuples/answers.ts';
+export type { BatchHandler, Outcome } from './workers/batch.ts';
+export type { Claim } from './claims/claim.ts';
 // For `tuplet/testing` only.
 export {
   type Client,
@@ -51,11 +51,11 @@ export type {
   SpaceLoad,
   TagLoad,
   WaitingCalls,
-} from './cluster.ts';
-export type { Copy, Original } from './copies.ts';
+} from './admin/cluster.ts';
+export type { Copy, Original } from './calls/copies.ts';
 export type { WriteOutcome } from './error.ts';
 export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
-export { Failure, type FailureOptions } from './failure.ts';
+export { Failure, type FailureOptions } from './claims/failure.ts';
 export {
   type Attempt,
   type FinishedJob,
@@ -65,8 +65,8 @@ export {
   type HistoryTime,
   type JobOutcome,
   jobOutcomes,
-} from './history.ts';
-export type { NamedNotifyOptions, NamedSubscription, ReaderDescription } from './named-readers.ts';
+} from './jobs/history.ts';
+export type { NamedNotifyOptions, NamedSubscription, ReaderDescription } from './events/named-readers.ts';
 export type {
   EventKind,
   EventPlace,
@@ -76,7 +76,7 @@ export type {
   SyncEvent,
   SyncKind,
   TupleEvent,
-} from './notify.ts';
+} from './events/notify.ts';
 export type {
   CallOptions,
   CancelManyOptions,
@@ -95,9 +95,9 @@ export type {
   WriteIfAbsentOptions,
   WriteManyOptions,
   WriteOptions,
-} from './options.ts';
-export type { Schedule, ScheduleOptions, When } from './schedules.ts';
-export type { FileSource, SecurityOptions, TlsOptions } from './security.ts';
+} from './calls/options.ts';
+export type { Schedule, ScheduleOptions, When } from './jobs/schedules.ts';
+export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
 export type { Space } from './space.ts';
 export type {
   FairRule,
@@ -107,9 +107,9 @@ export type {
   SpaceQuotas,
   SpaceSettings,
   TakeLimit,
-} from './space-settings.ts';
-export type { StepOptions } from './step-limits.ts';
-export type { BegunStep } from './steps.ts';
+} from './admin/space-settings.ts';
+export type { StepOptions } from './claims/step-limits.ts';
+export type { BegunStep } from './claims/steps.ts';
 export {
   type MatchedField,
   type MatchedTuple,
@@ -125,7 +125,7 @@ export {
   t,
   templateBytes,
   type Union,
-} from './template.ts';
+} from './tuples/template.ts';
 export type {
   AnyTuple,
   Cancelled,
@@ -141,15 +141,15 @@ export type {
   TuplesFor,
   TupleVersion,
   WritableTuple,
-} from './typed.ts';
-export { float, type Value, type Writable } from './value.ts';
-export type { View, ViewOptions } from './view.ts';
-export type { HandlerFor, Worker } from './worker.ts';
+} from './tuples/typed.ts';
+export { float, type Value, type Writable } from './tuples/value.ts';
+export type { View, ViewOptions } from './events/view.ts';
+export type { HandlerFor, Worker } from './workers/worker.ts';
 export type {
   BatchOptions,
   EndHandler,
   Handler,
   Results,
   WorkerOptions,
-} from './worker-options.ts';
-export type { Written } from './written.ts';
+} from './workers/worker-options.ts';
+export type { Written } from './tuples/written.ts';

@@ -1,6 +1,6 @@
 /** The methods of a space: `write`, `read`, `take`, `claim`, `worker`, `notify` and all others. */
 import { encodeValue, type Float, manyMax, type Timestamp } from '@tuplet/proto';
-import { writeOnceAbsent } from './absence.ts';
+import { writeOnceAbsent } from './calls/write-if-absent.ts';
 import {
   idOf,
   isVersion,
@@ -14,30 +14,30 @@ import {
   readWriteAnswer,
   type TupleMeta,
   type TupleReference,
-} from './answers.ts';
-import type { BasicSpace } from './basic-space.ts';
-import { BodyWriter } from './body.ts';
-import { changeWhenFree } from './busy.ts';
-import { type ReadAnswer, WriteManyCall } from './call.ts';
-import { callerOf, failed, type Method, rejected, thrown } from './caller.ts';
-import type { Claim } from './claim.ts';
-import { ClaimCalls } from './claim-calls.ts';
-import { type Copy, removeCopy, writeCopies } from './copies.ts';
+} from './tuples/answers.ts';
+import type { BasicSpace } from './calls/basic-space.ts';
+import { BodyWriter } from './calls/request-body.ts';
+import { changeWhenFree } from './calls/wait-for-busy.ts';
+import { type ReadAnswer, WriteManyCall } from './calls/call.ts';
+import { callerOf, failed, type Method, rejected, thrown } from './calls/caller.ts';
+import type { Claim } from './claims/claim.ts';
+import { ClaimCalls } from './claims/claim-calls.ts';
+import { type Copy, removeCopy, writeCopies } from './calls/copies.ts';
 import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
 import { clientClosed } from './engine/reasons.ts';
 import type { WriteOutcome } from './error.ts';
 import { TupletError } from './error.ts';
-import { type HistoryOptions, HistorySearch } from './history.ts';
-import { claimLimitsOf } from './job-end.ts';
-import { cancel, discard, redrive, stop } from './jobs.ts';
+import { type HistoryOptions, HistorySearch } from './jobs/history.ts';
+import { claimLimitsOf } from './workers/termination.ts';
+import { cancel, discard, redrive, stop } from './jobs/cancel-stop-redrive.ts';
 import {
   listReaders,
   type NamedNotifyOptions,
   NamedSubscription,
   type ReaderDescription,
   removeReader,
-} from './named-readers.ts';
+} from './events/named-readers.ts';
 import {
   type EventKind,
   type KindFrom,
@@ -45,7 +45,7 @@ import {
   type NotifyOptions,
   Subscription,
   type SyncKind,
-} from './notify.ts';
+} from './events/notify.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -75,8 +75,8 @@ import {
   writeChecks,
   writeIfAbsentChecks,
   writeManyChecks,
-} from './options.ts';
-import { watchRaces } from './race.ts';
+} from './calls/options.ts';
+import { watchRaces } from './calls/race-warning.ts';
 import {
   type Schedule,
   type ScheduleOptions,
@@ -84,11 +84,11 @@ import {
   schedules,
   unschedule,
   type When,
-} from './schedules.ts';
-import type { SpaceAddress } from './space-address.ts';
-import { SpaceCalls, type SpaceHost } from './space-calls.ts';
-import { type IncrementedTuple, PreparedTemplate, type Template } from './template.ts';
-import { type Change, transact } from './transact.ts';
+} from './jobs/schedules.ts';
+import type { SpaceAddress } from './calls/space-address.ts';
+import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
+import { type IncrementedTuple, PreparedTemplate, type Template } from './tuples/template.ts';
+import { type Change, transact } from './claims/transact.ts';
 import type {
   AnyTuple,
   Cancelled,
@@ -103,12 +103,12 @@ import type {
   TuplesFor,
   TupleVersion,
   WritableTuple,
-} from './typed.ts';
-import { toStoredFields } from './value.ts';
-import { followedView, type View, type ViewOptions, viewChecks } from './view.ts';
-import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './worker.ts';
-import type { BatchOptions, WorkerOptions } from './worker-options.ts';
-import type { Written } from './written.ts';
+} from './tuples/typed.ts';
+import { toStoredFields } from './tuples/value.ts';
+import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
+import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './workers/worker.ts';
+import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
+import type { Written } from './tuples/written.ts';
 
 const bodies = new BodyWriter();
 /** After these events, a template may match nothing. */

@@ -11,7 +11,7 @@ import {
   type Template,
   type TupleBytes,
 } from '@tuplet/proto';
-import type { Channel, ChannelEvents, EngineClock } from '../src/engine/doors.ts';
+import type { Channel, ChannelEvents, EngineClock } from '../src/engine/environment.ts';
 import { TupletError } from '../src/error.ts';
 import {
   bytesIn,

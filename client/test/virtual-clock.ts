@@ -1,4 +1,4 @@
-import type { Cancel, EngineClock } from '../src/engine/doors.ts';
+import type { Cancel, EngineClock } from '../src/engine/environment.ts';
 
 interface Timer {
   readonly atMs: number;

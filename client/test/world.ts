@@ -1,5 +1,5 @@
 import { encodeTuple, type Value } from '@tuplet/proto';
-import type { EngineEnvironment } from '../src/engine/doors.ts';
+import type { EngineEnvironment } from '../src/engine/environment.ts';
 import type { EngineOptions } from '../src/engine/engine.ts';
 import { Engine } from '../src/engine/index.ts';
 import { FakeServer } from './fake-server.ts';

@@ -1,6 +1,6 @@
 /**
  * Writes vectors/*.json, the test cases for clients in any language (vectors/README.md).
- * src/vectors.test.ts checks them with other code.
+ * src/test/vectors.test.ts checks them with other code.
  *
  * tsc -b && node proto/tools/vectors.mjs           writes the files
  * tsc -b && node proto/tools/vectors.mjs --check   exits with code 1 if a file is out of date

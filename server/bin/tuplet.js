@@ -1,3 +1,3 @@
 #!/usr/bin/env node
 // A file that is there before the build, so that npm links the command.
-import '../dist/src/programs/main.js';
+import '../dist/src/cli/main.js';

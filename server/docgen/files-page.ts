@@ -23,15 +23,15 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/edge/api': 'The gRPC server for clients.',
   'server/src/edge/api/limits': 'Protects a node from its clients.',
   'server/src/edge/access': 'Who a client is, and what it can do.',
-  'server/src/node/client-calls':
+  'server/src/node/router':
     "Sends each client's call to the partitions that it needs, and combines their answers.",
-  'server/src/node/client-calls/kinds': 'One state machine for each kind of call.',
+  'server/src/node/router/kinds': 'One state machine for each kind of call.',
   'server/src/node/notify': 'Sends events to clients, and reads them from the best replica.',
-  'server/src/node/messenger':
+  'server/src/node/peer-transport':
     'Brings the messages of replicas, calls and leaders to the right node.',
-  'server/src/node/questions':
+  'server/src/node/peer-rpc':
     'What nodes ask each other: changes of the cluster map, snapshots of all partitions, their status.',
-  'server/src/node/connections': 'Carries bytes between nodes.',
+  'server/src/node/peer-connections': 'Carries bytes between nodes.',
   'server/src/node/groups': 'Runs all groups of a node.',
   'server/src/node/groups/loop': 'The loop in which these groups take turns.',
   'server/src/core/partition-leader':
@@ -42,8 +42,8 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition':
     'What each replica of a partition stores, and how log entries change it.',
   'server/src/core/partition/tuples': 'Tuples in memory.',
-  'server/src/core/partition/finished': 'The history of finished jobs.',
-  'server/src/core/partition/history': 'Events for `notify`, and the results of earlier requests.',
+  'server/src/core/partition/job-history': 'The history of finished jobs.',
+  'server/src/core/partition/events': 'Events for `notify`, and the results of earlier requests.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
   'server/src/node/groups/snapshots': 'When snapshots are written, sent and installed.',
   'server/src/node/groups/repair': 'Finds damaged files, and repairs them from other replicas.',
@@ -53,20 +53,20 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/node/placement': 'Adds, moves and removes replicas as the cluster map demands.',
   'server/src/edge/api/admin': 'Calls for administrators.',
   'server/src/edge/api/readers': 'The calls of named readers.',
-  'server/src/start':
+  'server/src/lifecycle':
     'Starts one server process: bootstraps or joins a cluster, connects its parts, and writes its log lines.',
   'server/src/node/schedules': 'Runs schedules.',
-  'server/src/node/history': 'Searches the history of finished jobs.',
+  'server/src/node/job-history': 'Searches the history of finished jobs.',
   'server/src/node/system': 'The real clock, randomness, disk and network.',
   'server/src/node/tls': 'Certificates.',
   'server/src/edge/monitoring': 'Alarms, metrics, and the HTTP port for operators.',
   'server/src/schema': 'The messages between nodes and on disk.',
   'server/src/base': 'Limits, ids, assertions, and the interfaces to clock, randomness and disk.',
-  'server/src/programs': 'The `tuplet` command. Most of its commands are in `tools`.',
-  'server/src/programs/commands': 'The commands that need the code of the server.',
-  'server/src/programs/processes':
+  'server/src/cli': 'The `tuplet` command. Most of its commands are in `tools`.',
+  'server/src/cli/commands': 'The commands that need the code of the server.',
+  'server/src/cli/processes':
     '`tuplet serve --processes`: one server with a node for each core.',
-  'server/src/programs/backup': 'Backups and exports.',
+  'server/src/cli/backup': 'Backups and exports.',
   'server/src': 'What the package `tuplet` offers besides the command.',
   'client/bullmq/src': 'Runs BullMQ on a space.',
   'client/bullmq/src/move': 'The command `tuplet-bullmq move`, which moves jobs from Redis.',

@@ -1,9 +1,9 @@
 /**
  * The page docs/reference/rights.md: the rights that each call needs, from
- * server/src/edge/access/rules.ts.
+ * server/src/edge/access/method-rights.ts.
  */
 import { rights } from '@tuplet/proto';
-import { type Rule, rules } from '../src/edge/access/rules.ts';
+import { type Rule, rules } from '../src/edge/access/method-rights.ts';
 import { row, tableHead } from './markdown.ts';
 
 const head = `# Rights

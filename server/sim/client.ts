@@ -17,7 +17,7 @@ import {
 } from '@tuplet/client/engine';
 import { DecodeError, Routing } from '@tuplet/proto';
 import { unreachable } from '../src/base/assert.ts';
-import type { Random } from '../src/base/doors.ts';
+import type { Random } from '../src/base/environment.ts';
 import {
   type ArgumentsJson,
   type FoundJson,

@@ -1,7 +1,7 @@
 /**
  * The contents of the simulated disk: for each file and folder, what is synced and what is not yet.
  */
-import type { Cancel } from '../src/base/doors.ts';
+import type { Cancel } from '../src/base/environment.ts';
 
 /** Size of a sector: these bytes are written together or not at all. */
 export const sectorBytes = 512;

@@ -1,6 +1,6 @@
 /** Tests for every implementation of Disk, simulated or real. */
 import type { TestFn } from 'ava';
-import type { Disk } from '../src/base/doors.ts';
+import type { Disk } from '../src/base/environment.ts';
 import { isDiskError } from './disk-world.ts';
 
 /** An empty disk, and a way to wait for its promises. */

@@ -2,7 +2,7 @@
  * Shared by tests of the disk and the log: virtual time, a disk with random faults, and entries.
  */
 
-import { type Cancel, type Clock, DiskError, type Random } from '../src/base/doors.ts';
+import { type Cancel, type Clock, DiskError, type Random } from '../src/base/environment.ts';
 import type { GroupId, LogIndex, Term } from '../src/base/ids.ts';
 import { Entry, EntryKind } from '../src/core/raft/message.ts';
 import type { LogWrite, SnapshotMark } from '../src/node/storage/entry.ts';

@@ -10,7 +10,7 @@ import {
   DiskError,
   type DiskFile,
   type Random,
-} from '../src/base/doors.ts';
+} from '../src/base/environment.ts';
 import { Folder, type FolderChange, Inode } from './disk-image.ts';
 
 /** Probabilities of faults per call, from 0 to 1. They can be changed while the disk is in use. */

@@ -1,18 +1,18 @@
 /** One gateway of a simulated node: a router with the handlers of the API. */
-import type { Cancel } from '../src/base/doors.ts';
+import type { Cancel } from '../src/base/environment.ts';
 import type { ClusterView } from '../src/core/cluster/cluster-view.ts';
 import { Exchange, type ExchangeStream } from '../src/edge/api/exchange.ts';
 import { UnsentBytes } from '../src/edge/api/limits/unsent-bytes.ts';
 import { type SendAway, watchQuorum } from '../src/edge/api/lost-quorum.ts';
 import { notifyHandler } from '../src/edge/api/notify-handler.ts';
 import { TopologyFeed } from '../src/edge/api/topology.ts';
-import type { Answer, Request } from '../src/node/client-calls/request.ts';
-import { type Partitions, Router } from '../src/node/client-calls/router.ts';
-import type { EventSources } from '../src/node/notify/histories.ts';
+import type { Answer, Request } from '../src/node/router/request.ts';
+import { type Partitions, Router } from '../src/node/router/router.ts';
+import type { EventSources } from '../src/node/notify/event-sources.ts';
 import type { SimNetwork } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
 import { SimCall, SimStream } from './stream.ts';
-import { type Givings, openUnaryListener } from './unary-door.ts';
+import { type Givings, openUnaryListener } from './unary-listener.ts';
 
 /**
  * Limits of one stream for its calls and the bytes of its replies. In the real gateway, they are

@@ -5,7 +5,7 @@
 
 import { compileTemplate, encodeTemplate, encodeTuple, Template, type Value } from '@tuplet/proto';
 import { present } from '../src/base/assert.ts';
-import type { Cancel, Clock } from '../src/base/doors.ts';
+import type { Cancel, Clock } from '../src/base/environment.ts';
 import type {
   CallId,
   PartitionId,
@@ -16,7 +16,7 @@ import type {
   SpaceId,
   Term,
 } from '../src/base/ids.ts';
-import { DroppedSpaces } from '../src/node/client-calls/dropped-spaces.ts';
+import { DroppedSpaces } from '../src/node/router/dropped-spaces.ts';
 import type { HostOptions } from '../src/node/groups/host-options.ts';
 import { PartitionHost } from '../src/node/groups/partition-host.ts';
 import type { RouterPort } from '../src/node/groups/routers.ts';

@@ -5,7 +5,7 @@
  * at its own time.
  */
 import { assert } from '../src/base/assert.ts';
-import type { Cancel } from '../src/base/doors.ts';
+import type { Cancel } from '../src/base/environment.ts';
 import type { Prng } from '../test/prng.ts';
 import type { Scheduler, SimProcess } from './scheduler.ts';
 import type { Trace } from './trace.ts';

@@ -11,15 +11,15 @@ import { hostChecksum } from '../src/node/system/checksum.ts';
 import type { Prng } from '../test/prng.ts';
 import { type BusOptions, type BusWatch, busFor } from './bus.ts';
 import type { SimDisk } from './disk.ts';
-import type { Spilling } from './filing.ts';
+import type { Spilling } from './spilling.ts';
 import { SimGateway } from './gateway.ts';
 import type { SimNetwork } from './network.ts';
-import { ownEventSources } from './own-histories.ts';
+import { ownEventSources } from './own-event-sources.ts';
 import type { Seen } from './run-record.ts';
 import { type ClockSkew, type Scheduler, SimProcess } from './scheduler.ts';
 import type { Tap } from './tap.ts';
 import { InventedLeaders } from './topology.ts';
-import type { Givings } from './unary-door.ts';
+import type { Givings } from './unary-listener.ts';
 import { allSpaces, spaceSettingsOf } from './workload.ts';
 
 /** The parts of a node. */

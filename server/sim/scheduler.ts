@@ -4,7 +4,7 @@
  * only on its seed.
  */
 import { assert, present } from '../src/base/assert.ts';
-import type { Cancel, Clock } from '../src/base/doors.ts';
+import type { Cancel, Clock } from '../src/base/environment.ts';
 import { Prng } from '../test/prng.ts';
 
 interface ScheduledEvent {

@@ -1,6 +1,6 @@
 /** Random work on a node's storage, like that of Raft replicas, recorded in a StorageModel. */
 import { present } from '../src/base/assert.ts';
-import { DiskError } from '../src/base/doors.ts';
+import { DiskError } from '../src/base/environment.ts';
 import type { GroupId, LogIndex } from '../src/base/ids.ts';
 import { Entry, EntryKind, type HardState } from '../src/core/raft/message.ts';
 import type { LogWrite, SnapshotMark } from '../src/node/storage/entry.ts';

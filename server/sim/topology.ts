@@ -3,7 +3,7 @@
  * node, and the partitions' leadership moves between them. Clients therefore have a stream to each,
  * and often use an outdated view.
  */
-import type { Cancel } from '../src/base/doors.ts';
+import type { Cancel } from '../src/base/environment.ts';
 import type { NodeId, PartitionId, Term } from '../src/base/ids.ts';
 import type {
   ClusterView,

@@ -11,7 +11,7 @@ import { type EventJson, type FoundJson, handOverOf, type Violation } from './ch
 import type { Recorder } from './check/recorder.ts';
 import { bump, type Counts, jobPathOf } from './coverage.ts';
 import { NodeLeases } from './node-leases.ts';
-import type { Givings } from './unary-door.ts';
+import type { Givings } from './unary-listener.ts';
 
 interface SeenCall {
   readonly kind: ToLeader['kind'];

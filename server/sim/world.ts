@@ -1,10 +1,10 @@
 /** One run: a node, its clients and their faults. */
-import type { Cancel } from '../src/base/doors.ts';
+import type { Cancel } from '../src/base/environment.ts';
 import { Prng } from '../test/prng.ts';
 import { Crowd } from './crowd.ts';
 import { type DiskCall, SimDisk } from './disk.ts';
 import { inflict, pickFault } from './faults.ts';
-import { spillingOf } from './filing.ts';
+import { spillingOf } from './spilling.ts';
 import { DiskFiller } from './full-disk.ts';
 import { SimNetwork } from './network.ts';
 import { gatewayAddresses, SimNode } from './node.ts';

@@ -14,10 +14,10 @@
  */
 import { type Client, type ConnectOptions, connect, renewSessions } from '@tuplet/client';
 import { DeadlineHeap } from './base/deadline-heap.ts';
-import type { Cancel, Clock } from './base/doors.ts';
+import type { Cancel, Clock } from './base/environment.ts';
 import { sessionLeaseMsMax } from './base/limits.ts';
 import { MemoryDisk } from './node/system/memory-disk.ts';
-import { type NodeOptions, startNode } from './start/node.ts';
+import { type NodeOptions, startNode } from './lifecycle/node.ts';
 
 /** Options of a test node. */
 export interface TestNodeOptions

@@ -26,9 +26,9 @@ const [, , mode] = process.argv;
 await build({
   ...common,
   entryPoints: [
-    'server/dist/src/programs/main.js',
+    'server/dist/src/cli/main.js',
     // The SDK starts this thread.
-    'client/dist/src/grpc/keeper-thread.js',
+    'client/dist/src/heartbeat/heartbeat-thread.js',
   ],
   entryNames: '[name]',
   outdir: 'server/dist/bundle',

@@ -4,7 +4,7 @@ import { createInterface } from 'node:readline';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { MemoryDisk } from '../src/node/system/memory-disk.ts';
-import { startNode } from '../src/start/node.ts';
+import { startNode } from '../src/lifecycle/node.ts';
 import { repositoryRoot } from './repository.ts';
 
 /** A node on real time, because the examples have pauses. */

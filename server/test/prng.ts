@@ -3,7 +3,7 @@
  * seed gives the same numbers on every machine and with every version of Node.js. Not for secrets.
  */
 import { assert } from '../src/base/assert.ts';
-import type { Random } from '../src/base/doors.ts';
+import type { Random } from '../src/base/environment.ts';
 
 const uint32Count = 2 ** 32;
 

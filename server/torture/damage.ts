@@ -18,7 +18,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { type Client, connect, type Space, t } from '@tuplet/client';
-import { readFolder } from '../src/programs/backup/read-folder.ts';
+import { readFolder } from '../src/cli/backup/read-folder.ts';
 import { ServerCluster } from '../test/cluster/server-cluster.ts';
 import { Prng } from '../test/prng.ts';
 import type { ServerProcess } from '../test/process/server-process.ts';

@@ -3,11 +3,11 @@
  * clock that jumps. Everything else is the real server.
  */
 import { Command } from 'commander';
-import type { Clock, Disk, DiskFile } from '../src/base/doors.ts';
-import { DiskError } from '../src/base/doors.ts';
+import type { Clock, Disk, DiskFile } from '../src/base/environment.ts';
+import { DiskError } from '../src/base/environment.ts';
 import { hostClock } from '../src/node/system/clock.ts';
 import { HostDisk } from '../src/node/system/disk.ts';
-import { addServe } from '../src/programs/commands/serve.ts';
+import { addServe } from '../src/cli/commands/serve.ts';
 
 /** The present faults. */
 export interface Breakage {

@@ -16,7 +16,7 @@ import {
   parentOf,
   readFamily,
   settleChild,
-} from './family.ts';
+} from './flows.ts';
 import {
   delayed,
   detailsWith,

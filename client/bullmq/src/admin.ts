@@ -6,7 +6,7 @@ import type { QueueConnection } from './connection.ts';
 import { endDeduplication } from './deduplication.ts';
 import { publish, publishNow } from './event.ts';
 import { codes, failure } from './failure.ts';
-import { familyOf, familyTuple, parentOf, readFamily, settleChild } from './family.ts';
+import { familyOf, familyTuple, parentOf, readFamily, settleChild } from './flows.ts';
 import {
   detailsWith,
   due,

@@ -2,7 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { type Client, type ConnectOptions, connect, TupletError, t } from '@tuplet/client';
-import { type Held, tryMark } from './held.ts';
+import { type Held, tryMark } from './active-jobs.ts';
 import { type JobPlace, keyOf } from './job.ts';
 import type { Space, Tuple } from './space.ts';
 

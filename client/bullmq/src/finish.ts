@@ -6,8 +6,8 @@ import type { QueueConnection } from './connection.ts';
 import { endDeduplication } from './deduplication.ts';
 import { arrival, publishAll, publishNow } from './event.ts';
 import { codes, failure } from './failure.ts';
-import { familyOf, familyTuple, noFamily, readFamily, settleChild } from './family.ts';
-import { type Held, inTurn, mark, tryMark } from './held.ts';
+import { familyOf, familyTuple, noFamily, readFamily, settleChild } from './flows.ts';
+import { type Held, inTurn, mark, tryMark } from './active-jobs.ts';
 import {
   delayed,
   detailsWith,

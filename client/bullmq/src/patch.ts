@@ -1,6 +1,6 @@
 /** Changes the data and the details of a job, and leaves it where it is. */
 import type { QueueConnection } from './connection.ts';
-import { inTurn, tryMark } from './held.ts';
+import { inTurn, tryMark } from './active-jobs.ts';
 import { detailsWith, type Job, type JobPlace, jobOf, tupleOf, withId } from './job.ts';
 import { replaced } from './space.ts';
 

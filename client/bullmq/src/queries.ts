@@ -3,7 +3,7 @@
 import { t } from '@tuplet/client';
 import type { JobJson } from 'bullmq';
 import { codes, failure } from './failure.ts';
-import { type Family, familyOf, readFamily } from './family.ts';
+import { type Family, familyOf, readFamily } from './flows.ts';
 import {
   inQueue,
   isWaiting,

@@ -4,7 +4,7 @@ import { type Claim, t } from '@tuplet/client';
 import { dueAlarms, promoteLate, ring } from './alarm.ts';
 import { batched } from './batch.ts';
 import type { QueueConnection } from './connection.ts';
-import { type Held, markMs, tryMark } from './held.ts';
+import { type Held, markMs, tryMark } from './active-jobs.ts';
 import { detailsWith, inQueue, type Job, jobOf, jsonOf, tupleOf, withId } from './job.ts';
 import { leftMs, limitOf, limitTuple, noLimit, readLimit, withinWindow } from './limit.ts';
 import { areTooMany, byUrgency, mostUrgent, prioritiesIn, prioritiesOf } from './priority.ts';

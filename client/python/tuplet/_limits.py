@@ -1,4 +1,4 @@
-"""Lets steps wait for a limit that all workers share, as client/src/step-limits.ts does."""
+"""Lets steps wait for a limit that all workers share, as client/src/claims/step-limits.ts does."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-import type { Cancel, EngineClock } from './doors.ts';
+import type { Cancel, EngineClock } from './environment.ts';
 
 /** One timer for all deadlines of the engine, set to the earliest one. */
 export class Alarm {

@@ -1,4 +1,4 @@
-import type { EngineRandom } from './doors.ts';
+import type { EngineRandom } from './environment.ts';
 
 /** First pause before a retry or reconnect, in ms. It doubles each time. */
 const backOffFirstMs = 25;

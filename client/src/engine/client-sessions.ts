@@ -2,7 +2,7 @@ import { manyMax, partitionOfId } from '@tuplet/proto';
 import type { TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import { controlCalls, errorReply } from './calls.ts';
-import type { EngineRandom } from './doors.ts';
+import type { EngineRandom } from './environment.ts';
 import {
   type ReplyRun,
   readReceived,

@@ -3,7 +3,7 @@ import type { TupletError } from '../error.ts';
 import { Alarm } from './alarm.ts';
 import { isSurelyUndone } from './certainty.ts';
 import { ClientSessions } from './client-sessions.ts';
-import type { EngineEnvironment } from './doors.ts';
+import type { EngineEnvironment } from './environment.ts';
 import { envelopeBytesMax } from './envelope.ts';
 import { bodyBytes, Lanes } from './lanes.ts';
 import type { LinkOwner } from './link.ts';

@@ -1,7 +1,7 @@
 /** What the simulator and tests import from the engine. */
 export { TupletError } from '../error.ts';
-export { Placement } from '../placement.ts';
-export { WriteOutcomes } from '../write-outcomes.ts';
+export { Placement } from '../calls/placement.ts';
+export { WriteOutcomes } from '../calls/write-outcomes.ts';
 export { type CallKind, callKinds } from './calls.ts';
 export { Engine } from './engine.ts';
 export { Replies } from './envelope.ts';

@@ -1,5 +1,5 @@
 import type { Topology as TopologyMessage } from '@tuplet/proto/contract';
-import type { ConnectChannel, EngineEnvironment } from './doors.ts';
+import type { ConnectChannel, EngineEnvironment } from './environment.ts';
 import { Link, type LinkOwner, type LinkParts } from './link.ts';
 import { otherCluster } from './reasons.ts';
 import { Topology } from './topology.ts';

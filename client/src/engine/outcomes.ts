@@ -5,7 +5,7 @@ import { backOffMs } from './back-off.ts';
 import { errorReply } from './calls.ts';
 import { canResume, isSurelyUndone, mayAct, speaksForAll } from './certainty.ts';
 import { type ClientSessions, isSessionOver } from './client-sessions.ts';
-import type { EngineClock, EngineRandom } from './doors.ts';
+import type { EngineClock, EngineRandom } from './environment.ts';
 import type { ReplyRun } from './envelope.ts';
 import type { Lane } from './lane.ts';
 import type { Lanes } from './lanes.ts';

@@ -3,7 +3,7 @@
 import { uptime } from 'node:os';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
-import type { EngineClock } from '../engine/doors.ts';
+import type { EngineClock } from '../engine/environment.ts';
 
 /**
  * If monotonic time and the wall clock differ by more than this many ms, the wall clock has jumped.

@@ -5,13 +5,13 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type ClientReadableStream, connectivityState, type Metadata } from '@grpc/grpc-js';
 import { timerMsMax } from '@tuplet/proto';
-import type { UnaryCall } from '../admin.ts';
+import type { UnaryCall } from '../admin/admin.ts';
 import { backOffMs } from '../engine/back-off.ts';
-import type { Channel, ChannelEvents, EngineRandom } from '../engine/doors.ts';
+import type { Channel, ChannelEvents, EngineRandom } from '../engine/environment.ts';
 import { clientClosed } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
-import type { ServerStream } from '../notify.ts';
-import { onAbort } from '../on-abort.ts';
+import type { ServerStream } from '../events/notify.ts';
+import { onAbort } from '../calls/on-abort.ts';
 import type { DialedClient } from './dialed-client.ts';
 import type { Dialer } from './dialer.ts';
 import { errorOfCall } from './errors.ts';

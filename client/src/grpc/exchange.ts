@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { type ChannelInterface, type Metadata, status } from '@grpc/grpc-js';
 import { Fifo } from '@tuplet/proto';
-import type { Channel, ChannelEvents } from '../engine/doors.ts';
+import type { Channel, ChannelEvents } from '../engine/environment.ts';
 import { errorOfStatus, streamEnded } from './errors.ts';
 
 /**

@@ -1,6 +1,6 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
-import { onAbort } from '../on-abort.ts';
+import { onAbort } from '../calls/on-abort.ts';
 
 /** Resolves after `ms` milliseconds (at most 24 days), or at once when the signal aborts. */
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {

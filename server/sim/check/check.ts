@@ -18,7 +18,7 @@ import {
 } from './history.ts';
 import { increments } from './increments.ts';
 import { notify } from './notify.ts';
-import { lateExpiry, leases, timestamps } from './stamps.ts';
+import { lateExpiry, leases, timestamps } from './timestamps.ts';
 import { takeLimits } from './take-limits.ts';
 import { transfers } from './transfers.ts';
 import { views } from './views.ts';

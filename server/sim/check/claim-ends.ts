@@ -1,7 +1,7 @@
 /** When claims may have ended, as far as their workers can know. */
 import { type FoundJson, type History, type Operation, tokenOf } from './history.ts';
 import { mayHaveEnded, sessionEndOf } from './session-ends.ts';
-import { undisturbed } from './stamps.ts';
+import { undisturbed } from './timestamps.ts';
 
 const nsPerMs = 1_000_000;
 /** Rounding to whole milliseconds, and the drift of the partition's clock. */

@@ -10,7 +10,7 @@ import {
   tokenOf,
   type Violation,
 } from './history.ts';
-import { calmSinceOf } from './stamps.ts';
+import { calmSinceOf } from './timestamps.ts';
 import { limitOf } from './take-limits.ts';
 import { type Interval, timelineOf } from './timeline.ts';
 import { uniqueOf } from './values.ts';

@@ -2,9 +2,9 @@
 import type { LogIndex, PartitionId, SpaceId } from '../../src/base/ids.ts';
 import { restoredIdsSkipped } from '../../src/base/limits.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
-import { RestoredState } from '../../src/core/partition/snapshot/restored-space.ts';
+import { RestoredState } from '../../src/core/partition/snapshot/restored-state.ts';
 import { withAddresses } from '../../src/node/groups/snapshots/snapshot-records.ts';
-import type { ClusterSnapshot } from '../../src/node/questions/snapshot-cluster.ts';
+import type { ClusterSnapshot } from '../../src/node/peer-rpc/snapshot-cluster.ts';
 import { FileDamaged, SnapshotDamaged } from '../../src/node/storage/damage.ts';
 import { FileStore, FileWriter } from '../../src/node/storage/file-store.ts';
 import { hostChecksum } from '../../src/node/system/checksum.ts';

@@ -2,7 +2,7 @@
 import type { GroupId, NodeId } from '../../src/base/ids.ts';
 import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import { isMoving, mapGroup } from '../../src/core/cluster/placements.ts';
-import { nextMove } from '../../src/core/cluster/plan-moves.ts';
+import { nextMove } from '../../src/core/cluster/plan-replica-moves.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
 import type { RunRecord } from '../run-record.ts';
 import type { MeshCluster } from './mesh-cluster.ts';

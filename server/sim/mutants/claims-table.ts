@@ -3,7 +3,7 @@ import type { Edit, Mutant } from './table.ts';
 
 const apply = 'server/dist/src/core/partition/apply.js';
 const claims = 'server/dist/src/core/partition/claims.js';
-const changes = 'server/dist/src/core/partition/tuple-changes.js';
+const changes = 'server/dist/src/core/partition/tuple-lifecycle.js';
 const jobs = 'server/dist/src/core/partition/jobs.js';
 const outbox = 'server/dist/src/core/partition/outbox.js';
 const groups = 'server/dist/src/core/partition/ordered-groups.js';
@@ -11,7 +11,7 @@ const limits = 'server/dist/src/core/partition/take-limits.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
 const load = 'server/dist/src/core/partition/snapshot/snapshot-load.js';
-const outboxMessages = 'server/dist/src/core/partition-leader/parcels.js';
+const outboxMessages = 'server/dist/src/core/partition-leader/outbox-delivery.js';
 const mutations = 'server/dist/src/core/partition-leader/mutations.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {

@@ -3,25 +3,25 @@ import { type Edit, focused, type Mutant } from './table.ts';
 
 const reconciler = 'server/dist/src/node/placement/reconciler.js';
 const allocator = 'server/dist/src/node/placement/allocator.js';
-const change = 'server/dist/src/core/cluster/next-change.js';
+const change = 'server/dist/src/core/cluster/membership-change.js';
 const placements = 'server/dist/src/core/cluster/placements.js';
 const clusterMap = 'server/dist/src/core/cluster/cluster-map.js';
-const plan = 'server/dist/src/core/cluster/plan-moves.js';
+const plan = 'server/dist/src/core/cluster/plan-replica-moves.js';
 const machines = 'server/dist/src/core/cluster/machines.js';
-const initialPlaces = 'server/dist/src/core/cluster/founding-places.js';
-const peerTransport = 'server/dist/src/node/messenger/messenger.js';
-const directory = 'server/dist/src/node/messenger/directory.js';
-const eventSources = 'server/dist/src/node/notify/cluster-history-reader.js';
-const answers = 'server/dist/src/node/questions/answers.js';
+const initialPlaces = 'server/dist/src/core/cluster/initial-placement.js';
+const peerTransport = 'server/dist/src/node/peer-transport/peer-transport.js';
+const directory = 'server/dist/src/node/peer-transport/peer-directory.js';
+const eventSources = 'server/dist/src/node/notify/cluster-event-reader.js';
+const answers = 'server/dist/src/node/peer-rpc/handlers.js';
 const group = 'server/dist/src/node/groups/group.js';
 const partitionHost = 'server/dist/src/node/groups/partition-host.js';
-const starter = 'server/dist/src/node/groups/recovery/bootstrap.js';
+const starter = 'server/dist/src/node/groups/recovery/group-starter.js';
 const snapshotSender = 'server/dist/src/node/groups/snapshots/snapshot-sender.js';
 const dispatcher = 'server/dist/src/node/groups/loop/dispatcher.js';
-const restoredState = 'server/dist/src/core/partition/snapshot/restored-space.js';
-const droppedSpaces = 'server/dist/src/node/client-calls/dropped-spaces.js';
+const restoredState = 'server/dist/src/core/partition/snapshot/restored-state.js';
+const droppedSpaces = 'server/dist/src/node/router/dropped-spaces.js';
 const exchange = 'server/dist/src/edge/api/exchange.js';
-const router = 'server/dist/src/node/client-calls/router.js';
+const router = 'server/dist/src/node/router/router.js';
 const links = 'server/dist/sim/cluster/sim-links.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {

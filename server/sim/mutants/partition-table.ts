@@ -11,12 +11,12 @@ const replicas = 'server/dist/src/node/groups/replicas.js';
 const maker = 'server/dist/src/node/groups/group-maker.js';
 const loop = 'server/dist/src/node/groups/loop/turn-loop.js';
 const installer = 'server/dist/src/node/groups/snapshots/snapshot-installer.js';
-const room = 'server/dist/src/node/groups/full-node.js';
+const room = 'server/dist/src/node/groups/full-disk-or-memory.js';
 const takes = 'server/dist/src/core/partition-leader/takes.js';
 const claims = 'server/dist/src/core/partition/claims.js';
 const sessions = 'server/dist/src/core/partition/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
-const sessionlessTake = 'server/dist/src/node/client-calls/kinds/sessionless-take.js';
+const sessionlessTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
 
 function several(name: string, ...edits: readonly Edit[]): Mutant {
   return { world: 'partition', name, edits };
@@ -124,12 +124,12 @@ export const partitionMutants: readonly Mutant[] = [
   several(
     'a take is not resent after a broken link',
     {
-      file: 'server/dist/src/node/client-calls/kinds/direct-take.js',
+      file: 'server/dist/src/node/router/kinds/direct-take.js',
       find: 'if (partition === this.#partition)\n            this.#epoch = undefined;',
       replace: '',
     },
     {
-      file: 'server/dist/src/node/client-calls/kinds/offered-take.js',
+      file: 'server/dist/src/node/router/kinds/offered-take.js',
       find: 'if (at >= 0)\n            this.#epochs[at] = undefined;',
       replace: '',
     },
@@ -208,7 +208,7 @@ export const partitionMutants: readonly Mutant[] = [
     'reads',
     one(
       'a read of many omits partitions that did not answer',
-      'server/dist/src/node/client-calls/kinds/reading.js',
+      'server/dist/src/node/router/kinds/reading.js',
       'super.end(isTooLarge ? answerTooLarge(this.query.max) : answer);',
       'super.end(isFailure(answer) && this.#found.length > 0 ? this.#answer() : answer);',
     ),

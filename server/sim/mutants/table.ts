@@ -35,11 +35,11 @@ export function focused(profile: ClusterProfile, mutant: Mutant): Mutant {
 }
 
 const apply = 'server/dist/src/core/partition/apply.js';
-const tupleChanges = 'server/dist/src/core/partition/tuple-changes.js';
+const tupleChanges = 'server/dist/src/core/partition/tuple-lifecycle.js';
 const sessions = 'server/dist/src/core/partition/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const space = 'server/dist/src/core/partition/partition-state.js';
-const offered = 'server/dist/src/node/client-calls/kinds/offered-take.js';
+const offered = 'server/dist/src/node/router/kinds/offered-take.js';
 const takes = 'server/dist/src/core/partition-leader/takes.js';
 const leader = 'server/dist/src/core/partition-leader/leader.js';
 const home = 'server/dist/src/core/partition-leader/sessions.js';
@@ -50,8 +50,8 @@ const housekeeping = 'server/dist/src/core/partition-leader/housekeeping.js';
 const log = 'server/dist/src/node/storage/log.js';
 const snapshotter = 'server/dist/src/node/groups/snapshots/snapshotter.js';
 const notifyStart = 'server/dist/src/node/notify/notify-start.js';
-const ownSessions = 'server/dist/src/node/client-calls/kinds/node-sessions.js';
-const ownTake = 'server/dist/src/node/client-calls/kinds/sessionless-take.js';
+const ownSessions = 'server/dist/src/node/router/kinds/node-sessions.js';
+const ownTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
 const clientOutcomes = 'client/dist/src/engine/outcomes.js';
 const clientSession = 'client/dist/src/engine/session.js';
 
@@ -352,7 +352,7 @@ const time: readonly Mutant[] = [
     name: 'timestamps follow the wall clock',
     edits: [
       {
-        file: 'server/dist/src/node/groups/stamp-clock.js',
+        file: 'server/dist/src/node/groups/timestamp-clock.js',
         find: 'Math.max(options.lastTimestampMs, Math.floor(options.wallMs))',
         replace: 'Math.floor(options.wallMs)',
       },
@@ -414,7 +414,7 @@ const notification: readonly Mutant[] = [
   ),
   one(
     'a stream skips the events before the next present tuples',
-    'server/dist/src/core/partition/listing.js',
+    'server/dist/src/core/partition/notify-listing.js',
     ' || (listing.follows && listing.after > 0)',
     '',
   ),
@@ -510,7 +510,7 @@ const storageMutants: readonly Mutant[] = [
 ];
 
 const fileStore = 'server/dist/src/node/storage/file-store.js';
-const spiller = 'server/dist/src/node/groups/filer.js';
+const spiller = 'server/dist/src/node/groups/spiller.js';
 
 const fileMutants: readonly Mutant[] = [
   one('a file with tuples is not synced', fileStore, 'await file.sync();', '', 'snapshots'),

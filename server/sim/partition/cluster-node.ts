@@ -6,12 +6,12 @@ import type { Message } from '../../src/core/raft/message.ts';
 import type { RaftOptions } from '../../src/core/raft/options.ts';
 import { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
-import type { Bootstrap } from '../../src/node/groups/recovery/founding.ts';
+import type { Bootstrap } from '../../src/node/groups/recovery/bootstrap.ts';
 import type { Restore } from '../../src/node/groups/recovery/restoring.ts';
 import { hostChecksum } from '../../src/node/system/checksum.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { SimDisk } from '../disk.ts';
-import type { Spilling } from '../filing.ts';
+import type { Spilling } from '../spilling.ts';
 import { type ClockSkew, type Scheduler, SimProcess } from '../scheduler.ts';
 import { allSpaces } from '../workload.ts';
 

@@ -5,7 +5,7 @@ import type { PartitionId } from '../../src/base/ids.ts';
 import { raftTickMs } from '../../src/base/limits.ts';
 import { votersOf } from '../../src/core/raft/configuration.ts';
 import { featureLevels } from '../../src/schema/levels.ts';
-import { spillingOf } from '../filing.ts';
+import { spillingOf } from '../spilling.ts';
 import type { ClusterNode } from './cluster-node.ts';
 import { type ClusterFaultKind, clusterFaultKinds, electionMs } from './settings.ts';
 import type { ClusterWorld } from './world.ts';

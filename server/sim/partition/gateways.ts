@@ -6,7 +6,7 @@ import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import type { IndexAnswer } from '../../src/node/notify/replica-ages.ts';
 import { SimGateway } from '../gateway.ts';
 import type { SimNetwork } from '../network.ts';
-import { ownEventSources } from '../own-histories.ts';
+import { ownEventSources } from '../own-event-sources.ts';
 import type { RunRecord } from '../run-record.ts';
 import { type Scheduler, SimProcess } from '../scheduler.ts';
 import { givingsOf, type PathWatch } from '../watch.ts';

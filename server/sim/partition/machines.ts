@@ -1,11 +1,11 @@
 /** The machines of a simulated cluster: how their processes start, pause, fail and end. */
 import type { GroupId } from '../../src/base/ids.ts';
-import { type Bootstrap, bootstrapAll } from '../../src/node/groups/recovery/founding.ts';
+import { type Bootstrap, bootstrapAll } from '../../src/node/groups/recovery/bootstrap.ts';
 import { Prng } from '../../test/prng.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { SimDisk } from '../disk.ts';
 import { sectorBytes } from '../disk-image.ts';
-import { spillingOf } from '../filing.ts';
+import { spillingOf } from '../spilling.ts';
 import type { SimNetwork } from '../network.ts';
 import type { RunRecord } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';

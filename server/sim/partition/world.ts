@@ -10,7 +10,7 @@ import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { Operators } from '../cluster/operators.ts';
 import { SideSpaces } from '../cluster/side-spaces.ts';
 import { Crowd } from '../crowd.ts';
-import { spillingOf, noSpilling } from '../filing.ts';
+import { spillingOf, noSpilling } from '../spilling.ts';
 import { SimNetwork } from '../network.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';

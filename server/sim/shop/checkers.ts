@@ -1,7 +1,7 @@
 /** The rules for the shop. They also count the paths that a run has reached. DESIGN.md lists them. */
 import { partitionOf, type SpaceId, type TupleId } from '../../src/base/ids.ts';
-import { decodeEvent } from '../../src/core/partition/history/event-codec.ts';
-import type { SpaceEvent } from '../../src/core/partition/history/history.ts';
+import { decodeEvent } from '../../src/core/partition/events/event-codec.ts';
+import type { SpaceEvent } from '../../src/core/partition/events/event-log.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Row } from '../../src/core/partition/tuples/rows.ts';
 import type { Original } from '../../src/schema/gen/log.ts';

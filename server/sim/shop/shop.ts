@@ -4,10 +4,10 @@
  */
 import { encodeTemplate, encodeTuple, type Value } from '@tuplet/proto';
 import { type PartitionId, partitionOf, type TupleId } from '../../src/base/ids.ts';
-import { withoutMatches } from '../../src/core/partition/finished/block-search.ts';
-import { decodeEvent, loggedEventKinds } from '../../src/core/partition/history/event-codec.ts';
-import type { LoggedEventKind } from '../../src/core/partition/history/history.ts';
-import type { Answer, Request, SettleItem } from '../../src/node/client-calls/request.ts';
+import { withoutMatches } from '../../src/core/partition/job-history/block-search.ts';
+import { decodeEvent, loggedEventKinds } from '../../src/core/partition/events/event-codec.ts';
+import type { LoggedEventKind } from '../../src/core/partition/events/event-log.ts';
+import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { ReaderOperation } from '../../src/schema/gen/coordination.ts';
 import type { Original } from '../../src/schema/gen/log.ts';

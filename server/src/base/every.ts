@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from './doors.ts';
+import type { Cancel, Clock } from './environment.ts';
 
 /** How much earlier a task can run, as a share of its interval, so that it shares a timer with others. */
 const earlyShare = 0.2;

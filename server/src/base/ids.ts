@@ -6,7 +6,7 @@
 import type { Brand } from '@tuplet/proto';
 import { partitionOfId } from '@tuplet/proto';
 import { assert } from './assert.ts';
-import type { Random } from './doors.ts';
+import type { Random } from './environment.ts';
 
 /** A server process of a cluster, from 1. Never reused. */
 export type NodeId = Brand<number, 'NodeId'>;

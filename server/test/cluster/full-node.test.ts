@@ -1,5 +1,5 @@
 import test from 'ava';
-import { memoryBytesMin } from '../../src/programs/serve-options.ts';
+import { memoryBytesMin } from '../../src/cli/serve-options.ts';
 import { connect } from '../patient-client.ts';
 import { ServerCluster } from './server-cluster.ts';
 

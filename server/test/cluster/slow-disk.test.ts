@@ -1,7 +1,7 @@
 import { connect } from '@tuplet/client';
 import test from 'ava';
 import type { NodeId } from '../../src/base/ids.ts';
-import { startNode } from '../../src/start/node.ts';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { freePorts } from './free-ports.ts';
 import { SlowDisk } from './slow-disk.ts';
 

@@ -1,4 +1,4 @@
-import type { Disk, DiskFile } from '../../src/base/doors.ts';
+import type { Disk, DiskFile } from '../../src/base/environment.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 
 /** A disk in memory that can become slow. */

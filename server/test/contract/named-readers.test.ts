@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { t as f, type Space } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
-import { tupletProgram } from '../../src/programs/program.ts';
+import { tupletProgram } from '../../src/cli/program.ts';
 import { BareClient } from '../gateway/client.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { repositoryRoot } from '../repository.ts';

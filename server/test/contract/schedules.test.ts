@@ -3,7 +3,7 @@ import { connect, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { startNode } from '../../src/start/node.ts';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { startHouse } from './house.ts';
 
 const minutely = '* * * * *';

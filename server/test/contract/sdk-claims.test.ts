@@ -13,7 +13,7 @@ import {
 import { SessionService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { startNode } from '../../src/start/node.ts';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { repositoryRoot } from '../repository.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 

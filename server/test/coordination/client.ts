@@ -2,7 +2,7 @@
 
 import { assert } from '../../src/base/assert.ts';
 import type { PartitionId, RouterId, Sequence, SessionId, TupleId } from '../../src/base/ids.ts';
-import { isFailure } from '../../src/node/client-calls/failure.ts';
+import { isFailure } from '../../src/node/router/failure.ts';
 import type { Change, FromLeader, Query } from '../../src/schema/gen/coordination.ts';
 import type { SessionOperation } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';

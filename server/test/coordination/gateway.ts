@@ -3,11 +3,11 @@
  */
 
 import type { PartitionId, RouterId, Term } from '../../src/base/ids.ts';
-import type { Call, CallPorts } from '../../src/node/client-calls/call.ts';
-import { takeCall } from '../../src/node/client-calls/calls.ts';
-import { isFailure } from '../../src/node/client-calls/failure.ts';
-import { MutationCall } from '../../src/node/client-calls/kinds/mutation.ts';
-import type { Answer as TakeAnswer } from '../../src/node/client-calls/request.ts';
+import type { Call, CallPorts } from '../../src/node/router/call.ts';
+import { takeCall } from '../../src/node/router/calls.ts';
+import { isFailure } from '../../src/node/router/failure.ts';
+import { MutationCall } from '../../src/node/router/kinds/mutation.ts';
+import type { Answer as TakeAnswer } from '../../src/node/router/request.ts';
 import type { Change, FromLeader, Query } from '../../src/schema/gen/coordination.ts';
 import type { SessionOperation } from '../../src/schema/gen/log.ts';
 import type { Result } from '../../src/schema/gen/results.ts';

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { connect } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { startNode } from '../../src/start/node.ts';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { codeBlocks } from '../code-blocks.ts';
 import { runCommand } from '../process/command.ts';
 import { repositoryRoot } from '../repository.ts';

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { type Client, connect, createToken, type Right } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import type { AccessOptions } from '../../src/start/client-security.ts';
-import { type NodeOptions, startNode } from '../../src/start/node.ts';
+import type { AccessOptions } from '../../src/lifecycle/client-security.ts';
+import { type NodeOptions, startNode } from '../../src/lifecycle/node.ts';
 
 export const adminToken = 'the-token-of-the-administrator';
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, t as field } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { decodeManifest, type Manifest } from '../../src/programs/backup/manifest.ts';
+import { decodeManifest, type Manifest } from '../../src/cli/backup/manifest.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { runCommand, startCommand } from '../process/command.ts';

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { Server as GrpcServer, ServerCredentials } from '@grpc/grpc-js';
 import test from 'ava';
 import type { Command } from 'commander';
-import { tupletProgram } from '../../src/programs/program.ts';
+import { tupletProgram } from '../../src/cli/program.ts';
 import { freePorts } from '../cluster/free-ports.ts';
 import { startCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { repositoryRoot } from '../repository.ts';
 
 const { TEST_BUNDLE: bundle } = process.env;
-const program = bundle === undefined ? 'src/programs' : 'bundle';
+const program = bundle === undefined ? 'src/cli' : 'bundle';
 
 /** The `tuplet` program. With `TEST_BUNDLE`, its bundle, which starts faster. */
 export const tupletCommand: string = join(repositoryRoot, 'server/dist', program, 'main.js');

@@ -2,12 +2,12 @@
 
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
 import { DeadlineHeap } from '../../src/base/deadline-heap.ts';
-import type { Cancel, Clock } from '../../src/base/doors.ts';
+import type { Cancel, Clock } from '../../src/base/environment.ts';
 import type { LogIndex, PartitionId, SpaceId, TimestampMs, Term, TupleId } from '../../src/base/ids.ts';
 import { idIn } from '../../src/base/ids.ts';
-import type { SessionOwner } from '../../src/node/client-calls/kinds/session-owner.ts';
-import type { Answer } from '../../src/node/client-calls/request.ts';
-import { type Partitions, Router, type RouterLimits } from '../../src/node/client-calls/router.ts';
+import type { SessionOwner } from '../../src/node/router/kinds/session-owner.ts';
+import type { Answer } from '../../src/node/router/request.ts';
+import { type Partitions, Router, type RouterLimits } from '../../src/node/router/router.ts';
 import type { FromLeader, ToLeader } from '../../src/schema/gen/coordination.ts';
 import type { SpaceRecord } from '../../src/schema/gen/map.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';

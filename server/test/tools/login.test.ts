@@ -2,10 +2,10 @@ import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { connect } from '@tuplet/client';
 import { startConsole } from '@tuplet/tools/console/console-server';
-import { loginEntrance } from '@tuplet/tools/console/entrance';
+import { loginEntrance } from '@tuplet/tools/console/authentication';
 import { Logins } from '@tuplet/tools/console/logins';
 import test, { type ExecutionContext } from 'ava';
-import { secured } from '../../src/programs/commands/console-command.ts';
+import { secured } from '../../src/cli/commands/console-command.ts';
 import { startHouse } from '../contract/house.ts';
 import { adminToken, startSecured } from '../gateway/secured.ts';
 import { Authority } from '../transport/authority.ts';
@@ -122,6 +122,6 @@ test('a cluster without access control gets no console for others', async (t) =>
   if (by === undefined) return;
   const { node } = await startHouse(t);
   await t.throwsAsync(open(t, node.url, by), {
-    message: /start its nodes with --admin-token-file/,
+    message: /lifecycle its nodes with --admin-token-file/,
   });
 });

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { tupletProgram } from '../../src/programs/program.ts';
+import { tupletProgram } from '../../src/cli/program.ts';
 import { startTestNode } from '../../src/testing.ts';
 
 test('`schedule` creates, pauses, resumes, runs and removes a schedule', async (t) => {

@@ -1,6 +1,6 @@
 import { mock } from 'node:test';
 import { timerMsMax } from '@tuplet/proto';
-import { type ClientOptions, connectTimeoutOf, run } from '@tuplet/tools/session';
+import { type ClientOptions, connectTimeoutOf, run } from '@tuplet/tools/client-command';
 import test from 'ava';
 import { startTestNode } from '../../src/testing.ts';
 

@@ -2,7 +2,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Copy, connect, t as m, metaOf, type Space, type SpaceSettings } from '@tuplet/client';
 import { mirrorSpace } from '@tuplet/tools/mirror/space-mirror';
 import test, { type ExecutionContext } from 'ava';
-import { originOf } from '../../src/programs/server-knowledge.ts';
+import { originOf } from '../../src/cli/server-knowledge.ts';
 import { startRealTimeNode } from '../example.ts';
 
 /** A space that can become a copy. */

@@ -3,7 +3,7 @@ import { report } from '@tuplet/tools/commands/support-command';
 import test from 'ava';
 import type { NodeId } from '../../src/base/ids.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { startNode } from '../../src/start/node.ts';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { freePorts } from '../cluster/free-ports.ts';
 
 test('a node that is down is named, and the diagnostics of the others are there', async (t) => {

@@ -5,7 +5,7 @@ import { formatTemplate } from '@tuplet/tools/language/format-template';
 import { parseTemplate } from '@tuplet/tools/language/language';
 import test from 'ava';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { startNode } from '../../src/start/node.ts';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { jobs, startHouse } from '../contract/house.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { any, template } from '../router/bench.ts';

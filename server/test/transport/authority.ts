@@ -4,7 +4,7 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from '
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
-import type { Certificates } from '../../src/node/connections/peer-credentials.ts';
+import type { Certificates } from '../../src/node/peer-connections/peer-credentials.ts';
 
 /** Whether OpenSSL is available. */
 export const hasOpenssl: boolean = spawnSync('openssl', ['version']).status === 0;

@@ -1,15 +1,15 @@
 /** Nodes with links over real sockets, and a network between them that can fail; for tests. */
 import { connect, createServer, type Server, type Socket } from 'node:net';
-import type { Cancel, Clock } from '../../src/base/doors.ts';
+import type { Cancel, Clock } from '../../src/base/environment.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { raftTickMs } from '../../src/base/limits.ts';
-import type { Lane, LaneRules } from '../../src/node/connections/lane.ts';
-import type { PeerCredentials } from '../../src/node/connections/peer-credentials.ts';
-import { linkTickMs } from '../../src/node/connections/peer-link.ts';
-import { type LinksOptions, PeerLinks } from '../../src/node/connections/peer-links.ts';
-import type { RejectionReason } from '../../src/node/connections/refusal.ts';
+import type { Lane, LaneRules } from '../../src/node/peer-connections/lane.ts';
+import type { PeerCredentials } from '../../src/node/peer-connections/peer-credentials.ts';
+import { linkTickMs } from '../../src/node/peer-connections/peer-link.ts';
+import { type LinksOptions, PeerLinks } from '../../src/node/peer-connections/peer-links.ts';
+import type { RejectionReason } from '../../src/node/peer-connections/handshake.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
-import { hostSockets } from '../../src/node/system/socket-door.ts';
+import { hostSockets } from '../../src/node/system/socket-listeners.ts';
 import { levels } from '../../src/schema/levels.ts';
 import { Prng } from '../prng.ts';
 

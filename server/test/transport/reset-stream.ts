@@ -7,8 +7,8 @@ import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { pathToFileURL } from 'node:url';
 import { type Client, type ClientDuplexStream, credentials } from '@grpc/grpc-js';
 import type { NodeId } from '../../src/base/ids.ts';
-import { Lane, laneRules } from '../../src/node/connections/lane.ts';
-import { Dialled } from '../../src/node/connections/peer-client.ts';
+import { Lane, laneRules } from '../../src/node/peer-connections/lane.ts';
+import { Dialled } from '../../src/node/peer-connections/peer-client.ts';
 import { levels } from '../../src/schema/levels.ts';
 import { repositoryRoot } from '../repository.ts';
 

@@ -13,7 +13,7 @@ import type { Command } from 'commander';
 import { parseLimit } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { instant } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, withClient } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
 
 /** The new roles and users, and the text to print. */

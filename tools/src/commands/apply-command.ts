@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander';
 import type { ServerChecks } from '../apply/changes.ts';
 import type { Item } from '../apply/cluster-file.ts';
 import { explain } from '../exit.ts';
-import { type ClientOptions, clientCommand, examples, run } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, run } from '../client-command.ts';
 import { say } from '../terminal.ts';
 
 interface ApplyOptions extends ClientOptions {

@@ -17,7 +17,7 @@ import { formatTuple, formatValue } from '../language/format.ts';
 import { matcherKind } from '../language/format-template.ts';
 import { parseTemplate } from '../language/language.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
-import { clientCommand, examples, withClient } from '../session.ts';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { limitToJson } from '../value-json.ts';
 import { causeFor, causeText } from './job-command.ts';
 import { limitText } from './space-commands.ts';

@@ -23,7 +23,7 @@ import {
   examples,
   type Session,
   withClient,
-} from '../session.ts';
+} from '../client-command.ts';
 import { agrees, printed, say, unaskedMax } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 

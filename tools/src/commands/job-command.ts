@@ -17,7 +17,7 @@ import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { instant, shortened, type Tuple, table, tupleJson } from '../output.ts';
-import { clientCommand, examples, withClient } from '../session.ts';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
 import { finishedJson, finishedStory } from './history-command.ts';
 

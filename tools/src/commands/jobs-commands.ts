@@ -17,9 +17,9 @@ import { clientsOf, readSome } from '../jobs/find.ts';
 import { formatTuple } from '../language/format.ts';
 import { parseTemplate } from '../language/language.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
-import { clientCommand, examples, type Session, withClient } from '../session.ts';
+import { clientCommand, examples, type Session, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
-import { addChangeCommands } from './change-commands.ts';
+import { addChangeCommands } from './redrive-discard-cancel-commands.ts';
 import { notCounted } from './cluster-status.ts';
 import { addJob } from './job-command.ts';
 

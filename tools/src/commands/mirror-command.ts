@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { defined } from '../defined.ts';
 import type { MirrorProgress, OriginOf } from '../mirror/space-mirror.ts';
 import { pause } from '../pause.ts';
-import { type ClientOptions, clientCommand, examples, run, type Session } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, run, type Session } from '../client-command.ts';
 import { say } from '../terminal.ts';
 
 interface MirrorCommandOptions extends ClientOptions {

@@ -6,7 +6,7 @@ import { parseNames } from '../duration.ts';
 import { formatTuple } from '../language/format.ts';
 import { parseTemplate } from '../language/language.ts';
 import { type Format, instant, shortened, tupleJson } from '../output.ts';
-import { clientCommand, examples, withClient } from '../session.ts';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { printed } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 

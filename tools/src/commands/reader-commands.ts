@@ -5,7 +5,7 @@ import { formatSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import { instant, shortened } from '../output.ts';
-import { clientCommand, examples, withClient } from '../session.ts';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
 
 export function addReaderCommands(program: Command): void {

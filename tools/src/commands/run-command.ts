@@ -6,7 +6,7 @@ import { type Command, Option } from 'commander';
 import { parseCount, parseDuration, parseLimit, parseSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { Supervisor } from '../run/supervisor.ts';
-import { type ClientOptions, clientCommand, examples, shareOptions } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, shareOptions } from '../client-command.ts';
 import { watchSignals, whenInterruptedAgain } from '../signals.ts';
 import { print, say } from '../terminal.ts';
 

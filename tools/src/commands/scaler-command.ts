@@ -8,7 +8,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { UsageError } from '../exit.ts';
 import { parseTemplate } from '../language/language.ts';
 import type { ScalerOptions } from '../scaler/keda-scaler.ts';
-import { type ClientOptions, clientCommand, examples, run } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, run } from '../client-command.ts';
 
 interface ScalerCommandOptions extends ClientOptions {
   readonly listen: string;

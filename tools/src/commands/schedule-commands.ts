@@ -27,7 +27,7 @@ import {
   run,
   type Session,
   withClient,
-} from '../session.ts';
+} from '../client-command.ts';
 import { say } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 import { statusOf } from './job-command.ts';

@@ -25,7 +25,7 @@ import { withoutSchedules } from '../jobs/kinds.ts';
 import { formatValue } from '../language/format.ts';
 import { LanguageError, parseTuple } from '../language/language.ts';
 import { instant, tupleStates } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, withClient } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { limitToJson, ruleToJson } from '../value-json.ts';
 import { notCounted, toldMissing } from './cluster-status.ts';
 

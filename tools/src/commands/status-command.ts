@@ -6,7 +6,7 @@ import { parseDuration } from '../duration.ts';
 import { exitCodes, explain } from '../exit.ts';
 import { numbersOf, titleOf, unitCalled } from '../machines.ts';
 import { pause } from '../pause.ts';
-import { type ClientOptions, clientCommand, examples, run, type Session } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, run, type Session } from '../client-command.ts';
 import { say } from '../terminal.ts';
 import { problemsOf, stopBlocker } from './cluster-health.ts';
 import { clusterJson, showCluster, showProblems } from './cluster-status.ts';

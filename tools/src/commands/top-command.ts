@@ -15,7 +15,7 @@ import {
   examples,
   run,
   type Session,
-} from '../session.ts';
+} from '../client-command.ts';
 import { Screen } from '../terminal.ts';
 import { ledBy, problemsOf, stopBlocker } from './cluster-health.ts';
 import {

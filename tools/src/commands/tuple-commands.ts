@@ -15,7 +15,7 @@ import {
   run,
   type Session,
   withClient,
-} from '../session.ts';
+} from '../client-command.ts';
 import { printed, say } from '../terminal.ts';
 
 /** In ms. */

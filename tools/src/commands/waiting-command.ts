@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { formatAge } from '../duration.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import { shortened } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, withClient } from '../session.ts';
+import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { toldMissing } from './cluster-status.ts';
 
 export function addWaiting(program: Command): void {

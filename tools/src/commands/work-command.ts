@@ -16,7 +16,7 @@ import {
   examples,
   run,
   type Session,
-} from '../session.ts';
+} from '../client-command.ts';
 import { whenInterruptedAgain } from '../signals.ts';
 import { say } from '../terminal.ts';
 import { valueFromJson } from '../value-json.ts';

@@ -5,7 +5,7 @@ import type { ShownCalls } from '../commands/waiting-command.ts';
 import type { Cause, StuckWork } from '../jobs/causes.ts';
 import type { FailureGroup, Filter } from '../jobs/failures.ts';
 import type { Kind } from '../jobs/kinds.ts';
-import type { ShownJob, ShownJobs, WantedJobs } from './finished.ts';
+import type { ShownJob, ShownJobs, WantedJobs } from './history.ts';
 
 /** The cluster at one moment. The server sends it every two seconds. */
 export interface Sample {

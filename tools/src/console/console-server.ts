@@ -8,9 +8,9 @@ import { explain } from '../exit.ts';
 import { printable } from '../terminal.ts';
 import type { WantedEvents } from './api.ts';
 import { changingCalls } from './calls.ts';
-import type { Entrance } from './entrance.ts';
+import type { Entrance } from './authentication.ts';
 import { sendEvents } from './events.ts';
-import type { Visitor } from './visitor.ts';
+import type { Visitor } from './user-session.ts';
 
 export interface ConsoleOptions {
   readonly host: string;

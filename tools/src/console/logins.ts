@@ -5,7 +5,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, TupletError } from '@tuplet/client';
 import { explain } from '../exit.ts';
 import { say } from '../terminal.ts';
-import { type Visitor, visitorOf } from './visitor.ts';
+import { type Visitor, visitorOf } from './user-session.ts';
 
 /** Connects a client with a token. */
 export type Connect = (token: string) => Promise<Client>;

@@ -1,13 +1,13 @@
 /** Writes the jobs of a chunk to Tuplet, in steps that also write the receipt. See DESIGN.md. */
 import { writeJob } from '../alarm.ts';
 import { adoptId, winnerOf } from '../deduplication.ts';
-import { familyTuple } from '../family.ts';
+import { familyTuple } from '../flows.ts';
 import { type Job, keyOf, tupleOf } from '../job.ts';
 import { findJob, logTuple } from '../queries.ts';
 import { adoptScheduler } from '../schedulers.ts';
 import type { Space, Tuple } from '../space.ts';
 import type { Step } from '../step.ts';
-import type { PackedJob, PackedScheduler, Chunk, Unit } from './parcel.ts';
+import type { PackedJob, PackedScheduler, Chunk, Unit } from './chunk.ts';
 import { type NewIds, unpackFamily, unpackJob, unpackScheduler } from './unpack.ts';
 
 /** The tag of jobs that are skipped because Tuplet already has them. The fields are a job's. */

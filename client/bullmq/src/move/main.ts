@@ -9,7 +9,7 @@ import { readSettings } from '../settings.ts';
 import type { Space } from '../space.ts';
 import { type Arrival, duplicateTag } from './deliver.ts';
 import { move, type Blockers, otherPrefixesIn, queuesIn, sizeOf } from './move.ts';
-import { moveKey, type Blocker } from './parcel.ts';
+import { moveKey, type Blocker } from './chunk.ts';
 
 interface Options {
   readonly from: string;

@@ -16,7 +16,7 @@ import {
   pack,
   sets,
   type Wanted,
-} from './parcel.ts';
+} from './chunk.ts';
 
 const tag = 'bullmq/move';
 /** How many jobs producers can add to Redis after the first run, and still keep their ids. */

@@ -1,7 +1,7 @@
 /** Converts BullMQ's Redis hashes to the jobs and families of this package. */
-import type { Family } from '../family.ts';
+import type { Family } from '../flows.ts';
 import { type Details, delayed, type Job, keyOf, parsed, waiting } from '../job.ts';
-import type { PackedJob, PackedScheduler, Pairs } from './parcel.ts';
+import type { PackedJob, PackedScheduler, Pairs } from './chunk.ts';
 
 /** New ids by the keys of jobs, such as `bull:orders:42`. */
 export type NewIds = Readonly<Record<string, string>>;

@@ -1,7 +1,7 @@
 /** The script of every process. The first message says whether it is a node or a client. */
 import '../system/globals.ts';
 import type { NodeId } from '../../../../server/src/base/ids.ts';
-import { startNode } from '../../../../server/src/start/node.ts';
+import { startNode } from '../../../../server/src/lifecycle/node.ts';
 import { type Files, nodeNames } from '../messages.ts';
 import { KeptDisk } from '../system/disk.ts';
 import { joinNetwork } from '../system/network.ts';

@@ -2,7 +2,7 @@
  * The disk of a node. The page keeps a copy of what was synced, so a kill is like a power failure:
  * the next process finds nothing else.
  */
-import type { DiskFile } from '../../../../server/src/base/doors.ts';
+import type { DiskFile } from '../../../../server/src/base/environment.ts';
 import { MemoryDisk } from '../../../../server/src/node/system/memory-disk.ts';
 import type { DiskChange, FileChange, Files } from '../messages.ts';
 import { onMessage, tellPage } from './page.ts';

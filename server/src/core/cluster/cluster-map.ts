@@ -22,7 +22,7 @@ import type {
   SpaceRecord,
 } from '../../schema/gen/map.ts';
 import { levels, levelsText, supports } from '../../schema/levels.ts';
-import { placeInitialReplicas } from './founding-places.ts';
+import { placeInitialReplicas } from './initial-placement.ts';
 import { bootstrapLearners } from './machines.ts';
 import { MapResults } from './map-results.ts';
 import { mergeQuotas } from './merge-quotas.ts';

@@ -1,4 +1,4 @@
-import type { Cancel } from '../../base/doors.ts';
+import type { Cancel } from '../../base/environment.ts';
 import type { NodeId, PartitionId, Term } from '../../base/ids.ts';
 
 /** A node that clients can connect to. */

@@ -5,7 +5,7 @@
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
 import { isMoving, mapGroup } from './placements.ts';
-import type { PlannedMap } from './plan-moves.ts';
+import type { PlannedMap } from './plan-replica-moves.ts';
 
 /** A planned hand-over of a leadership. */
 export interface LeaderMove {

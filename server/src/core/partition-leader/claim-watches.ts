@@ -6,7 +6,7 @@ import type { Outcome } from '../partition/outcome.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
 import type { LeaderContext } from './leader-context.ts';
-import { tooManyWaiters } from './refusals.ts';
+import { tooManyWaiters } from './admission.ts';
 
 interface Watch {
   readonly from: RouterId;

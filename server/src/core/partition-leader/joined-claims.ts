@@ -3,7 +3,7 @@ import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import type { ClaimsQuery, ClaimsEnded, JoinedClaim } from '../../schema/gen/coordination.ts';
 import type { ClaimKey, SettledClaim } from '../../schema/gen/log.ts';
 import type { Row } from '../partition/tuples/rows.ts';
-import { batches, endedBy } from './batches.ts';
+import { batches, endedBy } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** How often a leader looks for joined claims that it should ask about, in ms. */

@@ -5,7 +5,7 @@ import type { StateLimits } from '../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Command, RequestRejection } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
-import { Budgets } from './budgets.ts';
+import { Budgets } from './space-budgets.ts';
 import { LimitUpdates } from './limit-updates.ts';
 import { Locks } from './locks.ts';
 import { messageBytes } from './message-bytes.ts';

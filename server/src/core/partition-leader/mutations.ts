@@ -12,16 +12,16 @@ import type {
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
-import { isUnstarted } from '../partition/absence.ts';
+import { isUnstarted } from '../partition/write-if-absent.ts';
 import { earlierOf } from '../partition/apply.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
-import { tooMuchToSettle } from './batches.ts';
+import { tooMuchToSettle } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
-import type { OutboxMessages } from './parcels.ts';
-import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './refusals.ts';
+import type { OutboxMessages } from './outbox-delivery.ts';
+import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
 import { Replaces } from './replaces.ts';
-import { retryPauseMs } from './retry-pause.ts';
+import { retryPauseMs } from './retry-backoff.ts';
 import { Search } from './search/search.ts';
 import type { TupleMatcher } from './search/tuple-matcher.ts';
 import type { Takes } from './takes.ts';

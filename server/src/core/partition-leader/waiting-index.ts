@@ -14,7 +14,7 @@ import {
 import type { SpaceId } from '../../base/ids.ts';
 import type { Query } from '../../schema/gen/coordination.ts';
 import { type Lookup, lookupOf } from './search/tuple-index.ts';
-import { rowBytes, work } from './work.ts';
+import { rowBytes, work } from './comparison-budget.ts';
 
 /**
  * How many different combinations of fixed fields in a space have their own lines of waiting calls. All

@@ -25,7 +25,7 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
-import { debouncedRow, isPresent } from './absence.ts';
+import { debouncedRow, isPresent } from './write-if-absent.ts';
 import {
   claim,
   claimReceived,
@@ -52,7 +52,7 @@ import {
   removeTuple,
   returnTuples,
   writeTuple,
-} from './tuple-changes.ts';
+} from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 const noRows: readonly Row[] = [];

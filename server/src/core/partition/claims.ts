@@ -38,7 +38,7 @@ import {
   releaseTuple,
   removeTuple,
   writeTuple,
-} from './tuple-changes.ts';
+} from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 /** No claim has this revision, because the first entry of a partition claims nothing. */

@@ -8,7 +8,7 @@ import type { WrittenTuple } from '../../schema/gen/results.ts';
 import { noClaim } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
 import { staysInPlace } from './replace.ts';
-import { becomeReady, finite, writeTuple } from './tuple-changes.ts';
+import { becomeReady, finite, writeTuple } from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 const never = Number.POSITIVE_INFINITY;

@@ -3,8 +3,8 @@ import type { Sequence, TupleId } from '../../base/ids.ts';
 import { claimReceived, forgetTake } from './claims.ts';
 import type { PartitionState } from './partition-state.ts';
 import { handedBytes } from './sessions.ts';
-import { removeTuple } from './tuple-changes.ts';
-import { placeholderOf } from './tuples/outline.ts';
+import { removeTuple } from './tuple-lifecycle.ts';
+import { placeholderOf } from './tuples/stub.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 /** Events and histories show each tuple as cancelled, with its small fields. */

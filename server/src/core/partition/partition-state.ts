@@ -26,25 +26,25 @@ import {
   nextSession,
 } from './apply.ts';
 import { deliver } from './claims.ts';
-import { DroppedIds } from './dropped-ids.ts';
-import { PartitionFiles, type ReadRecord } from './files.ts';
-import { FinishedJobs } from './finished/finished-jobs.ts';
-import { EventLog } from './history/history.ts';
-import { NamedReaders } from './history/named-readers.ts';
-import { RequestResults } from './history/request-results.ts';
+import { DroppedIds } from './dropped-space-ids.ts';
+import { PartitionFiles, type ReadRecord } from './file-references.ts';
+import { FinishedJobs } from './job-history/finished-jobs.ts';
+import { EventLog } from './events/event-log.ts';
+import { NamedReaders } from './events/named-readers.ts';
+import { RequestResults } from './request-results.ts';
 import { detailBytes, Jobs, noClaim } from './jobs.ts';
 import { removeLost } from './lost-tuples.ts';
 import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
 import { contentsForgetMs, forgetOldContents, forgetResultTimes } from './result-contents.ts';
-import { Returns } from './returns.ts';
+import { Returns } from './redelivery.ts';
 import { allPartitions, handedBytes, Sessions } from './sessions.ts';
 import { setClock } from './set-clock.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
 import { stateHashOf } from './snapshot/state-hash.ts';
 import { TakeLimits } from './take-limits.ts';
-import { admitQueued, giveBack } from './tuple-changes.ts';
+import { admitQueued, giveBack } from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import { TupleStore, type TupleUse } from './tuples/tuple-store.ts';
 

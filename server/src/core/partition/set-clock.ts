@@ -2,7 +2,7 @@
 import type { TimestampMs } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
 import type { PartitionState } from './partition-state.ts';
-import { endOf } from './tuple-changes.ts';
+import { endOf } from './tuple-lifecycle.ts';
 import type { Row } from './tuples/rows.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */

@@ -4,7 +4,7 @@
 import type { ClaimOptions } from '../../schema/gen/log.ts';
 import { noClaim } from './jobs.ts';
 import type { PartitionState } from './partition-state.ts';
-import { becomeReady, failTuple } from './tuple-changes.ts';
+import { becomeReady, failTuple } from './tuple-lifecycle.ts';
 import type { Row } from './tuples/rows.ts';
 
 /** Marks a tuple as stopped, and ends its delay. The first reason counts. */

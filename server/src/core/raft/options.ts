@@ -3,7 +3,7 @@
  * it answers.
  */
 import { assert } from '../../base/assert.ts';
-import type { Random } from '../../base/doors.ts';
+import type { Random } from '../../base/environment.ts';
 import { frameBytesMax, logPayloadBytesMax } from '../../base/limits.ts';
 
 /**

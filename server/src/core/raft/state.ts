@@ -1,6 +1,6 @@
 /** The state of a replica, which the functions in this folder change. */
 import { assert } from '../../base/assert.ts';
-import type { Random } from '../../base/doors.ts';
+import type { Random } from '../../base/environment.ts';
 import type { Configuration } from './configuration.ts';
 import { RaftLog, type StoredLog } from './log.ts';
 import { type Message, MessageKind, noReplica } from './message.ts';

@@ -2,12 +2,12 @@
  * Authenticates clients by token or certificate, notices when the admin token file changes, and ends
  * calls when credentials expire or rights change. These clients reconnect and are checked again.
  */
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import { accessPollMs } from '../../base/limits.ts';
-import { type Failure, isFailure, noMapLeader } from '../../node/client-calls/failure.ts';
-import { AccessBook, type KnownToken, type Permissions } from './access-book.ts';
+import { type Failure, isFailure, noMapLeader } from '../../node/router/failure.ts';
+import { AccessBook, type KnownToken, type Permissions } from './users-and-roles.ts';
 import { Accounts, type QuotaMap } from './accounts.ts';
 import { type AdminTokens, hashOf } from './admin-tokens.ts';
 import { Caller } from './caller.ts';

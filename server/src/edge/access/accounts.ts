@@ -1,10 +1,10 @@
 /** Keeps the account of each user, and derives its size from the quotas of the user's spaces. */
-import type { Clock } from '../../base/doors.ts';
+import type { Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import { budgetBytesMin } from '../../base/limits.ts';
-import { Slices } from '../../base/slices.ts';
-import { Account } from '../../node/client-calls/account.ts';
-import { covers, type Permissions } from './access-book.ts';
+import { Slices } from '../../base/time-slices.ts';
+import { Account } from '../../node/router/user-account.ts';
+import { covers, type Permissions } from './users-and-roles.ts';
 
 /** An account is this many times the budget of a space, so that one use can have as much as that. */
 const budgetsPerAccount = 2;

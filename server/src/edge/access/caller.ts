@@ -5,13 +5,13 @@
 import { type Right, rights } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
-import type { Account } from '../../node/client-calls/account.ts';
-import type { Failure } from '../../node/client-calls/failure.ts';
-import { SessionOwner } from '../../node/client-calls/kinds/session-owner.ts';
-import type { Request, SpaceRef } from '../../node/client-calls/request.ts';
-import { covers, type Permissions } from './access-book.ts';
+import type { Account } from '../../node/router/user-account.ts';
+import type { Failure } from '../../node/router/failure.ts';
+import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
+import type { Request, SpaceRef } from '../../node/router/request.ts';
+import { covers, type Permissions } from './users-and-roles.ts';
 import { hashOf } from './admin-tokens.ts';
-import { type MethodName, rules } from './rules.ts';
+import { type MethodName, rules } from './method-rights.ts';
 
 /** Returns the name of a space, or undefined if the map of this node does not contain it. */
 type SpaceNames = (id: SpaceId) => string | undefined;

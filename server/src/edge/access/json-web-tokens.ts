@@ -12,10 +12,10 @@ import {
   jwksCache,
   jwtVerify,
 } from 'jose';
-import type { Failure } from '../../node/client-calls/failure.ts';
+import type { Failure } from '../../node/router/failure.ts';
 import { StartError } from '../../node/groups/recovery/start-error.ts';
 import { hostClock } from '../../node/system/clock.ts';
-import type { KnownToken } from './access-book.ts';
+import type { KnownToken } from './users-and-roles.ts';
 
 /**
  * How far the clock of an identity provider can differ from this node's, in ms. JSON Web Tokens stay

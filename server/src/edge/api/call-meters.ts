@@ -2,10 +2,10 @@
 import { ServerInterceptingCall, type ServerInterceptor, status } from '@grpc/grpc-js';
 import { errorRows, GrpcCode } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import type { Clock } from '../../base/doors.ts';
+import type { Clock } from '../../base/environment.ts';
 import { Durations } from '../../base/durations.ts';
-import { isFailure } from '../../node/client-calls/failure.ts';
-import type { Answer } from '../../node/client-calls/request.ts';
+import { isFailure } from '../../node/router/failure.ts';
+import type { Answer } from '../../node/router/request.ts';
 import type { RouterCall } from './decode.ts';
 
 /**

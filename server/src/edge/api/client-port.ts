@@ -4,11 +4,11 @@
  */
 import { createServer, type Server, type Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import { accessPollMs } from '../../base/limits.ts';
-import type { Failure } from '../../node/client-calls/failure.ts';
-import type { MutualTls } from '../../node/connections/peer-credentials.ts';
+import type { Failure } from '../../node/router/failure.ts';
+import type { MutualTls } from '../../node/peer-connections/peer-credentials.ts';
 import {
   type CertificateProblem,
   certificateProblem,

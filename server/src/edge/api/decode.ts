@@ -35,10 +35,10 @@ import {
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
 import { stepsProblem } from '../../core/partition/jobs.ts';
-import { reasonsMax, timeMsMax } from '../../core/partition/tuple-changes.ts';
+import { reasonsMax, timeMsMax } from '../../core/partition/tuple-lifecycle.ts';
 import { failuresCounted } from '../../core/partition/tuples/rows.ts';
 import { electionTicks } from '../../core/raft/options.ts';
-import { type Failure, invalid } from '../../node/client-calls/failure.ts';
+import { type Failure, invalid } from '../../node/router/failure.ts';
 import type {
   ClaimRequest,
   Identity,
@@ -48,7 +48,7 @@ import type {
   SettleItem,
   SpaceRef,
   States,
-} from '../../node/client-calls/request.ts';
+} from '../../node/router/request.ts';
 import type { ClaimKey, Original, Step } from '../../schema/gen/log.ts';
 
 /** Maximum length of such a reason, in characters. Longer ones are cut. */

@@ -2,7 +2,7 @@
  * Ends client streams on a node that has lost quorum, so that the clients try another node. See
  * "Lost quorum" in DESIGN.md.
  */
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 
 /** How often a node checks whether it has lost quorum, in ms (DESIGN.md, "Lost quorum"). */

@@ -3,12 +3,12 @@ import { limits } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { EventKind } from '@tuplet/proto/contract';
 import { present } from '../../base/assert.ts';
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex } from '../../base/ids.ts';
-import { Slices } from '../../base/slices.ts';
-import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
-import type { SpaceDirectory } from '../../node/client-calls/routing.ts';
-import type { EventSources } from '../../node/notify/histories.ts';
+import { Slices } from '../../base/time-slices.ts';
+import { type Failure, isFailure } from '../../node/router/failure.ts';
+import type { SpaceDirectory } from '../../node/router/routing.ts';
+import type { EventSources } from '../../node/notify/event-sources.ts';
 import type {
   NotifyEvent,
   NotifyKind,
@@ -19,7 +19,7 @@ import { type NotifyRequest, openNotify } from '../../node/notify/notify-start.t
 import type { TupleState } from '../../schema/gen/results.ts';
 import { receivedBytes, spaceOf, statesOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
-import { callerOf } from './gate.ts';
+import { callerOf } from './authenticate.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import type { SendAway } from './lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';

@@ -11,8 +11,8 @@ import {
   statusOf as wireStatusOf,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import type { Failure } from '../../node/client-calls/failure.ts';
-import { rejectedArgument } from '../../node/client-calls/routing.ts';
+import type { Failure } from '../../node/router/failure.ts';
+import { rejectedArgument } from '../../node/router/routing.ts';
 import { RejectedError } from './decode.ts';
 
 /**

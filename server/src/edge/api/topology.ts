@@ -1,6 +1,6 @@
 /** Tells clients which nodes there are, and which partitions they lead. */
 import type * as contract from '@tuplet/proto/contract';
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 

@@ -1,12 +1,12 @@
 /** Handles calls outside an Exchange, and ends their wait shortly before the gRPC deadline. */
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import type { CallId } from '../../base/ids.ts';
-import { type Failure, isFailure } from '../../node/client-calls/failure.ts';
-import type { Answer, Delivery, Request } from '../../node/client-calls/request.ts';
-import type { Router } from '../../node/client-calls/router.ts';
+import { type Failure, isFailure } from '../../node/router/failure.ts';
+import type { Answer, Delivery, Request } from '../../node/router/request.ts';
+import type { Router } from '../../node/router/router.ts';
 import type { RouterCall } from './decode.ts';
 import { replyOf } from './encode.ts';
-import { callerOf, clientNameIn, clientText, permittedRequestOf } from './gate.ts';
+import { callerOf, clientNameIn, clientText, permittedRequestOf } from './authenticate.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
 import { receiverOf, replyDropped, type UnsentBytes } from './limits/unsent-bytes.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';

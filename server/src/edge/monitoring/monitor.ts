@@ -2,18 +2,18 @@
 
 import { groupsText } from '@tuplet/proto';
 import { register } from 'prom-client';
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import type { Durations } from '../../base/durations.ts';
 import { every } from '../../base/every.ts';
 import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import { peerPollMs } from '../../base/limits.ts';
-import type { Request } from '../../node/client-calls/request.ts';
-import type { Router } from '../../node/client-calls/router.ts';
+import type { Request } from '../../node/router/request.ts';
+import type { Router } from '../../node/router/router.ts';
 import type { HostEvent } from '../../node/groups/host-event.ts';
 import type { PartitionHost } from '../../node/groups/partition-host.ts';
-import type { StatusDetails } from '../../node/questions/answers.ts';
-import { type NodeLoad, noLoad } from '../../node/questions/node-status.ts';
-import type { MemoryRoom } from '../../node/system/memory-room.ts';
+import type { StatusDetails } from '../../node/peer-rpc/handlers.ts';
+import { type NodeLoad, noLoad } from '../../node/peer-rpc/node-status.ts';
+import type { MemoryRoom } from '../../node/system/memory-limit.ts';
 import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
 import type { DiagnosticFile, Diagnostics } from '../api/admin/admin-streams.ts';
 import type { CallMeters } from '../api/call-meters.ts';
@@ -31,7 +31,7 @@ import { measureProcess, processInfo } from './process-metrics.ts';
 import { checksText, Readiness } from './readiness.ts';
 import { SlowCalls } from './slow-calls.ts';
 import { loadsOf, type SpaceSources, SpaceTotals, spaceMetrics } from './space-metrics.ts';
-import { TimesForTop } from './times-for-top.ts';
+import { TimesForTop } from './call-latencies.ts';
 
 /** How often a node checks its alarms, in ms. */
 const alarmPollMs = 1_000;

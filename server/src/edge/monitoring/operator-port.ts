@@ -3,8 +3,8 @@ import { createServer, type Server } from 'node:http';
 import { shortMessage } from '@tuplet/proto';
 import { prometheusContentType } from 'prom-client';
 import { addressOf } from '../../base/address.ts';
-import type { Clock } from '../../base/doors.ts';
-import { ConnectionLimit } from '../../node/connections/connection-limit.ts';
+import type { Clock } from '../../base/environment.ts';
+import { ConnectionLimit } from '../../node/peer-connections/connection-limit.ts';
 import { type MetricFamily, metricsText } from './metric.ts';
 
 /**

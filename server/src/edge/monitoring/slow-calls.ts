@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/doors.ts';
+import type { Clock } from '../../base/environment.ts';
 
 /**
  * A disk sync, an answer of a node or an election that takes this long is named as a possible cause

@@ -17,7 +17,7 @@ import { featureLevels, LevelTooLow, levelOfEntry, levels } from '../../schema/l
 import type { Payloads } from './loop/payloads.ts';
 import type { Slice } from './loop/slice.ts';
 import type { Replica } from './replica.ts';
-import { TimestampClock } from './stamp-clock.ts';
+import { TimestampClock } from './timestamp-clock.ts';
 
 /**
  * How long a leader waits for entries in flight before it hands over its leadership, in ms. Several

@@ -1,11 +1,11 @@
-import type { Clock, Disk, Random } from '../../base/doors.ts';
+import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { Durations } from '../../base/durations.ts';
 import type { StateLimits } from '../../base/limits.ts';
 import type { RaftOptions } from '../../core/raft/options.ts';
 import type { Checksum } from '../storage/entry.ts';
 import type { HostEvent } from './host-event.ts';
 import type { Peers } from './peers.ts';
-import type { Bootstrap } from './recovery/founding.ts';
+import type { Bootstrap } from './recovery/bootstrap.ts';
 import type { Restore } from './recovery/restoring.ts';
 
 /**

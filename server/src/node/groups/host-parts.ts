@@ -1,9 +1,9 @@
 /** Creates and connects the parts of a host, without starting them. */
 import { limits, logSegmentBytes } from '../../base/limits.ts';
 import type { Storage } from '../storage/storage.ts';
-import { Eraser } from './eraser.ts';
-import { Spiller } from './filer.ts';
-import { FullNode } from './full-node.ts';
+import { Eraser } from './erase-deleted-data.ts';
+import { Spiller } from './spiller.ts';
+import { FullNode } from './full-disk-or-memory.ts';
 import { GroupMaker } from './group-maker.ts';
 import { type AnyGroup, Groups } from './groups.ts';
 import { HostLife } from './host-life.ts';
@@ -15,8 +15,8 @@ import { TurnLoop } from './loop/turn-loop.ts';
 import type { MapHooks } from './map-group.ts';
 import { HostMapPort } from './map-port.ts';
 import type { PartitionHooks } from './partition-group.ts';
-import { Quotas } from './quotas.ts';
-import { GroupStarter, mapStart } from './recovery/bootstrap.ts';
+import { Quotas } from './space-quotas.ts';
+import { GroupStarter, mapStart } from './recovery/group-starter.ts';
 import type { OpenedData } from './recovery/recovery.ts';
 import { Repairer } from './repair/repairer.ts';
 import { Scrubber } from './repair/scrubber.ts';

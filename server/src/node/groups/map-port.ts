@@ -1,5 +1,5 @@
 import { present } from '../../base/assert.ts';
-import type { Cancel } from '../../base/doors.ts';
+import type { Cancel } from '../../base/environment.ts';
 import type { Term } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { MapCommand } from '../../schema/gen/map.ts';

@@ -17,7 +17,7 @@ import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { noRow } from '../../core/partition/tuples/rows.ts';
 import { Leader } from '../../core/partition-leader/leader.ts';
 import type { LeaderPorts, MapInfo } from '../../core/partition-leader/ports.ts';
-import { beginWork } from '../../core/partition-leader/work.ts';
+import { beginWork } from '../../core/partition-leader/comparison-budget.ts';
 import type {
   Answer,
   BetweenLeaders,
@@ -26,7 +26,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { Command, LeadCommand } from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
-import type { FullNode } from './full-node.ts';
+import type { FullNode } from './full-disk-or-memory.ts';
 import {
   Group,
   type GroupCut,
@@ -37,7 +37,7 @@ import {
 } from './group.ts';
 import { Inbox, type InboxTotal } from './loop/dispatcher.ts';
 import type { Slice } from './loop/slice.ts';
-import { Proposed, type Quotas } from './quotas.ts';
+import { Proposed, type Quotas } from './space-quotas.ts';
 import type { Replica } from './replica.ts';
 
 /** Callbacks from a partition to its host. */

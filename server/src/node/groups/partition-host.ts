@@ -1,4 +1,4 @@
-import type { Cancel } from '../../base/doors.ts';
+import type { Cancel } from '../../base/environment.ts';
 import type { FileAddress } from '../../base/file-address.ts';
 import type { GroupId, LogIndex, PartitionId, RouterId, TimestampMs, Term } from '../../base/ids.ts';
 import { logSegmentBytes } from '../../base/limits.ts';

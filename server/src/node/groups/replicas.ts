@@ -4,7 +4,7 @@ import { noPast } from './group.ts';
 import type { GroupMaker, GroupStart } from './group-maker.ts';
 import type { HostParts } from './host-parts.ts';
 import type { PartitionGroup } from './partition-group.ts';
-import { joiningStart, joiningWrite } from './recovery/founding.ts';
+import { joiningStart, joiningWrite } from './recovery/bootstrap.ts';
 
 type ReplicasParts = Pick<
   HostParts,

@@ -7,11 +7,11 @@ import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyMessageBytes } from '../../base/limits.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
-import { type Failure, invalid, isFailure } from '../client-calls/failure.ts';
-import type { SpaceRef } from '../client-calls/request.ts';
-import type { SpaceDirectory } from '../client-calls/routing.ts';
+import { type Failure, invalid, isFailure } from '../router/failure.ts';
+import type { SpaceRef } from '../router/request.ts';
+import type { SpaceDirectory } from '../router/routing.ts';
 import { allListed, decodeCursor, type Place } from './cursor.ts';
-import type { EventSources, EventsBounds, EventReader } from './histories.ts';
+import type { EventSources, EventsBounds, EventReader } from './event-sources.ts';
 import {
   cursorCompacted,
   eventsUnavailable,

@@ -14,14 +14,14 @@ import {
   endsRevision,
   labelOf,
   tuplesIn,
-} from '../../core/partition/history/event-codec.ts';
-import type { LoggedEventKind, SpaceEvent } from '../../core/partition/history/history.ts';
+} from '../../core/partition/events/event-codec.ts';
+import type { LoggedEventKind, SpaceEvent } from '../../core/partition/events/event-log.ts';
 import { contentBytes } from '../../core/partition/jobs.ts';
 import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
-import type { Failure } from '../client-calls/failure.ts';
+import type { Failure } from '../router/failure.ts';
 import { allListed, encodeCursor, type Place } from './cursor.ts';
-import { type EventSources, type EventReader, positionMax } from './histories.ts';
+import { type EventSources, type EventReader, positionMax } from './event-sources.ts';
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
 const notifyPollsMax = 1_000;

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { LogIndex, PartitionId } from '../../base/ids.ts';
 

@@ -1,14 +1,14 @@
 import { groupsText } from '@tuplet/proto';
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { GroupId, NodeId, Term } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { isCutOff } from '../../core/cluster/nodes.ts';
 import { type LeaderMove, nextLeaderMove } from '../../core/cluster/plan-leaders.ts';
-import { nextMove } from '../../core/cluster/plan-moves.ts';
+import { nextMove } from '../../core/cluster/plan-replica-moves.ts';
 import type { MapCommand, NodeRecord } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
-import { Blockers } from './obstacles.ts';
+import { Blockers } from './blocked-moves.ts';
 
 /** How often the map leader re-plans replica placement, in ms. */
 const allocatorPollMs = 200;

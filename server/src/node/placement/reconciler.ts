@@ -1,6 +1,6 @@
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import type { GroupId, NodeId, PartitionId } from '../../base/ids.ts';
-import { type NextChange, nextChange } from '../../core/cluster/next-change.ts';
+import { type NextChange, nextChange } from '../../core/cluster/membership-change.ts';
 import { isMoving, mapGroup } from '../../core/cluster/placements.ts';
 import { type ChangeStep, StepKind, Transition } from '../../core/raft/change.ts';
 import { noBytes } from '../../core/raft/message.ts';

@@ -22,10 +22,10 @@ import {
   scheduleTag as tag,
   type Value,
 } from '@tuplet/proto';
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
-import { isFailure } from '../client-calls/failure.ts';
+import { isFailure } from '../router/failure.ts';
 import type {
   Answer,
   AnswerListener,
@@ -33,8 +33,8 @@ import type {
   RequestedTuple,
   SettleItem,
   SpaceRef,
-} from '../client-calls/request.ts';
-import type { Router } from '../client-calls/router.ts';
+} from '../router/request.ts';
+import type { Router } from '../router/router.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import { nextRunMs, problemIn, scheduleBytesMax, scheduleOf } from './schedule.ts';
 

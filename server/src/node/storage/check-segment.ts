@@ -1,5 +1,5 @@
 /** Checks a segment of a log that is in use, a little at a time. */
-import { type Disk, DiskError, type DiskFile } from '../../base/doors.ts';
+import { type Disk, DiskError, type DiskFile } from '../../base/environment.ts';
 import { LogDamaged } from './damage.ts';
 import type { Checksum } from './entry.ts';
 import { frameAt, frameBytesAt } from './frame.ts';

@@ -6,7 +6,7 @@
  */
 import { malformed, word } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import { type Cancel, type Disk, DiskError } from '../../base/doors.ts';
+import { type Cancel, type Disk, DiskError } from '../../base/environment.ts';
 import { addressOf, type FileAddress, placeAt } from '../../base/file-address.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { logPayloadBytesMax } from '../../base/limits.ts';

@@ -1,5 +1,5 @@
 /** Finds the intact snapshots in a data folder. Only reads. */
-import type { Disk } from '../../base/doors.ts';
+import type { Disk } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { SnapshotDamaged } from './damage.ts';

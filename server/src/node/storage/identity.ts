@@ -3,7 +3,7 @@
  * contains the log's format version and salt, which are written once before anything else, and the
  * watermark, which says how much of the log was on disk.
  */
-import type { Disk, DiskFile, Random } from '../../base/doors.ts';
+import type { Disk, DiskFile, Random } from '../../base/environment.ts';
 import { checkFormat } from '../../base/format-error.ts';
 import { LogDamaged } from './damage.ts';
 import type { Checksum } from './entry.ts';

@@ -4,7 +4,7 @@
  * DESIGN.md.
  */
 import { assert, present } from '../../base/assert.ts';
-import type { Clock, Disk, Random } from '../../base/doors.ts';
+import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { Durations } from '../../base/durations.ts';
 import type { GroupId, LogIndex } from '../../base/ids.ts';
 import { frameBytesMax, groupMax, logPayloadBytesMax } from '../../base/limits.ts';

@@ -1,4 +1,4 @@
-import type { Cancel, DiskFile } from '../../base/doors.ts';
+import type { Cancel, DiskFile } from '../../base/environment.ts';
 import { SnapshotDamaged } from './damage.ts';
 
 /** An open snapshot file, which can still be read after it was deleted, even several times. */

@@ -1,5 +1,5 @@
 /** Reads files from a disk with unreadable sectors. */
-import { DiskError, type DiskFile } from '../../base/doors.ts';
+import { DiskError, type DiskFile } from '../../base/environment.ts';
 
 /** If one sector is unreadable, the whole page is, because the operating system reads pages. */
 const pageBytes = 4096;

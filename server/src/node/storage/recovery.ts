@@ -3,7 +3,7 @@
  * damaged log. DESIGN.md, "Recovery", has the rules and the reasons.
  */
 import { present } from '../../base/assert.ts';
-import type { Disk } from '../../base/doors.ts';
+import type { Disk } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import type { LogContents } from './contents.ts';
 import { LogDamaged } from './damage.ts';

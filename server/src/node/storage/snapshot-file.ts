@@ -9,7 +9,7 @@
  * `footer: CRC 4 · all ones 4 · state hash 8 · chunks 8 · bytes of chunks 8`
  */
 import { assert } from '../../base/assert.ts';
-import type { DiskFile } from '../../base/doors.ts';
+import type { DiskFile } from '../../base/environment.ts';
 import { checkFormat } from '../../base/format-error.ts';
 import { SnapshotDamaged } from './damage.ts';
 import type { Checksum, SnapshotMark } from './entry.ts';

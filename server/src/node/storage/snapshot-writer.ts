@@ -1,5 +1,5 @@
 import { assert } from '../../base/assert.ts';
-import { type Disk, DiskError, type DiskFile } from '../../base/doors.ts';
+import { type Disk, DiskError, type DiskFile } from '../../base/environment.ts';
 import type { Checksum, SnapshotMark } from './entry.ts';
 import { removeIfThere, snapshotSyncBytes } from './segments.ts';
 import {

@@ -1,5 +1,5 @@
 /** Keeps the two newest snapshots of each group on disk, and verifies them at the start. */
-import { type Clock, type Disk, DiskError } from '../../base/doors.ts';
+import { type Clock, type Disk, DiskError } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { SnapshotDamaged } from './damage.ts';

@@ -3,7 +3,7 @@
  * which log entries are needed.
  */
 import { assert } from '../../base/assert.ts';
-import type { Clock, Disk } from '../../base/doors.ts';
+import type { Clock, Disk } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { LogDamaged } from './damage.ts';
 import type { RecoveredGroup, ReplicaRecord } from './entry.ts';

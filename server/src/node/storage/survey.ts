@@ -1,7 +1,7 @@
 /** Reads what is left in a data folder, even if it is damaged. Changes nothing. */
 
 import { groupsText } from '@tuplet/proto';
-import type { Disk } from '../../base/doors.ts';
+import type { Disk } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import type { Entry } from '../../core/raft/message.ts';
 import { LogDamaged } from './damage.ts';

@@ -1,7 +1,7 @@
 /** The system clock, which also counts the time when the machine sleeps. */
 import { uptime } from 'node:os';
 import { clockOffsetMs } from '../../base/clock-offset.ts';
-import type { Cancel, Clock } from '../../base/doors.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 
 /** How often the node checks whether the machine was suspended, in ms. */
 const sleepPollMs = 1_000;

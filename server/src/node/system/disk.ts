@@ -8,7 +8,7 @@ import {
   DiskError,
   type DiskErrorKind,
   type DiskFile,
-} from '../../base/doors.ts';
+} from '../../base/environment.ts';
 import { StartError } from '../groups/recovery/start-error.ts';
 import { keepSpareFile, openNow, whenFileIsFree } from './file-limit.ts';
 import { lockFolder } from './lock.ts';

@@ -2,7 +2,7 @@
 import { closeSync, openSync } from 'node:fs';
 import { devNull } from 'node:os';
 import { setTimeout as pause } from 'node:timers/promises';
-import { DiskError } from '../../base/doors.ts';
+import { DiskError } from '../../base/environment.ts';
 
 /**
  * If the process has too many open files, it tries again to open its data files after this time, in

@@ -2,7 +2,7 @@
  * A disk in memory, for nodes that run inside a test (`tuplet/testing`). It keeps its data as long
  * as the object exists and never fails. The simulator has its own disk, which can fail, in `sim/`.
  */
-import { type Cancel, type Disk, DiskError, type DiskFile } from '../../base/doors.ts';
+import { type Cancel, type Disk, DiskError, type DiskFile } from '../../base/environment.ts';
 
 /** A disk in memory. A closed node can be opened again with the same disk. */
 export class MemoryDisk implements Disk {

@@ -1,6 +1,6 @@
 /** Random numbers from the operating system. */
 import { randomFillSync } from 'node:crypto';
-import type { Random } from '../../base/doors.ts';
+import type { Random } from '../../base/environment.ts';
 
 const pool = new Uint32Array(256);
 let used = pool.length;

@@ -1,6 +1,6 @@
 import { type ClusterDescription, TupletError } from '@tuplet/client';
 import test from 'ava';
-import type { Session } from '../../session.ts';
+import type { Session } from '../../client-command.ts';
 import { status } from '../status-command.ts';
 
 const node = { node: 1, name: 'node-1', zone: '', machine: '', state: 'member', reachable: true };

@@ -2,7 +2,7 @@
 import type { JobOutcome } from '@tuplet/client';
 import type { JSX } from 'preact';
 import type { Sample } from '../api.ts';
-import type { ShownJob, ShownJobs } from '../finished.ts';
+import type { ShownJob, ShownJobs } from '../history.ts';
 import { Fields, Loading, some, Time, useCall } from './parts.tsx';
 import { go, linkTo } from './place.ts';
 

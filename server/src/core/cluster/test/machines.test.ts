@@ -3,7 +3,7 @@ import type { GroupId, NodeId } from '../../../base/ids.ts';
 import type { NodeState } from '../../../schema/gen/map.ts';
 import { hasLostQuorum, isCutOff } from '../nodes.ts';
 import { mapGroup } from '../placements.ts';
-import { nextMove } from '../plan-moves.ts';
+import { nextMove } from '../plan-replica-moves.ts';
 import { descriptionOf, PlannedCluster } from './testing-placement.ts';
 
 /** `machines`: one letter for each initial member. */

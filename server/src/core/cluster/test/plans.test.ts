@@ -13,12 +13,12 @@ import type {
 import { levels } from '../../../schema/levels.ts';
 import { emptyConfiguration } from '../../raft/configuration.ts';
 import { ProgressState } from '../../raft/progress.ts';
-import { placeInitialReplicas } from '../founding-places.ts';
-import { type LeaderStatus, nextChange } from '../next-change.ts';
+import { placeInitialReplicas } from '../initial-placement.ts';
+import { type LeaderStatus, nextChange } from '../membership-change.ts';
 import { nodeProblem } from '../nodes.ts';
 import { isMoving, mapGroup, stayingOf } from '../placements.ts';
 import { nextLeaderMove } from '../plan-leaders.ts';
-import { nextMove } from '../plan-moves.ts';
+import { nextMove } from '../plan-replica-moves.ts';
 import { descriptionOf, PlannedCluster } from './testing-placement.ts';
 
 /** The number of partition replicas on each member. */

@@ -20,8 +20,8 @@ import { levels } from '../../../schema/levels.ts';
 import { emptyConfiguration } from '../../raft/configuration.ts';
 import { ProgressState } from '../../raft/progress.ts';
 import { ClusterMap } from '../cluster-map.ts';
-import { type LeaderStatus, nextChange } from '../next-change.ts';
-import { nextMove } from '../plan-moves.ts';
+import { type LeaderStatus, nextChange } from '../membership-change.ts';
+import { nextMove } from '../plan-replica-moves.ts';
 
 interface Configuration {
   readonly voters: readonly number[];

@@ -5,7 +5,7 @@ import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import type { RowObserver } from '../../partition/tuples/tuple-store.ts';
-import { rowBytes, work } from '../work.ts';
+import { rowBytes, work } from '../comparison-budget.ts';
 import type { Chain, TupleMatcher } from './tuple-matcher.ts';
 
 /** A search is costly if its rows cost this many times as much as small ones. */

@@ -1,7 +1,7 @@
 import { MATCHES, matching, type Template } from '@tuplet/proto';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import type { TupleStore } from '../../partition/tuples/tuple-store.ts';
-import { rowBytes, work } from '../work.ts';
+import { rowBytes, work } from '../comparison-budget.ts';
 
 /** Decides whether a row is compared at all. Must be faster than comparing. */
 export type RowFilter = (row: Row) => boolean;

@@ -9,7 +9,7 @@ import type { Row } from '../../partition/tuples/rows.ts';
 import type { TupleStore } from '../../partition/tuples/tuple-store.ts';
 import { TupleIndex } from '../search/tuple-index.ts';
 import { type Waiting, WaitingIndex } from '../waiting-index.ts';
-import { beginWork } from '../work.ts';
+import { beginWork } from '../comparison-budget.ts';
 import {
   any,
   applyDirectly,

@@ -51,7 +51,7 @@ import { levels } from '../../../schema/levels.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
 import { Leader } from '../leader.ts';
 import type { LeaderPorts, MapInfo, Settle } from '../ports.ts';
-import { beginWork } from '../work.ts';
+import { beginWork } from '../comparison-budget.ts';
 
 export const testSpace: SpaceId = 1 as SpaceId;
 export const testSlot: Slot = 7 as Slot;

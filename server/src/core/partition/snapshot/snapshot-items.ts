@@ -34,7 +34,7 @@ import {
   writeSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
-import type { ByteRun } from '../history/byte-log.ts';
+import type { ByteRun } from '../events/byte-log.ts';
 import type { Job } from '../jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { HomeSession } from '../sessions.ts';

@@ -21,7 +21,7 @@ import {
   readSnapshotJob,
   readSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
-import type { ReadRecord } from '../files.ts';
+import type { ReadRecord } from '../file-references.ts';
 import { noClaim } from '../jobs.ts';
 import { PartitionState } from '../partition-state.ts';
 import {

@@ -6,7 +6,7 @@
 import { type Hash64, hashInto, Writer } from '@tuplet/proto';
 import type { TupleId } from '../../../base/ids.ts';
 import { levels } from '../../../schema/levels.ts';
-import { recordsOf } from '../history/byte-log.ts';
+import { recordsOf } from '../events/byte-log.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { type Row, RowContent } from '../tuples/rows.ts';
 import { saveKnown } from './snapshot.ts';

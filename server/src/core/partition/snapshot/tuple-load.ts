@@ -15,7 +15,7 @@ import {
 } from '../../../base/wire-fields.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { stubBytesMax } from '../tuples/outline.ts';
+import { stubBytesMax } from '../tuples/stub.ts';
 import { type TupleColumns, tupleStates } from '../tuples/rows.ts';
 
 type TupleField =

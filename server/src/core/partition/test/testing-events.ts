@@ -1,7 +1,7 @@
 import type { LogIndex } from '../../../base/ids.ts';
 import type { EventPlace } from '../../../schema/gen/results.ts';
-import { decodeEvent } from '../history/event-codec.ts';
-import type { EventLog, SpaceEvent } from '../history/history.ts';
+import { decodeEvent } from '../events/event-codec.ts';
+import type { EventLog, SpaceEvent } from '../events/event-log.ts';
 
 /** The position before every event. */
 export const beforeAllEvents: EventPlace = { revision: 0 as LogIndex, position: 0 };

@@ -57,7 +57,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { Rejection, Result, StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
-import type { SpaceEvent } from '../history/history.ts';
+import type { SpaceEvent } from '../events/event-log.ts';
 import type { OperationOutcome, Outcome } from '../outcome.ts';
 
 interface ModelTuple {

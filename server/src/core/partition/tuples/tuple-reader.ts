@@ -15,8 +15,8 @@ import {
   type SnapshotJob,
   type SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
-import type { ReadRecord } from '../files.ts';
-import type { SavedItem } from '../finished/finished-jobs.ts';
+import type { ReadRecord } from '../file-references.ts';
+import type { SavedItem } from '../job-history/finished-jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { ItemStream } from '../snapshot/item-stream.ts';
 import { ItemField } from '../snapshot/snapshot-items.ts';

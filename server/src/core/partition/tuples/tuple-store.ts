@@ -17,10 +17,10 @@ import {
 } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
-import { PartitionFiles } from '../files.ts';
+import { PartitionFiles } from '../file-references.ts';
 import { AgeList } from './age-list.ts';
 import { Deadlines } from './deadlines.ts';
-import { isComplete, matchStub, stubOf, placeholderOf } from './outline.ts';
+import { isComplete, matchStub, stubOf, placeholderOf } from './stub.ts';
 import { RowIndex } from './row-index.ts';
 import { noRow, type Row, RowContent, type TupleColumns, TupleRows } from './rows.ts';
 import { rowsByAge } from './rows-by-age.ts';

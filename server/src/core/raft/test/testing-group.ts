@@ -5,7 +5,7 @@
 
 import { Prng } from '../../../../test/prng.ts';
 import { assert, present } from '../../../base/assert.ts';
-import type { Random } from '../../../base/doors.ts';
+import type { Random } from '../../../base/environment.ts';
 import { type Configuration, configurationOf, emptyConfiguration } from '../configuration.ts';
 import { proposalsStopped } from '../membership.ts';
 import { type Entry, EntryKind, Message, MessageKind, noBytes, type Snapshot } from '../message.ts';

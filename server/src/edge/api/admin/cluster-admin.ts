@@ -6,7 +6,7 @@
 import { decodeValue, durationOfMs, type ErrorReason, groupsText, manyMax } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import { ReplicaRole as WireRole, NodeState as WireState } from '@tuplet/proto/contract';
-import type { Clock } from '../../../base/doors.ts';
+import type { Clock } from '../../../base/environment.ts';
 import type { GroupId, NodeId, SessionId } from '../../../base/ids.ts';
 import type { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import {
@@ -16,9 +16,9 @@ import {
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
-import { type Failure, invalid } from '../../../node/client-calls/failure.ts';
-import type { PeerTransport } from '../../../node/messenger/messenger.ts';
-import type { StatusDetails } from '../../../node/questions/answers.ts';
+import { type Failure, invalid } from '../../../node/router/failure.ts';
+import type { PeerTransport } from '../../../node/peer-transport/peer-transport.ts';
+import type { StatusDetails } from '../../../node/peer-rpc/handlers.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
 import type {
   GroupPlacement,

@@ -1,7 +1,7 @@
 /** Limits how many calls a stream runs at a time, so that their replies fit into memory. */
 import { NumberMap } from '@tuplet/proto';
 import { contentBytes } from '../../../core/partition/jobs.ts';
-import type { Answer } from '../../../node/client-calls/request.ts';
+import type { Answer } from '../../../node/router/request.ts';
 import type { RouterCall } from '../decode.ts';
 
 /** Overhead of a reply, and of each tuple in it, in bytes. */

@@ -1,15 +1,15 @@
 /** Handles the calls of ReaderService: decodes them, checks rights, and sends their answers. */
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import * as contract from '@tuplet/proto/contract';
-import type { Cancel, Clock } from '../../../base/doors.ts';
+import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
-import type { Slices } from '../../../base/slices.ts';
-import { type Failure, isFailure } from '../../../node/client-calls/failure.ts';
-import type { Answer, AnswerListener, SpaceRef } from '../../../node/client-calls/request.ts';
-import type { Router } from '../../../node/client-calls/router.ts';
+import type { Slices } from '../../../base/time-slices.ts';
+import { type Failure, isFailure } from '../../../node/router/failure.ts';
+import type { Answer, AnswerListener, SpaceRef } from '../../../node/router/request.ts';
+import type { Router } from '../../../node/router/router.ts';
 import type { Caller } from '../../access/caller.ts';
 import { RejectedError, receivedBytes, spaceOf } from '../decode.ts';
-import { callerOf } from '../gate.ts';
+import { callerOf } from '../authenticate.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from '../limits/unsent-bytes.ts';
 import type { SendAway } from '../lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRejection } from '../status.ts';

@@ -12,10 +12,10 @@ import {
   decodeEvent,
   loggedEventKinds,
   tuplesIn,
-} from '../../../core/partition/history/event-codec.ts';
-import type { LoggedEventKind } from '../../../core/partition/history/history.ts';
-import { type Failure, isFailure } from '../../../node/client-calls/failure.ts';
-import type { RoutedSpace } from '../../../node/client-calls/routing.ts';
+} from '../../../core/partition/events/event-codec.ts';
+import type { LoggedEventKind } from '../../../core/partition/events/event-log.ts';
+import { type Failure, isFailure } from '../../../node/router/failure.ts';
+import type { RoutedSpace } from '../../../node/router/routing.ts';
 import type {
   ReaderOperation,
   ReaderState,

@@ -22,7 +22,7 @@ import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { BareClient, failureOf } from '../../../../test/gateway/client.ts';
 import { startSecured as start } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
-import type { MethodName } from '../../access/rules.ts';
+import type { MethodName } from '../../access/method-rights.ts';
 
 const space = { name: 'default' };
 const now = { seconds: 0, nanos: 0 };

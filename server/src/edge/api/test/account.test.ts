@@ -18,7 +18,7 @@ import { BareClient } from '../../../../test/gateway/client.ts';
 import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { Prng } from '../../../../test/prng.ts';
 import { any, template } from '../../../../test/router/bench.ts';
-import { Account } from '../../../node/client-calls/account.ts';
+import { Account } from '../../../node/router/user-account.ts';
 
 const { methods } = contract.TupleSpaceService;
 const mebibyte = 2 ** 20;

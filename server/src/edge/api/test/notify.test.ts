@@ -6,10 +6,10 @@ import test, { type ExecutionContext } from 'ava';
 import type { NotifyClient } from '../../../../test/gateway/client.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { any, HandClock, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
-import { readNext } from '../../../core/partition/listing.ts';
+import { readNext } from '../../../core/partition/notify-listing.ts';
 import { Driver, home, tuple as newTuple } from '../../../core/partition/test/testing-driver.ts';
 import { beforeAllEvents } from '../../../core/partition/test/testing-events.ts';
-import type { EventReader } from '../../../node/notify/histories.ts';
+import type { EventReader } from '../../../node/notify/event-sources.ts';
 import { UnsentBytes } from '../limits/unsent-bytes.ts';
 import { notifyHandler } from '../notify-handler.ts';
 

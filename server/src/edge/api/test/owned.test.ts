@@ -12,7 +12,7 @@ import { adminToken, type SecuredNode, startSecured } from '../../../../test/gat
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import type { NodeId } from '../../../base/ids.ts';
 import { MemoryDisk } from '../../../node/system/memory-disk.ts';
-import { startNode } from '../../../start/node.ts';
+import { startNode } from '../../../lifecycle/node.ts';
 
 const { methods } = contract.TupleSpaceService;
 const sessions = contract.SessionService.methods;

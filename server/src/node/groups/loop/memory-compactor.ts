@@ -1,5 +1,5 @@
 import { assert } from '../../../base/assert.ts';
-import type { Clock } from '../../../base/doors.ts';
+import type { Clock } from '../../../base/environment.ts';
 import { tickMs } from '../../../base/limits.ts';
 import { Slice } from './slice.ts';
 

@@ -1,5 +1,5 @@
 /** Divides the time of a turn between groups. */
-import type { Clock } from '../../../base/doors.ts';
+import type { Clock } from '../../../base/environment.ts';
 
 /** Limits how long work runs without a pause, so that the event loop can handle other events. */
 export class Slice {

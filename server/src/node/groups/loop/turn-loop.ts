@@ -1,16 +1,16 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { Cancel, Clock } from '../../../base/doors.ts';
+import type { Cancel, Clock } from '../../../base/environment.ts';
 import { raftTickMs, tickMs, turnSliceMs } from '../../../base/limits.ts';
 import { noReplica } from '../../../core/raft/message.ts';
 import { Role } from '../../../core/raft/state.ts';
-import { CommitNotifier } from '../commit-teller.ts';
+import { CommitNotifier } from '../commit-notifier.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
 import type { TurnBatch } from '../replica.ts';
-import { FastFailovers } from '../successions.ts';
+import { FastFailovers } from '../fast-failover.ts';
 import { inTurn, Slice, type Worker } from './slice.ts';
 
 /**

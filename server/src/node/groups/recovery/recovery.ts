@@ -5,14 +5,14 @@
 
 import { hash64, Reader } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import type { Clock, Disk } from '../../../base/doors.ts';
+import type { Clock, Disk } from '../../../base/environment.ts';
 import { FormatError } from '../../../base/format-error.ts';
 import type { GroupId, LogIndex, PartitionId } from '../../../base/ids.ts';
 import { type StateLimits, snapshotTailShare, turnSliceMs } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { mapGroup } from '../../../core/cluster/placements.ts';
-import { noFiles, type ReadRecord } from '../../../core/partition/files.ts';
+import { noFiles, type ReadRecord } from '../../../core/partition/file-references.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
 import { applyChange } from '../../../core/raft/change.ts';

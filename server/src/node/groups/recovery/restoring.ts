@@ -3,11 +3,11 @@
  * the first log entries. The log continues at the backup's last index.
  */
 
-import type { Clock } from '../../../base/doors.ts';
+import type { Clock } from '../../../base/environment.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import type { PartitionState } from '../../../core/partition/partition-state.ts';
-import { RestoredState } from '../../../core/partition/snapshot/restored-space.ts';
+import { RestoredState } from '../../../core/partition/snapshot/restored-state.ts';
 import { configurationOf, membersOf } from '../../../core/raft/configuration.ts';
 import { encodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { noBytes } from '../../../core/raft/message.ts';
@@ -19,7 +19,7 @@ import type { Storage } from '../../storage/storage.ts';
 import { type GroupPast, noPast } from '../group.ts';
 import type { ReplicaStart } from '../replica.ts';
 import { withAddresses } from '../snapshots/snapshot-records.ts';
-import { bootstrapTerm, joiningWrite } from './founding.ts';
+import { bootstrapTerm, joiningWrite } from './bootstrap.ts';
 import { StartError } from './start-error.ts';
 
 /** The backup for a new cluster. Its files were already checked. */

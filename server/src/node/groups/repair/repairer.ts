@@ -3,7 +3,7 @@
  * DESIGN.md describes the whole repair.
  */
 import { manyMax } from '@tuplet/proto';
-import type { Clock } from '../../../base/doors.ts';
+import type { Clock } from '../../../base/environment.ts';
 import { placeAt } from '../../../base/file-address.ts';
 import type { PartitionId, TupleId } from '../../../base/ids.ts';
 import { largeMemoryBytesMax, tickMs } from '../../../base/limits.ts';

@@ -2,7 +2,7 @@
  * Reads all files of a node slowly, again and again, so that damage is found while other replicas still
  * have the data. TigerBeetle and ZFS call this scrubbing.
  */
-import type { Cancel, Clock } from '../../../base/doors.ts';
+import type { Cancel, Clock } from '../../../base/environment.ts';
 import { FileDamaged, SnapshotDamaged } from '../../storage/damage.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';

@@ -1,6 +1,6 @@
 import { DecodeError, hash64 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
-import { type Clock, DiskError } from '../../../base/doors.ts';
+import { type Clock, DiskError } from '../../../base/environment.ts';
 import type { GroupId, LogIndex, Term } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import { decodeMessage } from '../../../base/wire-fields.ts';

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from '../../../base/doors.ts';
+import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { PartitionId, Term } from '../../../base/ids.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { Storage } from '../../storage/storage.ts';

@@ -13,7 +13,7 @@ import { noRow } from '../../../core/partition/tuples/rows.ts';
 import { type FileStore, type FileWriter, isIntact, packRecord } from '../../storage/file-store.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { SnapshotStore } from '../../storage/snapshots.ts';
-import { lostRecord, SavedBlocks } from '../history-filer.ts';
+import { lostRecord, SavedBlocks } from '../history-spiller.ts';
 
 /** Size of the chunks with records, in bytes. Reading them takes about a millisecond. */
 const chunkBytes = 256 * 1_024;

@@ -1,4 +1,4 @@
-import type { Cancel, Clock } from '../../../base/doors.ts';
+import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { GroupId } from '../../../base/ids.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FileStore } from '../../storage/file-store.ts';

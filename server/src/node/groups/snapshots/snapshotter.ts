@@ -1,6 +1,6 @@
 import { assert } from '../../../base/assert.ts';
-import type { Cancel, Clock } from '../../../base/doors.ts';
-import { DiskError } from '../../../base/doors.ts';
+import type { Cancel, Clock } from '../../../base/environment.ts';
+import { DiskError } from '../../../base/environment.ts';
 import type { GroupId } from '../../../base/ids.ts';
 import { snapshotTailShare, tickMs } from '../../../base/limits.ts';
 import { encodeConfiguration } from '../../../core/raft/configuration-codec.ts';
@@ -11,7 +11,7 @@ import type { NamedFiles } from '../../storage/file-store.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { SnapshotWriter } from '../../storage/snapshot-writer.ts';
 import type { Storage } from '../../storage/storage.ts';
-import type { Eraser } from '../eraser.ts';
+import type { Eraser } from '../erase-deleted-data.ts';
 import type { GroupCut } from '../group.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';

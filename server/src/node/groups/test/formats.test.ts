@@ -5,7 +5,7 @@ import { HostWorld } from '../../../../sim/host-world.ts';
 import { FormatError } from '../../../base/format-error.ts';
 import type { GroupId, LogIndex, Term } from '../../../base/ids.ts';
 import { Entry, EntryKind } from '../../../core/raft/message.ts';
-import { explainStart } from '../../../programs/start-failure.ts';
+import { explainStart } from '../../../cli/start-failure.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Storage } from '../../storage/storage.ts';
 

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { defaultSpace, tupleOf } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
-import type { Clock } from '../../../base/doors.ts';
+import type { Clock } from '../../../base/environment.ts';
 import type { LogIndex, PartitionId, SessionId, TimestampMs, Term } from '../../../base/ids.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import type { FromLeader, Full } from '../../../schema/gen/coordination.ts';
@@ -9,7 +9,7 @@ import { levels } from '../../../schema/levels.ts';
 import { Payloads } from '../loop/payloads.ts';
 import { Slice } from '../loop/slice.ts';
 import { PartitionGroup } from '../partition-group.ts';
-import { bootstrapStart } from '../recovery/founding.ts';
+import { bootstrapStart } from '../recovery/bootstrap.ts';
 import { Replica, type TurnBatch } from '../replica.ts';
 import { type MakeGroup, Members } from './testing-groups.ts';
 

@@ -7,7 +7,7 @@ import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/messa
 import { writeMapEntry } from '../../../schema/gen/map.ts';
 import { levels } from '../../../schema/levels.ts';
 import { PartitionHost } from '../partition-host.ts';
-import { bootstrapAll } from '../recovery/founding.ts';
+import { bootstrapAll } from '../recovery/bootstrap.ts';
 
 const mapGroup = 0 as GroupId;
 const p1 = 1 as PartitionId;

@@ -5,7 +5,7 @@
 
 import { Prng } from '../../../../test/prng.ts';
 import { present } from '../../../base/assert.ts';
-import type { Clock } from '../../../base/doors.ts';
+import type { Clock } from '../../../base/environment.ts';
 import type { GroupId, LogIndex } from '../../../base/ids.ts';
 import { type ChangeStep, Transition } from '../../../core/raft/change.ts';
 import { type Message, MessageKind, noBytes } from '../../../core/raft/message.ts';
@@ -14,7 +14,7 @@ import { levels } from '../../../schema/levels.ts';
 import type { Group, GroupPast, GroupSurroundings } from '../group.ts';
 import { Payloads } from '../loop/payloads.ts';
 import { Slice } from '../loop/slice.ts';
-import { bootstrapStart, joiningStart } from '../recovery/founding.ts';
+import { bootstrapStart, joiningStart } from '../recovery/bootstrap.ts';
 import { Replica, type ReplicaPorts, type ReplicaStart, type TurnBatch } from '../replica.ts';
 
 /** This clock stands still, so that slices never end. */

@@ -1,13 +1,13 @@
 import { encodeTemplate, Kind, matching, type Value } from '@tuplet/proto';
 import test, { type ExecutionContext } from 'ava';
-import { ownEventSources } from '../../../../sim/own-histories.ts';
+import { ownEventSources } from '../../../../sim/own-event-sources.ts';
 import { HandClock, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
 import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { limits, notifyEventsMax } from '../../../base/limits.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { levels } from '../../../schema/levels.ts';
-import { type Failure, isFailure } from '../../client-calls/failure.ts';
-import type { EventSources } from '../histories.ts';
+import { type Failure, isFailure } from '../../router/failure.ts';
+import type { EventSources } from '../event-sources.ts';
 import type { NotifyStream, Wanted } from '../notify.ts';
 import { type NotifyRequest, openNotify } from '../notify-start.ts';
 

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { DiskWorld, entryOf, markOf, show, writesOf } from '../../../../sim/disk-world.ts';
-import { DiskError } from '../../../base/doors.ts';
+import { DiskError } from '../../../base/environment.ts';
 import type { GroupId, LogIndex } from '../../../base/ids.ts';
 import type { Entry } from '../../../core/raft/message.ts';
 import { hostChecksum } from '../../system/checksum.ts';

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { DiskWorld, entryOf, markOf, show, writesOf } from '../../../../sim/disk-world.ts';
-import { DiskError } from '../../../base/doors.ts';
+import { DiskError } from '../../../base/environment.ts';
 import type { GroupId } from '../../../base/ids.ts';
 import { LogDamaged, SnapshotDamaged } from '../damage.ts';
 import { snapshotName } from '../snapshots.ts';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { testDisk } from '../../../../sim/disk-suite.ts';
 import { entryOf, isDiskError, writesOf } from '../../../../sim/disk-world.ts';
-import type { Clock, Disk, DiskFile } from '../../../base/doors.ts';
+import type { Clock, Disk, DiskFile } from '../../../base/environment.ts';
 import { type OpenedStorage, Storage } from '../../storage/storage.ts';
 import { hostChecksum } from '../checksum.ts';
 import { hostClock } from '../clock.ts';

@@ -1,6 +1,6 @@
 import test from 'ava';
 import fc from 'fast-check';
-import { DiskError } from '../../../base/doors.ts';
+import { DiskError } from '../../../base/environment.ts';
 import { MemoryDisk } from '../memory-disk.ts';
 
 test('a file returns what was written, with zeros in gaps, and nothing beyond its end', async (t) => {

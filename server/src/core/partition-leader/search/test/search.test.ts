@@ -26,7 +26,7 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
-import { rowBytes } from '../../work.ts';
+import { rowBytes } from '../../comparison-budget.ts';
 
 const offsets = new FieldOffsets();
 const upTo = (value: number): Template => template(any, range(0, value));

@@ -6,7 +6,7 @@ import { DecodeError, Reader } from '@tuplet/proto';
 import test from 'ava';
 import type { PartitionId, SessionId, TupleId } from '../../../../base/ids.ts';
 import { levels } from '../../../../schema/levels.ts';
-import { decodeEvent } from '../../history/event-codec.ts';
+import { decodeEvent } from '../../events/event-codec.ts';
 import type { PartitionState } from '../../partition-state.ts';
 import {
   away,

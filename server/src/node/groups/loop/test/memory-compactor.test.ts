@@ -1,6 +1,6 @@
 import test from 'ava';
 import { HostWorld } from '../../../../../sim/host-world.ts';
-import type { Clock } from '../../../../base/doors.ts';
+import type { Clock } from '../../../../base/environment.ts';
 import type { PartitionId } from '../../../../base/ids.ts';
 import { MemoryCompactor } from '../memory-compactor.ts';
 

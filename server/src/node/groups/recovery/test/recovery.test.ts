@@ -7,7 +7,7 @@ import { encodeChange } from '../../../../core/raft/change-codec.ts';
 import { Entry, EntryKind, noBytes } from '../../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../../schema/gen/map.ts';
 import { levels } from '../../../../schema/levels.ts';
-import { bootstrapWrite, lone } from '../founding.ts';
+import { bootstrapWrite, lone } from '../bootstrap.ts';
 import { openData, type RecoveredState } from '../recovery.ts';
 
 const group = 0 as GroupId;

@@ -2,7 +2,7 @@
 import { Writer } from '@tuplet/proto';
 import test from 'ava';
 import { HostWorld } from '../../../../../sim/host-world.ts';
-import type { DiskFile } from '../../../../base/doors.ts';
+import type { DiskFile } from '../../../../base/environment.ts';
 import type {
   GroupId,
   LogIndex,

@@ -3,7 +3,7 @@ import test from 'ava';
 import { HostCluster } from '../../../../../sim/host-cluster.ts';
 import { defaultSpace, HostWorld } from '../../../../../sim/host-world.ts';
 import type { PartitionId } from '../../../../base/ids.ts';
-import { RestoredState } from '../../../../core/partition/snapshot/restored-space.ts';
+import { RestoredState } from '../../../../core/partition/snapshot/restored-state.ts';
 import type { PartitionHost } from '../../partition-host.ts';
 
 const p1 = 1 as PartitionId;

@@ -4,7 +4,7 @@
 import test from 'ava';
 import { defaultSpace, HostWorld } from '../../../../../sim/host-world.ts';
 import { HandClock } from '../../../../../test/router/bench.ts';
-import { DiskError } from '../../../../base/doors.ts';
+import { DiskError } from '../../../../base/environment.ts';
 import type { PartitionId } from '../../../../base/ids.ts';
 import { configurationOf } from '../../../../core/raft/configuration.ts';
 import { Entry, EntryKind, Message, MessageKind, noBytes } from '../../../../core/raft/message.ts';

@@ -12,7 +12,7 @@ import java.util.Optional;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * Creates, changes and removes schedules, as client/src/schedules.ts does. Each is a tuple: tag,
+ * Creates, changes and removes schedules, as client/src/jobs/schedules.ts does. Each is a tuple: tag,
  * name, version, when, time zone, the tuple to write, and the next run, which is false if it is
  * paused.
  */

@@ -1,0 +1,118 @@
+/** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
+import { encodeTuple, encodeValue, limits, manyMax } from '@tuplet/proto';
+import { CancelResponse, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
+import type { Job, TupleMeta } from '../tuples/answers.ts';
+import { BodyWriter } from './request-body.ts';
+import { WriteManyCall } from './call.ts';
+import { type Method, rejected } from './caller.ts';
+import { callKinds } from '../engine/calls.ts';
+import type { Body } from '../engine/operation.ts';
+import type { WriteOutcome } from '../error.ts';
+import { TupletError } from '../error.ts';
+import { type CallOptions, callChecks, checkOptions, stateNumbers } from './options.ts';
+import type { SpaceCalls } from './space-calls.ts';
+import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
+
+/** A call has about this many bytes of copies, or a single larger one. Then it cannot have too many fields. */
+const callBytes = 250_000;
+const bounds = { tupleBytesMax: limits.tupleBytesMax };
+const bodies = new BodyWriter();
+
+type Optional<Fields> = { readonly [Name in keyof Fields]?: Fields[Name] | undefined };
+
+/** What a copy gets from its original, besides the fields. The result of `metaOf` fits. */
+export interface Original extends Optional<Omit<TupleMeta, 'job'>> {
+  readonly job?: Optional<Job> | undefined;
+}
+
+/** An argument of `Space.writeCopies`. */
+export interface Copy {
+  readonly tuple: readonly Writable[];
+  readonly original: Original;
+  /** The id of an earlier copy. If that still exists, it is updated, and keeps its id and its place. */
+  readonly replaces?: number | undefined;
+}
+
+/** See `Space.writeCopies`. One call follows the other, because a retry would change the order. */
+export async function writeCopies(
+  calls: SpaceCalls,
+  method: Method,
+  copies: readonly Copy[],
+  options: CallOptions | undefined,
+): Promise<readonly WriteOutcome[]> {
+  let encoded: readonly Uint8Array[];
+  try {
+    checkOptions(options, callChecks);
+    encoded = copies.map(encodeCopy);
+  } catch (error) {
+    return rejected(error, method);
+  }
+  const outcomes: WriteOutcome[] = [];
+  for (const items of batchesOf(encoded)) {
+    const writer = bodies.begin();
+    for (const item of items) writer.bytes(3, item);
+    const input = calls.input(callKinds.writeMany, method, writer.body(false), options);
+    try {
+      const all = await calls.start(new WriteManyCall(input), options?.signal);
+      outcomes.push(...all.map((written) => ({ kind: 'written', written }) as const));
+    } catch (cause) {
+      const error = TupletError.from(cause);
+      outcomes.push(...(error.outcomes ?? []));
+      const failed = { kind: 'failed', error } as const;
+      return copies.map((_, at) => outcomes[at] ?? failed);
+    }
+  }
+  return outcomes;
+}
+
+/** See `Space.removeCopy`. */
+export function removeCopy(
+  calls: SpaceCalls,
+  method: Method,
+  id: number,
+  options: CallOptions | undefined,
+): Promise<boolean> {
+  const encode = (): Body => bodies.begin().number(3, id).number(6, true).body(false);
+  const read = (bytes: Uint8Array, start: number, end: number): boolean =>
+    CancelResponse.decodeRun(bytes, start, end).cancelled;
+  return calls.plain('cancel', method, encode, read, options, callChecks);
+}
+
+function* batchesOf(items: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
+  let batch: Uint8Array[] = [];
+  let bytes = 0;
+  for (const item of items) {
+    if (batch.length === manyMax || (batch.length > 0 && bytes + item.length > callBytes)) {
+      yield batch;
+      [batch, bytes] = [[], 0];
+    }
+    batch.push(item);
+    bytes += item.length;
+  }
+  if (batch.length > 0) yield batch;
+}
+
+function encodeCopy({ tuple, original, replaces }: Copy): Uint8Array {
+  const fields = encodeTuple(toStoredFields(tuple), bounds);
+  return WriteItem.encode({ tuple: fields, replaces, original: storedOf(original) });
+}
+
+function storedOf(original: Original): StoredTupleInit {
+  const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
+  const { due, crashes, reasons, failedAt, stopReason } = job ?? {};
+  const steps = job?.steps?.map(({ name, result }) => ({
+    name,
+    result: result === undefined ? null : encodeValue(toStored(result)),
+  }));
+  return {
+    tupleId: original.id,
+    originalId: original.originalId,
+    state: stateNumbers[state],
+    deliveries,
+    failures,
+    writtenAt,
+    leaseEnd,
+    job: job && { due, crashes, reasons, failedAt, steps, stopReason },
+    trace,
+  };
+}

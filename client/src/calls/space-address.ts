@@ -1,0 +1,132 @@
+/**
+ * Looks up the id of a space before its first call, and again when a server reports that it is out
+ * of date.
+ */
+import { Routing } from '@tuplet/proto';
+import type { Admin } from '../admin/admin.ts';
+import { BodyWriter } from './request-body.ts';
+import type { CallKind } from '../engine/calls.ts';
+import type { Body, SpaceReference } from '../engine/operation.ts';
+import { TupletError } from '../error.ts';
+import { onAbort } from './on-abort.ts';
+import { Placement } from './placement.ts';
+import { storedRule } from '../admin/space-settings.ts';
+
+const bodies = new BodyWriter();
+
+/**
+ * Timeout of the first lookup, in ms. The caller repeats it until the timeout of the call is over.
+ * If this were longer, a call that times out could not say why.
+ */
+const pollMs = 2_000;
+/**
+ * The timeout doubles after each failure, at most this often. Otherwise a busy server would never
+ * answer in time.
+ */
+const pollDoublingsMax = 3;
+
+/**
+ * The id of a space, and the version of the cluster map that contains it (semantics 6.7). The
+ * client looks them up for the first call, and again when the server reports that the version is
+ * out of date.
+ */
+export class SpaceAddress implements SpaceReference {
+  readonly name: string;
+  /** See SpaceReference. Contains the space's name until its id is known. */
+  encoded: Uint8Array;
+  /** Id and map version. Undefined until they are known. */
+  reference: { readonly id: number; readonly mapEpoch: number } | undefined;
+  /** Whether id and map version are known. */
+  isKnown = false;
+  /** The limit of the space for errors. 0 if there is none, or until the space is known. */
+  maxFailures = 0;
+  /** The reference by name. */
+  readonly #named: Uint8Array;
+  #placement: Placement | undefined;
+  readonly #admin: Admin;
+  /** The running lookup. All calls that need it share it. */
+  #looking: Promise<void> | undefined;
+  /** Number of lookups that have failed since the last answer. */
+  #failures = 0;
+
+  constructor(name: string, admin: Admin) {
+    this.name = name;
+    this.#admin = admin;
+    this.#named = bodies
+      .begin()
+      .message(1, (space) => space.string(1, name))
+      .finish();
+    this.encoded = this.#named;
+  }
+
+  /** Looks up id and map version. Rejects with NOT_FOUND if the space does not exist. */
+  resolve(signal?: AbortSignal): Promise<void> {
+    this.#looking ??= this.#poll().finally(() => {
+      this.#looking = undefined;
+    });
+    if (signal === undefined) return this.#looking;
+    return orAborted(this.#looking, signal);
+  }
+
+  partitionOf(kind: CallKind, body: Body): number {
+    return this.#placement?.partitionOf(kind, body) ?? 0;
+  }
+
+  refresh(done: (error: TupletError | undefined) => void): void {
+    this.resolve().then(
+      () => done(undefined),
+      (error: unknown) => done(TupletError.from(error)),
+    );
+  }
+
+  async #poll(): Promise<void> {
+    const described = await this.#describe();
+    const { id, mapEpoch, routingName, rules, together, partitions } = described;
+    this.maxFailures = described.maxFailures;
+    this.encoded = bodies
+      .begin()
+      .message(1, (space) => space.number(2, id).number(3, mapEpoch))
+      .finish();
+    const routing = new Routing(routingName, rules.map(storedRule), together);
+    this.#placement = new Placement(routing, partitions);
+    this.reference = { id, mapEpoch };
+    this.isKnown = true;
+  }
+
+  async #describe(): ReturnType<Admin['describeSpace']> {
+    const timeoutMs = pollMs * 2 ** Math.min(this.#failures, pollDoublingsMax);
+    this.#failures += 1;
+    try {
+      const space = await this.#admin.describeSpace(this.name, { timeoutMs });
+      this.#failures = 0;
+      return space;
+    } catch (error) {
+      const failure = TupletError.from(error);
+      if (failure.reason !== 'SPACE_NOT_FOUND') throw failure;
+      // Forget the id. After a restore, the cluster can assign it to another space.
+      this.#forget();
+      const { name } = this;
+      throw failure.saying(
+        `no space is called "${name}"; correct the name, or create the space with client.admin.createSpace('${name}')`,
+      );
+    }
+  }
+
+  #forget(): void {
+    this.encoded = this.#named;
+    this.reference = undefined;
+    this.isKnown = false;
+  }
+}
+
+/** Resolves with the promise, or rejects with CANCELLED when the signal aborts. */
+export function orAborted(promise: Promise<void>, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => {
+      const cause: unknown = signal.reason;
+      reject(TupletError.cancelled(cause));
+    };
+    if (signal.aborted) abort();
+    promise.then(resolve, reject).finally(onAbort(signal, abort));
+  });
+}

@@ -1,0 +1,217 @@
+/** Checks the options of reads, takes, writes and counts, then encodes and sends the calls. */
+import { manyMax } from '@tuplet/proto';
+import { CountResponse } from '@tuplet/proto/contract';
+import { asStored } from '../tuples/answers.ts';
+import { BodyWriter } from './request-body.ts';
+import {
+  type Call,
+  type CallInput,
+  FindCall,
+  PlainCall,
+  type ReadAnswer,
+  type UnconfirmedListener,
+} from './call.ts';
+import { type Method, rejected } from './caller.ts';
+import { type CallKind, callKinds } from '../engine/calls.ts';
+import type { Engine } from '../engine/engine.ts';
+import type { Body, Operation } from '../engine/operation.ts';
+import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
+import type { NotifyHost } from '../events/notify.ts';
+import {
+  type CallOptions,
+  type Checks,
+  callChecks,
+  checkedCount,
+  checkOptions,
+  countChecks,
+  type ManyOptions,
+  manyChecks,
+  numbersOf,
+  type ReadOneOptions,
+  type ReadOptions,
+  readChecks,
+  readOneChecks,
+  stateNumbers,
+  timeoutOf,
+  waitChecks,
+} from './options.ts';
+import { readLostClaims, Settler } from '../claims/settler.ts';
+import type { SpaceAddress } from './space-address.ts';
+import type { Permits } from '../claims/step-limits.ts';
+import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
+import { Traces } from '../tracing/traces.ts';
+
+const bodies = new BodyWriter();
+
+/** How `find` reads or takes tuples. */
+type Find = 'read' | 'readMany' | 'take' | 'takeIfExists' | 'takeMany';
+/** Their options. `waits`: whether they wait by default. */
+const finds: Readonly<Record<Find, { kind: CallKind; checks: object; waits: boolean }>> = {
+  read: { kind: callKinds.read, checks: readOneChecks, waits: false },
+  readMany: { kind: callKinds.readMany, checks: { ...readChecks, ...manyChecks }, waits: false },
+  take: { kind: callKinds.take, checks: waitChecks, waits: true },
+  takeIfExists: { kind: callKinds.take, checks: callChecks, waits: false },
+  takeMany: { kind: callKinds.takeMany, checks: { ...waitChecks, ...manyChecks }, waits: false },
+};
+
+/** Functions of the client that a space uses. */
+export interface SpaceHost {
+  /** Returns the engine for a call. */
+  engineFor(call: Operation): Engine;
+  readonly notifyHost: NotifyHost;
+  /** Keeps claims while a handler blocks the event loop. */
+  readonly heartbeatThread: HeartbeatThread;
+  /** For steps with a limit. */
+  readonly permits: Permits;
+  readonly onUnconfirmed: UnconfirmedListener | undefined;
+  /** See Settler. */
+  readonly unsent: Set<() => void>;
+  /** See Pool. */
+  readonly soon: (run: () => void) => void;
+  /** See ConnectOptions. */
+  readonly exactValues: boolean;
+  /** Whether `close` was called. */
+  readonly isClosed: boolean;
+}
+
+/** Sends calls. `method` is the public method that the program has called: errors contain it. */
+export class SpaceCalls {
+  readonly host: SpaceHost;
+  /** Ends and extends claims. Its callers must add their method to errors. */
+  readonly settler: Settler;
+  readonly traces: Traces;
+  readonly #address: SpaceAddress;
+
+  constructor(host: SpaceHost, address: SpaceAddress, isTraced: boolean) {
+    this.host = host;
+    this.#address = address;
+    this.traces = new Traces(address, isTraced);
+    this.settler = new Settler((items, options) => {
+      const writer = bodies.begin();
+      for (const item of items) writer.bytes(3, item);
+      const { settle } = Settler.prototype;
+      return this.send('settleMany', settle, writer.body(false), readLostClaims, options);
+    }, host);
+  }
+
+  /** Checks the options, and sends a call that never waits. */
+  plain<Result, Options extends CallOptions>(
+    name: keyof typeof callKinds,
+    method: Method,
+    encode: () => Body,
+    read: ReadAnswer<Result>,
+    options: Options | undefined,
+    checks: Checks<Options>,
+  ): Promise<Result> {
+    try {
+      checkOptions(options, checks);
+      return this.send(name, method, encode(), read, options);
+    } catch (error) {
+      return rejected(error, method);
+    }
+  }
+
+  /** Sends a call that never waits. */
+  send<Result>(
+    name: keyof typeof callKinds,
+    method: Method,
+    body: Body,
+    read: ReadAnswer<Result>,
+    options: CallOptions | undefined,
+  ): Promise<Result> {
+    const call = new PlainCall(this.input(callKinds[name], method, body, options), read);
+    return this.start(call, options?.signal);
+  }
+
+  /** The arguments of a call, which waits for up to `waitMs`. */
+  input(
+    kind: CallKind,
+    method: Method,
+    body: Body,
+    options: CallOptions | undefined,
+    waitMs = 0,
+  ): CallInput {
+    const timeoutMs = timeoutOf(options, waitMs);
+    return { kind, method, space: this.#address, body, waitMs, timeoutMs };
+  }
+
+  /** Reads or takes tuples. */
+  find<Result>(
+    name: Find,
+    method: Method,
+    template: unknown,
+    options: (ReadOneOptions & ManyOptions) | undefined,
+  ): Promise<Result> {
+    const { kind, checks, waits } = finds[name];
+    try {
+      checkOptions(options, checks as Checks<ReadOptions & ManyOptions>);
+      const isWaiting = waits || options?.min !== undefined;
+      const waitMs = options?.waitMs ?? (isWaiting ? Number.POSITIVE_INFINITY : 0);
+      const prepared = new PreparedTemplate(template as Template);
+      const converter = this.converter(prepared);
+      const field = kind.handsOver ? 3 : 2;
+      const writer = bodies.begin().template(field, prepared);
+      const isMany = 'max' in checks;
+      if (isMany) {
+        const { max = manyMax, min } = options ?? {};
+        checkedCount('min', min, [1, max]);
+        writer.number(field + 1, max).number(field + 2, min);
+      }
+      if (!kind.handsOver) writeStates(writer, isMany ? 6 : 4, options);
+      if (options?.id !== undefined) writer.number(6, options.id);
+      const body = writer.body(waitMs > 0);
+      const input = this.input(kind, method, body, options, waitMs);
+      const pick = isMany ? 'many' : waitMs === Number.POSITIVE_INFINITY ? 'one' : 'maybe';
+      const call = new FindCall<Result>(input, converter, pick, this.host.onUnconfirmed);
+      return this.start(call, options?.signal);
+    } catch (error) {
+      return rejected(error, method);
+    }
+  }
+
+  /** Counts matching tuples, or all tuples without a template. */
+  count(
+    method: Method,
+    template: unknown,
+    options: (CallOptions & Omit<ReadOptions, 'waitMs'>) | undefined,
+  ): Promise<number> {
+    const encode = (): Body => {
+      const prepared =
+        template === undefined ? undefined : new PreparedTemplate(template as Template);
+      const writer = bodies.begin();
+      if (prepared !== undefined) writer.template(2, prepared);
+      writeStates(writer, 3, options);
+      return writer.body(false);
+    };
+    return this.plain('count', method, encode, readCount, options, countChecks);
+  }
+
+  /** Converts the values of answers to the types of the template. */
+  converter<Its extends Converter | undefined>(template: Its): Its | Converter {
+    return this.host.exactValues ? asStored : template;
+  }
+
+  start<Result>(call: Call<Result>, signal: AbortSignal | undefined): Promise<Result> {
+    if (call.kind.writes && this.traces.isOn) return this.#startTraced(call, signal);
+    return call.startOn(this.host.engineFor(call), signal);
+  }
+
+  #startTraced<Result>(call: Call<Result>, signal: AbortSignal | undefined): Promise<Result> {
+    const engine = this.host.engineFor(call);
+    return this.traces.write(call, () => call.startOn(engine, signal));
+  }
+}
+
+function readCount(bytes: Uint8Array, start: number, end: number): number {
+  return CountResponse.decodeRun(bytes, start, end).count;
+}
+
+/** `failed` is the field after `states` in all requests. */
+function writeStates(
+  writer: BodyWriter,
+  field: number,
+  { states, failed }: Pick<ReadOptions, 'states' | 'failed'> = {},
+): void {
+  for (const state of numbersOf('states', states, stateNumbers)) writer.number(field, state);
+  writer.number(field + 1, failed);
+}

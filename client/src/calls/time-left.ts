@@ -1,0 +1,48 @@
+/** Shares the `timeoutMs` of a call between the requests that it sends one after the other. */
+import { timedOut } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
+import { pause } from '../grpc/pause.ts';
+import { onAbort } from './on-abort.ts';
+import type { CallOptions } from './options.ts';
+
+/**
+ * Starts the timeout of a call. Returns a function that gives the options
+ * of its next request, with the time that is left. That function throws DEADLINE if none is left: pass
+ * false if an earlier request has changed something. Without `timeoutMs`, each request has the default.
+ */
+export function timeLeft<Options extends CallOptions>(
+  options: Options = {} as Options,
+): (isDefinite?: boolean) => Options {
+  const timeoutMs = options?.timeoutMs;
+  // The first request rejects invalid options.
+  if (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)) return () => options;
+  const endMs = performance.now() + timeoutMs;
+  return (isDefinite = true) => {
+    const leftMs = Math.ceil(endMs - performance.now());
+    if (leftMs <= 0) throw timedOut(isDefinite, timeoutMs, undefined);
+    return { ...options, timeoutMs: leftMs };
+  };
+}
+
+/**
+ * Waits for a promise that never rejects. Rejects if the call times out or aborts first. `left` is from
+ * `timeLeft`.
+ */
+export async function waitFor(
+  promise: Promise<unknown>,
+  left: () => CallOptions,
+): Promise<unknown> {
+  const { timeoutMs, signal } = left();
+  if (timeoutMs === undefined && signal === undefined) return promise;
+  const done = new AbortController();
+  void promise.then(() => done.abort());
+  const unlisten = signal === undefined ? undefined : onAbort(signal, () => done.abort());
+  try {
+    while (!done.signal.aborted && !signal?.aborted)
+      await pause(left().timeoutMs ?? Number.POSITIVE_INFINITY, done.signal);
+  } finally {
+    unlisten?.();
+  }
+  if (signal?.aborted) throw TupletError.cancelled(signal.reason);
+  return promise;
+}

@@ -1,0 +1,130 @@
+import { partitionOfId } from '@tuplet/proto';
+import { SettleManyResponse } from '@tuplet/proto/contract';
+import { claimLost } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
+import type { CallOptions } from '../calls/options.ts';
+
+/** Sends a SettleMany with encoded items. Resolves with the positions of lost claims. */
+type SendSettleMany = (
+  items: readonly Uint8Array[],
+  options?: CallOptions,
+) => Promise<readonly number[]>;
+
+/** The end or extension of a claim. */
+interface Settlement {
+  /** The id of the claimed tuple. */
+  readonly id: number;
+  /** An encoded SettleItem. */
+  readonly item: Uint8Array;
+  /** Number of results that it writes. */
+  readonly results: number;
+}
+
+/** Functions of the client that a settler uses. */
+interface SettlerHost {
+  /** Functions that send all open batches. The client calls them before it closes. */
+  readonly unsent: Set<() => void>;
+  /** See Pool. */
+  readonly soon: (run: () => void) => void;
+}
+
+interface Waiting {
+  readonly item: Uint8Array;
+  resolve(): void;
+  reject(error: unknown): void;
+}
+
+interface Batch {
+  readonly items: Waiting[];
+  results: number;
+}
+
+/** Maximum number of items in a request, and of their results, as on the server. */
+const itemsMax = 1_000;
+/** Larger items are sent alone, so that a batch does not exceed the size limit of a request. */
+const batchedItemBytesMax = 1_024;
+
+/**
+ * Ends and extends claims, and decides which of these requests are sent together. Claims of the
+ * same partition that end at about the same time share a request, which costs the servers little
+ * more than a single one.
+ */
+export class Settler {
+  readonly #send: SendSettleMany;
+  readonly #host: SettlerHost;
+  /**
+   * Open batches by partition. Batches with results have negative keys. They are separate, because
+   * they can fail while others succeed, for example on a full disk.
+   */
+  readonly #batches = new Map<number, Batch>();
+
+  constructor(send: SendSettleMany, host: SettlerHost) {
+    this.#send = send;
+    this.#host = host;
+  }
+
+  /** Rejects with CLAIM_LOST if the claim has ended. */
+  settle({ id, item, results }: Settlement, options: CallOptions | undefined): Promise<void> {
+    const isAlone = options?.signal !== undefined || options?.timeoutMs !== undefined;
+    if (isAlone || item.length > batchedItemBytesMax) return this.#settleOne(item, options);
+    return new Promise((resolve, reject) => {
+      const partition = partitionOfId(id);
+      const batch = this.#batchOf(results > 0 ? -partition : partition, results);
+      batch.items.push({ item, resolve, reject });
+      batch.results += results;
+    });
+  }
+
+  /** Returns the open batch, or a new one if the open one has no room for this many results. */
+  #batchOf(key: number, results: number): Batch {
+    const open = this.#batches.get(key);
+    if (open !== undefined && open.items.length < itemsMax && open.results + results <= itemsMax)
+      return open;
+    const batch: Batch = { items: [], results: 0 };
+    this.#batches.set(key, batch);
+    const send = (): void => {
+      if (!this.#host.unsent.delete(send)) return;
+      if (this.#batches.get(key) === batch) this.#batches.delete(key);
+      void this.#settleAll(batch.items);
+    };
+    this.#host.unsent.add(send);
+    this.#host.soon(send);
+    return batch;
+  }
+
+  /** Never rejects. */
+  async #settleAll(batch: readonly Waiting[]): Promise<void> {
+    try {
+      const lost = new Set(await this.#send(batch.map(({ item }) => item)));
+      for (const [at, { resolve, reject }] of batch.entries()) {
+        if (lost.has(at)) reject(claimLost());
+        else resolve();
+      }
+    } catch (error) {
+      const { definite, retryable, reason } = TupletError.from(error);
+      // Only the server knows how large the claimed tuples are (semantics 5.12).
+      if (reason === 'REQUEST_TOO_LARGE' && batch.length > 1) {
+        const half = Math.ceil(batch.length / 2);
+        await Promise.all(
+          [batch.slice(0, half), batch.slice(half)].map((its) => this.#settleAll(its)),
+        );
+        return;
+      }
+      // If one item is invalid, the server rejects the whole request. Then send each item alone.
+      const isRejected = definite && !retryable && batch.length > 1;
+      for (const { item, resolve, reject } of batch) {
+        if (isRejected) this.#settleOne(item, undefined).then(resolve, reject);
+        else reject(error);
+      }
+    }
+  }
+
+  async #settleOne(item: Uint8Array, options: CallOptions | undefined): Promise<void> {
+    const lost = await this.#send([item], options);
+    if (lost.length > 0) throw claimLost();
+  }
+}
+
+export function readLostClaims(bytes: Uint8Array, start: number, end: number): readonly number[] {
+  return SettleManyResponse.decodeRun(bytes, start, end).lost;
+}

@@ -1,0 +1,204 @@
+/** Lets steps wait for a limit that all workers share (semantics 5.28). */
+import { clearInterval, setInterval } from 'node:timers';
+import { claimLost } from '../engine/reasons.ts';
+import { messageOf, TupletError } from '../error.ts';
+import { Interruption, Postponement } from './failure.ts';
+import { pause } from '../grpc/pause.ts';
+import { type Checks, rejectOption } from '../calls/options.ts';
+
+/** Options of `Claim.step`. */
+export interface StepOptions {
+  /**
+   * The step waits until this limit allows another call, for all workers together. `payments` is the
+   * take limit of this tag in the space `limits`, and `shop/payments` the one in `shop/limits`.
+   * Default: no limit.
+   */
+  readonly limit?: string;
+}
+
+export const stepChecks: Checks<StepOptions> = {
+  limit: (name, limit) => {
+    if (typeof limit !== 'string' || !/^(?:[a-z\d][\w./-]{0,99}\/)?[a-z][\w.-]{0,99}$/i.test(limit))
+      rejectOption(name, limit, "the name of a limit, such as 'payments'");
+  },
+};
+
+/** Time between two checks whether a step must stop waiting, in ms. */
+const checkMs = 50;
+/** A step waits this many ms although its worker stops. So a job finishes if its limit has room. */
+const graceMs = 1_000;
+/** Pause before a failed call is repeated, in ms. */
+const retryMs = 1_000;
+/** Pause of a job whose step cannot use its limit, in ms. */
+const postponeMs = 5_000;
+/** A function that hangs keeps its permit this many ms longer than its job's claim lasts. */
+const hangingMsMax = 60_000;
+
+/** The right to run one step. It must be ended with `endPermit`. */
+export interface Permit {
+  complete(): Promise<void>;
+}
+
+export interface Permits {
+  /** Waits for a permit until the signal aborts. */
+  claim(limit: string, signal: AbortSignal, stallTimeoutMs?: number): Promise<Permit>;
+}
+
+/** What the limited steps of a claim need from it. */
+export interface LimitedClaim {
+  readonly claim: {
+    readonly isSettled: boolean;
+    readonly isLost: boolean;
+    extend(timeoutMs: number): Promise<unknown>;
+    release(options: { readonly retryInMs: number }): Promise<void>;
+  };
+  readonly permits: Permits;
+  readonly stallTimeoutMs: number | undefined;
+  /** Aborts when the worker stops. Undefined for a claim without a worker. */
+  readonly stopping: AbortSignal | undefined;
+  /** Aborts when the job must end, for example at its deadline. */
+  ending(): AbortSignal;
+  /** The time until the claim times out, in ms. Infinity if it never does. */
+  leftMs(): number;
+  /** Number of steps that wait, run, or store their result. */
+  openSteps(): number;
+}
+
+/** Runs the limited steps of one claim. */
+export class LimitedSteps {
+  readonly #host: LimitedClaim;
+  #waiting = 0;
+  /** Returns the job, because its worker stops or a limit cannot be used. */
+  #releasing: Promise<void> | undefined;
+  /** The reason for that. */
+  #postponement: Postponement | undefined;
+
+  constructor(host: LimitedClaim) {
+    this.#host = host;
+  }
+
+  /** Waits for the limit, and then calls `body`. */
+  async run(limit: string, body: () => unknown): Promise<unknown> {
+    const permit = await this.#permit(limit);
+    const ended = new AbortController();
+    void this.#hold(permit, ended.signal);
+    try {
+      return await body();
+    } finally {
+      ended.abort();
+    }
+  }
+
+  /** Never rejects. */
+  async #hold(permit: Permit, ended: AbortSignal): Promise<void> {
+    const { claim } = this.#host;
+    for (let lateMs = 0; !ended.aborted && lateMs < hangingMsMax; ) {
+      await pause(retryMs, ended);
+      if (claim.isLost || claim.isSettled) lateMs += retryMs;
+    }
+    await endPermit(permit);
+  }
+
+  async #permit(limit: string): Promise<Permit> {
+    const { permits, stallTimeoutMs, stopping } = this.#host;
+    const waiting = new AbortController();
+    const { signal } = waiting;
+    const timeout = this.#pauseTimeout();
+    const graceEndMs = performance.now() + graceMs;
+    const check = (): void => {
+      const blocker = performance.now() < graceEndMs ? this.#end() : this.#blocker();
+      if (blocker === undefined) timeout.check();
+      else waiting.abort(blocker);
+    };
+    const checks = setInterval(check, checkMs);
+    this.#waiting += 1;
+    try {
+      for (;;) {
+        try {
+          const permit = await permits.claim(limit, signal, stallTimeoutMs);
+          timeout.resume();
+          if (!signal.aborted && this.#end() === undefined) return permit;
+          void endPermit(permit);
+          check();
+        } catch (error) {
+          if (!isRetryable(error)) check();
+          // A failure would let all jobs die, although the mistake is not theirs.
+          if (!isRetryable(error)) {
+            const message = `cannot use the limit ${limit}: ${messageOf(error)}`;
+            waiting.abort(new Postponement(message, postponeMs));
+          }
+          await pause(retryMs, signal);
+        }
+        if (!signal.aborted) continue;
+        if (signal.reason instanceof Postponement && stopping !== undefined) {
+          // Not only by the error: a handler that catches it must not treat the step as failed.
+          this.#postponement ??= signal.reason;
+          this.#releasing ??= this.#release(signal.reason);
+          await this.#releasing;
+        }
+        throw signal.reason;
+      }
+    } finally {
+      this.#waiting -= 1;
+      clearInterval(checks);
+    }
+  }
+
+  /** Returns the job when its running steps have stored their results. Never rejects. */
+  async #release({ retryInMs }: Postponement): Promise<void> {
+    const { claim, openSteps } = this.#host;
+    // Not forever, because the waiting step can be inside a running one.
+    for (let ms = 0; ms < hangingMsMax && openSteps() > this.#waiting; ms += checkMs)
+      await pause(checkMs);
+    await claim.release({ retryInMs }).catch(() => undefined);
+  }
+
+  /** Why no further step can begin, if that is so. */
+  #end(): unknown {
+    const { claim, ending } = this.#host;
+    if (this.#postponement !== undefined) return this.#postponement;
+    return claim.isSettled || claim.isLost ? claimLost() : ending().reason;
+  }
+
+  /** Why a step must stop waiting, if it must. */
+  #blocker(): unknown {
+    const { stopping, openSteps } = this.#host;
+    // Other steps must store their results before the job returns.
+    const isStopped = stopping?.aborted && openSteps() === this.#waiting;
+    return this.#end() ?? (isStopped ? new Interruption() : undefined);
+  }
+
+  /** Keeps the time that the claim has left, because a timeout would count as a crash. */
+  #pauseTimeout(): { check(): void; resume(): void } {
+    const { claim, leftMs } = this.#host;
+    let keptMs = Number.POSITIVE_INFINITY;
+    const extendAfter = (usedMs: number): void => {
+      if (!Number.isFinite(keptMs) || keptMs < 1 || leftMs() > keptMs - usedMs) return;
+      // Not awaited, because a delay after the permit brings calls closer together.
+      void claim.extend(keptMs).catch(() => undefined);
+    };
+    const check = (): void => {
+      // While an extension is on its way, the timeout is not known.
+      if (!Number.isFinite(keptMs)) keptMs = Math.ceil(leftMs());
+      extendAfter(keptMs / 4);
+    };
+    check();
+    return { check, resume: () => extendAfter(checkMs) };
+  }
+}
+
+/** Frees the place of a permit. Otherwise it would be taken until the client closes. Never rejects. */
+async function endPermit(permit: Permit): Promise<void> {
+  for (;;) {
+    try {
+      return await permit.complete();
+    } catch (error) {
+      if (!isRetryable(error)) return;
+    }
+    await pause(retryMs);
+  }
+}
+
+export function isRetryable(error: unknown): boolean {
+  return error instanceof TupletError && error.retryable;
+}

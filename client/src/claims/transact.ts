@@ -1,0 +1,116 @@
+/**
+ * `Space.transact`: claims several tuples, in an order that avoids deadlocks, replaces them in one
+ * step, and gives up if it has to wait too long.
+ */
+import { metaOf } from '../tuples/answers.ts';
+import { BodyWriter } from '../calls/request-body.ts';
+import { type Claim, joinedTuplesOf } from './claim.ts';
+import { noneJoined } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
+import { encoded } from './joined-tuples.ts';
+import {
+  busyMsMax,
+  type CallOptions,
+  type ClaimOptions,
+  rejectOption,
+  shown,
+  type WaitOptions,
+} from '../calls/options.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import { timeLeft } from '../calls/time-left.ts';
+import { ignoreTraceOf } from '../tracing/traces.ts';
+import type { Found, ResultFor, TemplateFor } from '../tuples/typed.ts';
+
+/** The server accepts so many tuples that join a claim, and the claim itself has one. */
+const templatesMax = 101;
+const bodies = new BodyWriter();
+
+/**
+ * Gets the tuples of a transaction. Returns what each of them becomes, in the same order: a tuple, or
+ * null to remove it. Joined tuples are new.
+ */
+export type Change<
+  Tuple extends readonly unknown[],
+  Templates extends readonly TemplateFor<Tuple>[],
+> = (
+  tuples: {
+    readonly [At in keyof Templates]: Found<Tuple, Templates[At]>;
+  },
+) => Changed<Tuple, Templates> | Promise<Changed<Tuple, Templates>>;
+
+type Changed<Tuple, Templates extends readonly unknown[]> = readonly [
+  ...{ [At in keyof Templates]: ResultFor<Tuple> | null },
+  ...ResultFor<Tuple>[],
+];
+
+/**
+ * See `Space.transact`. The first tuple is claimed, and the others join this claim. All transactions
+ * take their tuples in the order of the encoded templates, so that they do not wait for each other.
+ */
+export async function transact<Result>(
+  calls: {
+    readonly claim: (template: unknown, options: ClaimOptions) => Promise<Claim | undefined>;
+    readonly exists: (template: unknown, options: CallOptions) => Promise<boolean>;
+  },
+  templates: readonly unknown[],
+  change: (tuples: readonly unknown[]) => readonly Result[] | Promise<readonly Result[]>,
+  options: WaitOptions = {},
+): Promise<readonly Result[]> {
+  if (!Array.isArray(templates) || templates.length < 1 || templates.length > templatesMax)
+    rejectOption('templates', templates, `a list of 1 to ${templatesMax} templates`);
+  const { waitMs = busyMsMax, ...callOptions } = options;
+  const left = timeLeft(callOptions);
+  const endMs = performance.now() + waitMs;
+  const [first = 0, ...others] = lockingOrder(templates);
+  const claim = await calls.claim(templates[first], { ...left(), waitMs, maxFailures: 0 });
+  if (claim === undefined)
+    throw noneJoined(shown(templates[first]), await calls.exists(templates[first], left()), waitMs);
+  ignoreTraceOf(claim);
+  const joinedTuples = joinedTuplesOf(claim);
+  try {
+    const tuples: unknown[][] = [];
+    const ids: number[] = [];
+    tuples[first] = claim.tuple;
+    ids[first] = claim.id;
+    for (const at of others) {
+      const waiting = { ...left(), waitMs: Math.max(0, endMs - performance.now()) };
+      const tuple = (await claim.take(templates[at] as never, waiting)) as unknown[] | undefined;
+      if (tuple === undefined) throw await joinedTuples.busy(templates[at], waitMs, left());
+      tuples[at] = tuple;
+      ids[at] = metaOf(tuple)?.id ?? 0;
+    }
+    const old = tuples.map(encoded);
+    const results = await change(tuples);
+    const isComplete = Array.isArray(results) && results.length >= tuples.length;
+    if (!isComplete)
+      rejectOption('change', results, `a function that returns ${tuples.length} tuples or nulls`);
+    for (const [at, bytes] of old.entries()) {
+      const result = results[at];
+      if (result === null) continue;
+      const expected = 'a function that returns tuples or nulls';
+      joinedTuples.keep(ids[at] as number, bytes, tuples[at] as unknown[], result, expected);
+    }
+    const added = results.slice(tuples.length);
+    await claim.complete(added as never, left());
+    return results;
+  } catch (error) {
+    // Fails if the claim is lost. Then the tuples return in any case.
+    const released = claim.isSettled ? undefined : claim.release().catch(() => undefined);
+    // Without a server, the release would outlast the timeout or the signal of the call.
+    const { reason } = TupletError.from(error);
+    if (reason !== 'DEADLINE' && reason !== 'CANCELLED') await released;
+    throw error;
+  }
+}
+
+function lockingOrder(templates: readonly unknown[]): number[] {
+  const keys = templates.map((template) =>
+    Buffer.from(
+      bodies
+        .begin()
+        .template(1, new PreparedTemplate(template as Template))
+        .finish(),
+    ),
+  );
+  return [...keys.keys()].sort((a, b) => Buffer.compare(keys[a] as Buffer, keys[b] as Buffer));
+}

@@ -1,0 +1,50 @@
+/** Parses the URL of a cluster, such as `tuplet://host:port`, and sets the default port. */
+import { TupletError } from '../error.ts';
+
+/** The default port of servers. */
+const portDefault = 7447;
+
+/** The URL for programs that pass none. */
+export function defaultUrl(): string {
+  const { TUPLET_SERVER: url } = process.env;
+  return url || `tuplet://127.0.0.1:${portDefault}`;
+}
+
+/** The servers in a URL. */
+export interface Servers {
+  /** Addresses for gRPC. At least one. */
+  readonly addresses: readonly string[];
+  /** Whether the connections use TLS. */
+  readonly isEncrypted: boolean;
+}
+
+/**
+ * Parses `tuplet://host[:port][,host[:port]…]`, or `tuplets://…` for TLS. Throws INVALID_ARGUMENT if
+ * the URL is invalid.
+ */
+export function serversOf(url: string): Servers {
+  const match = typeof url === 'string' ? /^tuplet(s?):\/\/([^/?#]+)\/?$/.exec(url) : null;
+  const hosts = match?.[2]?.split(',') ?? [];
+  const addresses = hosts.map(addressOf);
+  const valid = addresses.filter((address) => address !== undefined);
+  if (valid.length > 0 && valid.length === addresses.length)
+    return { addresses: valid, isEncrypted: match?.[1] === 's' };
+  // It can be the URL of another server, such as Redis, with a password.
+  const shown = String(url).replace(/^(\w+:\/\/)?.*@/, '$1**@');
+  throw new TupletError({
+    reason: 'REQUEST_INVALID',
+    code: 'INVALID_ARGUMENT',
+    definite: true,
+    retryable: false,
+    message: `url must be tuplet://host[:port][,host[:port]…], or tuplets://… for TLS, got ${shown}`,
+    field: 'url',
+  });
+}
+
+function addressOf(host: string): string | undefined {
+  const match = /^(\[[0-9a-fA-F:.]+\]|[^[\]:@\s]+)(?::(\d{1,5}))?$/.exec(host);
+  if (match === null) return undefined;
+  const port = match[2] === undefined ? portDefault : Number(match[2]);
+  if (port < 1 || port > 65_535) return undefined;
+  return `${match[1]}:${port}`;
+}

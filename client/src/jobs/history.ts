@@ -1,0 +1,286 @@
+/** `Space.history`: searches and removes the jobs of a space that have ended (semantics §13). */
+import {
+  decodeValue,
+  encodeTemplate,
+  encodeValue,
+  malformed,
+  manyMax,
+  msOfText,
+  type SecondsAndNanos,
+  Timestamp,
+  timestampOfMs,
+} from '@tuplet/proto';
+import {
+  type FinishedJob as FinishedJobMessage,
+  HistoryService,
+  JobOutcome as OutcomeNumber,
+  type SearchHistoryRequestInit,
+} from '@tuplet/proto/contract';
+import { asStored, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
+import { blamedOn, type Caller } from '../calls/caller.ts';
+import { TupletError } from '../error.ts';
+import { unary } from '../events/named-readers.ts';
+import type { NotifyHost } from '../events/notify.ts';
+import {
+  type CallOptions,
+  type Checks,
+  callChecks,
+  checkedCount,
+  checkOptions,
+  checkText,
+  numbersOf,
+  rejectOption,
+} from '../calls/options.ts';
+import { ownStepPrefix } from '../claims/steps.ts';
+import type { Converter, PreparedTemplate } from '../tuples/template.ts';
+import { fromStored, toStored, type Writable } from '../tuples/value.ts';
+
+const outcomeNumbers: Readonly<Record<JobOutcome, OutcomeNumber>> = {
+  completed: OutcomeNumber.COMPLETED,
+  taken: OutcomeNumber.TAKEN,
+  failed: OutcomeNumber.FAILED,
+  stopped: OutcomeNumber.STOPPED,
+  dead: OutcomeNumber.DEAD,
+  cancelled: OutcomeNumber.CANCELLED,
+  expired: OutcomeNumber.EXPIRED,
+};
+
+/**
+ * How a job has ended. `taken`: without a claim. `failed` and `stopped`: a worker has ended it with
+ * `onDead` or `onDeadline`. A `dead` job stays in the space, so it can end again.
+ */
+export type JobOutcome =
+  | 'completed'
+  | 'taken'
+  | 'failed'
+  | 'stopped'
+  | 'dead'
+  | 'cancelled'
+  | 'expired';
+export const jobOutcomes = Object.keys(outcomeNumbers) as readonly JobOutcome[];
+
+/** A point in time, or how long ago it was, such as `'90m'`, `'12h'` or `'7d'`. */
+export type HistoryTime = Date | Timestamp | string;
+
+/** Options of `history`. A job must meet all conditions. `timeoutMs` applies to each page. */
+export interface HistoryOptions extends CallOptions {
+  /** Only jobs that ended at this time or later. */
+  readonly since?: HistoryTime;
+  /** Only jobs that ended before this time. */
+  readonly until?: HistoryTime;
+  /** Only jobs that ended in one of these ways. */
+  readonly outcomes?: readonly JobOutcome[];
+  /** Only the tuple with this id. */
+  readonly id?: number;
+  /**
+   * Only tuples that contain one of these values: as a field, or inside a list or record. Up to 8 values
+   * that are neither lists nor records.
+   */
+  readonly containing?: readonly Writable[];
+  /** Only jobs with this text in their reason, or in that of an attempt. Case is ignored. */
+  readonly reason?: string;
+  /** Ends the search after this many jobs. Default: all. */
+  readonly max?: number;
+  /** Continues after a page of an earlier search with the same conditions: its `cursor`. */
+  readonly from?: string;
+}
+
+const historyChecks: Checks<HistoryOptions> = {
+  ...callChecks,
+  since: timeOf,
+  until: timeOf,
+  outcomes: (name, outcomes: readonly JobOutcome[]) =>
+    numbersOf(name, checkedList(name, outcomes), outcomeNumbers),
+  id: (name, id) => checkedCount(name, id, [1, Number.MAX_SAFE_INTEGER]),
+  containing: checkedList,
+  reason: checkText,
+  max: (name, max) => checkedCount(name, max, [1, Number.MAX_SAFE_INTEGER]),
+  from: checkText,
+};
+
+/** A claim of a finished job. */
+export interface Attempt {
+  readonly startedAt: Timestamp;
+  /** Undefined if it lasted until the end of the job. */
+  readonly failedAt: Timestamp | undefined;
+  /** Name, address and user of the client. Undefined without the right to observe the space. */
+  readonly worker: string | undefined;
+  /** Why it failed. */
+  readonly reason: string | undefined;
+}
+
+/** A finished job. Times are those of its partition's clock. */
+export interface FinishedJob<Tuple = readonly unknown[]> {
+  /** Id of the tuple. */
+  readonly id: number;
+  /** The tuple as it was at its end. */
+  readonly tuple: Tuple;
+  readonly outcome: JobOutcome;
+  readonly writtenAt: Timestamp;
+  readonly endedAt: Timestamp;
+  /** Why it failed, or was stopped or cancelled. */
+  readonly reason: string | undefined;
+  /** The worker of the last attempt. */
+  readonly worker: string | undefined;
+  /** How often a claim has failed, since the job was written or last retried with `redrive`. */
+  readonly failures: number;
+  /** The last 10 attempts, the oldest first: the claims that failed, and the claim at its end. */
+  readonly attempts: readonly Attempt[];
+  /** The finished steps. `finishedAt` is undefined if the space had no history at that time. */
+  readonly steps: readonly (Step & { readonly finishedAt: Timestamp | undefined })[];
+}
+
+/** A part of a search. It can be empty although more jobs follow. */
+export interface HistoryPage<Tuple = readonly unknown[]> {
+  readonly jobs: readonly FinishedJob<Tuple>[];
+  /** Pass it as `from` to get the following jobs. Undefined if there are none. */
+  readonly cursor: string | undefined;
+  /** The history has every job that ended at this time or later. */
+  readonly completeSince: Timestamp;
+  /** Whether `maxDoneBytes` has removed jobs that are younger than `keepDone`. */
+  readonly isCut: boolean;
+}
+
+/** A search of the history. Each loop over it searches again, and reads a page when it needs one. */
+export class HistorySearch<Tuple = readonly unknown[]>
+  implements AsyncIterable<FinishedJob<Tuple>>
+{
+  readonly #host: NotifyHost;
+  readonly #request: SearchHistoryRequestInit;
+  readonly #options: HistoryOptions;
+  readonly #converter: Converter | undefined;
+  readonly #caller: Caller;
+
+  /** Use `Space.history`. */
+  constructor(
+    host: NotifyHost,
+    space: string,
+    template: PreparedTemplate | undefined,
+    options: HistoryOptions | undefined,
+    caller: Caller,
+  ) {
+    checkOptions(options, historyChecks);
+    const { since, until, outcomes, id, containing, reason } = options ?? {};
+    this.#host = host;
+    this.#options = { ...options };
+    this.#converter = host.exactValues ? asStored : template;
+    this.#caller = caller;
+    this.#request = {
+      space: { name: space },
+      template: template && encodeTemplate(template.specs),
+      since: since === undefined ? null : timeOf('since', since),
+      until: until === undefined ? null : timeOf('until', until),
+      outcomes: numbersOf('outcomes', outcomes, outcomeNumbers),
+      tupleId: id,
+      containing: containing?.map((value) => encodeValue(toStored(value))),
+      reason,
+    };
+  }
+
+  async *[Symbol.asyncIterator](): AsyncGenerator<FinishedJob<Tuple>, void, undefined> {
+    for await (const { jobs } of this.pages()) yield* jobs;
+  }
+
+  /** Yields the jobs in pages, at least one. A page also tells whether the history is complete. */
+  async *pages(): AsyncGenerator<HistoryPage<Tuple>, void, undefined> {
+    const { from = '', max = Number.POSITIVE_INFINITY } = this.#options;
+    let [cursor, left] = [from, max];
+    do {
+      const request = { ...this.#request, cursor, max: Math.min(left, manyMax) };
+      const { searchHistory } = HistoryService.methods;
+      const page = await this.#call((options) =>
+        unary(this.#host, searchHistory, request, options),
+      );
+      cursor = page.cursor;
+      left -= page.jobs.length;
+      yield {
+        jobs: page.jobs.map((job) => finishedJobOf(job, this.#converter) as FinishedJob<Tuple>),
+        cursor: cursor || undefined,
+        completeSince: timeIn(page.completeSince),
+        isCut: page.isCut,
+      };
+    } while (cursor !== '' && left > 0);
+  }
+
+  /**
+   * Removes all matching jobs from the history, and resolves with their number. That can be too low after
+   * a lost connection. If it rejects, some jobs may be removed: call it again. Needs the right to take.
+   */
+  async remove(): Promise<number> {
+    const { from = '', max } = this.#options;
+    const { removeHistory } = HistoryService.methods;
+    let [cursor, count] = [from, 0];
+    do {
+      const search = { ...this.#request, cursor, max };
+      const page = await this.#call((options) =>
+        unary(this.#host, removeHistory, { search }, options),
+      );
+      cursor = page.cursor;
+      count += page.count;
+    } while (cursor !== '');
+    return count;
+  }
+
+  #call<Page>(call: (options: CallOptions) => Promise<Page>): Promise<Page> {
+    const { signal, timeoutMs } = this.#options;
+    const options = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
+    return call(options).catch((error) => {
+      throw blamedOn(this.#caller, TupletError.from(error).during('history'));
+    });
+  }
+}
+
+function finishedJobOf(
+  job: FinishedJobMessage,
+  converter: Converter | undefined,
+): FinishedJob<unknown> {
+  const { tuple } = job;
+  const outcome = jobOutcomes.find((name) => outcomeNumbers[name] === job.outcome);
+  if (tuple === null || outcome === undefined)
+    throw malformed('a finished job has no tuple, or an unknown outcome');
+  const attempts = job.attempts.map(({ startedAt, failedAt, worker, reason }) => ({
+    startedAt: timeIn(startedAt),
+    failedAt: timestampOf(failedAt),
+    worker: worker || undefined,
+    reason: reason || undefined,
+  }));
+  const steps = job.steps
+    .filter(({ name }) => !name.startsWith(ownStepPrefix))
+    .map(({ name, result, finishedAt }) => ({
+      name,
+      result: result === null ? undefined : fromStored(decodeValue(result)),
+      finishedAt: timestampOf(finishedAt),
+    }));
+  return {
+    id: tuple.tupleId,
+    tuple: tupleOf(tuple, converter),
+    outcome,
+    writtenAt: timeIn(tuple.writtenAt),
+    endedAt: timeIn(job.endedAt),
+    reason: job.reason || undefined,
+    worker: attempts.at(-1)?.worker,
+    failures: tuple.failures,
+    attempts,
+    steps,
+  };
+}
+
+function timeIn(message: SecondsAndNanos | null): Timestamp {
+  return timestampOf(message) ?? new Timestamp(0, 0);
+}
+
+/** A number is rejected, because it could be a time or an age. */
+function timeOf(name: string, time: HistoryTime): SecondsAndNanos {
+  if (time instanceof Timestamp) return time;
+  const agoMs = typeof time === 'string' ? msOfText(time) : undefined;
+  const ms = time instanceof Date ? time.getTime() : Date.now() - (agoMs ?? Number.NaN);
+  if (Number.isNaN(ms)) rejectOption(name, time, "a Date, or how long ago, such as '12h' or '7d'");
+  return timestampOfMs(Math.max(0, Math.floor(ms)));
+}
+
+/** An empty list would mean no condition to the server, but no job to its author. */
+function checkedList<Item>(name: string, list: readonly Item[]): readonly Item[] {
+  if (!Array.isArray(list) || list.length === 0)
+    rejectOption(name, list, 'a list with at least one element');
+  return list;
+}

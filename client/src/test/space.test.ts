@@ -1,0 +1,27 @@
+import { decodeTuple } from '@tuplet/proto';
+import { WriteManyRequest } from '@tuplet/proto/contract';
+import test from 'ava';
+import { Space } from '../space.ts';
+
+test('a getter in a tuple can call the space without damage to earlier tuples', (t) => {
+  const sent: Uint8Array[] = [];
+  const engine = {
+    hasRoomFor: () => true,
+    start: ({ body }: { readonly body?: { bytes: Uint8Array; start: number; end: number } }) => {
+      if (body !== undefined) sent.push(body.bytes.slice(body.start, body.end));
+    },
+  };
+  const space = new Space({ engineFor: () => engine } as never, { name: 's' } as never, false);
+  const record = {
+    get x(): number {
+      void space.write(['inner']);
+      return 1;
+    },
+  };
+  void space.writeMany([['first'], ['second', record]] as never);
+  const requests = sent.map((bytes) => WriteManyRequest.decode(bytes));
+  t.deepEqual(
+    requests.at(-1)?.items.map(({ tuple }) => decodeTuple(tuple ?? new Uint8Array())[0]),
+    ['first', 'second'],
+  );
+});

@@ -1,0 +1,262 @@
+/** Tests the types of templates. The compiler checks them; the test run only loads this file. */
+import test from 'ava';
+import { expectTypeOf } from 'expect-type';
+import {
+  type Claim,
+  float,
+  type MatchedTuple,
+  type Space,
+  type Subscription,
+  type Timestamp,
+  t,
+} from '../index.ts';
+
+declare const space: Space;
+
+/** Never called: only its types are tested. */
+async function calls(): Promise<void> {
+  expectTypeOf(await space.take(['job', t.int, t.any])).toEqualTypeOf<['job', number, unknown]>();
+  expectTypeOf(await space.take(['job', t.int], { waitMs: 5 })).toEqualTypeOf<
+    ['job', number] | undefined
+  >();
+  expectTypeOf(await space.takeIfExists([t.string])).toEqualTypeOf<[string] | undefined>();
+  expectTypeOf(await space.read([1, true, null, t.rest])).toEqualTypeOf<
+    [1, true, null, ...unknown[]] | undefined
+  >();
+  expectTypeOf(await space.takeMany(['a', t.bytes])).toEqualTypeOf<['a', Uint8Array][]>();
+  const union = t.union(['a', t.int], ['b', t.string, t.bool]);
+  expectTypeOf(await space.take(union)).toEqualTypeOf<['a', number] | ['b', string, boolean]>();
+  const preferred = t.prefer(['a', 1], ['a', t.int]);
+  expectTypeOf(await space.take(preferred)).toEqualTypeOf<['a', 1] | ['a', number]>();
+  expectTypeOf(await space.increment(['counter', 5], 1)).toEqualTypeOf<
+    ['counter', number] | undefined
+  >();
+  expectTypeOf(await space.increment(['counter', t.bigint], 1)).toEqualTypeOf<
+    ['counter', bigint] | undefined
+  >();
+  expectTypeOf(await space.increment(['counter', 5n, t.any, t.rest], 1)).toEqualTypeOf<
+    ['counter', bigint, unknown, ...unknown[]] | undefined
+  >();
+  expectTypeOf(await space.increment(['counter', t.oneOf(1, 2)], 1)).toEqualTypeOf<
+    ['counter', number] | undefined
+  >();
+  expectTypeOf(await space.increment(t.union(['c', 1], ['c', 2]), 1)).toEqualTypeOf<
+    unknown[] | undefined
+  >();
+  expectTypeOf(space.notify(['a', t.int])).toEqualTypeOf<Subscription<['a', number]>>();
+  for await (const event of space.notify(['order', t.int, 'new'])) {
+    if (event.kind === 'replaced') expectTypeOf(event.tuple).toEqualTypeOf<unknown[]>();
+    else expectTypeOf(event.tuple).toEqualTypeOf<['order', number, 'new']>();
+  }
+  for await (const event of space.notify(['a', t.int], { kinds: ['written', 'taken'] })) {
+    expectTypeOf(event.tuple).toEqualTypeOf<['a', number]>();
+  }
+  expectTypeOf(space.notify()).toEqualTypeOf<Subscription<unknown[]>>();
+  const replaced = await space.replace(['a', t.int], ['a', 2]);
+  expectTypeOf(replaced?.replaced).toEqualTypeOf<['a', number] | undefined>();
+  expectTypeOf(await space.claim(['a', t.int])).toEqualTypeOf<Claim<['a', number]>>();
+  expectTypeOf((await space.claim(['a', t.int], { waitMs: 5 }))?.tuple).toEqualTypeOf<
+    ['a', number] | undefined
+  >();
+  space.worker(['a', t.int], async ([, n], { tuple }) => {
+    expectTypeOf(n).toEqualTypeOf<number>();
+    expectTypeOf(tuple).toEqualTypeOf<['a', number]>();
+    return n > 0 ? [['b', n, { text: 'x' }]] : undefined;
+  });
+  space.worker(
+    ['a', t.int],
+    async (tuples, claims) => {
+      expectTypeOf(tuples).toEqualTypeOf<readonly ['a', number][]>();
+      expectTypeOf(claims).toEqualTypeOf<readonly Claim<['a', number]>[]>();
+      return tuples.map(([, n]) => (n > 0 ? [['b', n]] : new Error('negative')));
+    },
+    {
+      batch: 100,
+      onDead: (tuple, reason) => {
+        expectTypeOf(tuple).toEqualTypeOf<['a', number]>();
+        return [['c', reason]];
+      },
+    },
+  );
+  space.worker(['a'], (tuples) => tuples.map(async () => {}), { batch: 2 });
+  // @ts-expect-error the outcome of a job is a list of tuples
+  space.worker(['a', t.int], (tuples) => tuples.map(([, n]) => ['b', n]), { batch: 2 });
+  space.worker(['a'], async () => {});
+  space.worker(['a'], () => {});
+  // @ts-expect-error one tuple is no list of tuples
+  space.worker(['a'], async () => ['b', 1]);
+  // @ts-expect-error a Map is no value
+  await space.write(['a', new Map()]);
+  // @ts-expect-error undefined is no value
+  await space.write(['a', undefined]);
+  // @ts-expect-error a matcher is not written
+  await space.write(['a', t.int]);
+  // @ts-expect-error bounds of two kinds
+  t.between(1, 'b');
+}
+
+interface Job {
+  readonly path: string;
+  readonly size?: number;
+  readonly due: Date;
+}
+type Jobs =
+  | ['job', number, Job]
+  | ['done', number, string]
+  | ['color', 'red' | 'green']
+  | ['tags', readonly ('new' | 'old')[], [string, number]];
+declare const typed: Space<Jobs>;
+declare const job: Job;
+declare const tuples: readonly (['a', number] | ['b'])[];
+
+/** Never called: only its types are tested. The test of common mistakes checks what errors say. */
+async function storedTypes(something: unknown): Promise<void> {
+  await space.write(['job', job, something]);
+  await space.writeMany([['job', job], ['b']]);
+  await space.writeMany(tuples);
+  await space.write(tuples[0] ?? ['b']);
+  await space.write([...(await space.take([t.rest])), 5]);
+  expectTypeOf(await space.take(['job', t.as<Job>()])).toEqualTypeOf<['job', Job]>();
+  const reading = { value: 4 };
+  expectTypeOf(await space.take(['reading', reading])).toEqualTypeOf<
+    ['reading', { value: number }]
+  >();
+  // @ts-expect-error a Map in a record is no value
+  await space.write(['job', { a: [new Map()] }]);
+  // @ts-expect-error one tuple is no list of tuples
+  await space.writeMany(['job', 1]);
+}
+
+/** Never called: only its types are tested. */
+async function typedSpaces(untyped: (space: Space) => void): Promise<void> {
+  interface Returned {
+    path: string;
+    size?: number;
+    due: Timestamp;
+  }
+  untyped(typed);
+  await typed.write(['job', 1, job]);
+  const done = ['done', 1, 'yes'] as const;
+  await typed.writeIfAbsent(done, done);
+  await typed.writeMany([['color', 'red'], done]);
+  expectTypeOf((await typed.take(['job', t.int, t.any]))[2]).toEqualTypeOf<Returned>();
+  expectTypeOf(await typed.read(['done', t.rest])).toEqualTypeOf<
+    ['done', number, string] | undefined
+  >();
+  expectTypeOf(await typed.take(['color', t.oneOf('red', 'blue')])).toEqualTypeOf<
+    ['color', 'red']
+  >();
+  expectTypeOf(await typed.takeMany([t.any, 5, t.string])).toEqualTypeOf<['done', 5, string][]>();
+  expectTypeOf(await typed.read(t.union(['done', t.rest], ['color', t.any]))).toEqualTypeOf<
+    ['done', number, string] | ['color', 'red' | 'green'] | undefined
+  >();
+  typed.worker(['done', t.int, t.any], ([, id, text], claim) => {
+    expectTypeOf(text).toEqualTypeOf<string>();
+    void claim.complete([['color', 'green']]);
+    // @ts-expect-error no such tuple
+    void claim.complete([['color', 'blue']]);
+    return [['done', id, 'twice']];
+  });
+  // @ts-expect-error no such result
+  typed.worker(['done', t.int, t.any], ([, id]) => [['done', id]]);
+  typed.worker(['done', t.int, t.any], (all) => all.map(([, id]) => [['done', id, 'a']]), {
+    batch: 2,
+  });
+  // @ts-expect-error a field is missing
+  typed.worker(['done', t.int, t.any], (all) => all.map(([, id]) => [['done', id]]), { batch: 2 });
+  for await (const [, color] of typed.takeEach(['color', t.any]))
+    expectTypeOf(color).toEqualTypeOf<'red' | 'green'>();
+  for await (const { tuple } of typed.notify(['color', t.any], { kinds: ['written'] }))
+    expectTypeOf(tuple).toEqualTypeOf<['color', 'red' | 'green']>();
+  const similar: Space<
+    ['float', { value: number }] | ['time', { seconds: number; nanos: number }]
+  > = typed as never;
+  expectTypeOf(await similar.take(['float', t.any])).toEqualTypeOf<['float', { value: number }]>();
+  expectTypeOf(await similar.take(['time', t.any])).toEqualTypeOf<
+    ['time', { seconds: number; nanos: number }]
+  >();
+  // @ts-expect-error misspelled tag
+  await typed.write(['colour', 'red']);
+  // @ts-expect-error misspelled tag
+  await typed.take(['colour', t.any]);
+  // @ts-expect-error misspelled tag in a union
+  await typed.take(t.union(['colour', t.any]));
+  // @ts-expect-error wrong type
+  await typed.claim(['done', t.string, t.any]);
+  // @ts-expect-error wrong value
+  typed.notify(['color', 'blue']);
+  // @ts-expect-error too few fields
+  await typed.count(['done', 5]);
+  // @ts-expect-error too many fields
+  await typed.readMany(['color', t.any, t.any]);
+  expectTypeOf(await typed.take(['tags', t.listOf(t.string), t.any])).toEqualTypeOf<
+    ['tags', ('new' | 'old')[], [string, number]]
+  >();
+  expectTypeOf(await typed.take(['tags', t.listOf('new'), t.rest])).toEqualTypeOf<
+    ['tags', 'new'[], [string, number]]
+  >();
+  // @ts-expect-error wrong type of elements
+  await typed.take(['tags', t.listOf(t.int), t.any]);
+  // @ts-expect-error one element has another type
+  await typed.take(['tags', t.any, t.listOf(t.string)]);
+  // @ts-expect-error wrong type in a record
+  await typed.take(['job', t.int, t.record({ path: 5 })]);
+  expectTypeOf(await typed.cancel(['color', t.any])).toEqualTypeOf<number>();
+  const read = await typed.read(['job', t.int, t.any]);
+  if (read !== undefined) expectTypeOf(await typed.cancel(read)).toExtend<number | boolean>();
+  expectTypeOf(await typed.cancel(5)).toEqualTypeOf<boolean>();
+  expectTypeOf(await typed.cancel(await typed.write(done))).toEqualTypeOf<boolean>();
+  // @ts-expect-error misspelled tag
+  await typed.cancel(['colour', t.any]);
+  // @ts-expect-error wrong new tuple
+  await typed.replace(['color', t.any], ['color', 'blue']);
+}
+
+type Json = null | boolean | number | string | Json[] | { [key: string]: Json };
+interface Tree {
+  name: string;
+  children: Tree[];
+}
+
+/** Types without a last level of nesting. */
+async function recursiveTypes(json: Json, tree: Tree): Promise<void> {
+  await space.write(['json', json, tree]);
+  const typed = space as unknown as Space<['json', Json] | ['tree', Tree]>;
+  await typed.write(['json', json]);
+  expectTypeOf(await typed.take(['json', t.any])).toEqualTypeOf<['json', Json]>();
+  expectTypeOf(await typed.take(['tree', t.any])).toEqualTypeOf<['tree', Tree]>();
+}
+
+test('types follow from templates [1.17]', (tt) => {
+  tt.is(typeof recursiveTypes, 'function');
+  tt.is(typeof calls, 'function');
+  tt.is(typeof storedTypes, 'function');
+  tt.is(typeof typedSpaces, 'function');
+  expectTypeOf<
+    MatchedTuple<readonly [typeof t.bigint, typeof t.number, typeof t.float]>
+  >().toEqualTypeOf<[bigint, number, number]>();
+  expectTypeOf<
+    MatchedTuple<readonly [typeof t.timestamp, typeof t.null, typeof t.bool]>
+  >().toEqualTypeOf<[Timestamp, null, boolean]>();
+  const matcher = t.list('a', t.int, t.rest);
+  expectTypeOf<MatchedTuple<[typeof matcher]>>().toEqualTypeOf<[['a', number, ...unknown[]]]>();
+  const strings = t.listOf(t.string);
+  const pairs = t.listOf(t.list(t.string, t.int));
+  const nested = t.listOf(t.listOf(t.oneOf('a', 5)));
+  expectTypeOf<MatchedTuple<[typeof strings, typeof pairs, typeof nested]>>().toEqualTypeOf<
+    [string[], [string, number][], ('a' | 5)[][]]
+  >();
+  const record = t.record({ kind: 'x', size: t.int });
+  expectTypeOf<MatchedTuple<[typeof record]>[0]['size']>().toEqualTypeOf<number>();
+  expectTypeOf<MatchedTuple<[typeof record]>[0]['kind']>().toEqualTypeOf<'x'>();
+  const ranges = [t.atLeast(1), t.lessThan(2n), t.between('a', 'b'), t.atMost(float(1))] as const;
+  expectTypeOf<MatchedTuple<typeof ranges>>().toEqualTypeOf<[number, bigint, string, number]>();
+  const one = t.oneOf('red', 'green', 3);
+  expectTypeOf<MatchedTuple<[typeof one]>>().toEqualTypeOf<['red' | 'green' | 3]>();
+  const ints = [5n, t.oneOf(5n, 'a'), [5n], { n: 5n }, t.list(5n)] as const;
+  expectTypeOf<MatchedTuple<typeof ints>>().toEqualTypeOf<
+    [5n, number | bigint | 'a', [number | bigint], { n: number | bigint }, [5n]]
+  >();
+  const dated = [new Date(), float(1), t.not(1)] as const;
+  expectTypeOf<MatchedTuple<typeof dated>>().toEqualTypeOf<[Timestamp, number, unknown]>();
+});

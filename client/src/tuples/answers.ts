@@ -1,0 +1,329 @@
+/**
+ * Decodes the server's answers to calls with tuples, and keeps the metadata of these tuples. All
+ * functions that read bytes throw DecodeError.
+ */
+import {
+  decodeTuple,
+  decodeValue,
+  limits,
+  malformed,
+  readStatus,
+  type SecondsAndNanos,
+  type Value as StoredValue,
+  Timestamp,
+} from '@tuplet/proto';
+import {
+  IncrementResponse,
+  type Job as JobMessage,
+  RenewResponse,
+  ReplaceResponse,
+  type StoredTuple,
+  TakeManyResponse,
+  WriteManyResponse,
+  WriteResponse,
+  type Written as WrittenMessage,
+} from '@tuplet/proto/contract';
+import { errorOf } from '../engine/status.ts';
+import { TupletError, type WriteOutcome } from '../error.ts';
+import { stateNumbers, type TupleState } from '../calls/options.ts';
+import type { Converter } from './template.ts';
+import type { TupleVersion } from './typed.ts';
+import { fromStored, type Value } from './value.ts';
+import type { Written } from './written.ts';
+
+/** The metadata of a tuple. */
+export interface TupleMeta {
+  /** Id of the tuple. It contains the partition and is never reused. */
+  readonly id: number;
+  readonly partition: number;
+  /** Position in the partition's log where the tuple was last changed. */
+  readonly revision: number;
+  /** How often the tuple was taken and then returned to the space. */
+  readonly deliveries: number;
+  /** When the tuple expires. Undefined if never. */
+  readonly leaseEnd: Timestamp | undefined;
+  /** When the tuple was written, by the partition's clock. */
+  readonly writtenAt: Timestamp | undefined;
+  /** `claimed` for a claimed tuple. Otherwise `ready`, unless the call requested other states. */
+  readonly state: TupleState;
+  /** How often a claim of the tuple has failed: errors and crashes. */
+  readonly failures: number;
+  /**
+   * Set for tuples that have failed, if they come from a read, a take or a claim. A read also sets it
+   * for claimed and delayed tuples, and the event `written` for tuples with a delay.
+   */
+  readonly job: Job | undefined;
+  /** The trace that the tuple was written with, if it comes from a read, a take or a claim. */
+  readonly trace?: Trace;
+  /**
+   * For a tuple that an import or a mirror has written, if it comes from a read, a take or a claim: the id
+   * of its original, or of the first one if that is a copy too.
+   */
+  readonly originalId?: number;
+}
+
+/** The headers of W3C Trace Context. OpenTelemetry's `propagation.extract` accepts this object. */
+export interface Trace {
+  readonly traceparent: string;
+  /** Can be empty. */
+  readonly tracestate: string;
+}
+
+/** Details of a tuple that is claimed, delayed or has failed. */
+export interface Job {
+  /** The session of the worker that has claimed the tuple. Undefined if it is not claimed. */
+  readonly session: number | undefined;
+  /** When the tuple was claimed. Undefined if it is not claimed. */
+  readonly claimedAt: Timestamp | undefined;
+  /** When the tuple becomes ready, or when its claim times out. Undefined if neither applies. */
+  readonly due: Timestamp | undefined;
+  /** How many of its failures were errors, which workers have reported. */
+  readonly errors: number;
+  /** How many of its failures were crashes: the worker has lost the claim. */
+  readonly crashes: number;
+  /** The last 5 reasons for failures, the oldest first. */
+  readonly reasons: readonly string[];
+  /** When it has last failed. Undefined if it has not, or before version 0.8.0. */
+  readonly failedAt: Timestamp | undefined;
+  /** The steps that workers have finished: see `Claim.step`. */
+  readonly steps: readonly Step[];
+  /** The reason that was given to `Space.stop`. Undefined if the job is not stopped. */
+  readonly stopReason: string | undefined;
+}
+
+/** A finished step of the work on a tuple. */
+export interface Step {
+  readonly name: string;
+  /** What it returned. Undefined if it returned nothing. */
+  readonly result: Value | undefined;
+}
+
+/** The result of a read or a take. */
+export interface Found {
+  readonly isCancelled: boolean;
+  readonly tuples: readonly Value[][];
+  readonly ids: readonly number[];
+}
+
+const bounds = { tupleBytesMax: limits.tupleBytesMax };
+const stateNames = Object.keys(stateNumbers) as TupleState[];
+const cancelledOutcome = 3;
+
+/** A constructor that returns its argument. A subclass then adds its private fields to `target`. */
+const Host = function host(target: object): object {
+  return target;
+} as unknown as new (
+  target: object,
+) => object;
+
+/**
+ * Stores the metadata of a tuple in a private field of its array. Copies of the array do not have
+ * it, and it is invisible when properties are listed or compared. A non-enumerable property would
+ * cost ten times as much.
+ */
+class Marked extends Host {
+  readonly #meta: TupleMeta;
+
+  constructor(tuple: object, meta: TupleMeta) {
+    super(tuple);
+    this.#meta = meta;
+  }
+
+  static metaOf(tuple: object | undefined): TupleMeta | undefined {
+    const target: object = Object(tuple);
+    return #meta in target ? target.#meta : undefined;
+  }
+}
+
+/**
+ * Returns the metadata of a tuple that this SDK returned: id, partition, revision, state and more,
+ * as they were at that time. Returns undefined for any other array, and for undefined.
+ */
+export function metaOf(tuple: readonly unknown[] | undefined): TupleMeta | undefined {
+  return Marked.metaOf(tuple);
+}
+
+/** A tuple that this SDK returned, or the id of a tuple. */
+export type TupleReference = readonly unknown[] | number | { readonly id: number };
+
+export function idOf(tuple: TupleReference): number {
+  if (typeof tuple === 'number') return tuple;
+  const meta: { readonly id: number } | undefined = isTuple(tuple) ? metaOf(tuple) : tuple;
+  if (typeof meta?.id === 'number') return meta.id;
+  throw new TupletError({
+    reason: 'VALUE_OUT_OF_RANGE',
+    code: 'INVALID_ARGUMENT',
+    definite: true,
+    retryable: false,
+    message: 'must be a tuple that this SDK returned, or the id of a tuple',
+    field: 'tuple_id',
+  });
+}
+
+export function isVersion<Version = TupleVersion>(target: unknown): target is Version {
+  return typeof target === 'object' && target !== null && 'revision' in target;
+}
+
+function isTuple(tuple: object): tuple is readonly unknown[] {
+  return Array.isArray(tuple);
+}
+
+/** Converts a timestamp. Returns undefined if there is none. */
+export function timestampOf(message: SecondsAndNanos | null): Timestamp | undefined {
+  return message === null ? undefined : new Timestamp(message.seconds, message.nanos);
+}
+
+/** Returns every value as it is stored, with floats as Float. */
+export const asStored: Converter = { convert: () => {} };
+
+/** Decodes the values of a tuple. Accepts any size. */
+export function valuesOf(bytes: Uint8Array, converter: Converter | undefined): Value[] {
+  const stored = decodeTuple(bytes, bounds);
+  // Change the array in place. Values that need no conversion stay in it.
+  const values = stored as Value[];
+  for (let i = 0; i < stored.length; i += 1) {
+    const value = stored[i] as StoredValue;
+    if (typeof value === 'object' && value !== null)
+      values[i] = fromStored(value, converter === asStored);
+  }
+  converter?.convert(values, bytes);
+  return values;
+}
+
+function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
+  const { sessionId, claimedAt, due, reasons, failedAt, crashes, steps, stopReason } = message;
+  return {
+    session: sessionId === 0 ? undefined : sessionId,
+    claimedAt: timestampOf(claimedAt),
+    due: timestampOf(due),
+    errors: failures - crashes,
+    crashes,
+    reasons,
+    failedAt: timestampOf(failedAt),
+    steps: steps.map(({ name, result }) => ({
+      name,
+      result: result === null ? undefined : fromStored(decodeValue(result), isExact),
+    })),
+    stopReason: stopReason || undefined,
+  };
+}
+
+/** Decodes the values of a stored tuple and attaches its metadata. */
+export function tupleOf(stored: StoredTuple, converter: Converter | undefined): Value[] {
+  if (stored.tuple === null) throw malformed('a tuple in the answer has no fields');
+  return withMeta(valuesOf(stored.tuple, converter), stored, converter === asStored);
+}
+
+/** Attaches the metadata of a stored tuple to its values. */
+export function withMeta(values: Value[], stored: StoredTuple, isExact = false): Value[] {
+  let meta: TupleMeta = {
+    id: stored.tupleId,
+    partition: stored.partition,
+    revision: stored.revision,
+    deliveries: stored.deliveries,
+    leaseEnd: timestampOf(stored.leaseEnd),
+    writtenAt: timestampOf(stored.writtenAt),
+    state: stateNames[stored.state - 1] ?? 'ready',
+    failures: stored.failures,
+    job: stored.job === null ? undefined : jobOf(stored.job, stored.failures, isExact),
+  };
+  if (stored.trace !== null) meta = { ...meta, trace: stored.trace };
+  if (stored.originalId !== 0) meta = { ...meta, originalId: stored.originalId };
+  new Marked(values, meta);
+  return values;
+}
+
+/**
+ * Decodes the answer of a read or take. Both use the same field numbers, and a
+ * single tuple is encoded like a list with one element.
+ */
+export function readFound(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  template: Converter | undefined,
+): Found {
+  const { outcome, found } = TakeManyResponse.decodeRun(bytes, start, end);
+  return {
+    isCancelled: outcome === cancelledOutcome,
+    tuples: found.map((stored) => tupleOf(stored, template)),
+    ids: found.map((stored) => stored.tupleId),
+  };
+}
+
+function writtenOf(message: WrittenMessage): Written {
+  const { tupleId, partition, revision, leaseEnd } = message;
+  return { id: tupleId, partition, revision, leaseEnd: timestampOf(leaseEnd) };
+}
+
+/** Decodes the answer of Write or WriteIfAbsent. Undefined if nothing was written. */
+export function readWriteAnswer(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Written | undefined {
+  const { written } = WriteResponse.decodeRun(bytes, start, end);
+  return written === null ? undefined : writtenOf(written);
+}
+
+/** Decodes the answer of Write. */
+export function readSureWrite(bytes: Uint8Array, start: number, end: number): Written {
+  const written = readWriteAnswer(bytes, start, end);
+  if (written === undefined)
+    throw malformed('the answer to a write does not describe the written tuple');
+  return written;
+}
+
+/** Decodes the answer to one attempt of WriteMany. */
+export function readOutcomes(bytes: Uint8Array, start: number, end: number): WriteOutcome[] {
+  const { outcomes } = WriteManyResponse.decodeRun(bytes, start, end);
+  return outcomes.map(({ kind }) => {
+    if (kind === null) throw malformed('a tuple of a batch has neither a result nor an error');
+    if (kind.kind === 'written') return { kind: 'written', written: writtenOf(kind.value) };
+    return { kind: 'failed', error: errorOf(readStatus(kind.value)) };
+  });
+}
+
+/** The result of `replace`. */
+export interface Replaced<Tuple> {
+  /** The new tuple. */
+  readonly written: Written;
+  /** The old tuple. */
+  readonly replaced: Tuple;
+}
+
+/** Decodes the answer of Replace. Undefined if nothing matched. */
+export function readReplaced(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  template: Converter | undefined,
+): Replaced<Value[]> | undefined {
+  const { written, replaced } = ReplaceResponse.decodeRun(bytes, start, end);
+  if (written === null) return undefined;
+  if (replaced === null) throw malformed('the answer to a replace does not contain the old tuple');
+  return { written: writtenOf(written), replaced: tupleOf(replaced, template) };
+}
+
+/** Decodes the answer of Increment. Undefined if nothing matched. */
+export function readIncremented(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  converter: Converter,
+): Value[] | undefined {
+  const { found } = IncrementResponse.decodeRun(bytes, start, end);
+  return found === null ? undefined : tupleOf(found, converter);
+}
+
+/** The result of `renew`. */
+export interface Renewed {
+  /** When the tuple now expires. Undefined if never. */
+  readonly leaseEnd: Timestamp | undefined;
+}
+
+/** Decodes the answer of Renew. Undefined if the tuple no longer exists. */
+export function readRenewed(bytes: Uint8Array, start: number, end: number): Renewed | undefined {
+  const { renewed, leaseEnd } = RenewResponse.decodeRun(bytes, start, end);
+  return renewed ? { leaseEnd: timestampOf(leaseEnd) } : undefined;
+}

@@ -1,0 +1,167 @@
+/** Converts JavaScript values to stored ones and back, and rejects those that cannot be stored. */
+import { isDate, isUint8Array } from 'node:util/types';
+import { EncodeError, Float, limits, type Value as StoredValue, Timestamp } from '@tuplet/proto';
+import { TupletError } from '../error.ts';
+
+/**
+ * A value in a result. An int is a `number` up to ±(2^53−1), and a `bigint` beyond. A float is a
+ * `number`, and a record is a plain object.
+ */
+export type Value =
+  | null
+  | boolean
+  | number
+  | bigint
+  | string
+  | Uint8Array
+  | Timestamp
+  | readonly Value[]
+  | { readonly [key: string]: Value };
+
+/** An object with any properties, except collections, promises and functions. */
+type PlainObject = object & {
+  readonly [Symbol.iterator]?: never;
+  readonly then?: never;
+  readonly call?: never;
+};
+
+/**
+ * A value that can be written. A whole `number` up to ±(2^53−1) becomes an int, any other number a
+ * float. `float(x)` always becomes a float, a `bigint` becomes a 64-bit int, and a Date becomes a
+ * timestamp. A plain object becomes a record. Properties that are undefined are omitted.
+ */
+export type Writable =
+  | null
+  | boolean
+  | number
+  | bigint
+  | Float
+  | string
+  | Uint8Array
+  | Timestamp
+  | Date
+  | readonly Writable[]
+  | { readonly [key: string]: Writable }
+  | PlainObject;
+
+/** Marks a number as a float: `float(1)` is stored as 1.0, not as the int 1. */
+export function float(value: number): Float {
+  return new Float(value);
+}
+
+function reject(
+  reason: 'VALUE_WITHOUT_KIND' | 'NESTED_TOO_DEEP' | 'TIMESTAMP_OUT_OF_RANGE',
+  message: string,
+): never {
+  throw new EncodeError({ reason, field: '', message });
+}
+
+/** Converts a value for @tuplet/proto. Throws EncodeError if it cannot be stored. */
+export function toStored(value: Writable, depth = 0): StoredValue {
+  if (typeof value !== 'object' || value === null) return value;
+  if (value instanceof Float || value instanceof Timestamp) return value;
+  // `instanceof` fails for objects from another realm. Jest runs tests in one.
+  if (isUint8Array(value)) return ownBytes(value);
+  if (isDate(value)) {
+    const ms = value.getTime();
+    if (Number.isNaN(ms)) reject('TIMESTAMP_OUT_OF_RANGE', 'cannot store an invalid Date');
+    return Timestamp.fromMilliseconds(ms);
+  }
+  // Without this limit, an object that contains itself would cause an endless loop.
+  if (depth >= limits.valueDepthMax) {
+    reject('NESTED_TOO_DEEP', `value nests deeper than ${limits.valueDepthMax} levels`);
+  }
+  if (isList(value)) return value.map((element) => toStored(element, depth + 1));
+  rejectInstance(value);
+  const entries = new Map<string, StoredValue>();
+  for (const [key, inner] of Object.entries(value))
+    if (inner !== undefined) entries.set(key, toStored(inner, depth + 1));
+  return entries;
+}
+
+/** Copies the bytes to a Uint8Array of this realm. */
+function ownBytes(bytes: Uint8Array): Uint8Array {
+  if (bytes instanceof Uint8Array) return bytes;
+  const { buffer, byteOffset, length } = bytes as Uint8Array;
+  return new Uint8Array(buffer, byteOffset, length);
+}
+
+/**
+ * Rejects instances of classes. The prototype of a plain object is null or the `Object.prototype`
+ * of any realm.
+ */
+function rejectInstance(value: object): void {
+  const prototype: object | null = Object.getPrototypeOf(value);
+  if (prototype === null || Object.getPrototypeOf(prototype) === null) return;
+  const name: unknown = prototype.constructor?.name;
+  if (name === 'Promise') reject('VALUE_WITHOUT_KIND', 'cannot store a Promise; await it first');
+  reject('VALUE_WITHOUT_KIND', `cannot store an instance of ${name}; use a plain object`);
+}
+
+function isList(value: object): value is readonly Writable[] {
+  return Array.isArray(value);
+}
+
+/** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */
+export function toStoredFields(fields: readonly Writable[]): readonly StoredValue[] {
+  // Without this check, a string would count as a list of its characters.
+  if (!Array.isArray(fields)) reject('VALUE_WITHOUT_KIND', 'a tuple must be a list of values');
+  for (let i = 0; i < fields.length; i += 1) {
+    const field = fields[i];
+    if (typeof field === 'object' && field !== null) return convertFields(fields);
+  }
+  return fields as readonly StoredValue[];
+}
+
+function convertFields(fields: readonly Writable[]): readonly StoredValue[] {
+  return fields.map((field, index) => {
+    try {
+      return toStored(field);
+    } catch (error) {
+      if (!(error instanceof EncodeError)) throw error;
+      throw new EncodeError({ ...error.problem, field: `fields[${index}]` });
+    }
+  });
+}
+
+/**
+ * Converts a received value for the program. Copies bytes, because the message is not kept. With
+ * `isExact`, floats stay instances of Float.
+ */
+export function fromStored(value: StoredValue, isExact = false): Value {
+  if (typeof value !== 'object' || value === null) return value;
+  if (value instanceof Float) return isExact ? (value as unknown as Value) : value.value;
+  if (value instanceof Uint8Array) return new Uint8Array(value);
+  if (value instanceof Timestamp) return value;
+  if (!(value instanceof Map))
+    return (value as readonly StoredValue[]).map((inner) => fromStored(inner, isExact));
+  const record: Record<string, Value> = {};
+  for (const [key, inner] of value as ReadonlyMap<string, StoredValue>) {
+    if (key !== '__proto__') record[key] = fromStored(inner, isExact);
+    else {
+      // An assignment to `__proto__` would set the prototype.
+      const own = {
+        value: fromStored(inner, isExact),
+        enumerable: true,
+        writable: true,
+        configurable: true,
+      };
+      Object.defineProperty(record, key, own);
+    }
+  }
+  return record;
+}
+
+/** Returns the error for invalid arguments. The client has sent nothing. */
+export function invalidArgument(error: unknown): TupletError {
+  if (error instanceof TupletError) return error;
+  const info = { code: 'INVALID_ARGUMENT', definite: true, retryable: false } as const;
+  if (error instanceof EncodeError) {
+    const { reason, field } = error.problem;
+    const { message } = error;
+    return new TupletError({ ...info, reason, message, field: field === '' ? undefined : field });
+  }
+  // An argument has the wrong type, or a getter in it has thrown.
+  const message = `invalid argument: ${error}`;
+  return new TupletError({ ...info, reason: 'REQUEST_INVALID', message, cause: error });
+}

@@ -1,0 +1,88 @@
+/** What a program gives to a worker: its handler and its options. */
+import type { Claim } from '../claims/claim.ts';
+import type { WritableTuple } from '../tuples/typed.ts';
+
+/** The tuples that a handler returns, if any. */
+export type Results<Result = WritableTuple> = readonly Result[] | undefined;
+
+// biome-ignore lint/suspicious/noConfusingVoidType: `() => {}` returns void for TypeScript 5.
+export type Returned<Result> = Results<Result> | void;
+
+/**
+ * Does the work for a tuple and returns the results, if any. The results are written and the
+ * claimed tuple is removed in one step. If the handler throws, the claim fails with the error's
+ * message, and the tuple is retried later. If it returns results that can never be stored, such as a
+ * Map, the tuple is dead at once. To decide that yourself, throw a Failure. A handler can also end the
+ * claim itself.
+ */
+export type Handler<Tuple, Result = WritableTuple> = (
+  tuple: Tuple,
+  claim: Claim<Tuple, Result>,
+) => Returned<Result> | Promise<Returned<Result>>;
+
+/** Ends a job that cannot be completed, and returns the results, if any. See `onDead`. */
+export type EndHandler<Tuple, Result = WritableTuple> = (
+  tuple: Tuple,
+  reason: string,
+  claim: Claim<Tuple, Result>,
+) => Returned<Result> | Promise<Returned<Result>>;
+
+/** Options of `worker`. */
+export interface WorkerOptions<Tuple, Result = WritableTuple> {
+  /**
+   * How many handlers can run at the same time, 1 to 4,096. Default: 1. Handlers that block the
+   * event loop run one after the other. If you set `timeoutMs` for such handlers, keep
+   * `concurrency: 1`: otherwise the other claimed tuples time out while they wait.
+   */
+  readonly concurrency?: number;
+  /**
+   * A handler must finish within this many ms. Default: no limit. After that, `claim.signal`
+   * aborts, and another worker can get the tuple. If the handler still runs 5 seconds later, the
+   * worker reports this to `onFailure` and no longer waits for it. If more than `concurrency`
+   * handlers hang like this for a minute, `done` rejects.
+   */
+  readonly timeoutMs?: number;
+  /** See ClaimOptions. */
+  readonly stallTimeoutMs?: number;
+  /** See ClaimOptions. */
+  readonly maxFailures?: number;
+  /** See ClaimOptions. */
+  readonly maxCrashes?: number;
+  /**
+   * Called when a handler has thrown an error, when its results could not be written, for example
+   * with CLAIM_LOST because it took too long, or when it still runs 5 seconds after its claim has
+   * ended. Must not throw. Default: prints a warning.
+   */
+  readonly onFailure?: (error: unknown, claim: Claim<Tuple, Result>) => void;
+  /**
+   * Runs instead of the handler when a job would be dead, because of errors, crashes, `Space.stop`, its
+   * deadline, or a Failure with `retry: false`. `claim.steps` has the steps to undo. The results are written
+   * exactly once, together with the removal of the job.
+   *
+   * If it throws or its process dies, it runs again, and the handler never does. So put its own actions
+   * into `claim.step`. After a Failure with `retry: false`, the job is dead, and `redrive` runs it again.
+   *
+   * All workers of these jobs need this option. It does not run for jobs that expire or are removed
+   * with `cancel`.
+   */
+  readonly onDead?: EndHandler<Tuple, Result>;
+  /**
+   * A job must be done this many ms after it was written, including its delay and all attempts. After
+   * that, `claim.signal` aborts, no further step begins, and the job ends with `onDeadline` or `onDead`.
+   * If neither is set, it is dead. The worker needs the right to read. Default: no limit.
+   */
+  readonly deadlineMs?: number;
+  /** Like `onDead`, for jobs that have missed `deadlineMs`. Default: `onDead`. */
+  readonly onDeadline?: EndHandler<Tuple, Result>;
+}
+
+/** Options of `worker` for batches. `Size` is the type of `batch`. */
+export interface BatchOptions<Size extends number | undefined = number> {
+  /**
+   * The handler gets up to this many jobs at a time, 1 to 1,000: see BatchHandler. `concurrency` and
+   * `timeoutMs` then apply to whole batches. Default: it gets a single job.
+   */
+  readonly batch?: Size;
+  /** How long the first job of a batch waits for further ones, in ms. Default: 0. */
+  readonly waitMs?: number;
+}

@@ -1,0 +1,44 @@
+import type { Clock } from '../src/base/environment.ts';
+import {
+  ClusterEventReader,
+  type EventsSources,
+} from '../src/node/notify/cluster-event-reader.ts';
+import type { EventSources } from '../src/node/notify/event-sources.ts';
+import type { EventHost } from '../src/node/peer-rpc/handlers.ts';
+
+/**
+ * The event logs of a host that has a replica of each partition. `readIndex` asks the leaders. By
+ * default, the host leads all partitions.
+ */
+export function ownEventSources(
+  host: Pick<EventHost, 'stateOfPartition' | 'onApplied' | 'eventBytesMax'>,
+  clusterId: string,
+  clock: Clock,
+  // The host answers only after it has applied an entry, so the local index is the end.
+  readIndex: EventsSources['readIndex'] = (partition, answer) =>
+    answer(host.stateOfPartition(partition).appliedIndex),
+): EventSources {
+  const { eventBytesMax } = host;
+  const sources: EventsSources = {
+    clock,
+    host: {
+      eventBytesMax,
+      hasReplica: () => true,
+      stateOfPartition: (partition) => host.stateOfPartition(partition),
+      onApplied: (partition, run) => host.onApplied(partition, run),
+    },
+    invoke: () => undefined,
+    isOwn: () => true,
+    isOnlyVoter: () => true,
+    others: () => [],
+    readIndex,
+    onChange: () => () => undefined,
+  };
+  return {
+    clusterId,
+    levelProblem: () => undefined,
+    eventBytesMax,
+    open: (...what) => new ClusterEventReader(sources, ...what),
+    nowMs: () => clock.monotonicMs(),
+  };
+}

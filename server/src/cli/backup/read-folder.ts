@@ -1,0 +1,212 @@
+/** Reads the contents of a cluster from the data folder of one of its servers, without a server. */
+
+import { statSync } from 'node:fs';
+import { type Disk, DiskError } from '../../base/environment.ts';
+import { FormatError } from '../../base/format-error.ts';
+import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts';
+import { encodeMessage } from '../../base/wire-fields.ts';
+import { partitionIds } from '../../core/cluster/partition-ids.ts';
+import { mapGroup } from '../../core/cluster/placements.ts';
+import { PartitionState } from '../../core/partition/partition-state.ts';
+import { removeTuple } from '../../core/partition/tuple-lifecycle.ts';
+import { loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
+import { spilledIn } from '../../node/groups/repair/records.ts';
+import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
+import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
+import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
+import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';
+import { hostChecksum } from '../../node/system/checksum.ts';
+import { HostDisk } from '../../node/system/disk.ts';
+import { writeClusterMapState } from '../../schema/gen/map.ts';
+import { folderOf, furtherProcessesIn } from '../processes/folders.ts';
+import { BackupError } from './backup-error.ts';
+import {
+  type ClusterRead,
+  type ClusterReader,
+  type GroupRead,
+  readMapState,
+  readPartition,
+} from './read-cluster.ts';
+
+/** Errors that concern the data folder. Those of the reader can concern other files. */
+const folderErrors = [DiskError, FileDamaged, FormatError, NothingToSurvey, SnapshotDamaged];
+
+/**
+ * Reads the map and all partitions. Changes nothing in the folder. `onLoss` is called with what is
+ * certainly missing, and can throw. Missing partitions are then empty. Rejects with BackupError and
+ * any error of the callbacks.
+ */
+export async function readFolder(
+  folder: string,
+  onLoss: (what: string) => void,
+  reader: ClusterReader,
+): Promise<ClusterRead> {
+  const folders = [1, ...furtherProcessesIn(folder)].map((process) => folderOf(folder, process));
+  try {
+    return await inDataFolders(folders, (disks) => readGroups(disks, folder, onLoss, reader));
+  } catch (error) {
+    if (!folderErrors.some((each) => error instanceof each)) throw error;
+    const { message } = error as Error;
+    const isUsed = error instanceof DiskError && error.kind === 'locked';
+    const text = isUsed ? `${message}; stop it first` : `data folder ${folder}: ${message}`;
+    throw new BackupError(text, { cause: error });
+  }
+}
+
+async function readGroups(
+  disks: readonly Disk[],
+  folder: string,
+  onLoss: (what: string) => void,
+  reader: ClusterReader,
+): Promise<ClusterRead> {
+  const { kept, damage } = await surveyAll(disks);
+  const options = { checksum: hostChecksum };
+  const stores = await Promise.all(disks.map((disk) => FileStore.open(disk, options)));
+  /** Each process has its own files. A missing group needs none. */
+  const filesOf = (group: GroupId): FileStore =>
+    stores[Math.max(0, disks.indexOf(kept.get(group)?.disk as Disk))] as FileStore;
+  const load = async (group: GroupId): Promise<RecoveredState> => {
+    const found = kept.get(group);
+    if (found === undefined) return new RecoveredState();
+    return await loadLastCopy(found.disk, hostChecksum, found, (at) => filesOf(group).read(at));
+  };
+  const map = (await load(mapGroup)).map.state();
+  const { partitions, epoch, nextSpaceId } = map;
+  if (partitions === 0)
+    throw new BackupError(`${folder} has no cluster map: use the folder of another node`);
+  const missing = partitionIds(partitions).filter((partition) => !kept.has(partition));
+  const losses = [
+    ...(missing.length === 0
+      ? []
+      : [`${missing.length} of ${partitions} partitions are missing (${missing.join(', ')})`]),
+    ...(damage === undefined ? [] : [damage]),
+  ];
+  if (losses.length > 0) onLoss(losses.join('; '));
+  const groups: GroupRead[] = [];
+  let homeless = 0;
+  for (const partition of partitionIds(partitions)) {
+    const recovered = await load(partition);
+    const state = recovered.states.get(partition) ?? emptyState(partition, epoch);
+    // After the level was lowered, some of the data can still need the higher one.
+    const level = Math.max(state.level, recovered.pastOf(partition).dataLevel);
+    const files = filesOf(partition);
+    const loss = removeDamaged(state, files);
+    if (loss !== undefined) onLoss(loss);
+    const chunks = withRecords(chunksOf(state, level, reader.signal), files);
+    const read = await readPartition(partition, chunks, { ...reader, onLoss });
+    await reader.end?.(read, partitions);
+    groups.push(read);
+    for (const [id, tuples] of read.bySpace) if (id >= nextSpaceId) homeless += tuples;
+  }
+  // The map of this node can be older than its partitions.
+  if (homeless > 0) onLoss(`${homeless} tuples are in spaces that this node does not know yet`);
+  const { read } = await readMapState([encodeMessage(writeClusterMapState, map)], reader);
+  await reader.end?.(read, partitions);
+  return { map, groups: [read, ...groups] };
+}
+
+/** The groups of all processes of a server. A group that was moving has two copies: the newer one counts. */
+async function surveyAll(disks: readonly Disk[]): Promise<{
+  readonly kept: ReadonlyMap<GroupId, KeptGroup & { readonly disk: Disk }>;
+  readonly damage: string | undefined;
+}> {
+  const kept = new Map<GroupId, KeptGroup & { readonly disk: Disk }>();
+  let damage: string | undefined;
+  for (const disk of disks) {
+    const found = await survey(disk, hostChecksum).catch((error: unknown) => {
+      // The partitions of this process are reported as missing, if it had any.
+      if (disks.length > 1 && error instanceof NothingToSurvey) return undefined;
+      throw error;
+    });
+    damage ??= found?.damage;
+    for (const [group, copy] of found?.kept ?? []) {
+      const other = kept.get(group);
+      if (other === undefined || isNewer(copy, other)) kept.set(group, { ...copy, disk });
+    }
+  }
+  return { kept, damage };
+}
+
+/** Compares the ends of two logs, as Raft does for a vote (Ongaro 2014, 3.6.1). */
+function isNewer(one: KeptGroup, other: KeptGroup): boolean {
+  const endOf = ({ entries, snapshot }: KeptGroup) =>
+    entries.at(-1) ?? snapshot ?? { term: 0, index: 0 };
+  const [its, others] = [endOf(one), endOf(other)];
+  return its.term === others.term ? its.index > others.index : its.term > others.term;
+}
+
+/** Locks data folders while `run` uses them. */
+function inDataFolders<Result>(
+  [folder, ...others]: readonly string[],
+  run: (disks: readonly Disk[]) => Promise<Result>,
+): Promise<Result> {
+  if (folder === undefined) return run([]);
+  return inDataFolder(folder, (disk) => inDataFolders(others, (disks) => run([disk, ...disks])));
+}
+
+/** Removes what cannot be read from the files. Returns a text about the tuples, if there are any. */
+function removeDamaged(state: PartitionState, files: FileStore): string | undefined {
+  let count = 0;
+  let first: FileDamaged | undefined;
+  for (const spilled of spilledIn(state)) {
+    const records = spilled?.addresses.map((address) => files.peek(address)) ?? [];
+    const damage = records.find((record) => record instanceof FileDamaged);
+    if (spilled === undefined || damage === undefined) continue;
+    const [contents] = records;
+    // Of a block, only the filter may be damaged.
+    if (contents instanceof Uint8Array) spilled.restore(unpackRecord(contents));
+    else if (spilled.abandon !== undefined) spilled.abandon();
+    else {
+      first ??= damage;
+      count += 1;
+      removeTuple(state, state.tuples.rowOf(spilled.key.id as TupleId));
+    }
+  }
+  return first && `partition ${state.partition} has lost ${count} of its tuples: ${first.message}`;
+}
+
+/** Locks a data folder while `run` uses it. Rejects if the folder is missing or in use. */
+async function inDataFolder<Result>(
+  folder: string,
+  run: (disk: HostDisk) => Promise<Result>,
+): Promise<Result> {
+  const place = statSync(folder, { throwIfNoEntry: false });
+  if (place?.isDirectory() !== true)
+    throw new NothingToSurvey(
+      place === undefined ? 'the folder does not exist' : 'it is not a folder',
+    );
+  const disk = await HostDisk.open(folder);
+  const release = await disk.lock();
+  try {
+    return await run(disk);
+  } finally {
+    release();
+  }
+}
+
+function* chunksOf(
+  state: PartitionState,
+  level: number,
+  signal: AbortSignal,
+): Generator<Uint8Array> {
+  const cut = state.beginSnapshot(level);
+  for (let chunk = cut.next(); chunk !== undefined; chunk = cut.next()) {
+    signal.throwIfAborted();
+    yield chunk;
+  }
+}
+
+/**
+ * An empty partition in place of a missing one. Its ids and outbox message numbers continue above
+ * those that the missing one has assigned, because clients and other partitions may know them: each
+ * restore raises them and the epoch by `restoredIdsSkipped`.
+ */
+function emptyState(partition: PartitionId, epoch: number): PartitionState {
+  const state = new PartitionState({ partition });
+  // The log of a restored partition continues at this index, so it cannot be 0.
+  state.appliedIndex = 1 as LogIndex;
+  state.tupleCounter = epoch;
+  state.sessionCounter = epoch;
+  state.outbox.skipNumbers(epoch);
+  return state;
+}

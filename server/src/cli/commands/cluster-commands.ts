@@ -1,0 +1,399 @@
+/**
+ * `tuplet cluster`: adds, drains, replaces and removes nodes and machines, moves leaderships, and completes
+ * upgrades.
+ */
+import type { ClusterDescription, ClusterNode, NodeState } from '@tuplet/client';
+import { groupsText } from '@tuplet/proto';
+import { isEmpty, isMoving, partitionsOn, problemsOf } from '@tuplet/tools/commands/cluster-health';
+import { addStatus } from '@tuplet/tools/commands/status-command';
+import { parseCount } from '@tuplet/tools/duration';
+import { exitCodes } from '@tuplet/tools/exit';
+import {
+  argumentOf,
+  namesOf,
+  numbersOf,
+  titleOf,
+  type Unit,
+  unitCalled,
+  unitsOf,
+} from '@tuplet/tools/machines';
+import { pause } from '@tuplet/tools/pause';
+import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
+import { say } from '@tuplet/tools/terminal';
+import type { Command } from 'commander';
+import { levels, levelsText, oldClusterAdvice, supports } from '../../schema/levels.ts';
+import { version } from '../../version.ts';
+import { addUp } from './cluster-up.ts';
+
+/** Pause between two status requests while a command waits, in ms. */
+const pollMs = 500;
+/** How often `upgrade` asks again while a node has an old version. It may just have been restarted. */
+const upgradePollsMax = 10;
+
+/**
+ * A command that waits for the state `member` needs this many such answers in a row, because a node
+ * can answer with an outdated state.
+ */
+const memberPolls = 3;
+
+/** Turns a single node into the first node of a cluster. */
+const firstCommand =
+  'tuplet serve --node 1 --founders 1=FIRST:7448 --listen FIRST:7447 --data FOLDER';
+
+export function addClusterCommands(program: Command): void {
+  const cluster = program.command('cluster').description('show and change a cluster');
+  addUp(cluster);
+  addStatus(cluster);
+  addAdd(cluster);
+  addLeave(cluster, 'drain', 'draining', {
+    description:
+      'move all replicas away from a node or a machine, for example before you remove it',
+    noWait: 'do not wait until the node is empty',
+    done: 'is draining',
+    lines: ['cluster drain node-2', 'cluster drain 2 --no-wait'],
+  });
+  addChange(cluster, 'undrain', 'member', {
+    description: 'cancel a drain: the node or machine gets replicas again',
+    done: 'is a member again',
+  });
+  addLeave(cluster, 'replace', 'gone', {
+    description:
+      'move the replicas of a failed node or machine to others now, without waiting for --replace-after',
+    noWait: 'do not wait until other nodes have its replicas',
+    done: 'is being replaced',
+    lines: [
+      'cluster replace node-2',
+      'cluster remove node-2         # when it has no replicas any more',
+    ],
+  });
+  addChange(cluster, 'remove', 'removed', {
+    description: 'remove an empty node or machine; it cannot come back with its data',
+    done: 'is removed; if its process still runs, it exits',
+  });
+  addTransfer(cluster);
+  addAcceptLoss(cluster);
+  addUpgrade(cluster);
+  addDowngrade(cluster);
+}
+
+function addAdd(cluster: Command): void {
+  clientCommand(cluster, 'add', 'print the command that starts one more node')
+    .addHelpText('after', examples('cluster add -s tuplet://a:7447'))
+    .action(
+      withClient(async ({ client, show }) => {
+        const { nodes } = await client.admin.describeCluster();
+        const seeds = nodes
+          .filter((node) => node.state !== 'removed' && node.reachable && node.peerAddress !== '')
+          .map(({ peerAddress }) => peerAddress);
+        const isSingle = seeds.length === 0;
+        const joined = isSingle ? 'FIRST:7448' : seeds.join(',');
+        const command = `tuplet serve --join ${joined} --listen-peer HOST:7448 --listen HOST:7447 --data FOLDER`;
+        show(
+          { seeds, ...(isSingle ? { first: firstCommand } : {}), command },
+          `${
+            isSingle
+              ? `This is a single node. To turn it into a cluster, restart it with this command on the same data folder. FIRST is the host that other nodes connect to:\n  ${firstCommand}\n\n`
+              : ''
+          }Run this on the new machine with an empty folder. HOST is the new machine:
+  ${command}
+Add the other options of your nodes: for certificates and access control, or --insecure, and for example
+--listen-http. For --name, --machine, --zone and --advertise see \`tuplet serve --help\`.`,
+        );
+      }),
+    );
+}
+
+/** Adds a command that moves all replicas away from a node, and waits until that is done. */
+function addLeave(
+  cluster: Command,
+  name: string,
+  state: NodeState,
+  words: {
+    readonly description: string;
+    readonly noWait: string;
+    readonly done: string;
+    readonly lines: readonly string[];
+  },
+): void {
+  clientCommand(cluster, `${name} <node>`, words.description)
+    .option('--no-wait', words.noWait)
+    .addHelpText('after', examples(...words.lines))
+    .action(
+      withClient(async (session, text: string, { wait }: { readonly wait: boolean }) => {
+        const described = await session.client.admin.describeCluster();
+        const unit = await setState(session, described, withOthers(described, text), state);
+        return wait
+          ? await emptied(session, unit, argumentOf(described, unit))
+          : told(session, unit, words.done);
+      }),
+    );
+}
+
+function addChange(
+  cluster: Command,
+  name: string,
+  state: NodeState,
+  words: { readonly description: string; readonly done: string },
+): void {
+  clientCommand(cluster, `${name} <node>`, words.description)
+    .addHelpText('after', examples(`cluster ${name} node-2`))
+    .action(
+      withClient(async (session, text: string) => {
+        const described = await session.client.admin.describeCluster();
+        const unit = await setState(session, described, unitCalled(described, text), state);
+        return told(session, unit, words.done);
+      }),
+    );
+}
+
+/**
+ * Sets the state of a node, or of all nodes of a machine. Begins with those for which the cluster will
+ * reject it, so that such a command changes nothing.
+ */
+async function setState(
+  { client }: Session,
+  described: ClusterDescription,
+  { name, nodes }: Unit,
+  state: NodeState,
+): Promise<Unit> {
+  const isRejected = ({ node, reachable }: ClusterNode): number =>
+    Number(state === 'gone' ? reachable : !isEmpty(described, node));
+  for (const { node } of nodes.toSorted((one, other) => isRejected(other) - isRejected(one)))
+    await client.admin.setNodeState(node, state);
+  const [first, ...others] = nodes;
+  return { name, nodes: [{ ...first, state }, ...others.map((each) => ({ ...each, state }))] };
+}
+
+function addTransfer(cluster: Command): void {
+  clientCommand(
+    cluster,
+    'transfer',
+    'make a node the leader of a partition; it must have a replica',
+  )
+    .argument('<partition>', 'number of the partition; 0 is the cluster map', parseCount(0))
+    .argument('<node>', 'name or number of the node, or name of its machine')
+    .addHelpText('after', examples('cluster transfer 7 node-3'))
+    .action(
+      withClient(async ({ client, show }, partition: number, text: string) => {
+        const described = await client.admin.describeCluster();
+        const last = described.groups.length - 1;
+        if (partition > last)
+          throw new Error(
+            `no partition ${partition}: choose 1 to ${last}, or 0 for the cluster map`,
+          );
+        const { nodes } = unitCalled(described, text);
+        const replicas = described.groups[partition]?.replicas ?? [];
+        const { node, name } =
+          nodes.find((each) =>
+            replicas.some(({ node, role }) => node === each.node && role === 'voter'),
+          ) ?? nodes[0];
+        await client.admin.transferLeadership(partition, node);
+        show({ partition, leader: node }, `${name} leads ${groupsText([partition])}`);
+      }),
+    );
+}
+
+function addAcceptLoss(cluster: Command): void {
+  clientCommand(
+    cluster,
+    'accept-loss',
+    'accept that tuples were lost in damaged files, so that backups succeed again',
+  )
+    .addHelpText('after', examples('cluster accept-loss'))
+    .action(
+      withClient(async ({ client, show }) => {
+        await client.admin.acceptLoss();
+        show({ accepted: true }, 'accepted the loss of tuples; their alarm ends within a minute');
+      }),
+    );
+}
+
+function addUpgrade(cluster: Command): void {
+  clientCommand(
+    cluster,
+    'upgrade',
+    'complete an upgrade, when all nodes run the new version: raise the level of the cluster',
+  )
+    .option('--check', 'only say whether the version of this command can run in the cluster')
+    .addHelpText(
+      'after',
+      `
+The level of a cluster says what its nodes can write. Until you raise it, each node can go back to the
+version before. Some features of the new version only work afterwards. A day after the last node was
+upgraded, the level rises by itself.
+${examples('cluster upgrade --check     # with the new version, before you install it', 'cluster upgrade             # when all nodes run it')}`,
+    )
+    .action(
+      withClient(async (session, { check }: { readonly check?: boolean }) => {
+        const { client, show } = session;
+        const { level: before } = await client.admin.describeCluster();
+        if (check === true) {
+          const fits = supports(levels, before);
+          const its = `the cluster has level ${before}, and version ${version} supports ${levelsText(levels)}`;
+          const next =
+            before < levels.levelMin
+              ? oldClusterAdvice
+              : `use a newer one, or first run \`tuplet cluster downgrade --to ${levels.levelMax}\``;
+          show({ fits, level: before, ...levels }, `${its}: ${fits ? 'it fits' : next}`);
+          return fits ? exitCodes.ok : exitCodes.failed;
+        }
+        return await raise(session, before);
+      }),
+    );
+}
+
+/** Raises the level as far as all nodes support it. Returns the exit code. */
+export async function raise(session: Session, before: number): Promise<number> {
+  const { client, signal } = session;
+  for (let looks = 1; ; looks += 1) {
+    const level = await client.admin.setLevel(0, { signal });
+    const { nodes } = await client.admin.describeCluster({ signal });
+    const present = nodes.filter(({ state }) => state === 'member' || state === 'draining');
+    const highest = Math.max(...present.map(({ levelMax }) => levelMax));
+    const old = present.filter(({ levelMax }) => levelMax < highest);
+    const text = `the cluster ${level > before ? 'now ' : ''}has level ${level}`;
+    if (highest <= level) {
+      session.show({ level, before }, text);
+      return exitCodes.ok;
+    }
+    if (old.length > 0 && looks >= upgradePollsMax) {
+      const missing = `for level ${highest}, first upgrade ${namesOf({ nodes }, old)}`;
+      session.show({ level, before }, `${text}; ${missing}`);
+      return exitCodes.failed;
+    }
+    await pause(pollMs, signal);
+    signal.throwIfAborted();
+  }
+}
+
+function addDowngrade(cluster: Command): void {
+  clientCommand(
+    cluster,
+    'downgrade',
+    'lower the level of the cluster, so that its nodes can go back to an older version, or keep it low',
+  )
+    .requiredOption(
+      '--to <level>',
+      'the highest level that the older version supports',
+      parseCount(1),
+    )
+    .addHelpText(
+      'after',
+      `
+Waits until all nodes have written their data at the lower level. Then install the older version on one
+node after the other. The level stays until you run \`tuplet cluster upgrade\`. \`tuplet cluster status\` shows the level of the cluster, and \`--version\` the levels that
+a version supports. To stay at the current level, pass that level. Each lower one turns off features.
+${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
+    )
+    .action(
+      withClient(async (session, { to }: { readonly to: number }) => {
+        const { admin } = session.client;
+        const { level: before } = await admin.describeCluster({ signal: session.signal });
+        if (to > before)
+          throw new Error(
+            `the cluster has level ${before}, which is already lower than ${to}: to raise it, run \`tuplet cluster upgrade\``,
+          );
+        await lower(session, to);
+        return exitCodes.ok;
+      }),
+    );
+}
+
+/** Lowers the level, and waits until all nodes have written their data at this level. */
+export async function lower(session: Session, to: number): Promise<void> {
+  const { admin } = session.client;
+  const level = await admin.setLevel(to);
+  for (let said = ''; ; ) {
+    const { nodes } = await admin.describeCluster({ signal: session.signal });
+    session.progress();
+    const left = nodes.filter(
+      ({ state, dataLevel }) => state !== 'removed' && (dataLevel === 0 || dataLevel > level),
+    );
+    if (left.length === 0) break;
+    const names = unitsOf({ nodes }, left).map((unit) =>
+      unit.nodes[0].dataLevel === 0 ? `${titleOf(unit)} (which does not answer)` : titleOf(unit),
+    );
+    const now = `waiting for the data of ${names.join(', ')}`;
+    if (now !== said) say(now);
+    said = now;
+    await pause(pollMs, session.signal);
+    session.signal.throwIfAborted();
+  }
+  const next = 'each node can now run a version that supports it';
+  session.show({ level }, `the cluster has level ${level}: ${next}`);
+}
+
+/** Finds a node or a machine. Throws if no other node can take over its replicas. */
+function withOthers(described: ClusterDescription, text: string): Unit {
+  const unit = unitCalled(described, text);
+  if (described.nodes.some((other) => other.state === 'member' && !unit.nodes.includes(other)))
+    return unit;
+  throw new Error(
+    `no other node can take over the replicas of ${titleOf(unit)}: first add one, see \`tuplet cluster add\``,
+  );
+}
+
+function told({ show }: Session, unit: Unit, words: string): number {
+  const [node, ...others] = unit.nodes;
+  if (others.length === 0) show(node, `${node.name} (${node.node}) ${words}`);
+  else show(unit, `${titleOf(unit)} (${unit.nodes.length} nodes) ${words}`);
+  return exitCodes.ok;
+}
+
+/**
+ * Waits until a drained or replaced node or machine has no replicas and no vote, and prints the
+ * progress. Fails if it becomes a member again. `called`: what names it in a command.
+ */
+export async function emptied(session: Session, unit: Unit, called: string): Promise<number> {
+  try {
+    return await untilEmpty(session, unit);
+  } catch (error) {
+    if (!session.signal.aborted) throw error;
+    say(
+      `tuplet: interrupted; the cluster continues to move replicas; to cancel that: tuplet cluster undrain ${called}`,
+    );
+    return exitCodes.failed;
+  }
+}
+
+async function untilEmpty(session: Session, unit: Unit): Promise<number> {
+  const { signal } = session;
+  let said = '';
+  let looksAsMember = 0;
+  for (;;) {
+    const described = await session.client.admin.describeCluster({ signal });
+    session.progress();
+    const current = (node: ClusterNode): ClusterNode =>
+      described.nodes.find((each) => each.node === node.node) ?? node;
+    const [first, ...others] = unit.nodes;
+    const nodes = [current(first), ...others.map(current)] as const;
+    const isMember = nodes.some(({ state }) => state === 'member');
+    looksAsMember = isMember ? looksAsMember + 1 : 0;
+    if (looksAsMember === memberPolls) {
+      say(
+        `tuplet: ${titleOf(unit)} is a member again and keeps its replicas: it came back, or the drain was cancelled`,
+      );
+      return exitCodes.failed;
+    }
+    if (!isMember && nodes.every(({ node }) => isEmpty(described, node)))
+      return told(session, { ...unit, nodes }, 'is empty and can be removed');
+    const now = progressOf(described, unit);
+    if (now !== said && session.format === 'table') session.print(now);
+    // The output of `-o json` must be one document, so progress goes to standard error.
+    else if (now !== said) say(now);
+    said = now;
+    await pause(pollMs, signal);
+    signal.throwIfAborted();
+  }
+}
+
+function progressOf(described: ClusterDescription, unit: Unit): string {
+  const left = partitionsOn(described, ...numbersOf(unit));
+  const moving = described.groups.filter(isMoving).length;
+  // If no replica is moving, print the problem that prevents it.
+  const blockers = moving > 0 ? [] : problemsOf(described).map(({ message }) => message);
+  return [
+    `${titleOf(unit)} still has replicas of ${left} partitions, ${moving} moving`,
+    ...blockers,
+  ].join('; ');
+}

@@ -1,0 +1,133 @@
+/** `tuplet console`: a web page for one person, or for all users of a cluster. */
+import { connect } from '@tuplet/client';
+import type { Entrance, LoginOptions } from '@tuplet/tools/console/authentication';
+import { UsageError } from '@tuplet/tools/exit';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  run,
+  type Session,
+} from '@tuplet/tools/client-command';
+import { say } from '@tuplet/tools/terminal';
+import type { Command } from 'commander';
+import { addressOf, isLoopback } from '../../base/address.ts';
+import { FailedLogins } from '../../edge/api/limits/failed-logins.ts';
+import { certificatesFrom } from '../../node/tls/certificate-files.ts';
+import { contextOf } from '../../node/tls/tls-server.ts';
+import { listenArgument } from '../cluster-options.ts';
+
+interface ConsoleCommandOptions extends Omit<ClientOptions, 'output'> {
+  readonly listen: string;
+  readonly tlsCert?: string;
+  readonly tlsKey?: string;
+  readonly readOnly: boolean;
+}
+
+export function addConsole(program: Command): void {
+  clientCommand(program, 'console', 'show jobs, workers, failures and problems in a browser', {
+    hasOutput: false,
+    limit: '',
+  })
+    .option(
+      '-l, --listen <host:port>',
+      'address of the page; port 0: a free one',
+      listenArgument,
+      '127.0.0.1:7480',
+    )
+    .option('--tls-cert <file>', 'certificate for browsers; users then log in with their tokens')
+    .option('--tls-key <file>', 'private key of --tls-cert')
+    .option('--read-only', 'show no buttons that change tuples or schedules', false)
+    .addHelpText(
+      'after',
+      `
+Prints the address of the page. Everyone who knows it can do what you can do, so keep it to yourself.
+
+The page can only be opened on this machine. To open it on another one, let SSH forward the port.
+On a phone, add such a forwarding to an SSH app, and open the printed address in the browser.
+
+With --tls-cert, the page can be open to others: each user logs in with an access token or a JSON Web Token,
+and has the rights of this token. The cluster needs access control.
+${examples(
+  'console',
+  'console --read-only',
+  'console -s tuplets://10.0.0.1 --token-file my-token',
+  'console -s tuplets://10.0.0.1 --listen 0.0.0.0:443 --tls-cert page.crt --tls-key page.key',
+)}
+  $ ssh -t -L 7480:127.0.0.1:7480 server1 tuplet console`,
+    )
+    .action((options: ConsoleCommandOptions) =>
+      run({ ...options, output: 'table' }, async (session) => {
+        const { readPage, startConsole } = await import('@tuplet/tools/console/console-server');
+        const { listen, readOnly: isReadOnly } = options;
+        const entrance = await entranceOf(options, session);
+        const where = { ...addressOf(listen), isReadOnly };
+        const page = await startConsole(entrance, await readPage(), where);
+        session.print(`open ${page.url} (Ctrl-C ends the console)`);
+        if (options.tlsCert === undefined)
+          say('for a phone or another machine, see `tuplet console --help`');
+        await new Promise((resolve) =>
+          session.signal.addEventListener('abort', resolve, { once: true }),
+        );
+        await page.close();
+      }),
+    );
+}
+
+/** Uses the certificates and the delays for wrong tokens in the same way as a server. */
+export function secured(
+  { certificate, key }: { readonly certificate: string; readonly key: string },
+  connectWith: LoginOptions['connect'],
+): LoginOptions {
+  const failures = new FailedLogins(() => performance.now());
+  return {
+    connect: connectWith,
+    delayMs: (address) => failures.failed(address),
+    certificates: async (onChanged) => {
+      const tls = await certificatesFrom(
+        { certificate, key, authority: certificate },
+        {
+          peers: 'clients',
+          host: undefined,
+          wallMs: Date.now,
+          onChanged: (message) => {
+            onChanged();
+            say(message);
+          },
+          onRejected: say,
+          onEnding: (endings) => {
+            for (const { message } of endings) say(message);
+          },
+        },
+      );
+      return { certificate: () => tls.current.certificate, context: () => contextOf(tls.current) };
+    },
+  };
+}
+
+/** Who can use the page. Throws UsageError. */
+export async function entranceOf(
+  {
+    listen,
+    tlsCert: certificate,
+    tlsKey: key,
+    server,
+    exposeToken = false,
+    readOnly,
+  }: ConsoleCommandOptions,
+  { client }: Session,
+): Promise<Entrance> {
+  const { loginEntrance, ownerEntrance } = await import('@tuplet/tools/console/authentication');
+  if (certificate !== undefined && key !== undefined) {
+    const options = { exactValues: true, exposeToken };
+    const connectWith = (token: string) => connect(server, { ...options, token });
+    return loginEntrance(secured({ certificate, key }, connectWith), readOnly);
+  }
+  if (certificate !== undefined || key !== undefined)
+    throw new UsageError('--tls-cert and --tls-key belong together: set both');
+  if (isLoopback(listen)) return ownerEntrance(client, readOnly);
+  const { port } = addressOf(listen);
+  throw new UsageError(
+    `--listen ${listen} needs --tls-cert and --tls-key, so that users can log in. For yourself, leave --listen out, and forward the port from the machine with your browser: ssh -L ${port}:127.0.0.1:${port} HOST`,
+  );
+}

@@ -1,0 +1,126 @@
+/** `tuplet export` and `tuplet import`: copy tuples to a text file and back. */
+import { statSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { templateBytes } from '@tuplet/client';
+import { parseCount } from '@tuplet/tools/duration';
+import { exitCodes, UsageError } from '@tuplet/tools/exit';
+import { parseTemplate } from '@tuplet/tools/language/language';
+import { quoted } from '@tuplet/tools/language/quoted';
+import { type ClientOptions, clientCommand, examples, withClient } from '@tuplet/tools/client-command';
+import { say } from '@tuplet/tools/terminal';
+import type { Command } from 'commander';
+import type { Imported } from '../backup/import-file.ts';
+
+interface Only {
+  readonly only?: string;
+}
+
+interface ImportCommandOptions extends ClientOptions {
+  readonly into?: string;
+  readonly after: number;
+}
+
+export function addExportCommands(program: Command): void {
+  addExport(program);
+  addImport(program);
+}
+
+function addExport(program: Command): void {
+  const description = 'write all tuples into a new file, one JSON object per line';
+  clientCommand(program, 'export', description)
+    .argument('<file>', 'created; must not exist')
+    .argument('[template]', 'export only matching tuples')
+    .option('--only <space>', 'export only this space')
+    .addHelpText(
+      'after',
+      `
+The file starts with the spaces and their routing rules. Tuples follow, the oldest of each partition first. Values
+that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. Ids and revisions
+are not exported; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
+the command was killed, delete its .part file before you start another.
+${examples('export all.ndjson', "export orders.ndjson 'order,...' --only shop")}`,
+    )
+    .action(
+      withClient(async (session, path: string, text: string | undefined, { only }: Only) => {
+        // Loaded here, so that the other commands start faster.
+        const { exportCluster } = await import('../backup/export-file.ts');
+        const { signal, progress, format } = session;
+        const file = resolve(path);
+        let read = 0;
+        const tuples = await exportCluster(session.client, {
+          file,
+          space: only,
+          signal,
+          progress,
+          onWarning: say,
+          template: text === undefined ? undefined : templateBytes(parseTemplate(text)),
+          onGroup: ({ group, tuples: more }, partitions) => {
+            read += more;
+            if (format === 'table') say(`partition ${group} of ${partitions}: ${read} tuples read`);
+          },
+        });
+        session.show({ file, tuples }, `${tuples} tuples in ${path}`);
+      }),
+    );
+}
+
+function addImport(program: Command): void {
+  clientCommand(program, 'import', 'write the tuples of an exported file into a cluster')
+    .argument('<file>', 'written by `tuplet export`')
+    .option('--into <space>', 'import all tuples into this existing space')
+    .option('--after <line>', 'continue after this line of the file', parseCount(0), 0)
+    .addHelpText(
+      'after',
+      `
+Needs an administrator. Missing spaces are created, and expired tuples are skipped. If lines fail, the import stops.
+It writes them to a new file beside the imported one (.failed). To keep the order of the tuples, correct the cause and
+import that file first, then continue with the printed command. Progress goes to standard error. If the process is killed, continue after the
+last line number printed there.
+${examples('import all.ndjson', 'import jobs.ndjson --into copy', 'import all.ndjson --after 12000')}`,
+    )
+    .action(
+      withClient(async (session, file: string, options: ImportCommandOptions) => {
+        const { importFile } = await import('../backup/import-file.ts');
+        if (statSync(file, { throwIfNoEntry: false })?.isDirectory() === true)
+          throw new UsageError(`${file} is a folder: name a file that \`tuplet export\` wrote`);
+        const done = await importFile(session.client, {
+          file: resolve(file),
+          space: options.into,
+          after: options.after,
+          signal: session.signal,
+          // Print this even with `-o json`. If the process is killed, the user needs the line
+          // number to continue.
+          onProgress: ({ line, tuples }) => {
+            session.progress();
+            say(`up to line ${line}: ${tuples} tuples imported`);
+          },
+        });
+        session.show(done, conclusion(again(file, options), done));
+        const isWhole = done.failure === undefined && !done.interrupted;
+        return isWhole ? exitCodes.ok : exitCodes.failed;
+      }),
+    );
+}
+
+function again(file: string, { into, server }: ImportCommandOptions): string {
+  const target = into === undefined ? [] : ['--into', into];
+  return ['tuplet', 'import', file, '-s', server, ...target].map(quoted).join(' ');
+}
+
+function conclusion(command: string, done: Imported): string {
+  const { line, tuples, ended, interrupted, failure } = done;
+  const over = ended === 0 ? '' : `, ${ended} expired tuples skipped`;
+  const imported = `${tuples} tuples imported${over}`;
+  const resume = `continue with: ${command} --after ${line}`;
+  if (interrupted) return `${imported}, up to line ${line}; interrupted\n${resume}`;
+  if (failure === undefined) return imported;
+  const { lines, uncertain, firstLine, message, kept } = failure;
+  const perhaps = uncertain === 0 ? '' : `; ${uncertain} of them may have been imported`;
+  return [
+    `${imported}, up to line ${line}; ${lines} lines failed, the first is line ${firstLine}: ${message}`,
+    kept.file === undefined
+      ? `failed lines, which could not be written to a file (${kept.reason}): ${kept.numbers.join(', ')}${perhaps}`
+      : `failed lines were written to ${kept.file}${perhaps}`,
+    `import them first, so that the tuples keep their order; then ${resume}`,
+  ].join('\n');
+}

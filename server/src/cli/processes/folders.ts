@@ -1,0 +1,72 @@
+/**
+ * The data folders of a server's processes. Process 1 uses the data folder itself, so that a server
+ * with one process needs no conversion. The others use `process-2`, `process-3` and so on inside it.
+ */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { NodeIdentity } from '../../lifecycle/identity.ts';
+
+/** The data folder of a process. Processes have the numbers from 1. */
+export function folderOf(dataDir: string, process: number): string {
+  return process === 1 ? dataDir : join(dataDir, `process-${process}`);
+}
+
+/** The processes that have a folder in this data folder, apart from the first. Sorted. */
+export function furtherProcessesIn(dataDir: string): readonly number[] {
+  try {
+    return readdirSync(dataDir)
+      .map((name) => Number(/^process-([1-9]\d?)$/.exec(name)?.[1]))
+      .filter((process) => process > 1)
+      .sort((one, other) => one - other);
+  } catch {
+    // The start of process 1 explains what is wrong with the folder.
+    return [];
+  }
+}
+
+/** Whether a process has begun to found or join a cluster. */
+export function hasNode(folder: string): boolean {
+  return existsSync(join(folder, 'node.json'));
+}
+
+/** The contents of `node.json`. Empty if it is missing or damaged: its own node reports that. */
+export function identityIn(folder: string): Partial<NodeIdentity> {
+  try {
+    return JSON.parse(readFileSync(join(folder, 'node.json'), 'utf8')) ?? {};
+  } catch {
+    return {};
+  }
+}
+
+/** Whether a further process must still join. It then needs the names of process 1 and its machine. */
+export function isNew(dataDir: string, process: number): boolean {
+  return process > 1 && identityIn(folderOf(dataDir, process)).joined === undefined;
+}
+
+/** Whether the cluster has removed the node of a folder. It only removes nodes without replicas. */
+export function wasRemoved(folder: string): boolean {
+  return /^node \d+ was removed from the cluster$/.test(identityIn(folder).expelled ?? '');
+}
+
+/** Deletes the folder of a further process. After a crash, it is either complete or missing. */
+export async function deleteFolder(dataDir: string, process: number): Promise<void> {
+  const trash = join(dataDir, `.process-${process}`);
+  await rm(trash, { recursive: true, force: true });
+  await rename(folderOf(dataDir, process), trash);
+  await rm(trash, { recursive: true, force: true });
+}
+
+/** Deletes what a crash in `deleteFolder` has left. */
+export async function deleteTrash(dataDir: string): Promise<void> {
+  for (const name of await readdir(dataDir))
+    if (/^\.process-\d+$/.test(name))
+      await rm(join(dataDir, name), { recursive: true, force: true });
+}
+
+/** Deletes the folder of a process that has never joined. Rejects if it has any data. */
+export async function deleteUnusedFolder(dataDir: string, process: number): Promise<void> {
+  const folder = folderOf(dataDir, process);
+  for (const name of ['node.json', 'lock']) await rm(join(folder, name), { force: true });
+  await rmdir(folder);
+}

@@ -1,0 +1,127 @@
+/**
+ * Creates a partition of a new cluster from a snapshot in a backup. Contains the tuples of the old
+ * cluster, and the finished steps of their work. Tuples that were handed over or claimed are returned
+ * to the space. Claims that have joined others continue, because an outbox message may complete
+ * them (J2). Sessions, request results and events are left out, because they belong to clients of
+ * the old cluster. Named readers keep their events, and spaces their history.
+ */
+import { malformed } from '@tuplet/proto';
+import { assert, present } from '../../../base/assert.ts';
+import type { SpaceId } from '../../../base/ids.ts';
+import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
+import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
+import type { ReadRecord } from '../file-references.ts';
+import { failedOf, noClaim } from '../jobs.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { noRow } from '../tuples/rows.ts';
+import { TupleReader } from '../tuples/tuple-reader.ts';
+import type { LoadedTuple } from './tuple-load.ts';
+
+const countersPerPartition = 2 ** 44;
+
+/**
+ * Add the chunks of a snapshot in order; they can have any size. Every replica creates the same
+ * state.
+ */
+export class RestoredState {
+  readonly #spaces: ReadonlySet<SpaceId>;
+  readonly #reader: TupleReader;
+  /** Jobs with failures, finished steps, traces or attempts, those of schedules, stopped ones, and joined claims. */
+  readonly #jobs: SnapshotJob[] = [];
+  #state: PartitionState | undefined;
+
+  /**
+   * `spaces` lists the existing spaces. Skips tuples of other spaces, because those were being
+   * dropped.
+   */
+  constructor(spaces: ReadonlySet<SpaceId>, limits: Partial<StateLimits> = {}, read?: ReadRecord) {
+    this.#spaces = spaces;
+    this.#reader = new TupleReader(
+      {
+        begun: (state, tuples) => {
+          state.tuples.expect(tuples);
+          this.#state = state;
+        },
+        tuple: (tuple, bytes) =>
+          this.#load(present(this.#state, 'a snapshot must begin with a header'), tuple, bytes),
+        // The receiver's snapshot says whether it has already written this outbox message.
+        outboxMessage: ({ to, outboxMessage }) => {
+          if (this.#spaces.has(outboxMessage.space)) this.#state?.outbox.load(to, outboxMessage);
+        },
+        reader: (item) => this.#state?.readers.load(item),
+        history: (saved) => this.#state?.finished.load(saved),
+        job: (job) => {
+          const { anchor, reasons, steps, schedule, stop, trace, attempts = [] } = job;
+          if (
+            reasons.length + steps.length + attempts.length > 0 ||
+            (anchor ?? schedule ?? stop ?? trace) !== undefined
+          )
+            this.#jobs.push(job);
+        },
+      },
+      limits,
+      read,
+    );
+  }
+
+  /**
+   * Adds a chunk. The caller can reuse its memory afterwards. Throws FormatError or DecodeError.
+   */
+  add(chunk: Uint8Array): void {
+    this.#reader.add(chunk);
+  }
+
+  /** Returns the partition. Call it after the last chunk. Throws DecodeError. */
+  finish(): PartitionState {
+    this.#reader.finish();
+    const state = present(this.#state, 'a snapshot must begin with a header');
+    // The steps and joined claims can need the level of the snapshot.
+    state.level = state.snapshotLevel;
+    for (const _ of state.tuples.finishLoad());
+    if (!state.groups.load()) throw malformed('the order of a group is invalid');
+    for (const { tuple, claimedAtMs = 0, anchor, attempts = [], ...saved } of this.#jobs) {
+      const row = state.tuples.rowOf(tuple);
+      if (row === noRow) continue;
+      const { crashes, reasons, failedAtMs, steps, schedule, stop, trace } = saved;
+      const kept = { crashes, reasons, failedAtMs, steps, schedule, stop, trace };
+      const job = { ...noClaim, ...kept, attempts: failedOf(attempts) };
+      state.jobs.set(row, job);
+      if (anchor === undefined) continue;
+      state.tuples.setState(row, 'claimed');
+      state.jobs.set(row, { ...job, claimedAtMs, isDetached: true, anchor });
+    }
+    state.takeLimits.postponeTurns();
+    state.readers.restored(this.#spaces);
+    for (const space of [...state.finished.spaces.keys()])
+      if (!this.#spaces.has(space)) state.finished.drop(space);
+    // The map in the backup may be older than this snapshot, and still contain spaces that the
+    // snapshot marks as dropped.
+    state.dropped.load([]);
+    // The backup exists only because an operator has accepted the loss.
+    state.lostTuples = 0;
+    const { lastPlace } = state.eventLog;
+    state.eventLog.loadPlaces(lastPlace, lastPlace);
+    // The old cluster may have assigned more ids after the snapshot, and clients may know them.
+    // Never use those again.
+    state.tupleCounter += restoredIdsSkipped;
+    state.sessionCounter += restoredIdsSkipped;
+    // The snapshots of receivers may be newer than this one, and contain numbers that this one has
+    // not assigned yet.
+    state.outbox.skipNumbers(restoredIdsSkipped);
+    assert(state.tupleCounter < countersPerPartition, 'no ids are left for tuples');
+    assert(state.sessionCounter < countersPerPartition, 'no ids are left for sessions');
+    return state;
+  }
+
+  #load(state: PartitionState, tuple: LoadedTuple, bytes: Uint8Array): void {
+    assert(tuple.record === undefined, 'records must be moved to files first');
+    if (!this.#spaces.has(tuple.space)) return;
+    if (tuple.state === 'handed' || tuple.state === 'claimed') {
+      tuple.state = 'ready';
+      tuple.dueMs = Number.POSITIVE_INFINITY;
+      tuple.deliveries += 1;
+    }
+    if (!state.tuples.load(tuple, bytes, tuple.from, tuple.to))
+      throw malformed('a tuple appears twice');
+  }
+}

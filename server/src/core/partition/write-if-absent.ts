@@ -1,0 +1,136 @@
+/**
+ * Checks for write-if-absent and debouncing whether a matching tuple was written after the leader has
+ * searched (semantics 3.17 and 3.35).
+ */
+import {
+  FieldOffsets,
+  MATCHES,
+  matchValue,
+  missedBy,
+  StoredTag,
+  type Template,
+} from '@tuplet/proto';
+import type { SpaceId } from '../../base/ids.ts';
+import type { Absence, Debounce } from '../../schema/gen/log.ts';
+import type { PartitionState } from './partition-state.ts';
+import { isComplete } from './tuples/stub.ts';
+import { noRow, type Row } from './tuples/rows.ts';
+
+/**
+ * Maximum size of what an entry compares with a template, in bytes. The most expensive template takes 50 ms
+ * for it. Replicas must agree on this number and the next three, so they can only change with a new level.
+ */
+const comparedBytesMax = 4_194_304;
+/** Each comparison with an alternative of the template counts as this many further bytes. */
+const comparisonBytes = 8;
+/** Lists and records count this many times, because they can contain many small values. */
+const nestedFactor = 8;
+/**
+ * If a field of at most this size differs, in bytes, the fields after it do not count. Otherwise large tuples
+ * that have another tag would count.
+ */
+const smallBytesMax = 64;
+
+const offsets = new FieldOffsets();
+
+/**
+ * Whether a tuple matches that the leader has not compared, in any state (semantics 3.17): it was
+ * written since then, or an entry between may have changed it. Undefined if too much would have to be
+ * compared: then the leader must search again.
+ */
+export function isPresent(
+  state: PartitionState,
+  space: SpaceId,
+  absence: Absence,
+): boolean | undefined {
+  const row = newMatch(state, space, absence);
+  return row === undefined ? undefined : row !== noRow;
+}
+
+/** The tuple that a write replaces, or `noRow`. Undefined if the leader must search again. */
+export function debouncedRow(
+  state: PartitionState,
+  space: SpaceId,
+  { found, others }: Debounce,
+): Row | undefined {
+  const isWaiting = (row: Row): boolean => isUnstarted(state, row);
+  if (found === undefined) return newMatch(state, space, others, isWaiting);
+  const row = state.tuples.rowOf(found.tuple);
+  if (row !== noRow && state.tuples.rows.revision(row) === found.revision && isWaiting(row))
+    return row;
+  // If no other write has replaced it, there can be a match that is older than this entry.
+  const other = newMatch(state, space, others, isWaiting);
+  return other === noRow ? undefined : other;
+}
+
+/** Whether no client has taken, claimed or stopped a tuple yet. */
+export function isUnstarted(
+  { tuples: { rows }, jobs, timestampMs }: PartitionState,
+  row: Row,
+): boolean {
+  if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= timestampMs) return false;
+  return jobs.get(row)?.stop === undefined;
+}
+
+/** The first match that the leader has not compared, or `noRow`. See `isPresent`. */
+function newMatch(
+  { tuples, tupleCounter, timestampMs }: PartitionState,
+  space: SpaceId,
+  { template, since, changing }: Absence,
+  isWanted?: (row: Row) => boolean,
+): Row | undefined {
+  const { rows } = tuples;
+  let bytesLeft = comparedBytesMax;
+  const isMatch = (row: Row): boolean => {
+    if (row === noRow || rows.space(row) !== space || bytesLeft < 0) return false;
+    if (rows.isReady(row) && !rows.visible(row, timestampMs)) return false;
+    if (isWanted?.(row) === false) return false;
+    // What is counted must not depend on whether this replica has the tuple in a file.
+    const isSpilled = rows.stubBytes(row) > 0;
+    if (isSpilled) {
+      const bytes = bytesToCompare(template, tuples.scan(row, offsets), offsets);
+      if (Number.isFinite(bytes)) {
+        bytesLeft -= bytes;
+        return bytesLeft >= 0 && tuples.matches(row, template);
+      }
+    }
+    const chunk = isSpilled ? tuples.bytesOf(row) : tuples.scan(row, offsets);
+    if (isSpilled) offsets.scan(chunk);
+    bytesLeft -= bytesToCompare(template, chunk, offsets);
+    return bytesLeft >= 0 && missedBy(template, chunk, offsets) === MATCHES;
+  };
+  for (let counter = since + 1; counter <= tupleCounter && bytesLeft >= 0; counter += 1) {
+    const row = tuples.rowOfCounter(counter);
+    if (isMatch(row)) return row;
+  }
+  const changed = changing.find((id) => isMatch(tuples.rowOf(id)));
+  if (changed !== undefined) return tuples.rowOf(changed);
+  return bytesLeft < 0 ? undefined : noRow;
+}
+
+/**
+ * The size of the fields of a tuple that the alternatives of a template restrict, up to the first small one
+ * that does not match. A field that can have any value, or any value of a kind, does not count. Infinity
+ * if `tuple` is a stub that lacks one of these fields.
+ */
+function bytesToCompare(
+  { alternatives }: Template,
+  tuple: Uint8Array,
+  { arity, starts, ends }: FieldOffsets,
+): number {
+  let bytes = 0;
+  for (const { matchers } of alternatives) {
+    bytes += comparisonBytes;
+    for (const [at, matcher] of matchers.entries()) {
+      if (at >= arity) break;
+      if (matcher.kind === 'any' || matcher.kind === 'formal') continue;
+      const start = starts[at] ?? 0;
+      const end = ends[at] ?? 0;
+      if (!isComplete(tuple, start)) return Number.POSITIVE_INFINITY;
+      const isNested = tuple[start] === StoredTag.LIST || tuple[start] === StoredTag.RECORD;
+      bytes += (end - start) * (isNested ? nestedFactor : 1);
+      if (end - start <= smallBytesMax && !matchValue(matcher, tuple, start, end)) break;
+    }
+  }
+  return bytes;
+}

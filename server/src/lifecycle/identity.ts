@@ -1,0 +1,60 @@
+/** Reads and writes `node.json`: the identity of a node that has joined a cluster. */
+
+import type { Disk } from '../base/environment.ts';
+import type { NodeId } from '../base/ids.ts';
+import { StartError } from '../node/groups/recovery/start-error.ts';
+import { isNodeKey } from '../schema/checks.ts';
+import type { JoinResponse } from '../schema/gen/peer.ts';
+import { type JsonFile, readJson, writeJson } from './json-file.ts';
+
+export interface InitialMemberKey {
+  readonly node: NodeId;
+  readonly key: string;
+}
+
+export interface NodeIdentity {
+  /**
+   * The node's random key, 32 lower-case hex digits. It identifies the node until the node gets its
+   * number.
+   */
+  readonly key: string;
+  /** The cluster's answer to the join request. Undefined until it arrives. */
+  readonly joined?: JoinResponse;
+  /**
+   * The initial members, if this node collected them. Only they may start as initial members, and
+   * only once.
+   */
+  readonly initialMembers?: readonly InitialMemberKey[];
+  /**
+   * Whether the node has created its log. If its log is lost later, the node must join again with a
+   * new number.
+   */
+  readonly isBegun: boolean;
+  /** The number that the node had before its data was damaged, if it was. */
+  readonly replaces?: NodeId;
+  /** Why the cluster has expelled the node, if it has. The folder must not be used again. */
+  readonly expelled?: string;
+}
+
+const identityFile: JsonFile = { name: 'node.json', format: 1, what: "node's identity" };
+
+/** The file keeps a name that versions up to 0.9.0 read. */
+interface StoredIdentity extends Omit<NodeIdentity, 'initialMembers'> {
+  readonly founders?: NodeIdentity['initialMembers'];
+}
+
+/** Reads the identity. Undefined if the folder has none. Rejects with FormatError, DiskError or StartError. */
+export async function readNodeIdentity(disk: Disk): Promise<NodeIdentity | undefined> {
+  const stored = (await readJson(disk, identityFile)) as StoredIdentity | undefined;
+  if (stored === undefined) return undefined;
+  if (!isNodeKey(stored.key))
+    throw new StartError('DATA_LOST', `${identityFile.name} has no valid node key`);
+  const { founders: initialMembers, ...identity } = stored;
+  return { ...identity, ...(initialMembers && { initialMembers }) };
+}
+
+/** Writes the identity atomically. Resolves when it is on disk. */
+export function writeNodeIdentity(disk: Disk, identity: NodeIdentity): Promise<void> {
+  const { initialMembers: founders, ...others } = identity;
+  return writeJson(disk, identityFile, { ...others, founders } satisfies StoredIdentity);
+}

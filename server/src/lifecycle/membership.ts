@@ -1,0 +1,631 @@
+/**
+ * Connects a node to the other nodes of its cluster, and keeps its replicas where the map wants
+ * them.
+ */
+
+import { DecodeError } from '@tuplet/proto';
+import type { Logger } from 'pino';
+import { addressOf, isNodeAddress } from '../base/address.ts';
+import { present } from '../base/assert.ts';
+import type { Cancel, Clock, Disk, Random } from '../base/environment.ts';
+import type { NodeId } from '../base/ids.ts';
+import { raftTickMs } from '../base/limits.ts';
+import type { ClusterMap } from '../core/cluster/cluster-map.ts';
+import { shareMachine } from '../core/cluster/machines.ts';
+import { numberProblem } from '../core/cluster/nodes.ts';
+import { mapGroup } from '../core/cluster/placements.ts';
+import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
+import type { Monitor, ServingNode } from '../edge/monitoring/monitor.ts';
+import { type PeerCredentials, socketFolderOf } from '../node/peer-connections/peer-credentials.ts';
+import { PeerLinks } from '../node/peer-connections/peer-links.ts';
+import type { JoinVerdict } from '../node/peer-connections/peer-server.ts';
+import { levelRejection } from '../node/peer-connections/handshake.ts';
+import type { HostOptions } from '../node/groups/host-options.ts';
+import type { PartitionHost } from '../node/groups/partition-host.ts';
+import { StartError } from '../node/groups/recovery/start-error.ts';
+import { PeerTransport } from '../node/peer-transport/peer-transport.ts';
+import { Allocator } from '../node/placement/allocator.ts';
+import {
+  type HandOverOptions,
+  handOverAll,
+  handOverWhile,
+} from '../node/placement/transfer-leaderships.ts';
+import { Places } from '../node/placement/replica-locations.ts';
+import { Reconciler } from '../node/placement/reconciler.ts';
+import { hostSockets } from '../node/system/socket-listeners.ts';
+import { isNodeKey } from '../schema/checks.ts';
+import type { Hello, JoinRequest } from '../schema/gen/peer.ts';
+import { levels } from '../schema/levels.ts';
+import { AddressBook, type Sibling, siblingOf } from './address-book.ts';
+import type { NodeLog } from './log-node-events.ts';
+import type { NodeStart } from './node-start.ts';
+import { PeerLogs } from './stale-data-check.ts';
+import { raiseLevel } from './finish-upgrade.ts';
+import { rejoinProblem } from './rejoin.ts';
+import { retire } from './retire.ts';
+import { describeSelf, type SelfDescriptionOptions } from './publish-node-info.ts';
+
+/** How often a new node checks whether the cluster has partitions, in ms. */
+const bootstrappedPollMs = 20;
+/** How often a node checks whether it must hand over its leaderships, in ms. */
+const cutOffPollMs = 1_000;
+
+/** How a node and the other nodes reach each other. */
+export interface PeerPort {
+  readonly credentials: PeerCredentials;
+  /** `host:port` on which this node listens for other nodes. */
+  readonly listen: string;
+  /** `host:port` to which other nodes connect. */
+  readonly advertise: string;
+  /** See ClusterOptions. */
+  readonly heartbeatMs: number;
+}
+
+/** Options for the node's place in its cluster. */
+interface MembershipOptions {
+  readonly start: NodeStart;
+  /** Undefined for a single node, which has no connections to others. */
+  readonly peers: PeerPort | undefined;
+  /** Name of the node. Undefined keeps the name in the cluster map. */
+  readonly name: string | undefined;
+  /** Zone of the node. Undefined keeps the zone in the cluster map. */
+  readonly zone: string | undefined;
+  /** Machine of the node. Undefined keeps the machine in the cluster map. */
+  readonly machine: string | undefined;
+  /** See ClusterOptions. */
+  readonly siblings: readonly Sibling[] | undefined;
+  /**
+   * When a node has been unreachable for this long, its replicas are moved to other nodes, in ms.
+   */
+  readonly replaceAfterMs: number;
+  /**
+   * Called when the cluster has removed this node, when its data is an older copy, or when another
+   * process runs as the same node. This process must then exit.
+   */
+  readonly onExpelled: (message: string) => void;
+}
+
+/** The node's clock, logs and monitor. */
+interface Environment {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly disk: Disk;
+  readonly logger: Logger;
+  readonly log: NodeLog;
+  readonly monitor: Pick<Monitor, 'health' | 'load' | 'nodesWith' | 'mismatched'>;
+}
+
+const howToContinue =
+  'to continue with the data that is left, stop all nodes, delete peers.json in all data folders, and start the nodes';
+const mixedCopies =
+  'the folders of all processes must be from the same moment: restore the data folder as a whole, or save what is left with `tuplet backup --from-folder`, and start with --restore and another --data';
+
+/** Connects one node to the others. Call `open` first and `close` last. */
+export class Membership {
+  readonly peerTransport: PeerTransport;
+  readonly #options: MembershipOptions;
+  readonly #environment: Environment;
+  #host: PartitionHost | undefined;
+  #links: PeerLinks | undefined;
+  #places: Places | undefined;
+  #ends: readonly Cancel[] = [];
+  #addressesVersion = -1;
+  #isExpelled = false;
+  /** Whether this process was ever connected to a majority. */
+  #hadQuorum = false;
+  #peerLogs: PeerLogs | undefined;
+  #addresses: AddressBook | undefined;
+
+  constructor(options: MembershipOptions, environment: Environment) {
+    this.#options = options;
+    this.#environment = environment;
+    const selfOf = (): NodeId => this.self;
+    this.peerTransport = new PeerTransport({
+      get self() {
+        return selfOf();
+      },
+      clock: environment.clock,
+      nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
+      onWarning: (message) => environment.log.rejection(message),
+      onLeaving: (peer) => environment.log.shuttingDown(peer),
+      health: () => ({ ...environment.monitor.health(), logFrame: this.#peerLogs?.report() ?? 0 }),
+      load: (details) => environment.monitor.load(details),
+    });
+  }
+
+  /**
+   * This node's number. Call it after `open`, because a single node reads its number from the log.
+   */
+  get self(): NodeId {
+    const { start, peers } = this.#options;
+    if (peers !== undefined) return start.node;
+    return present(this.#host?.replicaOf(mapGroup), 'a single node must have the map').id as NodeId;
+  }
+
+  /** The options that the host needs to open its data. */
+  get hostOptions(): Pick<HostOptions, 'peers' | 'bootstrap' | 'ifEmpty' | 'heartbeatMs'> {
+    const { peers, start } = this.#options;
+    // Without peers, the host can drop entries from memory earlier.
+    if (peers === undefined) return {};
+    return {
+      peers: this.peerTransport,
+      bootstrap: start.bootstrap,
+      ifEmpty: start.ifEmpty,
+      heartbeatMs: () => this.heartbeatMs,
+    };
+  }
+
+  /**
+   * Connects the host to the other nodes. Resolves when the host has the cluster map and its
+   * partitions.
+   */
+  async open(host: PartitionHost): Promise<void> {
+    const { start, peers, siblings } = this.#options;
+    const { clock, log } = this.#environment;
+    this.#host = host;
+    const { cluster } = host.map;
+    const places = new Places(cluster);
+    this.#places = places;
+    log.nodeOf = (group, replica) => places.nodeOf(group, replica);
+    if (peers === undefined) {
+      this.peerTransport.open(host, undefined);
+      this.#ends = [this.#describe(host, {}), this.#raiseLevel(host)];
+      return;
+    }
+    checkLog(host, start);
+    if (socketFolderOf(peers.credentials) !== undefined)
+      checkWhole(cluster, start.node, siblings ?? []);
+    await start.begun();
+    this.#addresses = new AddressBook(cluster, start, siblings);
+    const peerLogs = await PeerLogs.open({
+      disk: this.#environment.disk,
+      clock,
+      ownFrame: () => host.logFrame,
+      onWarning: (message) => log.warning(message),
+    });
+    this.#peerLogs = peerLogs;
+    const links = await this.#openLinks(host, peers, peerLogs);
+    this.#links = links;
+    this.peerTransport.open(host, links);
+    this.#ends = [host.map.onChange(() => this.#mapChanged(cluster))];
+    this.#mapChanged(cluster);
+    while (!host.hasPartitions) {
+      await new Promise<void>((resolve) => clock.after(bootstrappedPollMs, resolve));
+    }
+    if (links.clusterId === '') links.joinCluster(cluster.clusterId);
+    this.#begin(host, peers);
+  }
+
+  /** Returns the functions for `tuplet cluster`. Call it after `open`. */
+  admin(): ClusterPorts {
+    const { peers } = this.#options;
+    return {
+      clock: this.#environment.clock,
+      map: present(this.#host, 'the node must be open').map.cluster,
+      peerTransport: this.peerTransport,
+      hearsOthers: peers !== undefined && socketFolderOf(peers.credentials) === undefined,
+      nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
+      statusOf: (...request) => this.#statusOf(...request),
+      levelMaxOf: (node) => (node === this.self ? levels.levelMax : this.#links?.levelMaxOf(node)),
+    };
+  }
+
+  /** The functions that the monitor uses. */
+  monitored(): Omit<ServingNode, 'host' | 'router' | 'gateway' | 'watch' | 'clocks'> {
+    const { peerTransport } = this;
+    return {
+      self: this.self,
+      hasLostQuorum: () => peerTransport.hasLostQuorum(),
+      linked: () => peerTransport.linked(),
+      heartbeatMs: () => this.heartbeatMs,
+      nodeOf: (group, replica) => this.#places?.nodeOf(group, replica),
+      oldCopies: () => this.#oldCopies(),
+      statusOf: (node, answer) => this.#statusOf(node, answer),
+    };
+  }
+
+  /** Asks a node for its status, and remembers how far it has written its log. */
+  #statusOf(...[node, answer, ...rest]: Parameters<PeerTransport['statusOf']>): void {
+    const heard: typeof answer = (status) => {
+      if (status !== undefined) this.#peerLogs?.reported(node, status.health.logFrame);
+      answer(status);
+    };
+    this.peerTransport.statusOf(node, heard, ...rest);
+  }
+
+  /** The names of nodes that came with an older copy of their data and were not replaced since. */
+  #oldCopies(): readonly string[] {
+    const nodes = this.#host?.map.cluster.nodes() ?? [];
+    return nodes
+      .filter(({ id, state }) =>
+        state === 'member' || state === 'draining' ? this.#peerLogs?.oldCopies.has(id) : false,
+      )
+      .map(({ name }) => name);
+  }
+
+  /** Length of a Raft tick, in ms: the largest `--heartbeat` of the connected nodes. */
+  get heartbeatMs(): number {
+    return this.#links?.heartbeatMs ?? this.#options.peers?.heartbeatMs ?? raftTickMs;
+  }
+
+  /**
+   * Prepares a shutdown: hands all leaderships over to reachable replicas that have caught up, as
+   * far as time allows. Continues with new leaderships until `left` is called.
+   */
+  async leave(): Promise<void> {
+    this.left();
+    this.peerTransport.tellLeaving();
+    const saved = this.#peerLogs?.save();
+    const host = this.#host;
+    if (host !== undefined) {
+      const { done, end } = handOverAll(this.#successors(host, () => true));
+      this.#ends = [end];
+      await done;
+    }
+    this.peerTransport.leave();
+    await saved;
+  }
+
+  /** Chooses which replicas can take over leaderships of this node. */
+  #successors(host: PartitionHost, isWanted: (node: NodeId) => boolean): HandOverOptions {
+    return {
+      clock: this.#environment.clock,
+      host,
+      standingOf: (group, replica) => {
+        const node = this.#places?.nodeOf(group, replica);
+        if (node === undefined || this.peerTransport.directory.isLeaving(node) || !isWanted(node))
+          return 'away';
+        if (this.#links?.isConnected(node) !== true) return 'away';
+        return host.isCaughtUp(group, replica) ? 'ready' : 'behind';
+      },
+      hasRoom: (group, replica) => this.peerTransport.roomAt(group, replica) === 'room',
+      isNear: (group, replica) => {
+        const { cluster } = host.map;
+        const node = this.#places?.nodeOf(group, replica);
+        return node !== undefined && shareMachine(cluster.node(node), cluster.node(this.self));
+      },
+    };
+  }
+
+  /** See RunningNode. */
+  retire(): void {
+    const { cluster } = present(this.#host, 'the node must be open').map;
+    const { change } = this.peerTransport;
+    this.#ends = [...this.#ends, retire(this.#environment.clock, this.self, { cluster, change })];
+  }
+
+  /** Stops all access to the host, because its log will be closed. */
+  left(): void {
+    for (const end of this.#ends) end();
+    this.#ends = [];
+  }
+
+  async close(): Promise<void> {
+    this.left();
+    this.peerTransport.close();
+    await this.#links?.close();
+  }
+
+  /** Starts replica placement, and publishes this node's name, place and address. */
+  #begin(host: PartitionHost, { advertise }: PeerPort): void {
+    const { start, name, zone, machine, replaceAfterMs } = this.#options;
+    const { clock, logger, log, monitor } = this.#environment;
+    const { cluster } = host.map;
+    const { change } = this.peerTransport;
+    const common = { self: start.node, clock, change };
+    const { initialMembers, replicaCount } = start.bootstrap;
+    if (start.ifEmpty === 'reject' && start.seeds.length > 0 && cluster.nodes().length === 1)
+      logger.warn(
+        'ignoring --join: this node already is a cluster of its own; to join another one, start with an empty data folder',
+      );
+    const reconciler = new Reconciler({
+      ...common,
+      host,
+      onMade: (partition, replica) => log.replicaAdded(partition, replica),
+      onBuried: (partition, replica) => log.replicaRemoved(partition, replica),
+    });
+    const cutOff = (): ReadonlySet<NodeId> => monitor.nodesWith('LINK_CUT');
+    const allocator = new Allocator({
+      ...common,
+      cluster,
+      epoch: () => host.map.epoch(),
+      linked: () => this.peerTransport.linked(),
+      leaders: () => this.peerTransport.directory.leaders(),
+      hasLastingRoom: (node) =>
+        this.peerTransport.directory.hasLastingRoom(node) && !cutOff().has(node),
+      slowDisks: () => monitor.nodesWith('SLOW_FSYNC'),
+      handOver: (move) => this.peerTransport.handOver(move),
+      replaceAfterMs,
+      onPlanned: (message) => logger.info(message),
+    });
+    const endDescription = this.#describe(
+      host,
+      {
+        peerAddress: advertise,
+        ...(name === undefined ? {} : { name }),
+        ...(zone === undefined ? {} : { zone }),
+        ...(machine === undefined ? {} : { machine }),
+      },
+      initialMembers.length === 1 ? replicaCount : undefined,
+    );
+    this.#ends = [
+      ...this.#ends,
+      () => reconciler.close(),
+      () => allocator.close(),
+      endDescription,
+      ...(start.replaces === undefined ? [] : [retire(clock, start.replaces, { cluster, change })]),
+      this.#raiseLevel(host),
+      // All leaders must reach each other, and every node must reach all leaders.
+      handOverWhile(
+        () => cutOff().has(start.node),
+        cutOffPollMs,
+        this.#successors(host, (node) => !cutOff().has(node)),
+      ),
+    ];
+  }
+
+  #raiseLevel({ map }: PartitionHost): Cancel {
+    return raiseLevel(this.#environment.clock, map, this.peerTransport.change);
+  }
+
+  /** Publishes this node's options in the cluster map. See `describeSelf`. */
+  #describe(
+    host: PartitionHost,
+    wanted: SelfDescriptionOptions['wanted'],
+    replicaCount?: number,
+  ): Cancel {
+    const { clock, logger } = this.#environment;
+    return describeSelf({
+      self: this.self,
+      clock,
+      change: this.peerTransport.change,
+      cluster: host.map.cluster,
+      wanted,
+      needsMachine: this.#options.siblings !== undefined,
+      replicaCount,
+      onRejected: (message) => logger.error(message),
+    });
+  }
+
+  /**
+   * Handles a connection from a node that this node's map does not contain yet. Stores its address:
+   * if all nodes in the map have failed, only the new node can send a newer map.
+   */
+  #metUnknown({ cluster, from, address }: Hello, links: PeerLinks): void {
+    if (cluster === '' || cluster !== links.clusterId || !isNodeAddress(address)) return;
+    if (numberProblem(from) !== undefined) return;
+    this.#addresses?.met(from, address);
+    this.#setPlaces();
+  }
+
+  #setPlaces(): void {
+    const places = this.#addresses?.places(this.peerTransport.linked());
+    if (places === undefined) return;
+    this.#links?.setPlaces(places);
+    // A link to a node that is no longer in the list closes silently, so report it here.
+    for (const peer of this.peerTransport.linked()) if (!places.has(peer)) this.peerTransport.broken(peer);
+  }
+
+  #mapChanged(cluster: ClusterMap): void {
+    const { start } = this.#options;
+    if (this.#addressesVersion === cluster.placementVersion) return;
+    this.#addressesVersion = cluster.placementVersion;
+    if (cluster.bootstrapped) this.#links?.setLevel(cluster.level);
+    this.#setPlaces();
+    if (cluster.node(start.node)?.state === 'removed')
+      this.#expelled(`node ${start.node} was removed from the cluster`);
+  }
+
+  /**
+   * Ends this node, because its data can never be used again. Several nodes can report this, but it
+   * runs once.
+   */
+  #expelled(why: string): void {
+    if (this.#isExpelled) return;
+    this.#isExpelled = true;
+    const end = (): void =>
+      this.#options.onExpelled(`${why}; start with an empty folder to join as a new node`);
+    // Exit even if this fails. At the next start, the other nodes report it again.
+    this.#options.start.expelled(why).then(end, end);
+  }
+
+  async #openLinks(
+    host: PartitionHost,
+    { listen, advertise, credentials, heartbeatMs }: PeerPort,
+    peerLogs: PeerLogs,
+  ): Promise<PeerLinks> {
+    const { start } = this.#options;
+    const { clock, random, log, monitor } = this.#environment;
+    const { peerTransport } = this;
+    const { cluster } = host.map;
+    const isAlone = socketFolderOf(credentials) !== undefined;
+    /** The nodes that have accepted this run. They can still reject a late message of it. */
+    const accepting = new Set<NodeId>();
+    const links: PeerLinks = await PeerLinks.open({
+      self: {
+        node: start.node,
+        cluster: cluster.bootstrapped ? cluster.clusterId : start.cluster,
+        level: cluster.bootstrapped ? cluster.level : 0,
+        ...levels,
+        life: 1 + random.uint32(),
+        address: advertise,
+        heartbeatMs,
+      },
+      listen: addressOf(listen),
+      sockets: hostSockets,
+      credentials,
+      clock,
+      random,
+      onFrame: (peer, lane, bytes) => {
+        try {
+          peerTransport.frame(peer, lane, bytes);
+        } catch (error) {
+          if (!(error instanceof DecodeError)) throw error;
+          // The message was not applied. Close the link, so that both nodes notice the loss.
+          links.break(peer, `it sent an invalid message: ${error.message}`);
+        }
+      },
+      onSnapshot: (peer, header, chunks) => peerTransport.snapshot(peer, header, chunks),
+      onConnected: (peer) => {
+        accepting.add(peer);
+        log.connected(peer);
+        peerTransport.connected(peer);
+        this.#hadQuorum ||= !peerTransport.hasLostQuorum();
+        this.#setPlaces();
+      },
+      onBroken: (peer, message) => {
+        log.disconnected(peer, message);
+        peerTransport.broken(peer);
+        this.#setPlaces();
+      },
+      onJoin: (request) => this.#admit(cluster, advertise, request),
+      peerLogs,
+      wasRemoved: (node) => cluster.node(node)?.state === 'removed',
+      onRejected: (peer, rejection) => {
+        log.rejectedBy(peer, rejection);
+        if (rejection.reason === 'LEVEL') monitor.mismatched(rejection.message);
+        if (rejection.reason === 'REMOVED_NODE') this.#expelled(rejection.message);
+        // No other replica can repair this. If the node ran on, its log would grow past the record of
+        // its original, and the next start would hide the loss.
+        if (rejection.reason === 'OLD_COPY' && isAlone && !accepting.has(peer))
+          this.#options.onExpelled(`${rejection.message}; ${mixedCopies}`);
+      },
+      onExpelled: ({ reason, message }) => {
+        if (reason !== 'OLD_COPY')
+          this.#options.onExpelled(`${message}; this process started later, so it exits`);
+        // If a majority has accepted this node, most folders were restored together. The cluster must
+        // go on, even if a node with newer data comes back.
+        else if (!this.#hadQuorum && this.peerTransport.hasLostQuorum()) {
+          // If nodes reject each other, perhaps a power failure has deleted the last writes of
+          // several disks. The operator must decide, so all data must stay usable.
+          if (peerLogs.oldCopies.size === 0) this.#expelled(message);
+          else log.warning(`${message}; this node also rejects others: ${howToContinue}`);
+        } else
+          log.warning(
+            `this node continues with an older copy, because a majority has accepted it: ${message}`,
+          );
+      },
+      onUnreached: (peer, address, message) => log.unreachable(peer, address, message),
+      onStranger: (host, message) => log.rejected(host, message),
+      onRejecting: (hello, rejection, host) => {
+        log.rejected(host, rejection.message, hello?.from);
+        if (rejection.reason === 'LEVEL') monitor.mismatched(rejection.message);
+        if (hello !== undefined && rejection.reason === 'UNKNOWN_NODE')
+          this.#metUnknown(hello, links);
+      },
+    });
+    return links;
+  }
+
+  /** Handles a join request by adding the node to the cluster map. */
+  #admit(cluster: ClusterMap, advertise: string, request: JoinRequest): Promise<JoinVerdict> {
+    const { initialMember, key, name, zone, machine, peerAddress, levelMin, levelMax } = request;
+    const { node: self, initialMembers, bootstrap, addresses } = this.#options.start;
+    // The key matches, so this is another initial member that has not created its log yet. It only
+    // needs the addresses and machines of the initial members.
+    if (initialMembers.some((each) => each.node === initialMember && each.key === key)) {
+      const nodes = [...addresses].map(([node, address]) => ({ node, address }));
+      const machines = bootstrap.initialMembers.flatMap(({ id, machine }) =>
+        machine === undefined ? [] : [{ node: id, machine }],
+      );
+      return Promise.resolve({ cluster: '', node: initialMember as NodeId, nodes, machines });
+    }
+    if (!cluster.bootstrapped)
+      return Promise.resolve({ unavailable: 'it does not belong to a cluster yet' });
+    if (!isNodeKey(key))
+      return Promise.resolve({
+        reason: 'NOT_ADMITTED',
+        message: 'the node key must have 32 hexadecimal digits',
+      });
+    const rejection = levelRejection(name, request, { ...levels, level: cluster.level });
+    if (rejection !== undefined) return Promise.resolve(rejection);
+    // A joining node finds this node through the map. A node that was single until now must first
+    // publish its address there.
+    if (cluster.node(self)?.peerAddress !== advertise)
+      return Promise.resolve({
+        unavailable: 'it has not published its address in the cluster map yet',
+      });
+    const objection = rejoinProblem(cluster, this.peerTransport.reachable(), request);
+    if (objection !== undefined) return Promise.resolve(objection);
+    return new Promise((resolve) => {
+      const { replaces } = request;
+      const described = { name, zone, machine, peerAddress, clientAddress: '', levelMin, levelMax };
+      const command = {
+        kind: 'add-node',
+        key,
+        ...described,
+        ...(replaces && { replaces }),
+      } as const;
+      this.peerTransport.change(command, (outcome) => {
+        if (outcome.kind === 'node') {
+          resolve({
+            cluster: cluster.clusterId,
+            node: outcome.node.id,
+            nodes: cluster
+              .nodes()
+              .filter(({ state }) => state !== 'removed')
+              .map(({ id, peerAddress }) => ({ node: id, address: peerAddress })),
+          });
+          return;
+        }
+        const problem = outcome.kind === 'rejected' ? outcome.problem : undefined;
+        const message = problem?.message ?? 'the cluster map did not answer';
+        resolve(
+          problem !== undefined && isForGood(problem.reason)
+            ? { reason: 'NOT_ADMITTED', message }
+            : { unavailable: message },
+        );
+      });
+    });
+  }
+}
+
+/** Checks that a server that runs alone has all nodes of its cluster in its own processes. */
+function checkWhole(cluster: ClusterMap, self: NodeId, siblings: readonly Sibling[]): void {
+  const missing = cluster
+    .nodes()
+    .filter((node) => node.id !== self && node.state !== 'removed' && !siblingOf(siblings, node));
+  const [one] = missing;
+  if (one === undefined) return;
+  const names = missing.map(({ name }) => name).join(', ');
+  if (!one.peerAddress.startsWith('local:'))
+    throw new StartError(
+      'INITIAL_MEMBERS_OTHER',
+      `the data belongs to a cluster with the nodes ${names}, but --founders and --join are missing`,
+    );
+  const folder = `process-${addressOf(one.peerAddress).port}`;
+  throw new StartError(
+    'PROCESS_MISSING',
+    `the folder ${folder} with the data of ${names} is missing`,
+  );
+}
+
+/** Whether a retry with the same request would fail again. */
+function isForGood(reason: string): boolean {
+  return ['NODE_DESCRIPTION', 'NODE_NAME_TAKEN', 'NODE_REMOVED', 'NODES_EXHAUSTED'].includes(
+    reason,
+  );
+}
+
+/**
+ * Checks that the log belongs to this node and this cluster. `node.json` can be missing, or copied
+ * from another node.
+ */
+function checkLog(host: PartitionHost, { node, bootstrap, ifEmpty }: NodeStart): void {
+  const replica = host.replicaOf(mapGroup);
+  if (replica !== undefined && replica.id !== node) {
+    const message = `the data belongs to node ${replica.id}, but the server was started as node ${node}`;
+    throw new StartError('NODE_OTHER', message);
+  }
+  const { cluster } = host.map;
+  const named = bootstrap.initialMembers.map(({ id }) => id).join(', ');
+  if (named === '' && ifEmpty === 'reject' && !cluster.bootstrapped) {
+    const message = `the data belongs to node ${node}, an initial member of a new cluster`;
+    throw new StartError('NOT_JOINED', message);
+  }
+  if (named === '' || !cluster.bootstrapped) return;
+  const initialMembers = cluster.initialMembersOf(mapGroup).join(', ');
+  if (initialMembers === named) return;
+  const message = `the initial members of this cluster are the nodes ${initialMembers}, but --founders lists ${named}`;
+  throw new StartError('INITIAL_MEMBERS_OTHER', message);
+}

@@ -1,0 +1,792 @@
+/**
+ * Starts and stops one node, connects its parts, and defines its options. Only this file connects
+ * all parts of the server.
+ */
+
+import { type Logger, pino } from 'pino';
+import { addressOf, advertisedAddress, defaultListen, isLoopback } from '../base/address.ts';
+import { type Cancel, type Clock, type Disk, DiskError, type Random } from '../base/environment.ts';
+import {
+  connectionsMax,
+  largeMemoryBytesMax,
+  limits,
+  logSegmentBytes,
+  raftTickMs,
+} from '../base/limits.ts';
+import { mapGroup } from '../core/cluster/placements.ts';
+import type { Diagnostics } from '../edge/api/admin/admin-streams.ts';
+import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/api/gateway.ts';
+import { Alarms } from '../edge/monitoring/alarms.ts';
+import { Monitor } from '../edge/monitoring/monitor.ts';
+import type { Pages } from '../edge/monitoring/operator-port.ts';
+import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
+import { Router } from '../node/router/router.ts';
+import {
+  type PeerCredentials,
+  socketFolderOf,
+  type WithoutTls,
+} from '../node/peer-connections/peer-credentials.ts';
+import type { HostOptions } from '../node/groups/host-options.ts';
+import { PartitionHost } from '../node/groups/partition-host.ts';
+import type { Restore } from '../node/groups/recovery/restoring.ts';
+import {
+  permanentExitCode,
+  restoredBefore,
+  StartError,
+} from '../node/groups/recovery/start-error.ts';
+import { snapshotTailsMemoryBytes } from '../node/groups/snapshots/snapshotter.ts';
+import { Schedules } from '../node/schedules/schedules.ts';
+import { checkAddresses } from '../node/system/check-addresses.ts';
+import { checkFolder } from '../node/system/check-folder.ts';
+import { hostChecksum } from '../node/system/checksum.ts';
+import { hostClock } from '../node/system/clock.ts';
+import { HostDisk } from '../node/system/disk.ts';
+import { diskBytesOf, smallDiskWarning } from '../node/system/disk-size.ts';
+import { MemoryRoom, memoryBytesDefault, memoryTaken } from '../node/system/memory-limit.ts';
+import { connectionsAllowed } from '../node/system/open-files.ts';
+import { hostRandom } from '../node/system/random.ts';
+import { hostSockets } from '../node/system/socket-listeners.ts';
+import { type CertificatePaths, certificatesFrom } from '../node/tls/certificate-files.ts';
+import type { NodeRecord } from '../schema/gen/map.ts';
+import { version } from '../version.ts';
+import type { Sibling } from './address-book.ts';
+import {
+  type AccessOptions,
+  accessControlOf,
+  type CertificateEnvironment,
+  type ClientTlsOptions,
+  certificateLog,
+  clientTlsOf,
+  tokenChecksOf,
+} from './client-security.ts';
+import { ClockWatch } from './clock-watch.ts';
+import { Membership, type PeerPort } from './membership.ts';
+import { NodeLog } from './log-node-events.ts';
+import {
+  aloneStart,
+  type BootstrapWay,
+  initialMemberStart,
+  type JoinWay,
+  joinerStart,
+  type NodeSelf,
+  rejoinStart,
+  type StartEnvironment,
+} from './node-start.ts';
+import { NodeWatch } from './log-cluster-changes.ts';
+import { damageIn } from './rejoin.ts';
+
+/**
+ * How long a node waits at shutdown for its disk, in ms. A hung disk must not prevent the process
+ * from exiting.
+ */
+const closeMsMax = 10_000;
+/**
+ * When a node has been unreachable for this long, its replicas are moved to other nodes, in ms.
+ * Operators can change this.
+ */
+const replaceAfterMsDefault = 600_000;
+/** How long a node waits at shutdown for open calls, in ms. */
+const drainMs = 2_000;
+
+/** Options of a node in a cluster. */
+export interface ClusterOptions extends Omit<PeerPort, 'credentials' | 'heartbeatMs'> {
+  /** Certificates for connections between nodes, or none. */
+  readonly credentials: WithoutTls | ({ readonly kind: 'files' } & CertificatePaths);
+  /** Whether the node creates a cluster with other initial members, or joins an existing one. */
+  readonly way: BootstrapWay | JoinWay;
+  /**
+   * Name of the node, unique in the cluster. Default: the name in the cluster map, or a generated
+   * one.
+   */
+  readonly name?: string;
+  /**
+   * Zone of the node. The replicas of a partition are spread over zones. Default: the zone in the
+   * cluster map, or none.
+   */
+  readonly zone?: string;
+  /**
+   * The machine that the node runs on. A partition has at most one replica on a machine. Default: the
+   * machine in the cluster map, or none.
+   */
+  readonly machine?: string;
+  /**
+   * The nodes in the other processes of this server. With them, a machine without a name is called
+   * like this node.
+   */
+  readonly siblings?: readonly Sibling[];
+  /**
+   * When a node has been unreachable for this long, its replicas are moved to other nodes, in ms.
+   * Default: 10 minutes.
+   */
+  readonly replaceAfterMs?: number;
+  /**
+   * Interval of the heartbeats between nodes, in ms. A node that misses 10 of them counts as failed.
+   * If the nodes have different values, all use the largest. Default: 100.
+   */
+  readonly heartbeatMs?: number;
+  /**
+   * Called when the cluster has removed this node, or when another process runs as the same node.
+   * This process must then exit. Default: log the message and exit with `permanentExitCode`.
+   */
+  readonly onExpelled?: (message: string) => void;
+  /**
+   * Receives a function that reloads the certificates at once. The node also reloads them when the
+   * files change.
+   */
+  readonly onReload?: (reload: () => void) => void;
+}
+
+/** Options of a node. Set exactly one of `dataDir` and `disk`. */
+export interface NodeOptions {
+  /** Data folder of the node (created if missing). */
+  readonly dataDir?: string;
+  /** A disk to use instead of a folder, for example one in memory. */
+  readonly disk?: Disk;
+  /**
+   * `host:port` on which the node accepts clients. Port 0 picks a free port. Default:
+   * `127.0.0.1:7447`.
+   */
+  readonly listen?: string;
+  /**
+   * `host:port` to which clients connect. Other nodes tell it to their clients. Default: `listen`,
+   * unless that is a wildcard such as `0.0.0.0`.
+   */
+  readonly advertise?: string;
+  /** TLS for client connections. Default: not encrypted. */
+  readonly clientTls?: ClientTlsOptions;
+  /** Access control for clients. Default: every client can do everything. */
+  readonly access?: AccessOptions;
+  /** Number of partitions, 1 to 256. Fixed when the cluster is created. Default: 16. */
+  readonly partitions?: number;
+  /** The value of `--replicas`, if it was given. The node warns if its cluster keeps another one. */
+  readonly replicas?: number;
+  /** Replaces the default of `partitions`. An existing cluster can have another number. */
+  readonly partitionsDefault?: number;
+  /** Backup to restore into a new cluster. All initial members must use the same one. */
+  readonly restore?: Restore;
+  /** Options of a node in a cluster. Default: a single node. */
+  readonly cluster?: ClusterOptions;
+  /** Default: no log output. */
+  readonly logger?: Logger;
+  readonly clock?: Clock;
+  readonly random?: Random;
+  /** Size of a log segment in bytes. Default: 64 MiB. */
+  readonly segmentBytes?: number;
+  /**
+   * Size of the events that each partition keeps for `notify`, in bytes (semantics 8.8). 0 keeps
+   * none. Default: 8 MiB, but at most 1/128 of `memoryBytesMax`, and 1/8 for all partitions.
+   */
+  readonly eventBytesMax?: number;
+  /**
+   * How long each partition keeps events for `notify`, in ms (semantics 8.8). 0 keeps none.
+   * Default: 10 minutes.
+   */
+  readonly eventAgeMs?: number;
+  /**
+   * The node rejects writes while the process uses more memory than this, in bytes. Default: 3/4 of
+   * the memory of the container or machine.
+   */
+  readonly memoryBytesMax?: number;
+  /** Returns the memory of other processes that counts towards `memoryBytesMax`, in bytes. */
+  readonly othersMemoryBytes?: () => number;
+  /** Memory for large tuples, in bytes. Above this, they move to files. Default: see `largeMemoryBytesMax`. */
+  readonly largeMemoryBytes?: number;
+  /** See `HostOptions`. */
+  readonly eraseMs?: number;
+  /**
+   * `host:port` of the HTTP port for operators, with health checks and metrics. Port 0 picks a free
+   * port. Default: none.
+   */
+  readonly listenHttp?: string;
+  /** Receives the pages for operators, if another process has the HTTP port. */
+  readonly onPages?: (pages: Pages) => void;
+  /**
+   * Calls that take at least this long are logged, in ms. The time spent waiting for a tuple does
+   * not count. Default: none.
+   */
+  readonly slowMs?: () => number;
+  /** Further files for `tuplet support`, such as the configuration. Default: none. */
+  readonly diagnostics?: Diagnostics;
+  /** The limits of each client, and lower limits for tests. */
+  readonly gatewayLimits?: Partial<GatewayLimits>;
+  /** Pause between two checks of all files, in ms. Default: at least a minute. */
+  readonly scrubPauseMs?: number;
+  /** How long `close` waits for the disk, in ms. Default: 10,000. */
+  readonly closeMs?: number;
+  /**
+   * Called when the node can no longer write to its disk. The process must exit; after a restart,
+   * the node recovers from its log. Default: log the error and exit with code 1.
+   */
+  readonly onFatal?: (error: Error) => void;
+}
+
+export interface RunningNode {
+  /** `host:port` on which the node accepts clients. */
+  readonly address: string;
+  readonly clusterId: string;
+  /** Whether this start found an empty disk and created a new cluster. */
+  readonly isNew: boolean;
+  /** Whether `restore` was ignored, because the data already comes from that backup. */
+  readonly wasRestored: boolean;
+  /** Memory that tuples, events and results use, in bytes. */
+  readonly dataBytes: number;
+  /** This node in the cluster map. Undefined while a new node's map is behind. */
+  readonly record: NodeRecord | undefined;
+  /** The nodes that were removed, and no longer have a replica of the map. */
+  readonly formerNodes: readonly number[];
+  /** Begins to move all replicas away. The node then removes itself, and `onExpelled` is called. */
+  retire(): void;
+  /**
+   * Shuts the node down: ends waiting calls, answers running ones and closes the log. Can be called
+   * more than once.
+   *
+   * Rejects if the disk takes longer than `closeMs`. The process can still exit safely, because
+   * every acknowledged write is on disk.
+   */
+  close(): Promise<void>;
+}
+
+async function openFolder(folder: string): Promise<HostDisk> {
+  const disk = await HostDisk.open(folder);
+  await checkFolder(folder);
+  return disk;
+}
+
+/**
+ * Checks the data folder, certificates, tokens and keys of a node, and changes nothing. Rejects like
+ * `startNode`.
+ */
+export async function checkFiles(options: NodeOptions): Promise<void> {
+  const logger = pino({ enabled: false });
+  const environment = { clock: hostClock, logger, monitor: { certificatesEnd: () => undefined } };
+  await clientTlsOf(options, environment);
+  await tokenChecksOf(options, () => undefined);
+  if (options.cluster !== undefined) await credentialsOf(options.cluster, environment);
+  await checkFolder(dataDirOf(options)).catch((error) => {
+    // The start creates a missing folder.
+    if (!(error instanceof DiskError && error.kind === 'missing')) throw error;
+  });
+}
+
+/**
+ * Starts a node and accepts clients when its data is ready. If this fails, releases everything and
+ * rejects with the reason.
+ */
+export async function startNode(options: NodeOptions): Promise<RunningNode> {
+  const { clock = hostClock, logger = pino({ enabled: false }) } = options;
+  const log = new NodeLog(logger, clock);
+  // Check the addresses first. Otherwise a start could create a cluster on disk and fail
+  // afterwards.
+  await checkAddresses(listensAt(options));
+  const memory = new MemoryRoom(
+    clock,
+    options.memoryBytesMax ?? memoryBytesDefault(),
+    memoryTaken,
+    options.othersMemoryBytes,
+    1 + (options.cluster?.siblings?.length ?? 0),
+  );
+  const monitor = await Monitor.open({
+    clock,
+    listen: options.listenHttp ?? options.onPages,
+    folder: options.dataDir,
+    memory,
+    alarms: new Alarms((kind, alarm) => log.alarm(kind, alarm)),
+    onCaughtUp: (tookMs) => log.caughtUp(tookMs),
+    slowMs: options.slowMs ?? (() => Number.POSITIVE_INFINITY),
+    onSlow: (text) => logger.warn(text),
+  });
+  const { address: http } = monitor;
+  if (http !== undefined) logger.info({ http }, `health checks and metrics at http://${http}`);
+  try {
+    return await startMonitored(options, { clock, logger, log, memory, monitor });
+  } catch (error) {
+    await monitor.close();
+    throw error;
+  }
+}
+
+async function startMonitored(
+  options: NodeOptions,
+  parts: {
+    readonly clock: Clock;
+    readonly logger: Logger;
+    readonly log: NodeLog;
+    readonly memory: MemoryRoom;
+    readonly monitor: Monitor;
+  },
+): Promise<RunningNode> {
+  const { clock, logger, log, monitor } = parts;
+  const { random = hostRandom, closeMs = closeMsMax } = options;
+  const tls = await clientTlsOf(options, { clock, logger, monitor });
+  const tokenChecks = await tokenChecksOf(options, (message) => log.warning(message));
+  const disk = options.disk ?? (await openFolder(dataDirOf(options)));
+  const startedMs = clock.monotonicMs();
+  const { membership, host } = await openOrRejoin(options, { ...parts, random, disk });
+  log.nameOf = (node) => host.map.cluster.node(node)?.name;
+  await joined(host, membership);
+  const { self } = membership;
+  // From now on, each log line contains the name of the node.
+  logger.setBindings({ node: options.cluster?.name ?? log.nameOf(self) ?? `node-${self}` });
+  const partitions = membership.peerTransport.partitions();
+  const [id, idOfDrops] = routerIds(random, membership.self);
+  const droppedSpaces = new DroppedSpaces({ id: idOfDrops, partitions, map: host.map, clock });
+  const onEnded = monitor.callEnded.bind(monitor);
+  const router = new Router({ id, partitions, clock, onEnded });
+  const { cluster } = host.map;
+  const access = accessControlOf(tokenChecks, { cluster, router, log }, processBytes(options));
+  const schedules = new Schedules({ router, map: host.map, clock });
+  let gateway: Gateway | undefined;
+  try {
+    gateway = await Gateway.open({
+      router,
+      eventSources: membership.peerTransport.eventSources(),
+      historyPage: (request) => membership.peerTransport.historyPage(request),
+      admin: adminOf({ host, membership, clock, startedMs, log }),
+      stateOf: (...group) => membership.peerTransport.stateOf(...group),
+      snapshotCluster: () => membership.peerTransport.snapshotCluster(),
+      diagnostics: () => monitor.diagnostics(options.diagnostics),
+      clock,
+      view: membership.peerTransport.directory,
+      hasLostQuorum: options.cluster && (() => membership.peerTransport.hasLostQuorum()),
+      listen: options.listen ?? defaultListen,
+      tls,
+      access,
+      ...log.gateway,
+      meters: monitor.callMeters,
+      limits: { connectionsMax: connectionsOf(logger), ...options.gatewayLimits },
+    });
+    // Clients of a single node already know its address.
+    if (options.cluster !== undefined) advertise(membership, options, { gateway, logger });
+    tellStart(options, { host, gateway, logger, log });
+    warnOfIgnored(options, host, logger);
+    const watch = new NodeWatch({
+      clock,
+      log,
+      cluster: host.map.cluster,
+      replicaOf: (group) => host.replicaOf(group),
+      isReachable: (node) => membership.peerTransport.reachable().has(node),
+      heartbeatMs: () => membership.heartbeatMs,
+    });
+    const monitored = membership.monitored();
+    const clocks = new ClockWatch({
+      clock,
+      log,
+      host,
+      cluster: host.map.cluster,
+      statusOf: monitored.statusOf,
+      onSet: schedules.clockSet,
+    });
+    monitor.serves({ host, router, gateway, watch, clocks, ...monitored });
+    const parts = { host, router, droppedSpaces, schedules, gateway, membership, watch, logger };
+    return runningNode({ ...parts, clocks, clock, closeMs, monitor });
+  } catch (error) {
+    access?.close();
+    gateway?.leave();
+    await gateway?.close(0);
+    droppedSpaces.close();
+    schedules.close();
+    router.close();
+    await membership.close();
+    await host.close();
+    throw error;
+  }
+}
+
+/** An equal share of the memory limit for each of a server's processes, in bytes. */
+function processBytes({ memoryBytesMax = memoryBytesDefault(), cluster }: NodeOptions): number {
+  return memoryBytesMax / (1 + (cluster?.siblings?.length ?? 0));
+}
+
+/** The memory that each of a server's processes can use for data that it could also keep on disk. */
+export function memoryBudgets(
+  options: Pick<NodeOptions, 'memoryBytesMax' | 'largeMemoryBytes'>,
+  processes: number,
+): { readonly largeMemoryBytes: number; readonly snapshotTailsMemoryBytes: number } {
+  const { memoryBytesMax = memoryBytesDefault() } = options;
+  const { largeMemoryBytes = Math.min(largeMemoryBytesMax, memoryBytesMax / 16) } = options;
+  return {
+    largeMemoryBytes: largeMemoryBytes / processes,
+    // With large tuples in files, entries can be much larger than the state. A start needs them twice.
+    snapshotTailsMemoryBytes: Math.min(snapshotTailsMemoryBytes, memoryBytesMax / 6 / processes),
+  };
+}
+
+/** What a node uses to open its data. */
+interface OpeningParts {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly disk: Disk;
+  readonly logger: Logger;
+  readonly log: NodeLog;
+  readonly memory: MemoryRoom;
+  readonly monitor: Monitor;
+}
+
+/** Opens the data of the node. If it is damaged and other nodes have it, begins again as a new node. */
+async function openOrRejoin(
+  options: NodeOptions,
+  parts: OpeningParts,
+): Promise<{ readonly membership: Membership; readonly host: PartitionHost }> {
+  const { cluster } = options;
+  const { logger, monitor } = parts;
+  const self = cluster && (await selfOf(cluster, parts));
+  const environment = { ...parts, sockets: hostSockets, onWaiting: (text: string) => logger.warn(text) };
+  const open = async (): ReturnType<typeof openOrRejoin> => {
+    const membership = await membershipOf(cluster, self, environment);
+    return { membership, host: await openHost(options, { ...parts, membership }) };
+  };
+  try {
+    return await open();
+  } catch (error) {
+    const damage = damageIn(error);
+    // The processes of a server that runs alone share no replicas.
+    const isAlone = self === undefined || socketFolderOf(self.credentials) !== undefined;
+    if (damage === undefined || cluster === undefined || isAlone) throw error;
+    if (!(await rejoinStart(cluster.way, self, environment, damage))) throw error;
+    monitor.noticed({ kind: 'damage', message: damage });
+    return await open();
+  }
+}
+
+/** Opens the groups of the node. */
+async function openHost(
+  options: NodeOptions,
+  parts: OpeningParts & { readonly membership: Membership },
+): Promise<PartitionHost> {
+  const { clock, random, disk, logger, log, memory, monitor, membership } = parts;
+  return await PartitionHost.open({
+    isMemoryFull: () => memory.isFull,
+    memoryText: () => memory.text,
+    ...memoryBudgets(options, 1 + (options.cluster?.siblings?.length ?? 0)),
+    disk,
+    clock,
+    random,
+    checksum: hostChecksum,
+    segmentBytes: options.segmentBytes ?? logSegmentBytes,
+    ...(options.partitions === undefined ? {} : { partitions: options.partitions }),
+    partitionsDefault: options.partitionsDefault,
+    scrubPauseMs: options.scrubPauseMs,
+    ...(options.restore === undefined ? {} : { restore: options.restore }),
+    ...eventLimits(options),
+    eraseMs: options.eraseMs,
+    onFatal: options.onFatal ?? ((error) => endProcess(logger, error)),
+    onWarning: (message) => log.warning(message),
+    onEvent: (event) => {
+      monitor.noticed(event);
+      log.detail(event);
+    },
+    syncs: monitor.syncs,
+    ...membership.hostOptions,
+  });
+}
+
+/** Connects the node to its cluster. Resolves when the cluster has admitted it. */
+async function membershipOf(
+  options: ClusterOptions | undefined,
+  self: NodeSelf | undefined,
+  environment: OpeningParts & StartEnvironment,
+): Promise<Membership> {
+  const { logger } = environment;
+  const onExpelled = options?.onExpelled ?? ((message) => endExpelled(logger, message));
+  const { name, zone, machine, siblings, replaceAfterMs = replaceAfterMsDefault } = options ?? {};
+  const common = { name, zone, machine, siblings, replaceAfterMs, onExpelled };
+  if (options === undefined || self === undefined)
+    return new Membership({ ...common, start: aloneStart, peers: undefined }, environment);
+  const { way, listen, advertise, heartbeatMs = raftTickMs } = options;
+  const { credentials } = self;
+  const start = await (way.kind === 'initialMembers'
+    ? initialMemberStart(way, self, environment)
+    : joinerStart(way, self, environment));
+  return new Membership(
+    { ...common, start, peers: { credentials, listen, advertise, heartbeatMs } },
+    environment,
+  );
+}
+
+async function selfOf(options: ClusterOptions, environment: CertificateEnvironment): Promise<NodeSelf> {
+  const { name, zone = '', machine, listen, advertise } = options;
+  const credentials = await credentialsOf(options, environment);
+  return { name, zone, machine, listen: addressOf(listen), advertise, credentials };
+}
+
+function credentialsOf(
+  { credentials, advertise, onReload }: ClusterOptions,
+  { clock, logger, monitor }: CertificateEnvironment,
+): PeerCredentials | Promise<PeerCredentials> {
+  if (credentials.kind === 'insecure') return credentials;
+  return certificatesFrom(credentials, {
+    host: addressOf(advertise).host,
+    wallMs: () => clock.wallMs(),
+    ...certificateLog('nodes', { logger, monitor }),
+    ...(onReload === undefined ? {} : { onReload }),
+  });
+}
+
+/** Connects the host to the other nodes. Resolves when the cluster exists. */
+async function joined(host: PartitionHost, membership: Membership): Promise<void> {
+  try {
+    await membership.open(host);
+  } catch (error) {
+    await membership.close();
+    await host.close();
+    throw error;
+  }
+}
+
+/**
+ * Returns two different ids for the two parts of this node that send calls to leaders. They are
+ * above 0 and differ after each start. They are small integers, because every waiter stores one.
+ */
+function routerIds(random: Random, node: number): readonly [number, number] {
+  const life = 1 + (random.uint32() >>> 11);
+  return [life * 512 + node, life * 512 + 256 + node];
+}
+
+function runningNode(parts: {
+  readonly host: PartitionHost;
+  readonly router: Router;
+  readonly droppedSpaces: DroppedSpaces;
+  readonly schedules: Schedules;
+  readonly gateway: Gateway;
+  readonly membership: Membership;
+  readonly watch: NodeWatch;
+  readonly clocks: ClockWatch;
+  readonly logger: Logger;
+  readonly clock: Clock;
+  readonly closeMs: number;
+  readonly monitor: Monitor;
+}): RunningNode {
+  const { host, router, droppedSpaces, schedules, gateway, membership, watch, logger } = parts;
+  const { clock, closeMs, monitor } = parts;
+  let closing: Promise<void> | undefined;
+  const close = async (): Promise<void> => {
+    watch.close();
+    parts.clocks.close();
+    monitor.leave();
+    gateway.leave();
+    droppedSpaces.close();
+    schedules.close();
+    await membership.leave();
+    const closed = gateway.close(drainMs);
+    // The SDK's waiting calls have already moved to other nodes. The rest come from clients without
+    // the SDK.
+    router.drain();
+    await closed;
+    const ended = router.settled().then(() => {
+      router.close();
+      membership.left();
+      return host.close();
+    });
+    try {
+      await within(clock, closeMs, ended, `the disk has not answered for ${closeMs} ms`);
+    } catch (error) {
+      host.abandon();
+      throw error;
+    } finally {
+      await membership.close();
+      await monitor.close();
+    }
+    logger.info('stopped');
+  };
+  return {
+    address: gateway.address,
+    clusterId: host.map.cluster.clusterId,
+    isNew: host.isNew,
+    wasRestored: host.wasRestored,
+    get dataBytes() {
+      return dataBytesOf(host);
+    },
+    get record() {
+      return host.map.cluster.node(membership.self);
+    },
+    get formerNodes() {
+      const { cluster } = host.map;
+      const placed = cluster.placement(mapGroup)?.replicas.map(({ node }) => node) ?? [];
+      const removed = cluster.nodes().filter(({ state }) => state === 'removed');
+      return removed.map(({ id }) => id).filter((id) => !placed.includes(id));
+    },
+    retire: () => membership.retire(),
+    close: () => {
+      closing ??= close();
+      return closing;
+    },
+  };
+}
+
+/** Resolves with the result of `work`, or rejects after the timeout. */
+async function within(
+  clock: Clock,
+  ms: number,
+  work: Promise<void>,
+  message: string,
+): Promise<void> {
+  let cancel: Cancel = () => undefined;
+  const late = new Promise<never>((_resolve, reject) => {
+    cancel = clock.after(ms, () => reject(new Error(message)));
+  });
+  try {
+    await Promise.race([work, late]);
+  } finally {
+    cancel();
+  }
+}
+
+/**
+ * Returns how many client connections the node accepts. Logs a warning if the process can open too
+ * few files.
+ */
+function connectionsOf(logger: Logger): number {
+  const allowed = connectionsAllowed();
+  if (allowed < connectionsMax)
+    logger.warn(
+      `accepting only ${allowed} client connections instead of ${connectionsMax}, because the limit of open files is too low: raise it (ulimit -n, or LimitNOFILE with systemd)`,
+    );
+  return allowed;
+}
+
+/** Publishes this node's client address to other nodes, which tell it to their clients. */
+function advertise(
+  { peerTransport }: Membership,
+  { advertise: wanted, cluster }: NodeOptions,
+  { gateway, logger }: { readonly gateway: Gateway; readonly logger: Logger },
+): void {
+  const address = wanted ?? advertisedAddress(gateway.address);
+  if (address === undefined) {
+    logger.warn(
+      `clients cannot learn the address of this node, because it listens at ${gateway.address}: set --advertise`,
+    );
+    return;
+  }
+  const isAlone = cluster === undefined || socketFolderOf(cluster.credentials) !== undefined;
+  if (!isAlone && isLoopback(address) && !isLoopback(cluster.advertise))
+    logger.warn(
+      `clients on other machines cannot connect to ${address}: set another address with --listen or --advertise`,
+    );
+  peerTransport.advertise(address);
+}
+
+/** The limits of events for `notify`. */
+function eventLimits(
+  options: NodeOptions,
+): Pick<HostOptions, 'stateLimits' | 'allEventsBytesMax'> {
+  const { memoryBytesMax = memoryBytesDefault(), eventBytesMax, eventAgeMs } = options;
+  const age = eventAgeMs === undefined ? {} : { eventAgeMs };
+  if (eventBytesMax !== undefined) return { stateLimits: { ...age, eventBytesMax } };
+  // Takes add events. So they must not keep a node full: they get an eighth.
+  const allEventsBytesMax = memoryBytesMax / 8;
+  // A start replays the log before it knows the number of partitions. There are usually 16.
+  const eachBytes = Math.min(limits.eventBytesMax, Math.floor(allEventsBytesMax / 16));
+  return { stateLimits: { ...age, eventBytesMax: eachBytes }, allEventsBytesMax };
+}
+
+/**
+ * Logs that the node is ready, whether its data is new or restored, and a warning if the disk is too
+ * small for the events that `notify` keeps.
+ */
+function tellStart(
+  { dataDir = 'the disk', disk, restore, eventAgeMs }: NodeOptions,
+  parts: {
+    readonly host: PartitionHost;
+    readonly gateway: Gateway;
+    readonly logger: Logger;
+    readonly log: NodeLog;
+  },
+): void {
+  const { host, gateway, logger, log } = parts;
+  const { clusterId, partitions } = host.map.cluster;
+  const { address } = gateway;
+  logger.info({ address, clusterId, partitions, version }, 'serving');
+  if (host.wasRestored) logger.warn(restoredBefore);
+  if (host.isNew) logger.info(`starting a new cluster, because ${dataDir} is empty`);
+  if (host.isNew && restore !== undefined) log.restored(restore.map);
+  const diskBytes = disk === undefined ? diskBytesOf(dataDir) : undefined;
+  if (diskBytes === undefined) return;
+  const warning = smallDiskWarning({
+    diskBytes,
+    partitions: host.partitions().length,
+    eventBytes: eventAgeMs === 0 ? 0 : host.eventBytesMax,
+  });
+  if (warning !== undefined) logger.warn(warning);
+}
+
+/**
+ * Warns of options that only apply to a new cluster, if this one has other values. The node starts in any
+ * case, because it has already joined, or has run with these options before.
+ */
+function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Logger): void {
+  const { partitions, replicaCount } = map.cluster;
+  const { replicas = replicaCount, cluster: { way } = {} } = options;
+  // See `describeSelf`.
+  const isApplied =
+    way?.kind === 'initialMembers' && way.initialMembers.size === 1 && map.cluster.nodes().length === 1;
+  if (replicas !== replicaCount && !isApplied)
+    logger.warn(
+      `ignored --replicas ${replicas}: the cluster keeps ${replicaCount}, which cannot be changed once it has several nodes; set --replicas ${replicaCount}, or run \`tuplet backup\` and start a new cluster with --restore and --replicas ${replicas}`,
+    );
+  if ((options.partitions ?? partitions) !== partitions)
+    logger.warn(
+      `ignored --partitions ${options.partitions}: the cluster has ${partitions}, which cannot be changed; set --partitions ${partitions} or leave it out, otherwise the next start fails`,
+    );
+}
+
+function adminOf(parts: {
+  readonly host: PartitionHost;
+  readonly membership: Membership;
+  readonly clock: Clock;
+  readonly startedMs: number;
+  readonly log: NodeLog;
+}): GatewayOptions['admin'] {
+  const { host, membership, clock, startedMs, log } = parts;
+  return {
+    map: host.map.cluster,
+    version,
+    uptimeMs: () => clock.monotonicMs() - startedMs,
+    change: membership.peerTransport.change,
+    sent: () => membership.peerTransport.sent,
+    cluster: membership.admin(),
+    changed: (client, change) => log.administered(client, change),
+    partitionStates: () =>
+      host.partitions().map(({ partition, state }) => {
+        const { waiters, sessions } = host.leaderStats(partition) ?? { waiters: 0, sessions: 0 };
+        const term = host.epochOf(partition) ?? 0;
+        const applied = state.appliedIndex;
+        return { partition, term, applied, ...state.tuples.counts(), waiters, sessions };
+      }),
+  };
+}
+
+function dataBytesOf(host: PartitionHost): number {
+  let bytes = 0;
+  for (const { state } of host.partitions()) {
+    const { tuples, eventLog, requests } = state.heldBytes;
+    bytes += tuples + eventLog + requests;
+  }
+  return bytes;
+}
+
+/** The addresses to listen on: for clients, for operators and, in a cluster, for other nodes. */
+function listensAt({
+  listen = defaultListen,
+  listenHttp,
+  cluster,
+}: NodeOptions): ReturnType<typeof addressOf>[] {
+  const peer =
+    cluster && socketFolderOf(cluster.credentials) === undefined ? cluster.listen : undefined;
+  return [listen, listenHttp, peer].filter((each) => each !== undefined).map(addressOf);
+}
+
+function dataDirOf({ dataDir }: NodeOptions): string {
+  if (dataDir === undefined) throw new Error('a node needs a data folder or a disk');
+  return dataDir;
+}
+
+function endExpelled(logger: Logger, message: string): never {
+  logger.fatal(message);
+  process.exit(permanentExitCode);
+}
+
+function endProcess(logger: Logger, error: Error): void {
+  if (error instanceof StartError) endExpelled(logger, `${error.message}; the process exits`);
+  logger.fatal({ error }, 'cannot write to the data folder; the process exits');
+  process.exit(1);
+}

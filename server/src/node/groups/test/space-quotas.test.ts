@@ -1,0 +1,146 @@
+/** Quotas of a space whose tuples are on three nodes. */
+import test from 'ava';
+import { HostCluster } from '../../../../sim/host-cluster.ts';
+import { defaultSpace } from '../../../../sim/host-world.ts';
+import { present } from '../../../base/assert.ts';
+import { idIn, type PartitionId } from '../../../base/ids.ts';
+import type { Change, MapOutcome } from '../../../schema/gen/coordination.ts';
+import type { SpaceQuotas } from '../../../schema/gen/map.ts';
+import { Quotas, type QuotasOptions } from '../space-quotas.ts';
+
+const p1 = 1 as PartitionId;
+const p2 = 2 as PartitionId;
+const p3 = 3 as PartitionId;
+const none: SpaceQuotas = { tuplesMax: 0, bytesMax: 0, writeRateMax: 0 };
+
+/** A cluster in which each node leads one partition. */
+async function start(quotas: Partial<SpaceQuotas>): Promise<HostCluster> {
+  const cluster = await HostCluster.start({ partitions: 3 });
+  for (const partition of [p1, p2, p3]) {
+    const wanted = cluster.node(partition);
+    const leader = await cluster.leaderOf(partition);
+    if (leader !== wanted) cluster.host(leader).handOver(partition, wanted.id);
+    await cluster.leaderOf(partition, [wanted]);
+  }
+  let outcome: MapOutcome | undefined;
+  const { map } = present(
+    cluster.nodes.map((node) => cluster.host(node)).find((host) => host.map.epoch() !== undefined),
+    'a node leads the map',
+  );
+  const command = { kind: 'set-quotas', name: 'default', quotas: { ...none, ...quotas } } as const;
+  map.change(command, (made) => {
+    outcome = made;
+  });
+  await cluster.until(() => outcome?.kind === 'done', 'the quotas are set');
+  await cluster.run(200);
+  return cluster;
+}
+
+/** Writes tuples in a partition, and answers how many were accepted. */
+async function write(cluster: HostCluster, partition: PartitionId, count: number): Promise<number> {
+  const router = cluster.router(await cluster.leaderOf(partition));
+  const calls = Array.from({ length: count }, (_, at) => router.write(partition, ['job', at]));
+  let accepted = 0;
+  for (const call of calls)
+    if ((await cluster.answer(router, call)).kind === 'result') accepted += 1;
+  router.detach();
+  return accepted;
+}
+
+test('the tuples on all nodes count, and none count twice when leaders change [10.11]', async (t) => {
+  const cluster = await start({ tuplesMax: 100 });
+  const router = cluster.router(cluster.node(1));
+  const first = await cluster.answer(router, router.write(p1, ['first']));
+  if (first.kind !== 'result' || first.result.kind !== 'written') throw new Error(first.kind);
+  t.is(await write(cluster, p1, 59), 59);
+  await cluster.run(1_100);
+  t.is(await write(cluster, p2, 60), 40);
+  await cluster.run(1_100);
+  t.is(await write(cluster, p3, 1), 0);
+  const tuple = present(first.result.tuples[0], 'one tuple was written').id;
+  await cluster.answer(router, router.mutate(p1, { kind: 'cancel', space: defaultSpace, tuple }));
+  await cluster.run(1_100);
+  cluster.host(cluster.node(1)).handOver(p1, 3);
+  await cluster.leaderOf(p1, [cluster.node(3)]);
+  t.is(await write(cluster, p3, 5), 1);
+  t.is(cluster.host(cluster.node(3)).stateOfPartition(p1).tuples.counts(defaultSpace).ready, 59);
+});
+
+test('writes on several nodes exceed the rate for about a second, and then keep it [10.11]', async (t) => {
+  const cluster = await start({ writeRateMax: 10 });
+  const rounds: number[] = [];
+  for (let second = 0; second < 20; second += 1) {
+    let accepted = 0;
+    for (const partition of [p1, p2, p3]) accepted += await write(cluster, partition, 30);
+    rounds.push(accepted);
+    await cluster.run(1_000);
+  }
+  const sum = rounds.reduce((one, other) => one + other, 0);
+  t.is(rounds[0], 30, 'each node accepts the writes of one second');
+  t.true(sum >= 150 && sum <= 250, rounds.join());
+});
+
+test('each completed claim needs room for its own results, and none is too fast [10.10]', (t) => {
+  const cluster = {
+    quotas: new Map([[defaultSpace, { tuplesMax: 2, bytesMax: 0, writeRateMax: 1 }]]),
+    spaceById: () => ({ id: defaultSpace, name: 'default' }),
+  };
+  const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
+  const quotas = new Quotas(options as unknown as QuotasOptions);
+  const rejectionOf = (...results: readonly number[]): string | undefined => {
+    const claims = results.map((count) => ({
+      tuple: 7,
+      settlement: { kind: 'complete', tuples: Array(count).fill({ bytes: [0] }), outboxMessages: [] },
+    }));
+    const change = { kind: 'settle', space: defaultSpace, claims };
+    return quotas.rejectionOf(change as unknown as Parameters<Quotas['rejectionOf']>[0], 0)?.reason;
+  };
+  quotas.heard(p1, [{ space: defaultSpace, tuples: 0, bytes: 0, writes: 100 }]);
+  t.is(rejectionOf(1, 1, 1, 3), undefined);
+  t.is(rejectionOf(4, 0, 0, 0), 'REQUEST_TOO_LARGE');
+  quotas.heard(p1, [{ space: defaultSpace, tuples: 2, bytes: 0, writes: 0 }]);
+  t.is(rejectionOf(3, 0, 0, 0), undefined);
+  quotas.heard(p1, [{ space: defaultSpace, tuples: 3, bytes: 0, writes: 0 }]);
+  t.is(rejectionOf(3, 0, 0, 0), 'SPACE_FULL');
+  t.is(rejectionOf(1, 1, 1, 1), undefined);
+});
+
+test('completed work that keeps its tuple needs room for each result [10.10]', (t) => {
+  const cluster = {
+    quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2 }]]),
+    spaceById: () => ({ id: defaultSpace, name: 'default' }),
+  };
+  const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
+  const quotas = new Quotas(options as unknown as QuotasOptions);
+  quotas.heard(p1, [{ space: defaultSpace, tuples: 4, bytes: 0, writes: 0 }]);
+  const rejectionOf = (returned?: object): string | undefined => {
+    const settlement = { kind: 'complete', tuples: [{ bytes: [0] }], outboxMessages: [] };
+    const claims = [{ tuple: 7, revision: 1, settlement, returned }];
+    const change = { kind: 'settle', space: defaultSpace, claims };
+    return quotas.rejectionOf(change as unknown as Parameters<Quotas['rejectionOf']>[0], 9)?.reason;
+  };
+  t.is(rejectionOf(), undefined);
+  t.is(rejectionOf({ claims: [{ tuple: 7, revision: 1 }] }), 'SPACE_FULL');
+});
+
+test('a transaction that adds no tuple, and a save, fit into a space that is full and too fast [10.10]', (t) => {
+  const cluster = {
+    quotas: new Map([[defaultSpace, { ...none, tuplesMax: 2, writeRateMax: 1 }]]),
+    spaceById: () => ({ id: defaultSpace, name: 'default' }),
+  };
+  const options = { cluster, groups: () => [], nowMs: () => 0, peers: undefined };
+  const quotas = new Quotas(options as unknown as QuotasOptions);
+  quotas.heard(p1, [{ space: defaultSpace, tuples: 4, bytes: 0, writes: 100 }]);
+  const rejectionOf = (change: object): string | undefined =>
+    quotas.rejectionOf({ space: defaultSpace, ...change } as Change, 9)?.reason;
+  const transaction = (...joined: readonly number[]): object => {
+    const settlement = { kind: 'complete', tuples: Array(2).fill({ bytes: [0] }), outboxMessages: [] };
+    const claims = joined.map((tuple) => ({ tuple, revision: 1 }));
+    return { kind: 'settle', claims: [{ tuple: idIn(p1, 1), settlement, joined: { claims } }] };
+  };
+  t.is(rejectionOf(transaction(idIn(p1, 2))), undefined);
+  t.is(rejectionOf(transaction(idIn(p1, 1))), 'SPACE_FULL', 'a claim counts once');
+  t.is(rejectionOf(transaction(idIn(p2, 2))), 'SPACE_FULL', 'that claim may not exist');
+  t.is(rejectionOf({ kind: 'replace', target: { kind: 'claim' }, bytes: [0] }), undefined);
+  t.is(rejectionOf({ kind: 'replace', target: { kind: 'version' }, bytes: [0] }), 'WRITE_RATE');
+});

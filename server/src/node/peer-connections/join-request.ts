@@ -1,0 +1,76 @@
+/** The request with which a new node joins a cluster. */
+
+import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
+import type { Clock } from '../../base/environment.ts';
+import type { JoinRequest, JoinResponse } from '../../schema/gen/peer.ts';
+import { dialFailure } from './dial-failure.ts';
+import { openChannel } from './peer-client.ts';
+import { decodeJoinResponse, encodeJoinRequest } from './peer-codec.ts';
+import type { PeerCredentials } from './peer-credentials.ts';
+import { linkJoinMs } from './peer-server.ts';
+import { joinPath, rejectionTrailer } from './peer-service.ts';
+import { rejectionReasons } from './handshake.ts';
+
+/** The outcome of asking one node. */
+export type JoinOutcome =
+  | { readonly kind: 'joined'; readonly answer: JoinResponse }
+  /** The operator must fix something before a retry can succeed. */
+  | { readonly kind: 'rejected'; readonly message: string }
+  /** The node cannot be reached, or cannot answer yet. */
+  | { readonly kind: 'unavailable'; readonly message: string };
+
+/** The node to ask, and how to connect to it. */
+interface JoinTarget {
+  /** `host:port`. */
+  readonly address: string;
+  readonly credentials: PeerCredentials;
+  readonly clock: Clock;
+}
+
+/** Asks the node at an address to let this one join. Never rejects. */
+export function askToJoin(
+  { address, credentials, clock }: JoinTarget,
+  request: JoinRequest,
+): Promise<JoinOutcome> {
+  const channel = openChannel(address, credentials);
+  return new Promise<JoinOutcome>((resolve) => {
+    const call = channel.createCall(joinPath, Number.POSITIVE_INFINITY, null, null, null);
+    const cancelLate = clock.after(linkJoinMs, () =>
+      call.cancelWithStatus(status.UNAVAILABLE, `it has not answered for ${linkJoinMs} ms`),
+    );
+    let answer: Buffer | undefined;
+    call.start(new Metadata(), {
+      onReceiveMetadata: () => {},
+      onReceiveMessage: (bytes: Buffer) => {
+        answer = bytes;
+      },
+      onReceiveStatus: (ended) => {
+        cancelLate();
+        channel.close();
+        resolve(outcomeOf(ended, answer, credentials));
+      },
+    });
+    call.sendMessageWithContext({}, encodeJoinRequest(request));
+    call.halfClose();
+    call.startRead();
+  });
+}
+
+function outcomeOf(
+  { code, details, metadata }: StatusObject,
+  answer: Buffer | undefined,
+  { kind }: PeerCredentials,
+): JoinOutcome {
+  if (code === status.OK && answer !== undefined) {
+    try {
+      return { kind: 'joined', answer: decodeJoinResponse(answer) };
+    } catch (error) {
+      return { kind: 'rejected', message: error instanceof Error ? error.message : String(error) };
+    }
+  }
+  const reason = metadata.get(rejectionTrailer)[0];
+  const isRejected = code === status.FAILED_PRECONDITION && rejectionReasons.some((r) => r === reason);
+  return isRejected
+    ? { kind: 'rejected', message: details }
+    : { kind: 'unavailable', message: dialFailure(details, kind !== 'insecure') };
+}

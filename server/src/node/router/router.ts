@@ -1,0 +1,745 @@
+import { timerMsMax } from '@tuplet/proto';
+import { assert } from '../../base/assert.ts';
+import { DeadlineHeap } from '../../base/deadline-heap.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
+import {
+  type CallId,
+  type PartitionId,
+  partitionOf,
+  type RouterId,
+  type SessionId,
+  type SpaceId,
+  type Term,
+} from '../../base/ids.ts';
+import { holdPollMs, holdMsMax, openBytesMax, workerBytesMax } from '../../base/limits.ts';
+import { messageBytes } from '../../core/partition-leader/message-bytes.ts';
+import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
+import type { Use } from './user-account.ts';
+import type { Call } from './call.ts';
+import { type CallMaker, makeCall } from './calls.ts';
+import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
+import { MapLookupCall } from './kinds/map-lookup-call.ts';
+import { NodeSessions } from './kinds/node-sessions.ts';
+import type { SessionOwner } from './kinds/session-owner.ts';
+import { LeaderNews } from './leader-changes.ts';
+import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
+import { type Answer, type AnswerListener, type Request, requestBytes } from './request.ts';
+import { type MapView, SpaceDirectory } from './routing.ts';
+
+/**
+ * Maximum number of open calls of a router, including waiting ones. Each needs 1.5 KiB, so all of
+ * them a few hundred MiB at most.
+ */
+const callsMax = 262_144;
+/**
+ * What a call counts in an account, in bytes. That is more than its memory, so that a user has about
+ * 50,000 waiting calls on a node, and those on three nodes leave room in a partition's `waitersMax`.
+ */
+const accountCallBytes = 4_608;
+/** What a call adds for each partition that it asks, in bytes. */
+const accountPartitionBytes = 512;
+/** How often a request is copied on its way into the log, the space and the events. */
+const requestCopies = 8;
+/**
+ * Watches without a time limit can fill only this share of `callsMax`. Otherwise they would keep
+ * out the calls that settle their claims, and so never end.
+ */
+const watchesShare = 0.9;
+/** After the end of a wait, a call must be answered within this time, in ms (semantics 3.20). */
+const waitGraceMs = 50;
+/** Timeout of a call that does not wait, in ms, including the search for a leader. */
+const callMsMax = 10_000;
+/**
+ * How long a node tries at shutdown to deliver its last messages to partitions, in ms. No client
+ * waits for them.
+ */
+const settleMsMax = 1_000;
+/**
+ * How long this takes at most if the messages include receipts, in ms. Without its receipt, a tuple
+ * that one client has received would also go to another. Shorter than a node waits for its disk.
+ */
+const settleReceiptsMsMax = 7_000;
+/** Interval of a router's ticks while it has deadlines, in ms. */
+const routerTickMs = 20;
+
+/** Functions of the partitions that the router uses. `PartitionHost` implements them. */
+export interface Partitions {
+  readonly map: MapView;
+  /** Queues a message for the next turn. */
+  send(to: PartitionId, from: RouterId, message: ToLeader): void;
+  epochOf(partition: PartitionId): Term | undefined;
+  /** False once the partition's inbox is half full, so that callers slow down. */
+  ready(partition: PartitionId): boolean;
+  /** Calls `run` after map changes, at most once a turn. */
+  onMapChange(run: () => void): Cancel;
+  /**
+   * Calls `run` once. True: this node's map is at least as new as the cluster's map was at the time
+   * of this call. False: that could not be confirmed in time.
+   */
+  checkMap(run: (isSeen: boolean) => void): void;
+  attach(router: {
+    readonly id: RouterId;
+    deliver(messages: readonly FromLeader[]): void;
+    leadership(partition: PartitionId, epoch: Term): void;
+    /**
+     * The link to a partition's leader broke. `epochOf` returns undefined until the next call of
+     * `leadership`.
+     */
+    linkBroken(partition: PartitionId): void;
+  }): Cancel;
+}
+
+/** Limits that tests can lower. The defaults are in this file. */
+export interface RouterLimits {
+  readonly callsMax: number;
+  readonly openBytesMax: number;
+  readonly ownSessionLeaseMs: number;
+}
+
+/**
+ * Sends the calls of clients to partitions, returns the answers, and ends calls whose time is up.
+ * Each call is a state machine in a table, with a deadline. A waiting call needs nothing else: the
+ * router has a single timer, which is set to the earliest deadline.
+ */
+export class Router {
+  readonly id: RouterId;
+  readonly #partitions: Partitions;
+  readonly #clock: Clock;
+  readonly #limits: RouterLimits;
+  readonly #calls: OpenCalls = new OpenCalls();
+  /** Number of tuples read in each space. */
+  readonly #reads: Map<SpaceId, number> = new Map();
+  /** No call that does not wait has used up its time before this. */
+  #promptMs = Number.POSITIVE_INFINITY;
+  /** Deadlines of waiting calls: first the end of the wait, then the final deadline. */
+  readonly #deadlines: DeadlineHeap = new DeadlineHeap();
+  readonly #isOpen = (number: CallId): boolean => this.#calls.has(number);
+  readonly #sessions: NodeSessions;
+  readonly #leaderNews: LeaderNews;
+  readonly #maker: CallMaker;
+  readonly #detach: Cancel;
+  readonly #unwatch: Cancel;
+  readonly #onEnded: ((kind: Request['kind'], tookMs: number) => void) | undefined;
+  #nextCall: CallId = 1;
+  /** Version of the map when the router last looked for dropped spaces. */
+  #mapEpoch: number;
+  /** Total size of the messages sent to leaders, in bytes. */
+  #sentBytes = 0;
+  /** Time of the current event. */
+  #nowMs = 0;
+  #timer: Cancel | undefined;
+  #timerMs = Number.POSITIVE_INFINITY;
+  #nextTickMs = Number.POSITIVE_INFINITY;
+  #flushing = false;
+  #closed = false;
+  #pressed: PartitionId | undefined;
+  #settled: (() => void) | undefined;
+
+  constructor(options: {
+    /** Identifies this router. Above 0, new after each start, and never reused. */
+    readonly id: RouterId;
+    readonly partitions: Partitions;
+    readonly clock: Clock;
+    readonly limits?: Partial<RouterLimits>;
+    /** Called for each answered call that did not wait for a match. */
+    readonly onEnded?: (kind: Request['kind'], tookMs: number) => void;
+  }) {
+    this.#onEnded = options.onEnded;
+    this.id = options.id;
+    this.#partitions = options.partitions;
+    this.#clock = options.clock;
+    this.#limits = {
+      callsMax,
+      openBytesMax,
+      ownSessionLeaseMs: 10_000,
+      ...options.limits,
+    };
+    this.#sessions = new NodeSessions(
+      {
+        call: (request, answer) => void this.#begin(request, answer),
+        nowMs: () => this.#clock.monotonicMs(),
+        wallMs: () => this.#clock.wallMs(),
+        soon: () => this.#flushSoon(),
+      },
+      this.#limits.ownSessionLeaseMs,
+    );
+    this.#maker = this.#makeMaker();
+    this.#leaderNews = new LeaderNews({
+      soon: (run) => this.#clock.soon(run),
+      epochOf: (partition) => this.#partitions.epochOf(partition),
+      isOpen: this.#isOpen,
+      visitAll: (visit, done) =>
+        this.#visit(this.#calls.numbers(), ({ number, call }) => visit(number, call), done),
+    });
+    this.#detach = this.#partitions.attach({
+      id: this.id,
+      deliver: this.#deliver.bind(this),
+      leadership: (partition) => this.#leaderNews.leads(partition),
+      linkBroken: (partition) => this.#leaderNews.linkBroken(partition, this.#nextCall),
+    });
+    this.#mapEpoch = this.#partitions.map.epoch;
+    this.#unwatch = this.#partitions.onMapChange(() => this.#mapChanged());
+  }
+
+  /** The number of open calls. */
+  get openCalls(): number {
+    return this.#calls.size;
+  }
+
+  /** The waiting calls, grouped by template and client. The oldest group comes first. */
+  waitingCalls(): readonly WaitingGroup[] {
+    return this.#calls.waiting();
+  }
+
+  /** Number of waiting calls in each space. */
+  waitingBySpace(): ReadonlyMap<SpaceId, number> {
+    return this.#calls.waitingBySpace();
+  }
+
+  /** Number of tuples that were read in each space. It never falls. */
+  readsBySpace(): ReadonlyMap<SpaceId, number> {
+    return this.#reads;
+  }
+
+  /**
+   * Starts a call. The listener gets one answer, possibly before this returns. After `abandon` it
+   * gets none. Every call that does not wait is answered within `callMsMax`. If the caller has an
+   * `owner`, the sessions of other users do not exist for it.
+   */
+  call(request: Request, listener: AnswerListener, tag = 0, owner?: SessionOwner): CallId {
+    this.#pressed = undefined;
+    const rejection = this.#rejection(request, owner);
+    if (rejection !== undefined) {
+      listener(rejection, tag, 0);
+      return this.#newNumber();
+    }
+    const bytes = requestBytes(request);
+    const named = this.#withWorker(request, listener);
+    if (owner === undefined) return this.#begin(named, listener, tag, bytes);
+    const hears = request.kind === 'open-session' ? owner.opening(listener) : listener;
+    return this.#begin(owner.signed(named), hears, tag, bytes, owner);
+  }
+
+  /** Names the client in a claim, unless the space is known to have no history (semantics 13.4). */
+  #withWorker(request: Request, { client = '' }: AnswerListener): Request {
+    if (request.kind !== 'take' || request.claim === undefined) return request;
+    const space = this.#maker.spaces.resolve(request.space);
+    if (!isFailure(space) && space.record.settings.quotas?.keepDoneMs === undefined) return request;
+    // The client chooses the beginning, and must not push out its address and user.
+    let worker = client;
+    while (Buffer.byteLength(worker) > workerBytesMax) worker = worker.replace(/^.{1,8}/su, '');
+    return { ...request, claim: { ...request.claim, worker } };
+  }
+
+  /** Returns why a new call must be rejected, or undefined. */
+  #rejection(request: Request, owner: SessionOwner | undefined): Failure | undefined {
+    if (this.#closed) return closing;
+    if (isUpkeep(request)) return owner?.account.rejection('upkeep');
+    if (this.#calls.size >= this.#limits.callsMax) return tooManyCalls;
+    const isWatch = request.kind === 'watch-claim' && request.waitMs === Number.POSITIVE_INFINITY;
+    if (isWatch && this.#calls.size >= watchesShare * this.#limits.callsMax) return tooManyWatches;
+    // Waiting calls can stay open for a long time, so they get only half of the memory. The rest is
+    // for the writes that they wait for.
+    const waits = 'waitMs' in request && request.waitMs > 0;
+    const bytesMax = this.#limits.openBytesMax / (waits ? 2 : 1);
+    if (this.#calls.bytes >= bytesMax) return tooManyBytes;
+    if (owner === undefined) return undefined;
+    const { account } = owner;
+    // The tuples would only be copied, and then dropped.
+    const findsTuples = request.kind === 'read' || request.kind === 'take';
+    const unread = findsTuples ? account.rejection('answers') : undefined;
+    return unread ?? account.rejection(useOf(request), request.kind === 'settle' ? 'high' : 'normal');
+  }
+
+  /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */
+  #accountBytes(request: Request, bytes: number): number {
+    const partitions = this.#partitionsAsked(request);
+    const copies = Math.max(requestCopies, partitions);
+    return accountCallBytes + partitions * accountPartitionBytes + copies * bytes;
+  }
+
+  /** How many partitions get the template of a request. All, if that is not known yet. */
+  #partitionsAsked(request: Request): number {
+    if (request.kind !== 'read' && request.kind !== 'take' && request.kind !== 'count') return 1;
+    const { spaces } = this.#maker;
+    const space = spaces.resolve(request.space);
+    if (isFailure(space) || request.template === undefined) return spaces.partitions;
+    const target = space.target(request.template, 'template');
+    return isFailure(target) ? 1 : target.partitions.length;
+  }
+
+  /**
+   * The partition that the latest call was sent to, if it is overloaded. Callers should then slow
+   * down.
+   */
+  get pressed(): PartitionId | undefined {
+    return this.#pressed;
+  }
+
+  /** Whether a partition accepts more messages. If not, callers should slow down. */
+  ready(partition: PartitionId): boolean {
+    return this.#partitions.ready(partition);
+  }
+
+  /**
+   * Starts a call of a client, or an internal one. An internal call counts 0 bytes, because its
+   * request belongs to a client's call.
+   */
+  #begin(
+    request: Request,
+    listener: AnswerListener,
+    tag = 0,
+    bytes = 0,
+    owner?: SessionOwner,
+  ): CallId {
+    this.#poll();
+    const number = this.#newNumber();
+    const session = owner?.doubtful(request);
+    const made =
+      owner === undefined || session === undefined
+        ? this.#make(number, request)
+        : this.#prove(number, request, owner, session);
+    if (isFailure(made)) {
+      listener(made, tag, 0);
+      return number;
+    }
+    const waitMs = 'waitMs' in request ? request.waitMs : 0;
+    const now = this.#nowMs;
+    const waits = waitMs > 0;
+    const ends = waits && waitMs < Number.POSITIVE_INFINITY;
+    const waitEndMs = ends ? now + waitMs : waits ? undefined : noWait;
+    this.#calls.add({
+      number,
+      call: made,
+      listener,
+      tag,
+      kind: request.kind,
+      beganMs: now,
+      bytes,
+      account: owner?.account,
+      accountBytes: owner === undefined ? 0 : this.#accountBytes(request, bytes),
+      use: useOf(request),
+      waitEndMs,
+      ending: undefined,
+      previous: undefined,
+      next: undefined,
+    });
+    if (!waits) this.#promptMs = Math.min(this.#promptMs, now + callMsMax);
+    else if (waitEndMs !== undefined) this.#deadlines.set(number, waitEndMs);
+    made.start();
+    this.#schedule();
+    return number;
+  }
+
+  /**
+   * Creates the call for a request. If this node does not know the space, the call first reads the
+   * cluster's current map.
+   */
+  #make(number: CallId, request: Request): Call | Failure {
+    const made = makeCall(this.#maker, number, request);
+    if (!isFailure(made) || !('space' in request)) return made;
+    const { space } = request;
+    const { spaces } = this.#maker;
+    if (!isFailure(spaces.resolve(space)) || !spaces.mayLag(space)) return made;
+    return this.#later(number, request, noMapLeader, (run) =>
+      spaces.settle(space, (failure) =>
+        run((now) => failure ?? makeCall(this.#maker, number, now)),
+      ),
+    );
+  }
+
+  /** Builds the call once it is known that the session belongs to its owner. */
+  #prove(number: CallId, request: Request, owner: SessionOwner, session: SessionId): Call {
+    const ask = (request: Request, answer: AnswerListener): void =>
+      void this.#begin(request, answer);
+    return this.#later(number, request, noLeader(partitionOf(session)), (run) =>
+      owner.prove(session, ask, (failure) => run((now) => failure ?? this.#make(number, now))),
+    );
+  }
+
+  /**
+   * Stands in for a call until `poll` has found out what the call depends on. `make` then gets the
+   * request with its remaining wait. `late`: the failure if that takes too long.
+   */
+  #later(
+    number: CallId,
+    request: Request,
+    late: Failure,
+    poll: (run: (make: (now: Request) => Call | Failure) => void) => void,
+  ): Call {
+    const beganMs = this.#nowMs;
+    const begin = (make: (now: Request) => Call | Failure): void => {
+      const open = this.#calls.get(number);
+      if (open === undefined) return;
+      this.#poll();
+      const real = make(begunAt(request, beganMs, this.#nowMs));
+      if (isFailure(real)) this.#answer(number, rejection(request, real));
+      else {
+        open.call = real;
+        real.start();
+        if (looking.isWaitEnded && this.#calls.has(number)) real.endWait?.();
+      }
+      this.#schedule();
+    };
+    const looking = new MapLookupCall(this.#maker.ports, number, () => poll(begin), late);
+    return looking;
+  }
+
+  /** Reads the clock once per event. All work for this event uses the same time. */
+  #poll(): void {
+    this.#nowMs = this.#clock.monotonicMs();
+  }
+
+  #newNumber(): CallId {
+    const number = this.#nextCall;
+    this.#nextCall += 1;
+    return number;
+  }
+
+  /** Whether a call waits for a match, and not only for its answer. */
+  waits(number: CallId): boolean {
+    const open = this.#calls.get(number);
+    return open !== undefined && open.waitEndMs !== noWait;
+  }
+
+  /**
+   * Cancels a waiting call. It answers "cancelled", or with its result if there already is one. Has
+   * no effect on other calls.
+   */
+  cancel(number: CallId): void {
+    const open = this.#calls.get(number);
+    if (open === undefined || open.waitEndMs === noWait) return;
+    this.#poll();
+    // After a cancel, the call has as much time for its answer as after the end of its wait.
+    if (open.waitEndMs !== undefined || !this.#deadlines.has(number))
+      this.#deadlines.set(number, this.#nowMs + waitGraceMs);
+    open.waitEndMs = undefined;
+    open.call.cancel?.();
+    this.#schedule();
+  }
+
+  /** Drops a call whose client has disconnected. */
+  abandon(number: CallId): void {
+    this.abandonAll([number]);
+  }
+
+  /**
+   * Drops any number of calls. This can take several turns. Ignore answers that arrive in the
+   * meantime.
+   */
+  abandonAll(numbers: readonly CallId[]): void {
+    this.#visit(numbers, (open) => {
+      this.#end(open);
+      open.call.abandon?.();
+    });
+  }
+
+  get spaces(): SpaceDirectory {
+    return this.#maker.spaces;
+  }
+
+  /**
+   * Ends all waiting calls, so that clients retry them at another node, and rejects new calls.
+   * Other calls are still answered.
+   */
+  drain(): void {
+    this.#closed = true;
+    for (const number of this.#calls.numbers()) {
+      const open = this.#calls.get(number);
+      if (open !== undefined) open.ending ??= closing;
+      this.cancel(number);
+    }
+  }
+
+  /**
+   * Call it after `drain`. Closes the node's own sessions, so that tuples that no client has
+   * received return to the space at once.
+   *
+   * Resolves when no call is open, or after `settleMsMax`, because a partition may have no leader.
+   * Unconfirmed receipts get `settleReceiptsMsMax`.
+   */
+  async settled(): Promise<void> {
+    this.#sessions.flush();
+    this.#sessions.close();
+    const sinceMs = this.#clock.monotonicMs();
+    const isOver = (): boolean => {
+      const { owesReceipts } = this.#sessions;
+      if (this.#calls.size === 0 && !owesReceipts) return true;
+      const maxMs = owesReceipts ? settleReceiptsMsMax : settleMsMax;
+      return this.#clock.monotonicMs() - sinceMs >= maxMs;
+    };
+    while (!isOver()) {
+      await new Promise<void>((resolve) => {
+        const late = this.#clock.after(settleMsMax, resolve);
+        this.#settled = () => {
+          late();
+          resolve();
+        };
+      });
+    }
+  }
+
+  /** Disconnects the router from the host. Open calls get no answer. */
+  close(): void {
+    this.#closed = true;
+    this.#timer?.();
+    this.#detach();
+    this.#unwatch();
+    this.#calls.clear();
+  }
+
+  #makeMaker(): CallMaker {
+    const spaces = new SpaceDirectory(this.#partitions.map, (run) =>
+      this.#partitions.checkMap(run),
+    );
+    return {
+      spaces,
+      sessions: this.#sessions,
+      ports: {
+        send: this.#send.bind(this),
+        epochOf: (partition) => this.#partitions.epochOf(partition),
+        nowMs: () => this.#nowMs,
+        answer: this.#answer.bind(this),
+        begin: (call, request, answer) => {
+          const client = this.#calls.get(call)?.listener.client;
+          const known = client === undefined ? answer : Object.assign(answer, { client });
+          return this.#begin(request, known);
+        },
+        cancel: this.cancel.bind(this),
+      },
+    };
+  }
+
+  #send(to: PartitionId, message: ToLeader): void {
+    this.#partitions.send(to, this.id, message);
+    this.#sentBytes += messageBytes(message);
+    if (this.#pressed === undefined && !this.#partitions.ready(to)) this.#pressed = to;
+  }
+
+  #answer(number: CallId, answer: Answer): void {
+    const open = this.#calls.get(number);
+    if (open === undefined) return;
+    this.#end(open);
+    const { ending, listener, tag } = open;
+    const tookMs = this.#nowMs - open.beganMs;
+    const { query } = open.call;
+    if (open.kind === 'read' && answer.kind === 'found' && query !== undefined)
+      this.#reads.set(query.space, (this.#reads.get(query.space) ?? 0) + answer.tuples.length);
+    if (open.waitEndMs === noWait) this.#onEnded?.(open.kind, tookMs);
+    // The call may have got a tuple just before it ended: return that. Replace only the answer
+    // "cancelled", because the client did not cancel.
+    if (ending === undefined || answer.kind !== 'cancelled') listener(answer, tag, tookMs);
+    else listener(ending, tag, tookMs);
+  }
+
+  /** Ends the calls that wait in a dropped space, because nothing can match there any more. */
+  #mapChanged(): void {
+    const { epoch } = this.#partitions.map;
+    // Skip changes of nodes and replicas. Only spaces matter here.
+    if (epoch === this.#mapEpoch) return;
+    this.#mapEpoch = epoch;
+    const { spaces } = this.#maker;
+    for (const space of this.#reads.keys())
+      if (spaces.dropped(space) !== undefined) this.#reads.delete(space);
+    this.#visit(this.#calls.numbers(), (open) => {
+      const { query } = open.call;
+      if (open.waitEndMs === noWait || query === undefined || open.ending !== undefined) return;
+      open.ending = spaces.dropped(query.space);
+      if (open.ending !== undefined) this.cancel(open.number);
+    });
+    spaces.changed();
+  }
+
+  #end(open: OpenCall): void {
+    const { number, waitEndMs } = open;
+    this.#calls.delete(open);
+    if (waitEndMs !== noWait) this.#deadlines.delete(number);
+    if (this.#calls.size === 0) this.#settled?.();
+  }
+
+  #deliver(messages: readonly FromLeader[]): void {
+    this.#poll();
+    for (const message of messages) {
+      const open = this.#calls.get(message.call);
+      if (open !== undefined) open.call.receive?.(message);
+      else if (message.kind === 'offer') this.#withdraw(message);
+    }
+    this.#schedule();
+  }
+
+  /** C2: the call has ended. Decline the offer, so that the partition releases the tuple. */
+  #withdraw(offer: FromLeader & { readonly kind: 'offer' }): void {
+    const { call, operation, partition } = offer;
+    this.#partitions.send(partition, this.id, { kind: 'withdraw', call, operation });
+  }
+
+  /**
+   * Visits the calls that are still open, with a limit per turn, so that other work can run in
+   * between. If the calls send much data, the next turn waits until the partitions accept more.
+   */
+  #visit(numbers: readonly CallId[], visit: (open: OpenCall) => void, done?: () => void): void {
+    const visitFrom = (from: number): void => {
+      const end = Math.min(from + visitsPerTurn, numbers.length);
+      const endBytes = this.#sentBytes + visitBytesPerTurn;
+      this.#poll();
+      this.#pressed = undefined;
+      let at = from;
+      for (; at < end && this.#sentBytes < endBytes; at += 1) {
+        const open = this.#calls.get(numbers[at] ?? 0);
+        if (open !== undefined) visit(open);
+      }
+      this.#schedule();
+      if (at === numbers.length) done?.();
+      else if (at === end) this.#clock.soon(() => visitFrom(at));
+      else this.#whenReady(this.#pressed, this.#nowMs + holdMsMax, () => visitFrom(at));
+    };
+    visitFrom(0);
+  }
+
+  /** Runs in a later turn, when the partition accepts more messages, but not after `latestMs`. */
+  #whenReady(partition: PartitionId | undefined, latestMs: number, run: () => void): void {
+    const isReady = partition === undefined || this.#partitions.ready(partition);
+    if (isReady || this.#clock.monotonicMs() >= latestMs) this.#clock.soon(run);
+    else this.#clock.after(holdPollMs, () => this.#whenReady(partition, latestMs, run));
+  }
+
+  #flushSoon(): void {
+    if (this.#flushing) return;
+    this.#flushing = true;
+    this.#clock.soon(() => {
+      this.#flushing = false;
+      if (!this.#closed) this.#sessions.flush();
+    });
+  }
+
+  /** Sets the timer to the earliest deadline if that is earlier than before. */
+  #schedule(): void {
+    const now = this.#nowMs;
+    if (!this.#sessions.wantsTicks) this.#nextTickMs = Number.POSITIVE_INFINITY;
+    else if (this.#nextTickMs === Number.POSITIVE_INFINITY) this.#nextTickMs = now + routerTickMs;
+    const dueMs = Math.min(this.#deadlines.nextMs, this.#promptMs, this.#nextTickMs);
+    // Keep the timer if the deadline is later. It then fires too early and is set again, which
+    // costs less than a new timer for each call.
+    if (dueMs >= this.#timerMs || dueMs === Number.POSITIVE_INFINITY) return;
+    this.#timer?.();
+    this.#timerMs = dueMs;
+    const delayMs = Math.min(Math.max(0, dueMs - now), timerMsMax);
+    this.#timer = this.#clock.after(delayMs, () => this.#due());
+  }
+
+  #due(): void {
+    this.#timer = undefined;
+    this.#timerMs = Number.POSITIVE_INFINITY;
+    this.#poll();
+    const now = this.#nowMs;
+    for (let number = this.#deadlines.takeDue(now); number !== undefined; ) {
+      this.#callDue(number, now);
+      number = this.#deadlines.takeDue(now);
+    }
+    if (this.#promptMs <= now) this.#endPrompt(now);
+    if (this.#nextTickMs <= now) {
+      this.#nextTickMs = Number.POSITIVE_INFINITY;
+      this.#sessions.tick();
+    }
+    this.#schedule();
+  }
+
+  /**
+   * Ends the calls that do not wait and have used up their time. Looks at all calls, but only about
+   * once in `callMsMax`.
+   */
+  #endPrompt(now: number): void {
+    this.#promptMs = Number.POSITIVE_INFINITY;
+    for (const number of this.#calls.numbers()) {
+      const open = this.#calls.get(number);
+      if (open?.waitEndMs !== noWait) continue;
+      const dueMs = open.beganMs + callMsMax;
+      if (dueMs > now) {
+        this.#promptMs = Math.min(this.#promptMs, dueMs);
+        return;
+      }
+      open.call.giveUp();
+    }
+  }
+
+  #callDue(number: CallId, now: number): void {
+    const open = this.#calls.get(number);
+    assert(open !== undefined, 'only open calls can have deadlines');
+    if (open.waitEndMs === undefined) {
+      open.call.giveUp();
+      return;
+    }
+    open.waitEndMs = undefined;
+    this.#deadlines.set(number, now + waitGraceMs);
+    open.call.endWait?.();
+  }
+}
+
+/**
+ * Calls that keep sessions alive or free memory. They are accepted even under overload: rejecting
+ * them would expire every session. They are short, and each connection and user has a limit.
+ */
+function isUpkeep({ kind }: Request): boolean {
+  return kind === 'keep-session' || kind === 'acknowledge' || kind === 'close-session';
+}
+
+/** What a call counts as in the account of its user. */
+function useOf(request: Request): Use {
+  if (isUpkeep(request)) return 'upkeep';
+  return 'waitMs' in request && request.waitMs > 0 ? 'waits' : 'requests';
+}
+
+/** Receipts for an unknown session have no effect, and are no error. */
+function rejection(request: Request, failure: Failure): Answer {
+  if (request.kind === 'acknowledge' && failure.reason === 'SESSION_EXPIRED')
+    return { kind: 'received', receipts: request.receipts, returned: request.returned };
+  return failure;
+}
+
+/**
+ * Returns the request with its remaining wait, at least 1 ms. With 0, it would no longer count as a
+ * waiting call.
+ */
+function begunAt(request: Request, beganMs: number, nowMs: number): Request {
+  if (!('waitMs' in request) || request.waitMs === 0) return request;
+  return { ...request, waitMs: Math.max(1, request.waitMs - (nowMs - beganMs)) };
+}
+
+/**
+ * Number of calls to visit in one turn. This takes a few ms, even if each call sends messages to 16
+ * partitions.
+ */
+const visitsPerTurn = 1_024;
+
+/**
+ * Maximum size of the messages that these calls send in one turn, in bytes. A large template goes
+ * to all 16 partitions, and each copy must be encoded and decoded.
+ */
+const visitBytesPerTurn = 1_048_576;
+
+const tooManyCalls: Failure = {
+  reason: 'OVERLOADED',
+  message: `the node already has ${callsMax} open calls, which is the limit`,
+  retryMs: 100,
+  limit: callsMax,
+};
+
+const tooManyBytes: Failure = {
+  reason: 'OVERLOADED',
+  message: `the open requests of the node already use ${openBytesMax} bytes, which is the limit`,
+  retryMs: 100,
+  limit: openBytesMax,
+};
+
+const tooManyWatches: Failure = {
+  reason: 'OVERLOADED',
+  message: `the node already has ${100 * watchesShare}% of the open calls that it can have, which is the limit for WatchClaim; claim fewer tuples at a time`,
+  // Thousands of watches can wait for room.
+  retryMs: 5_000,
+};
+
+const closing: Failure = {
+  reason: 'SHUTTING_DOWN',
+  message: 'the node is shutting down',
+  retryMs: 1_000,
+};

@@ -1,0 +1,295 @@
+/**
+ * Finds the space of a call, validates its tuples and templates, and computes their slots and
+ * partitions. This needs only the request and the cluster map.
+ */
+
+import {
+  canonicalTuple,
+  durationMsMax,
+  FieldOffsets,
+  isProblem,
+  isSchedule,
+  type Problem,
+  partitionOfSlot,
+  Routing,
+  scheduleTag,
+  type Template,
+} from '@tuplet/proto';
+import type { Cancel } from '../../base/environment.ts';
+import {
+  type PartitionId,
+  partitionOf,
+  type Slot,
+  type SpaceId,
+  type TupleId,
+} from '../../base/ids.ts';
+import { partitionIds } from '../../core/cluster/partition-ids.ts';
+import { joinsTags, spaceNameProblem } from '../../core/cluster/space-checks.ts';
+import { templates } from '../../schema/fields.ts';
+import type { NewTuple } from '../../schema/gen/log.ts';
+import type { SpaceRecord } from '../../schema/gen/map.ts';
+import { scheduleProblem } from '../schedules/schedule.ts';
+import { type Failure, invalid, isFailure, noMapLeader, noSpace } from './failure.ts';
+import type { RequestedTuple, SpaceRef } from './request.ts';
+
+/** The part of the cluster map that the router reads. */
+export interface MapView {
+  readonly partitions: number;
+  /** Increases with every change of the spaces. */
+  readonly epoch: number;
+  space(name: string): SpaceRecord | undefined;
+  spaceById(id: SpaceId): SpaceRecord | undefined;
+  spaces(): readonly SpaceRecord[];
+}
+
+/** The partitions that can contain matches of a template. */
+export interface Target {
+  readonly template: Template;
+  /** The slot of a pinned template (semantics 6.8). Undefined for other templates. */
+  readonly slot: Slot | undefined;
+  /**
+   * One partition if the template is pinned. Otherwise all that can contain a match, sorted by
+   * number, at least one.
+   */
+  readonly partitions: readonly PartitionId[];
+}
+
+/** A tuple and its partition. */
+export interface PlacedTuple {
+  readonly partition: PartitionId;
+  readonly tuple: NewTuple;
+}
+
+/** A space with its compiled routing rules. */
+export class RoutedSpace {
+  readonly id: SpaceId;
+  readonly record: SpaceRecord;
+  readonly #routing: Routing;
+  readonly #partitionCount: number;
+  /** All partitions. One shared array, because every waiting call keeps a reference. */
+  readonly #partitions: readonly PartitionId[];
+  readonly #offsets: FieldOffsets = new FieldOffsets();
+
+  constructor(record: SpaceRecord, partitionCount: number) {
+    this.id = record.id;
+    this.record = record;
+    this.#partitionCount = partitionCount;
+    this.#partitions = partitionIds(partitionCount);
+    this.#routing = new Routing(record.routingName, record.rules, record.settings.together);
+  }
+
+  /**
+   * Returns the tuple in canonical form with its partition, or why it is invalid. `field` names the
+   * argument in the error.
+   */
+  place(tuple: RequestedTuple, field: string): PlacedTuple | Failure {
+    const { tupleBytesMax } = this.record.settings;
+    const bytes = canonicalTuple(tuple.bytes, { tupleBytesMax });
+    if (isProblem(bytes)) {
+      const isTooLarge = bytes.reason === 'TUPLE_TOO_LARGE';
+      const fix = isTooLarge
+        ? '; store large data elsewhere, or create a space with a higher tupleBytesMax'
+        : '';
+      return rejectedArgument({ ...bytes, message: bytes.message + fix }, field);
+    }
+    const { leaseMs, delayMs, schedule, trace, original } = tuple;
+    const mistimed =
+      leaseMs === undefined && delayMs === undefined ? undefined : timesProblem(tuple);
+    if (mistimed !== undefined) return mistimed;
+    const offsets = this.#offsets.scan(bytes);
+    if (isSchedule(bytes, offsets)) {
+      if (tuple.isSchedule !== true) return invalid('REQUEST_INVALID', field, reservedTag);
+      const problem = scheduleProblem(bytes);
+      if (problem !== undefined) return invalid('REQUEST_INVALID', problem.field, problem.message);
+    }
+    const slot = this.#routing.slotOfTuple(bytes, offsets) as Slot;
+    const group = this.#routing.groupOfTuple(this.id, bytes, offsets);
+    const partition = this.partitionOf(slot);
+    const isHere = tuple.replaces !== undefined && partitionOf(tuple.replaces) === partition;
+    const replaces = isHere ? tuple.replaces : undefined;
+    return {
+      partition,
+      tuple: { slot, bytes, leaseMs, delayMs, group, replaces, schedule, trace, original },
+    };
+  }
+
+  /**
+   * Compiles a template and finds the partitions that can contain matches. `lasts`: for waiting calls.
+   * The result then does not keep the request's buffer in memory, and calls with the same template
+   * share the compiled one.
+   */
+  target(template: Uint8Array, field: string, lasts = false): Target | Failure {
+    const compiled = templates.compiled({ bytes: template, start: 0, end: template.length }, lasts);
+    if (isProblem(compiled)) return rejectedArgument(compiled, field);
+    const where = this.#routing.slotsOfTemplate(compiled);
+    if (where.kind === 'pinned') {
+      const slot = where.slot as Slot;
+      return { template: compiled, slot, partitions: [this.partitionOf(slot)] };
+    }
+    const partitions =
+      where.kind === 'all' || where.slots.length === 0
+        ? this.#partitions
+        : this.#partitionsOf(where.slots);
+    return { template: compiled, slot: undefined, partitions };
+  }
+
+  /** The slots in which a template can match. Undefined: all. */
+  slotsOf(template: Template | undefined): readonly Slot[] | undefined {
+    const where = template && this.#routing.slotsOfTemplate(template);
+    if (where === undefined || where.kind === 'all') return undefined;
+    return (where.kind === 'pinned' ? [where.slot] : where.slots) as readonly Slot[];
+  }
+
+  partitionOf(slot: Slot): PartitionId {
+    return partitionOfSlot(slot, this.#partitionCount) as PartitionId;
+  }
+
+  /** Whether the partition that a tuple id names exists. */
+  canHave(tuple: TupleId): boolean {
+    return partitionOf(tuple) >= 1 && partitionOf(tuple) <= this.#partitionCount;
+  }
+
+  /**
+   * Whether the value of this field can affect the routing of a tuple that matches the template.
+   */
+  routesBy({ template }: Target, field: number): boolean {
+    return this.#routing.routesBy(template, field);
+  }
+
+  /** All partitions. */
+  everywhere(): readonly PartitionId[] {
+    return this.#partitions;
+  }
+
+  #partitionsOf(slots: readonly number[]): readonly PartitionId[] {
+    const partitions = new Set<PartitionId>();
+    for (const slot of slots) partitions.add(this.partitionOf(slot as Slot));
+    return [...partitions].sort((a, b) => a - b);
+  }
+}
+
+/** The spaces of the cluster map. A space is compiled on first use. */
+export class SpaceDirectory {
+  readonly #map: MapView;
+  /** Calls `run` with true when this node has the newest map, or with false if it cannot get it. */
+  readonly checkMap: (run: (isSeen: boolean) => void) => void;
+  readonly #routed: Map<SpaceId, RoutedSpace> = new Map();
+  readonly #observers: Set<() => void> = new Set();
+
+  constructor(map: MapView, checkMap: (run: (isSeen: boolean) => void) => void) {
+    this.#map = map;
+    this.checkMap = checkMap;
+  }
+
+  get partitions(): number {
+    return this.#map.partitions;
+  }
+
+  hasPartition(partition: number): boolean {
+    return partition >= 1 && partition <= this.#map.partitions;
+  }
+
+  /** Whether a space has different tags in one slot. SDKs before 0.4 look for them elsewhere. */
+  get joinsTags(): boolean {
+    return this.#map.spaces().some(joinsTags);
+  }
+
+  /** Finds a space in this node's map, which can be outdated: see `mayLag`. */
+  resolve(ref: SpaceRef): RoutedSpace | Failure {
+    const isNamed = 'name' in ref;
+    if (!isNamed && ref.mapEpoch !== this.#map.epoch)
+      return staleMap(ref.mapEpoch, this.#map.epoch);
+    const record = isNamed ? this.#map.space(ref.name) : this.#map.spaceById(ref.id as SpaceId);
+    if (record !== undefined) {
+      const routed = this.#routed.get(record.id);
+      // The map has a new record when the quotas or the history have changed.
+      return routed?.record === record ? routed : this.#prepare(record);
+    }
+    if (!isNamed) return invalid('SPACE_NOT_FOUND', 'space.id', `no space has the id ${ref.id}`);
+    return ref.name === ''
+      ? invalid('REQUEST_INVALID', 'space', 'missing; set the name or the id of a space')
+      : noSpace(ref.name, 'space.name');
+  }
+
+  /**
+   * Whether a newer map may contain a space that `resolve` did not find. If so, read the cluster's
+   * current map before you reject the call (semantics 6.12).
+   */
+  mayLag(ref: SpaceRef): boolean {
+    if ('name' in ref) return spaceNameProblem(ref.name, '') === undefined;
+    return ref.mapEpoch >= this.#map.epoch;
+  }
+
+  /**
+   * Calls `run` when it is certain whether the space exists. If this node's map contains the space,
+   * that is now. Otherwise reads the cluster's current map first, and passes a failure if that is
+   * not possible.
+   */
+  settle(ref: SpaceRef, run: (failure: Failure | undefined) => void): void {
+    if (!isFailure(this.resolve(ref)) || !this.mayLag(ref)) run(undefined);
+    else this.checkMap((isSeen) => run(isSeen ? undefined : noMapLeader));
+  }
+
+  /** Returns an error if the space was dropped, or undefined. A dropped space never returns. */
+  dropped(id: SpaceId): Failure | undefined {
+    if (this.#map.spaceById(id) !== undefined) return undefined;
+    return { reason: 'SPACE_NOT_FOUND', message: `space ${id} was dropped` };
+  }
+
+  /** Calls `run` after map changes. */
+  onChange(run: () => void): Cancel {
+    // Wrap the function, so that the same `run` can be registered twice.
+    const observer = (): void => run();
+    this.#observers.add(observer);
+    return () => void this.#observers.delete(observer);
+  }
+
+  /** Called by the router when the map has changed. */
+  changed(): void {
+    for (const observer of [...this.#observers]) observer();
+  }
+
+  #prepare(record: SpaceRecord): RoutedSpace {
+    // Dropped spaces stay in the cache. That is safe because ids are never reused, but the size
+    // needs a limit.
+    if (this.#routed.size > routedSpacesMax) this.#routed.clear();
+    const routed = new RoutedSpace(record, this.#map.partitions);
+    this.#routed.set(record.id, routed);
+    return routed;
+  }
+}
+
+/**
+ * Checks the lease and the delay of a tuple. The gateway has already checked those of clients, but not what
+ * the node itself writes.
+ */
+function timesProblem({ leaseMs, delayMs }: RequestedTuple): Failure | undefined {
+  for (const [field, ms = 1] of Object.entries({ lease: leaseMs, delay: delayMs }))
+    if (!Number.isInteger(ms) || ms < 1 || ms > durationMsMax) {
+      const message = `must be a whole number of ms, from 1 to ${durationMsMax} (100 years), got ${ms}`;
+      return invalid('LEASE_OUT_OF_RANGE', field, message, durationMsMax);
+    }
+  if (delayMs === undefined || leaseMs === undefined || delayMs < leaseMs) return undefined;
+  const message = `the delay of ${delayMs} ms must be shorter than the lease of ${leaseMs} ms`;
+  return invalid('VALUE_OUT_OF_RANGE', 'delay', message);
+}
+
+/** Data from others, such as the results of a worker, must not start work that never ends. */
+const reservedTag = `the tag ${scheduleTag} belongs to schedules; create one with space.schedule, or with \`tuplet schedule create\``;
+
+/** Maximum number of cached spaces. Each needs a few kilobytes and is rebuilt when needed. */
+const routedSpacesMax = 4_096;
+
+function staleMap(asked: number, present: number): Failure {
+  return {
+    reason: 'STALE_MAP',
+    field: 'space.map_epoch',
+    message: `the call was routed with version ${asked} of the cluster map, but the current version is ${present}`,
+  };
+}
+
+/** Converts an error of a codec into a failure that names the argument. */
+export function rejectedArgument(problem: Problem, field: string): Failure {
+  const at = problem.field === '' ? field : `${field}.${problem.field}`;
+  return invalid(problem.reason, at, problem.message, problem.limit);
+}

@@ -1,0 +1,489 @@
+import { deepStrictEqual, match, throws } from 'node:assert';
+import { fileURLToPath } from 'node:url';
+import { loadSync, type MessageTypeDefinition } from '@grpc/proto-loader';
+import {
+  compileTemplate,
+  DecodeError,
+  encodeTemplate,
+  encodeTuple,
+  encodeValue,
+  isProblem,
+  Reader,
+  type Template,
+  Writer,
+} from '@tuplet/proto';
+import test from 'ava';
+import fc from 'fast-check';
+import { FormatError } from '../../base/format-error.ts';
+import type {
+  LogIndex,
+  PartitionId,
+  Sequence,
+  SessionId,
+  Slot,
+  SpaceId,
+  TimestampMs,
+  TupleId,
+} from '../../base/ids.ts';
+import type { Command, Entry, NewTuple, Operation, SessionOperation } from '../gen/log.ts';
+import { type ReaderChange, readEntry, writeEntry } from '../gen/log.ts';
+import { levels, levelsText } from '../levels.ts';
+
+/** The loader's codecs are those of the protobufjs runtime. */
+const includeDirs = [fileURLToPath(new URL('../../../../../proto/', import.meta.url))];
+const loaded = loadSync('tuplet/internal/v1/log.proto', {
+  includeDirs,
+  longs: Number,
+  oneofs: true,
+});
+type Message = {
+  readonly level: number;
+  readonly timestampMs: number;
+  readonly command: string;
+};
+const runtime = loaded['tuplet.internal.v1.Entry'] as MessageTypeDefinition<object, Message>;
+
+const wide = fc.oneof(fc.integer({ min: 1, max: 300 }), fc.integer({ min: 1, max: 2 ** 53 - 1 }));
+const as = <T extends number>(arbitrary: fc.Arbitrary<number>) => arbitrary as fc.Arbitrary<T>;
+const bytes = fc.uint8Array({ minLength: 1, maxLength: 40 });
+const lease = fc.option(wide, { nil: undefined });
+const slot = as<Slot>(fc.nat({ max: 4_095 }));
+const session: fc.Arbitrary<SessionOperation> = fc.record({
+  kind: fc.constant('session'),
+  session: as<SessionId>(wide),
+  sequence: as<Sequence>(wide),
+  lowWatermark: as<Sequence>(wide),
+});
+function encoded(value: number): Uint8Array {
+  return encodeTemplate([{ matchers: [{ kind: 'actual', value }] }]);
+}
+
+function templateOf(value: number): Template {
+  const template = compileTemplate(encoded(value));
+  if (isProblem(template)) throw new Error(template.message);
+  return template;
+}
+
+/**
+ * Copies an entry without fields that are undefined. Compiled templates are replaced by their
+ * encoding.
+ */
+function plain(value: unknown): unknown {
+  if (value instanceof Uint8Array) return Buffer.from(value).toString('hex');
+  if (Array.isArray(value)) return value.map(plain);
+  if (typeof value !== 'object' || value === null) return value;
+  if ('alternatives' in value) {
+    const { bytes, start, end } = value as Template;
+    return plain(bytes.subarray(start, end));
+  }
+  const fields = Object.entries(value).filter(([, each]) => each !== undefined);
+  return Object.fromEntries(fields.map(([name, each]) => [name, plain(each)]));
+}
+
+const template = fc.nat().map(templateOf);
+const space = as<SpaceId>(fc.integer({ min: 1, max: 2 ** 32 - 1 }));
+const requestId = fc
+  .uint8Array({ minLength: 1, maxLength: 64 })
+  .map((id) => Buffer.from(id).toString('hex'));
+const user = fc.constantFrom(undefined, '00000000000000aa');
+const request = fc.record({ kind: fc.constant('request' as const), requestId, space, user });
+const operation: fc.Arbitrary<Operation | undefined> = fc.option(fc.oneof(session, request), {
+  nil: undefined,
+});
+const tuple = as<TupleId>(wide);
+const tuples = fc.uniqueArray(tuple, { minLength: 1, maxLength: 9 });
+const newTuple: fc.Arbitrary<NewTuple> = fc.record({
+  slot,
+  bytes,
+  leaseMs: lease,
+  delayMs: lease,
+  group: lease,
+});
+const written = fc.array(newTuple, { minLength: 1, maxLength: 5 });
+const one = <K extends 'know' | 'end' | 'forget-session'>(kind: K) =>
+  fc.record({ kind: fc.constant(kind), session: as<SessionId>(wide) });
+
+const reason = fc.option(fc.string({ minLength: 1 }), { nil: undefined });
+const pause = fc.option(fc.nat({ max: 1e9 }), { nil: undefined });
+const claimKey = fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) });
+const joined = fc.option(
+  fc.record({ claims: fc.array(claimKey, { minLength: 1, maxLength: 3 }) }),
+  { nil: undefined },
+);
+const claim = fc.option(
+  fc.record({
+    timeoutMs: lease,
+    failuresMax: fc.nat({ max: 250 }),
+    crashesMax: fc.constantFrom(undefined, 0, 7),
+    detached: fc.boolean(),
+    anchor: fc.option(claimKey, { nil: undefined }),
+  }),
+  { nil: undefined },
+);
+
+const write = written.chain((news) =>
+  fc.record({
+    kind: fc.constant('write' as const),
+    operation,
+    space,
+    tuples: fc.constant(news),
+    absence: fc.option(
+      fc.record({ template, since: fc.nat(), changing: fc.array(as<TupleId>(wide)) }),
+      { nil: undefined },
+    ),
+    handOvers: fc
+      .uniqueArray(fc.nat({ max: news.length - 1 }), { maxLength: 3 })
+      .map((at) => at.filter((i) => !news[i]?.delayMs && !news[i]?.group))
+      .chain((at) =>
+        fc.tuple(...at.map((i) => fc.record({ tuple: fc.constant(i), to: session, claim }))),
+      ),
+  }),
+);
+
+const partition = as<PartitionId>(fc.integer({ min: 1, max: 256 }));
+const outboxMessages = fc.array(
+  fc.record({ number: wide, space, tuples: written, completed: joined, returned: joined }),
+  {
+    minLength: 1,
+    maxLength: 3,
+  },
+);
+
+const settledClaim = fc.record({
+  joined,
+  tuple,
+  revision: as<LogIndex>(wide),
+  settlement: fc.oneof(
+    fc.record({
+      kind: fc.constant('complete' as const),
+      tuples: fc.array(newTuple, { maxLength: 5 }),
+      outboxMessages: fc.array(fc.record({ partition, tuples: written }), { maxLength: 3 }),
+    }),
+    fc.record({
+      ...{ kind: fc.constant('fail' as const), reason: fc.string() },
+      ...{ retryMs: pause, isFinal: fc.boolean() },
+    }),
+    fc.record({ kind: fc.constant('release' as const), retryMs: fc.nat() }),
+    fc.record({
+      kind: fc.constant('extend' as const),
+      timeoutMs: fc.integer({ min: 1, max: 1e9 }),
+    }),
+  ),
+});
+
+const takeLimit = fc.record({
+  tag: fc.constantFrom('mail', 7),
+  moreTags: fc.subarray(['sms', 8]),
+  fields: fc.uniqueArray(fc.integer({ min: 1, max: 63 }), { maxLength: 3 }),
+  ...{ atOnce: fc.nat(), max: fc.nat(), perMs: fc.nat() },
+});
+
+/** One generator for each kind. A missing kind is a compile error. */
+const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind: K }> } = {
+  write,
+  limit: fc.record({
+    ...{ kind: fc.constant('limit' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
+    takeLimits: fc.array(takeLimit, { maxLength: 3 }),
+  }),
+  'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<TimestampMs>(wide) }),
+  'keep-done': fc.record({
+    ...{ kind: fc.constant('keep-done' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
+    ...{ keepMs: fc.nat(), bytesMax: wide },
+  }),
+  'remove-done': fc.record({
+    ...{ kind: fc.constant('remove-done' as const), space, first: wide, closedAt: wide },
+    ...{ size: fc.nat(), jobs: bytes },
+  }),
+  hand: fc.record({ kind: fc.constant('hand'), operation: session, tuples, claim }),
+  receipt: fc.record({
+    kind: fc.constant('receipt'),
+    session: as<SessionId>(wide),
+    lowWatermark: as<Sequence>(wide),
+    receipts: fc.array(fc.record({ sequence: as<Sequence>(wide), tuple })),
+    returned: fc.array(as<Sequence>(wide)),
+  }),
+  replace: fc.record({
+    kind: fc.constant('replace'),
+    operation,
+    tuple,
+    change: fc.oneof(
+      fc.record({
+        ...{ kind: fc.constant('replace' as const), space, slot },
+        target: fc.oneof(
+          fc.record({ kind: fc.constant('template' as const), template }),
+          fc.record({ kind: fc.constant('version' as const), tuple, revision: as<LogIndex>(wide) }),
+        ),
+        bytes: fc.nat().map((value) => encodeTuple([value])),
+        leaseMs: fc.constantFrom(undefined, 5),
+        group: fc.constantFrom(undefined, 7),
+      }),
+      fc.record({
+        ...{ kind: fc.constant('increment' as const), space, template, field: fc.nat() },
+        delta: fc.nat().map((value) => encodeValue(value)),
+      }),
+    ),
+  }),
+  cancel: fc.record({ kind: fc.constant('cancel'), operation, tuple, space, reason }),
+  renew: fc.record({ kind: fc.constant('renew'), operation, tuple, leaseMs: lease, space }),
+  unchanged: fc.record({
+    kind: fc.constant('unchanged'),
+    operation,
+    rejection: fc.option(
+      fc.record({
+        reason: fc.constantFrom('ROUTE_CHANGES', 'FIELD_NOT_NUMERIC'),
+        message: fc.string(),
+      }),
+      { nil: undefined },
+    ),
+  }),
+  expire: fc.record({ kind: fc.constant('expire'), tuples }),
+  'open-session': fc.record({
+    kind: fc.constant('open-session'),
+    leaseMs: wide,
+    name: fc.string({ unit: 'grapheme', maxLength: 20 }),
+    owner: fc.option(fc.string({ unit: 'grapheme', minLength: 1, maxLength: 20 }), {
+      nil: undefined,
+    }),
+  }),
+  touch: fc.record({
+    kind: fc.constant('touch'),
+    session: as<SessionId>(wide),
+    partition: as<PartitionId>(fc.integer({ min: 1, max: 256 })),
+  }),
+  know: one('know'),
+  end: one('end'),
+  'forget-session': one('forget-session'),
+  'drop-space': fc.record({ kind: fc.constant('drop-space'), space }),
+  reader: fc.record({
+    ...{ kind: fc.constant('reader' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
+    bytesMax: wide,
+    change: fc.constantFrom<ReaderChange | undefined>(
+      undefined,
+      { kind: 'advance', name: 'billing', id: 2 ** 44 + 1, through: 2 ** 33 },
+      { kind: 'delete', name: 'billing', id: 7 },
+      {
+        kind: 'create',
+        options: { name: 'billing', id: 0, owner: 'ann', template: Uint8Array.of(1), kinds: 6 },
+        slots: { slots: [] },
+      },
+    ),
+  }),
+  lead: fc.record({ kind: fc.constant('lead') }),
+  'forget-requests': fc.constant({
+    kind: 'forget-requests',
+    request: { kind: 'request', requestId: 'ab', space: 1 as SpaceId },
+  }),
+  'accept-loss': fc.record({ kind: fc.constant('accept-loss') }),
+  'give-back': fc.record({ kind: fc.constant('give-back') }),
+  settle: fc.record({
+    kind: fc.constant('settle'),
+    operation,
+    space,
+    claims: fc.array(settledClaim, { minLength: 1, maxLength: 3 }),
+  }),
+  deliver: fc.record({ kind: fc.constant('deliver'), from: partition, outboxMessages }),
+  delivered: fc.record({ kind: fc.constant('delivered'), to: partition, number: wide }),
+};
+const entry: fc.Arbitrary<Entry> = fc.record({
+  level: fc.constant(levels.levelMax),
+  timestampMs: as<TimestampMs>(wide),
+  command: fc.oneof(...Object.values(commands)) as fc.Arbitrary<Command>,
+});
+
+function encode(value: Entry): Uint8Array {
+  const writer = new Writer(16);
+  writeEntry(writer, value);
+  return writer.finish();
+}
+
+for (const [kind, arbitrary] of Object.entries(commands)) {
+  test(`an entry with ${kind} is decoded unchanged`, (t) => {
+    const property = fc.property(fc.tuple(wide, arbitrary as fc.Arbitrary<Command>), (made) => {
+      const value: Entry = {
+        level: levels.levelMax,
+        timestampMs: made[0] as TimestampMs,
+        command: made[1],
+      };
+      const read = readEntry(new Reader(encode(value)));
+      deepStrictEqual(plain(read), plain(value));
+    });
+    fc.assert(property, { numRuns: 200 });
+    t.pass();
+  });
+}
+
+test('the protobufjs runtime reads our encoding, and writes the same bytes', (t) => {
+  const property = fc.property(entry, (value) => {
+    const ours = encode(value);
+    const message = runtime.deserialize(Buffer.from(ours));
+    deepStrictEqual(runtime.serialize(message), Buffer.from(ours));
+    deepStrictEqual(message.level, value.level);
+    deepStrictEqual(message.timestampMs, value.timestampMs);
+    const kind = value.command.kind.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase());
+    deepStrictEqual(message.command, kind);
+  });
+  fc.assert(property, { numRuns: 700 });
+  t.pass();
+});
+
+test('each field has the name given in log.proto', (t) => {
+  const value: Entry = {
+    level: levels.levelMax,
+    timestampMs: 9 as TimestampMs,
+    command: {
+      kind: 'write',
+      operation: {
+        kind: 'session',
+        session: 11 as SessionId,
+        sequence: 12 as Sequence,
+        lowWatermark: 10 as Sequence,
+      },
+      space: 21 as SpaceId,
+      tuples: [{ slot: 22 as Slot, bytes: new Uint8Array([1, 2]), leaseMs: 23 }],
+      absence: { template: templateOf(1), since: 24, changing: [25 as TupleId] },
+      handOvers: [
+        {
+          tuple: 0,
+          to: {
+            kind: 'session',
+            session: 31 as SessionId,
+            sequence: 32 as Sequence,
+            lowWatermark: 30 as Sequence,
+          },
+        },
+      ],
+    },
+  };
+  const message = runtime.deserialize(Buffer.from(encode(value)));
+  t.like(message, {
+    level: levels.levelMax,
+    timestampMs: 9,
+    write: {
+      operation: { session: { session: 11, sequence: 12, lowWatermark: 10 } },
+      space: 21,
+      tuples: [{ slot: 22, bytes: Buffer.from([1, 2]), leaseMs: 23 }],
+      absence: { template: Buffer.from(encoded(1)), since: 24, changing: [25] },
+      handOvers: [{ to: { session: 31, sequence: 32, lowWatermark: 30 } }],
+    },
+  });
+});
+
+test('a truncated entry is rejected', (t) => {
+  const property = fc.property(
+    entry,
+    fc.double({ min: 0, max: 0.999, noNaN: true }),
+    (value, at) => {
+      const whole = encode(value);
+      const part = whole.subarray(0, Math.floor(whole.length * at));
+      throws(() => readEntry(new Reader(part)), DecodeError);
+    },
+  );
+  fc.assert(property, { numRuns: 400 });
+  t.pass();
+});
+
+test('modified bytes are rejected, or decode to another valid entry', (t) => {
+  const property = fc.property(
+    entry,
+    fc.nat(),
+    fc.integer({ min: 1, max: 255 }),
+    (value, at, by) => {
+      const changed = encode(value);
+      const i = at % changed.length;
+      changed[i] = (changed[i] as number) ^ by;
+      let read: Entry;
+      try {
+        read = readEntry(new Reader(changed));
+      } catch (error) {
+        match((error as Error).name, /^(Decode|Format)Error$/);
+        return;
+      }
+      // Only writers check that the entry's level allows its fields.
+      if (read.level < value.level) return;
+      // A varint may now be longer than necessary, but its value must survive.
+      deepStrictEqual(plain(readEntry(new Reader(encode(read)))), plain(read));
+    },
+  );
+  fc.assert(property, { numRuns: 1_000 });
+  t.pass();
+});
+
+const end: Entry = {
+  level: levels.levelMax,
+  timestampMs: 5 as TimestampMs,
+  command: { kind: 'end', session: 7 as SessionId },
+};
+
+test('another level, an unknown field, a repeated field and a second command are rejected', (t) => {
+  const good = [...encode(end)];
+  t.deepEqual(good, [0x08, levels.levelMax, 0x10, 5, 0x6a, 2, 0x08, 7]);
+  const rejected = (...raw: number[]) =>
+    t.throws(() => readEntry(new Reader(Uint8Array.from(raw))), { instanceOf: DecodeError });
+  const other = [0x08, 99, 0x10, 5, 0x6a, 2, 0x08, 7];
+  // Even if it has fields that are unknown here.
+  for (const raw of [other, [...other, 0xf8, 0x01, 1]]) {
+    const error = t.throws(() => readEntry(new Reader(Uint8Array.from(raw))), {
+      instanceOf: FormatError,
+    });
+    t.deepEqual(error?.format, {
+      what: 'log entry',
+      found: 'level 99',
+      read: levelsText(levels),
+    });
+  }
+  rejected(0x10, 5, 0x6a, 2, 0x08, 7);
+  rejected(0x08, 16, 0x10, 5);
+  rejected(...good, 0xf8, 0x01, 1);
+  rejected(0x08, 16, 0x08, 4, 0x10, 5, 0x6a, 2, 0x08, 7);
+  rejected(...good, 0x7a, 2, 0x08, 7);
+  rejected(0x08, 16, 0x6a, 2, 0x08, 7, 0x10, 5);
+  rejected(0x08, 16, 0x10, 5, 0x6a, 4, 0x08, 7, 0x10, 1);
+  rejected(0x08, 16, 0x10, 5, 0x6a, 0);
+  rejected(0x08, 16, 0x10, 5, 0x70, 7);
+});
+
+test('numbers out of range are rejected', (t) => {
+  const rejected = (command: Command) =>
+    t.throws(() => readEntry(new Reader(encode({ ...end, command }))), { instanceOf: DecodeError });
+  const base = {
+    kind: 'write',
+    operation: undefined,
+    space: 1 as SpaceId,
+    absence: undefined,
+  } as const;
+  const good: NewTuple = { slot: 1 as Slot, bytes: new Uint8Array(1), leaseMs: undefined };
+  const to = { kind: 'session', session: 1, sequence: 1, lowWatermark: 1 } as SessionOperation;
+  rejected({ ...base, tuples: [], handOvers: [] });
+  rejected({ ...base, tuples: new Array(1_001).fill(good), handOvers: [] });
+  rejected({ ...base, tuples: [{ ...good, slot: 4_096 as Slot }], handOvers: [] });
+  rejected({ ...base, tuples: [{ ...good, leaseMs: 0 }], handOvers: [] });
+  rejected({ ...base, tuples: [good], handOvers: [{ tuple: 1, to }] });
+  rejected({
+    ...base,
+    tuples: [good],
+    handOvers: [
+      { tuple: 0, to },
+      { tuple: 0, to },
+    ],
+  });
+  rejected({ kind: 'hand', operation: to, tuples: [] });
+  rejected({ kind: 'hand', operation: to, tuples: [4 as TupleId, 4 as TupleId] });
+  rejected({
+    kind: 'cancel',
+    operation: { kind: 'request', requestId: 'AB', space: 1 as SpaceId },
+    tuple: 1 as TupleId,
+    space: 1 as SpaceId,
+  });
+  rejected({
+    kind: 'cancel',
+    operation: { kind: 'request', requestId: 'ab', space: 0 as SpaceId },
+    tuple: 1 as TupleId,
+    space: 1 as SpaceId,
+  });
+  rejected({
+    kind: 'cancel',
+    operation: { kind: 'request', requestId: 'abc', space: 1 as SpaceId },
+    tuple: 1 as TupleId,
+    space: 1 as SpaceId,
+  });
+});

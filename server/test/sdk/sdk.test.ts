@@ -1,0 +1,123 @@
+/** Features that the SDK adds to the contract, against a real node in this process. */
+import { type Client, connect, t as m, type Space, Timestamp } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
+
+interface House {
+  readonly node: TestNode;
+  readonly client: Client;
+  readonly space: Space;
+}
+
+async function start(t: ExecutionContext, options: TestNodeOptions = {}): Promise<House> {
+  const node = await startTestNode(options);
+  t.teardown(() => node.close());
+  const client = await node.connect();
+  return { node, client, space: client.space('default') };
+}
+
+test('closing the client ends loops and workers normally, and other waits with one reason', async (t) => {
+  const { client, space } = await start(t);
+  const taken: unknown[] = [];
+  const taking = (async () => {
+    for await (const [, n] of space.takeEach(['n', m.int])) taken.push(n);
+  })();
+  const events = space.notify(['n', m.int]);
+  await events.ready;
+  const watching = (async () => {
+    for await (const _ of events);
+  })();
+  const worker = space.worker(['job'], () => {});
+  const waits = [
+    space.take(['none']),
+    space.read([m.any, 'none'], { waitMs: 60_000 }),
+    space.claim(['none'], { waitMs: 60_000 }),
+  ];
+  for (const n of [1, 2]) await space.write(['n', n]);
+  while (taken.length < 2) await new Promise(setImmediate);
+  const ends = Promise.allSettled(waits);
+  await client.close();
+  await Promise.all([taking, watching, worker.done]);
+  t.deepEqual(taken, [1, 2]);
+  for (const end of await ends)
+    t.like(end, { status: 'rejected', reason: { reason: 'CLIENT_CLOSED' } });
+  await t.throwsAsync(space.takeEach(['n', m.int]).next(), { message: /takeEach: .* was closed/ });
+});
+
+test('a write that is not awaited takes effect, even if the client closes at once', async (t) => {
+  const { node, space } = await start(t);
+  const other = await connect(node.url);
+  const written = other.space('default').write(['forgotten']);
+  await other.close();
+  await t.notThrowsAsync(written);
+  t.is(await space.count(['forgotten']), 1);
+});
+
+test('`takeEach` with `waitMs: 0` takes the existing tuples', async (t) => {
+  const { space } = await start(t);
+  await space.writeMany([
+    ['n', 1],
+    ['n', 2],
+  ]);
+  const taken: number[] = [];
+  for await (const [, n] of space.takeEach(['n', m.int], { waitMs: 0 })) taken.push(n);
+  t.deepEqual(taken, [1, 2]);
+});
+
+test('`writeIfAbsent` can wait until a lock is free', async (t) => {
+  const { space } = await start(t);
+  const lock = (waitMs?: number) =>
+    space.writeIfAbsent(['lock'], ['lock'], waitMs === undefined ? {} : { waitMs });
+  t.truthy(await lock(5_000));
+  t.is(await lock(), undefined);
+  t.is(await lock(30), undefined);
+  const others = [lock(Number.POSITIVE_INFINITY), lock(60_000)];
+  for (const _ of others) {
+    await space.take(['lock']);
+    await Promise.race(others);
+    await space.read(['lock'], { waitMs: 60_000 });
+  }
+  t.true((await Promise.all(others)).every((written) => written !== undefined));
+  const stop = new AbortController();
+  const waiting = space.writeIfAbsent(['lock'], ['lock'], { waitMs: 60_000, signal: stop.signal });
+  setTimeout(() => stop.abort(), 20);
+  await t.throwsAsync(waiting, { message: /cancelled by the caller/ });
+});
+
+test('`ifNotExists` returns an existing space', async (t) => {
+  const { client } = await start(t);
+  const created = await client.admin.createSpace('jobs', { maxFailures: 3, ifNotExists: true });
+  const found = await client.admin.createSpace('jobs', { ifNotExists: true });
+  t.is(found.id, created.id);
+  t.is(found.maxFailures, 3);
+  await t.throwsAsync(client.admin.createSpace('jobs'), { message: /^createSpace: / });
+});
+
+test("the session of a test node's client survives `advance`", async (t) => {
+  const { node, space } = await start(t, { partitions: 1 });
+  await space.write(['job']);
+  const claim = await space.claim(['job']);
+  await node.advance(11_000);
+  t.false(claim.signal.aborted);
+  await t.notThrowsAsync(claim.complete());
+});
+
+test('a timestamp converts to a Date and to JSON', async (t) => {
+  const { space } = await start(t);
+  const date = new Date('2026-12-31T23:59:59.500Z');
+  await space.write(['at', date]);
+  const [, at] = await space.take(['at', m.timestamp]);
+  t.deepEqual(at.toDate(), date);
+  t.is(JSON.stringify({ at }), '{"at":"2026-12-31T23:59:59.5Z"}');
+  t.is(`${Timestamp.fromNanoseconds(-1n)}`, '1969-12-31T23:59:59.999999999Z');
+});
+
+test('undefined properties are omitted from records', async (t) => {
+  const { space } = await start(t);
+  const job: { readonly path: string; readonly size?: number | undefined } = {
+    path: 'a',
+    size: undefined,
+  };
+  await space.write(['job', job]);
+  t.deepEqual(await space.take(['job', m.as<{ path: string }>()]), ['job', { path: 'a' }]);
+});

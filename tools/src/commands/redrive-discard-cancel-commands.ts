@@ -1,0 +1,176 @@
+/** `tuplet redrive`, `discard` and `cancel`: retry and delete jobs. */
+import { metaOf, type Template, type TupleState } from '@tuplet/client';
+import { type Command, Option } from 'commander';
+import { defined } from '../defined.ts';
+import { parseCount, parseDuration, parseTime } from '../duration.ts';
+import { exitCodes, UsageError } from '../exit.ts';
+import { testOf } from '../jobs/failures.ts';
+import { changeEach, readAll, type Version } from '../jobs/find.ts';
+import { parseTemplate } from '../language/language.ts';
+import { tupleStates } from '../output.ts';
+import { type ClientOptions, clientCommand, examples, run, type Session } from '../client-command.ts';
+import { agrees, say, unaskedMax } from '../terminal.ts';
+import { statesOption } from './tuple-commands.ts';
+
+interface ChangeOptions extends ClientOptions {
+  readonly reason?: string;
+  readonly since?: Date;
+  readonly states?: readonly TupleState[];
+  readonly max?: number;
+  readonly delay?: number;
+  readonly stop?: true;
+  readonly dryRun?: true;
+  readonly yes?: true;
+}
+
+type Action = 'redrive' | 'discard' | 'cancel';
+
+/** Tuples in the state `handed` cannot be cancelled, because a client already has them. */
+const cancelledStates = tupleStates.filter((state) => state !== 'handed');
+const defaultStates: Readonly<Record<Action, readonly TupleState[]>> = {
+  redrive: ['dead', 'delayed'],
+  discard: ['dead'],
+  cancel: cancelledStates,
+};
+
+export function addChangeCommands(program: Command): void {
+  const redrive = 'retry dead tuples, and those that wait for their next attempt';
+  addForFailed(program, 'redrive', redrive)
+    .addOption(statesOption(defaultStates.redrive, 'both'))
+    .option('--delay <duration>', 'retry them after this time, such as 5m', parseDuration);
+  addForFailed(program, 'discard', 'delete dead tuples; this cannot be undone');
+  changeCommand(program, 'cancel', 'delete tuples in any state; this cannot be undone')
+    .addOption(statesOption(cancelledStates, 'all'))
+    .option('--reason <text>', 'a message for workers and the history; it does not select tuples')
+    .addOption(
+      new Option('--stop', 'stop the jobs instead, so that workers can undo their steps').conflicts(
+        ['max', 'states'],
+      ),
+    )
+    .addHelpText(
+      'after',
+      `
+Also deletes tuples that are delayed, queued or dead, and those that workers have claimed. The workers are
+told to stop, and cannot write results. To delete dead tuples by their reason, use \`tuplet discard\`.
+${examples(
+  "cancel 'thumbnail,cat.png,...'",
+  "cancel 'mail,ann@example.com,...' --dry-run",
+  "cancel 'report,42' --reason 'the customer has left'",
+  "cancel 'order,42,...' --stop    # its worker runs onDead; without one, the job is dead",
+)}`,
+    );
+}
+
+function addForFailed(program: Command, name: 'redrive' | 'discard', description: string): Command {
+  return changeCommand(program, name, description)
+    .option('--reason <text>', 'only those whose last failure has this text in its reason')
+    .option(
+      '--since <time>',
+      'only those that have failed since this time: today, 12h or 2026-03-01T09:00',
+      parseTime,
+    )
+    .addHelpText(
+      'after',
+      `
+A tuple is dead after too many failures, or if its worker says that a retry would not help.
+\`tuplet jobs --by reason\` groups the failed tuples.
+${examples(
+  `${name} 'thumbnail,...'`,
+  `${name} 'pay,...' --reason 'connection reset' --since today --dry-run`,
+  `${name} --max 1 'thumbnail,...'    # only one of them`,
+  `${name} --space mail '...'         # all of the space`,
+)}`,
+    );
+}
+
+function changeCommand(program: Command, action: Action, description: string): Command {
+  return clientCommand(program, `${action} <template>`, description, { hasSpace: true })
+    .option('--max <count>', 'at most this many (default: all)', parseCount(1))
+    .option('--dry-run', 'only print how many tuples would change')
+    .option('-y, --yes', `in a terminal, do not ask before changing more than ${unaskedMax} tuples`)
+    .action((text: string, { timeout = 0, ...options }: ChangeOptions) =>
+      run(options, async (session) => {
+        // The time limit applies to each batch.
+        const plan = await planOf(session, action, parseTemplate(text), options, timeout);
+        const isAsked =
+          !options.dryRun && !options.yes && process.stdin.isTTY && process.stderr.isTTY;
+        const planned = options.dryRun || isAsked ? await plan.count() : 0;
+        const what = `${options.stop ? 'stop' : action} ${planned} tuples in ${session.space.name}`;
+        const note = action === 'cancel' && options.reason ? ' (--reason does not select)' : '';
+        const needsAnswer = isAsked && planned > unaskedMax;
+        if (needsAnswer && !(await agrees(`${what}${note}?`))) {
+          say('tuplet: nothing was changed');
+          return exitCodes.failed;
+        }
+        const count = options.dryRun
+          ? planned
+          : await plan.change(needsAnswer ? planned : undefined);
+        session.show({ count }, String(count));
+        return count === 0 ? exitCodes.nothing : exitCodes.ok;
+      }),
+    );
+}
+
+/** Both functions return the number of tuples. */
+interface Plan {
+  count(): Promise<number>;
+  /** `agreed`: the number in the question. More tuples can match by the time of the answer. */
+  change(agreed: number | undefined): Promise<number>;
+}
+
+async function planOf(
+  { space }: Session,
+  action: Action,
+  template: Template,
+  options: ChangeOptions,
+  timeoutMs: number,
+): Promise<Plan> {
+  const { states = defaultStates[action], max = Number.POSITIVE_INFINITY, reason } = options;
+  const failed = action === 'redrive';
+  // For `cancel`, the reason is a message to the workers.
+  const test = action === 'cancel' ? undefined : testOf({ reason, from: options.since?.getTime() });
+  const retry = defined({ retryInMs: options.delay });
+  if (test !== undefined) {
+    const find = async (among?: ReadonlySet<number>): Promise<Version[]> => {
+      const found: Version[] = [];
+      for await (const tuple of readAll(space, template, states, failed)) {
+        const { id = 0, revision = 0, state = 'dead' } = metaOf(tuple) ?? {};
+        if (among?.has(id) === false || !test(tuple)) continue;
+        if (found.push({ id, revision, state }) === max) break;
+      }
+      return found;
+    };
+    const counted = await find();
+    return {
+      count: async () => counted.length,
+      change: async (agreed) => {
+        // During the question, another user may have retried some, and a cancel ignores the state.
+        const left =
+          agreed === undefined ? counted : await find(new Set(counted.map(({ id }) => id)));
+        return changeEach(space, failed ? 'redrive' : 'cancel', left, retry);
+      },
+    };
+  }
+  const count = async (): Promise<number> =>
+    Math.min(max, await space.count(template, { timeoutMs, states, failed }));
+  return {
+    count,
+    change: async (agreed) => {
+      const wanted = {
+        timeoutMs,
+        ...defined({ states: options.states, max: agreed ?? options.max }),
+      };
+      if (options.stop) {
+        // A stop has no maximum.
+        const now = agreed === undefined ? 0 : await count();
+        if (now > (agreed ?? 0))
+          throw new UsageError(
+            `${now} tuples match now, so nothing was stopped; repeat the command, or add --yes`,
+          );
+        return space.stop(template, reason ?? '', { timeoutMs });
+      }
+      if (action === 'cancel') return space.cancel(template, { ...wanted, ...defined({ reason }) });
+      return space[action](template, { ...wanted, ...retry });
+    },
+  };
+}
