@@ -46,7 +46,8 @@ export async function tupletQueue(
   const initialMembers = ports.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join(',');
   let servers: readonly MeasuredServer[] = [];
   const startNode = (node: number): Promise<MeasuredServer> => {
-    const cluster = nodes > 1 ? ['--node', `${node}`, '--initial-members', initialMembers, '--insecure'] : [];
+    const cluster =
+      nodes > 1 ? ['--node', `${node}`, '--initial-members', initialMembers, '--insecure'] : [];
     const data = join(folder, `node-${node}`);
     return MeasuredServer.start(folder, {
       data,

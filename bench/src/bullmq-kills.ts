@@ -164,7 +164,14 @@ async function startNodes(folder: string): Promise<Servers> {
     MeasuredServer.start(folder, {
       data: join(folder, `node-${at + 1}`),
       arguments: [
-        ...['--listen', `${listens[at]}`, '--node', `${at + 1}`, '--initial-members', initialMembers],
+        ...[
+          '--listen',
+          `${listens[at]}`,
+          '--node',
+          `${at + 1}`,
+          '--initial-members',
+          initialMembers,
+        ],
         ...['--insecure', '--log-level', 'error'],
       ],
     });

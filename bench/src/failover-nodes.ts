@@ -5,9 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { type Client, connect } from '@tuplet/client';
 import { type FailoverNetwork, failoverNetwork } from './failover-network.ts';
 
-const command = fileURLToPath(
-  new URL('../../../server/bin/tuplet.js', import.meta.url),
-);
+const command = fileURLToPath(new URL('../../../server/bin/tuplet.js', import.meta.url));
 const clientPort = 7447;
 const peerPort = 7448;
 

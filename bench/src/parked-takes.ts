@@ -100,7 +100,10 @@ export class ParkedTakes {
       found();
       const tupleId = response.value.found?.tupleId ?? 0;
       const receipts = [{ sequence, tupleId }];
-      this.#send({ kind: 'acknowledge', value: { sessionId: this.#session, lowWatermark, receipts } });
+      this.#send({
+        kind: 'acknowledge',
+        value: { sessionId: this.#session, lowWatermark, receipts },
+      });
     });
     const request: CallRequestInit = {
       kind: 'take',

@@ -30,7 +30,9 @@ export async function startSecure(
   const tls = ['--client-tls-cert', cert, '--client-tls-key', key];
   const initialMembers = (await freePorts(count)).map((port, at) => `${at + 1}=127.0.0.1:${port}`);
   const bootstrap = (at: number): string[] =>
-    count === 1 ? [] : ['--node', `${at + 1}`, '--initial-members', initialMembers.join(','), '--insecure'];
+    count === 1
+      ? []
+      : ['--node', `${at + 1}`, '--initial-members', initialMembers.join(','), '--insecure'];
   const servers = await Promise.all(
     initialMembers.map((_initialMember, at) =>
       MeasuredServer.start(folder, {

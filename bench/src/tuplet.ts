@@ -2,7 +2,7 @@ import { type Client, connect, type Space, t } from '@tuplet/client';
 import { processCpuUs } from './process-cpu.ts';
 import { startSecure } from './secure.ts';
 import { MeasuredServer } from './server-process.ts';
-import { type Protocol, filler, type Target, type TargetClient } from './target.ts';
+import { filler, type Protocol, type Target, type TargetClient } from './target.ts';
 import { UnaryTarget } from './unary.ts';
 
 /** The name of another checkout's server in a comparison. */
@@ -14,7 +14,11 @@ export const secureName = 'secure';
  * Starts `tuplet serve` with its default options in its own folder. `before` is the root of another
  * checkout whose server to start. It is used with this checkout's client.
  */
-export async function startTuplet(folder: string, protocol: Protocol, before?: string): Promise<Target> {
+export async function startTuplet(
+  folder: string,
+  protocol: Protocol,
+  before?: string,
+): Promise<Target> {
   const server = await MeasuredServer.start(
     folder,
     before === undefined ? {} : { checkout: before },

@@ -1,5 +1,5 @@
 /**
- * Checks the packages in `build/packages` as their users meet them: `npm run packages:check` installs
+ * Checks the packages in `build/packages` as their users meet them: `npm run suite packages` installs
  * them into new projects of the usual kinds, which compile and run a small program, and lints them.
  */
 import { execFile, execFileSync } from 'node:child_process';

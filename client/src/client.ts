@@ -1,18 +1,8 @@
 /** `connect`: checks the options, creates the client, and reports the state of its connection. */
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
-import { defaultUrl, serversOf } from './grpc/address.ts';
 import { Admin } from './admin/admin.ts';
-import { checked } from './calls/request-body.ts';
 import { failed, thrown } from './calls/caller.ts';
-import type { EngineRandom } from './engine/environment.ts';
-import type { Engine } from './engine/engine.ts';
-import type { Operation } from './engine/operation.ts';
-import { TupletError } from './error.ts';
-import type { Connection } from './grpc/connection.ts';
-import { pause } from './grpc/pause.ts';
-import type { HeartbeatThread } from './heartbeat/heartbeat.ts';
-import type { NotifyHost } from './events/notify.ts';
 import {
   type Checks,
   checkedCount,
@@ -23,13 +13,23 @@ import {
   checkOptions,
   rejectOption,
 } from './calls/options.ts';
-import { SpacePermits } from './claims/permits.ts';
-import { connectionsMax, Pool } from './grpc/pool.ts';
-import { type SecurityOptions, securityChecks, securityOf } from './grpc/security.ts';
-import { Space } from './space.ts';
+import { checked } from './calls/request-body.ts';
 import { SpaceAddress } from './calls/space-address.ts';
 import type { SpaceHost } from './calls/space-calls.ts';
+import { SpacePermits } from './claims/permits.ts';
 import type { Permits } from './claims/step-limits.ts';
+import type { Engine } from './engine/engine.ts';
+import type { EngineRandom } from './engine/environment.ts';
+import type { Operation } from './engine/operation.ts';
+import { TupletError } from './error.ts';
+import type { NotifyHost } from './events/notify.ts';
+import { defaultUrl, serversOf } from './grpc/address.ts';
+import type { Connection } from './grpc/connection.ts';
+import { pause } from './grpc/pause.ts';
+import { connectionsMax, Pool } from './grpc/pool.ts';
+import { type SecurityOptions, securityChecks, securityOf } from './grpc/security.ts';
+import type { HeartbeatThread } from './heartbeat/heartbeat.ts';
+import { Space } from './space.ts';
 import type { AnyTuple } from './tuples/typed.ts';
 
 /** Options of `connect`. */

@@ -105,10 +105,7 @@ export class TupletError extends Error {
   declare readonly outcomes?: readonly WriteOutcome[];
 
   constructor(info: TupletErrorInfo) {
-    super(
-      shortMessage(info.message),
-      info.cause === undefined ? undefined : { cause: info.cause },
-    );
+    super(shortMessage(info.message), info.cause === undefined ? undefined : { cause: info.cause });
     this.reason = info.reason;
     this.code = info.code;
     this.definite = info.definite;

@@ -18,26 +18,6 @@ export type {
   ReadGroupOptions,
   ReadNodeOptions,
 } from './admin/admin.ts';
-export {
-  type Job,
-  metaOf,
-  type Renewed,
-  type Replaced,
-  type Step,
-  type Trace,
-  type TupleMeta,
-  type TupleReference,
-} from './tuples/answers.ts';
-export type { BatchHandler, Outcome } from './workers/batch.ts';
-export type { Claim } from './claims/claim.ts';
-// For `tuplet/testing` only.
-export {
-  type Client,
-  type ClientStatus,
-  type ConnectOptions,
-  connect,
-  renewSessions,
-} from './client.ts';
 export type {
   CallDurations,
   ClusterDescription,
@@ -52,31 +32,16 @@ export type {
   TagLoad,
   WaitingCalls,
 } from './admin/cluster.ts';
-export type { Copy, Original } from './calls/copies.ts';
-export type { WriteOutcome } from './error.ts';
-export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
-export { Failure, type FailureOptions } from './claims/failure.ts';
-export {
-  type Attempt,
-  type FinishedJob,
-  type HistoryOptions,
-  type HistoryPage,
-  type HistorySearch,
-  type HistoryTime,
-  type JobOutcome,
-  jobOutcomes,
-} from './jobs/history.ts';
-export type { NamedNotifyOptions, NamedSubscription, ReaderDescription } from './events/named-readers.ts';
 export type {
-  EventKind,
-  EventPlace,
-  KindFrom,
-  NotifyOptions,
-  Subscription,
-  SyncEvent,
-  SyncKind,
-  TupleEvent,
-} from './events/notify.ts';
+  FairRule,
+  QuotaChange,
+  RoutingRule,
+  SpaceDescription,
+  SpaceQuotas,
+  SpaceSettings,
+  TakeLimit,
+} from './admin/space-settings.ts';
+export type { Copy, Original } from './calls/copies.ts';
 export type {
   CallOptions,
   CancelManyOptions,
@@ -96,20 +61,59 @@ export type {
   WriteManyOptions,
   WriteOptions,
 } from './calls/options.ts';
-export type { Schedule, ScheduleOptions, When } from './jobs/schedules.ts';
-export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
-export type { Space } from './space.ts';
-export type {
-  FairRule,
-  QuotaChange,
-  RoutingRule,
-  SpaceDescription,
-  SpaceQuotas,
-  SpaceSettings,
-  TakeLimit,
-} from './admin/space-settings.ts';
+export type { Claim } from './claims/claim.ts';
+export { Failure, type FailureOptions } from './claims/failure.ts';
 export type { StepOptions } from './claims/step-limits.ts';
 export type { BegunStep } from './claims/steps.ts';
+// For `tuplet/testing` only.
+export {
+  type Client,
+  type ClientStatus,
+  type ConnectOptions,
+  connect,
+  renewSessions,
+} from './client.ts';
+export type { WriteOutcome } from './error.ts';
+export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
+export type {
+  NamedNotifyOptions,
+  NamedSubscription,
+  ReaderDescription,
+} from './events/named-readers.ts';
+export type {
+  EventKind,
+  EventPlace,
+  KindFrom,
+  NotifyOptions,
+  Subscription,
+  SyncEvent,
+  SyncKind,
+  TupleEvent,
+} from './events/notify.ts';
+export type { View, ViewOptions } from './events/view.ts';
+export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
+export {
+  type Attempt,
+  type FinishedJob,
+  type HistoryOptions,
+  type HistoryPage,
+  type HistorySearch,
+  type HistoryTime,
+  type JobOutcome,
+  jobOutcomes,
+} from './jobs/history.ts';
+export type { Schedule, ScheduleOptions, When } from './jobs/schedules.ts';
+export type { Space } from './space.ts';
+export {
+  type Job,
+  metaOf,
+  type Renewed,
+  type Replaced,
+  type Step,
+  type Trace,
+  type TupleMeta,
+  type TupleReference,
+} from './tuples/answers.ts';
 export {
   type MatchedField,
   type MatchedTuple,
@@ -143,7 +147,8 @@ export type {
   WritableTuple,
 } from './tuples/typed.ts';
 export { float, type Value, type Writable } from './tuples/value.ts';
-export type { View, ViewOptions } from './events/view.ts';
+export type { Written } from './tuples/written.ts';
+export type { BatchHandler, Outcome } from './workers/batch.ts';
 export type { HandlerFor, Worker } from './workers/worker.ts';
 export type {
   BatchOptions,
@@ -152,4 +157,3 @@ export type {
   Results,
   WorkerOptions,
 } from './workers/worker-options.ts';
-export type { Written } from './tuples/written.ts';

@@ -1,51 +1,9 @@
 /** The methods of a space: `write`, `read`, `take`, `claim`, `worker`, `notify` and all others. */
 import { encodeValue, type Float, manyMax, type Timestamp } from '@tuplet/proto';
-import { writeOnceAbsent } from './calls/write-if-absent.ts';
-import {
-  idOf,
-  isVersion,
-  metaOf,
-  type Renewed,
-  type Replaced,
-  readIncremented,
-  readRenewed,
-  readReplaced,
-  readSureWrite,
-  readWriteAnswer,
-  type TupleMeta,
-  type TupleReference,
-} from './tuples/answers.ts';
 import type { BasicSpace } from './calls/basic-space.ts';
-import { BodyWriter } from './calls/request-body.ts';
-import { changeWhenFree } from './calls/wait-for-busy.ts';
 import { type ReadAnswer, WriteManyCall } from './calls/call.ts';
 import { callerOf, failed, type Method, rejected, thrown } from './calls/caller.ts';
-import type { Claim } from './claims/claim.ts';
-import { ClaimCalls } from './claims/claim-calls.ts';
 import { type Copy, removeCopy, writeCopies } from './calls/copies.ts';
-import { callKinds } from './engine/calls.ts';
-import type { Body } from './engine/operation.ts';
-import { clientClosed } from './engine/reasons.ts';
-import type { WriteOutcome } from './error.ts';
-import { TupletError } from './error.ts';
-import { type HistoryOptions, HistorySearch } from './jobs/history.ts';
-import { claimLimitsOf } from './workers/termination.ts';
-import { cancel, discard, redrive, stop } from './jobs/cancel-stop-redrive.ts';
-import {
-  listReaders,
-  type NamedNotifyOptions,
-  NamedSubscription,
-  type ReaderDescription,
-  removeReader,
-} from './events/named-readers.ts';
-import {
-  type EventKind,
-  type KindFrom,
-  type Listing,
-  type NotifyOptions,
-  Subscription,
-  type SyncKind,
-} from './events/notify.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -77,6 +35,37 @@ import {
   writeManyChecks,
 } from './calls/options.ts';
 import { watchRaces } from './calls/race-warning.ts';
+import { BodyWriter } from './calls/request-body.ts';
+import type { SpaceAddress } from './calls/space-address.ts';
+import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
+import { changeWhenFree } from './calls/wait-for-busy.ts';
+import { writeOnceAbsent } from './calls/write-if-absent.ts';
+import type { Claim } from './claims/claim.ts';
+import { ClaimCalls } from './claims/claim-calls.ts';
+import { type Change, transact } from './claims/transact.ts';
+import { callKinds } from './engine/calls.ts';
+import type { Body } from './engine/operation.ts';
+import { clientClosed } from './engine/reasons.ts';
+import type { WriteOutcome } from './error.ts';
+import { TupletError } from './error.ts';
+import {
+  listReaders,
+  type NamedNotifyOptions,
+  NamedSubscription,
+  type ReaderDescription,
+  removeReader,
+} from './events/named-readers.ts';
+import {
+  type EventKind,
+  type KindFrom,
+  type Listing,
+  type NotifyOptions,
+  Subscription,
+  type SyncKind,
+} from './events/notify.ts';
+import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
+import { cancel, discard, redrive, stop } from './jobs/cancel-stop-redrive.ts';
+import { type HistoryOptions, HistorySearch } from './jobs/history.ts';
 import {
   type Schedule,
   type ScheduleOptions,
@@ -85,10 +74,21 @@ import {
   unschedule,
   type When,
 } from './jobs/schedules.ts';
-import type { SpaceAddress } from './calls/space-address.ts';
-import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
+import {
+  idOf,
+  isVersion,
+  metaOf,
+  type Renewed,
+  type Replaced,
+  readIncremented,
+  readRenewed,
+  readReplaced,
+  readSureWrite,
+  readWriteAnswer,
+  type TupleMeta,
+  type TupleReference,
+} from './tuples/answers.ts';
 import { type IncrementedTuple, PreparedTemplate, type Template } from './tuples/template.ts';
-import { type Change, transact } from './claims/transact.ts';
 import type {
   AnyTuple,
   Cancelled,
@@ -105,10 +105,10 @@ import type {
   WritableTuple,
 } from './tuples/typed.ts';
 import { toStoredFields } from './tuples/value.ts';
-import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
+import type { Written } from './tuples/written.ts';
+import { claimLimitsOf } from './workers/termination.ts';
 import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
-import type { Written } from './tuples/written.ts';
 
 const bodies = new BodyWriter();
 /** After these events, a template may match nothing. */

@@ -1,6 +1,6 @@
 import { encodeTuple, type Value } from '@tuplet/proto';
-import type { EngineEnvironment } from '../src/engine/environment.ts';
 import type { EngineOptions } from '../src/engine/engine.ts';
+import type { EngineEnvironment } from '../src/engine/environment.ts';
 import { Engine } from '../src/engine/index.ts';
 import { FakeServer } from './fake-server.ts';
 import type { TestOperation } from './operations.ts';

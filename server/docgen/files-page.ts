@@ -13,7 +13,16 @@ folders work together. This page is generated from the comments in the files.
 
 /** All folders with source files, and what they contain. */
 export const folders: Readonly<Record<string, string>> = {
-  'client/src': 'The SDK for TypeScript: everything that programs call.',
+  'client/src': 'The SDK for TypeScript: the client, and the methods of a space.',
+  'client/src/tuples': 'Values, templates, their types, and the tuples in answers.',
+  'client/src/calls': 'Checks, encodes and sends single calls.',
+  'client/src/claims': 'What a program can do with a claimed tuple: steps, transactions and its end.',
+  'client/src/workers': 'Runs handlers.',
+  'client/src/heartbeat': 'Keeps claims while a handler blocks the event loop.',
+  'client/src/jobs': 'Changes the jobs of other clients, and reads schedules and the history.',
+  'client/src/events': 'Notifications, named readers and views.',
+  'client/src/admin': 'Manages spaces, nodes and access rights.',
+  'client/src/tracing': 'Traces for OpenTelemetry.',
   'client/src/engine':
     'The core of the SDK: sends calls, retries them, and decides their outcomes. Synchronous.',
   'client/src/grpc': 'The connections of the SDK.',
@@ -43,7 +52,7 @@ export const folders: Readonly<Record<string, string>> = {
     'What each replica of a partition stores, and how log entries change it.',
   'server/src/core/partition/tuples': 'Tuples in memory.',
   'server/src/core/partition/job-history': 'The history of finished jobs.',
-  'server/src/core/partition/events': 'Events for `notify`, and the results of earlier requests.',
+  'server/src/core/partition/events': 'Events for `notify` and named readers.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
   'server/src/node/groups/snapshots': 'When snapshots are written, sent and installed.',
   'server/src/node/groups/repair': 'Finds damaged files, and repairs them from other replicas.',
@@ -64,8 +73,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/base': 'Limits, ids, assertions, and the interfaces to clock, randomness and disk.',
   'server/src/cli': 'The `tuplet` command. Most of its commands are in `tools`.',
   'server/src/cli/commands': 'The commands that need the code of the server.',
-  'server/src/cli/processes':
-    '`tuplet serve --processes`: one server with a node for each core.',
+  'server/src/cli/processes': '`tuplet serve --processes`: one server with a node for each core.',
   'server/src/cli/backup': 'Backups and exports.',
   'server/src': 'What the package `tuplet` offers besides the command.',
   'client/bullmq/src': 'Runs BullMQ on a space.',

@@ -3,7 +3,14 @@
  * logged.
  */
 import { present } from '../src/base/assert.ts';
-import type { PartitionId, RouterId, SessionId, TimestampMs, Term, TupleId } from '../src/base/ids.ts';
+import type {
+  PartitionId,
+  RouterId,
+  SessionId,
+  Term,
+  TimestampMs,
+  TupleId,
+} from '../src/base/ids.ts';
 import type { Outcome } from '../src/core/partition/outcome.ts';
 import type { PartitionState } from '../src/core/partition/partition-state.ts';
 import { testSpace } from '../src/core/partition-leader/test/testing-bed.ts';

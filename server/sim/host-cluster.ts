@@ -16,12 +16,12 @@ import type { FromLeader } from '../src/schema/gen/coordination.ts';
 import { Prng } from '../test/prng.ts';
 import { copiesOf } from './chunks.ts';
 import { SimDisk } from './disk.ts';
-import { type Spilling, noSpilling } from './spilling.ts';
 import { TestRouter } from './host-world.ts';
 import { ClusterNode } from './partition/cluster-node.ts';
 import { knownRoom } from './partition/known-room.ts';
 import { Wires } from './partition/wires.ts';
 import { Scheduler } from './scheduler.ts';
+import { noSpilling, type Spilling } from './spilling.ts';
 
 /** How the cluster of a test differs from the default. */
 export interface HostClusterOptions {

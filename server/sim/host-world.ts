@@ -16,10 +16,10 @@ import type {
   SpaceId,
   Term,
 } from '../src/base/ids.ts';
-import { DroppedSpaces } from '../src/node/router/dropped-spaces.ts';
 import type { HostOptions } from '../src/node/groups/host-options.ts';
 import { PartitionHost } from '../src/node/groups/partition-host.ts';
 import type { RouterPort } from '../src/node/groups/routers.ts';
+import { DroppedSpaces } from '../src/node/router/dropped-spaces.ts';
 import { hostChecksum } from '../src/node/system/checksum.ts';
 import type { Change, FromLeader, MapOutcome, ToLeader } from '../src/schema/gen/coordination.ts';
 import type { NewTuple, SessionOperation } from '../src/schema/gen/log.ts';

@@ -11,12 +11,12 @@ import { hostChecksum } from '../src/node/system/checksum.ts';
 import type { Prng } from '../test/prng.ts';
 import { type BusOptions, type BusWatch, busFor } from './bus.ts';
 import type { SimDisk } from './disk.ts';
-import type { Spilling } from './spilling.ts';
 import { SimGateway } from './gateway.ts';
 import type { SimNetwork } from './network.ts';
 import { ownEventSources } from './own-event-sources.ts';
 import type { Seen } from './run-record.ts';
 import { type ClockSkew, type Scheduler, SimProcess } from './scheduler.ts';
+import type { Spilling } from './spilling.ts';
 import type { Tap } from './tap.ts';
 import { InventedLeaders } from './topology.ts';
 import type { Givings } from './unary-listener.ts';
@@ -124,7 +124,8 @@ export class SimNode {
   seen(): Seen | undefined {
     const host = this.#host;
     if (host === undefined) return undefined;
-    const stateOfPartition = (partition: PartitionId): PartitionState => host.stateOfPartition(partition);
+    const stateOfPartition = (partition: PartitionId): PartitionState =>
+      host.stateOfPartition(partition);
     return { map: host.map.cluster, partitions: this.partitionIds(), stateOfPartition };
   }
 

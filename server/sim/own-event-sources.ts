@@ -1,8 +1,5 @@
 import type { Clock } from '../src/base/environment.ts';
-import {
-  ClusterEventReader,
-  type EventsSources,
-} from '../src/node/notify/cluster-event-reader.ts';
+import { ClusterEventReader, type EventsSources } from '../src/node/notify/cluster-event-reader.ts';
 import type { EventSources } from '../src/node/notify/event-sources.ts';
 import type { EventHost } from '../src/node/peer-rpc/handlers.ts';
 

@@ -397,7 +397,10 @@ export function answerOf(
     case 'renew':
       return {
         outcome: 'ok',
-        result: { renewed: number(fields, 1) === 1, leaseEndMs: eventTimestampMs(message(fields, 2)) },
+        result: {
+          renewed: number(fields, 1) === 1,
+          leaseEndMs: eventTimestampMs(message(fields, 2)),
+        },
       };
     case 'cancel':
       return { outcome: 'ok', result: { cancelled: number(fields, 1) === 1 } };

@@ -4,7 +4,6 @@ import { Prng } from '../test/prng.ts';
 import { Crowd } from './crowd.ts';
 import { type DiskCall, SimDisk } from './disk.ts';
 import { inflict, pickFault } from './faults.ts';
-import { spillingOf } from './spilling.ts';
 import { DiskFiller } from './full-disk.ts';
 import { SimNetwork } from './network.ts';
 import { gatewayAddresses, SimNode } from './node.ts';
@@ -13,6 +12,7 @@ import { type ClockSkew, Scheduler, type SimProcess } from './scheduler.ts';
 import { type Profile, type Settings, settingsOf } from './settings.ts';
 import { hasShop } from './shop/settings.ts';
 import { Shop } from './shop/shop.ts';
+import { spillingOf } from './spilling.ts';
 import { Tap } from './tap.ts';
 import { givingsOf, PathWatch } from './watch.ts';
 import { allSpaces } from './workload.ts';
@@ -403,7 +403,8 @@ export class World {
       this.#record.note(`refilled ${count}, rejecting ${rejecting?.join()}`);
       this.#record.count('a full disk was drained');
       if (rejecting?.length === 0) continue;
-      const where = rejecting === undefined ? 'there is no answer' : `partitions ${rejecting.join()}`;
+      const where =
+        rejecting === undefined ? 'there is no answer' : `partitions ${rejecting.join()}`;
       this.#record.say(
         'room',
         `writes still fail ${forMs} ms after ${count} tuples were taken: ${where}`,

@@ -16,8 +16,8 @@ import { type Client, type ConnectOptions, connect, renewSessions } from '@tuple
 import { DeadlineHeap } from './base/deadline-heap.ts';
 import type { Cancel, Clock } from './base/environment.ts';
 import { sessionLeaseMsMax } from './base/limits.ts';
-import { MemoryDisk } from './node/system/memory-disk.ts';
 import { type NodeOptions, startNode } from './lifecycle/node.ts';
+import { MemoryDisk } from './node/system/memory-disk.ts';
 
 /** Options of a test node. */
 export interface TestNodeOptions

@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
-import { MemoryDisk } from '../src/node/system/memory-disk.ts';
 import { startNode } from '../src/lifecycle/node.ts';
+import { MemoryDisk } from '../src/node/system/memory-disk.ts';
 import { repositoryRoot } from './repository.ts';
 
 /** A node on real time, because the examples have pauses. */

@@ -1,8 +1,8 @@
 /** Reads all tuples of a space at the end, in any state, through the SDK. */
 import { type Client, type Space, t } from '@tuplet/client';
 import type { FoundJson } from '../sim/check/history.ts';
-import { TupleReader } from '../src/core/partition/tuples/tuple-reader.ts';
 import { readCluster } from '../src/cli/backup/read-cluster.ts';
+import { TupleReader } from '../src/core/partition/tuples/tuple-reader.ts';
 import { foundJson, templateOf } from './convert.ts';
 import { jobKinds, jobSpace, jobsOf } from './jobs.ts';
 
@@ -50,7 +50,9 @@ export async function undelivered(client: Client): Promise<readonly number[]> {
       const outboxMessage = (): unknown => partitions.add(group);
       // Group 0 is the cluster map.
       reader =
-        group === 0 ? undefined : new TupleReader({ begun: nothing, tuple: nothing, outboxMessage });
+        group === 0
+          ? undefined
+          : new TupleReader({ begun: nothing, tuple: nothing, outboxMessage });
     },
     add: async (chunk) => reader?.add(chunk),
     signal: new AbortController().signal,

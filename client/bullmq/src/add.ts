@@ -11,10 +11,10 @@ import {
   type Family,
   familyOf,
   familyTuple,
-  resume,
   noFamily,
   parentOf,
   readFamily,
+  resume,
   settleChild,
 } from './flows.ts';
 import {

@@ -4,10 +4,10 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { t } from '@tuplet/client';
+import { markMs } from './active-jobs.ts';
 import type { QueueConnection } from './connection.ts';
 import { type Code, codes, errorOf, failure } from './failure.ts';
 import { extend, finish, tryAgain, waitForChildren } from './finish.ts';
-import { markMs } from './active-jobs.ts';
 import { inWork, type JobPlace, jobOf, withId } from './job.ts';
 import { type Patch, tryChange } from './patch.ts';
 

@@ -1,13 +1,13 @@
 /** What a worker does with its job in the end: completes it, fails it, or lets it wait again. */
 import { type Claim, metaOf, t } from '@tuplet/client';
 import type { KeepJobs } from 'bullmq';
+import { type Held, inTurn, mark, tryMark } from './active-jobs.ts';
 import { ring, writeJob } from './alarm.ts';
 import type { QueueConnection } from './connection.ts';
 import { endDeduplication } from './deduplication.ts';
 import { arrival, publishAll, publishNow } from './event.ts';
 import { codes, failure } from './failure.ts';
 import { familyOf, familyTuple, noFamily, readFamily, settleChild } from './flows.ts';
-import { type Held, inTurn, mark, tryMark } from './active-jobs.ts';
 import {
   delayed,
   detailsWith,

@@ -99,7 +99,11 @@ export async function settleChild(step: Step, child: Job, outcome: Outcome): Pro
 }
 
 /** Moves a parent that waits for its children to the waiting jobs. With a failure, it will fail there. */
-export async function resume(step: Step, parent: JobPlace, deferredFailure?: string): Promise<void> {
+export async function resume(
+  step: Step,
+  parent: JobPlace,
+  deferredFailure?: string,
+): Promise<void> {
   const { queue, id } = parent;
   const states = ['waiting-children', ...(deferredFailure === undefined ? [] : startable)];
   const tuple = await step.takeIfExists(withId(queue, id, t.oneOf(...states)));

@@ -1,6 +1,7 @@
 /** Changes the data and the details of a job, and leaves it where it is. */
-import type { QueueConnection } from './connection.ts';
+
 import { inTurn, tryMark } from './active-jobs.ts';
+import type { QueueConnection } from './connection.ts';
 import { detailsWith, type Job, type JobPlace, jobOf, tupleOf, withId } from './job.ts';
 import { replaced } from './space.ts';
 

@@ -1,10 +1,10 @@
 /** Gives a worker its next jobs, in BullMQ's order and within the limits of the queue. */
 import { setTimeout } from 'node:timers';
 import { type Claim, t } from '@tuplet/client';
+import { type Held, markMs, tryMark } from './active-jobs.ts';
 import { dueAlarms, promoteLate, ring } from './alarm.ts';
 import { batched } from './batch.ts';
 import type { QueueConnection } from './connection.ts';
-import { type Held, markMs, tryMark } from './active-jobs.ts';
 import { detailsWith, inQueue, type Job, jobOf, jsonOf, tupleOf, withId } from './job.ts';
 import { leftMs, limitOf, limitTuple, noLimit, readLimit, withinWindow } from './limit.ts';
 import { areTooMany, byUrgency, mostUrgent, prioritiesIn, prioritiesOf } from './priority.ts';

@@ -9,7 +9,6 @@ import {
   DescribeAccessResponse,
   SetAccessRequest,
 } from '@tuplet/proto/contract';
-import { timestampOf } from '../tuples/answers.ts';
 import {
   type Checks,
   checkFlag,
@@ -18,6 +17,7 @@ import {
   rejectOption,
   unchecked,
 } from '../calls/options.ts';
+import { timestampOf } from '../tuples/answers.ts';
 
 /** What a client can do with the tuples of a space. */
 export type Right = keyof typeof rightNumbers;

@@ -32,19 +32,7 @@ import {
   type SpaceDescription as SpaceMessage,
   TransferLeadershipRequest,
 } from '@tuplet/proto/contract';
-import { type Access, accessOf, setAccessRequest } from './access.ts';
 import { failed, type Method } from '../calls/caller.ts';
-import {
-  type ClusterDescription,
-  type ClusterNode,
-  changedNodeOf,
-  clusterOf,
-  type NodeState,
-  wireStateOf,
-} from './cluster.ts';
-import { TupletError } from '../error.ts';
-import { pause } from '../grpc/pause.ts';
-import type { ServerStream } from '../events/notify.ts';
 import { onAbort } from '../calls/on-abort.ts';
 import {
   type CallOptions,
@@ -58,6 +46,21 @@ import {
   timeoutOf,
   unchecked,
 } from '../calls/options.ts';
+import { timeLeft } from '../calls/time-left.ts';
+import { TupletError } from '../error.ts';
+import type { ServerStream } from '../events/notify.ts';
+import { pause } from '../grpc/pause.ts';
+import { type Template, templateBytes } from '../tuples/template.ts';
+import { invalidArgument } from '../tuples/value.ts';
+import { type Access, accessOf, setAccessRequest } from './access.ts';
+import {
+  type ClusterDescription,
+  type ClusterNode,
+  changedNodeOf,
+  clusterOf,
+  type NodeState,
+  wireStateOf,
+} from './cluster.ts';
 import {
   descriptionOf,
   differenceOf,
@@ -71,9 +74,6 @@ import {
   storedRule,
   warnOfQuotas,
 } from './space-settings.ts';
-import { type Template, templateBytes } from '../tuples/template.ts';
-import { timeLeft } from '../calls/time-left.ts';
-import { invalidArgument } from '../tuples/value.ts';
 
 const service = '/tuplet.v1.AdminService/';
 /** The methods that make a unary call. Their names in the contract begin with a capital letter. */

@@ -23,7 +23,6 @@ import type {
   SpaceDescription as SpaceMessage,
   TakeLimit as TakeLimitMessage,
 } from '@tuplet/proto/contract';
-import { timestampOf } from '../tuples/answers.ts';
 import {
   type Checks,
   checkedCount,
@@ -36,6 +35,7 @@ import {
   shown,
   unchecked,
 } from '../calls/options.ts';
+import { timestampOf } from '../tuples/answers.ts';
 import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
 
 /** Spreads the tuples of one or more tags over several slots (semantics 6.3). */

@@ -1,7 +1,8 @@
 /** The methods of a space from which the SDK builds schedules, stops and deadlines. */
-import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from './options.ts';
+
 import type { Template } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
+import type { CallOptions, ManyOptions, ReadOptions, WriteOptions } from './options.ts';
 
 type Found = readonly unknown[];
 

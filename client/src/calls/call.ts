@@ -3,16 +3,21 @@
  * cancels them.
  */
 import { malformed } from '@tuplet/proto';
-import { type Found, readFound } from '../tuples/answers.ts';
-import { type Caller, callerOf, failed, type Method } from './caller.ts';
 import type { Engine } from '../engine/engine.ts';
-import { type Decoded, nothingHanded, Operation, type OperationInput } from '../engine/operation.ts';
+import {
+  type Decoded,
+  nothingHanded,
+  Operation,
+  type OperationInput,
+} from '../engine/operation.ts';
 import { cancelled } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
-import { onAbort } from './on-abort.ts';
+import { type Found, readFound } from '../tuples/answers.ts';
 import type { Converter } from '../tuples/template.ts';
-import { resultOf, WriteOutcomes } from './write-outcomes.ts';
 import type { Written } from '../tuples/written.ts';
+import { type Caller, callerOf, failed, type Method } from './caller.ts';
+import { onAbort } from './on-abort.ts';
+import { resultOf, WriteOutcomes } from './write-outcomes.ts';
 
 /**
  * The resolve function of the newest promise. The constructor copies it before another promise is

@@ -1,17 +1,17 @@
 /** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
 import { encodeTuple, encodeValue, limits, manyMax } from '@tuplet/proto';
 import { CancelResponse, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
-import type { Job, TupleMeta } from '../tuples/answers.ts';
-import { BodyWriter } from './request-body.ts';
-import { WriteManyCall } from './call.ts';
-import { type Method, rejected } from './caller.ts';
 import { callKinds } from '../engine/calls.ts';
 import type { Body } from '../engine/operation.ts';
 import type { WriteOutcome } from '../error.ts';
 import { TupletError } from '../error.ts';
-import { type CallOptions, callChecks, checkOptions, stateNumbers } from './options.ts';
-import type { SpaceCalls } from './space-calls.ts';
+import type { Job, TupleMeta } from '../tuples/answers.ts';
 import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
+import { WriteManyCall } from './call.ts';
+import { type Method, rejected } from './caller.ts';
+import { type CallOptions, callChecks, checkOptions, stateNumbers } from './options.ts';
+import { BodyWriter } from './request-body.ts';
+import type { SpaceCalls } from './space-calls.ts';
 
 /** A call has about this many bytes of copies, or a single larger one. Then it cannot have too many fields. */
 const callBytes = 250_000;

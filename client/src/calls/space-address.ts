@@ -4,13 +4,13 @@
  */
 import { Routing } from '@tuplet/proto';
 import type { Admin } from '../admin/admin.ts';
-import { BodyWriter } from './request-body.ts';
+import { storedRule } from '../admin/space-settings.ts';
 import type { CallKind } from '../engine/calls.ts';
 import type { Body, SpaceReference } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
 import { onAbort } from './on-abort.ts';
 import { Placement } from './placement.ts';
-import { storedRule } from '../admin/space-settings.ts';
+import { BodyWriter } from './request-body.ts';
 
 const bodies = new BodyWriter();
 

@@ -1,8 +1,16 @@
 /** Checks the options of reads, takes, writes and counts, then encodes and sends the calls. */
 import { manyMax } from '@tuplet/proto';
 import { CountResponse } from '@tuplet/proto/contract';
+import { readLostClaims, Settler } from '../claims/settler.ts';
+import type { Permits } from '../claims/step-limits.ts';
+import { type CallKind, callKinds } from '../engine/calls.ts';
+import type { Engine } from '../engine/engine.ts';
+import type { Body, Operation } from '../engine/operation.ts';
+import type { NotifyHost } from '../events/notify.ts';
+import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
+import { Traces } from '../tracing/traces.ts';
 import { asStored } from '../tuples/answers.ts';
-import { BodyWriter } from './request-body.ts';
+import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
 import {
   type Call,
   type CallInput,
@@ -12,11 +20,6 @@ import {
   type UnconfirmedListener,
 } from './call.ts';
 import { type Method, rejected } from './caller.ts';
-import { type CallKind, callKinds } from '../engine/calls.ts';
-import type { Engine } from '../engine/engine.ts';
-import type { Body, Operation } from '../engine/operation.ts';
-import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
-import type { NotifyHost } from '../events/notify.ts';
 import {
   type CallOptions,
   type Checks,
@@ -35,11 +38,8 @@ import {
   timeoutOf,
   waitChecks,
 } from './options.ts';
-import { readLostClaims, Settler } from '../claims/settler.ts';
+import { BodyWriter } from './request-body.ts';
 import type { SpaceAddress } from './space-address.ts';
-import type { Permits } from '../claims/step-limits.ts';
-import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
-import { Traces } from '../tracing/traces.ts';
 
 const bodies = new BodyWriter();
 

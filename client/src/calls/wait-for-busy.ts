@@ -1,7 +1,8 @@
 /** `replace` and `increment` wait for a tuple that a worker or a transaction has. */
-import { failed, type Method } from './caller.ts';
+
 import { noneJoined } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
+import { failed, type Method } from './caller.ts';
 import { busyMsMax, type CallOptions, shown } from './options.ts';
 import type { SpaceCalls } from './space-calls.ts';
 import { timeLeft } from './time-left.ts';

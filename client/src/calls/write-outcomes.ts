@@ -1,8 +1,8 @@
-import { readOutcomes } from '../tuples/answers.ts';
 import { isSessionOver } from '../engine/client-sessions.ts';
 import type { Operation } from '../engine/operation.ts';
 import type { WriteOutcome } from '../error.ts';
 import { TupletError } from '../error.ts';
+import { readOutcomes } from '../tuples/answers.ts';
 import type { Written } from '../tuples/written.ts';
 
 /**

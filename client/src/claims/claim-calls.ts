@@ -1,11 +1,7 @@
 /** Sends the requests that claim tuples, for `Space.claim`, workers and transactions. */
-import { BodyWriter } from '../calls/request-body.ts';
+
 import { Call, type CallInput, FindCall, type Pick } from '../calls/call.ts';
 import { type Method, rejected } from '../calls/caller.ts';
-import { type Anchor, Claim, type ClaimParts, type WatchClaim, writeVersion } from './claim.ts';
-import { callKinds } from '../engine/calls.ts';
-import { type Body, type Decoded, nothingHanded } from '../engine/operation.ts';
-import type { TupletError } from '../error.ts';
 import {
   type CallOptions,
   type ClaimOptions,
@@ -15,9 +11,14 @@ import {
   failureLimit,
   type WaitOptions,
 } from '../calls/options.ts';
+import { BodyWriter } from '../calls/request-body.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import { callKinds } from '../engine/calls.ts';
+import { type Body, type Decoded, nothingHanded } from '../engine/operation.ts';
+import type { TupletError } from '../error.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
 import { toStoredFields } from '../tuples/value.ts';
+import { type Anchor, Claim, type ClaimParts, type WatchClaim, writeVersion } from './claim.ts';
 
 const bodies = new BodyWriter();
 

@@ -4,16 +4,7 @@
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { encodeValue, timerMsMax } from '@tuplet/proto';
-import { metaOf } from '../tuples/answers.ts';
-import { BodyWriter, checked } from '../calls/request-body.ts';
 import { failed, type Method } from '../calls/caller.ts';
-import { claimLost, inStep } from '../engine/reasons.ts';
-import type { Session } from '../engine/session.ts';
-import { TupletError } from '../error.ts';
-import { Failure } from './failure.ts';
-import { JoinedTuples } from './joined-tuples.ts';
-import { pause } from '../grpc/pause.ts';
-import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import {
   type CallOptions,
   type Checks,
@@ -31,6 +22,19 @@ import {
   type WriteManyOptions,
   writeManyChecks,
 } from '../calls/options.ts';
+import { BodyWriter, checked } from '../calls/request-body.ts';
+import { claimLost, inStep } from '../engine/reasons.ts';
+import type { Session } from '../engine/session.ts';
+import { TupletError } from '../error.ts';
+import { pause } from '../grpc/pause.ts';
+import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
+import { traceField } from '../tracing/trace-field.ts';
+import type { Traces } from '../tracing/traces.ts';
+import { metaOf } from '../tuples/answers.ts';
+import type { AnyTuple, Found, TemplateFor, WritableTuple } from '../tuples/typed.ts';
+import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
+import { Failure } from './failure.ts';
+import { JoinedTuples } from './joined-tuples.ts';
 import type { Settler } from './settler.ts';
 import { LimitedSteps, type Permits, type StepOptions, stepChecks } from './step-limits.ts';
 import {
@@ -42,10 +46,6 @@ import {
   Steps,
   stepKeyOf,
 } from './steps.ts';
-import { traceField } from '../tracing/trace-field.ts';
-import type { Traces } from '../tracing/traces.ts';
-import type { AnyTuple, Found, TemplateFor, WritableTuple } from '../tuples/typed.ts';
-import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
 
 const bodies = new BodyWriter();
 /** The server stores only this many characters of a reason. */
@@ -136,7 +136,10 @@ export interface TerminationGuard {
 }
 
 /** Call it before the program gets the claim. */
-export let guardTermination: (claim: Claim<unknown, unknown>, termination: TerminationGuard) => void;
+export let guardTermination: (
+  claim: Claim<unknown, unknown>,
+  termination: TerminationGuard,
+) => void;
 /** Stores a step of the SDK, or replaces it. */
 export let storeOwnStep: (
   claim: Claim<unknown, unknown>,
@@ -625,7 +628,11 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     return this.#failOverseen(this.#termination, reason, options);
   }
 
-  async #failOverseen(termination: TerminationGuard, reason: string, wanted?: FailOptions): Promise<void> {
+  async #failOverseen(
+    termination: TerminationGuard,
+    reason: string,
+    wanted?: FailOptions,
+  ): Promise<void> {
     let options: FailOptions | undefined;
     this.#isSettled = true;
     try {
@@ -708,7 +715,12 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     this.#isSettled = true;
     try {
       // The server limits the number of joined claims in a request in the same way.
-      await this.#send(encode, options, checks, results + (this.#joinedChanges?.joined.length ?? 0));
+      await this.#send(
+        encode,
+        options,
+        checks,
+        results + (this.#joinedChanges?.joined.length ?? 0),
+      );
       this.#settled();
       for (const joined of this.#joinedChanges?.joined ?? []) joined.#settled();
     } catch (error) {

@@ -8,11 +8,7 @@ import {
   limits,
   matchTuple,
 } from '@tuplet/proto';
-import { valuesOf } from '../tuples/answers.ts';
-import { checked } from '../calls/request-body.ts';
 import { failed, type Method } from '../calls/caller.ts';
-import { changeFailed, changeRuns, claimLost, hasAlready, noneJoined } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
 import {
   busyMsMax,
   type CallOptions,
@@ -22,8 +18,12 @@ import {
   type WaitOptions,
   waitChecks,
 } from '../calls/options.ts';
-import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import { checked } from '../calls/request-body.ts';
 import { timeLeft, waitFor } from '../calls/time-left.ts';
+import { changeFailed, changeRuns, claimLost, hasAlready, noneJoined } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
+import { valuesOf } from '../tuples/answers.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 import { toStoredFields } from '../tuples/value.ts';
 

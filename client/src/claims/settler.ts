@@ -1,8 +1,8 @@
 import { partitionOfId } from '@tuplet/proto';
 import { SettleManyResponse } from '@tuplet/proto/contract';
+import type { CallOptions } from '../calls/options.ts';
 import { claimLost } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
-import type { CallOptions } from '../calls/options.ts';
 
 /** Sends a SettleMany with encoded items. Resolves with the positions of lost claims. */
 type SendSettleMany = (

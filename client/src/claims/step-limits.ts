@@ -1,10 +1,10 @@
 /** Lets steps wait for a limit that all workers share (semantics 5.28). */
 import { clearInterval, setInterval } from 'node:timers';
+import { type Checks, rejectOption } from '../calls/options.ts';
 import { claimLost } from '../engine/reasons.ts';
 import { messageOf, TupletError } from '../error.ts';
-import { Interruption, Postponement } from './failure.ts';
 import { pause } from '../grpc/pause.ts';
-import { type Checks, rejectOption } from '../calls/options.ts';
+import { Interruption, Postponement } from './failure.ts';
 
 /** Options of `Claim.step`. */
 export interface StepOptions {

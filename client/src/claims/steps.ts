@@ -3,12 +3,18 @@
  * 5.20 and 5.21).
  */
 import { decodeValue, encodeValue } from '@tuplet/proto';
-import type { Step, TupleMeta } from '../tuples/answers.ts';
-import type { BodyWriter } from '../calls/request-body.ts';
 import { failed, type Method } from '../calls/caller.ts';
+import type { BodyWriter } from '../calls/request-body.ts';
 import { stepBlocked, stepRepeated } from '../engine/reasons.ts';
+import type { Step, TupleMeta } from '../tuples/answers.ts';
 import type { ReadBack } from '../tuples/template.ts';
-import { fromStored, invalidArgument, toStored, type Value, type Writable } from '../tuples/value.ts';
+import {
+  fromStored,
+  invalidArgument,
+  toStored,
+  type Value,
+  type Writable,
+} from '../tuples/value.ts';
 
 // biome-ignore lint/suspicious/noConfusingVoidType: `() => {}` returns void.
 export type Returned = Writable | undefined | void;

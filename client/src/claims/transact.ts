@@ -2,12 +2,7 @@
  * `Space.transact`: claims several tuples, in an order that avoids deadlocks, replaces them in one
  * step, and gives up if it has to wait too long.
  */
-import { metaOf } from '../tuples/answers.ts';
-import { BodyWriter } from '../calls/request-body.ts';
-import { type Claim, joinedTuplesOf } from './claim.ts';
-import { noneJoined } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
-import { encoded } from './joined-tuples.ts';
+
 import {
   busyMsMax,
   type CallOptions,
@@ -16,10 +11,16 @@ import {
   shown,
   type WaitOptions,
 } from '../calls/options.ts';
-import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import { BodyWriter } from '../calls/request-body.ts';
 import { timeLeft } from '../calls/time-left.ts';
+import { noneJoined } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
 import { ignoreTraceOf } from '../tracing/traces.ts';
+import { metaOf } from '../tuples/answers.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { Found, ResultFor, TemplateFor } from '../tuples/typed.ts';
+import { type Claim, joinedTuplesOf } from './claim.ts';
+import { encoded } from './joined-tuples.ts';
 
 /** The server accepts so many tuples that join a claim, and the claim itself has one. */
 const templatesMax = 101;

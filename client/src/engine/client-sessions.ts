@@ -2,7 +2,6 @@ import { manyMax, partitionOfId } from '@tuplet/proto';
 import type { TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import { controlCalls, errorReply } from './calls.ts';
-import type { EngineRandom } from './environment.ts';
 import {
   type ReplyRun,
   readReceived,
@@ -10,6 +9,7 @@ import {
   writeOpenSession,
   writeSessionCall,
 } from './envelope.ts';
+import type { EngineRandom } from './environment.ts';
 import type { Lane } from './lane.ts';
 import type { ControlCall, Link } from './link.ts';
 import type { Links } from './links.ts';

@@ -1,7 +1,8 @@
 /** What the simulator and tests import from the engine. */
-export { TupletError } from '../error.ts';
+
 export { Placement } from '../calls/placement.ts';
 export { WriteOutcomes } from '../calls/write-outcomes.ts';
+export { TupletError } from '../error.ts';
 export { type CallKind, callKinds } from './calls.ts';
 export { Engine } from './engine.ts';
 export { Replies } from './envelope.ts';

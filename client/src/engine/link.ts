@@ -3,8 +3,8 @@ import { Topology as TopologyMessage } from '@tuplet/proto/contract';
 import type { TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import { CallBatcher } from './call-batcher.ts';
-import type { Channel, ChannelEvents, EngineClock, EngineRandom } from './environment.ts';
 import { Replies, type ReplyRun } from './envelope.ts';
+import type { Channel, ChannelEvents, EngineClock, EngineRandom } from './environment.ts';
 import { Operation } from './operation.ts';
 import { answerUnreadable, silent } from './reasons.ts';
 

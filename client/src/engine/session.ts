@@ -115,7 +115,8 @@ export class Session {
   /** Closes a sequence number. The low watermark rises when all lower ones are closed. */
   leave(sequence: number): void {
     this.open.delete(sequence);
-    while (this.#lowWatermark < this.#next && !this.#isOpen(this.#lowWatermark)) this.#lowWatermark += 1;
+    while (this.#lowWatermark < this.#next && !this.#isOpen(this.#lowWatermark))
+      this.#lowWatermark += 1;
   }
 
   #isOpen(sequence: number): boolean {

@@ -8,18 +8,7 @@ import {
   type ReaderRefInit,
   ReaderService,
 } from '@tuplet/proto/contract';
-import { timestampOf } from '../tuples/answers.ts';
 import { blamedOn, type Caller } from '../calls/caller.ts';
-import { backOffMs } from '../engine/back-off.ts';
-import { clientClosed } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
-import {
-  EventDecoder,
-  type EventKind,
-  kindNumbers,
-  type NotifyHost,
-  type TupleEvent,
-} from './notify.ts';
 import { onAbort } from '../calls/on-abort.ts';
 import {
   type CallOptions,
@@ -30,7 +19,18 @@ import {
   rejectOption,
   timeoutOf,
 } from '../calls/options.ts';
+import { backOffMs } from '../engine/back-off.ts';
+import { clientClosed } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
+import { timestampOf } from '../tuples/answers.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
+import {
+  EventDecoder,
+  type EventKind,
+  kindNumbers,
+  type NotifyHost,
+  type TupleEvent,
+} from './notify.ts';
 
 const { methods } = ReaderService;
 /** How many events a loop fetches at a time. After a kill, up to so many come again. */

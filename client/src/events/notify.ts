@@ -15,12 +15,7 @@ import {
   type EventPlace as PlaceMessage,
   type SpaceRefInit,
 } from '@tuplet/proto/contract';
-import { asStored, timestampOf, tupleOf, valuesOf, withMeta } from '../tuples/answers.ts';
 import { blamedOn, type Caller } from '../calls/caller.ts';
-import { backOffMs } from '../engine/back-off.ts';
-import type { EngineRandom } from '../engine/environment.ts';
-import { clientClosed } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
 import { onAbort } from '../calls/on-abort.ts';
 import {
   type Checks,
@@ -31,6 +26,11 @@ import {
   stateNumbers,
   type TupleState,
 } from '../calls/options.ts';
+import { backOffMs } from '../engine/back-off.ts';
+import type { EngineRandom } from '../engine/environment.ts';
+import { clientClosed } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
+import { asStored, timestampOf, tupleOf, valuesOf, withMeta } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 
 /** The kinds of events, with their numbers in the contract. */

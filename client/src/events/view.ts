@@ -1,9 +1,9 @@
 /** `Space.view`: a local copy of all matching tuples that follows the changes of the space. */
 import { isDeepStrictEqual } from 'node:util';
-import { metaOf, type TupleMeta } from '../tuples/answers.ts';
-import { clientClosed } from '../engine/reasons.ts';
-import type { EventKind, Subscription, SyncKind, TupleEvent } from './notify.ts';
 import { type Checks, callChecks, checkedFunction } from '../calls/options.ts';
+import { clientClosed } from '../engine/reasons.ts';
+import { metaOf, type TupleMeta } from '../tuples/answers.ts';
+import type { EventKind, Subscription, SyncKind, TupleEvent } from './notify.ts';
 
 /** Options of `view`. */
 export interface ViewOptions<Tuple, Key> {

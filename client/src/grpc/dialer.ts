@@ -4,8 +4,8 @@ import { checkServerIdentity, createSecureContext, type SecureContext } from 'no
 import { ChannelCredentials, Metadata } from '@grpc/grpc-js';
 import { looksSecret } from '@tuplet/proto';
 import { TupletError } from '../error.ts';
-import { type FileSource, hostOf, isToken, mayDial, type Security } from './security.ts';
 import { DialedClient } from './dialed-client.ts';
+import { type FileSource, hostOf, isToken, mayDial, type Security } from './security.ts';
 
 /** Creates the client's connections, with their certificates and the access token. */
 export class Dialer {

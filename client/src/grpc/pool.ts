@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { limits } from '@tuplet/proto';
-import type { EngineRandom } from '../engine/environment.ts';
 import { Engine, type EngineOptions } from '../engine/engine.ts';
+import type { EngineRandom } from '../engine/environment.ts';
 import type { Operation } from '../engine/operation.ts';
+import { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { nodeClock, patientClock } from './clock.ts';
 import type { Connection } from './connection.ts';
-import { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import type { Security } from './security.ts';
 
 /**

@@ -3,8 +3,8 @@
  * sent.
  */
 import { isIP } from 'node:net';
-import type { Servers } from './address.ts';
 import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from '../calls/options.ts';
+import type { Servers } from './address.ts';
 
 /**
  * A file with a certificate, key or token. The client reads it again for each new connection, so

@@ -6,9 +6,9 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { Writer } from '@tuplet/proto/wire';
 import { keepsPerLease, readKept } from '../engine/session-answers.ts';
-import type { Security } from '../grpc/security.ts';
 import type { DialedClient } from '../grpc/dialed-client.ts';
 import { Dialer } from '../grpc/dialer.ts';
+import type { Security } from '../grpc/security.ts';
 import { HeartbeatMemory, type KeptSession, sharedMs } from './shared-memory.ts';
 
 /** The thread's input at the start. Later it gets new lists of addresses as messages. */

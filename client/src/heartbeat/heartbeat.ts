@@ -1,8 +1,8 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { Worker } from 'node:worker_threads';
 import type { Lease } from '../engine/engine.ts';
-import { HeartbeatMemory } from './shared-memory.ts';
 import type { Security } from '../grpc/security.ts';
+import { HeartbeatMemory } from './shared-memory.ts';
 
 /**
  * How often the heartbeat thread's threads check each other, in ms, if the lease does not require

@@ -3,13 +3,8 @@
  */
 import { manyMax } from '@tuplet/proto';
 import { CancelResponse } from '@tuplet/proto/contract';
-import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
 import type { BasicSpace } from '../calls/basic-space.ts';
-import { BodyWriter } from '../calls/request-body.ts';
 import { failed, type Method } from '../calls/caller.ts';
-import { releaseOf, shortReason } from '../claims/claim.ts';
-import type { Body } from '../engine/operation.ts';
-import { TupletError } from '../error.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -26,7 +21,12 @@ import {
   redriveChecks,
   rejectOption,
 } from '../calls/options.ts';
+import { BodyWriter } from '../calls/request-body.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import { releaseOf, shortReason } from '../claims/claim.ts';
+import type { Body } from '../engine/operation.ts';
+import { TupletError } from '../error.ts';
+import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
 import { type Template, Union } from '../tuples/template.ts';
 import type { TupleVersion } from '../tuples/typed.ts';
 

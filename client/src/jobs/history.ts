@@ -16,11 +16,7 @@ import {
   JobOutcome as OutcomeNumber,
   type SearchHistoryRequestInit,
 } from '@tuplet/proto/contract';
-import { asStored, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
 import { blamedOn, type Caller } from '../calls/caller.ts';
-import { TupletError } from '../error.ts';
-import { unary } from '../events/named-readers.ts';
-import type { NotifyHost } from '../events/notify.ts';
 import {
   type CallOptions,
   type Checks,
@@ -32,6 +28,10 @@ import {
   rejectOption,
 } from '../calls/options.ts';
 import { ownStepPrefix } from '../claims/steps.ts';
+import { TupletError } from '../error.ts';
+import { unary } from '../events/named-readers.ts';
+import type { NotifyHost } from '../events/notify.ts';
+import { asStored, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { fromStored, toStored, type Writable } from '../tuples/value.ts';
 

@@ -4,10 +4,7 @@
  * replaces the old one when a server has started it.
  */
 import { durationMsMax, manyMax, type Timestamp, scheduleTag as tag } from '@tuplet/proto';
-import { metaOf } from '../tuples/answers.ts';
 import type { BasicSpace } from '../calls/basic-space.ts';
-import { TupletError } from '../error.ts';
-import { pause } from '../grpc/pause.ts';
 import {
   type CallOptions,
   type Checks,
@@ -19,8 +16,11 @@ import {
   stateNumbers,
   type TupleState,
 } from '../calls/options.ts';
-import { t } from '../tuples/template.ts';
 import { timeLeft } from '../calls/time-left.ts';
+import { TupletError } from '../error.ts';
+import { pause } from '../grpc/pause.ts';
+import { metaOf } from '../tuples/answers.ts';
+import { t } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 import type { Value } from '../tuples/value.ts';
 

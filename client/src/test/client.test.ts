@@ -242,9 +242,17 @@ test('an invalid option is rejected with its name, limit and value', async (t) =
     'connections',
     /^connect: connections must be .*1 to 64, got 65$/,
   );
-  await rejected(wrong({ sessionLeaseMs: 999 }), 'sessionLeaseMs', /from 1000 to 3600000, got 999$/);
+  await rejected(
+    wrong({ sessionLeaseMs: 999 }),
+    'sessionLeaseMs',
+    /from 1000 to 3600000, got 999$/,
+  );
   await rejected(wrong({ sessionLeaseMs: '5s' }), 'sessionLeaseMs', /got '5s'$/);
-  await rejected(wrong({ connectTimeoutMs: Number.NaN }), 'connectTimeoutMs', /1 or more, got NaN$/);
+  await rejected(
+    wrong({ connectTimeoutMs: Number.NaN }),
+    'connectTimeoutMs',
+    /1 or more, got NaN$/,
+  );
   await rejected(wrong({ name: 'x'.repeat(129) }), 'name', /up to 128 bytes/);
   await rejected(wrong({ onUnconfirmed: true }), 'onUnconfirmed', /a function, got true$/);
   await rejected(() => jobs.take(['a'], 5_000 as never), 'options', /an object .*, got 5000$/);

@@ -1,9 +1,9 @@
 /** Adds the trace to an encoded request, and finds the tags of its tuples (semantics 5.30). */
 import { decodeValue, isTracestate, Reader, Writer } from '@tuplet/proto';
 import { TraceContext } from '@tuplet/proto/contract';
-import type { Trace } from '../tuples/answers.ts';
 import { type CallKind, callKinds } from '../engine/calls.ts';
 import type { Body } from '../engine/operation.ts';
+import type { Trace } from '../tuples/answers.ts';
 
 /** The number of the field `trace` in all requests that write, and in Completion. */
 export const traceField = 15;

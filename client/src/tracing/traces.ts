@@ -23,10 +23,10 @@ import {
   trace,
 } from '@opentelemetry/api';
 import { isTraceparent, scheduleTag } from '@tuplet/proto';
-import { metaOf } from '../tuples/answers.ts';
 import type { Call } from '../calls/call.ts';
-import { TupletError } from '../error.ts';
 import type { SpaceAddress } from '../calls/space-address.ts';
+import { TupletError } from '../error.ts';
+import { metaOf } from '../tuples/answers.ts';
 import { encodedTrace, tagOf, tagsOf, withTrace } from './trace-field.ts';
 
 /**

@@ -23,9 +23,9 @@ import {
   WriteResponse,
   type Written as WrittenMessage,
 } from '@tuplet/proto/contract';
+import { stateNumbers, type TupleState } from '../calls/options.ts';
 import { errorOf } from '../engine/status.ts';
 import { TupletError, type WriteOutcome } from '../error.ts';
-import { stateNumbers, type TupleState } from '../calls/options.ts';
 import type { Converter } from './template.ts';
 import type { TupleVersion } from './typed.ts';
 import { fromStored, type Value } from './value.ts';

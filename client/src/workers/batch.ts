@@ -6,12 +6,12 @@
  * for each job, so this also works across workers and crashes.
  */
 import { types } from 'node:util';
-import { metaOf } from '../tuples/answers.ts';
-import { type Claim, hasOpenStep } from '../claims/claim.ts';
-import { messageOf } from '../error.ts';
-import { Failure, Interruption, Postponement } from '../claims/failure.ts';
-import { pause } from '../grpc/pause.ts';
 import { rejectOption } from '../calls/options.ts';
+import { type Claim, hasOpenStep } from '../claims/claim.ts';
+import { Failure, Interruption, Postponement } from '../claims/failure.ts';
+import { messageOf } from '../error.ts';
+import { pause } from '../grpc/pause.ts';
+import { metaOf } from '../tuples/answers.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 import type { Handler, Results, Returned } from './worker-options.ts';
 

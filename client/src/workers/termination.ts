@@ -8,20 +8,20 @@
  */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
-import { metaOf } from '../tuples/answers.ts';
 import type { BasicSpace } from '../calls/basic-space.ts';
+import { type ClaimOptions, type FailOptions, rejectOption } from '../calls/options.ts';
 import {
   askForStop,
   type Claim,
-  type TerminationGuard,
   guardTermination,
   shortReason,
   storeOwnStep,
+  type TerminationGuard,
 } from '../claims/claim.ts';
-import { messageOf, TupletError } from '../error.ts';
 import { Failure, Postponement } from '../claims/failure.ts';
-import { type ClaimOptions, type FailOptions, rejectOption } from '../calls/options.ts';
 import { begunStep, endStep } from '../claims/steps.ts';
+import { messageOf, TupletError } from '../error.ts';
+import { metaOf } from '../tuples/answers.ts';
 import { type Template, t } from '../tuples/template.ts';
 import type { BatchOptions, Handler, WorkerOptions } from './worker-options.ts';
 

@@ -4,15 +4,7 @@
  */
 
 import { Fifo } from '@tuplet/proto';
-import { metaOf } from '../tuples/answers.ts';
-import { Batch, type BatchHandler, Collector, type Ending } from './batch.ts';
 import { blamedOn, type Caller, callersOf } from '../calls/caller.ts';
-import { Claim, fullReasons, isCancelled, stopOf, waitsForRoom, watchForStop } from '../claims/claim.ts';
-import { handlerHangs, tooManyHang } from '../engine/reasons.ts';
-import { messageOf, TupletError } from '../error.ts';
-import { Failure, Interruption, Postponement } from '../claims/failure.ts';
-import { pause } from '../grpc/pause.ts';
-import { checkNotEnded, type TerminationHost, terminationRulesOf } from './termination.ts';
 import {
   type Checks,
   checkedCount,
@@ -22,9 +14,24 @@ import {
   claimChecks,
   rejectOption,
 } from '../calls/options.ts';
+import {
+  Claim,
+  fullReasons,
+  isCancelled,
+  stopOf,
+  waitsForRoom,
+  watchForStop,
+} from '../claims/claim.ts';
+import { Failure, Interruption, Postponement } from '../claims/failure.ts';
+import { handlerHangs, tooManyHang } from '../engine/reasons.ts';
+import { messageOf, TupletError } from '../error.ts';
+import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/trace-field.ts';
 import type { Traces } from '../tracing/traces.ts';
+import { metaOf } from '../tuples/answers.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
+import { Batch, type BatchHandler, Collector, type Ending } from './batch.ts';
+import { checkNotEnded, type TerminationHost, terminationRulesOf } from './termination.ts';
 import type { BatchOptions, Handler, Results, WorkerOptions } from './worker-options.ts';
 
 /** The handler of a worker with these BatchOptions. */

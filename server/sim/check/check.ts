@@ -18,8 +18,8 @@ import {
 } from './history.ts';
 import { increments } from './increments.ts';
 import { notify } from './notify.ts';
-import { lateExpiry, leases, timestamps } from './timestamps.ts';
 import { takeLimits } from './take-limits.ts';
+import { lateExpiry, leases, timestamps } from './timestamps.ts';
 import { transfers } from './transfers.ts';
 import { views } from './views.ts';
 import { firstCome, starved, waitEnds, waiters } from './waiters.ts';

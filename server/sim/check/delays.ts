@@ -10,9 +10,9 @@ import {
   tokenOf,
   type Violation,
 } from './history.ts';
-import { calmSinceOf } from './timestamps.ts';
 import { limitOf } from './take-limits.ts';
 import { type Interval, timelineOf } from './timeline.ts';
+import { calmSinceOf } from './timestamps.ts';
 import { uniqueOf } from './values.ts';
 import { hasCalm } from './waiters.ts';
 

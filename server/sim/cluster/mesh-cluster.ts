@@ -7,15 +7,15 @@ import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import { stayingOf } from '../../src/core/cluster/placements.ts';
 import { isJoint } from '../../src/core/raft/configuration.ts';
+import type { Peers } from '../../src/node/groups/peers.ts';
+import type { EventSources } from '../../src/node/notify/event-sources.ts';
+import { PeerTransport } from '../../src/node/peer-transport/peer-transport.ts';
+import { Allocator } from '../../src/node/placement/allocator.ts';
+import { Reconciler } from '../../src/node/placement/reconciler.ts';
+import { Places } from '../../src/node/placement/replica-locations.ts';
+import { handOverAll } from '../../src/node/placement/transfer-leaderships.ts';
 import { DroppedSpaces } from '../../src/node/router/dropped-spaces.ts';
 import type { Partitions } from '../../src/node/router/router.ts';
-import type { Peers } from '../../src/node/groups/peers.ts';
-import { PeerTransport } from '../../src/node/peer-transport/peer-transport.ts';
-import type { EventSources } from '../../src/node/notify/event-sources.ts';
-import { Allocator } from '../../src/node/placement/allocator.ts';
-import { handOverAll } from '../../src/node/placement/transfer-leaderships.ts';
-import { Places } from '../../src/node/placement/replica-locations.ts';
-import { Reconciler } from '../../src/node/placement/reconciler.ts';
 import type { GroupPlacement } from '../../src/schema/gen/map.ts';
 import { Cluster, type ClusterParts } from '../partition/cluster.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
@@ -325,7 +325,8 @@ export class MeshCluster extends Cluster {
     let newest: ClusterMap | undefined;
     for (const { host } of this.nodes) {
       const map = host?.map.cluster;
-      if (map?.bootstrapped === true && map.appliedIndex > (newest?.appliedIndex ?? 0)) newest = map;
+      if (map?.bootstrapped === true && map.appliedIndex > (newest?.appliedIndex ?? 0))
+        newest = map;
     }
     return newest;
   }

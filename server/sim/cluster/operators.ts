@@ -71,7 +71,8 @@ export class Operators implements Changes {
     this.#random = options.random;
     this.#boot = options.boot;
     this.#machines = options.machines;
-    this.#initialMembers = new Set(options.machines.slice(0, options.initialMembers)).size || options.initialMembers;
+    this.#initialMembers =
+      new Set(options.machines.slice(0, options.initialMembers)).size || options.initialMembers;
     this.#isPatient = options.isPatient;
     this.#replicaCount = options.replicaCount;
     this.hasShrunk = Math.min(options.replicaCount, this.#initialMembers) < 2;

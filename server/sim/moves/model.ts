@@ -174,7 +174,8 @@ function stepsOfServers(has: Has): ReadonlyMap<string, Step> {
     const { next, stream } = state;
     const outboxMessage = stream.shift();
     if (outboxMessage?.kind === 'end' && state.phase === 'sent') state.phase = 'arrived';
-    if (outboxMessage?.kind === 'remove') next.jobs = next.jobs.filter(({ name }) => name !== outboxMessage.name);
+    if (outboxMessage?.kind === 'remove')
+      next.jobs = next.jobs.filter(({ name }) => name !== outboxMessage.name);
     if (outboxMessage?.kind !== 'put') return;
     if (has('revision base')) next.revision = Math.max(next.revision, outboxMessage.revision);
     const known = next.jobs.find(({ name }) => name === outboxMessage.job.name);
@@ -224,7 +225,8 @@ export function explore(without?: Mechanism): {
       state.ended.sort();
       const after = JSON.stringify(state);
       isLast &&= after === text;
-      if (state.stream.length <= outboxMessagesMax && !paths.has(after)) paths.set(after, [...path, name]);
+      if (state.stream.length <= outboxMessagesMax && !paths.has(after))
+        paths.set(after, [...path, name]);
     }
     const { ended, phase }: State = JSON.parse(text);
     if (isLast && (ended.length <= written.length || phase !== 'switched'))

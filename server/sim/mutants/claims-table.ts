@@ -204,7 +204,11 @@ const takeLimits: readonly Mutant[] = [
 const elsewhere: readonly Mutant[] = [
   several(
     'resent results are written again',
-    { file: outboxMessages, find: 'Math.max(received, this.#writing.get(from) ?? 0)', replace: '0' },
+    {
+      file: outboxMessages,
+      find: 'Math.max(received, this.#writing.get(from) ?? 0)',
+      replace: '0',
+    },
     {
       file: claims,
       find: 'if (number <= state.outbox.receivedFrom(from))\n            continue;',

@@ -57,7 +57,12 @@ export const clusterMutants: readonly Mutant[] = [
   ),
   focused(
     'machines',
-    one('all initial members of a machine vote on the map', machines, 'initialMembers.slice(0, at)', '[]'),
+    one(
+      'all initial members of a machine vote on the map',
+      machines,
+      'initialMembers.slice(0, at)',
+      '[]',
+    ),
   ),
   focused(
     'machines',

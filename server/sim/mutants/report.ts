@@ -50,7 +50,7 @@ the simulator that shows it. The correct build passes at the same seed. A *profi
 seeds concentrate on. See [how consistency is tested](../guides/consistency.md#mutants). To write this page, run
 
 \`\`\`sh
-npm run sim:mutants -- --table docs/development/mutants.md
+npm run suite mutants -- --table docs/development/mutants.md
 \`\`\`
 `;
   for (const world of found) {

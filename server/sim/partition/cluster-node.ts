@@ -11,8 +11,8 @@ import type { Restore } from '../../src/node/groups/recovery/restoring.ts';
 import { hostChecksum } from '../../src/node/system/checksum.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { SimDisk } from '../disk.ts';
-import type { Spilling } from '../spilling.ts';
 import { type ClockSkew, type Scheduler, SimProcess } from '../scheduler.ts';
+import type { Spilling } from '../spilling.ts';
 import { allSpaces } from '../workload.ts';
 
 /** The parts of a node. */

@@ -6,12 +6,12 @@
 import type { GroupId, NodeId, PartitionId, RouterId } from '../../src/base/ids.ts';
 import type { ClusterView } from '../../src/core/cluster/cluster-view.ts';
 import { type Message, MessageKind } from '../../src/core/raft/message.ts';
-import type { Partitions } from '../../src/node/router/router.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Peers } from '../../src/node/groups/peers.ts';
 import type { EventSources } from '../../src/node/notify/event-sources.ts';
 import { MapClient } from '../../src/node/peer-rpc/map-client.ts';
 import type { AnswerTo } from '../../src/node/peer-rpc/peer-rpc.ts';
+import type { Partitions } from '../../src/node/router/router.ts';
 import type { FromLeader } from '../../src/schema/gen/coordination.ts';
 import type { Prng } from '../../test/prng.ts';
 import { copiesOf } from '../chunks.ts';

@@ -5,10 +5,10 @@ import { Prng } from '../../test/prng.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { SimDisk } from '../disk.ts';
 import { sectorBytes } from '../disk-image.ts';
-import { spillingOf } from '../spilling.ts';
 import type { SimNetwork } from '../network.ts';
 import type { RunRecord } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
+import { spillingOf } from '../spilling.ts';
 import type { Cluster } from './cluster.ts';
 import { ClusterNode } from './cluster-node.ts';
 import type { Gateways } from './gateways.ts';
@@ -151,7 +151,8 @@ export class Machines {
         wallOriginMs: wallOriginMs + random.below(skewMsMax),
       },
       bootstrap: () => this.#bootstrapOf(id),
-      ifEmpty: this.#meshes !== undefined && id > this.#settings.initialMembers ? 'join' : 'bootstrap',
+      ifEmpty:
+        this.#meshes !== undefined && id > this.#settings.initialMembers ? 'join' : 'bootstrap',
       partitions,
       raft,
       snapshotTailBytes: base.snapshotTailBytes,

@@ -59,7 +59,8 @@ export class PartitionMembership implements Changes {
     this.#random = options.random;
     for (const partition of options.partitions) {
       this.#nextReplica.set(partition, options.initialMembers + 1);
-      for (let id = 1; id <= options.initialMembers; id += 1) this.#joined.add(`${partition}/${id}`);
+      for (let id = 1; id <= options.initialMembers; id += 1)
+        this.#joined.add(`${partition}/${id}`);
     }
   }
 

@@ -10,11 +10,11 @@ import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { Operators } from '../cluster/operators.ts';
 import { SideSpaces } from '../cluster/side-spaces.ts';
 import { Crowd } from '../crowd.ts';
-import { spillingOf, noSpilling } from '../spilling.ts';
 import { SimNetwork } from '../network.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';
 import { Shop } from '../shop/shop.ts';
+import { noSpilling, spillingOf } from '../spilling.ts';
 import { Tap } from '../tap.ts';
 import { PathWatch } from '../watch.ts';
 import { allSpaces, spaceSettingsOf } from '../workload.ts';
@@ -424,7 +424,9 @@ export class ClusterWorld {
     // Semantics 4.24: a single wrong clock cannot make a partition's clock jump, if it always had
     // at least two voters.
     const isBound =
-      this.machines.jumpedCount <= 1 && this.settings.initialMembers >= 2 && !this.membership.hasShrunk;
+      this.machines.jumpedCount <= 1 &&
+      this.settings.initialMembers >= 2 &&
+      !this.membership.hasShrunk;
     const latestMs = isBound ? this.machines.latestWallMs() : undefined;
     const isLost = (node: ClusterNode): boolean => this.#meshed?.operators.isLost(node) === true;
     judgeAtRest({ cluster, record, partitions: this.#partitions, latestMs, isLost });

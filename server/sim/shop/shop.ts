@@ -4,11 +4,11 @@
  */
 import { encodeTemplate, encodeTuple, type Value } from '@tuplet/proto';
 import { type PartitionId, partitionOf, type TupleId } from '../../src/base/ids.ts';
-import { withoutMatches } from '../../src/core/partition/job-history/block-search.ts';
 import { decodeEvent, loggedEventKinds } from '../../src/core/partition/events/event-codec.ts';
 import type { LoggedEventKind } from '../../src/core/partition/events/event-log.ts';
-import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
+import { withoutMatches } from '../../src/core/partition/job-history/block-search.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
+import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
 import type { ReaderOperation } from '../../src/schema/gen/coordination.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
@@ -36,7 +36,9 @@ const answerMs = 3_000;
 const longDelayMs = 10 * 3_600_000;
 const space = { name: shopName };
 /** Named readers cannot get `changed`. */
-const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter((kind) => kind !== 'changed');
+const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter(
+  (kind) => kind !== 'changed',
+);
 
 /** What the shop needs from its world. */
 export interface ShopPlace {

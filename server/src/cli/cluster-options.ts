@@ -208,9 +208,16 @@ function wayOf(flags: ClusterFlags): ClusterOptions['way'] | undefined {
   // In Kubernetes all pods run the same command. A pod that is not in the list was added later.
   if (node === undefined) return { kind: 'join', seeds: [...initialMembers.values()] };
   if (!initialMembers.has(node))
-    throw new UsageError(`--node ${node} is not in --founders: ${[...initialMembers.keys()].join(', ')}`);
+    throw new UsageError(
+      `--node ${node} is not in --founders: ${[...initialMembers.keys()].join(', ')}`,
+    );
   // `--replicas` can exceed the number of initial members, because other nodes can join later.
-  return { kind: 'initialMembers', node, initialMembers, replicaCount: replicas ?? replicasDefault };
+  return {
+    kind: 'initialMembers',
+    node,
+    initialMembers,
+    replicaCount: replicas ?? replicasDefault,
+  };
 }
 
 export function listenArgument(text: string): string {

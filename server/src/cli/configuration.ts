@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { looksSecret, mostSimilar } from '@tuplet/proto';
 import { UsageError } from '@tuplet/tools/exit';
 import { clientVariables } from '@tuplet/tools/variables';
-import { type Command, InvalidArgumentError, Option, type OptionValues } from 'commander';
+import { type Command, InvalidArgumentError, type Option, type OptionValues } from 'commander';
 
 interface Setting {
   readonly text: string;
@@ -17,7 +17,7 @@ interface Setting {
 /** Values by option name, such as `log-level`. */
 type Settings = Map<string, Setting>;
 
-/** The present names of options that had another one in the last version. */
+/** The present names of options, by their names in the last version. These are hidden options. */
 const renamed: ReadonlyMap<string, string> = new Map([['founders', 'initial-members']]);
 
 /** Combines the options of a command from all sources. */
@@ -36,7 +36,6 @@ export class Configuration {
   ) {
     this.#command = command;
     this.#environment = environment;
-    for (const old of renamed.keys()) command.addOption(new Option(`--${old} <value>`).hideHelp());
     // Commander itself only keeps parsed values.
     for (const option of command.options)
       command.on(`option:${option.name()}`, (text: string | undefined) =>

@@ -66,7 +66,8 @@ export class AddressBook {
 
   #named(): Map<NodeId, Places> {
     const { addresses, isCommanded } = this.#start;
-    if (!this.#map.bootstrapped) return new Map([...addresses].map(([id, address]) => [id, [address]]));
+    if (!this.#map.bootstrapped)
+      return new Map([...addresses].map(([id, address]) => [id, [address]]));
     const places = new Map<NodeId, Places>();
     for (const { id, key, state, peerAddress } of this.#map.nodes()) {
       if (state === 'removed') continue;

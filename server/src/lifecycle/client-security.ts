@@ -14,8 +14,8 @@ import type { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Router } from '../node/router/router.ts';
 import { hostClock } from '../node/system/clock.ts';
 import { type CertificateUse, certificatesFrom } from '../node/tls/certificate-files.ts';
-import type { NodeOptions } from './node.ts';
 import type { NodeLog } from './log-node-events.ts';
+import type { NodeOptions } from './node.ts';
 
 /** TLS for clients. The files are in PEM format and are reloaded when they change. */
 export interface ClientTlsOptions {

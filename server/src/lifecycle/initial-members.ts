@@ -65,7 +65,9 @@ export class Gathering {
    * Returns the identity that this node must save when all initial members have arrived. Undefined
    * before that.
    */
-  bootstrapped(ownKey: string): Required<Pick<NodeIdentity, 'joined' | 'initialMembers'>> | undefined {
+  bootstrapped(
+    ownKey: string,
+  ): Required<Pick<NodeIdentity, 'joined' | 'initialMembers'>> | undefined {
     if (this.#missing.length > 0) return undefined;
     const { self, initialMembers, machine } = this.#options;
     const nodes = [...initialMembers].map(([node, address]) => ({ node, address }));

@@ -5,15 +5,15 @@
 
 import type { Clock, Disk, Random } from '../base/environment.ts';
 import { type NodeId, randomId } from '../base/ids.ts';
-import type { JoinOutcome } from '../node/peer-connections/join-request.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
+import type { JoinOutcome } from '../node/peer-connections/join-request.ts';
 import { hasIdentity } from '../node/storage/identity.ts';
 import { hasSegments } from '../node/storage/segments.ts';
 import { removeStorage } from '../node/storage/storage.ts';
 import type { JoinRequest, JoinResponse } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
-import type { Gathering } from './initial-members.ts';
 import { type NodeIdentity, readNodeIdentity, writeNodeIdentity } from './identity.ts';
+import type { Gathering } from './initial-members.ts';
 
 /** Pause between rounds of join requests, in ms. */
 const joinAgainMs = 500;
@@ -117,7 +117,15 @@ export async function askAll(
   options: JoinOptions,
   request: Pick<JoinRequest, 'key'> & Partial<JoinRequest>,
 ): Promise<Pick<JoinedIdentity, 'joined' | 'initialMembers'>> {
-  const { seeds, describe, ask, clock, onWaiting, initialMember = 0, againMs = joinAgainMs } = options;
+  const {
+    seeds,
+    describe,
+    ask,
+    clock,
+    onWaiting,
+    initialMember = 0,
+    againMs = joinAgainMs,
+  } = options;
   const { key } = request;
   const beganMs = clock.monotonicMs();
   const told = new Map<string, string>();

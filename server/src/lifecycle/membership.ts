@@ -16,34 +16,34 @@ import { numberProblem } from '../core/cluster/nodes.ts';
 import { mapGroup } from '../core/cluster/placements.ts';
 import type { ClusterPorts } from '../edge/api/admin/cluster-admin.ts';
 import type { Monitor, ServingNode } from '../edge/monitoring/monitor.ts';
-import { type PeerCredentials, socketFolderOf } from '../node/peer-connections/peer-credentials.ts';
-import { PeerLinks } from '../node/peer-connections/peer-links.ts';
-import type { JoinVerdict } from '../node/peer-connections/peer-server.ts';
-import { levelRejection } from '../node/peer-connections/handshake.ts';
 import type { HostOptions } from '../node/groups/host-options.ts';
 import type { PartitionHost } from '../node/groups/partition-host.ts';
 import { StartError } from '../node/groups/recovery/start-error.ts';
+import { levelRejection } from '../node/peer-connections/handshake.ts';
+import { type PeerCredentials, socketFolderOf } from '../node/peer-connections/peer-credentials.ts';
+import { PeerLinks } from '../node/peer-connections/peer-links.ts';
+import type { JoinVerdict } from '../node/peer-connections/peer-server.ts';
 import { PeerTransport } from '../node/peer-transport/peer-transport.ts';
 import { Allocator } from '../node/placement/allocator.ts';
+import { Reconciler } from '../node/placement/reconciler.ts';
+import { Places } from '../node/placement/replica-locations.ts';
 import {
   type HandOverOptions,
   handOverAll,
   handOverWhile,
 } from '../node/placement/transfer-leaderships.ts';
-import { Places } from '../node/placement/replica-locations.ts';
-import { Reconciler } from '../node/placement/reconciler.ts';
 import { hostSockets } from '../node/system/socket-listeners.ts';
 import { isNodeKey } from '../schema/checks.ts';
 import type { Hello, JoinRequest } from '../schema/gen/peer.ts';
 import { levels } from '../schema/levels.ts';
 import { AddressBook, type Sibling, siblingOf } from './address-book.ts';
+import { raiseLevel } from './finish-upgrade.ts';
 import type { NodeLog } from './log-node-events.ts';
 import type { NodeStart } from './node-start.ts';
-import { PeerLogs } from './stale-data-check.ts';
-import { raiseLevel } from './finish-upgrade.ts';
+import { describeSelf, type SelfDescriptionOptions } from './publish-node-info.ts';
 import { rejoinProblem } from './rejoin.ts';
 import { retire } from './retire.ts';
-import { describeSelf, type SelfDescriptionOptions } from './publish-node-info.ts';
+import { PeerLogs } from './stale-data-check.ts';
 
 /** How often a new node checks whether the cluster has partitions, in ms. */
 const bootstrappedPollMs = 20;
@@ -403,7 +403,8 @@ export class Membership {
     if (places === undefined) return;
     this.#links?.setPlaces(places);
     // A link to a node that is no longer in the list closes silently, so report it here.
-    for (const peer of this.peerTransport.linked()) if (!places.has(peer)) this.peerTransport.broken(peer);
+    for (const peer of this.peerTransport.linked())
+      if (!places.has(peer)) this.peerTransport.broken(peer);
   }
 
   #mapChanged(cluster: ClusterMap): void {

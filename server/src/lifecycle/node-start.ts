@@ -1,13 +1,13 @@
 import type { Clock, Disk, Random } from '../base/environment.ts';
 import type { NodeId } from '../base/ids.ts';
+import { type Bootstrap, initialMemberAt, lone } from '../node/groups/recovery/bootstrap.ts';
+import { StartError } from '../node/groups/recovery/start-error.ts';
 import { askToJoin } from '../node/peer-connections/join-request.ts';
 import type { PeerCredentials } from '../node/peer-connections/peer-credentials.ts';
 import type { PeerAddresses } from '../node/peer-connections/peer-links.ts';
 import type { SocketListeners } from '../node/peer-connections/socket-listeners.ts';
-import { type Bootstrap, initialMemberAt, lone } from '../node/groups/recovery/bootstrap.ts';
-import { StartError } from '../node/groups/recovery/start-error.ts';
-import { Gathering } from './initial-members.ts';
 import type { InitialMemberKey } from './identity.ts';
+import { Gathering } from './initial-members.ts';
 import { begun, expelled, type JoinedIdentity, type JoinOptions, join } from './join.ts';
 import { rejoin } from './rejoin.ts';
 
@@ -172,7 +172,8 @@ export async function joinerStart(
 ): Promise<NodeStart> {
   const identity = await join(joinOptions(seeds, self, environment));
   // An initial member whose log exists is an ordinary node of its cluster.
-  if (identity.joined.cluster !== '' || identity.isBegun) return startOf(identity, seeds, environment);
+  if (identity.joined.cluster !== '' || identity.isBegun)
+    return startOf(identity, seeds, environment);
   throw new StartError(
     'NOT_JOINED',
     `the data belongs to node ${identity.joined.node}, an initial member whose cluster does not exist yet`,

@@ -19,13 +19,6 @@ import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/api/ga
 import { Alarms } from '../edge/monitoring/alarms.ts';
 import { Monitor } from '../edge/monitoring/monitor.ts';
 import type { Pages } from '../edge/monitoring/operator-port.ts';
-import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
-import { Router } from '../node/router/router.ts';
-import {
-  type PeerCredentials,
-  socketFolderOf,
-  type WithoutTls,
-} from '../node/peer-connections/peer-credentials.ts';
 import type { HostOptions } from '../node/groups/host-options.ts';
 import { PartitionHost } from '../node/groups/partition-host.ts';
 import type { Restore } from '../node/groups/recovery/restoring.ts';
@@ -35,6 +28,13 @@ import {
   StartError,
 } from '../node/groups/recovery/start-error.ts';
 import { snapshotTailsMemoryBytes } from '../node/groups/snapshots/snapshotter.ts';
+import {
+  type PeerCredentials,
+  socketFolderOf,
+  type WithoutTls,
+} from '../node/peer-connections/peer-credentials.ts';
+import { DroppedSpaces } from '../node/router/dropped-spaces.ts';
+import { Router } from '../node/router/router.ts';
 import { Schedules } from '../node/schedules/schedules.ts';
 import { checkAddresses } from '../node/system/check-addresses.ts';
 import { checkFolder } from '../node/system/check-folder.ts';
@@ -60,8 +60,9 @@ import {
   tokenChecksOf,
 } from './client-security.ts';
 import { ClockWatch } from './clock-watch.ts';
-import { Membership, type PeerPort } from './membership.ts';
+import { NodeWatch } from './log-cluster-changes.ts';
 import { NodeLog } from './log-node-events.ts';
+import { Membership, type PeerPort } from './membership.ts';
 import {
   aloneStart,
   type BootstrapWay,
@@ -72,7 +73,6 @@ import {
   rejoinStart,
   type StartEnvironment,
 } from './node-start.ts';
-import { NodeWatch } from './log-cluster-changes.ts';
 import { damageIn } from './rejoin.ts';
 
 /**
@@ -430,7 +430,11 @@ async function openOrRejoin(
   const { cluster } = options;
   const { logger, monitor } = parts;
   const self = cluster && (await selfOf(cluster, parts));
-  const environment = { ...parts, sockets: hostSockets, onWaiting: (text: string) => logger.warn(text) };
+  const environment = {
+    ...parts,
+    sockets: hostSockets,
+    onWaiting: (text: string) => logger.warn(text),
+  };
   const open = async (): ReturnType<typeof openOrRejoin> => {
     const membership = await membershipOf(cluster, self, environment);
     return { membership, host: await openHost(options, { ...parts, membership }) };
@@ -503,7 +507,10 @@ async function membershipOf(
   );
 }
 
-async function selfOf(options: ClusterOptions, environment: CertificateEnvironment): Promise<NodeSelf> {
+async function selfOf(
+  options: ClusterOptions,
+  environment: CertificateEnvironment,
+): Promise<NodeSelf> {
   const { name, zone = '', machine, listen, advertise } = options;
   const credentials = await credentialsOf(options, environment);
   return { name, zone, machine, listen: addressOf(listen), advertise, credentials };
@@ -666,9 +673,7 @@ function advertise(
 }
 
 /** The limits of events for `notify`. */
-function eventLimits(
-  options: NodeOptions,
-): Pick<HostOptions, 'stateLimits' | 'allEventsBytesMax'> {
+function eventLimits(options: NodeOptions): Pick<HostOptions, 'stateLimits' | 'allEventsBytesMax'> {
   const { memoryBytesMax = memoryBytesDefault(), eventBytesMax, eventAgeMs } = options;
   const age = eventAgeMs === undefined ? {} : { eventAgeMs };
   if (eventBytesMax !== undefined) return { stateLimits: { ...age, eventBytesMax } };
@@ -718,7 +723,9 @@ function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Log
   const { replicas = replicaCount, cluster: { way } = {} } = options;
   // See `describeSelf`.
   const isApplied =
-    way?.kind === 'initialMembers' && way.initialMembers.size === 1 && map.cluster.nodes().length === 1;
+    way?.kind === 'initialMembers' &&
+    way.initialMembers.size === 1 &&
+    map.cluster.nodes().length === 1;
   if (replicas !== replicaCount && !isApplied)
     logger.warn(
       `ignored --replicas ${replicas}: the cluster keeps ${replicaCount}, which cannot be changed once it has several nodes; set --replicas ${replicaCount}, or run \`tuplet backup\` and start a new cluster with --restore and --replicas ${replicas}`,

@@ -21,12 +21,12 @@ import { version as currentVersion } from '../../src/version.ts';
 import { freePorts } from '../cluster/free-ports.ts';
 import { loseWrites, threeNodes } from '../cluster/old-copies.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
+import { alerts, folderOf, Prometheus, rulesFile } from '../deploy/prometheus.ts';
 import { testOnDisk } from '../full-disk/disk-test.ts';
 import { connect } from '../patient-client.ts';
 import { ServerProcess, type ServerProcessOptions } from '../process/server-process.ts';
 import { Authority } from '../transport/authority.ts';
 import { endOf } from '../transport/end-of.ts';
-import { alerts, folderOf, Prometheus, rulesFile } from '../deploy/prometheus.ts';
 
 /** `tuplet serve` with a disk and a clock that obey messages. */
 const script = fileURLToPath(new URL('../../torture/server.js', import.meta.url));

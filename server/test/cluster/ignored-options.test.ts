@@ -1,8 +1,8 @@
 import test from 'ava';
 import { pino } from 'pino';
 import type { NodeId } from '../../src/base/ids.ts';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { type ClusterOptions, type NodeOptions, startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { freePorts } from './free-ports.ts';
 
 test('a node warns if its cluster has other numbers of replicas and partitions than its options', async (t) => {

@@ -1,8 +1,8 @@
 import { type ClusterDescription, connect } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import type { NodeId } from '../../src/base/ids.ts';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { type ClusterOptions, startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { runCommand } from '../process/command.ts';
 import { freePorts } from './free-ports.ts';
 

@@ -7,7 +7,9 @@ import { SlowDisk } from './slow-disk.ts';
 
 test('a node with a slow disk hands its leaderships over, so that clients do not wait for it', async (t) => {
   const ports = await freePorts(3);
-  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(
+    ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]),
+  );
   const disks = ports.map(() => new SlowDisk());
   const nodes = await Promise.all(
     [...initialMembers].map(([node, listen], at) =>

@@ -3,11 +3,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect, createToken, type Space, t } from '@tuplet/client';
-import { readPage, startConsole } from '@tuplet/tools/console/console-server';
 import { ownerEntrance } from '@tuplet/tools/console/authentication';
+import { readPage, startConsole } from '@tuplet/tools/console/console-server';
 import type { NodeId } from '../../src/base/ids.ts';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { freePorts } from '../cluster/free-ports.ts';
 import { grown } from '../cluster/grown.ts';
 import { SlowDisk } from '../cluster/slow-disk.ts';
@@ -104,7 +104,9 @@ async function startNodes(
   disks: readonly MemoryDisk[],
 ): Promise<readonly RunningNode[]> {
   const ports = await freePorts(3);
-  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(
+    ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]),
+  );
   return Promise.all(
     [...initialMembers].map(([node, listen]) =>
       startNode({

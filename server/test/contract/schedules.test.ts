@@ -1,9 +1,9 @@
 /** Semantics §11 against a real node. */
 import { connect, t as m, metaOf, type Space } from '@tuplet/client';
 import test from 'ava';
+import { startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { startNode } from '../../src/lifecycle/node.ts';
 import { startHouse } from './house.ts';
 
 const minutely = '* * * * *';

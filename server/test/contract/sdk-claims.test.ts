@@ -12,8 +12,8 @@ import {
 } from '@tuplet/client';
 import { SessionService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { repositoryRoot } from '../repository.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 

@@ -1,8 +1,8 @@
 /** The system clock jumps by an hour or a day for a moment, under a server and its client. */
 import { t as f, metaOf } from '@tuplet/client';
 import test from 'ava';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { connect } from '../patient-client.ts';
 
 const hourMs = 3_600_000;

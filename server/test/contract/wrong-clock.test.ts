@@ -1,9 +1,9 @@
 /** A server that starts with a wrong system clock, or whose clock is set while it runs. */
 import { type Client, connect, metaOf, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
 import { hostClock } from '../../src/node/system/clock.ts';
 import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
-import { type RunningNode, startNode } from '../../src/lifecycle/node.ts';
 
 const followAfterMs = 5 * 60_000;
 const hourMs = 3_600_000;

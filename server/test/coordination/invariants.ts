@@ -276,7 +276,8 @@ function isPresent(state: PartitionState, command: Command): boolean {
   const { template } = command.absence;
   for (let row = state.tuples.oldest(command.space); row >= 0; row = state.tuples.rows.next(row)) {
     const bytes = state.tuples.bytesOf(row);
-    const isOver = state.tuples.rows.isReady(row) && !state.tuples.rows.visible(row, state.timestampMs);
+    const isOver =
+      state.tuples.rows.isReady(row) && !state.tuples.rows.visible(row, state.timestampMs);
     if (!isOver && matchTuple(template, bytes, offsets.scan(bytes))) return true;
   }
   return false;

@@ -4,7 +4,7 @@
  */
 
 import { assert } from '../../src/base/assert.ts';
-import type { LogIndex, PartitionId, RouterId, TimestampMs, Term } from '../../src/base/ids.ts';
+import type { LogIndex, PartitionId, RouterId, Term, TimestampMs } from '../../src/base/ids.ts';
 import { limits } from '../../src/base/limits.ts';
 import type { Outcome } from '../../src/core/partition/outcome.ts';
 import { PartitionState } from '../../src/core/partition/partition-state.ts';
@@ -262,7 +262,12 @@ export class SimGroup {
       state,
       ports: {
         propose: (command, settle) => {
-          const made = { level: levels.levelMax, timestampMs: this.#timestampMs(state), command, settle };
+          const made = {
+            level: levels.levelMax,
+            timestampMs: this.#timestampMs(state),
+            command,
+            settle,
+          };
           const isPresent = this.present.leader === leader;
           if (isPresent) this.pending.push(made);
           else unapplied += 1;

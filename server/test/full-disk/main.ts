@@ -1,5 +1,5 @@
 /**
- * `npm run test:disk`: five cycles on a disk of 600 MB, with tuples of 200 B, 20 kB and 900 kB. Fails
+ * `npm run suite full-disk`: five cycles on a disk of 600 MB, with tuples of 200 B, 20 kB and 900 kB. Fails
  * if the server keeps more than twice the disk and memory of an empty one.
  */
 import { setTimeout as pause } from 'node:timers/promises';

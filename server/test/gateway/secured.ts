@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect, createToken, type Right } from '@tuplet/client';
 import type { ExecutionContext } from 'ava';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import type { AccessOptions } from '../../src/lifecycle/client-security.ts';
 import { type NodeOptions, startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 
 export const adminToken = 'the-token-of-the-administrator';
 

@@ -9,8 +9,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import test from 'ava';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { repositoryRoot } from '../repository.ts';
 
 interface Mistake {

@@ -79,7 +79,10 @@ test('a server that requires client certificates explains what is wrong with an 
   const url = `tuplets://${address}`;
   const ca = { file: by.file };
   t.is(await rejection(url, { tls: tlsOf(by) }), 'none: 0');
-  t.regex(await rejection(url, { tls: { ca } }), /^UNAUTHENTICATED: .*requires a client certificate/);
+  t.regex(
+    await rejection(url, { tls: { ca } }),
+    /^UNAUTHENTICATED: .*requires a client certificate/,
+  );
   t.regex(
     await rejection(url, { tls: tlsOf(by, other) }),
     /^UNAUTHENTICATED: .*CN=client\) is not signed by a CA in this node's --client-tls-ca/,

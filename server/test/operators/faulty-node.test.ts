@@ -218,7 +218,14 @@ test('every command and a program do their work and end while one node is faulty
   const initialMembers = peers.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();
   const nodes = await Promise.all(
     addresses.map((address, at) => {
-      const args = ['--node', String(at + 1), '--initial-members', initialMembers, '--advertise', address];
+      const args = [
+        '--node',
+        String(at + 1),
+        '--initial-members',
+        initialMembers,
+        '--advertise',
+        address,
+      ];
       return ServerProcess.start({ arguments: [...args, '--insecure', '--partitions', '4'] });
     }),
   );

@@ -1,5 +1,5 @@
 /**
- * A full disk from an operator's view. `npm run test:disk` runs more cycles, also with smaller
+ * A full disk from an operator's view. `npm run suite full-disk` runs more cycles, also with smaller
  * tuples.
  */
 import { testOnDisk } from '../full-disk/disk-test.ts';

@@ -186,7 +186,10 @@ test('a server stops if a folder is missing or an older copy, and keeps one that
     return said.join();
   };
   renameSync(second, newer);
-  t.regex(await rejection(), /only one of the processes 1, 2 of a server; put the missing data back/);
+  t.regex(
+    await rejection(),
+    /only one of the processes 1, 2 of a server; put the missing data back/,
+  );
   renameSync(older, second);
   t.regex(await rejection(), /process 2: the data of node 2 is an older copy.*as a whole/);
 

@@ -8,13 +8,7 @@ import { t as m } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { Heard } from '../cluster/heard.ts';
 import { connect } from '../patient-client.ts';
-import {
-  type Ended,
-  type Running,
-  runCommand,
-  startCommand,
-  tupletCommand,
-} from './command.ts';
+import { type Ended, type Running, runCommand, startCommand, tupletCommand } from './command.ts';
 import { ServerProcess } from './server-process.ts';
 
 const server = await ServerProcess.start();

@@ -2,11 +2,8 @@ import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
 import { join } from 'node:path';
 import { repositoryRoot } from '../repository.ts';
 
-const { TEST_BUNDLE: bundle } = process.env;
-const program = bundle === undefined ? 'src/cli' : 'bundle';
-
-/** The `tuplet` program. With `TEST_BUNDLE`, its bundle, which starts faster. */
-export const tupletCommand: string = join(repositoryRoot, 'server/dist', program, 'main.js');
+/** The `tuplet` program. */
+export const tupletCommand: string = join(repositoryRoot, 'server/bin/tuplet.js');
 
 /** The result of a run of `tuplet`. */
 export interface Ended {

@@ -1,5 +1,6 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { errorRows, GrpcCode } from '@tuplet/proto';
 import test from 'ava';
 import { repositoryRoot } from '../repository.ts';
@@ -48,7 +49,7 @@ test('the core has no promises, no randomness and no clock of its own', (t) => {
 });
 
 /** The layers of the server, the lowest first. A file imports only from its own layer and lower ones. */
-const layers = ['base', 'schema', 'core', 'node', 'edge', 'start', 'programs'];
+const layers = ['base', 'schema', 'core', 'node', 'edge', 'lifecycle', 'cli'];
 
 test('no import of the server runs upwards', (t) => {
   const layerOf = (path: string): number => layers.indexOf(path.split('/')[2] ?? '');
@@ -82,6 +83,43 @@ test('the tools import nothing of the server, only the SDK', (t) => {
       .map((target) => `${path} imports ${target}`),
   );
   t.deepEqual(outside, []);
+});
+
+test('the files of the SDK import each other without a circle, except inside its engine', (t) => {
+  const importsOf = (path: string): string[] =>
+    [...text(path).matchAll(/(?:from|import\() ?'(\.[^']+)'/g)]
+      .map(([, target = '']) => join(dirname(path), target))
+      .filter((target) => ![path, target].every((each) => each.includes('/engine/')));
+  const sources = all.filter((path) => /^client\/src\/.*\.ts$/.test(path) && !isTest(path));
+  t.true(sources.length > 50);
+  const isInCircle = (path: string): boolean => {
+    // A loop over a set also visits the elements that are added meanwhile.
+    const reached = new Set(importsOf(path));
+    for (const each of reached) for (const next of importsOf(each)) reached.add(next);
+    return reached.has(path);
+  };
+  t.deepEqual(sources.filter(isInCircle), []);
+});
+
+test('each test file belongs to one suite, and CI runs the suites', async (t) => {
+  const config = await import(pathToFileURL(join(repositoryRoot, 'ava.config.js')).href);
+  const suites: [string, { folders: string[] }][] = Object.entries(config.suites);
+  const has = (folders: readonly string[], path: string): boolean =>
+    folders.some((folder) => {
+      const source = folder.replace('dist/', '').replaceAll(',', '|');
+      return new RegExp(`^${source.replace('{', '(').replace('}', ')')}/`).test(path);
+    });
+  const tests = all.filter((path) => isTest(path) && !path.startsWith('docs/site/'));
+  t.deepEqual(
+    tests.filter((path) => suites.filter(([, { folders }]) => has(folders, path)).length !== 1),
+    [],
+  );
+  const ci = text('.ci/run');
+  t.deepEqual(
+    suites.map(([name]) => name).filter((name) => !new RegExp(`suite ${name}\\b`).test(ci)),
+    // The first one is `npm test`, and the second one takes minutes and a registry.
+    ['core', 'image'],
+  );
 });
 
 test('no two exported classes have the same name', (t) => {
@@ -225,8 +263,7 @@ test('every reference to the semantics or the protocol points to an existing rul
 test('every compiled file has a source', (t) => {
   for (const workspace of ['proto', 'client', 'tools', 'server', 'bench']) {
     const built = join(repositoryRoot, workspace, 'dist');
-    const isBundled = (file: string): boolean => /\/dist\/(bundle|tests)\//.test(file);
-    for (const path of filesIn(built).filter((file) => file.endsWith('.js') && !isBundled(file))) {
+    for (const path of filesIn(built).filter((file) => file.endsWith('.js'))) {
       const source = join(repositoryRoot, workspace, relative(built, path).replace(/\.js$/, '.ts'));
       t.notThrows(() => statSync(source), `${path} was built from a file that is gone`);
     }

@@ -216,6 +216,8 @@ export class Interaction {
 
 function isFor(envelope: Envelope, id: number, type: string | undefined, drop: boolean): boolean {
   return (
-    envelope.to === id && !(drop && envelope.local) && (type === undefined || envelope.type === type)
+    envelope.to === id &&
+    !(drop && envelope.local) &&
+    (type === undefined || envelope.type === type)
   );
 }

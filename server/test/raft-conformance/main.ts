@@ -1,5 +1,5 @@
 /**
- * `npm run test:conformance`: replays the public cases, and fails if the output of any directive
+ * `npm run suite raft-cases`: replays the public cases, and fails if the output of any directive
  * differs.
  */
 import { conformanceFolder, replay, type Suite, suites } from './cases.ts';

@@ -3,7 +3,14 @@
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
 import { DeadlineHeap } from '../../src/base/deadline-heap.ts';
 import type { Cancel, Clock } from '../../src/base/environment.ts';
-import type { LogIndex, PartitionId, SpaceId, TimestampMs, Term, TupleId } from '../../src/base/ids.ts';
+import type {
+  LogIndex,
+  PartitionId,
+  SpaceId,
+  Term,
+  TimestampMs,
+  TupleId,
+} from '../../src/base/ids.ts';
 import { idIn } from '../../src/base/ids.ts';
 import type { SessionOwner } from '../../src/node/router/kinds/session-owner.ts';
 import type { Answer } from '../../src/node/router/request.ts';

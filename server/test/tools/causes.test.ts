@@ -10,7 +10,8 @@ import { idleWorkers, kindsOf } from '@tuplet/tools/jobs/kinds';
 import test, { type ExecutionContext } from 'ava';
 import { startHouse } from '../contract/house.ts';
 
-const inspect = (client: Client): Promise<ClusterSample> => poll({ client }, new AbortController().signal);
+const inspect = (client: Client): Promise<ClusterSample> =>
+  poll({ client }, new AbortController().signal);
 
 /** Starts a take that gets nothing, and resolves when it waits. */
 async function idle(

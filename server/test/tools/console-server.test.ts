@@ -1,8 +1,8 @@
 import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import type { ConsoleCalls } from '@tuplet/tools/console/api';
-import { startConsole } from '@tuplet/tools/console/console-server';
 import { ownerEntrance } from '@tuplet/tools/console/authentication';
+import { startConsole } from '@tuplet/tools/console/console-server';
 import test, { type ExecutionContext } from 'ava';
 import { type House, startHouse } from '../contract/house.ts';
 

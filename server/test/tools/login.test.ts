@@ -1,8 +1,8 @@
 import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { connect } from '@tuplet/client';
-import { startConsole } from '@tuplet/tools/console/console-server';
 import { loginEntrance } from '@tuplet/tools/console/authentication';
+import { startConsole } from '@tuplet/tools/console/console-server';
 import { Logins } from '@tuplet/tools/console/logins';
 import test, { type ExecutionContext } from 'ava';
 import { secured } from '../../src/cli/commands/console-command.ts';

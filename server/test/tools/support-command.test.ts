@@ -2,13 +2,15 @@ import { connect } from '@tuplet/client';
 import { report } from '@tuplet/tools/commands/support-command';
 import test from 'ava';
 import type { NodeId } from '../../src/base/ids.ts';
-import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { startNode } from '../../src/lifecycle/node.ts';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
 import { freePorts } from '../cluster/free-ports.ts';
 
 test('a node that is down is named, and the diagnostics of the others are there', async (t) => {
   const ports = await freePorts(3);
-  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(
+    ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]),
+  );
   const nodes = await Promise.all(
     [...initialMembers].map(([node, address]) =>
       startNode({

@@ -1,9 +1,9 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { metaOf, type Space } from '@tuplet/client';
+import { shareOptions } from '@tuplet/tools/client-command';
 import { type Work, work } from '@tuplet/tools/commands/work-command';
 import { parseTemplate } from '@tuplet/tools/language/language';
-import { shareOptions } from '@tuplet/tools/client-command';
 import test, { type ExecutionContext } from 'ava';
 import { startHouse } from '../contract/house.ts';
 

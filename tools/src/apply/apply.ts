@@ -1,6 +1,7 @@
 /** Runs `tuplet apply`: prints the changes that a file needs, and makes them. */
-import { defined } from '../defined.ts';
+
 import type { Session } from '../client-command.ts';
+import { defined } from '../defined.ts';
 import { say } from '../terminal.ts';
 import { limitFromJson, ruleFromJson } from '../value-json.ts';
 import { accessWith, type Change, changesOf, problemsIn, type ServerChecks } from './changes.ts';

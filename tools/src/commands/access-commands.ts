@@ -10,10 +10,10 @@ import {
 } from '@tuplet/client';
 import { rightNames } from '@tuplet/proto';
 import type { Command } from 'commander';
+import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { parseLimit } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { instant } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
 
 /** The new roles and users, and the text to print. */

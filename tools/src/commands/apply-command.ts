@@ -2,8 +2,8 @@
 import { type Command, Option } from 'commander';
 import type { ServerChecks } from '../apply/changes.ts';
 import type { Item } from '../apply/cluster-file.ts';
-import { explain } from '../exit.ts';
 import { type ClientOptions, clientCommand, examples, run } from '../client-command.ts';
+import { explain } from '../exit.ts';
 import { say } from '../terminal.ts';
 
 interface ApplyOptions extends ClientOptions {

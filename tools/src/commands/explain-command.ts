@@ -12,12 +12,12 @@ import {
 } from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
 import type { Command } from 'commander';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { type Compared, compare, compared, patternsOf, type Subject } from '../jobs/mismatch.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { matcherKind } from '../language/format-template.ts';
 import { parseTemplate } from '../language/language.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
-import { clientCommand, examples, withClient } from '../client-command.ts';
 import { limitToJson } from '../value-json.ts';
 import { causeFor, causeText } from './job-command.ts';
 import { limitText } from './space-commands.ts';

@@ -11,12 +11,6 @@ import {
   type Writable,
 } from '@tuplet/client';
 import type { Command } from 'commander';
-import { defined } from '../defined.ts';
-import { formatAge, parseCount, parseNames, parseTime } from '../duration.ts';
-import { exitCodes, UsageError } from '../exit.ts';
-import { formatTuple, formatValue } from '../language/format.ts';
-import { LanguageError, parseTemplate, parseTuple } from '../language/language.ts';
-import { instant, shortened, table } from '../output.ts';
 import {
   type ClientOptions,
   clientCommand,
@@ -24,6 +18,12 @@ import {
   type Session,
   withClient,
 } from '../client-command.ts';
+import { defined } from '../defined.ts';
+import { formatAge, parseCount, parseNames, parseTime } from '../duration.ts';
+import { exitCodes, UsageError } from '../exit.ts';
+import { formatTuple, formatValue } from '../language/format.ts';
+import { LanguageError, parseTemplate, parseTuple } from '../language/language.ts';
+import { instant, shortened, table } from '../output.ts';
 import { agrees, printed, say, unaskedMax } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 

@@ -9,6 +9,7 @@ import {
   type Writable,
 } from '@tuplet/client';
 import type { Command } from 'commander';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { ageText, parseCount } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { type Cause, causeOfWait } from '../jobs/causes.ts';
@@ -17,7 +18,6 @@ import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { instant, shortened, type Tuple, table, tupleJson } from '../output.ts';
-import { clientCommand, examples, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
 import { finishedJson, finishedStory } from './history-command.ts';
 

@@ -10,6 +10,7 @@ import {
 } from '@tuplet/client';
 import { crashReason } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
+import { clientCommand, examples, type Session, withClient } from '../client-command.ts';
 import { formatAge, parseTime } from '../duration.ts';
 import { UsageError } from '../exit.ts';
 import { failureGroups } from '../jobs/failures.ts';
@@ -17,11 +18,10 @@ import { clientsOf, readSome } from '../jobs/find.ts';
 import { formatTuple } from '../language/format.ts';
 import { parseTemplate } from '../language/language.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
-import { clientCommand, examples, type Session, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
-import { addChangeCommands } from './redrive-discard-cancel-commands.ts';
 import { notCounted } from './cluster-status.ts';
 import { addJob } from './job-command.ts';
+import { addChangeCommands } from './redrive-discard-cancel-commands.ts';
 
 interface Summary {
   readonly state: TupleState;

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Space } from '@tuplet/client';
 import type { Command } from 'commander';
-import { exitCodes } from '../exit.ts';
 import { type ClientOptions, clientCommand, run } from '../client-command.ts';
+import { exitCodes } from '../exit.ts';
 
 /** How long a tool waits for a server, in ms. */
 const answerMs = 5_000;

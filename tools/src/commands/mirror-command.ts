@@ -1,10 +1,16 @@
 /** `tuplet mirror`: keeps a copy of a space in another cluster. */
 import { connect, TupletError } from '@tuplet/client';
 import type { Command } from 'commander';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  run,
+  type Session,
+} from '../client-command.ts';
 import { defined } from '../defined.ts';
 import type { MirrorProgress, OriginOf } from '../mirror/space-mirror.ts';
 import { pause } from '../pause.ts';
-import { type ClientOptions, clientCommand, examples, run, type Session } from '../client-command.ts';
 import { say } from '../terminal.ts';
 
 interface MirrorCommandOptions extends ClientOptions {

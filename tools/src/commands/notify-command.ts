@@ -1,12 +1,12 @@
 /** `tuplet notify`: prints events of tuples as they happen. */
 import type { EventKind, SyncKind, TupleEvent, Value, Writable } from '@tuplet/client';
 import { type Command, Option } from 'commander';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
 import { parseNames } from '../duration.ts';
 import { formatTuple } from '../language/format.ts';
 import { parseTemplate } from '../language/language.ts';
 import { type Format, instant, shortened, tupleJson } from '../output.ts';
-import { clientCommand, examples, withClient } from '../client-command.ts';
 import { printed } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 

@@ -33,7 +33,10 @@ const firstBoundMs = 0.25;
  * The rates of each space, by name. Undefined if a node has joined, left or restarted between the
  * two descriptions, because the counts are sums over all nodes.
  */
-export function spaceRates(before: ClusterSample, now: ClusterSample): ReadonlyMap<string, SpaceRates> | undefined {
+export function spaceRates(
+  before: ClusterSample,
+  now: ClusterSample,
+): ReadonlyMap<string, SpaceRates> | undefined {
   const known = answering(before.cluster);
   const present = answering(now.cluster);
   if (known.length !== present.length) return undefined;
@@ -55,7 +58,11 @@ export function spaceRates(before: ClusterSample, now: ClusterSample): ReadonlyM
  * The latencies between two descriptions, on all nodes that have not restarted in between, or on some
  * of them.
  */
-export function latencies(before: ClusterSample, now: ClusterSample, only?: readonly number[]): readonly Latency[] {
+export function latencies(
+  before: ClusterSample,
+  now: ClusterSample,
+  only?: readonly number[],
+): readonly Latency[] {
   return [...durationCounts(before, now, only)].map(([kind, counts]) => ({
     kind,
     medianMs: quantileMs(counts, 0.5),
@@ -87,7 +94,11 @@ export function durationCounts(
 /**
  * 99% of the calls to these nodes took at most this long, whatever their kind. Undefined: there were none.
  */
-export function slowestMs(before: ClusterSample, now: ClusterSample, nodes: readonly number[]): number | undefined {
+export function slowestMs(
+  before: ClusterSample,
+  now: ClusterSample,
+  nodes: readonly number[],
+): number | undefined {
   const found = latencies(before, now, nodes)
     .filter(({ kind }) => kind !== 'sync' && kind !== 'loop')
     .flatMap(({ p99Ms }) => p99Ms ?? []);

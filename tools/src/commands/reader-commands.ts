@@ -1,11 +1,11 @@
 /** `tuplet reader`: lists and removes named readers. */
 import type { ReaderDescription } from '@tuplet/client';
 import type { Command } from 'commander';
+import { clientCommand, examples, withClient } from '../client-command.ts';
 import { formatSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import { instant, shortened } from '../output.ts';
-import { clientCommand, examples, withClient } from '../client-command.ts';
 import { say } from '../terminal.ts';
 
 export function addReaderCommands(program: Command): void {

@@ -1,6 +1,13 @@
 /** `tuplet redrive`, `discard` and `cancel`: retry and delete jobs. */
 import { metaOf, type Template, type TupleState } from '@tuplet/client';
 import { type Command, Option } from 'commander';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  run,
+  type Session,
+} from '../client-command.ts';
 import { defined } from '../defined.ts';
 import { parseCount, parseDuration, parseTime } from '../duration.ts';
 import { exitCodes, UsageError } from '../exit.ts';
@@ -8,7 +15,6 @@ import { testOf } from '../jobs/failures.ts';
 import { changeEach, readAll, type Version } from '../jobs/find.ts';
 import { parseTemplate } from '../language/language.ts';
 import { tupleStates } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, run, type Session } from '../client-command.ts';
 import { agrees, say, unaskedMax } from '../terminal.ts';
 import { statesOption } from './tuple-commands.ts';
 

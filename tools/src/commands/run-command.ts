@@ -3,10 +3,10 @@ import { statSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { timerMsMax } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
+import { type ClientOptions, clientCommand, examples, shareOptions } from '../client-command.ts';
 import { parseCount, parseDuration, parseLimit, parseSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { Supervisor } from '../run/supervisor.ts';
-import { type ClientOptions, clientCommand, examples, shareOptions } from '../client-command.ts';
 import { watchSignals, whenInterruptedAgain } from '../signals.ts';
 import { print, say } from '../terminal.ts';
 

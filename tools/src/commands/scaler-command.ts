@@ -5,10 +5,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createSecureContext } from 'node:tls';
 import { type Command, InvalidArgumentError } from 'commander';
+import { type ClientOptions, clientCommand, examples, run } from '../client-command.ts';
 import { UsageError } from '../exit.ts';
 import { parseTemplate } from '../language/language.ts';
 import type { ScalerOptions } from '../scaler/keda-scaler.ts';
-import { type ClientOptions, clientCommand, examples, run } from '../client-command.ts';
 
 interface ScalerCommandOptions extends ClientOptions {
   readonly listen: string;

@@ -12,14 +12,6 @@ import {
 } from '@tuplet/client';
 import { timerMsMax } from '@tuplet/proto';
 import type { Command } from 'commander';
-import { defined } from '../defined.ts';
-import { formatDuration, parseDuration } from '../duration.ts';
-import { exitCodes } from '../exit.ts';
-import { readSome } from '../jobs/find.ts';
-import { type AnyEvent, endKinds } from '../jobs/recent.ts';
-import { formatTuple } from '../language/format.ts';
-import { parseTuple } from '../language/language.ts';
-import { instant, shortened, tupleStates } from '../output.ts';
 import {
   type ClientOptions,
   clientCommand,
@@ -28,6 +20,14 @@ import {
   type Session,
   withClient,
 } from '../client-command.ts';
+import { defined } from '../defined.ts';
+import { formatDuration, parseDuration } from '../duration.ts';
+import { exitCodes } from '../exit.ts';
+import { readSome } from '../jobs/find.ts';
+import { type AnyEvent, endKinds } from '../jobs/recent.ts';
+import { formatTuple } from '../language/format.ts';
+import { parseTuple } from '../language/language.ts';
+import { instant, shortened, tupleStates } from '../output.ts';
 import { say } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 import { statusOf } from './job-command.ts';

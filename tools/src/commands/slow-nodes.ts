@@ -1,6 +1,6 @@
 /** Finds the nodes that are much slower than the others, and says what to do. */
 import type { ClusterDescription } from '@tuplet/client';
-import { durationCounts, durationText, type ClusterSample, quantileMs, sumOf } from './rates.ts';
+import { type ClusterSample, durationCounts, durationText, quantileMs, sumOf } from './rates.ts';
 
 /** A node counts as slow only if the median of its times is at least this, in ms. */
 const slowMsMin = 16;

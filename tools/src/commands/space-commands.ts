@@ -11,6 +11,7 @@ import type {
 } from '@tuplet/client';
 import { failureLimitMax, limits } from '@tuplet/proto';
 import { type Command, InvalidArgumentError } from 'commander';
+import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
 import {
   formatAge,
@@ -25,7 +26,6 @@ import { withoutSchedules } from '../jobs/kinds.ts';
 import { formatValue } from '../language/format.ts';
 import { LanguageError, parseTuple } from '../language/language.ts';
 import { instant, tupleStates } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { limitToJson, ruleToJson } from '../value-json.ts';
 import { notCounted, toldMissing } from './cluster-status.ts';
 

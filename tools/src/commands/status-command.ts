@@ -1,12 +1,18 @@
 /** `tuplet cluster status`: prints the state of the cluster, and can wait until it is good. */
 import { TupletError } from '@tuplet/client';
 import { type Command, Option } from 'commander';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  run,
+  type Session,
+} from '../client-command.ts';
 import { defined } from '../defined.ts';
 import { parseDuration } from '../duration.ts';
 import { exitCodes, explain } from '../exit.ts';
 import { numbersOf, titleOf, unitCalled } from '../machines.ts';
 import { pause } from '../pause.ts';
-import { type ClientOptions, clientCommand, examples, run, type Session } from '../client-command.ts';
 import { say } from '../terminal.ts';
 import { problemsOf, stopBlocker } from './cluster-health.ts';
 import { clusterJson, showCluster, showProblems } from './cluster-status.ts';

@@ -6,12 +6,18 @@ import {
   TupletError,
 } from '@tuplet/client';
 import { type Command, InvalidArgumentError } from 'commander';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  run,
+  type Session,
+} from '../client-command.ts';
 import { parseDuration } from '../duration.ts';
 import { explain } from '../exit.ts';
 import { kindOfValue, templateShape } from '../language/format-template.ts';
 import { instant } from '../output.ts';
 import { pause } from '../pause.ts';
-import { type ClientOptions, clientCommand, examples, run, type Session } from '../client-command.ts';
 import { say } from '../terminal.ts';
 import { clusterJson, showCluster } from './cluster-status.ts';
 import { poll, sampleJson } from './top-command.ts';

@@ -1,13 +1,6 @@
 /** `tuplet top`: a live view of the cluster. */
 import { type SpaceLoad, TupletError } from '@tuplet/client';
 import { type Command, InvalidArgumentError } from 'commander';
-import { formatAge, parseDuration } from '../duration.ts';
-import { exitCodes, explain } from '../exit.ts';
-import { StuckFinder, type StuckWork } from '../jobs/causes.ts';
-import { idleWorkers, kindsOf, withoutSchedules } from '../jobs/kinds.ts';
-import { byMachine, numbersOf, presentNodes } from '../machines.ts';
-import { shortened, table } from '../output.ts';
-import { pause } from '../pause.ts';
 import {
   type ClientOptions,
   clientCommand,
@@ -16,6 +9,13 @@ import {
   run,
   type Session,
 } from '../client-command.ts';
+import { formatAge, parseDuration } from '../duration.ts';
+import { exitCodes, explain } from '../exit.ts';
+import { StuckFinder, type StuckWork } from '../jobs/causes.ts';
+import { idleWorkers, kindsOf, withoutSchedules } from '../jobs/kinds.ts';
+import { byMachine, numbersOf, presentNodes } from '../machines.ts';
+import { shortened, table } from '../output.ts';
+import { pause } from '../pause.ts';
 import { Screen } from '../terminal.ts';
 import { ledBy, problemsOf, stopBlocker } from './cluster-health.ts';
 import {
@@ -30,8 +30,8 @@ import {
 } from './cluster-status.ts';
 import {
   busiestFirst,
-  durationText,
   type ClusterSample,
+  durationText,
   latencies,
   type SpaceRates,
   slowestMs,
@@ -153,7 +153,11 @@ async function live(session: Session, { every, space }: TopOptions): Promise<num
   }
 }
 
-function stuckIn(finder: StuckFinder, before: ClusterSample | undefined, now: ClusterSample): Promise<StuckWork[]> {
+function stuckIn(
+  finder: StuckFinder,
+  before: ClusterSample | undefined,
+  now: ClusterSample,
+): Promise<StuckWork[]> {
   return finder.find(kindsOf(before, now), idleWorkers(now.cluster));
 }
 
@@ -240,7 +244,10 @@ const nodeHeads: readonly string[] = [
 ];
 
 /** A row for each machine. The latency is unknown without an earlier look, `before`. */
-function nodeRows(before: ClusterSample | undefined, now: ClusterSample): readonly (readonly string[])[] {
+function nodeRows(
+  before: ClusterSample | undefined,
+  now: ClusterSample,
+): readonly (readonly string[])[] {
   return byMachine(presentNodes(now.cluster)).map((unit) => {
     const node = summaryOf(unit);
     return [
@@ -266,7 +273,10 @@ function rateText(perSecond: number | undefined): string {
 /** The load of a space with its rates, which are null for a moment when a node comes or goes. */
 export type RatedLoad = Omit<SpaceLoad, 'tags'> & { readonly perSecond: SpaceRates | null };
 
-export function ratedLoads(before: ClusterSample | undefined, now: ClusterSample): readonly RatedLoad[] {
+export function ratedLoads(
+  before: ClusterSample | undefined,
+  now: ClusterSample,
+): readonly RatedLoad[] {
   const { spaces } = now.cluster;
   const rates = before && spaceRates(before, now);
   return busiestFirst(spaces, rates).map(({ tags: _, ...load }) => ({

@@ -2,12 +2,6 @@
 import { metaOf, type Template, type TupleState, type Writable } from '@tuplet/client';
 import { manyMax } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
-import { defined } from '../defined.ts';
-import { parseCount, parseDuration, parseLimit, parseNames } from '../duration.ts';
-import { exitCodes, explain, UsageError } from '../exit.ts';
-import { parseTemplate, parseTuple } from '../language/language.ts';
-import { kindNames } from '../language/matcher.ts';
-import { instant, showTuple, type Tuple, tupleStates } from '../output.ts';
 import {
   type ClientOptions,
   clientCommand,
@@ -16,6 +10,12 @@ import {
   type Session,
   withClient,
 } from '../client-command.ts';
+import { defined } from '../defined.ts';
+import { parseCount, parseDuration, parseLimit, parseNames } from '../duration.ts';
+import { exitCodes, explain, UsageError } from '../exit.ts';
+import { parseTemplate, parseTuple } from '../language/language.ts';
+import { kindNames } from '../language/matcher.ts';
+import { instant, showTuple, type Tuple, tupleStates } from '../output.ts';
 import { printed, say } from '../terminal.ts';
 
 /** In ms. */

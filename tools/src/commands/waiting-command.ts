@@ -1,10 +1,10 @@
 /** `tuplet waiting`: the calls and workers that wait for a tuple. */
 import type { Client, ClusterDescription, WaitingCalls } from '@tuplet/client';
 import type { Command } from 'commander';
+import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { formatAge } from '../duration.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import { shortened } from '../output.ts';
-import { type ClientOptions, clientCommand, examples, withClient } from '../client-command.ts';
 import { toldMissing } from './cluster-status.ts';
 
 export function addWaiting(program: Command): void {

@@ -2,13 +2,6 @@
 import type { Claim, Template, TupletError, WritableTuple } from '@tuplet/client';
 import { failureLimitMax, limits, timerMsMax } from '@tuplet/proto';
 import type { Command } from 'commander';
-import { runCommand, SpawnError } from '../command-process.ts';
-import { defined } from '../defined.ts';
-import { parseCount, parseLimit } from '../duration.ts';
-import { exitCodes } from '../exit.ts';
-import { formatTuple } from '../language/format.ts';
-import { parseTemplate } from '../language/language.ts';
-import { shortened, tupleJson } from '../output.ts';
 import {
   type ClientOptions,
   clientCommand,
@@ -17,6 +10,13 @@ import {
   run,
   type Session,
 } from '../client-command.ts';
+import { runCommand, SpawnError } from '../command-process.ts';
+import { defined } from '../defined.ts';
+import { parseCount, parseLimit } from '../duration.ts';
+import { exitCodes } from '../exit.ts';
+import { formatTuple } from '../language/format.ts';
+import { parseTemplate } from '../language/language.ts';
+import { shortened, tupleJson } from '../output.ts';
 import { whenInterruptedAgain } from '../signals.ts';
 import { say } from '../terminal.ts';
 import { valueFromJson } from '../value-json.ts';

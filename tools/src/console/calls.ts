@@ -11,10 +11,10 @@ import { formatTuple } from '../language/format.ts';
 import { shortened, type Tuple } from '../output.ts';
 import type { ConsoleCalls } from './api.ts';
 import { codeOf } from './code-snippets.ts';
-import { everywhereCalls } from './search-all-spaces.ts';
 import type { Feed } from './feed.ts';
 import { finished } from './history.ts';
 import { matchesOf, type Resolved, SearchResolver } from './search.ts';
+import { everywhereCalls } from './search-all-spaces.ts';
 import { shownTuples, versionOf } from './shown-tuples.ts';
 import { listedLength, templateIn, templateOf } from './tuple-texts.ts';
 

@@ -1,10 +1,10 @@
 /** Creates the command and the program that find the tuples on a page, or do what its buttons do. */
 import { metaOf, type TupleState } from '@tuplet/client';
+import { defaultServer } from '../client-command.ts';
 import { parseTemplate } from '../language/language.ts';
 import { quoted } from '../language/quoted.ts';
 import { templateSource } from '../language/template-source.ts';
 import { tupleStates } from '../output.ts';
-import { defaultServer } from '../client-command.ts';
 import type { Code, ConsoleCalls, Search } from './api.ts';
 import { alternativesMax } from './completions.ts';
 import { matchesOf, type Resolved } from './search.ts';

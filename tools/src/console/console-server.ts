@@ -7,8 +7,8 @@ import { gzipSync } from 'node:zlib';
 import { explain } from '../exit.ts';
 import { printable } from '../terminal.ts';
 import type { WantedEvents } from './api.ts';
-import { changingCalls } from './calls.ts';
 import type { Entrance } from './authentication.ts';
+import { changingCalls } from './calls.ts';
 import { sendEvents } from './events.ts';
 import type { Visitor } from './user-session.ts';
 

@@ -2,7 +2,7 @@
 import type { ClusterDescription, ClusterGroup } from '@tuplet/client';
 import { isBehind, ledBy, partitionsOn, stopBlocker } from '../commands/cluster-health.ts';
 import { replicaText, summaryOf, unitStateText, usedText } from '../commands/cluster-status.ts';
-import { durationText, type ClusterSample, latencies, slowestMs } from '../commands/rates.ts';
+import { type ClusterSample, durationText, latencies, slowestMs } from '../commands/rates.ts';
 import type { Slowness } from '../commands/slow-nodes.ts';
 import { byMachine, numbersOf, presentNodes } from '../machines.ts';
 import type { ShownNode, ShownPartition } from './api.ts';

@@ -106,9 +106,7 @@ export async function pack(
   const [token, units, count, blockers] = answer as [string, string, number?, Blocker[]?];
   const chunk =
     token === '' ? undefined : token === known?.token ? known : { token, units: JSON.parse(units) };
-  return count === undefined
-    ? { chunk }
-    : { chunk, looked: { count, blockers: blockers ?? [] } };
+  return count === undefined ? { chunk } : { chunk, looked: { count, blockers: blockers ?? [] } };
 }
 
 /** A script blocks Redis, so a chunk is closed at this number of jobs or bytes. */

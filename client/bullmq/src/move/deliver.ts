@@ -7,7 +7,7 @@ import { findJob, logTuple } from '../queries.ts';
 import { adoptScheduler } from '../schedulers.ts';
 import type { Space, Tuple } from '../space.ts';
 import type { Step } from '../step.ts';
-import type { PackedJob, PackedScheduler, Chunk, Unit } from './chunk.ts';
+import type { Chunk, PackedJob, PackedScheduler, Unit } from './chunk.ts';
 import { type NewIds, unpackFamily, unpackJob, unpackScheduler } from './unpack.ts';
 
 /** The tag of jobs that are skipped because Tuplet already has them. The fields are a job's. */

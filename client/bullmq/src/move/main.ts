@@ -7,9 +7,9 @@ import { counts } from '../queries.ts';
 import { listSchedulers } from '../schedulers.ts';
 import { readSettings } from '../settings.ts';
 import type { Space } from '../space.ts';
+import { type Blocker, moveKey } from './chunk.ts';
 import { type Arrival, duplicateTag } from './deliver.ts';
-import { move, type Blockers, otherPrefixesIn, queuesIn, sizeOf } from './move.ts';
-import { moveKey, type Blocker } from './chunk.ts';
+import { type Blockers, move, otherPrefixesIn, queuesIn, sizeOf } from './move.ts';
 
 interface Options {
   readonly from: string;

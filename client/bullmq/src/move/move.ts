@@ -7,16 +7,16 @@ import { withReserved } from '../reservation.ts';
 import { changeSettings, readSettings } from '../settings.ts';
 import type { Space } from '../space.ts';
 import { Step } from '../step.ts';
-import { type Arrival, deliver, type Receipt, withCustomIds } from './deliver.ts';
 import {
-  type Looked,
-  moveKey,
   type Blocker,
   type Chunk,
+  type Looked,
+  moveKey,
   pack,
   sets,
   type Wanted,
 } from './chunk.ts';
+import { type Arrival, deliver, type Receipt, withCustomIds } from './deliver.ts';
 
 const tag = 'bullmq/move';
 /** How many jobs producers can add to Redis after the first run, and still keep their ids. */

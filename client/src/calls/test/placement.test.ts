@@ -1,10 +1,10 @@
 import { encodeValue, Routing } from '@tuplet/proto';
 import test from 'ava';
-import { BodyWriter } from '../request-body.ts';
 import { callKinds, type OperationName } from '../../engine/calls.ts';
-import { Placement } from '../placement.ts';
 import { t as formal, PreparedTemplate } from '../../tuples/template.ts';
 import { toStoredFields } from '../../tuples/value.ts';
+import { Placement } from '../placement.ts';
+import { BodyWriter } from '../request-body.ts';
 
 const rules = [{ tag: 'job', spread: 64, fields: [1] }];
 const placement = new Placement(new Routing('jobs', rules), 16);

@@ -3,10 +3,10 @@ import test from 'ava';
 import { reply, status } from '../../../test/exchange-codec.ts';
 import { testSpace, writing } from '../../../test/operations.ts';
 import { makeWorld, type World } from '../../../test/world.ts';
-import { WriteManyCall } from '../call.ts';
 import { callKinds } from '../../engine/calls.ts';
 import type { SpaceReference } from '../../engine/operation.ts';
 import type { TupletError, WriteOutcome } from '../../error.ts';
+import { WriteManyCall } from '../call.ts';
 
 /** A partition's answer for one tuple: its id, or why it was not written. */
 type Said = number | 'NO_LEADER' | 'OUTCOME_UNKNOWN' | 'STALE_MAP' | 'SESSION_EXPIRED';

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { Claim } from '../claim.ts';
 import { claimLost } from '../../engine/reasons.ts';
+import { Claim } from '../claim.ts';
 
 type Parts = ConstructorParameters<typeof Claim>[1];
 

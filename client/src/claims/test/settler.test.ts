@@ -1,8 +1,8 @@
 import test from 'ava';
 import { timedOut } from '../../engine/reasons.ts';
 import { TupletError } from '../../error.ts';
-import { Settler } from '../settler.ts';
 import { invalidArgument } from '../../tuples/value.ts';
+import { Settler } from '../settler.ts';
 
 /** The id of a tuple in partition 1 or 2. */
 const idIn = (partition: number, counter: number): number => partition * 2 ** 44 + counter;

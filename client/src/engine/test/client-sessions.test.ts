@@ -479,7 +479,8 @@ test('S4: the lease starts when OpenSession or KeepSession is sent, not when it 
       ? new Uint8Array([8, 77, 18, lease.length, ...lease])
       : new Uint8Array([10, lease.length, ...lease]);
     held.push(() => {
-      if (isOpen) world.server.sessions.set(77, { endsAtMs: Number.POSITIVE_INFINITY, lowWatermark: 1 });
+      if (isOpen)
+        world.server.sessions.set(77, { endsAtMs: Number.POSITIVE_INFINITY, lowWatermark: 1 });
       connection.answer(reply(call.callId, isOpen ? 17 : 18, content));
     });
     return true;
@@ -548,7 +549,10 @@ test('a take that waits forever does not use up the sequence numbers of later ca
     above = Math.max(above, (identity?.sequence ?? 0) - (identity?.lowWatermark ?? 0));
     world.server.calls.length = 0;
   }
-  t.true(above < 4_096, `a partition remembers 4,096 sequences above the low watermark, not ${above}`);
+  t.true(
+    above < 4_096,
+    `a partition remembers 4,096 sequences above the low watermark, not ${above}`,
+  );
   t.is(world.server.sessions.size, 2);
   const id = world.put('none', 1);
   t.deepEqual(parked.told, { kind: 'found', ids: [id] });

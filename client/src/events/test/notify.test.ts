@@ -12,8 +12,8 @@ import {
   TupletError,
   type Writable,
 } from '../../index.ts';
-import { type EventKind, type NotifyHost, Subscription, type SyncKind } from '../notify.ts';
 import { PreparedTemplate } from '../../tuples/template.ts';
+import { type EventKind, type NotifyHost, Subscription, type SyncKind } from '../notify.ts';
 
 async function start(t: ExecutionContext): Promise<{ fake: GrpcFake; client: Client }> {
   const fake = await startGrpcFake();

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { HeartbeatMemory } from '../shared-memory.ts';
 import { HeartbeatThread } from '../heartbeat.ts';
+import { HeartbeatMemory } from '../shared-memory.ts';
 
 // Serial, because both tests count the threads of this process.
 test.serial(

@@ -1,8 +1,8 @@
 import test from 'ava';
-import { TupletError } from '../../error.ts';
-import { discard } from '../cancel-stop-redrive.ts';
-import { Space } from '../../space.ts';
 import type { SpaceCalls } from '../../calls/space-calls.ts';
+import { TupletError } from '../../error.ts';
+import { Space } from '../../space.ts';
+import { discard } from '../cancel-stop-redrive.ts';
 
 test('if a call for several tuples fails midway, the error says how many tuples it has changed', async (t) => {
   let sent = 0;

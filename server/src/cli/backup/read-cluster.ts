@@ -62,9 +62,13 @@ export function undelivered({
 }): readonly OutboxMessage[] {
   return groups.flatMap(({ group, outbox }) =>
     outbox
-      .filter(({ to, outboxMessage }) => outboxMessage.number > (groups[to]?.received.get(group) ?? 0))
+      .filter(
+        ({ to, outboxMessage }) => outboxMessage.number > (groups[to]?.received.get(group) ?? 0),
+      )
       .map(({ to, outboxMessage }) => {
-        const claims = outboxMessage.completed?.claims.filter(({ tuple }) => partitionOf(tuple) === to);
+        const claims = outboxMessage.completed?.claims.filter(
+          ({ tuple }) => partitionOf(tuple) === to,
+        );
         return { ...outboxMessage, completed: claims && { claims } };
       }),
   );

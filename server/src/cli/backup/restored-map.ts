@@ -30,7 +30,13 @@ export function restoredMapOf(
     spaces,
     ...(access === undefined ? {} : { access }),
   };
-  const found = { kind: 'bootstrap', clusterId, partitions, replicaCount: 1, initialMembers: [] } as const;
+  const found = {
+    kind: 'bootstrap',
+    clusterId,
+    partitions,
+    replicaCount: 1,
+    initialMembers: [],
+  } as const;
   const entry = { level, timestampMs: 0 as TimestampMs, command: { ...found, restored } };
   if (encodeMessage(writeMapEntry, entry).length + bootstrapBytesMax <= logPayloadBytesMax)
     return restored;

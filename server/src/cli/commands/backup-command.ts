@@ -1,8 +1,13 @@
 /** `tuplet backup`: saves a cluster, from its servers or from the data folder of a node. */
 import { resolve } from 'node:path';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  withClient,
+} from '@tuplet/tools/client-command';
 import { explain } from '@tuplet/tools/exit';
 import { type Format, table } from '@tuplet/tools/output';
-import { type ClientOptions, clientCommand, examples, withClient } from '@tuplet/tools/client-command';
 import { whenInterrupted } from '@tuplet/tools/signals';
 import { print, say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';

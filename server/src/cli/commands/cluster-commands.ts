@@ -4,6 +4,7 @@
  */
 import type { ClusterDescription, ClusterNode, NodeState } from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
+import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
 import { isEmpty, isMoving, partitionsOn, problemsOf } from '@tuplet/tools/commands/cluster-health';
 import { addStatus } from '@tuplet/tools/commands/status-command';
 import { parseCount } from '@tuplet/tools/duration';
@@ -18,7 +19,6 @@ import {
   unitsOf,
 } from '@tuplet/tools/machines';
 import { pause } from '@tuplet/tools/pause';
-import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
 import { levels, levelsText, oldClusterAdvice, supports } from '../../schema/levels.ts';

@@ -2,11 +2,11 @@
 import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { connect, TupletError } from '@tuplet/client';
+import { examples } from '@tuplet/tools/client-command';
 import { parseCount } from '@tuplet/tools/duration';
 import { exitCodes, explain, UsageError } from '@tuplet/tools/exit';
 import { quoted } from '@tuplet/tools/language/quoted';
 import { pause } from '@tuplet/tools/pause';
-import { examples } from '@tuplet/tools/client-command';
 import { Subprocess } from '@tuplet/tools/supervision';
 import { print, say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';

@@ -1,7 +1,5 @@
 /** `tuplet console`: a web page for one person, or for all users of a cluster. */
 import { connect } from '@tuplet/client';
-import type { Entrance, LoginOptions } from '@tuplet/tools/console/authentication';
-import { UsageError } from '@tuplet/tools/exit';
 import {
   type ClientOptions,
   clientCommand,
@@ -9,6 +7,8 @@ import {
   run,
   type Session,
 } from '@tuplet/tools/client-command';
+import type { Entrance, LoginOptions } from '@tuplet/tools/console/authentication';
+import { UsageError } from '@tuplet/tools/exit';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
 import { addressOf, isLoopback } from '../../base/address.ts';

@@ -2,11 +2,16 @@
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { templateBytes } from '@tuplet/client';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  withClient,
+} from '@tuplet/tools/client-command';
 import { parseCount } from '@tuplet/tools/duration';
 import { exitCodes, UsageError } from '@tuplet/tools/exit';
 import { parseTemplate } from '@tuplet/tools/language/language';
 import { quoted } from '@tuplet/tools/language/quoted';
-import { type ClientOptions, clientCommand, examples, withClient } from '@tuplet/tools/client-command';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
 import type { Imported } from '../backup/import-file.ts';

@@ -5,8 +5,8 @@ import { UsageError } from '@tuplet/tools/exit';
 import { addressOf } from '../../base/address.ts';
 import type { NodeId } from '../../base/ids.ts';
 import { groupMax, replicasDefault } from '../../base/limits.ts';
-import { memoryBytesDefault } from '../../node/system/memory-limit.ts';
 import type { ClusterOptions } from '../../lifecycle/node.ts';
+import { memoryBytesDefault } from '../../node/system/memory-limit.ts';
 import { memoryBytesMin, type ServeOptions } from '../serve-options.ts';
 import type { StartPlace } from '../start-failure.ts';
 import { autoProcesses } from './cores.ts';
@@ -109,7 +109,8 @@ export function optionsOf(
     advertise: peerAddressOf(plan, 'advertise', process),
     siblings,
   };
-  const initialMembers = cluster.way.kind === 'initialMembers' ? cluster.way.initialMembers.size : 1;
+  const initialMembers =
+    cluster.way.kind === 'initialMembers' ? cluster.way.initialMembers.size : 1;
   const partitionsDefault = Math.min(
     groupMax,
     Math.max(16, plan.count * Math.max(partitionsPerProcess, initialMembers)),
@@ -125,7 +126,8 @@ export function optionsOf(
   } = flags;
   const { way } = plan.cluster ?? {};
   // A node that has joined only needs these addresses if all servers have moved.
-  const named = way?.kind === 'initialMembers' ? [...way.initialMembers.values()] : (way?.seeds ?? []);
+  const named =
+    way?.kind === 'initialMembers' ? [...way.initialMembers.values()] : (way?.seeds ?? []);
   const seeds = isNew(plan.dataDir, process) ? [peerAddressOf(plan, 'advertise', 1)] : named;
   const name = cluster.name ?? (first?.name || undefined);
   return {
@@ -159,7 +161,10 @@ function clusterOfOne(
     return { credentials, way: { kind: 'join', seeds: [] } };
   const node = 1 as NodeId;
   const initialMembers = new Map([[node, peerAddressOf(plan, 'advertise', 1)]]);
-  return { credentials, way: { kind: 'initialMembers', node, initialMembers, replicaCount: replicasDefault } };
+  return {
+    credentials,
+    way: { kind: 'initialMembers', node, initialMembers, replicaCount: replicasDefault },
+  };
 }
 
 function clientAddressOf({ options }: ProcessPlan, address: string, process: number): string {

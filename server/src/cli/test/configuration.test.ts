@@ -15,6 +15,7 @@ function serving(
   const command = new Command('serve')
     .option('--memory-bytes <size>', 'memory', parseSize(1))
     .option('--initial-members <list>', 'nodes')
+    .option('--founders <list>', 'its old name')
     .option('--listen <address>', 'address', 'localhost:7447')
     .option('--insecure', 'no TLS')
     .option('--config <file>', 'file')
@@ -222,7 +223,7 @@ test('the output of --check is a file for --config with the same options', async
   );
   for (const environment of [{}, Object.fromEntries(variables)]) {
     const { options, names, text } = await checked(environment);
-    t.deepEqual(names.sort(), [...Object.keys(served), 'config', 'check'].sort());
+    t.deepEqual(names.sort(), [...Object.keys(served), 'config', 'check', 'founders'].sort());
     t.deepEqual((await checked({ TUPLET_CONFIG: fileWith(t, text) })).options, options);
   }
 });

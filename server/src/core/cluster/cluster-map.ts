@@ -5,11 +5,11 @@ import { groupMax, replicasMax, spacesMax } from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type {
+  BootstrapCommand,
   ClusterMapState,
   CreateSpaceCommand,
   DropMapSpaceCommand,
   DroppedSpace,
-  BootstrapCommand,
   GroupPlacement,
   MapEntry,
   NodeDescription,
@@ -217,7 +217,11 @@ export class ClusterMap {
   initialMembersOf(group: GroupId): readonly NodeId[] {
     if (group === mapGroup) return this.#now.bootstrap.initialMembers.map(({ id }) => id);
     const { initialMembers, replicaCount } = this.#now.bootstrap;
-    this.#initialPlaces ??= placeInitialReplicas(initialMembers, this.#now.partitions, replicaCount);
+    this.#initialPlaces ??= placeInitialReplicas(
+      initialMembers,
+      this.#now.partitions,
+      replicaCount,
+    );
     return present(this.#initialPlaces[group - 1], 'the group must be a partition');
   }
 
@@ -477,8 +481,13 @@ export class ClusterMap {
       initialMembers: initialMembers.map(({ id, zone, machine }) => ({ id, zone, machine })),
       backup: restored?.backup ?? '',
     };
-    for (const initialMember of initialMembers) this.#nodes.put({ ...initialMember, key: '', state: 'member' });
-    this.#placements.found(mapGroup, this.initialMembersOf(mapGroup), bootstrapLearners(initialMembers));
+    for (const initialMember of initialMembers)
+      this.#nodes.put({ ...initialMember, key: '', state: 'member' });
+    this.#placements.found(
+      mapGroup,
+      this.initialMembersOf(mapGroup),
+      bootstrapLearners(initialMembers),
+    );
     for (const group of partitionIds(partitions))
       this.#placements.found(group, this.initialMembersOf(group));
     this.#placementVersion += 1;

@@ -39,7 +39,8 @@ function nextInitialMember(
   load: ReadonlyMap<NodeId, number>,
 ): InitialMemberPlace | undefined {
   const free = initialMembers.filter(
-    (initialMember) => !chosen.some((each) => each === initialMember || shareMachine(each, initialMember)),
+    (initialMember) =>
+      !chosen.some((each) => each === initialMember || shareMachine(each, initialMember)),
   );
   return bestBy(group, free, (initialMember) => [
     chosen.filter(({ zone }) => zone !== '' && zone === initialMember.zone).length,

@@ -331,7 +331,8 @@ class Plan {
   #countLoad(placement: GroupPlacement): void {
     const canProceed = this.#canChange(placement);
     for (const { node, role } of stayingOf(placement)) {
-      if (role === 'joining' && canProceed) this.#joining.set(node, 1 + (this.#joining.get(node) ?? 0));
+      if (role === 'joining' && canProceed)
+        this.#joining.set(node, 1 + (this.#joining.get(node) ?? 0));
       if (placement.group !== mapGroup) this.#load.set(node, 1 + this.#loadOf(node));
     }
   }

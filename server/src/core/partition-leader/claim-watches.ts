@@ -5,8 +5,8 @@ import type { CancelCommand } from '../../schema/gen/log.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
-import type { LeaderContext } from './leader-context.ts';
 import { tooManyWaiters } from './admission.ts';
+import type { LeaderContext } from './leader-context.ts';
 
 interface Watch {
   readonly from: RouterId;

@@ -16,10 +16,10 @@ import type { Query } from '../../schema/gen/coordination.ts';
 import type { FairRule } from '../../schema/gen/map.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
-import type { LeaderContext } from './leader-context.ts';
-import { FairLine, type FairTag, hasTag } from './search/tenant-queues.ts';
-import type { Finder } from './search/finder.ts';
 import { rowBytes, work } from './comparison-budget.ts';
+import type { LeaderContext } from './leader-context.ts';
+import type { Finder } from './search/finder.ts';
+import { FairLine, type FairTag, hasTag } from './search/tenant-queues.ts';
 
 /**
  * Maximum number of templates for which a partition applies a fair rule at the same time. Each needs 8

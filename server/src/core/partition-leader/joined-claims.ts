@@ -1,6 +1,6 @@
 import { manyMax } from '@tuplet/proto';
 import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
-import type { ClaimsQuery, ClaimsEnded, JoinedClaim } from '../../schema/gen/coordination.ts';
+import type { ClaimsEnded, ClaimsQuery, JoinedClaim } from '../../schema/gen/coordination.ts';
 import type { ClaimKey, SettledClaim } from '../../schema/gen/log.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import { batches, endedBy } from './entry-size.ts';

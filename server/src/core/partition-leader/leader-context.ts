@@ -5,13 +5,13 @@ import type { StateLimits } from '../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Command, RequestRejection } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
-import { Budgets } from './space-budgets.ts';
 import { LimitUpdates } from './limit-updates.ts';
 import { Locks } from './locks.ts';
 import { messageBytes } from './message-bytes.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Searches } from './search/searches.ts';
 import { TupleMatcher } from './search/tuple-matcher.ts';
+import { Budgets } from './space-budgets.ts';
 
 /** How long a log entry that can wait is held back for another one, in ms (semantics 4.19). */
 const proposalWaitMs = 100;

@@ -16,20 +16,20 @@ import type { Command } from '../../schema/gen/log.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { type RowObserver, totalOf } from '../partition/tuples/tuple-store.ts';
-import { batches } from './entry-size.ts';
+import { isDropped, spaceDropped } from './admission.ts';
 import { ClaimWatches } from './claim-watches.ts';
+import { beginWork, rowBytes } from './comparison-budget.ts';
+import { batches } from './entry-size.ts';
 import { Housekeeping } from './housekeeping.ts';
 import { JoinedClaims } from './joined-claims.ts';
 import { LeaderContext } from './leader-context.ts';
 import { Mutations } from './mutations.ts';
+import { ReaderCalls } from './named-reader-calls.ts';
 import { OutboxMessages } from './outbox-delivery.ts';
 import type { LeaderOptions, Settle } from './ports.ts';
-import { ReaderCalls } from './named-reader-calls.ts';
 import { Reads } from './reads.ts';
-import { isDropped, spaceDropped } from './admission.ts';
 import { Admission, SessionHome } from './sessions.ts';
 import { Takes } from './takes.ts';
-import { beginWork, rowBytes } from './comparison-budget.ts';
 
 /** Current numbers of a leader, for operators. */
 export interface LeaderStats {

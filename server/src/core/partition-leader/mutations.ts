@@ -12,14 +12,14 @@ import type {
   WriteCommand,
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
-import { isUnstarted } from '../partition/write-if-absent.ts';
 import { earlierOf } from '../partition/apply.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
+import { isUnstarted } from '../partition/write-if-absent.ts';
+import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
 import { tooMuchToSettle } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
-import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
 import { Replaces } from './replaces.ts';
 import { retryPauseMs } from './retry-backoff.ts';
 import { Search } from './search/search.ts';
@@ -63,7 +63,8 @@ export class Mutations {
     const { change } = sent.message;
     const { budgets } = this.#context;
     if (change.kind === 'settle') this.#takes.stages.observe(change.space, change.claims);
-    const rejection = rejectionOfChange(this.#context, sent.message) ?? budgets.rejection(sent.message);
+    const rejection =
+      rejectionOfChange(this.#context, sent.message) ?? budgets.rejection(sent.message);
     if (rejection !== undefined) {
       this.reject(sent, rejection);
       return;

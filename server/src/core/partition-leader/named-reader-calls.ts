@@ -2,10 +2,10 @@ import { unreachable } from '../../base/assert.ts';
 import type { RouterId, SpaceId } from '../../base/ids.ts';
 import { notifyMessageBytes, readerBytesDefault } from '../../base/limits.ts';
 import type {
-  ReaderRequest,
   FetchEvents,
   FinishEvents,
   NumberedEvent,
+  ReaderRequest,
   ReaderState,
   ReadersAnswer,
   WatchEvents,
@@ -14,9 +14,9 @@ import type { ReaderChange } from '../../schema/gen/log.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import { eventTimestampMs } from '../partition/events/event-codec.ts';
 import type { NamedReader } from '../partition/events/named-readers.ts';
+import { isDropped, lackOfRoom, spaceDropped, tooManyWaiters } from './admission.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { MapInfo } from './ports.ts';
-import { isDropped, lackOfRoom, spaceDropped, tooManyWaiters } from './admission.ts';
 
 /** How long a consumer holds a partition after its last call, in ms. As long as a session's lease. */
 const holdMs = 10_000;

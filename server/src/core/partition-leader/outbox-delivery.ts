@@ -81,7 +81,10 @@ export class OutboxMessages {
       return;
     }
     // There is no room. The sender keeps the outbox messages and resends them.
-    if (!ports.hasRoom() || (this.#isFull && fresh.some((outboxMessage) => this.#addsTuples(outboxMessage))))
+    if (
+      !ports.hasRoom() ||
+      (this.#isFull && fresh.some((outboxMessage) => this.#addsTuples(outboxMessage)))
+    )
       return;
     this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
     const tuples = fresh.flatMap((outboxMessage) => outboxMessage.tuples);

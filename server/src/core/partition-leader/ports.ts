@@ -1,6 +1,13 @@
 /** Functions that connect a leader to the rest of the node. */
 
-import type { LogIndex, PartitionId, RouterId, SpaceId, TimestampMs, Term } from '../../base/ids.ts';
+import type {
+  LogIndex,
+  PartitionId,
+  RouterId,
+  SpaceId,
+  Term,
+  TimestampMs,
+} from '../../base/ids.ts';
 import type { BetweenLeaders, Change, FromLeader, Full } from '../../schema/gen/coordination.ts';
 import type { Command, RequestRejection } from '../../schema/gen/log.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';

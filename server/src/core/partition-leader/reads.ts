@@ -6,12 +6,12 @@ import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
 import { contentBytes } from '../partition/jobs.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
-import type { LeaderContext } from './leader-context.ts';
 import { tooManyWaiters } from './admission.ts';
+import { rowBytes } from './comparison-budget.ts';
+import type { LeaderContext } from './leader-context.ts';
 import { Search, type SearchQuery } from './search/search.ts';
 import { WaitingCall } from './waiter.ts';
 import { WaitingIndex } from './waiting-index.ts';
-import { rowBytes } from './comparison-budget.ts';
 
 const tooLarge = {
   kind: 'rejected',

@@ -14,12 +14,12 @@ import {
 import type {
   Acknowledge,
   Answer,
-  OpenQuery,
   CloseSession,
   EndApplied,
   EndWait,
   KeepSession,
   Mutate,
+  OpenQuery,
   OpenSession,
   SessionState,
   Take,

@@ -35,16 +35,16 @@ import { earlierOf } from '../partition/apply.ts';
 import { tooMuchJoined } from '../partition/claims.ts';
 import type { OperationOutcome } from '../partition/outcome.ts';
 import { noRow } from '../partition/tuples/rows.ts';
-import { FairSharing } from './fair-sharing.ts';
-import { LaterStages } from './pipeline-stages.ts';
-import type { LeaderContext } from './leader-context.ts';
-import type { Settle } from './ports.ts';
 import { rejectionOfTake, tooManyWaiters } from './admission.ts';
+import { rowBytes } from './comparison-budget.ts';
+import { FairSharing } from './fair-sharing.ts';
+import type { LeaderContext } from './leader-context.ts';
+import { LaterStages } from './pipeline-stages.ts';
+import type { Settle } from './ports.ts';
 import { Finder, type Found } from './search/finder.ts';
 import { Search } from './search/search.ts';
 import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
 import { WaitingIndex } from './waiting-index.ts';
-import { rowBytes } from './comparison-budget.ts';
 
 /**
  * An offer expires after this time if no router accepts it, in ms (protocol W3). Much longer than a

@@ -13,8 +13,8 @@ import {
 } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import type { Query } from '../../schema/gen/coordination.ts';
-import { type Lookup, lookupOf } from './search/tuple-index.ts';
 import { rowBytes, work } from './comparison-budget.ts';
+import { type Lookup, lookupOf } from './search/tuple-index.ts';
 
 /**
  * How many different combinations of fixed fields in a space have their own lines of waiting calls. All

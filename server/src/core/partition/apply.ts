@@ -25,7 +25,6 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
-import { debouncedRow, isPresent } from './write-if-absent.ts';
 import {
   claim,
   claimReceived,
@@ -54,6 +53,7 @@ import {
   writeTuple,
 } from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
+import { debouncedRow, isPresent } from './write-if-absent.ts';
 
 const noRows: readonly Row[] = [];
 
@@ -103,7 +103,8 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
   const rows: Row[] = [];
   for (const id of command.tuples) {
     const row = state.tuples.rowOf(id);
-    if (row === noRow || !state.tuples.rows.visible(row, state.timestampMs)) return { kind: 'miss' };
+    if (row === noRow || !state.tuples.rows.visible(row, state.timestampMs))
+      return { kind: 'miss' };
     rows.push(row);
   }
   if (state.level >= featureLevels.boundedEntries && tooMuchJoined(state, command.claim))
@@ -146,7 +147,8 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   const row = tuples.rowOf(command.tuple);
   const contents = newContents(state, row, change);
   if (contents === undefined) return { kind: 'miss' };
-  if ('reason' in contents) return finish(state, changed, { kind: 'unchanged', rejection: contents });
+  if ('reason' in contents)
+    return finish(state, changed, { kind: 'unchanged', rejection: contents });
   const { bytes, leaseMs } = contents;
   const old = tuples.kept(row);
   const isClaimed = tuples.rows.isClaimed(row);
@@ -157,7 +159,8 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
     forgetTake(state, row);
     claimReceived(state, row);
   }
-  const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
+  const leaseEndMs =
+    leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
   tuples.replace(row, { revision, bytes, leaseEndMs });
   state.eventLog.add('replaced', state, row, old);
   return finish(state, changed, { kind: 'replaced', old, new: tuples.kept(row) });
@@ -375,7 +378,11 @@ export function applyEnd(state: PartitionState, { session }: EndCommand): Outcom
  * Raises a session's low watermark. Returns tuples to the space that were handed over below the low
  * watermark and never confirmed.
  */
-function raiseLowWatermark(state: PartitionState, session: SessionId, lowWatermark: Sequence): void {
+function raiseLowWatermark(
+  state: PartitionState,
+  session: SessionId,
+  lowWatermark: Sequence,
+): void {
   const held = state.sessions.raiseLowWatermark(session, lowWatermark);
   if (held.length > 0) returnUnreceived(state, held);
 }

@@ -360,7 +360,8 @@ function replaceClaimed(
 ): void {
   const { tuples, timestampMs } = state;
   const old = tuples.kept(row);
-  const leaseEndMs = leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
+  const leaseEndMs =
+    leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
   forgetTake(state, row);
   tuples.replace(row, { revision: state.appliedIndex, bytes, leaseEndMs });
   state.eventLog.add('replaced', state, row, old);

@@ -102,7 +102,11 @@ export function unclaimed(job: Job = noClaim): Job {
 const attemptsMax = 10;
 
 /** The attempts of a job after a claim has begun. */
-export function withAttempt({ attempts }: Job, startedAtMs: TimestampMs, worker: string): Attempt[] {
+export function withAttempt(
+  { attempts }: Job,
+  startedAtMs: TimestampMs,
+  worker: string,
+): Attempt[] {
   return [...failedOf(attempts), { startedAtMs, worker, reason: '' }].slice(-attemptsMax);
 }
 

@@ -4,8 +4,8 @@ import { claimReceived, forgetTake } from './claims.ts';
 import type { PartitionState } from './partition-state.ts';
 import { handedBytes } from './sessions.ts';
 import { removeTuple } from './tuple-lifecycle.ts';
-import { placeholderOf } from './tuples/stub.ts';
 import { noRow, type Row } from './tuples/rows.ts';
+import { placeholderOf } from './tuples/stub.ts';
 
 /** Events and histories show each tuple as cancelled, with its small fields. */
 export function removeLost(state: PartitionState, ids: readonly TupleId[]): void {

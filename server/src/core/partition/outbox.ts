@@ -60,7 +60,8 @@ export class Outbox {
   delivered(partition: PartitionId, number: number): void {
     const outboxMessages = this.#outboxMessages.get(partition) ?? [];
     const left = outboxMessages.filter((outboxMessage) => outboxMessage.number > number);
-    for (const outboxMessage of outboxMessages) if (outboxMessage.number <= number) this.#bytes -= bytesOf(outboxMessage);
+    for (const outboxMessage of outboxMessages)
+      if (outboxMessage.number <= number) this.#bytes -= bytesOf(outboxMessage);
     if (left.length > 0) this.#outboxMessages.set(partition, left);
     else this.#outboxMessages.delete(partition);
   }
@@ -104,7 +105,10 @@ export class Outbox {
         assert(number > last, 'outbox messages must be in order');
         last = number;
       }
-      assert(last <= (this.#sent.get(partition) ?? 0), 'an outbox message must have an assigned number');
+      assert(
+        last <= (this.#sent.get(partition) ?? 0),
+        'an outbox message must have an assigned number',
+      );
       assert(outboxMessages.length > 0, 'a receiver must have outbox messages');
     }
   }

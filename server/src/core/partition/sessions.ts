@@ -229,7 +229,8 @@ export class Sessions {
       return this.#ended.has(operation.session) ? 'ended' : 'unknown-session';
     const { sequence } = operation;
     const lowWatermark = Math.max(known.lowWatermark, operation.lowWatermark);
-    if (sequence < lowWatermark || known.operations.get(sequence) === closedOperation) return 'closed';
+    if (sequence < lowWatermark || known.operations.get(sequence) === closedOperation)
+      return 'closed';
     return sequence - lowWatermark < this.#operationsMax ? 'ok' : 'busy';
   }
 
@@ -245,8 +246,15 @@ export class Sessions {
     const { operations } = known;
     const held: (readonly Row[])[] = [];
     // Looking up each sequence number is usually cheaper than listing all operations.
-    if (lowWatermark - known.lowWatermark <= lowWatermarkCountedMin + operations.size * lowWatermarkCountedShare) {
-      for (let at = known.lowWatermark; at < lowWatermark && operations.size > 0; at = (at + 1) as Sequence)
+    if (
+      lowWatermark - known.lowWatermark <=
+      lowWatermarkCountedMin + operations.size * lowWatermarkCountedShare
+    ) {
+      for (
+        let at = known.lowWatermark;
+        at < lowWatermark && operations.size > 0;
+        at = (at + 1) as Sequence
+      )
         held.push(this.#forget(known, at));
     } else {
       for (const at of operations.keys() as Sequence[])
@@ -367,7 +375,10 @@ export class Sessions {
     for (const [session, endedMs] of this.#ended)
       this.#ended.set(session, moved(endedMs) as TimestampMs);
     this.#oldestEndMs = moved(this.#oldestEndMs);
-    this.changeTimedResults((record) => ({ ...record, atMs: moved(record.atMs ?? 0) as TimestampMs }));
+    this.changeTimedResults((record) => ({
+      ...record,
+      atMs: moved(record.atMs ?? 0) as TimestampMs,
+    }));
   }
 
   /** Opens a session at its home. */
@@ -418,7 +429,10 @@ export class Sessions {
       let bytes = 0;
       for (const sequence of known.operations.keys() as Iterable<Sequence>) {
         const record = known.operations.get(sequence) ?? closedOperation;
-        assert(sequence >= known.lowWatermark, 'operations below the low watermark must be removed');
+        assert(
+          sequence >= known.lowWatermark,
+          'operations below the low watermark must be removed',
+        );
         if (record === closedOperation) continue;
         const handed = record.handed.length > 0;
         assert(handed !== (record.change !== undefined), 'an operation must have one result');

@@ -13,8 +13,8 @@ import {
 import type { SpaceId } from '../../base/ids.ts';
 import type { Absence, Debounce } from '../../schema/gen/log.ts';
 import type { PartitionState } from './partition-state.ts';
-import { isComplete } from './tuples/stub.ts';
 import { noRow, type Row } from './tuples/rows.ts';
+import { isComplete } from './tuples/stub.ts';
 
 /**
  * Maximum size of what an entry compares with a template, in bytes. The most expensive template takes 50 ms
@@ -68,7 +68,8 @@ export function isUnstarted(
   { tuples: { rows }, jobs, timestampMs }: PartitionState,
   row: Row,
 ): boolean {
-  if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= timestampMs) return false;
+  if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= timestampMs)
+    return false;
   return jobs.get(row)?.stop === undefined;
 }
 

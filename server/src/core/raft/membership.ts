@@ -8,7 +8,13 @@
  * starts no election, and a change of more than one voter uses a joint configuration.
  */
 import { assert } from '../../base/assert.ts';
-import { applyChange, type Change, type ChangeRejection, leavesJoint, Transition } from './change.ts';
+import {
+  applyChange,
+  type Change,
+  type ChangeRejection,
+  leavesJoint,
+  Transition,
+} from './change.ts';
 import { decodeChange, encodeChange } from './change-codec.ts';
 import { assertConfiguration, type Configuration, isJoint, isVoter } from './configuration.ts';
 import {

@@ -7,11 +7,11 @@ import { every } from '../../base/every.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import { accessPollMs } from '../../base/limits.ts';
 import { type Failure, isFailure, noMapLeader } from '../../node/router/failure.ts';
-import { AccessBook, type KnownToken, type Permissions } from './users-and-roles.ts';
 import { Accounts, type QuotaMap } from './accounts.ts';
 import { type AdminTokens, hashOf } from './admin-tokens.ts';
 import { Caller } from './caller.ts';
 import type { JsonWebTokens } from './json-web-tokens.ts';
+import { AccessBook, type KnownToken, type Permissions } from './users-and-roles.ts';
 
 /** How many verified JSON Web Tokens a node caches, so that it checks each signature only once. */
 const webTokensMax = 10_000;

@@ -5,13 +5,13 @@
 import { type Right, rights } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import { requestUserBytes } from '../../base/limits.ts';
-import type { Account } from '../../node/router/user-account.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import { SessionOwner } from '../../node/router/kinds/session-owner.ts';
 import type { Request, SpaceRef } from '../../node/router/request.ts';
-import { covers, type Permissions } from './users-and-roles.ts';
+import type { Account } from '../../node/router/user-account.ts';
 import { hashOf } from './admin-tokens.ts';
 import { type MethodName, rules } from './method-rights.ts';
+import { covers, type Permissions } from './users-and-roles.ts';
 
 /** Returns the name of a space, or undefined if the map of this node does not contain it. */
 type SpaceNames = (id: SpaceId) => string | undefined;
@@ -100,7 +100,10 @@ export class Caller {
     const needed = needs.get(method);
     if (needed === undefined) return this.rejectionOf(method, request.space);
     const removes = request.kind === 'write' && request.replaces !== undefined;
-    return this.#rejection(needed | (hasResults ? writes : 0) | (removes ? takes : 0), request.space);
+    return this.#rejection(
+      needed | (hasResults ? writes : 0) | (removes ? takes : 0),
+      request.space,
+    );
   }
 
   #rejection(needed: Bits, space: SpaceRef): Failure | undefined {

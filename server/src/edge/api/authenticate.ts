@@ -8,9 +8,9 @@ import {
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
 import { nameBytesMax } from '../../base/limits.ts';
+import type { GrpcCall } from '../../node/peer-connections/raw-grpc-calls.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Request } from '../../node/router/request.ts';
-import type { GrpcCall } from '../../node/peer-connections/raw-grpc-calls.ts';
 import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
 import { RejectedError, type RouterCall, requestOf } from './decode.ts';
@@ -151,7 +151,8 @@ class GuardedCall extends ServerInterceptingCall {
     this.#call.sendStatus(grpcStatusOf(rejection));
     // Rejecting costs memory and time too. The client's next attempt must begin with a new connection.
     const { session } = innerCall(this.#call).stream;
-    const isFull = rejection.reason === 'CONNECTIONS_EXHAUSTED' || rejection.reason === 'OVERLOADED';
+    const isFull =
+      rejection.reason === 'CONNECTIONS_EXHAUSTED' || rejection.reason === 'OVERLOADED';
     if (isFull && session !== undefined) drain(session);
   }
 

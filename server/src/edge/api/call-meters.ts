@@ -2,8 +2,8 @@
 import { ServerInterceptingCall, type ServerInterceptor, status } from '@grpc/grpc-js';
 import { errorRows, GrpcCode } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import type { Clock } from '../../base/environment.ts';
 import { Durations } from '../../base/durations.ts';
+import type { Clock } from '../../base/environment.ts';
 import { isFailure } from '../../node/router/failure.ts';
 import type { Answer } from '../../node/router/request.ts';
 import type { RouterCall } from './decode.ts';

@@ -557,7 +557,10 @@ function operationOf(id: contract.OperationId | null): Identity | undefined {
   if (kind.kind === 'requestId')
     return { kind: 'request', requestId: requestIdOf(kind.value, 'operation.request_id') };
   const sequence: Sequence = positive(kind.value.sequence, 'operation.session.sequence');
-  const lowWatermark: Sequence = positive(kind.value.lowWatermark, 'operation.session.lowWatermark');
+  const lowWatermark: Sequence = positive(
+    kind.value.lowWatermark,
+    'operation.session.lowWatermark',
+  );
   if (lowWatermark > sequence) {
     const message = `must not exceed the operation's sequence number (${sequence}), got ${lowWatermark}`;
     reject('REQUEST_INVALID', 'operation.session.lowWatermark', message);

@@ -3,8 +3,8 @@ import { EventEmitter } from 'node:events';
 import { Metadata, type ServerInterceptor, type StatusObject, status } from '@grpc/grpc-js';
 import { type GrpcCall, takeCalls } from '../../node/peer-connections/raw-grpc-calls.ts';
 import type { Caller } from '../access/caller.ts';
-import type { ExchangeStream } from './exchange.ts';
 import { callerOf, clientNameIn } from './authenticate.ts';
+import type { ExchangeStream } from './exchange.ts';
 
 /**
  * Runs an Exchange stream on the internal call object of grpc-js. The usual Duplex stream would

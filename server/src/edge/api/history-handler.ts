@@ -5,14 +5,14 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { canonicalValue, decodeValue, isProblem, manyMax, StoredTag } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
+import type { HistoryPage, PageRequest } from '../../node/job-history/history-page.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { RoutedSpace, SpaceDirectory } from '../../node/router/routing.ts';
-import type { HistoryPage, PageRequest } from '../../node/job-history/history-page.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
+import { callerOf } from './authenticate.ts';
 import { RejectedError, receivedBytes, reject, spaceOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
-import { callerOf } from './authenticate.ts';
 import { receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 

@@ -6,8 +6,6 @@ import { present } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex } from '../../base/ids.ts';
 import { Slices } from '../../base/time-slices.ts';
-import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { SpaceDirectory } from '../../node/router/routing.ts';
 import type { EventSources } from '../../node/notify/event-sources.ts';
 import type {
   NotifyEvent,
@@ -16,10 +14,12 @@ import type {
   NotifyStream,
 } from '../../node/notify/notify.ts';
 import { type NotifyRequest, openNotify } from '../../node/notify/notify-start.ts';
+import { type Failure, isFailure } from '../../node/router/failure.ts';
+import type { SpaceDirectory } from '../../node/router/routing.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
+import { callerOf } from './authenticate.ts';
 import { receivedBytes, spaceOf, statesOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
-import { callerOf } from './authenticate.ts';
 import { type Receiver, receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
 import type { SendAway } from './lost-quorum.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
@@ -108,7 +108,9 @@ class Subscription implements SendAway {
       const caller = callerOf(this.#stream.metadata);
       // A list of tuples is like a read.
       const unreadable = caller?.rejectionOf('readMany', asked.space);
-      const denied = asked.present.follows ? caller?.rejectionOf('notify', asked.space) : unreadable;
+      const denied = asked.present.follows
+        ? caller?.rejectionOf('notify', asked.space)
+        : unreadable;
       const rejection = denied ?? full;
       if (rejection !== undefined) {
         this.#fail(grpcErrorOf(rejection));

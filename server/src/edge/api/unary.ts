@@ -4,9 +4,9 @@ import type { CallId } from '../../base/ids.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Answer, Delivery, Request } from '../../node/router/request.ts';
 import type { Router } from '../../node/router/router.ts';
+import { callerOf, clientNameIn, clientText, permittedRequestOf } from './authenticate.ts';
 import type { RouterCall } from './decode.ts';
 import { replyOf } from './encode.ts';
-import { callerOf, clientNameIn, clientText, permittedRequestOf } from './authenticate.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
 import { receiverOf, replyDropped, type UnsentBytes } from './limits/unsent-bytes.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
@@ -64,7 +64,9 @@ export function unaryHandler(
       // has happened, so only the limit of a user justifies one.
       const isUndone = reads || delivery !== undefined;
       const rejection =
-        isUndone || unsent.isFull(receiver) ? unsent.rejection(receiver, outcome.length) : undefined;
+        isUndone || unsent.isFull(receiver)
+          ? unsent.rejection(receiver, outcome.length)
+          : undefined;
       if (rejection !== undefined) {
         delivery?.lost();
         call.emit('error', grpcErrorOf(isUndone ? rejection : replyDropped(rejection)));

@@ -1,5 +1,5 @@
-import type { Clock } from '../../base/environment.ts';
 import { Durations } from '../../base/durations.ts';
+import type { Clock } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import { CallMeters } from '../api/call-meters.ts';
 

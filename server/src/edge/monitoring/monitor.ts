@@ -2,23 +2,24 @@
 
 import { groupsText } from '@tuplet/proto';
 import { register } from 'prom-client';
-import type { Cancel, Clock } from '../../base/environment.ts';
 import type { Durations } from '../../base/durations.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import { peerPollMs } from '../../base/limits.ts';
-import type { Request } from '../../node/router/request.ts';
-import type { Router } from '../../node/router/router.ts';
 import type { HostEvent } from '../../node/groups/host-event.ts';
 import type { PartitionHost } from '../../node/groups/partition-host.ts';
 import type { StatusDetails } from '../../node/peer-rpc/handlers.ts';
 import { type NodeLoad, noLoad } from '../../node/peer-rpc/node-status.ts';
+import type { Request } from '../../node/router/request.ts';
+import type { Router } from '../../node/router/router.ts';
 import type { MemoryRoom } from '../../node/system/memory-limit.ts';
 import type { NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
 import type { DiagnosticFile, Diagnostics } from '../api/admin/admin-streams.ts';
 import type { CallMeters } from '../api/call-meters.ts';
 import type { Gateway } from '../api/gateway.ts';
 import type { AlarmKind, Alarms, CertificateNotice, NodeCondition } from './alarms.ts';
+import { TimesForTop } from './call-latencies.ts';
 import { CutLinks } from './cut-links.ts';
 import { Delays } from './delays.ts';
 import { DiskSpace } from './disk-space.ts';
@@ -31,7 +32,6 @@ import { measureProcess, processInfo } from './process-metrics.ts';
 import { checksText, Readiness } from './readiness.ts';
 import { SlowCalls } from './slow-calls.ts';
 import { loadsOf, type SpaceSources, SpaceTotals, spaceMetrics } from './space-metrics.ts';
-import { TimesForTop } from './call-latencies.ts';
 
 /** How often a node checks its alarms, in ms. */
 const alarmPollMs = 1_000;

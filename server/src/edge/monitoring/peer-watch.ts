@@ -1,5 +1,5 @@
-import type { Cancel, Clock } from '../../base/environment.ts';
 import { Durations } from '../../base/durations.ts';
+import type { Cancel, Clock } from '../../base/environment.ts';
 import type { NodeId } from '../../base/ids.ts';
 import type { NodeStatus } from '../../schema/gen/coordination.ts';
 

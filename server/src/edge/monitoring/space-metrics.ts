@@ -1,10 +1,10 @@
 /** The metrics with the label `space`: tuples, events, quotas and waiting calls. */
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import type { SpaceHistory } from '../../core/partition/job-history/space-history.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import type { LoggedEventKind } from '../../core/partition/events/event-log.ts';
 import type { SpaceReaders } from '../../core/partition/events/named-readers.ts';
+import type { SpaceHistory } from '../../core/partition/job-history/space-history.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { countedTagsMax } from '../../core/partition/tuples/tag-counts.ts';
 import { totalOf } from '../../core/partition/tuples/tuple-store.ts';

@@ -1,8 +1,8 @@
 import test, { type ExecutionContext } from 'ava';
 import { Prng } from '../../../test/prng.ts';
 import type { NodeId } from '../../base/ids.ts';
-import type { JoinOutcome } from '../../node/peer-connections/join-request.ts';
 import { standingClock } from '../../node/groups/test/testing-groups.ts';
+import type { JoinOutcome } from '../../node/peer-connections/join-request.ts';
 import { MemoryDisk } from '../../node/system/memory-disk.ts';
 import type { JoinRequest } from '../../schema/gen/peer.ts';
 import { readNodeIdentity, writeNodeIdentity } from '../identity.ts';

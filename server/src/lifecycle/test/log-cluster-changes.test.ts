@@ -1,8 +1,8 @@
 import test from 'ava';
 import { pino } from 'pino';
 import type { GroupId, NodeId, SpaceId } from '../../base/ids.ts';
-import { NodeLog } from '../log-node-events.ts';
 import { NodeWatch } from '../log-cluster-changes.ts';
+import { NodeLog } from '../log-node-events.ts';
 
 /** Node 1 of three nodes with replicas of all groups. The test moves its clock. */
 class Bench {

@@ -1,7 +1,7 @@
 import { DecodeError, Fifo, type Writer } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import { FormatError } from '../../base/format-error.ts';
-import type { GroupId, LogIndex, TimestampMs, Term } from '../../base/ids.ts';
+import type { GroupId, LogIndex, Term, TimestampMs } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
 import { decodeChange } from '../../core/raft/change-codec.ts';
 import { votersOf } from '../../core/raft/configuration.ts';
@@ -642,7 +642,8 @@ export abstract class Group<Command, Outcome = unknown> {
 
   /** The clock and the level after all entries of the log, of which some are not applied yet. */
   #logEnd(nowMs: number): { readonly timestampMs: TimestampMs; readonly level: number } {
-    let timestampMs = this.#lastTimestamp.timestampMs + Math.floor(nowMs - this.#lastTimestamp.sinceMs);
+    let timestampMs =
+      this.#lastTimestamp.timestampMs + Math.floor(nowMs - this.#lastTimestamp.sinceMs);
     let level = this.stateLevel;
     const { log } = this.replica;
     const first = Math.max(log.firstIndex, this.appliedIndex + 1);

@@ -1,5 +1,5 @@
-import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { Durations } from '../../base/durations.ts';
+import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { StateLimits } from '../../base/limits.ts';
 import type { RaftOptions } from '../../core/raft/options.ts';
 import type { Checksum } from '../storage/entry.ts';

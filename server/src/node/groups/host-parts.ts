@@ -2,7 +2,6 @@
 import { limits, logSegmentBytes } from '../../base/limits.ts';
 import type { Storage } from '../storage/storage.ts';
 import { Eraser } from './erase-deleted-data.ts';
-import { Spiller } from './spiller.ts';
 import { FullNode } from './full-disk-or-memory.ts';
 import { GroupMaker } from './group-maker.ts';
 import { type AnyGroup, Groups } from './groups.ts';
@@ -15,7 +14,6 @@ import { TurnLoop } from './loop/turn-loop.ts';
 import type { MapHooks } from './map-group.ts';
 import { HostMapPort } from './map-port.ts';
 import type { PartitionHooks } from './partition-group.ts';
-import { Quotas } from './space-quotas.ts';
 import { GroupStarter, mapStart } from './recovery/group-starter.ts';
 import type { OpenedData } from './recovery/recovery.ts';
 import { Repairer } from './repair/repairer.ts';
@@ -26,6 +24,8 @@ import { SnapshotInstaller } from './snapshots/snapshot-installer.ts';
 import { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
 import type { SnapshotSender } from './snapshots/snapshot-sender.ts';
 import { Snapshotter } from './snapshots/snapshotter.ts';
+import { Quotas } from './space-quotas.ts';
+import { Spiller } from './spiller.ts';
 
 export interface HostParts {
   readonly storage: Storage;

@@ -1,6 +1,6 @@
 import type { Fifo } from '@tuplet/proto';
 import { DecodeError, hash64, type Writer } from '@tuplet/proto';
-import type { LogIndex, TimestampMs, Term } from '../../base/ids.ts';
+import type { LogIndex, Term, TimestampMs } from '../../base/ids.ts';
 import { decodeMessage, encodeMessage } from '../../base/wire-fields.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';

@@ -8,16 +8,16 @@ import type {
   RouterId,
   SessionId,
   SpaceId,
-  TimestampMs,
   Term,
+  TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
 import type { Outcome } from '../../core/partition/outcome.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { noRow } from '../../core/partition/tuples/rows.ts';
+import { beginWork } from '../../core/partition-leader/comparison-budget.ts';
 import { Leader } from '../../core/partition-leader/leader.ts';
 import type { LeaderPorts, MapInfo } from '../../core/partition-leader/ports.ts';
-import { beginWork } from '../../core/partition-leader/comparison-budget.ts';
 import type {
   Answer,
   BetweenLeaders,
@@ -37,8 +37,8 @@ import {
 } from './group.ts';
 import { Inbox, type InboxTotal } from './loop/dispatcher.ts';
 import type { Slice } from './loop/slice.ts';
-import { Proposed, type Quotas } from './space-quotas.ts';
 import type { Replica } from './replica.ts';
+import { Proposed, type Quotas } from './space-quotas.ts';
 
 /** Callbacks from a partition to its host. */
 export interface PartitionHooks {
@@ -345,7 +345,9 @@ export class PartitionGroup extends Group<Command, Outcome> {
     if (command.kind !== 'expire' || command.tuples.length > 0) return false;
     const { eventLog, requests, sessions, finished } = this.#state;
     const dueMs = Math.min(requests.forgetMs, sessions.oldestResultMs);
-    return eventLog.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > timestampMs;
+    return (
+      eventLog.bytes === 0 && dueMs === Number.POSITIVE_INFINITY && finished.dueMs > timestampMs
+    );
   }
 
   protected override applyCommand(

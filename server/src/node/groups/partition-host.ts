@@ -1,6 +1,13 @@
 import type { Cancel } from '../../base/environment.ts';
 import type { FileAddress } from '../../base/file-address.ts';
-import type { GroupId, LogIndex, PartitionId, RouterId, TimestampMs, Term } from '../../base/ids.ts';
+import type {
+  GroupId,
+  LogIndex,
+  PartitionId,
+  RouterId,
+  Term,
+  TimestampMs,
+} from '../../base/ids.ts';
 import { logSegmentBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { LeaderStats } from '../../core/partition-leader/leader.ts';
@@ -357,7 +364,9 @@ export class PartitionHost {
   }
 
   /** The clocks of the partitions that this node leads, at a monotonic time. */
-  clocks(nowMs: number): readonly { readonly partition: PartitionId; readonly clockMs: TimestampMs }[] {
+  clocks(
+    nowMs: number,
+  ): readonly { readonly partition: PartitionId; readonly clockMs: TimestampMs }[] {
     return this.#parts.groups.partitions
       .filter((group) => group.epoch !== undefined)
       .map((group) => ({ partition: group.partition, clockMs: group.timestampMs(nowMs) }));

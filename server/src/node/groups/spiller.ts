@@ -12,7 +12,7 @@ import type { Row } from '../../core/partition/tuples/rows.ts';
 import { FileDamaged } from '../storage/damage.ts';
 import { FileWriter, packRecord, type StoredFile } from '../storage/file-store.ts';
 import { diskFullRetryMs } from '../storage/segments.ts';
-import { spillBlocks, fullestHistory } from './history-spiller.ts';
+import { fullestHistory, spillBlocks } from './history-spiller.ts';
 import type { HostOptions } from './host-options.ts';
 import type { HostParts } from './host-parts.ts';
 import type { PartitionGroup } from './partition-group.ts';

@@ -11,7 +11,7 @@ import type { EventsOutcome, Listing } from '../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import type { EventHost } from '../peer-rpc/handlers.ts';
 import type { PeerRpc } from '../peer-rpc/peer-rpc.ts';
-import { type EventsBounds, type EventReader, positionMax } from './event-sources.ts';
+import { type EventReader, type EventsBounds, positionMax } from './event-sources.ts';
 import type { IndexAnswer } from './replica-ages.ts';
 
 /** Pause before a node asks for events again if no replica was available, in ms. */
@@ -64,12 +64,7 @@ export class ClusterEventReader implements EventReader {
   #attempt = 0;
   #isClosed = false;
 
-  constructor(
-    sources: EventsSources,
-    partition: PartitionId,
-    wake: () => void,
-    pageBytes: number,
-  ) {
+  constructor(sources: EventsSources, partition: PartitionId, wake: () => void, pageBytes: number) {
     this.#sources = sources;
     this.#partition = partition;
     this.#pageBytes = pageBytes;

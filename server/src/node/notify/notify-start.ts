@@ -11,7 +11,7 @@ import { type Failure, invalid, isFailure } from '../router/failure.ts';
 import type { SpaceRef } from '../router/request.ts';
 import type { SpaceDirectory } from '../router/routing.ts';
 import { allListed, decodeCursor, type Place } from './cursor.ts';
-import type { EventSources, EventsBounds, EventReader } from './event-sources.ts';
+import type { EventReader, EventSources, EventsBounds } from './event-sources.ts';
 import {
   cursorCompacted,
   eventsUnavailable,
@@ -77,7 +77,11 @@ export function openNotify(
     return;
   }
   const { template, partitions } = target;
-  const places = placesOf(request, { clusterId: eventSources.clusterId, space: space.id, partitions });
+  const places = placesOf(request, {
+    clusterId: eventSources.clusterId,
+    space: space.id,
+    partitions,
+  });
   if (isFailure(places)) {
     opened(places);
     return;

@@ -21,7 +21,7 @@ import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
 import { allListed, encodeCursor, type Place } from './cursor.ts';
-import { type EventSources, type EventReader, positionMax } from './event-sources.ts';
+import { type EventReader, type EventSources, positionMax } from './event-sources.ts';
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
 const notifyPollsMax = 1_000;
@@ -253,7 +253,10 @@ export class NotifyStream {
         const label = labelOf(record);
         // Check only once per revision and page whether a cursor is needed.
         const canProceed = at > 0 && label.place.revision === reading.place.revision;
-        if (!canProceed && this.#cursorComesBefore(reading, revisionEvents(records, at), events.length))
+        if (
+          !canProceed &&
+          this.#cursorComesBefore(reading, revisionEvents(records, at), events.length)
+        )
           return bytes;
         bytes += this.#pass(reading, label, record, events);
         if (reading.heldIsLast) return bytes;

@@ -102,7 +102,11 @@ export function rejectionOfHello(
 }
 
 /** Checks that the right node has answered. Returns undefined if it has. */
-export function rejectionOfWelcome(welcome: Welcome, meant: NodeId, self: Self): Rejection | undefined {
+export function rejectionOfWelcome(
+  welcome: Welcome,
+  meant: NodeId,
+  self: Self,
+): Rejection | undefined {
   const cluster =
     clusterRejection(welcome.cluster, self.cluster) ??
     levelRejection(`node ${welcome.node}`, welcome, self);

@@ -1,6 +1,6 @@
 import { Metadata, type ServerInterceptor, type StatusObject, status } from '@grpc/grpc-js';
-import { joinPath, linkPath, rejectionTrailer, sendSnapshotPath } from './peer-service.ts';
 import type { Rejection } from './handshake.ts';
+import { joinPath, linkPath, rejectionTrailer, sendSnapshotPath } from './peer-service.ts';
 import { type GrpcCall, takeCalls } from './raw-grpc-calls.ts';
 
 /** Events for the owner of a call. */

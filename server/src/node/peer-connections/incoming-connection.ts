@@ -3,11 +3,11 @@
 import { status } from '@grpc/grpc-js';
 import type { NodeId } from '../../base/ids.ts';
 import type { Hello } from '../../schema/gen/peer.ts';
+import { type Rejection, rejectionOfError } from './handshake.ts';
 import type { IncomingCall } from './incoming-call.ts';
 import { IncomingSnapshot, type TakeSnapshot } from './incoming-snapshot.ts';
 import { type Lane, lanes, snapshotLane } from './lane.ts';
 import { readFrames } from './peer-codec.ts';
-import { type Rejection, rejectionOfError } from './handshake.ts';
 
 /** Events for the owner of a connection. */
 interface IncomingPorts {

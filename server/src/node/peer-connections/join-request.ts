@@ -4,12 +4,12 @@ import { Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../base/environment.ts';
 import type { JoinRequest, JoinResponse } from '../../schema/gen/peer.ts';
 import { dialFailure } from './dial-failure.ts';
+import { rejectionReasons } from './handshake.ts';
 import { openChannel } from './peer-client.ts';
 import { decodeJoinResponse, encodeJoinRequest } from './peer-codec.ts';
 import type { PeerCredentials } from './peer-credentials.ts';
 import { linkJoinMs } from './peer-server.ts';
 import { joinPath, rejectionTrailer } from './peer-service.ts';
-import { rejectionReasons } from './handshake.ts';
 
 /** The outcome of asking one node. */
 export type JoinOutcome =
@@ -69,7 +69,8 @@ function outcomeOf(
     }
   }
   const reason = metadata.get(rejectionTrailer)[0];
-  const isRejected = code === status.FAILED_PRECONDITION && rejectionReasons.some((r) => r === reason);
+  const isRejected =
+    code === status.FAILED_PRECONDITION && rejectionReasons.some((r) => r === reason);
   return isRejected
     ? { kind: 'rejected', message: details }
     : { kind: 'unavailable', message: dialFailure(details, kind !== 'insecure') };

@@ -6,13 +6,13 @@ import { addressOf } from '../../base/address.ts';
 import { keepalive } from '../../base/limits.ts';
 import type { Hello, Welcome } from '../../schema/gen/peer.ts';
 import { dialFailure } from './dial-failure.ts';
+import { type Rejection, rejectionOfError, rejectionReasons } from './handshake.ts';
 import { Lane, type LaneRules, lanes, snapshotLane } from './lane.ts';
 import { LaneQueue } from './lane-queue.ts';
 import { OutgoingCall, type OutgoingEvents } from './outgoing-call.ts';
 import { decodeWelcome, encodeHello, writeFrames } from './peer-codec.ts';
 import { channelCredentials, type PeerCredentials, socketFolderOf } from './peer-credentials.ts';
 import { linkPath, rejectionTrailer, sendSnapshotPath } from './peer-service.ts';
-import { type Rejection, rejectionOfError, rejectionReasons } from './handshake.ts';
 
 /** Options for grpc-js. Times are in ms. */
 const channelOptions: ChannelOptions = {

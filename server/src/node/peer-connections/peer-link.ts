@@ -4,12 +4,12 @@ import type { NodeId } from '../../base/ids.ts';
 import { heartbeatMsMax, raftTickMs } from '../../base/limits.ts';
 import { electionTicks } from '../../core/raft/options.ts';
 import type { Hello, Welcome } from '../../schema/gen/peer.ts';
+import { type Rejection, rejectionOfWelcome, type Self } from './handshake.ts';
 import type { IncomingConnection } from './incoming-connection.ts';
 import type { Lane, LaneRules } from './lane.ts';
 import { OutgoingSnapshots, type SnapshotEnd, type SnapshotSource } from './outgoing-snapshot.ts';
 import { type DialEnd, Dialled } from './peer-client.ts';
 import type { PeerCredentials } from './peer-credentials.ts';
-import { type Rejection, rejectionOfWelcome, type Self } from './handshake.ts';
 
 /** Maximum pause between two attempts, in ms. A peer that returns is connected within this time. */
 const linkBackOffMaxMs = 1_000;
@@ -418,7 +418,8 @@ export class PeerLink {
     // At the other addresses of a peer, it is normal that another node answers.
     const isSearching = isWrongPlace && this.#address !== this.#named[0];
     this.#tryElsewhere();
-    if (!isSearching && this.#isNews(rejection.message)) this.#ports.onRejected?.(this.node, rejection);
+    if (!isSearching && this.#isNews(rejection.message))
+      this.#ports.onRejected?.(this.node, rejection);
     if (!isExpelled) return;
     const nowMs = this.#ports.clock.monotonicMs();
     this.#expelledSinceMs ??= nowMs;

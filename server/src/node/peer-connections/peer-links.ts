@@ -3,6 +3,7 @@ import type { Cancel } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { NodeId } from '../../base/ids.ts';
 import type { Hello, JoinRequest } from '../../schema/gen/peer.ts';
+import { type Rejection, rejectionOfHello, type Self, type Standing } from './handshake.ts';
 import type { IncomingConnection } from './incoming-connection.ts';
 import { type Lane, type LaneRules, laneRules } from './lane.ts';
 import type { SnapshotEnd } from './outgoing-snapshot.ts';
@@ -15,7 +16,6 @@ import {
   type Places,
 } from './peer-link.ts';
 import { type JoinVerdict, PeerServer } from './peer-server.ts';
-import { type Rejection, rejectionOfHello, type Self, type Standing } from './handshake.ts';
 import type { SocketListeners } from './socket-listeners.ts';
 
 /**

@@ -18,6 +18,7 @@ import type {
   Welcome,
 } from '../../schema/gen/peer.ts';
 import { ConnectionLimit } from './connection-limit.ts';
+import { type Rejection, rejectionOfError } from './handshake.ts';
 import { type IncomingCall, peerInterceptor } from './incoming-call.ts';
 import { IncomingConnection } from './incoming-connection.ts';
 import { lanes, snapshotLane } from './lane.ts';
@@ -31,8 +32,7 @@ import {
 } from './peer-codec.ts';
 import { type PeerCredentials, socketFolderOf } from './peer-credentials.ts';
 import { peerService } from './peer-service.ts';
-import { type Rejection, rejectionOfError } from './handshake.ts';
-import type { ListenOptions, SocketListeners, SocketListener } from './socket-listeners.ts';
+import type { ListenOptions, SocketListener, SocketListeners } from './socket-listeners.ts';
 
 /**
  * Timeout of a join request, in ms. The cluster map must change before the answer, which can take
@@ -218,7 +218,11 @@ export class PeerServer {
 
   #reject(call: IncomingCall, rejection: Rejection, hello: Hello | undefined): void {
     call.reject(rejection);
-    this.#options.onRejected(rejection, hello, this.#seats.get(call.peer)?.socket.remoteAddress ?? '');
+    this.#options.onRejected(
+      rejection,
+      hello,
+      this.#seats.get(call.peer)?.socket.remoteAddress ?? '',
+    );
   }
 
   /** Adds a stream to its connection. Returns a rejection if it does not belong there. */

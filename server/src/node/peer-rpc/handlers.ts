@@ -132,7 +132,10 @@ function answerEvents(
       answer(undefined);
       return true;
     }
-    const found = readNext(host.stateOfPartition(partition), after, listing, [notifyEventsMax, bytes]);
+    const found = readNext(host.stateOfPartition(partition), after, listing, [
+      notifyEventsMax,
+      bytes,
+    ]);
     if (found.kind === 'events' && found.records.length === 0 && !isLast) return false;
     answer({ kind: 'read-events', outcome: found });
     return true;

@@ -7,7 +7,7 @@ import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type { MapCommand } from '../../schema/gen/map.ts';
 import type { MapAnswer } from '../groups/map-group.ts';
 import type { MapPort } from '../groups/map-port.ts';
-import type { Found, RpcRequestOf, PeerRpc } from './peer-rpc.ts';
+import type { Found, PeerRpc, RpcRequestOf } from './peer-rpc.ts';
 
 /**
  * Timeout of a change of the cluster map, in ms. Includes the search for the map's leader. Same as

@@ -1,11 +1,11 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { NodeId } from '../../base/ids.ts';
 import type {
-  RpcCall,
   CoordinationItem,
+  Reply,
+  RpcCall,
   RpcRequest,
   RpcResponse,
-  Reply,
 } from '../../schema/gen/coordination.ts';
 
 /**

@@ -4,7 +4,7 @@ import type { NodeId, PartitionId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { type Failure, noLeader } from '../router/failure.ts';
-import type { Found, RpcRequestOf, PeerRpc } from './peer-rpc.ts';
+import type { Found, PeerRpc, RpcRequestOf } from './peer-rpc.ts';
 
 /**
  * How long a node can take to begin its part, in ms. Shorter than the others wait for it

@@ -23,19 +23,18 @@ import {
 } from '../../schema/gen/coordination.ts';
 import { writeMapCommand } from '../../schema/gen/map.ts';
 import { levelProblem } from '../../schema/levels.ts';
-import { type Failure, invalid } from '../router/failure.ts';
-import type { Partitions } from '../router/router.ts';
+import type { PartitionHost } from '../groups/partition-host.ts';
+import type { Peers } from '../groups/peers.ts';
+import { historyPage, type PageRequest } from '../job-history/history-page.ts';
+import { ClusterEventSources } from '../notify/cluster-event-sources.ts';
+import type { EventSources } from '../notify/event-sources.ts';
 import { BatchWriter, readBatch } from '../peer-connections/batch.ts';
 import { coordinationBatch } from '../peer-connections/coordination-batch.ts';
 import { Lane } from '../peer-connections/lane.ts';
 import { PayloadMemory } from '../peer-connections/payload-memory.ts';
 import type { PeerLinks } from '../peer-connections/peer-links.ts';
 import { raftBatch } from '../peer-connections/raft-codec.ts';
-import type { PartitionHost } from '../groups/partition-host.ts';
-import type { Peers } from '../groups/peers.ts';
-import { historyPage, type PageRequest } from '../job-history/history-page.ts';
-import { ClusterEventSources } from '../notify/cluster-event-sources.ts';
-import type { EventSources } from '../notify/event-sources.ts';
+import { GroupReads, stateAt } from '../peer-rpc/group-reads.ts';
 import {
   type AnsweringHost,
   type AnswersOptions,
@@ -43,12 +42,13 @@ import {
   noDetails,
   type StatusDetails,
 } from '../peer-rpc/handlers.ts';
-import { GroupReads, stateAt } from '../peer-rpc/group-reads.ts';
 import { MapClient } from '../peer-rpc/map-client.ts';
 import { type AnswerTo, PeerRpc } from '../peer-rpc/peer-rpc.ts';
 import { snapshotCluster } from '../peer-rpc/snapshot-cluster.ts';
-import { Directory } from './peer-directory.ts';
+import { type Failure, invalid } from '../router/failure.ts';
+import type { Partitions } from '../router/router.ts';
 import { FrameBatcher, type OutboxLinks } from './frame-batcher.ts';
+import { Directory } from './peer-directory.ts';
 import { framedChunks, readChunks } from './snapshot-stream.ts';
 
 /**

@@ -1,9 +1,9 @@
 import { NumberMap, type Template } from '@tuplet/proto';
 import type { CallId, SpaceId } from '../../base/ids.ts';
-import type { Account, Use } from './user-account.ts';
 import type { Call } from './call.ts';
 import type { Failure } from './failure.ts';
 import type { AnswerListener, Request } from './request.ts';
+import type { Account, Use } from './user-account.ts';
 
 /** How many groups of waiting calls a node reports to operators, the oldest first. */
 const waitingGroupsMax = 100;

@@ -9,14 +9,14 @@ import type {
   PartitionId,
   Sequence,
   SessionId,
-  TimestampMs,
   Term,
+  TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
 import type { ReaderOperation, ReadersAnswer, SearchPlan } from '../../schema/gen/coordination.ts';
 import type {
-  ClaimTarget,
   ClaimOptions,
+  ClaimTarget,
   JoinedClaims,
   Original,
   RequestOperation,
@@ -355,7 +355,11 @@ export type Answer =
       /** For a count that `explains`: the searches of all partitions. */
       readonly searches?: readonly PartitionSearch[];
     }
-  | { readonly kind: 'renewed'; readonly found: boolean; readonly leaseEndMs: TimestampMs | undefined }
+  | {
+      readonly kind: 'renewed';
+      readonly found: boolean;
+      readonly leaseEndMs: TimestampMs | undefined;
+    }
   /** cancel. */
   | { readonly kind: 'removed'; readonly found: boolean }
   | { readonly kind: 'settled'; readonly lost: readonly number[] }

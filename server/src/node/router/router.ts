@@ -11,10 +11,9 @@ import {
   type SpaceId,
   type Term,
 } from '../../base/ids.ts';
-import { holdPollMs, holdMsMax, openBytesMax, workerBytesMax } from '../../base/limits.ts';
+import { holdMsMax, holdPollMs, openBytesMax, workerBytesMax } from '../../base/limits.ts';
 import { messageBytes } from '../../core/partition-leader/message-bytes.ts';
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
-import type { Use } from './user-account.ts';
 import type { Call } from './call.ts';
 import { type CallMaker, makeCall } from './calls.ts';
 import { type Failure, isFailure, noLeader, noMapLeader } from './failure.ts';
@@ -25,6 +24,7 @@ import { LeaderNews } from './leader-changes.ts';
 import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
 import { type Answer, type AnswerListener, type Request, requestBytes } from './request.ts';
 import { type MapView, SpaceDirectory } from './routing.ts';
+import type { Use } from './user-account.ts';
 
 /**
  * Maximum number of open calls of a router, including waiting ones. Each needs 1.5 KiB, so all of
@@ -248,7 +248,9 @@ export class Router {
     // The tuples would only be copied, and then dropped.
     const findsTuples = request.kind === 'read' || request.kind === 'take';
     const unread = findsTuples ? account.rejection('answers') : undefined;
-    return unread ?? account.rejection(useOf(request), request.kind === 'settle' ? 'high' : 'normal');
+    return (
+      unread ?? account.rejection(useOf(request), request.kind === 'settle' ? 'high' : 'normal')
+    );
   }
 
   /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */

@@ -25,6 +25,7 @@ import {
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { SpaceId } from '../../base/ids.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
+import type { MapPort } from '../groups/map-port.ts';
 import { isFailure } from '../router/failure.ts';
 import type {
   Answer,
@@ -35,7 +36,6 @@ import type {
   SpaceRef,
 } from '../router/request.ts';
 import type { Router } from '../router/router.ts';
-import type { MapPort } from '../groups/map-port.ts';
 import { nextRunMs, problemIn, scheduleBytesMax, scheduleOf } from './schedule.ts';
 
 /** If a node fails during a run, another one repeats it after this time, in ms. */

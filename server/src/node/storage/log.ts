@@ -4,8 +4,8 @@
  * DESIGN.md.
  */
 import { assert, present } from '../../base/assert.ts';
-import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { Durations } from '../../base/durations.ts';
+import type { Clock, Disk, Random } from '../../base/environment.ts';
 import type { GroupId, LogIndex } from '../../base/ids.ts';
 import { frameBytesMax, groupMax, logPayloadBytesMax } from '../../base/limits.ts';
 import type { Entry } from '../../core/raft/message.ts';

@@ -3,7 +3,13 @@
  * written up to the full size, then the file gets its name. It is used when both are on disk.
  */
 import { assert, present } from '../../base/assert.ts';
-import { type Cancel, type Clock, type Disk, DiskError, type DiskFile } from '../../base/environment.ts';
+import {
+  type Cancel,
+  type Clock,
+  type Disk,
+  DiskError,
+  type DiskFile,
+} from '../../base/environment.ts';
 
 /** Number of spare segments: the next one, and one more in case the disk becomes full. */
 const logSparesTarget = 2;

@@ -2,7 +2,13 @@
  * A file of zeros that reserves disk space. On a full disk, it is shortened step by step to make
  * room for snapshots.
  */
-import { type Cancel, type Clock, type Disk, DiskError, type DiskFile } from '../../base/environment.ts';
+import {
+  type Cancel,
+  type Clock,
+  type Disk,
+  DiskError,
+  type DiskFile,
+} from '../../base/environment.ts';
 import { diskFullRetryMs, removeIfThere, zeros } from './segments.ts';
 
 /** On a full disk, a snapshot uses the reserved space in parts of this size, in bytes. */

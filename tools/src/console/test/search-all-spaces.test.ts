@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import type { Client, Space } from '@tuplet/client';
 import test from 'ava';
 import { storyOf } from '../../commands/job-command.ts';
-import { everywhereCalls } from '../search-all-spaces.ts';
 import type { SearchResolver } from '../search.ts';
+import { everywhereCalls } from '../search-all-spaces.ts';
 
 interface Speeds {
   /** Whether the server answers reads. It sends no events in either case. */

@@ -7,7 +7,14 @@ import { join } from 'node:path';
 import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { encodeTuple, errorRow } from '@tuplet/proto';
 import test from 'ava';
-import type { LogIndex, NodeId, PartitionId, Slot, TimestampMs, TupleId } from '../../../base/ids.ts';
+import type {
+  LogIndex,
+  NodeId,
+  PartitionId,
+  Slot,
+  TimestampMs,
+  TupleId,
+} from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { ClusterMap } from '../../../core/cluster/cluster-map.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';

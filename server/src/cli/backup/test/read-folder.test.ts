@@ -110,7 +110,8 @@ async function backedUp(
 
 test('a backup from a folder has the newest snapshot and all entries, and changes nothing', async (t) => {
   const data = await nodeFolder(t, async (storage, append) => {
-    for (const group of [map, first, 2 as GroupId]) await append(bootstrapWrite(group, 1, initialMembers));
+    for (const group of [map, first, 2 as GroupId])
+      await append(bootstrapWrite(group, 1, initialMembers));
     await append(bootstrapped());
     for (const index of [4, 5]) await append(written(index));
     const state = new PartitionState({ partition: first });
@@ -137,7 +138,8 @@ test('a backup from a folder has the newest snapshot and all entries, and change
 
 test('after the level was lowered, a backup from a folder contains the data that needs the higher one', async (t) => {
   const data = await nodeFolder(t, async (_storage, append) => {
-    for (const group of [map, first, 2 as GroupId]) await append(bootstrapWrite(group, 1, initialMembers));
+    for (const group of [map, first, 2 as GroupId])
+      await append(bootstrapWrite(group, 1, initialMembers));
     await append(bootstrapped());
     await append(logged(4, { kind: 'know', session: away }));
     await append(written(5));
@@ -171,7 +173,8 @@ test('a missing partition is only accepted explicitly, and the empty one repeats
 
 test('damaged data, and tuples whose space is not known yet, are only left out explicitly', async (t) => {
   const data = await nodeFolder(t, async (_, append) => {
-    for (const group of [map, first, 2 as GroupId]) await append(bootstrapWrite(group, 1, initialMembers));
+    for (const group of [map, first, 2 as GroupId])
+      await append(bootstrapWrite(group, 1, initialMembers));
     await append(bootstrapped());
     for (const [index, space] of [[4], [5, 99], [6], [7]] as const)
       await append(written(index, space));
@@ -195,6 +198,8 @@ test('a folder that is in use, has no data or no cluster map is rejected', async
   await t.throwsAsync(backedUp(t, data), {
     message: `data folder ${data}: it contains no log and no snapshots`,
   });
-  const young = await nodeFolder(t, (_, append) => append(bootstrapWrite(first, 1, initialMembers)));
+  const young = await nodeFolder(t, (_, append) =>
+    append(bootstrapWrite(first, 1, initialMembers)),
+  );
   await t.throwsAsync(backedUp(t, young), { message: /has no cluster map/ });
 });

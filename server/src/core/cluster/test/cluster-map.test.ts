@@ -37,11 +37,19 @@ const byUser: RoutingRule = {
   moreTags: [],
 };
 
-function apply(map: ClusterMap, command: MapCommand, timestampMs = map.timestampMs + 1): MapOutcome {
+function apply(
+  map: ClusterMap,
+  command: MapCommand,
+  timestampMs = map.timestampMs + 1,
+): MapOutcome {
   // Encodes and decodes the command, as a replica would.
   const entry = decodeMessage(
     readMapEntry,
-    encodeMessage(writeMapEntry, { level: levels.levelMax, timestampMs: timestampMs as TimestampMs, command }),
+    encodeMessage(writeMapEntry, {
+      level: levels.levelMax,
+      timestampMs: timestampMs as TimestampMs,
+      command,
+    }),
   );
   return map.apply((map.appliedIndex + 1) as LogIndex, entry);
 }

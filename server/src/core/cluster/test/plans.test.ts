@@ -72,7 +72,9 @@ test('initial members get equal shares, in different zones if possible', (t) => 
       const places = placeInitialReplicas(initialMembers, partitions, count);
       const size = Math.min(count, initialMembers.length);
       t.true(places.every((nodes) => new Set(nodes).size === size));
-      const load = initialMembers.map(({ id }) => places.filter((nodes) => nodes.includes(id)).length);
+      const load = initialMembers.map(
+        ({ id }) => places.filter((nodes) => nodes.includes(id)).length,
+      );
       const isEven = new Set(zones).size <= 1;
       if (isEven) t.true(spreadOf(load) <= 1, `zones ${zones}, replicas per node ${load}`);
       const zonesMost = Math.min(size, new Set(zones).size);

@@ -193,8 +193,7 @@ export class FairLine {
     const { tuples } = this.#state;
     const counter = tuples.rows.counter(row);
     if (this.#inProgress.has(counter)) return this.#inProgress.get(counter);
-    const tenant =
-      knownTenant ?? tenantOf(tuples.bytesWith(row, [0, this.rule.by]), this.rule);
+    const tenant = knownTenant ?? tenantOf(tuples.bytesWith(row, [0, this.rule.by]), this.rule);
     if (tenant === undefined) return undefined;
     this.#inProgress.set(counter, tenant);
     this.#count(tenant, 1);
@@ -234,8 +233,7 @@ export class FairLine {
       // A tuple that was replaced is listed again.
       const isSure = !this.#hasReplaced && queue.tenant !== others;
       const tenant = isSure ? queue.tenant : this.#tenantOfMatch(row);
-      if (tenant === undefined || (tenant !== queue.tenant && queue.tenant !== others))
-        continue;
+      if (tenant === undefined || (tenant !== queue.tenant && queue.tenant !== others)) continue;
       this.#wasNewcomer = isNewcomer;
       this.begin(row, tenant);
       // `begin` has moved the queue of the tenant.

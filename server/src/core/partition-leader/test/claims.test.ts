@@ -401,7 +401,9 @@ test('a repeated call whose results have arrived is answered, however many calls
     claim(here, session, sequence);
     const { id: tuple, revision } = claimed(here);
     const outboxMessages = [{ partition: partition as PartitionId, tuples: [newTuple('far', 1)] }];
-    const claims = [{ tuple, revision, settlement: { ...complete(), outboxMessages } as Settlement }];
+    const claims = [
+      { tuple, revision, settlement: { ...complete(), outboxMessages } as Settlement },
+    ];
     const change = { kind: 'settle', space: testSpace, claims } as const;
     return mutate(here, operation(session, sequence + 2), change);
   };

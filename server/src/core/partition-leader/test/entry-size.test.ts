@@ -178,7 +178,10 @@ for (const end of ['they are completed', 'their session ends', 'their space is d
     const ready: number[] = [];
     group.onApplied = () => ready.push(group.state.tuples.counts().ready);
     if (end === 'they are completed')
-      t.is(settle(group, keys, { kind: 'complete', tuples: [], outboxMessages: [] }), 'REQUEST_TOO_LARGE');
+      t.is(
+        settle(group, keys, { kind: 'complete', tuples: [], outboxMessages: [] }),
+        'REQUEST_TOO_LARGE',
+      );
     else {
       const drop = { kind: 'drop-space', space: testSpace } as const;
       applyDirectly(group, end === 'their session ends' ? { kind: 'end', session } : drop);

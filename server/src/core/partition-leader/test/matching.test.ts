@@ -7,9 +7,9 @@ import { limits } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Row } from '../../partition/tuples/rows.ts';
 import type { TupleStore } from '../../partition/tuples/tuple-store.ts';
+import { beginWork } from '../comparison-budget.ts';
 import { TupleIndex } from '../search/tuple-index.ts';
 import { type Waiting, WaitingIndex } from '../waiting-index.ts';
-import { beginWork } from '../comparison-budget.ts';
 import {
   any,
   applyDirectly,

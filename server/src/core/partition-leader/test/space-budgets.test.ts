@@ -78,7 +78,11 @@ test('over the budget, each session can still make one small change at a time [1
   t.is(send(group, [other, 1, 1], increment('large')), 'SESSION_BUSY');
   t.is(send(group, [other, 2, 1], increment('small')), 'SESSION_BUSY');
   t.is(send(group, [other, 2, 2], increment('small')), 'result');
-  t.is(send(group, [filler, 1, 1], increment('large')), 'result', 'its low watermark must be able to rise');
+  t.is(
+    send(group, [filler, 1, 1], increment('large')),
+    'result',
+    'its low watermark must be able to rise',
+  );
   t.is(send(group, [filler, 11, 11], increment('large')), 'result');
   t.is(send(group, [other, 3, 2], increment('large')), 'result');
 });

@@ -22,8 +22,8 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  TimestampMs,
   Term,
+  TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
@@ -49,9 +49,9 @@ import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { levels } from '../../../schema/levels.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
+import { beginWork } from '../comparison-budget.ts';
 import { Leader } from '../leader.ts';
 import type { LeaderPorts, MapInfo, Settle } from '../ports.ts';
-import { beginWork } from '../comparison-budget.ts';
 
 export const testSpace: SpaceId = 1 as SpaceId;
 export const testSlot: Slot = 7 as Slot;
@@ -288,7 +288,10 @@ export function deliverBetween(...groups: readonly TestingPartition[]): void {
 /** Adds an entry to the log that no call has requested. */
 export function applyDirectly(group: TestingPartition, command: Command): void {
   const index = (group.state.appliedIndex + group.pending.length + 1) as LogIndex;
-  group.pending.push({ index, entry: { level: levels.levelMax, timestampMs: group.timestampMs, command } });
+  group.pending.push({
+    index,
+    entry: { level: levels.levelMax, timestampMs: group.timestampMs, command },
+  });
   group.settle();
 }
 

@@ -31,7 +31,10 @@ export const loggedEventKinds = {
 } as const;
 
 const kindOf = new Map<number, LoggedEventKind>(
-  (Object.keys(loggedEventKinds) as LoggedEventKind[]).map((kind) => [loggedEventKinds[kind], kind]),
+  (Object.keys(loggedEventKinds) as LoggedEventKind[]).map((kind) => [
+    loggedEventKinds[kind],
+    kind,
+  ]),
 );
 
 // Offsets of the fields in an event. For a value with more than 32 bits, `…High` contains the upper

@@ -21,12 +21,12 @@ import {
   encodeEvent,
   eventBytes,
   eventHeadBytes,
-  loggedEventKinds,
+  eventTimestampMs,
   lastFlagAt,
+  loggedEventKinds,
   placeOf,
   putEvent,
   readHead,
-  eventTimestampMs,
 } from './event-codec.ts';
 import type { NamedReaders } from './named-readers.ts';
 
@@ -275,19 +275,31 @@ export class EventLog {
           'the last event of a revision must be marked',
         );
       // After the clock was set back, later events can be older than the first one.
-      else assert(event.timestampMs + this.#limits.eventAgeMs > timestampMs, 'old events must be removed');
+      else
+        assert(
+          event.timestampMs + this.#limits.eventAgeMs > timestampMs,
+          'old events must be removed',
+        );
       ended = event.last;
       previous = place;
       count += 1;
     }
     assert(ended, 'the last event of a revision must be marked');
     assert(count === this.#log.count, 'wrong number of events');
-    assert(comparePlaces(previous, this.lastPlace) === 0, 'the event log must end at its last place');
+    assert(
+      comparePlaces(previous, this.lastPlace) === 0,
+      'the event log must end at its last place',
+    );
     assert(this.#log.payloadBytes <= this.#limits.eventBytesMax, 'the event log exceeds its limit');
   }
 
   /** Gives the newest event to named readers. */
-  #offer(kind: LoggedEventKind, { tuples, readers }: EventSource, row: Row, more?: EventMore): void {
+  #offer(
+    kind: LoggedEventKind,
+    { tuples, readers }: EventSource,
+    row: Row,
+    more?: EventMore,
+  ): void {
     const encode = (): Uint8Array => encodeEvent(kind, this.#last, tuples, row, more);
     readers.add(tuples.rows.space(row), loggedEventKinds[kind], tuples.rows.slot(row), encode);
   }

@@ -9,7 +9,7 @@ import type { Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { readersMax, restoredIdsSkipped } from '../../../base/limits.ts';
 import type { CreateReader, ReaderCommand, ReaderOptions } from '../../../schema/gen/log.ts';
 import type { ReaderItem, SavedReader } from '../../../schema/gen/snapshot.ts';
-import { loggedEventKinds, labelOf, slotOf } from './event-codec.ts';
+import { labelOf, loggedEventKinds, slotOf } from './event-codec.ts';
 
 /** Approximate memory of an event without its record, in bytes. It is part of the log format. */
 const eventOverheadBytes = 256;
@@ -190,7 +190,8 @@ export class NamedReaders {
   load(item: ReaderItem): void {
     if (item.kind === 'readers') {
       const kept = noReaders(item);
-      for (const saved of item.readers) kept.readers.set(saved.options.name, new NamedReader(saved));
+      for (const saved of item.readers)
+        kept.readers.set(saved.options.name, new NamedReader(saved));
       this.spaces.set(item.space, kept);
       this.#loading = kept;
       return;
@@ -258,7 +259,12 @@ function create(kept: SpaceReaders, { options, slots }: CreateReader, newId: () 
   if (known !== undefined) remove(kept, known);
   if (kept.readers.size >= readersMax) return;
   const own = { ...options, id: options.id || newId() };
-  const reader = new NamedReader({ options: own, slots, position: kept.counter, overflowed: false });
+  const reader = new NamedReader({
+    options: own,
+    slots,
+    position: kept.counter,
+    overflowed: false,
+  });
   kept.readers.set(options.name, reader);
 }
 

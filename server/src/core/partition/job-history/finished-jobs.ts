@@ -74,7 +74,8 @@ export class FinishedJobs {
   set(options: KeepDoneCommand): void {
     const { timestampMs, dropped } = this.#state;
     const known = this.#spaces.get(options.space);
-    if (dropped.has(options.space) || (known?.options.mapTimestampMs ?? 0) > options.mapTimestampMs) return;
+    if (dropped.has(options.space) || (known?.options.mapTimestampMs ?? 0) > options.mapTimestampMs)
+      return;
     if (options.keepMs === 0) this.drop(options.space);
     else if (known === undefined)
       this.#spaces.set(options.space, new SpaceHistory(options, timestampMs, this.#state));

@@ -305,7 +305,8 @@ export function writeJob(writer: Writer, job: SnapshotJob): void {
 
 /** The outbox messages in the outbox, in order for each receiver. */
 export function* outboxMessageItems({ outbox }: PartitionState): Generator<SnapshotOutboxMessage> {
-  for (const to of outbox.receivers()) for (const outboxMessage of outbox.to(to)) yield { to, outboxMessage };
+  for (const to of outbox.receivers())
+    for (const outboxMessage of outbox.to(to)) yield { to, outboxMessage };
 }
 
 export function writeOutboxMessageItem(writer: Writer, outboxMessage: SnapshotOutboxMessage): void {

@@ -15,8 +15,8 @@ import type {
   SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
-import type { SavedItem } from '../job-history/finished-jobs.ts';
 import { type ByteLogCut, recordsOf, runsOf } from '../events/byte-log.ts';
+import type { SavedItem } from '../job-history/finished-jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { closedOperation, type HomeSession, type KnownSession } from '../sessions.ts';
 import { type PageColumns, pageRows, RowContent, readCell } from '../tuples/rows.ts';

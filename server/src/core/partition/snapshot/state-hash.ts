@@ -82,7 +82,8 @@ export function stateHashOf(state: PartitionState): bigint {
     position += 1;
   }
   for (const job of jobItems(state)) sum.add(0, (writer) => writeJob(writer, job));
-  for (const outboxMessage of outboxMessageItems(state)) sum.add(0, (writer) => writeOutboxMessageItem(writer, outboxMessage));
+  for (const outboxMessage of outboxMessageItems(state))
+    sum.add(0, (writer) => writeOutboxMessageItem(writer, outboxMessage));
   for (const item of state.readers.items()) sum.add(0, (writer) => writeReader(writer, item));
   addHistories(sum, state);
   return sum.value;

@@ -15,8 +15,8 @@ import {
 } from '../../../base/wire-fields.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { stubBytesMax } from '../tuples/stub.ts';
 import { type TupleColumns, tupleStates } from '../tuples/rows.ts';
+import { stubBytesMax } from '../tuples/stub.ts';
 
 type TupleField =
   | 'id'
@@ -104,10 +104,7 @@ export function readTuple(
     throw malformed('the id of a tuple is above the highest id in the header');
   if (tuple.size > 0 !== ((tuple.address ?? tuple.record) !== undefined))
     throw malformed('a tuple has only one of a stub and a record');
-  if (
-    tuple.size > limits.tupleBytesMax ||
-    (tuple.size > 0 && tuple.to - tuple.from > stubBytesMax)
-  )
+  if (tuple.size > limits.tupleBytesMax || (tuple.size > 0 && tuple.to - tuple.from > stubBytesMax))
     throw malformed('a tuple or its stub is too large');
 }
 

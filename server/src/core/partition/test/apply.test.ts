@@ -630,5 +630,8 @@ test('a job has the time of its last failure, also after a snapshot [5.11]', (t)
   const failedAtMs = (state = d.state) => state.described(state.tuples.rowOf(id)).job?.failedAtMs;
   for (const sequence of [1, 2]) crash(sequence);
   t.is(failedAtMs(), d.state.timestampMs);
-  t.is(failedAtMs(loadState([d.state.beginSnapshot().next(1e9) as Uint8Array])), d.state.timestampMs);
+  t.is(
+    failedAtMs(loadState([d.state.beginSnapshot().next(1e9) as Uint8Array])),
+    d.state.timestampMs,
+  );
 });

@@ -3,8 +3,8 @@ import test from 'ava';
 import type { SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { Operation, RequestOperation } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { Driver, home, loadState, replacing, resultIn, tuple } from './testing-driver.ts';
 import { RequestResults } from '../request-results.ts';
+import { Driver, home, loadState, replacing, resultIn, tuple } from './testing-driver.ts';
 
 function request(n: number, space: SpaceId = home): RequestOperation {
   return { kind: 'request', requestId: n.toString(16).padStart(8, '0'), space };

@@ -112,13 +112,25 @@ export class Driver {
 
   receipt(session: SessionId, sequence: number, id: TupleId, lowWatermark = 1): Outcome {
     const receipts = [{ sequence: sequence as Sequence, tuple: id }];
-    return this.do({ kind: 'receipt', session, lowWatermark: lowWatermark as Sequence, receipts, returned: [] });
+    return this.do({
+      kind: 'receipt',
+      session,
+      lowWatermark: lowWatermark as Sequence,
+      receipts,
+      returned: [],
+    });
   }
 
   /** Returns a take, and raises the low watermark. */
   giveBack(session: SessionId, sequence: number, lowWatermark = 1): Outcome {
     const returned = [sequence as Sequence];
-    return this.do({ kind: 'receipt', session, lowWatermark: lowWatermark as Sequence, receipts: [], returned });
+    return this.do({
+      kind: 'receipt',
+      session,
+      lowWatermark: lowWatermark as Sequence,
+      receipts: [],
+      returned,
+    });
   }
 
   end(session: SessionId): Outcome {

@@ -75,7 +75,9 @@ interface ModelTuple {
   group: number;
   /** The values that share its take limit. Undefined if it has none. */
   limitGroup: string | undefined;
-  claim: { session: SessionId | 0; sequence: number; options: ClaimOptions; atMs: TimestampMs } | undefined;
+  claim:
+    | { session: SessionId | 0; sequence: number; options: ClaimOptions; atMs: TimestampMs }
+    | undefined;
   /** The terms of the claim, if the claim ended with its session. */
   lost: ClaimOptions | undefined;
   crashes: number;
@@ -259,7 +261,8 @@ export class StateModel {
     const { session, sequence, lowWatermark } = operation;
     const known = this.known.get(session);
     if (known === undefined) return this.ended.has(session) ? 'ended' : 'unknown-session';
-    const isClosed = sequence < Math.max(known.lowWatermark, lowWatermark) || known.closed.has(sequence);
+    const isClosed =
+      sequence < Math.max(known.lowWatermark, lowWatermark) || known.closed.has(sequence);
     return isClosed ? 'closed' : 'ok';
   }
 
@@ -869,7 +872,11 @@ export class StateModel {
   #know(command: Pick<KnowCommand, 'session'>): Outcome {
     const open = !this.ended.has(command.session);
     if (open && !this.known.has(command.session)) {
-      this.known.set(command.session, { lowWatermark: 1, closed: new Set(), operations: new Map() });
+      this.known.set(command.session, {
+        lowWatermark: 1,
+        closed: new Set(),
+        operations: new Map(),
+      });
     }
     return { kind: 'session', open };
   }
@@ -894,7 +901,8 @@ export class StateModel {
     const home = this.home.get(command.session);
     if (home !== undefined) home.state = 'ended';
     const isMarked = home === undefined || home.touched.has(this.partition);
-    if (isMarked && !this.ended.has(command.session)) this.ended.set(command.session, this.timestampMs);
+    if (isMarked && !this.ended.has(command.session))
+      this.ended.set(command.session, this.timestampMs);
     return { kind: 'done' };
   }
 
@@ -938,7 +946,13 @@ export class StateModel {
     return [...(known?.operations ?? [])].sort(([a], [b]) => a - b);
   }
 
-  #lowWatermark({ session, lowWatermark }: { readonly session: SessionId; readonly lowWatermark: Sequence }): void {
+  #lowWatermark({
+    session,
+    lowWatermark,
+  }: {
+    readonly session: SessionId;
+    readonly lowWatermark: Sequence;
+  }): void {
     const known = this.known.get(session);
     if (known === undefined || lowWatermark <= known.lowWatermark) return;
     known.lowWatermark = lowWatermark;
@@ -999,7 +1013,8 @@ export class StateModel {
       if (tuple.stop !== undefined) tuple.stop.isEnding = true;
       tuple.revision = this.index;
       tuple.claim = { session, sequence, options, atMs: this.timestampMs };
-      tuple.dueMs = options.timeoutMs === undefined ? Infinity : this.timestampMs + options.timeoutMs;
+      tuple.dueMs =
+        options.timeoutMs === undefined ? Infinity : this.timestampMs + options.timeoutMs;
       this.#event('claimed', id);
     }
     this.#record(operation).handed = ids;

@@ -7,8 +7,8 @@ import { assert } from '../../../base/assert.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { TagLoad } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
-import { storedTagBytesMax } from './stub.ts';
 import { noRow, type Row } from './rows.ts';
+import { storedTagBytesMax } from './stub.ts';
 import type { TupleStore } from './tuple-store.ts';
 
 /** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */

@@ -20,11 +20,11 @@ import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { PartitionFiles } from '../file-references.ts';
 import { AgeList } from './age-list.ts';
 import { Deadlines } from './deadlines.ts';
-import { isComplete, matchStub, stubOf, placeholderOf } from './stub.ts';
 import { RowIndex } from './row-index.ts';
 import { noRow, type Row, RowContent, type TupleColumns, TupleRows } from './rows.ts';
 import { rowsByAge } from './rows-by-age.ts';
 import { Slabs } from './slabs.ts';
+import { isComplete, matchStub, placeholderOf, stubOf } from './stub.ts';
 import { TagCounts } from './tag-counts.ts';
 
 /**

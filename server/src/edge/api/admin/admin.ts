@@ -13,11 +13,11 @@ import {
 import * as contract from '@tuplet/proto/contract';
 import { mergeQuotas } from '../../../core/cluster/merge-quotas.ts';
 import { failuresMaxOf, withHistoryOf } from '../../../core/cluster/space-checks.ts';
+import type { MapPort } from '../../../node/groups/map-port.ts';
 import { type Failure, invalid, isFailure, noSpace } from '../../../node/router/failure.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { Router } from '../../../node/router/router.ts';
 import type { SpaceDirectory } from '../../../node/router/routing.ts';
-import type { MapPort } from '../../../node/groups/map-port.ts';
 import type {
   SetQuotasCommand,
   SpaceQuotas,
@@ -27,8 +27,8 @@ import type {
 import { featureLevels } from '../../../schema/levels.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
-import { durationMs, RejectedError, receivedBytes, requestIdOf } from '../decode.ts';
 import { callerOf, clientText } from '../authenticate.ts';
+import { durationMs, RejectedError, receivedBytes, requestIdOf } from '../decode.ts';
 import { failureOf, grpcStatusOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import type { StreamName } from './admin-streams.ts';

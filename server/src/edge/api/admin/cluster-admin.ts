@@ -16,9 +16,9 @@ import {
   reachableProblem,
 } from '../../../core/cluster/nodes.ts';
 import { partitionIds } from '../../../core/cluster/partition-ids.ts';
-import { type Failure, invalid } from '../../../node/router/failure.ts';
-import type { PeerTransport } from '../../../node/peer-transport/peer-transport.ts';
 import type { StatusDetails } from '../../../node/peer-rpc/handlers.ts';
+import type { PeerTransport } from '../../../node/peer-transport/peer-transport.ts';
+import { type Failure, invalid } from '../../../node/router/failure.ts';
 import type { Full, NodeStatus, SpaceLoad } from '../../../schema/gen/coordination.ts';
 import type {
   GroupPlacement,
@@ -76,7 +76,8 @@ export const clusterMethods: AdminMethods<
   },
   setNodeState: async ({ node, state }, { cluster: { peerTransport } }, { changed }) => {
     const command = { kind: 'set-node', node: node as NodeId, state: stateOf(state) } as const;
-    const problem = numberProblem(command.node) ?? reachableProblem(command, peerTransport.reachable());
+    const problem =
+      numberProblem(command.node) ?? reachableProblem(command, peerTransport.reachable());
     if (problem !== undefined) throw new RejectedError(problemFailure(problem));
     const { node: record } = await changeMap(peerTransport, command, 'node');
     changed(`set ${record.name} to ${record.state}`);

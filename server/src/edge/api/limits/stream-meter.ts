@@ -5,9 +5,9 @@
 import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata } from '@grpc/grpc-js';
 import { grpcMessageBytesMax } from '../../../base/limits.ts';
-import type { Account, Use } from '../../../node/router/user-account.ts';
-import type { Failure } from '../../../node/router/failure.ts';
 import type { GrpcCall } from '../../../node/peer-connections/raw-grpc-calls.ts';
+import type { Failure } from '../../../node/router/failure.ts';
+import type { Account, Use } from '../../../node/router/user-account.ts';
 
 /**
  * What an open stream counts without its headers and messages, in bytes. It needs only 20 KiB. Counting

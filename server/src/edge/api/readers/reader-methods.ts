@@ -6,7 +6,7 @@
  */
 import { FieldOffsets, manyMax, matching, matchTuple, type Template } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import type { PartitionId, TimestampMs, Term } from '../../../base/ids.ts';
+import type { PartitionId, Term, TimestampMs } from '../../../base/ids.ts';
 import { nameBytesMax, readersMax, readerTemplateBytesMax } from '../../../base/limits.ts';
 import {
   decodeEvent,
@@ -32,7 +32,9 @@ const heartbeatMs = 5_000;
 const comparedBytesMax = 1_048_576;
 const namePattern = /^\w[\w.:@/-]{0,99}$/;
 const firstPartition = 1 as PartitionId;
-const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter((kind) => kind !== 'changed');
+const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter(
+  (kind) => kind !== 'changed',
+);
 
 /** The client of a call, and how the call reaches partitions. */
 export interface ReaderClient<Message = never> {
@@ -151,7 +153,10 @@ async function create(request: contract.OpenReaderRequest, client: ReaderClient)
   }
   const slots = space.slotsOf(targetOf(client, template).template);
   const kinds = kindBitsOf(request.kinds);
-  const createIn = async (partition: PartitionId, options: ReaderOptions): Promise<ReaderOptions> => {
+  const createIn = async (
+    partition: PartitionId,
+    options: ReaderOptions,
+  ): Promise<ReaderOptions> => {
     const here = slots && { slots: slots.filter((slot) => space.partitionOf(slot) === partition) };
     const { readers } = await client.ask(partition, { kind: 'create', options, slots: here });
     if (readers.length === 0) throw new RejectedError(tooManyReaders(client));

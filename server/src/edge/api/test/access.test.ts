@@ -526,7 +526,9 @@ test('contradictory roles and users are rejected with the fix', async (t) => {
   );
   const expiresAt = new Timestamp(-9_000_000_000_000);
   t.regex(
-    await rejection({ users: [{ name: 'u', roles: [], tokens: [{ ...createToken(), expiresAt }] }] }),
+    await rejection({
+      users: [{ name: 'u', roles: [], tokens: [{ ...createToken(), expiresAt }] }],
+    }),
     /a token of user u has an invalid expiry/,
   );
   t.regex(await rejection({ users: [{ name: 'a,b', roles: [], tokens: [] }] }), /without commas/);

@@ -5,8 +5,8 @@ import test from 'ava';
 import { BareClient } from '../../../../test/gateway/client.ts';
 import { start } from '../../../../test/gateway/start.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
-import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 import { type RunningNode, startNode } from '../../../lifecycle/node.ts';
+import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 
 const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;

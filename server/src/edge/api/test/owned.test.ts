@@ -11,8 +11,8 @@ import { BareClient } from '../../../../test/gateway/client.ts';
 import { adminToken, type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
 import type { NodeId } from '../../../base/ids.ts';
-import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 import { startNode } from '../../../lifecycle/node.ts';
+import { MemoryDisk } from '../../../node/system/memory-disk.ts';
 
 const { methods } = contract.TupleSpaceService;
 const sessions = contract.SessionService.methods;
@@ -149,7 +149,9 @@ test('in a cluster, each node finds out whom a session belongs to', async (t) =>
   const adminTokenFile = join(folder, 'admin-token');
   writeFileSync(adminTokenFile, adminToken);
   const ports = await freePorts(2);
-  const initialMembers = new Map(ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]));
+  const initialMembers = new Map(
+    ports.map((port, at) => [(at + 1) as NodeId, `127.0.0.1:${port}`]),
+  );
   const nodes = await Promise.all(
     [...initialMembers].map(([node, listen]) =>
       startNode({

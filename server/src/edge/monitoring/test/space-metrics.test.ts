@@ -2,9 +2,9 @@ import { connect } from '@tuplet/client';
 import test from 'ava';
 import type { PartitionId, SpaceId } from '../../../base/ids.ts';
 import { loggedEventKinds } from '../../../core/partition/events/event-codec.ts';
+import { startNode } from '../../../lifecycle/node.ts';
 import { hostClock } from '../../../node/system/clock.ts';
 import { MemoryDisk } from '../../../node/system/memory-disk.ts';
-import { startNode } from '../../../lifecycle/node.ts';
 import { collect, metricsText } from '../metric.ts';
 import { type SpaceSources, SpaceTotals, spaceMetrics } from '../space-metrics.ts';
 

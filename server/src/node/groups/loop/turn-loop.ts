@@ -5,12 +5,12 @@ import { raftTickMs, tickMs, turnSliceMs } from '../../../base/limits.ts';
 import { noReplica } from '../../../core/raft/message.ts';
 import { Role } from '../../../core/raft/state.ts';
 import { CommitNotifier } from '../commit-notifier.ts';
+import { FastFailovers } from '../fast-failover.ts';
 import type { AnyGroup } from '../groups.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
 import type { TurnBatch } from '../replica.ts';
-import { FastFailovers } from '../fast-failover.ts';
 import { inTurn, Slice, type Worker } from './slice.ts';
 
 /**

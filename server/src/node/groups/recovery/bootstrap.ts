@@ -36,7 +36,9 @@ export interface Bootstrap {
 export function bootstrapAll(replica: number, nodes: readonly number[]): Bootstrap {
   return {
     replica,
-    initialMembers: nodes.map((id) => initialMemberAt(id as NodeId, `127.0.0.1:${firstPeerPort + id - 1}`)),
+    initialMembers: nodes.map((id) =>
+      initialMemberAt(id as NodeId, `127.0.0.1:${firstPeerPort + id - 1}`),
+    ),
     replicaCount: nodes.length,
   };
 }

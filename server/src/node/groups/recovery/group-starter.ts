@@ -104,10 +104,13 @@ export class GroupStarter {
     const { replica } = this.#bootstrap;
     if (this.isNew) {
       const learners = bootstrapLearners(this.#bootstrap.initialMembers);
-      await this.#durable(bootstrapWrite(mapGroup, replica, this.#initialMembersOf(mapGroup), learners));
+      await this.#durable(
+        bootstrapWrite(mapGroup, replica, this.#initialMembersOf(mapGroup), learners),
+      );
       this.#passBootstrap(map);
     } else if (this.#isEmpty) await this.#durable(joiningWrite(mapGroup, replica));
-    if (map.map.bootstrapped) await this.#parts.life.step((resolve) => this.#makePartitions(resolve));
+    if (map.map.bootstrapped)
+      await this.#parts.life.step((resolve) => this.#makePartitions(resolve));
     if (this.#isAlone) {
       await this.#parts.life.step((resolve) => {
         this.#whenServing = resolve;
@@ -256,6 +259,8 @@ export class GroupStarter {
    */
   #initialMembersOf(group: GroupId): readonly number[] {
     if (group === mapGroup) return mapInitialMembers(this.#bootstrap);
-    return this.#bootstrap.replicasOf?.(group) ?? this.#parts.groups.map.map.initialMembersOf(group);
+    return (
+      this.#bootstrap.replicasOf?.(group) ?? this.#parts.groups.map.map.initialMembersOf(group)
+    );
   }
 }

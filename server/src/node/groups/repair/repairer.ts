@@ -15,7 +15,7 @@ import { FileDamaged } from '../../storage/damage.ts';
 import type { HostOptions } from '../host-options.ts';
 import type { HostParts } from '../host-parts.ts';
 import type { PartitionGroup } from '../partition-group.ts';
-import { copyOf, type Spilled, spilledIn, isCopyOf } from './records.ts';
+import { copyOf, isCopyOf, type Spilled, spilledIn } from './records.ts';
 
 /** Size of the copies in one answer, in bytes. Calls between the two nodes wait behind it. */
 const batchBytes = 256 * 1_024;

@@ -10,8 +10,8 @@ import type {
   LogIndex,
   PartitionId,
   SessionId,
-  TimestampMs,
   Term,
+  TimestampMs,
 } from '../../../base/ids.ts';
 import { raftTickMs } from '../../../base/limits.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
@@ -326,7 +326,11 @@ test('a follower can continue from the log even if the leader has written anothe
 });
 
 test('a replica can be added as a learner, promoted, and removed without leaving files', async (t) => {
-  const cluster = await HostCluster.start({ nodes: 4, initialMembers: 3, snapshotTailBytes: 4_000 });
+  const cluster = await HostCluster.start({
+    nodes: 4,
+    initialMembers: 3,
+    snapshotTailBytes: 4_000,
+  });
   const joiner = cluster.node(4);
   await load(cluster, await cluster.leaderOf(p1), 60);
   await cluster.boot(joiner);
@@ -753,7 +757,8 @@ test('a follower from which events are read applies committed entries quickly, w
   const call = router.write(p1, ['a']);
   await cluster.answer(router, call);
   const index = cluster.host(leader).stateOfPartition(p1).appliedIndex;
-  const applied = () => [read, other].map((host) => host?.stateOfPartition(p1).appliedIndex === index);
+  const applied = () =>
+    [read, other].map((host) => host?.stateOfPartition(p1).appliedIndex === index);
   t.deepEqual(applied(), [false, false]);
   await cluster.run(12);
   t.deepEqual(applied(), [true, false]);

@@ -4,8 +4,8 @@ import test, { type ExecutionContext } from 'ava';
 import { HostWorld } from '../../../../sim/host-world.ts';
 import { FormatError } from '../../../base/format-error.ts';
 import type { GroupId, LogIndex, Term } from '../../../base/ids.ts';
-import { Entry, EntryKind } from '../../../core/raft/message.ts';
 import { explainStart } from '../../../cli/start-failure.ts';
+import { Entry, EntryKind } from '../../../core/raft/message.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Storage } from '../../storage/storage.ts';
 

@@ -142,7 +142,8 @@ test('a follower that its own replicas have filled catches up once their tuples 
   const leaseMs = 10_000;
   t.is(await writeMany(cluster, 400, leaseMs), 'result');
   t.is(cluster.host(small).full, 'disk');
-  const applied = (node: ClusterNode): number => cluster.host(node).stateOfPartition(p1).appliedIndex;
+  const applied = (node: ClusterNode): number =>
+    cluster.host(node).stateOfPartition(p1).appliedIndex;
   t.true(applied(small) < applied(leader) - 100, 'the full node is behind');
   // Its leader keeps entries for it for a minute, then sends a snapshot.
   await cluster.run(leaseMs + 60_000);
@@ -258,7 +259,8 @@ test('a full follower that its group needs uses its last log space to catch up i
     const session = { kind: 'open-session', leaseMs: longMs, name: 'x'.repeat(100) } as const;
     return (await cluster.answer(router, router.send(p1, session))).kind;
   };
-  const applied = (node: ClusterNode): number => cluster.host(node).stateOfPartition(p1).appliedIndex;
+  const applied = (node: ClusterNode): number =>
+    cluster.host(node).stateOfPartition(p1).appliedIndex;
   // Without the other node, the full one stores new entries in its last log space.
   other.crash(false);
   for (let each = 0; each < 400; each += 1) await open();

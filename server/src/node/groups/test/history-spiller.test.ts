@@ -8,7 +8,7 @@ import { Driver, home } from '../../../core/partition/test/testing-driver.ts';
 import { FileStore, FileWriter } from '../../storage/file-store.ts';
 import { hostChecksum as checksum } from '../../system/checksum.ts';
 import { MemoryDisk } from '../../system/memory-disk.ts';
-import { spillBlocks, lostRecord } from '../history-spiller.ts';
+import { lostRecord, spillBlocks } from '../history-spiller.ts';
 import { withAddresses, withRecords } from '../snapshots/snapshot-records.ts';
 
 const limits = { doneBlockBytes: 1 };
@@ -23,7 +23,12 @@ async function replicaOf(jobs: number, spilled: number) {
   const { partition } = driver.state;
   const state = new PartitionState({ partition, limits, read: (address) => files.read(address) });
   driver.state = state;
-  const options = { space: home, mapTimestampMs: 1 as TimestampMs, keepMs: 60_000, bytesMax: 2 ** 20 };
+  const options = {
+    space: home,
+    mapTimestampMs: 1 as TimestampMs,
+    keepMs: 60_000,
+    bytesMax: 2 ** 20,
+  };
   driver.do({ kind: 'keep-done', ...options });
   const writer = new FileWriter(files, group);
   for (let job = 1; job <= jobs; job += 1) {

@@ -2,7 +2,7 @@ import test from 'ava';
 import { defaultSpace, tupleOf } from '../../../../sim/host-world.ts';
 import { Prng } from '../../../../test/prng.ts';
 import type { Clock } from '../../../base/environment.ts';
-import type { LogIndex, PartitionId, SessionId, TimestampMs, Term } from '../../../base/ids.ts';
+import type { LogIndex, PartitionId, SessionId, Term, TimestampMs } from '../../../base/ids.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import type { FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import { levels } from '../../../schema/levels.ts';

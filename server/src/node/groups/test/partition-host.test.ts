@@ -1,7 +1,14 @@
 import { compileTemplate, encodeTemplate, matching, Template } from '@tuplet/proto';
 import test from 'ava';
 import { defaultSpace, HostWorld, tupleOf } from '../../../../sim/host-world.ts';
-import type { GroupId, LogIndex, PartitionId, SpaceId, TimestampMs, Term } from '../../../base/ids.ts';
+import type {
+  GroupId,
+  LogIndex,
+  PartitionId,
+  SpaceId,
+  Term,
+  TimestampMs,
+} from '../../../base/ids.ts';
 import { encodeMessage } from '../../../base/wire-fields.ts';
 import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
 import { writeMapEntry } from '../../../schema/gen/map.ts';
@@ -31,7 +38,11 @@ const largeBytes = 500_000;
 /** An entry of the cluster map with so many bytes. */
 function largeChange(): Uint8Array {
   const command = { kind: 'set-access', access: new Uint8Array(largeBytes), revision: 0 } as const;
-  return encodeMessage(writeMapEntry, { level: levels.levelMax, timestampMs: 1 as TimestampMs, command });
+  return encodeMessage(writeMapEntry, {
+    level: levels.levelMax,
+    timestampMs: 1 as TimestampMs,
+    command,
+  });
 }
 
 test('an empty data folder becomes a cluster of 16 partitions with the space "default" [6.6]', async (t) => {

@@ -90,7 +90,11 @@ test('each completed claim needs room for its own results, and none is too fast 
   const rejectionOf = (...results: readonly number[]): string | undefined => {
     const claims = results.map((count) => ({
       tuple: 7,
-      settlement: { kind: 'complete', tuples: Array(count).fill({ bytes: [0] }), outboxMessages: [] },
+      settlement: {
+        kind: 'complete',
+        tuples: Array(count).fill({ bytes: [0] }),
+        outboxMessages: [],
+      },
     }));
     const change = { kind: 'settle', space: defaultSpace, claims };
     return quotas.rejectionOf(change as unknown as Parameters<Quotas['rejectionOf']>[0], 0)?.reason;
@@ -134,7 +138,11 @@ test('a transaction that adds no tuple, and a save, fit into a space that is ful
   const rejectionOf = (change: object): string | undefined =>
     quotas.rejectionOf({ space: defaultSpace, ...change } as Change, 9)?.reason;
   const transaction = (...joined: readonly number[]): object => {
-    const settlement = { kind: 'complete', tuples: Array(2).fill({ bytes: [0] }), outboxMessages: [] };
+    const settlement = {
+      kind: 'complete',
+      tuples: Array(2).fill({ bytes: [0] }),
+      outboxMessages: [],
+    };
     const claims = joined.map((tuple) => ({ tuple, revision: 1 }));
     return { kind: 'settle', claims: [{ tuple: idIn(p1, 1), settlement, joined: { claims } }] };
   };

@@ -7,12 +7,12 @@ import type { ClusterNode } from '../../../../sim/partition/cluster-node.ts';
 import {
   backlog,
   filesOn,
-  spilling,
   job,
   jobsIn,
   p1,
   remove,
   small,
+  spilling,
   tupleBytes,
   write,
 } from './testing-files.ts';

@@ -4,9 +4,17 @@ import type { TimestampMs } from '../../../base/ids.ts';
 import { TimestampClock } from '../timestamp-clock.ts';
 
 test('timestamps start at the larger of the last timestamp and the wall clock (§4: time) [4.24]', (t) => {
-  const behind = new TimestampClock({ lastTimestampMs: 5_000 as TimestampMs, wallMs: 4_000.9, nowMs: 10.5 });
+  const behind = new TimestampClock({
+    lastTimestampMs: 5_000 as TimestampMs,
+    wallMs: 4_000.9,
+    nowMs: 10.5,
+  });
   t.is(behind.timestampMs(10.5) as number, 5_000);
-  const ahead = new TimestampClock({ lastTimestampMs: 5_000 as TimestampMs, wallMs: 6_000.9, nowMs: 10.5 });
+  const ahead = new TimestampClock({
+    lastTimestampMs: 5_000 as TimestampMs,
+    wallMs: 6_000.9,
+    nowMs: 10.5,
+  });
   t.is(ahead.timestampMs(10.5) as number, 6_000);
 });
 
@@ -29,7 +37,8 @@ test('timestamps advance with monotonic time, are integers, and never decrease (
           nowMs += step;
           const timestampMs = clock.timestampMs(nowMs);
           const due = Math.max(lastTimestampMs, Math.floor(wallMs)) + (nowMs - startMs);
-          if (!Number.isSafeInteger(timestampMs) || timestampMs < last || timestampMs > due) return false;
+          if (!Number.isSafeInteger(timestampMs) || timestampMs < last || timestampMs > due)
+            return false;
           if (due - timestampMs >= 1.001) return false;
           last = timestampMs;
         }

@@ -53,7 +53,9 @@ const runtime = loaded['tuplet.internal.v1.CoordinationBatch'] as MessageTypeDef
 test('an item that cannot be encoded leaves no bytes in its batch', (t) => {
   const writer = new BatchWriter(coordinationBatch, 3 as NodeId, 4 as NodeId);
   const command = { kind: 'drop-space', name: '\ud800' } as const;
-  t.throws(() => writer.add({ kind: 'rpc-call', call: 1, request: { kind: 'change-map', command } }));
+  t.throws(() =>
+    writer.add({ kind: 'rpc-call', call: 1, request: { kind: 'change-map', command } }),
+  );
   const item = anyItem(new Prng(1, 'items'));
   t.true(writer.add(item));
   t.deepEqual(plain(read(writer.finish()).items), plain([item]));

@@ -28,9 +28,9 @@ import {
   items,
   mapOutcomes,
   placementCommands,
-  rpcResponses,
   requests,
   results,
+  rpcResponses,
   spaceCommands,
   toLeaderItem,
   toLeaders,
@@ -89,7 +89,11 @@ export const everyKind: readonly ItemKind[] = [
     partition: 7 as PartitionId,
     message,
   })),
-  ...kindsOf<RpcRequest>(['ask'], requests, (_, request) => ({ kind: 'rpc-call', call: 7, request })),
+  ...kindsOf<RpcRequest>(['ask'], requests, (_, request) => ({
+    kind: 'rpc-call',
+    call: 7,
+    request,
+  })),
   ...kindsOf<RpcResponse>(['reply'], rpcResponses, replyOf),
   ...kindsOf<EventsOutcome>(['reply', 'readHistory'], historyOutcomes, (prng, outcome) =>
     replyOf(prng, { kind: 'read-events', outcome }),

@@ -27,8 +27,8 @@ import type {
   SessionId,
   Slot,
   SpaceId,
-  TimestampMs,
   Term,
+  TimestampMs,
   TupleId,
 } from '../../../base/ids.ts';
 import type {
@@ -36,14 +36,14 @@ import type {
   BetweenLeaders,
   Change,
   CoordinationItem,
+  EventsOutcome,
   FromLeader,
   Full,
-  EventsOutcome,
   MapOutcome,
   Query,
+  ReaderOperation,
   RpcRequest,
   RpcResponse,
-  ReaderOperation,
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
 import type {
@@ -55,10 +55,10 @@ import type {
   Settlement,
 } from '../../../schema/gen/log.ts';
 import type {
+  BootstrapCommand,
   CreateSpaceCommand,
   DropMapSpaceCommand,
   ForgetSpaceCommand,
-  BootstrapCommand,
   LeadMapCommand,
   MapCommand,
   NodeDescription,

@@ -9,18 +9,22 @@ import type {
   PartitionId,
   RouterId,
   SpaceId,
-  TimestampMs,
   Term,
+  TimestampMs,
 } from '../../../base/ids.ts';
 import type { Message } from '../../../core/raft/message.ts';
 import type { MapOutcome, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { MapCommand, SpaceRecord, SpaceSettings } from '../../../schema/gen/map.ts';
-import type { Lane } from '../../peer-connections/lane.ts';
 import type { MapAnswer } from '../../groups/map-group.ts';
 import type { MapPort } from '../../groups/map-port.ts';
 import type { RouterPort } from '../../groups/routers.ts';
 import type { IndexAnswer } from '../../notify/replica-ages.ts';
-import { PeerTransport, type PeerTransportHost, type PeerTransportLinks } from '../peer-transport.ts';
+import type { Lane } from '../../peer-connections/lane.ts';
+import {
+  PeerTransport,
+  type PeerTransportHost,
+  type PeerTransportLinks,
+} from '../peer-transport.ts';
 
 export const one: NodeId = 1 as NodeId;
 export const two: NodeId = 2 as NodeId;

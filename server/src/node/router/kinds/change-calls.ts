@@ -308,7 +308,10 @@ function settlementOf(
     else part.push(placed.tuple);
   }
   parts.delete(partition);
-  const outboxMessages = [...parts].map(([to, outboxMessage]) => ({ partition: to, tuples: outboxMessage }));
+  const outboxMessages = [...parts].map(([to, outboxMessage]) => ({
+    partition: to,
+    tuples: outboxMessage,
+  }));
   return { settlement: { kind: 'complete', tuples, outboxMessages }, bytes };
 }
 

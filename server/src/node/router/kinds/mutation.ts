@@ -4,7 +4,14 @@ import type { Change, FromLeader } from '../../../schema/gen/coordination.ts';
 import type { Operation } from '../../../schema/gen/log.ts';
 import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, inDoubt, noLeader, outcomeUnknown, rejectedBy, stopped } from '../failure.ts';
+import {
+  type Failure,
+  inDoubt,
+  noLeader,
+  outcomeUnknown,
+  rejectedBy,
+  stopped,
+} from '../failure.ts';
 
 /**
  * A change in one partition, sent to its leader. It does not wait.

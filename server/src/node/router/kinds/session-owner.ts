@@ -3,9 +3,9 @@
  * There is no owner without access control, and none for administrators.
  */
 import type { SessionId } from '../../../base/ids.ts';
-import type { Account } from '../user-account.ts';
 import { type Failure, isFailure } from '../failure.ts';
 import type { AnswerListener, Request } from '../request.ts';
+import type { Account } from '../user-account.ts';
 
 /** How many sessions of a user a node caches, so that it asks for their owner only once. */
 const ownedSessionsMax = 100_000;

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { any, RouterBench, template, tuple } from '../../../../test/router/bench.ts';
 import type { PartitionId, Sequence, SessionId, Term } from '../../../base/ids.ts';
-import { holdPollMs, holdMsMax } from '../../../base/limits.ts';
+import { holdMsMax, holdPollMs } from '../../../base/limits.ts';
 import type { Call } from '../call.ts';
 import { LeaderNews } from '../leader-changes.ts';
 import type { Request } from '../request.ts';

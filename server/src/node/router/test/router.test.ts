@@ -13,10 +13,10 @@ import {
 } from '../../../base/ids.ts';
 import { Slices } from '../../../base/time-slices.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
-import { Account } from '../user-account.ts';
 import { leadershipAfter } from '../call.ts';
 import { SessionOwner } from '../kinds/session-owner.ts';
 import type { Answer, Request } from '../request.ts';
+import { Account } from '../user-account.ts';
 
 const jobs = { name: 'jobs' };
 
@@ -896,7 +896,13 @@ test('if a link breaks and the same leader is reachable again, repeatable calls 
     write({ operation: once }),
     read(),
     { kind: 'count', space: jobs, template: template('job', any), states: ['ready'] },
-    { kind: 'acknowledge', session: once.session, lowWatermark: 1 as Sequence, receipts, returned: [] },
+    {
+      kind: 'acknowledge',
+      session: once.session,
+      lowWatermark: 1 as Sequence,
+      receipts,
+      returned: [],
+    },
     closing,
     takeOf(once, template('job', 1)),
     takeOf(once, template(any, 1)),
@@ -953,7 +959,9 @@ for (const kind of ['close-session', 'acknowledge'] as const) {
     const { session, lowWatermark } = operation();
     const receipts = [{ sequence: lowWatermark, tuple: (2 ** 44 + 1) as TupleId }];
     const request: Request =
-      kind === 'acknowledge' ? { kind, session, lowWatermark, receipts, returned: [] } : { kind, session };
+      kind === 'acknowledge'
+        ? { kind, session, lowWatermark, receipts, returned: [] }
+        : { kind, session };
     const bench = new RouterBench();
     const { answers } = bench.call(request);
     bench.breakLink(bench.one(kind).to);

@@ -6,6 +6,7 @@ import type { StateLimits } from '../../../../base/limits.ts';
 import type { Read } from '../../../../schema/gen/coordination.ts';
 import type { NewTuple } from '../../../../schema/gen/log.ts';
 import { levels } from '../../../../schema/levels.ts';
+import { rowBytes } from '../../comparison-budget.ts';
 import {
   any,
   mutate,
@@ -26,7 +27,6 @@ import {
   withSession,
   write,
 } from '../../test/testing-bed.ts';
-import { rowBytes } from '../../comparison-budget.ts';
 
 const offsets = new FieldOffsets();
 const upTo = (value: number): Template => template(any, range(0, value));
@@ -170,7 +170,11 @@ class Schedule {
     const index = group.state.appliedIndex + group.pending.length + 1;
     group.pending.push({
       index: index as never,
-      entry: { level: levels.levelMax, timestampMs: group.timestampMs, command: { kind: 'know', session } },
+      entry: {
+        level: levels.levelMax,
+        timestampMs: group.timestampMs,
+        command: { kind: 'know', session },
+      },
     });
     this.#session = session;
   }

@@ -76,7 +76,9 @@ const wide = fc.integer({ min: 1, max: 2 ** 48 - 1 });
 const word = fc.nat({ max: 2 ** 32 - 1 });
 const size = { minLength: 1, maxLength: 300 };
 // `changed` has no fields of the tuple.
-const kinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter((kind) => kind !== 'changed');
+const kinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter(
+  (kind) => kind !== 'changed',
+);
 const columnsOf = fc.record({
   counter: fc.integer({ min: 1, max: 2 ** 44 - 1 }),
   revision: wide as fc.Arbitrary<LogIndex>,

@@ -13,7 +13,13 @@ const written = 1 << loggedEventKinds.written;
 const eventBytes = 321;
 
 function change(d: Driver, made?: ReaderChange, bytesMax = 2 ** 20, mapTimestampMs = 5): void {
-  d.do({ kind: 'reader', space: home, bytesMax, mapTimestampMs: mapTimestampMs as TimestampMs, change: made });
+  d.do({
+    kind: 'reader',
+    space: home,
+    bytesMax,
+    mapTimestampMs: mapTimestampMs as TimestampMs,
+    change: made,
+  });
 }
 
 function create(d: Driver, name: string, id: number, slots?: number[], kinds = written): void {

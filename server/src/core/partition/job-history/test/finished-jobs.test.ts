@@ -118,7 +118,10 @@ test('a snapshot has the history and the attempts of its beginning [13.6]', (t) 
     return its.state.stateHash();
   };
   const later = continued(driver);
-  const other = Object.assign(new Driver(), { state: loadState(chunksOf(cut), limits), timestampMs });
+  const other = Object.assign(new Driver(), {
+    state: loadState(chunksOf(cut), limits),
+    timestampMs,
+  });
   t.is(other.state.stateHash(), hash);
   t.is(continued(other), later);
 });

@@ -87,7 +87,12 @@ test('tuples that are loaded in any order are listed by age, a few lists at a ti
   }
   const tuples = new TupleStore(2 as PartitionId);
   const bytes = new Uint8Array(8);
-  const columns = { revision: 1 as LogIndex, writtenAtMs: 5 as TimestampMs, space, slot: 0 as Slot };
+  const columns = {
+    revision: 1 as LogIndex,
+    writtenAtMs: 5 as TimestampMs,
+    space,
+    slot: 0 as Slot,
+  };
   for (const counter of counters) tuples.load({ ...columns, ...fresh, counter }, bytes, 0, 8);
   let listed = 0;
   for (const _ of tuples.finishLoad()) {
@@ -198,7 +203,12 @@ test('bytes that are freed while a snapshot uses them stay unchanged', (t) => {
 test('large tuples have their own memory, which is freed with them', (t) => {
   const tuples = new TupleStore(2 as PartitionId);
   const bytes = new Uint8Array(3 * 1024 * 1024).fill(3);
-  const columns = { revision: 1 as LogIndex, writtenAtMs: 5 as TimestampMs, space, slot: 0 as Slot };
+  const columns = {
+    revision: 1 as LogIndex,
+    writtenAtMs: 5 as TimestampMs,
+    space,
+    slot: 0 as Slot,
+  };
   const row = tuples.add({ ...columns, ...fresh, counter: 1 }, bytes);
   t.true(Buffer.from(tuples.bytesOf(row)).equals(bytes));
   t.is(tuples.slabs.heldBytes, bytes.length);

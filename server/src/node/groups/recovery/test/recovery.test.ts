@@ -1,6 +1,6 @@
 import test from 'ava';
 import { DiskWorld } from '../../../../../sim/disk-world.ts';
-import type { GroupId, LogIndex, TimestampMs, Term } from '../../../../base/ids.ts';
+import type { GroupId, LogIndex, Term, TimestampMs } from '../../../../base/ids.ts';
 import { encodeMessage } from '../../../../base/wire-fields.ts';
 import { StepKind, Transition } from '../../../../core/raft/change.ts';
 import { encodeChange } from '../../../../core/raft/change-codec.ts';

@@ -173,7 +173,10 @@ test('if an initial member without the backup came first, the others explain how
   await cluster.leaderOf(p1);
   await cluster.boot(cluster.node(3));
   await cluster.until(() => cluster.fatal.length > 0, 'it stops');
-  t.regex(cluster.fatal[0] ?? '', /empty the data folders of all initial members and start each with/);
+  t.regex(
+    cluster.fatal[0] ?? '',
+    /empty the data folders of all initial members and start each with/,
+  );
 });
 
 test('after a crash at any point, a restore either has not begun or is completed by the next start', async (t) => {

@@ -12,12 +12,12 @@ import type { PartitionHost } from '../../partition-host.ts';
 import {
   backlog,
   filesOn,
-  spilling,
   job,
   jobsIn,
   p1,
   remove,
   small,
+  spilling,
   write,
 } from '../../test/testing-files.ts';
 
@@ -278,7 +278,10 @@ test('a node that starts without its files gets its tuples and its history back 
   await removeAnywhere(cluster, ids.slice(0, 20));
   await cluster.run(3_000);
   const [node] = followers;
-  t.is(cluster.host(node).stateOfPartition(p1).finished.spaces.get(defaultSpace)?.blocks.length, 20);
+  t.is(
+    cluster.host(node).stateOfPartition(p1).finished.spaces.get(defaultSpace)?.blocks.length,
+    20,
+  );
   node.crash(true);
   for (const name of filesOn(node.disk)) node.disk.loseFile(name);
   await cluster.boot(node);

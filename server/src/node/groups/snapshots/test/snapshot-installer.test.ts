@@ -176,7 +176,11 @@ test.serial(
     } as const;
     for (let index = 1; index <= 10; index += 1) {
       const command = { ...write, space: 1 as SpaceId, tuples };
-      state.apply(index as LogIndex, { level: levels.levelMax, timestampMs: 1 as TimestampMs, command });
+      state.apply(index as LogIndex, {
+        level: levels.levelMax,
+        timestampMs: 1 as TimestampMs,
+        command,
+      });
     }
     const content = contentIn(state);
     const world = new Receiver(1);

@@ -184,7 +184,10 @@ test('4.23 a tuple that a client did not get returns at once, even while an olde
   answer.delivery?.lost();
   bench.clock.turn();
   const first = bench.one('acknowledge');
-  t.deepEqual([first.to as number, first.returned.map(Number), first.lowWatermark as number], [1, [2], 1]);
+  t.deepEqual(
+    [first.to as number, first.returned.map(Number), first.lowWatermark as number],
+    [1, [2], 1],
+  );
   bench.clock.advance(250);
   const again = bench.one('acknowledge');
   t.deepEqual(again.returned.map(Number), [2], 'until the partition confirms it');
