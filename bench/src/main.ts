@@ -210,7 +210,7 @@ Examples:
   $ npm run bench                                      # all comparisons, 7 rounds
   $ npm run bench -- write-64 hand-off --rounds 3
   $ npm run bench -- write-64 pairs-64 --rate 5000     # open loop
-  $ npm run bench -- write-64 --door unary --peer none
+  $ npm run bench -- write-64 --protocol unary --peer none
   $ npm run bench -- write-64 pairs-64 --before ../older --peer none
   $ npm run bench -- pairs-64 --secure --peer none
   $ npm run bench -- unary-echo                        # unary calls, compared with a bare echo
@@ -253,7 +253,7 @@ const program = new Command('bench')
   .option('--profiles <folder>', 'with --nodes: save a CPU profile of each node')
   .addOption(
     new Option(
-      '--door <name>',
+      '--protocol <name>',
       'use the SDK (exchange), or plain gRPC calls without sessions (unary)',
     )
       .choices(['exchange', 'unary'])

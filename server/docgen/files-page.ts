@@ -16,7 +16,8 @@ export const folders: Readonly<Record<string, string>> = {
   'client/src': 'The SDK for TypeScript: the client, and the methods of a space.',
   'client/src/tuples': 'Values, templates, their types, and the tuples in answers.',
   'client/src/calls': 'Checks, encodes and sends single calls.',
-  'client/src/claims': 'What a program can do with a claimed tuple: steps, transactions and its end.',
+  'client/src/claims':
+    'What a program can do with a claimed tuple: steps, transactions and its end.',
   'client/src/workers': 'Runs handlers.',
   'client/src/heartbeat': 'Keeps claims while a handler blocks the event loop.',
   'client/src/jobs': 'Changes the jobs of other clients, and reads schedules and the history.',

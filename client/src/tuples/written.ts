@@ -1,3 +1,4 @@
+/** What a caller learns about a tuple that it has written. */
 import type { Timestamp } from '@tuplet/proto';
 
 /** The result of a write. */

@@ -216,7 +216,7 @@ const elsewhere: readonly Mutant[] = [
     },
     {
       file: outbox,
-      find: "assert(number > this.receivedFrom(partition), 'a outboxMessage must be written only once');",
+      find: "assert(number > this.receivedFrom(partition), 'an outbox message must be written only once');",
       replace: '',
     },
   ),

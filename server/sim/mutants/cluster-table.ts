@@ -179,13 +179,13 @@ export const clusterMutants: readonly Mutant[] = [
     '',
   ),
   one(
-    'a history that is read from another node skips an event',
+    'an event log that is read from another node skips an event',
     eventSources,
     'comparePlaces(placeOf(record), after) > 0',
     'comparePlaces(placeOf(record), after) > 1',
   ),
   one(
-    'a history that is read from another node repeats an event',
+    'an event log that is read from another node repeats an event',
     eventSources,
     'comparePlaces(placeOf(record), after) > 0',
     'comparePlaces(placeOf(record), after) > ((this.isAgain = !this.isAgain) ? 0 : -1)',
@@ -194,7 +194,7 @@ export const clusterMutants: readonly Mutant[] = [
     'a stream silently skips events that another node has compacted',
     answers,
     'outcome: found }',
-    "outcome: found.kind === 'compacted' ? readNext(host.stateOfPartition(partition), host.stateOfPartition(partition).history.cutPlace, undefined, [500, bytesMax]) : found }",
+    "outcome: found.kind === 'compacted' ? readNext(host.stateOfPartition(partition), host.stateOfPartition(partition).eventLog.cutPlace, undefined, [500, bytesMax]) : found }",
   ),
   one(
     'a leader waits for a lost snapshot',

@@ -60,7 +60,7 @@ const joined: readonly Mutant[] = [
   one(
     'a joined claim ends before the outbox message that completes it has arrived',
     'server/dist/src/core/partition-leader/joined-claims.js',
-    'if (this.#context.space.outbox.receivedFrom(from) >= number)',
+    'if (this.#context.state.outbox.receivedFrom(from) >= number)',
     'if (number >= 0)',
   ),
   one(

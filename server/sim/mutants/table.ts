@@ -38,7 +38,7 @@ const apply = 'server/dist/src/core/partition/apply.js';
 const tupleChanges = 'server/dist/src/core/partition/tuple-lifecycle.js';
 const sessions = 'server/dist/src/core/partition/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
-const space = 'server/dist/src/core/partition/partition-state.js';
+const partitionState = 'server/dist/src/core/partition/partition-state.js';
 const offered = 'server/dist/src/node/router/kinds/offered-take.js';
 const takes = 'server/dist/src/core/partition-leader/takes.js';
 const leader = 'server/dist/src/core/partition-leader/leader.js';
@@ -269,8 +269,8 @@ const emptiness: readonly Mutant[] = [
   one(
     'tuples expire by a local clock',
     search,
-    'rows.leaseEndMs(row) > this.#space.timestampMs',
-    'rows.leaseEndMs(row) > this.#space.timestampMs + 5000',
+    'rows.leaseEndMs(row) > this.#state.timestampMs',
+    'rows.leaseEndMs(row) > this.#state.timestampMs + 5000',
   ),
   one(
     'a count omits tuples that will expire soon',
@@ -282,8 +282,8 @@ const emptiness: readonly Mutant[] = [
   one(
     'a handed-over tuple counts as absent',
     mutations,
-    'if (!rows.isReady(row) || rows.visible(row, view.timestampMs))',
-    'if (rows.visible(row, view.timestampMs))',
+    'if (!rows.isReady(row) || rows.visible(row, state.timestampMs))',
+    'if (rows.visible(row, state.timestampMs))',
     'sessions',
   ),
 ];
@@ -293,7 +293,7 @@ const changes: readonly Mutant[] = [
     'a hand-over counts when it is proposed',
     takes,
     "const command = {\n            kind: 'hand',",
-    "const handed = tuples.map((id) => this.#context.space.stored(this.#context.space.rowOf(id)));\n        this.#answer(waiter, { kind: 'result', result: { kind: 'handed', tuples: handed } });\n        const command = {\n            kind: 'hand',",
+    "const handed = tuples.map((id) => this.#context.state.stored(this.#context.state.rowOf(id)));\n        this.#answer(waiter, { kind: 'result', result: { kind: 'handed', tuples: handed } });\n        const command = {\n            kind: 'hand',",
     'contended',
   ),
   one(
@@ -357,7 +357,7 @@ const time: readonly Mutant[] = [
         replace: 'Math.floor(options.wallMs)',
       },
       {
-        file: space,
+        file: partitionState,
         find: 'if (entry.timestampMs > this.timestampMs)\n            this.timestampMs',
         replace: 'this.timestampMs',
       },
@@ -432,9 +432,9 @@ const notification: readonly Mutant[] = [
     'places.set(each, undefined);',
   ),
   one(
-    'snapshots omit the history',
+    'snapshots omit the recent events',
     snapshot,
-    'for (const run of runsOf(this.#history)) {\n            this.#item((writer) => writeEvents(writer, run));\n            yield;\n        }\n        counts.events = this.#history.count;',
+    'for (const run of runsOf(this.#eventLog)) {\n            this.#item((writer) => writeEvents(writer, run));\n            yield;\n        }\n        counts.events = this.#eventLog.count;',
     '',
     'snapshots',
   ),

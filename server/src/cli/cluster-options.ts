@@ -6,7 +6,7 @@
 import { defined } from '@tuplet/tools/defined';
 import { parseCount, parseDuration } from '@tuplet/tools/duration';
 import { UsageError } from '@tuplet/tools/exit';
-import { type Command, InvalidArgumentError } from 'commander';
+import { type Command, InvalidArgumentError, Option } from 'commander';
 import { addressOf, advertisedAddress } from '../base/address.ts';
 import type { NodeId } from '../base/ids.ts';
 import {
@@ -53,14 +53,15 @@ function addPlaceOptions(command: Command): Command {
     .optionsGroup('Cluster options:')
     .option(
       '--node <number>',
-      'number of this node in --founders (default: the entry with the address of --advertise-peer or --listen-peer)',
+      'number of this node in --initial-members (default: the entry with the address of --advertise-peer or --listen-peer)',
       parseNode,
     )
     .option(
-      '--founders <list>',
+      '--initial-members <list>',
       '1=host:port,2=host:port,...: the first nodes of a cluster, with their addresses for other nodes. Keep it in the command: an initial member with an empty folder joins the existing cluster',
       initialMembersArgument,
     )
+    .addOption(new Option('--founders <list>', 'the old name of --initial-members').hideHelp())
     .option(
       '--replicas <count>',
       `replicas of each partition of a new cluster, 1 to ${replicasMax} (default: ${replicasDefault})`,
@@ -93,12 +94,12 @@ function addPeerOptions(command: Command): Command {
   return command
     .option(
       '--listen-peer <host:port>',
-      'address to listen at for other nodes (default: its address in --founders)',
+      'address to listen at for other nodes (default: its address in --initial-members)',
       listenArgument,
     )
     .option(
       '--advertise-peer <host:port>',
-      'address that other nodes connect to (default: its address in --founders, or --listen-peer)',
+      'address that other nodes connect to (default: its address in --initial-members, or --listen-peer)',
       listenArgument,
     )
     .option(
@@ -135,7 +136,9 @@ export function clusterOf(flags: ClusterFlags): ClusterOptions | undefined {
   if (way === undefined) {
     const stray = clusterOnly.find((name) => flags[name] !== undefined);
     if (stray === undefined) return undefined;
-    throw new UsageError(`${flagOf(stray)} only applies to a cluster: add --founders or --join`);
+    throw new UsageError(
+      `${flagOf(stray)} only applies to a cluster: add --initial-members or --join`,
+    );
   }
   const credentials = credentialsOf(flags);
   const own = way.kind === 'initialMembers' ? way.initialMembers.get(way.node) : undefined;
@@ -191,25 +194,27 @@ function wayOf(flags: ClusterFlags): ClusterOptions['way'] | undefined {
   const reached = advertisePeer ?? listenPeer;
   if (join !== undefined) {
     if (flags.node !== undefined || initialMembers !== undefined)
-      throw new UsageError('--join cannot be combined with --node or --founders: leave them out');
+      throw new UsageError(
+        '--join cannot be combined with --node or --initial-members: leave them out',
+      );
     if (replicas !== undefined)
       throw new UsageError('--replicas only applies to a new cluster: leave it out with --join');
     return { kind: 'join', seeds: join };
   }
   if (initialMembers === undefined) {
     if (flags.node === undefined) return undefined;
-    throw new UsageError('--node needs --founders, the list that contains this node');
+    throw new UsageError('--node needs --initial-members, the list that contains this node');
   }
   if (flags.node === undefined && reached === undefined)
     throw new UsageError(
-      '--founders needs --node, the number of this node in the list, or its address as --advertise-peer',
+      '--initial-members needs --node, the number of this node in the list, or its address as --advertise-peer',
     );
   const node = flags.node ?? [...initialMembers].find(([, address]) => address === reached)?.[0];
   // In Kubernetes all pods run the same command. A pod that is not in the list was added later.
   if (node === undefined) return { kind: 'join', seeds: [...initialMembers.values()] };
   if (!initialMembers.has(node))
     throw new UsageError(
-      `--node ${node} is not in --founders: ${[...initialMembers.keys()].join(', ')}`,
+      `--node ${node} is not in --initial-members: ${[...initialMembers.keys()].join(', ')}`,
     );
   // `--replicas` can exceed the number of initial members, because other nodes can join later.
   return {

@@ -147,7 +147,7 @@ const startFixes: Readonly<Partial<Record<StartError['reason'], string>>> = {
   FILE_MISSING: 'put it back; to continue without its tuples, create an empty file with this name',
   NODE_OTHER: `start it with the --node of its data, or ${otherFolder}`,
   NOT_BOOTSTRAPPED: replaceNode,
-  INITIAL_MEMBERS_OTHER: `use the original --founders, or ${otherFolder}`,
+  INITIAL_MEMBERS_OTHER: `use the original --initial-members, or ${otherFolder}`,
   NOT_JOINED: 'use the original command, or choose an empty folder with --data',
   EXPELLED: 'start with an empty folder to join as a new node',
   FOLDER_OTHER: 'choose an empty folder with --data',

@@ -89,7 +89,7 @@ export class Gathering {
     const { self, initialMembers } = this.#options;
     const node = initialMember as NodeId;
     if (initialMember !== 0 && (node === self || !initialMembers.has(node))) {
-      const message = `initial member ${initialMember} is not another node in the --founders of node ${self}: start all initial members with the same list, each with its own --node`;
+      const message = `initial member ${initialMember} is not another node in the --initial-members of node ${self}: start all initial members with the same list, each with its own --node`;
       return { reason: 'NOT_ADMITTED', message };
     }
     if (machine !== undefined && !isNodeName(machine))

@@ -592,7 +592,7 @@ function checkWhole(cluster: ClusterMap, self: NodeId, siblings: readonly Siblin
   if (!one.peerAddress.startsWith('local:'))
     throw new StartError(
       'INITIAL_MEMBERS_OTHER',
-      `the data belongs to a cluster with the nodes ${names}, but --founders and --join are missing`,
+      `the data belongs to a cluster with the nodes ${names}, but --initial-members and --join are missing`,
     );
   const folder = `process-${addressOf(one.peerAddress).port}`;
   throw new StartError(
@@ -627,6 +627,6 @@ function checkLog(host: PartitionHost, { node, bootstrap, ifEmpty }: NodeStart):
   if (named === '' || !cluster.bootstrapped) return;
   const initialMembers = cluster.initialMembersOf(mapGroup).join(', ');
   if (initialMembers === named) return;
-  const message = `the initial members of this cluster are the nodes ${initialMembers}, but --founders lists ${named}`;
+  const message = `the initial members of this cluster are the nodes ${initialMembers}, but --initial-members lists ${named}`;
   throw new StartError('INITIAL_MEMBERS_OTHER', message);
 }

@@ -135,7 +135,7 @@ export async function initialMemberStart(
   // All initial members must start with the same log entries, so their lists must be equal.
   const agreed = joined.nodes.map((each) => each.node).join(', ');
   if (agreed !== ids.join(', ')) {
-    const message = `the initial members of this cluster are the nodes ${agreed}, but --founders lists ${ids.join(', ')}`;
+    const message = `the initial members of this cluster are the nodes ${agreed}, but --initial-members lists ${ids.join(', ')}`;
     throw new StartError('INITIAL_MEMBERS_OTHER', message);
   }
   const machines = new Map(joined.machines?.map((each) => [each.node, each.machine]));

@@ -238,10 +238,12 @@ test.serial(
       await t.throwsAsync(start(other), { message: /data belongs to node 1.*--node/s });
       const two = initialMembers.split(',').slice(0, 2).join(',');
       await t.throwsAsync(start(['--node', '1', '--initial-members', two, '--insecure']), {
-        message: /cluster are the nodes 1, 2, 3.*--founders/s,
+        message: /cluster are the nodes 1, 2, 3.*--initial-members/s,
       });
-      await t.throwsAsync(start([]), { message: /cluster of the nodes 1, 2, 3.*--founders/s });
-      await t.throwsAsync(start(['--node', '1']), { message: /--node needs --founders/ });
+      await t.throwsAsync(start([]), {
+        message: /cluster of the nodes 1, 2, 3.*--initial-members/s,
+      });
+      await t.throwsAsync(start(['--node', '1']), { message: /--node needs --initial-members/ });
       await t.throwsAsync(start(own.slice(0, 4)), { message: /--insecure/ });
     } finally {
       await cluster.dispose();

@@ -116,7 +116,7 @@ await client.admin.listSpaces();
 await client.close();`;
 
 /** Leads the connections of clients to a port, and breaks them when that changes. */
-class Proxy {
+class PortProxy {
   readonly #sockets = new Set<Socket>();
   readonly #server: Server;
   #target = 0;
@@ -212,7 +212,7 @@ test('every command that does not run until it is interrupted has a time limit',
 
 test('every command and a program do their work and end while one node is faulty', async (t) => {
   t.timeout(600_000);
-  const proxies = [new Proxy(), new Proxy(), new Proxy()];
+  const proxies = [new PortProxy(), new PortProxy(), new PortProxy()];
   const addresses = await Promise.all(proxies.map((proxy) => proxy.open()));
   const peers = await freePorts(3);
   const initialMembers = peers.map((port, at) => `${at + 1}=127.0.0.1:${port}`).join();

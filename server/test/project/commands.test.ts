@@ -32,7 +32,7 @@ function commandsIn(text: string): string[] {
 
 /** The arguments of a command for a shell, up to a comment, a pipe or the next command. */
 function argumentsOf(command: string): string[] {
-  const given = command.replaceAll('$initial members', '1=10.0.0.1:7448');
+  const given = command.replaceAll('$members', '1=10.0.0.1:7448');
   const words = given.match(/\d?[|;&<>]|\s#.*|(?:'[^']*'|"[^"]*"|\\.|[^\s'"|;&<>])+/g) ?? [];
   const end = words.findIndex((word) => /^(?:\d?[|;&<>]|\s#)/.test(word));
   return words

@@ -1,3 +1,4 @@
+/** Holds the client, the feed and the open pages of one user of the console. */
 import type { ServerResponse } from 'node:http';
 import type { Client } from '@tuplet/client';
 import type { ConsoleCalls } from './api.ts';

@@ -38,7 +38,7 @@ const memberPolls = 3;
 
 /** Turns a single node into the first node of a cluster. */
 const firstCommand =
-  'tuplet serve --node 1 --founders 1=FIRST:7448 --listen FIRST:7447 --data FOLDER';
+  'tuplet serve --node 1 --initial-members 1=FIRST:7448 --listen FIRST:7447 --data FOLDER';
 
 export function addClusterCommands(program: Command): void {
   const cluster = program.command('cluster').description('show and change a cluster');

@@ -46,7 +46,7 @@ Examples:
                                           # check the options and print them
 
 Clusters (--insecure is for tests only; for production see docs/guides/secure.md):
-  $ tuplet serve --node 1 --founders 1=a:7448,2=b:7448,3=c:7448 --listen a:7447 --insecure
+  $ tuplet serve --node 1 --initial-members 1=a:7448,2=b:7448,3=c:7448 --listen a:7447 --insecure
                                           # on host a; on b and c with --node 2 and --node 3
   $ tuplet serve --join a:7448,b:7448 --listen-peer d:7448 --listen d:7447 --insecure
                                           # add host d to the cluster
@@ -250,7 +250,7 @@ function partsOf(options: ServeOptions): Parts {
     (plan ?? options.processes) === undefined
   )
     throw new UsageError(
-      '--advertise only applies to a cluster or to several processes: add --founders, --join or --processes',
+      '--advertise only applies to a cluster or to several processes: add --initial-members, --join or --processes',
     );
   const listens = {
     '--listen': options.listen,
@@ -290,7 +290,7 @@ async function serve(
   for (const warning of configuration.warnings()) logger.warn(warning);
   if (options.initialMembers !== undefined && cluster?.way.kind === 'join')
     logger.info(
-      `joining the cluster as a new node, because --founders does not contain ${cluster.advertise}`,
+      `joining the cluster as a new node, because --initial-members does not contain ${cluster.advertise}`,
     );
   const tellStarted = openServiceManager((problem) =>
     logger.warn({ problem }, 'cannot notify systemd, which may stop this server after a timeout'),

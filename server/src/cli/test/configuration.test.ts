@@ -35,7 +35,10 @@ function fileWith(t: ExecutionContext, text: string): string {
 }
 
 test('the command line overrides the environment, which overrides the file', async (t) => {
-  const file = fileWith(t, 'memory-bytes: 1GB\nlisten: file:1\nfounders: {1: a:1, 2: b:1}\n');
+  const file = fileWith(
+    t,
+    'memory-bytes: 1GB\nlisten: file:1\ninitial-members: {1: a:1, 2: b:1}\n',
+  );
   const environment = {
     TUPLET_MEMORY_BYTES: '2GB',
     TUPLET_LISTEN: 'variable:1',
@@ -45,12 +48,12 @@ test('the command line overrides the environment, which overrides the file', asy
   t.deepEqual((await configuration.read()).options, {
     memoryBytes: 2e9,
     listen: 'line:1',
-    'initial-members': '1=a:1,2=b:1',
+    initialMembers: '1=a:1,2=b:1',
     config: file,
   });
   t.is(
     await configuration.text(),
-    `memory-bytes: 2GB # TUPLET_MEMORY_BYTES\nfounders: 1=a:1,2=b:1 # ${file}\nlisten: line:1 # command line`,
+    `memory-bytes: 2GB # TUPLET_MEMORY_BYTES\ninitial-members: 1=a:1,2=b:1 # ${file}\nlisten: line:1 # command line`,
   );
 });
 

@@ -1,3 +1,4 @@
+/** Enforces the quotas of spaces, whose use is spread over partitions and nodes. */
 import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import type { TupleUse } from '../../core/partition/tuples/tuple-store.ts';

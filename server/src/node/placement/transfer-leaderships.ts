@@ -1,3 +1,4 @@
+/** Transfers the leaderships of a node to other nodes before it shuts down. */
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { GroupId } from '../../base/ids.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';

@@ -71,7 +71,7 @@ export class SnapshotCut {
   readonly #endedIds: Float64Array;
   readonly #endedTimestamps: Float64Array;
   readonly #requests: readonly ByteLogCut[];
-  readonly #history: ByteLogCut;
+  readonly #eventLog: ByteLogCut;
   readonly #returning: readonly (readonly TupleId[])[];
   readonly #jobs: Iterable<SnapshotJob>;
   readonly #outboxMessages: readonly SnapshotOutboxMessage[];
@@ -104,7 +104,7 @@ export class SnapshotCut {
     this.#endedIds = Float64Array.from(state.sessions.allEnded().keys());
     this.#endedTimestamps = Float64Array.from(state.sessions.allEnded().values());
     this.#requests = state.requests.cut();
-    this.#history = state.eventLog.cut();
+    this.#eventLog = state.eventLog.cut();
     this.#returning = [...returningItems(state)];
     this.#items = this.#write();
   }
@@ -188,11 +188,11 @@ export class SnapshotCut {
       }
       counts.requests += share.count;
     }
-    for (const run of runsOf(this.#history)) {
+    for (const run of runsOf(this.#eventLog)) {
       this.#item((writer) => writeEvents(writer, run));
       yield;
     }
-    counts.events = this.#history.count;
+    counts.events = this.#eventLog.count;
     for (const ids of this.#returning) {
       counts.returning += ids.length;
       this.#item((writer) => writeReturning(writer, ids));

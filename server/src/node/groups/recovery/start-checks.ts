@@ -55,7 +55,7 @@ function checkAlone({ peers }: HostOptions, { map, replicas }: RecoveredState): 
       throw new StartError('PROCESS_MISSING', message);
     }
     const members = membersOf(configuration).join(', ');
-    const message = `the data belongs to a cluster of the nodes ${members}, but --founders and --join are missing`;
+    const message = `the data belongs to a cluster of the nodes ${members}, but --initial-members and --join are missing`;
     throw new StartError('INITIAL_MEMBERS_OTHER', message);
   }
 }
