@@ -36,7 +36,7 @@ const packages = [
   {
     folder: 'server',
     entries: { './testing': 'testing' },
-    programs: ['programs/main'],
+    programs: ['cli/main'],
     files: ['bin'],
     hasConsole: true,
   },
