@@ -300,7 +300,7 @@ export class Crowd {
     this.#addFollower(jobSpace);
   }
 
-  /** If the history no longer has its cursor, a new follower starts. */
+  /** If the event log no longer has its cursor, a new follower starts. */
   #addFollower(only?: SimSpace): void {
     const name = `n${++this.#followers}`;
     const random = new Prng(this.#settings.seed, `follower/${name}`);

@@ -42,7 +42,7 @@ export interface GatewayOptions {
   readonly partitions: Partitions;
   /** The topology for clients. */
   readonly view: ClusterView;
-  /** The histories for clients that follow a space. */
+  /** The event logs for clients that follow a space. */
   readonly eventSources: EventSources;
   /** Whether the node is isolated from the majority. Waiting callers are then sent away. */
   readonly hasLostQuorum?: () => boolean;

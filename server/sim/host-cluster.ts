@@ -28,7 +28,8 @@ export interface HostClusterOptions {
   readonly seed?: number;
   readonly nodes?: number;
   /**
-   * Nodes 1 to `initialMembers` found the partitions, by default all nodes. Every node has the map.
+   * Nodes 1 to `initialMembers` bootstrap the partitions, by default all nodes. Every node has the
+   * map.
    */
   readonly initialMembers?: number;
   readonly partitions?: number;

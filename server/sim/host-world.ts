@@ -124,12 +124,16 @@ interface TakeOptions {
   readonly waitEnded?: boolean;
 }
 
-export function operationOf(session: SessionId, sequence: number, floor = 1): SessionOperation {
+export function operationOf(
+  session: SessionId,
+  sequence: number,
+  lowWatermark = 1,
+): SessionOperation {
   return {
     kind: 'session',
     session,
     sequence: sequence as Sequence,
-    lowWatermark: floor as Sequence,
+    lowWatermark: lowWatermark as Sequence,
   };
 }
 

@@ -171,7 +171,7 @@ export class SimNetwork {
     this.trace = trace;
   }
 
-  /** The door of one process. */
+  /** The network interface of one process. */
   netOf(process: SimProcess): Net {
     return {
       listen: (address, accept) => this.#listen(process, address, accept),

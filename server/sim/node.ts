@@ -1,6 +1,6 @@
 /**
- * One node over simulated doors: its real storage, partitions, routers and Exchange handlers, life
- * after life. Two gateways, each with its own router, share one host of partitions, so that
+ * One node in a simulated environment: its real storage, partitions, routers and Exchange handlers,
+ * across restarts. Two gateways, each with its own router, share one host of partitions, so that
  * routers die while their clients live.
  */
 import { assert, present } from '../src/base/assert.ts';

@@ -10,7 +10,7 @@ const shownMax = 20;
 export class Totals {
   readonly counts: Counts = new Map();
   readonly violations: { readonly seed: number; readonly violation: Violation }[] = [];
-  /** The seeds of one profile do not reach everything, so no floor applies. */
+  /** The seeds of one profile do not reach everything, so no minimum applies. */
   readonly #isPartial: boolean;
   readonly #coverage: Coverage;
   seeds = 0;

@@ -249,7 +249,7 @@ export class SimProcess {
     return this.scheduler.after(delayUs, run, this);
   }
 
-  /** The Clock door of this process. */
+  /** The `Clock` of this process. */
   get clock(): Clock {
     const rate = 1 + this.skew.driftPpm / 1_000_000;
     return {

@@ -1,7 +1,7 @@
 /** Events that runs of the storage world must reach, and how often. */
 import type { Coverage } from './coverage.ts';
 
-/** The floor applies from `fewSeeds` on, and is one in `seedsATime` seeds. */
+/** The minimum applies from `fewSeeds` on, and is one in `seedsATime` seeds. */
 const fewSeeds = 100;
 const seedsATime = 10;
 

@@ -1,4 +1,4 @@
-/** The door of a simulated gateway for callers without an SDK: each method has its own address. */
+/** The listener of a simulated gateway for callers without an SDK: one address for each method. */
 import * as contract from '@tuplet/proto/contract';
 import type { Cancel } from '../src/base/environment.ts';
 import { addCalls } from '../src/edge/api/service.ts';

@@ -102,7 +102,7 @@ export interface WorkloadOptions {
   readonly pairPercent: number;
   /** Percentage of writes with a lease. */
   readonly leasePercent: number;
-  /** Bytes of padding in some tuples: fills the log, the history and the disk. */
+  /** Bytes of padding in some tuples: fills the log, the event log and the disk. */
   readonly paddingBytes: number;
   /** Relative frequency of each operation. */
   readonly weights: Weights;

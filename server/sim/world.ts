@@ -22,8 +22,8 @@ const segmentBytes = 65_536;
 /** Time without faults before the final checks: longer than any lease and back-off. */
 const settleMs = 9_000;
 const hourMs = 3_600_000;
-/** Runs with at most this much history, in bytes, end with a disk that fills up twice. */
-const refillHistoryBytesMax = 1_500;
+/** Runs whose event log has at most this many bytes end with a disk that fills up twice. */
+const refillEventBytesMax = 1_500;
 /** Free space of that disk, in segments. */
 const refillSegments = 8;
 /** How soon a drained disk accepts writes again, in milliseconds, and in syncs. */
@@ -140,8 +140,8 @@ export class World {
     await this.#settle();
     this.#shop.judge(this.#node.seen());
     this.#record.judge({ seen: this.#node.seen(), tap: this.#tap, watch: this.#watch });
-    // A longer history could fill this disk by itself.
-    if (this.settings.eventBytesMax <= refillHistoryBytesMax) await this.#refillDisk();
+    // A larger event log could fill this disk by itself.
+    if (this.settings.eventBytesMax <= refillEventBytesMax) await this.#refillDisk();
   }
 
   // Methods for faults.ts.

@@ -43,7 +43,7 @@ export class Operators implements Changes {
   readonly #record: RunRecord;
   readonly #random: Prng;
   readonly #boot: (node: ClusterNode) => void;
-  /** Number of machines that have bootstrapped the cluster. */
+  /** Number of initial members of the cluster. */
   readonly #initialMembers: number;
   readonly #machines: readonly string[];
   readonly #isPatient: boolean;

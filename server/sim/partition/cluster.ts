@@ -117,7 +117,7 @@ export class Cluster {
     return undefined;
   }
 
-  /** The histories that a node reports; undefined: those of its own replicas. */
+  /** The event logs that a node reports; undefined: those of its own replicas. */
   historiesOf(_node: ClusterNode): EventSources | undefined {
     return undefined;
   }
@@ -145,7 +145,7 @@ export class Cluster {
     return found;
   }
 
-  /** The doors from one node's host to the other nodes. */
+  /** How one node's host reaches the other nodes. */
   peersOf(from: () => ClusterNode): Peers {
     return {
       flush: () => {},

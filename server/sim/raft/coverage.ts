@@ -65,7 +65,7 @@ const pathNames = [
 ] as const;
 export type RaftPath = (typeof faultNames)[number] | (typeof pathNames)[number];
 
-/** The floor applies from `fewSeeds` on, and is `manyTimes` in a full run of `manySeeds`. */
+/** The minimum applies from `fewSeeds` on, and is `manyTimes` in a full run of `manySeeds`. */
 const fewSeeds = 300;
 const manySeeds = 10_000;
 const manyTimes = 100;

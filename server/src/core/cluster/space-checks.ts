@@ -185,7 +185,10 @@ export function joinsTags({
   return settings.together === true || rules.some((rule) => tagsOfRule(rule).length > 1);
 }
 
-/** Less would not hold a few events. More would be millions of objects for the garbage collector. */
+/**
+ * A lower limit would not hold a few events. A higher one would mean millions of objects for the
+ * garbage collector.
+ */
 const readerBytesRange = { least: 2 ** 16, most: 2 ** 30 } as const;
 
 /** Returns what is wrong with the limit for named readers, or undefined. `field` names the quotas. */

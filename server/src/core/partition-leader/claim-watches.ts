@@ -26,9 +26,9 @@ export class ClaimWatches implements RowObserver {
   /** The waiting requests, by claimed tuple, and then by router and call. */
   readonly #watches = new Map<TupleId, Map<string, Watch>>();
   #count = 0;
-  /** Why tuples were cancelled, the oldest first. Some workers ask only afterwards. */
+  /** Why tuples were cancelled, the oldest first. A watch can arrive after the cancel. */
   readonly #cancelled = new Map<TupleId, CancelCommand>();
-  /** Tuples with requests that have changed in this turn. */
+  /** Watched tuples that have changed in this turn. */
   readonly #changed = new Set<TupleId>();
 
   constructor(context: LeaderContext) {
@@ -40,11 +40,11 @@ export class ClaimWatches implements RowObserver {
     this.#drop({ from, message });
     if (cancelled) return;
     if (!waits || this.#hasNews(message)) {
-      // A newer leader may know more.
+      // Confirm the leadership first: a newer leader may have a later state of the claim.
       this.#context.ports.confirm(() => this.#answer({ from, message }));
       return;
     }
-    // Workers free memory when they settle their claims.
+    // A watch counts as a call that frees memory, because its worker will settle the claim.
     const rejection = tooManyWaiters(this.#context, this.#count, true);
     if (rejection !== undefined) {
       this.#context.answer(from, call, rejection);

@@ -72,7 +72,8 @@ export class FairSharing implements RowObserver {
     if (rules.length === 0) return found;
     const { state, limits } = this.#context;
     const { tuples } = state;
-    // Leaves half of this piece of work to others. Calls that find none left must search in later turns.
+    // Leave half of the comparison budget to other calls, or they would have to search in later
+    // turns.
     const end = work.comparedEnd - limits.comparedBytesMax / 2;
     const lines = new Map<FairTag | undefined, FairLine | undefined>();
     const chosen = new Set<Row>();
@@ -116,7 +117,7 @@ export class FairSharing implements RowObserver {
     if (row !== noRow) this.#giveBack(row);
   }
 
-  /** The lines of a rule agree on the tenant, so that it need not be hashed for each. */
+  /** Counts a tuple as work in progress in each line. Hashes its tenant only once per rule. */
   #begin(row: Row): void {
     const space = this.#context.state.tuples.rows.space(row);
     let rule: FairTag | undefined;

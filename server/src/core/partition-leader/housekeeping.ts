@@ -32,7 +32,7 @@ export class Housekeeping {
     const timestampMs = ports.timestampMs();
     const postponed = state.takeLimits.postponedTuples();
     if (nextMs > timestampMs && postponed.length === 0) return;
-    // The limit of `expiredRows` leaves out steps, which a history copies.
+    // `expiredRows` counts only the tuples, but the job history also copies their steps.
     const [due] = batches(state, state.expiredRows(timestampMs), (tuple) => [tuple]);
     const tuples = [...new Set([...due, ...postponed])].slice(0, state.limits.batchTuplesMax);
     if (tuples.length === 0 && forgetMs > timestampMs) return;

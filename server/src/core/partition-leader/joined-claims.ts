@@ -8,11 +8,11 @@ import type { LeaderContext } from './leader-context.ts';
 
 /** How often a leader looks for joined claims that it should ask about, in ms. */
 const pollMs = 500;
-/** Claims that are newer than this are still needed in most cases, in ms. */
+/** A leader does not ask about claims younger than this, in ms: most are still in use. */
 const youngMs = 1_000;
 /**
- * How many joined claims a leader follows to the next one between two looks. Only claims that join joined
- * ones need this. The SDK creates none, so this limits what a client can cost.
+ * Maximum number of anchors that a leader follows between two polls. Only chains of joined claims
+ * need this. The SDK creates none, so this limits the work that another client can cause.
  */
 const stepsMax = 10_000;
 
@@ -43,7 +43,7 @@ export class JoinedClaims {
     }
   }
 
-  /** The next ones, at most `manyMax`, by the partition of the claims that they have joined. */
+  /** The next joined claims to ask about, at most `manyMax`, by the partition of their anchors. */
   #claimsToCheck(): Map<PartitionId, JoinedClaim[]> {
     const { state, ports } = this.#context;
     const checked: JoinedClaim[] = [];
@@ -110,12 +110,12 @@ export class JoinedClaims {
     }
   }
 
-  /** An outbox message that is still on its way may complete these claims. */
+  /** Releases the claims, unless an outbox message that may complete them is still on its way. */
   ended({ from, number, claims }: ClaimsEnded): void {
     if (this.#context.state.outbox.receivedFrom(from) >= number) this.#release(claims);
   }
 
-  /** Returns the tuples. The entry checks that the claims have not ended meanwhile. */
+  /** Returns the tuples to the space. The entry skips claims that have ended meanwhile. */
   #release(claims: readonly ClaimKey[]): void {
     const { state } = this.#context;
     const bySpace = new Map<SpaceId, SettledClaim[]>();

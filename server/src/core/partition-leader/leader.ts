@@ -81,7 +81,7 @@ export class Leader implements RowObserver {
     this.#readers = new ReaderCalls(context);
   }
 
-  /** Call it first. From now on, the leader observes the space. */
+  /** Call it first. From now on, the leader observes the tuples. */
   serve(): void {
     this.#context.state.tuples.observers.add(this);
     this.#home.load();
@@ -151,7 +151,7 @@ export class Leader implements RowObserver {
   }
 
   /**
-   * Call it after each `space.apply`. `settle` is the function that was given to
+   * Call it after each `state.apply`. `settle` is the function that was given to
    * `LeaderPorts.propose`.
    */
   applied(
@@ -269,7 +269,7 @@ export class Leader implements RowObserver {
     this.#home.verify();
   }
 
-  // The space calls the following methods from `apply`.
+  // The state calls the following methods from `apply`.
 
   changed(row: Row): void {
     const { tuples } = this.#context.state;
@@ -408,7 +408,7 @@ export class Leader implements RowObserver {
     else this.#context.propose(command, done);
   }
 
-  /** Whether others of an ordered group or take limit may wait until one of these tuples is removed. */
+  /** Whether any of these tuples has an ordered group or take limit, so others may wait for it. */
   #holdsOthersUp(receipts: Acknowledge['receipts']): boolean {
     const { tuples } = this.#context.state;
     return receipts.some(({ tuple }) => {

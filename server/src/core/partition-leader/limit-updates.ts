@@ -5,8 +5,8 @@ import type { LeaderContext } from './leader-context.ts';
 import type { MapInfo } from './ports.ts';
 
 /**
- * Logs the take limits of spaces, and the limits of their histories, when the cluster map has others
- * than the partition (semantics 7.8, 13.1). So all replicas know them, and the next leader continues with them.
+ * Logs the take limits and history limits of spaces when those in the cluster map differ from the
+ * partition's (semantics 7.8, 13.1). So all replicas, and the next leader, use the same limits.
  */
 export class LimitUpdates {
   readonly #context: LeaderContext;
@@ -24,7 +24,7 @@ export class LimitUpdates {
     const { quotas, timestampMs: mapTimestampMs } = ports.map;
     const doneBytesMax = ports.doneBytesMax();
     const isSeen = quotas === this.#seen && doneBytesMax === this.#seenDoneBytesMax;
-    // Only the applied limits can be compared.
+    // Wait for entries in flight, because the map is compared with the applied limits.
     if (isSeen || this.#inFlight > 0) return;
     this.#seen = quotas;
     this.#seenDoneBytesMax = doneBytesMax;

@@ -98,7 +98,7 @@ export class Locks {
 
   /** Call it when the tuple is no longer ready. */
   gone(tuple: TupleId): void {
-    // While it is being changed, this can be one of the changes, and further ones follow.
+    // If changes are in flight, the tuple stays locked until the last one is applied.
     if (!this.#changes.has(tuple)) this.#wake(tuple);
   }
 

@@ -53,7 +53,7 @@ export class ReaderCalls {
   readonly #context: LeaderContext;
   readonly #uses = new Map<NamedReader, Use>();
   #waitingCount = 0;
-  /** `NamedReaders.changes` at the last look at waiting calls. */
+  /** `NamedReaders.changes` when the waiting calls were last checked. */
   #seenChanges = 0;
   #seenQuotas: MapInfo['quotas'] | undefined;
   #seenLevel = 0;
@@ -137,7 +137,7 @@ export class ReaderCalls {
     const { space, user } = asked.message;
     const reader = this.#context.state.readers.get(space, request.name);
     if (reader?.options.id !== request.id || reader.overflowed || !canUse(user, reader)) {
-      // The answer shows the router what is wrong.
+      // The answer describes the reader, so the router can tell why it cannot be used.
       this.#confirmed(asked);
       return;
     }
@@ -183,7 +183,7 @@ export class ReaderCalls {
     const { name, id, consumer, through, continues } = request;
     const finished = (): void => {
       const isOwn = (use.hold?.consumer ?? consumer) === consumer;
-      // Beyond `through`, another consumer has taken over.
+      // If the reader is past `through`, another consumer has taken over.
       const holds = continues && isOwn && reader.position <= through;
       use.turn += 1;
       if (holds) this.#hold(use, consumer);
@@ -231,7 +231,7 @@ export class ReaderCalls {
     const { timestampMs: mapTimestampMs } = this.#context.ports.map;
     const bytesMax = this.#bytesMax(space);
     this.#context.propose({ kind: 'reader', space, bytesMax, mapTimestampMs, change }, () => {
-      // `tick` cannot see entries in flight, so it must look again.
+      // The limit has changed while this entry was in flight. Make `tick` compare it again.
       if (bytesMax !== this.#bytesMax(space)) this.#seenQuotas = undefined;
       done();
     });

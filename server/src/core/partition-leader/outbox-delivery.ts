@@ -72,7 +72,8 @@ export class OutboxMessages {
     const received = state.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
     const unwritten = outboxMessages.filter(({ number }) => number > writing);
-    // The sender does not know the size of the tuples whose claims end here. It sends the rest again.
+    // Write only one batch, because the sender cannot know the size of the tuples whose claims end
+    // here. It resends the rest.
     const [fresh] = batches(state, unwritten, ({ completed, returned }) =>
       [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple),
     );

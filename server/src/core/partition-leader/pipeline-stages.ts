@@ -79,7 +79,8 @@ export class LaterStages {
         pipelines.counter = state.tupleCounter;
         return undefined;
       }
-      // The other half has room for the largest results of a job.
+      // Keep the usual order while half of the reserve is free: it fits the largest results of a
+      // job.
       const usedBytes = ports.usedReserveBytes() + state.outbox.bytes;
       if (usedBytes <= limits.workReserveBytes / 2) return undefined;
     }

@@ -137,7 +137,7 @@ export class Reads implements RowObserver {
   changed(row: Row): void {
     const { state } = this.#context;
     const { rows } = state.tuples;
-    // The end of a session changes all its claimed tuples in one entry.
+    // Read a spilled tuple only if a read may want it: one entry can change very many tuples.
     if (rows.stubBytes(row) > 0) {
       if (!this.#waiting.wantsTuple(rows.space(row))) return;
       matching.bytes += rows.size(row);

@@ -36,7 +36,7 @@ import type { LeaderContext } from './leader-context.ts';
  */
 export const askAgainMs = 200;
 
-/** The requests of an epoch have this many numbers. */
+/** How many request numbers each epoch has. They wrap around within the epoch. */
 const requestsMax = 2 ** 20;
 
 /** Requests that can wait until this partition knows their session. */
@@ -450,7 +450,7 @@ export class SessionHome {
     const { ports, state } = this.#context;
     if (!this.#isOpen(session) || state.sessions.home(session)?.touched.has(partition)) {
       ports.confirm(() => {
-        // It may have ended since the request.
+        // The session may have ended while the leadership was being confirmed.
         const isOpen = this.#isOpen(session);
         if (isOpen) this.#served.get(session)?.add(partition);
         ports.sendLeader(partition, { kind: 'session-state', session, epoch, isOpen });

@@ -62,9 +62,9 @@ export class Budgets {
       return { reason: 'SPACE_FULL', message };
     }
     if (operation?.kind !== 'session') return undefined;
-    // A session cannot free its results before its oldest operation is answered. So they must not keep
-    // that one out, and neither must those in other partitions, which learn of its low watermark
-    // only later.
+    // A session frees its results only after its oldest operation is answered. So that operation
+    // must not be rejected because of them, nor because of its results in other partitions, which
+    // learn of the new low watermark later.
     const isOldest = operation.sequence === operation.lowWatermark;
     if (isOldest && tupleBytes + this.#resultBytes(change) <= smallResultBytes) return undefined;
     const own = isOldest ? state.sessions.heldBy(operation.session, space) : 0;

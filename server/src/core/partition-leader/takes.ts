@@ -353,7 +353,7 @@ export class Takes {
     if (!this.isWaiting || this.#context.takeLimits.mayQueue(space, bytes)) return undefined;
     const waiter = this.#queue.first(space, bytes, this.#offsets.scan(bytes));
     if (waiter?.isDirect !== true || waiter.query.min > 1) return undefined;
-    // Only an entry of its own checks whether a further claim can join.
+    // A claim that joins another needs its own entry, which checks the limit for joined claims.
     if (waiter.query.claim?.anchor !== undefined) return undefined;
     // It may also match an older tuple in flight, and must get the oldest match.
     if (this.#writes[slot] !== 0) return undefined;
@@ -469,7 +469,8 @@ export class Takes {
         assert(found !== undefined, 'the search has compared all tuples');
         if (found.isEnough || template === query.template) this.#serve(waiter, found);
         else this.#search(waiter, rank + 1);
-        // All of them are locked, and there may be others. So it must search again.
+        // The search stopped at `manyMax` matches, all locked. There may be more, so search again
+        // later.
         if (waiter.state === 'waiting' && rows.length >= manyMax && found.hidden !== 0)
           this.#block(waiter, found.hidden);
       });

@@ -155,7 +155,7 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   // The revision of a claimed tuple identifies the claim.
   const revision = isClaimed ? old.revision : state.appliedIndex;
   if (isClaimed) {
-    // The worker has the tuple. The session's size must not depend on the new content.
+    // Count the tuple as received, so that the session's size does not depend on the new content.
     forgetTake(state, row);
     claimReceived(state, row);
   }

@@ -79,8 +79,8 @@ export function claim(
 }
 
 /**
- * Semantics 5.13: returns why no further claim can join the anchor of these terms, or undefined. One entry
- * must end all of them, and cannot be rejected if the anchor is in another partition.
+ * Semantics 5.13: returns why no further claim can join the anchor in these options, or undefined.
+ * One entry must end all of them, and cannot be rejected if the anchor is in another partition.
  */
 export function tooMuchJoined(
   state: PartitionState,

@@ -68,7 +68,7 @@ const crashesMaxDefault = 30;
 
 /** After how many crashes a tuple is dead. 0 means never. */
 export function crashLimitOf({ failuresMax, crashesMax }: Job): number {
-  // With a limit of 1, the work must not be repeated, whatever has happened.
+  // `failuresMax` 1 forbids a second attempt, also after a crash.
   return crashesMax ?? (failuresMax > 1 ? crashesMaxDefault : failuresMax);
 }
 

@@ -264,8 +264,8 @@ export class PartitionState {
   }
 
   /**
-   * Like `stateBytes`, but after all tuples were taken. Their events would then fill the history and
-   * named readers up to their limits.
+   * Like `stateBytes`, but after all tuples were taken. Their events would then fill the event log
+   * and named readers up to their limits.
    */
   get drainedBytes(): number {
     const { eventLog, limits } = this;
@@ -289,7 +289,7 @@ export class PartitionState {
 
   /**
    * Starts a snapshot of the current state. `apply` can continue. Only one snapshot can be written
-   * at a time. The space has no reference to it, so that its memory is freed when it is complete.
+   * at a time. The state has no reference to it, so that its memory is freed when it is complete.
    */
   beginSnapshot(level?: number): SnapshotCut {
     return new SnapshotCut(this, level);

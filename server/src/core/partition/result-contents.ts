@@ -8,9 +8,8 @@ import { resultBytes } from './sessions.ts';
 const noBytes = new Uint8Array();
 
 /**
- * Call it after each entry, with the timestamp of the one before. It looks at the results only once
- * in each
- * `requestResultMs`, and not soon after a new leader may have moved the clock.
+ * Call it after each entry, with the timestamp of the previous one. Scans the results at most once
+ * per `requestResultMs`, and not soon after a new leader may have moved the clock.
  */
 export function forgetOldContents(state: PartitionState, lastMs: number): void {
   const { sessions, timestampMs, requests } = state;

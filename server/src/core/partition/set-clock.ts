@@ -21,7 +21,7 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
   rows.changeTimes('dues', (row, ms) =>
     isOlder(row) && hasFirstDelay(state, row) ? ms : moved(ms),
   );
-  // Otherwise all times have moved alike, and keep their order.
+  // Only `isOlder` rows keep their times. Without them, all times move alike and keep their order.
   if (undoesOutage) tuples.deadlines.reorder();
   state.takeLimits.moveTimes(moved);
   state.sessions.moveTimes(moved);

@@ -31,8 +31,8 @@ import type { PartitionState } from './partition-state.ts';
 import { limitGroupsFrom, noRow, type Row } from './tuples/rows.ts';
 
 /**
- * So many takes of a group are remembered exactly. If a limit allows more, takes at almost the same
- * time count together, and up to 1/64 of the period longer.
+ * Number of takes per group whose times are stored exactly. If a limit allows more, takes that are
+ * close in time are merged, and count for up to 1/64 of the period longer.
  */
 const exactTakesMax = 64;
 /**
@@ -228,7 +228,7 @@ export class TakeLimits {
   /** The group of a tuple, as `TupleRows.limitGroup`. 0 if its tag has no limit. */
   groupOf(space: SpaceId, tuple: Uint8Array): number {
     if (this.#spaces.size === 0 || !this.#spaces.has(space)) return 0;
-    // This can replace `keys.bytes`.
+    // Call this before reading `keys.bytes`, because it can reallocate the buffer.
     const length = readTag(tuple);
     const limit = this.#limitOf(space, keys.bytes, length);
     if (limit === undefined) return 0;
@@ -340,10 +340,10 @@ export class TakeLimits {
     return group;
   }
 
-  /** The group has no tuples. Removes such groups when their takes no longer count. */
+  /** Schedules the removal of an empty group for when its takes no longer count. */
   #rest(key: number, resting: LimitGroup): void {
     this.#unused.set(key, endOfTakes(resting));
-    // Two for each new one: so they cannot pile up, and no entry removes very many.
+    // Remove up to two due groups per call, so that they cannot pile up and no entry is slow.
     for (let left = 2; left > 0; left -= 1) {
       const due = this.#unused.takeDue(this.#state.timestampMs);
       const group = due === undefined ? undefined : this.#groups.get(due);

@@ -24,7 +24,7 @@ export interface SearchQuery {
 }
 
 /**
- * Finds the oldest matches of a template, if necessary over several turns. The space can change
+ * Finds the oldest matches of a template, if necessary over several turns. The state can change
  * between them. At its end, the matches are exact for that moment.
  *
  * The search reads all tuples from the oldest to the newest. If one changes that it has already read,
@@ -41,7 +41,7 @@ export class Search implements RowObserver {
   #last = 0;
   /** Rows of such tuples that have changed since. */
   readonly #changed: Row[] = [];
-  /** The last of them, if it must be compared with more alternatives. It does not match `#missed` of them. */
+  /** A changed row whose comparison was paused after `#missed` alternatives that do not match. */
   #unfinished = noRow;
   #missed = 0;
   /** For each row: 1 if it matches, 2 if only its state is right. */

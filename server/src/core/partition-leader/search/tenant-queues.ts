@@ -219,8 +219,7 @@ export class FairLine {
 
   /**
    * Removes and returns the oldest free tuple of the tenant whose turn it is, and calls `begin` for
-   * it.
-   * `noRow` if there is none, or if `matching.bytes` has reached `end`.
+   * it. `noRow` if there is none, or if `matching.bytes` has reached `end`.
    */
   next(isFree: RowFilter, end: number): Row {
     const { tuples } = this.#state;
@@ -281,7 +280,7 @@ export class FairLine {
       else queue.moveTo(this.#newcomers);
     }
     const counter = this.#state.tuples.rows.counter(row);
-    // To insert an older tuple, the queue moves others.
+    // Inserting an older tuple shifts the queue, so charge that to the comparison budget.
     if (counter < queue.newest) matching.bytes += queue.tuples.size >> 4;
     else queue.newest = counter;
     queue.tuples.add(counter);
@@ -290,7 +289,7 @@ export class FairLine {
 
   #shift(queue: TenantQueue): number {
     const counter = present(queue.tuples.first(always), 'a queue must not be empty');
-    // This can also remove copies of the counter.
+    // `remove` can also drop duplicates of the counter, so compare the sizes.
     this.#listed -= queue.tuples.size;
     queue.tuples.remove(counter, always);
     this.#listed += queue.tuples.size;

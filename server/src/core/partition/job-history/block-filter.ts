@@ -23,7 +23,7 @@ const bitsPerKey = 10;
 const probes = 7;
 /** Values with a longer key encoding are left out, in bytes. People search for ids and names. */
 const keyBytesMax = 128;
-/** A block with more keys gets no filter, and each search reads it. They take about 10 ms. */
+/** A block with more keys gets no filter, so each search reads it. This many take about 10 ms. */
 const keysMax = 2 ** 17;
 /** A search checks at most this many conditions for each alternative of its template. */
 const conditionsMax = 8;

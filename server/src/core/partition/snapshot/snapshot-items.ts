@@ -303,7 +303,7 @@ export function writeJob(writer: Writer, job: SnapshotJob): void {
   writeItem(writer, ItemField.job, writeSnapshotJob, job);
 }
 
-/** The outbox messages in the outbox, in order for each receiver. */
+/** The messages in the outbox, in order for each receiver. */
 export function* outboxMessageItems({ outbox }: PartitionState): Generator<SnapshotOutboxMessage> {
   for (const to of outbox.receivers())
     for (const outboxMessage of outbox.to(to)) yield { to, outboxMessage };

@@ -200,7 +200,7 @@ test('a preferred tuple that returns to a long queue is in it only once [7.9]', 
   t.like(shop.allEvents().at(-1), { kind: 'written', tuple: { state: 'ready' } });
 });
 
-/** 2,500 customers have a ready and a queued tuple each, and then their limit is raised. */
+/** 2,500 tenants have a ready and a queued tuple each, and then their limit is raised. */
 function raised(level?: number): Shop {
   const shop = new Shop({ atOnce: 1, fields: [1] });
   const tuples = Array.from({ length: 5_000 }, (_, at) => ({

@@ -127,7 +127,7 @@ function pick<T>(from: readonly T[], by: number): T {
   return from[by % from.length] as T;
 }
 
-/** Creates an operation of a session, usually with a low low watermark. */
+/** Creates an operation of a session, usually with a small `lowWatermark`. */
 function sessionOperation(choice: Choice): SessionOperation {
   const sequence = pick(testSequences, Math.floor(choice.b / 8));
   const lowWatermark = choice.d % 5 === 0 ? 1 + (choice.c % sequence) : 1;

@@ -13,9 +13,7 @@ import type { TupleStore } from './tuple-store.ts';
 
 /** Number of tags that a partition counts for a space. More are ids rather than kinds of jobs. */
 export const countedTagsMax = 63;
-/**
- * Number of rows that one request scans for the oldest tuple of a tag. The next request continues.
- */
+/** Number of rows that one call scans for the oldest tuple of a tag. The next call continues. */
 const scannedRowsMax = 50_000;
 /** Added to the number of a row's tag while its tuple waits for another attempt. */
 const retryingFlag = 128;
