@@ -46,7 +46,7 @@ export class ClockWatch {
   readonly #options: ClockWatchOptions;
   /** When the clocks last agreed, or the other nodes were last asked. */
   #sinceMs: number;
-  /** The partitions that have not been behind by a long outage at some time since the start. */
+  /** Partitions whose clock was at most `outageMsMax` behind at some time since the start. */
   readonly #current = new Set<PartitionId>();
   readonly #cancel: Cancel;
 

@@ -31,7 +31,7 @@ export function raiseLevel(
     }
     const nowMs = clock.monotonicMs();
     if (seen?.level !== level) seen = { level, sinceMs: nowMs };
-    // If the map rejects this, the next look tries again.
+    // If the map rejects this, the next poll tries again.
     if (nowMs - seen.sinceMs >= levelWaitMs)
       change({ kind: 'set-level', level, held: false }, () => undefined);
   });

@@ -43,7 +43,10 @@ interface StoredIdentity extends Omit<NodeIdentity, 'initialMembers'> {
   readonly founders?: NodeIdentity['initialMembers'];
 }
 
-/** Reads the identity. Undefined if the folder has none. Rejects with FormatError, DiskError or StartError. */
+/**
+ * Reads the identity. Undefined if the folder has none. Rejects with FormatError, DiskError or
+ * StartError.
+ */
 export async function readNodeIdentity(disk: Disk): Promise<NodeIdentity | undefined> {
   const stored = (await readJson(disk, identityFile)) as StoredIdentity | undefined;
   if (stored === undefined) return undefined;

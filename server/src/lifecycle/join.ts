@@ -112,7 +112,10 @@ function isJoined(identity: NodeIdentity | undefined): identity is JoinedIdentit
   return identity?.joined !== undefined;
 }
 
-/** Asks the seeds until one admits this node, or it can found a cluster. Rejects with StartError. */
+/**
+ * Asks the seeds until one admits this node, or it can bootstrap a cluster. Rejects with
+ * StartError.
+ */
 export async function askAll(
   options: JoinOptions,
   request: Pick<JoinRequest, 'key'> & Partial<JoinRequest>,

@@ -677,7 +677,7 @@ function eventLimits(options: NodeOptions): Pick<HostOptions, 'stateLimits' | 'a
   const { memoryBytesMax = memoryBytesDefault(), eventBytesMax, eventAgeMs } = options;
   const age = eventAgeMs === undefined ? {} : { eventAgeMs };
   if (eventBytesMax !== undefined) return { stateLimits: { ...age, eventBytesMax } };
-  // Takes add events. So they must not keep a node full: they get an eighth.
+  // Takes add events, which must not keep a node full. So events get an eighth of the memory.
   const allEventsBytesMax = memoryBytesMax / 8;
   // A start replays the log before it knows the number of partitions. There are usually 16.
   const eachBytes = Math.min(limits.eventBytesMax, Math.floor(allEventsBytesMax / 16));

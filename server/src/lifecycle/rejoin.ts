@@ -14,7 +14,7 @@ import { featureLevels } from '../schema/levels.ts';
 import { readNodeIdentity, writeNodeIdentity } from './identity.ts';
 import { askAll, type JoinOptions } from './join.ts';
 
-/** No node can tell whether the others are only down, so the operator must. */
+/** Advice for the operator, because a node cannot tell whether the others are damaged or down. */
 const withoutQuorum =
   'if most nodes are damaged, this waits forever: then stop all nodes, save each folder with `tuplet backup --from-folder`, and start a new cluster from the newest backup with --restore (docs/guides/repair.md)';
 

@@ -245,7 +245,7 @@ ${examples('cluster upgrade --check     # with the new version, before you insta
 /** Raises the level as far as all nodes support it. Returns the exit code. */
 export async function raise(session: Session, before: number): Promise<number> {
   const { client, signal } = session;
-  for (let looks = 1; ; looks += 1) {
+  for (let polls = 1; ; polls += 1) {
     const level = await client.admin.setLevel(0, { signal });
     const { nodes } = await client.admin.describeCluster({ signal });
     const present = nodes.filter(({ state }) => state === 'member' || state === 'draining');
@@ -256,7 +256,7 @@ export async function raise(session: Session, before: number): Promise<number> {
       session.show({ level, before }, text);
       return exitCodes.ok;
     }
-    if (old.length > 0 && looks >= upgradePollsMax) {
+    if (old.length > 0 && polls >= upgradePollsMax) {
       const missing = `for level ${highest}, first upgrade ${namesOf({ nodes }, old)}`;
       session.show({ level, before }, `${text}; ${missing}`);
       return exitCodes.failed;
@@ -359,7 +359,7 @@ export async function emptied(session: Session, unit: Unit, called: string): Pro
 async function untilEmpty(session: Session, unit: Unit): Promise<number> {
   const { signal } = session;
   let said = '';
-  let looksAsMember = 0;
+  let pollsAsMember = 0;
   for (;;) {
     const described = await session.client.admin.describeCluster({ signal });
     session.progress();
@@ -368,8 +368,8 @@ async function untilEmpty(session: Session, unit: Unit): Promise<number> {
     const [first, ...others] = unit.nodes;
     const nodes = [current(first), ...others.map(current)] as const;
     const isMember = nodes.some(({ state }) => state === 'member');
-    looksAsMember = isMember ? looksAsMember + 1 : 0;
-    if (looksAsMember === memberPolls) {
+    pollsAsMember = isMember ? pollsAsMember + 1 : 0;
+    if (pollsAsMember === memberPolls) {
       say(
         `tuplet: ${titleOf(unit)} is a member again and keeps its replicas: it came back, or the drain was cancelled`,
       );

@@ -25,7 +25,7 @@ export function furtherProcessesIn(dataDir: string): readonly number[] {
   }
 }
 
-/** Whether a process has begun to found or join a cluster. */
+/** Whether a process has begun to bootstrap or join a cluster. */
 export function hasNode(folder: string): boolean {
   return existsSync(join(folder, 'node.json'));
 }

@@ -314,7 +314,7 @@ export class ServerSupervisor {
 async function checkData(dataDir: string): Promise<void> {
   await HostDisk.open(dataDir);
   const [further] = furtherProcessesIn(dataDir);
-  // Process 1 could found a new cluster.
+  // Without its data, process 1 could bootstrap a new cluster.
   if (further !== undefined && !hasNode(dataDir))
     throw new StartError(
       'PROCESS_MISSING',

@@ -6,7 +6,10 @@ import { Slices } from '../../base/time-slices.ts';
 import { Account } from '../../node/router/user-account.ts';
 import { covers, type Permissions } from './users-and-roles.ts';
 
-/** An account is this many times the budget of a space, so that one use can have as much as that. */
+/**
+ * Size of an account, in budgets of a space. A single `Use` gets at most half of an account, which
+ * is then one budget.
+ */
 const budgetsPerAccount = 2;
 /** Size of the largest account in bytes, on a node with much memory. Enough for 2,000 clients. */
 const accountBytesMax = 512 * 1_024 * 1_024;

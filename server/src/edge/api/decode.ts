@@ -51,7 +51,7 @@ import type {
 } from '../../node/router/request.ts';
 import type { ClaimKey, Original, Step } from '../../schema/gen/log.ts';
 
-/** Maximum length of such a reason, in characters. Longer ones are cut. */
+/** Maximum length of the reason for a failure, stop or cancellation. Longer ones are cut. */
 const reasonCharactersMax = 500;
 /** Maximum length of the name of a step, in characters. */
 const stepNameMax = 200;
@@ -311,7 +311,7 @@ function itemsOf({ items, trace }: contract.WriteManyRequest): readonly Requeste
   });
 }
 
-/** A copy has no claim. So one that its original has counts as returned, but not as failed. */
+/** A copy is never claimed. A claim of the original counts as returned, but not as failed. */
 function copyOf(
   { tuple, lease, delay, replaces }: contract.WriteItem,
   stored: contract.StoredTuple,
@@ -361,7 +361,7 @@ function settleManyOf(message: contract.SettleManyRequest): Request {
     reject(reason, 'items', text, manyMax);
   }
   let results = 0;
-  // Each of them can become a message to another partition.
+  // Each joined or returned claim can become a message to another partition.
   let others = 0;
   for (const { outcome, joined, returned } of items) {
     if (outcome?.kind === 'complete') results += outcome.value.results.length;
@@ -396,7 +396,7 @@ function settleItemOf(
   }
   const settled = outcomeOf(outcome, path);
   if (settled.kind !== 'complete') {
-    // Then all of them return.
+    // Unless the claim is completed, all joined tuples return to the space.
     const claims = [...joined, ...others];
     return { ...key, outcome: settled, ...(claims.length > 0 && { joined: { claims } }) };
   }
@@ -667,8 +667,7 @@ function required(bytes: Uint8Array | null, field: string): Uint8Array {
 
 /**
  * Returns the bytes of a request for decoding. Throws RejectedError if it exceeds 3.5 MiB
- * (semantics
- * 1.20); the limit of gRPC is a little higher.
+ * (semantics 1.20); the limit of gRPC is a little higher.
  *
  * The result is a plain Uint8Array, because decoded fields are views of it, and code that keeps a
  * field copies it with `slice`. `slice` copies a Uint8Array, but not a Buffer.

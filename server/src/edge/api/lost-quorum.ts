@@ -29,14 +29,14 @@ export function watchQuorum(
   hasLostQuorum: () => boolean,
   streams: () => Iterable<SendAway>,
   /** Called after each check with its result. */
-  looked: (hasLostQuorum: boolean) => void,
+  onChecked: (hasLostQuorum: boolean) => void,
 ): Cancel {
   let pauseMs = 0;
   let notBeforeMs = Number.NEGATIVE_INFINITY;
   const poll = (): void => {
     const nowMs = clock.monotonicMs();
     const isSo = hasLostQuorum();
-    looked(isSo);
+    onChecked(isSo);
     if (!isSo) {
       pauseMs = 0;
       notBeforeMs = Number.NEGATIVE_INFINITY;

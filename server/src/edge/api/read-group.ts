@@ -8,7 +8,7 @@ import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import type { AdminStreams } from './admin/admin-streams.ts';
 import { RejectedError } from './decode.ts';
 
-/** Size of the messages of such a backup, in bytes. */
+/** Size of the messages of ReadGroup, in bytes. */
 const groupReadChunkBytes = 256 * 1_024;
 /**
  * How many groups a node can send to backups at the same time. Each keeps a snapshot chunk in

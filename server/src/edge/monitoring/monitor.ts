@@ -38,8 +38,8 @@ const alarmPollMs = 1_000;
 /** How often a node checks after a start whether its replicas have caught up, in ms. */
 const readyPollMs = 500;
 /**
- * This must be true for so many checks in a row, because the garbage collector may free the memory
- * soon.
+ * The memory must be nearly full for so many checks in a row, because the garbage collector may
+ * free the memory soon.
  */
 const memoryAlarmPolls = 10;
 /**
@@ -238,7 +238,7 @@ export class Monitor {
     };
   }
 
-  /** Metrics, also without an HTTP port, facts about the process, and further files. */
+  /** Metrics, also without an HTTP port, information about the process, and further files. */
   async diagnostics(others: Diagnostics | undefined): Promise<readonly DiagnosticFile[]> {
     return [
       { name: 'metrics.txt', text: await metricsText(this.#collect()) },

@@ -1,4 +1,4 @@
-/** Metrics and facts about the process, such as its versions, memory and CPU use. */
+/** Metrics and information about the process, such as its versions, memory and CPU use. */
 import { availableParallelism, freemem, loadavg, release, totalmem } from 'node:os';
 import { collectDefaultMetrics, register } from 'prom-client';
 

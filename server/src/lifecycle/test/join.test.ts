@@ -109,7 +109,7 @@ test('a removed node does not ask to join again', async (t) => {
   t.deepEqual(asked, []);
 });
 
-test('a single node with data can neither join a cluster nor wait to found one', async (t) => {
+test('a single node with data can neither join a cluster nor wait to bootstrap one', async (t) => {
   const disk = await withLog(t, 'none');
   await disk.create('log/identity');
   const { options, asked } = joining(disk, []);

@@ -31,7 +31,7 @@ assert(
   'the uncommitted entries of a group must fit into a segment',
 );
 
-/** The start state of a replica and the history of its group. */
+/** The start state of a replica and the `GroupPast` of its group. */
 export interface GroupStart {
   readonly start: ReplicaStart;
   readonly past: GroupPast;

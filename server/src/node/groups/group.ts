@@ -58,7 +58,7 @@ export interface GroupCut {
   end(): void;
 }
 
-/** The sizes and terms of a group's history that snapshots and the recovery need. */
+/** The sizes and terms of a group's applied log that snapshots and the recovery need. */
 export interface GroupPast {
   /** Bytes of payloads applied since the newest snapshot. */
   readonly tailBytes: number;
@@ -74,7 +74,7 @@ export interface GroupPast {
   readonly dataLevel: number;
 }
 
-/** The history of a group without entries. */
+/** The `GroupPast` of a group without entries. */
 export const noPast: GroupPast = {
   tailBytes: 0,
   olderTailBytes: 0,
@@ -505,7 +505,7 @@ export abstract class Group<Command, Outcome = unknown> {
     const target = answering.find((id) => !this.isDamagedAt(id)) ?? answering.find(isBetter);
     if (target !== undefined) replica.transferLeader(target);
     else if (this.isTainted && !this.isReplacing && answering.length === others.length) {
-      // The entries that wait may add voters.
+      // An unapplied change of the configuration may add a voter with a better state.
       if (replica.log.unappliedChange(replica.lastIndex) === undefined) this.acceptTaint();
     }
   }
@@ -628,7 +628,8 @@ export abstract class Group<Command, Outcome = unknown> {
   #beginLeadership(term: Term, nowMs: number): void {
     const { timestampMs: lastTimestampMs, level } = this.#logEnd(nowMs);
     const votedMs = this.#votedWallMs(term);
-    // If this was an outage after all, `ClockWatch` sets the clock later (semantics 4.33).
+    // A jump of more than `outageMsMax` may come from wrong wall clocks, so it is ignored here. If
+    // it was a real outage, `ClockWatch` sets the clock later (semantics 4.33).
     const canSet = this.clockSetBy !== undefined && level >= featureLevels.setClock;
     const wallMs = canSet && votedMs - lastTimestampMs > outageMsMax ? lastTimestampMs : votedMs;
     const timestamps = new TimestampClock({ lastTimestampMs, wallMs, nowMs });

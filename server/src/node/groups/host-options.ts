@@ -19,7 +19,7 @@ export interface HostOptions {
   readonly checksum: Checksum;
   /** Number of partitions. For existing data it must not change. Undefined: 16 in a new cluster. */
   readonly partitions?: number;
-  /** Replaces the 16. */
+  /** Number of partitions of a new cluster if `partitions` is undefined. Default: 16. */
   readonly partitionsDefault?: number | undefined;
   /**
    * Connection to the other nodes. Undefined for a single node, where every group has one replica.
@@ -31,7 +31,7 @@ export interface HostOptions {
   readonly bootstrap?: Bootstrap;
   /**
    * What to do with an empty data folder: create the groups, wait for an existing cluster, or fail.
-   * Default: `found`.
+   * Default: `bootstrap`.
    */
   readonly ifEmpty?: 'bootstrap' | 'join' | 'reject';
   /** Backup to restore into a new cluster. Every initial member must use the same one. */

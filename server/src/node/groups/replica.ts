@@ -17,8 +17,9 @@ import type { LogWrite } from '../storage/entry.ts';
 /** Memory that a log entry needs in addition to its payload, in bytes (measured: 162). */
 export const tailEntryBytes = 200;
 /**
- * How long a leader keeps these entries, in Raft ticks. A minute is longer than a restart. A
- * follower that still lacks them then has a full or slow disk, and needs a snapshot anyway.
+ * How long a leader keeps old entries for lagging followers, in Raft ticks. A minute is longer than
+ * a restart. A follower that still lacks them then has a full or slow disk, and needs a snapshot
+ * anyway.
  */
 const laggingTicks = 600;
 

@@ -47,7 +47,7 @@ interface Batch {
 
 type SpillerParts = Pick<HostParts, 'storage' | 'groups' | 'life' | 'eraser'>;
 
-/** Does one of these things at a time, in short steps between turns. */
+/** Writes, copies or removes one file at a time, in short steps between turns. */
 export class Spiller {
   readonly #clock: Clock;
   readonly #options: HostOptions;

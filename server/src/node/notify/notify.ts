@@ -24,9 +24,12 @@ import { allListed, encodeCursor, type Place } from './cursor.ts';
 import { type EventReader, type EventSources, positionMax } from './event-sources.ts';
 
 /** How many events a notify stream checks in one step. This takes about 1 ms. */
-const notifyPollsMax = 1_000;
-/** What an event of another space counts. With 1, a stream would be slower than a busy space writes. */
-const otherSpacePolls = 1 / 8;
+const notifyChecksMax = 1_000;
+/**
+ * An event of another space counts as this share of a check. With 1, a stream could not keep up
+ * with a busy space.
+ */
+const otherSpaceChecks = 1 / 8;
 /**
  * Maximum number of events between two cursors of a notify stream, unless a single revision has
  * more (semantics 8.6).
@@ -126,7 +129,7 @@ export class NotifyStream {
    * Number of events that the current call of `next` has examined. An event of which the template
    * reads much counts as several.
    */
-  #looks = 0;
+  #checks = 0;
 
   constructor(
     eventSources: EventSources,
@@ -169,7 +172,7 @@ export class NotifyStream {
 
   /** Whether `next` stopped at its limit. The owner must then call it again soon. */
   get hasMore(): boolean {
-    return this.#looks >= notifyPollsMax;
+    return this.#checks >= notifyChecksMax;
   }
 
   /**
@@ -183,7 +186,7 @@ export class NotifyStream {
     // The first message contains only a cursor: the position where the stream starts.
     if (this.#cursorMs === Number.NEGATIVE_INFINITY) return { events, cursor: this.#cursor() };
     this.#cursorWanted = false;
-    this.#looks = 0;
+    this.#checks = 0;
     // Continue with the partition whose revision is incomplete, so that at most one revision is
     // incomplete at a time.
     const inside = this.#readings.findIndex((each) => !isAtBoundary(each));
@@ -244,7 +247,7 @@ export class NotifyStream {
         }
         reading.place = placeIn(read, read.last ?? allListed);
         // If it has compared many tuples, other work comes first.
-        if (read.last !== undefined && hasRoom()) this.#looks = notifyPollsMax;
+        if (read.last !== undefined && hasRoom()) this.#checks = notifyChecksMax;
         continue;
       }
       const { records } = read;
@@ -304,7 +307,7 @@ export class NotifyStream {
   #pass(reading: Reading, label: EventLabel, record: Uint8Array, events: NotifyEvent[]): number {
     const { partition } = reading;
     let bytes = 0;
-    this.#looks += label.space === this.#space ? 1 : otherSpacePolls;
+    this.#checks += label.space === this.#space ? 1 : otherSpaceChecks;
     const { listed } = reading.place;
     const { revision, position } = label.place;
     reading.place = { revision, position, listed };
@@ -355,7 +358,7 @@ export class NotifyStream {
     if (this.#template === undefined) return true;
     const before = matching.bytes;
     const isMatch = matchTuple(this.#template, bytes, this.#offsets.scan(bytes));
-    this.#looks += Math.floor((matching.bytes - before) / scanBytes);
+    this.#checks += Math.floor((matching.bytes - before) / scanBytes);
     return isMatch;
   }
 

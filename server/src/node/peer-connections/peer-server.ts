@@ -141,7 +141,7 @@ export class PeerServer {
 
   async #listen(): Promise<void> {
     const { sockets, listen, credentials, onStranger } = this.#options;
-    // The socket door handles TLS, because it can report rejected connections.
+    // `sockets` handles TLS instead of grpc-js, because it can report rejected connections.
     const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure());
     // grpc-js has no option for the window of a server (github.com/grpc/grpc-node/pull/3058).
     const { http2Servers } = this.#server as unknown as { http2Servers: Map<Http2Server, unknown> };

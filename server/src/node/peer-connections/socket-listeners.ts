@@ -26,8 +26,8 @@ export interface SocketListener {
 }
 
 /**
- * Accepts connections as Node sockets, because grpc-js cannot limit them. The real implementation is in
- * `platform/`.
+ * Accepts connections as Node sockets, because grpc-js cannot limit them. The real implementation
+ * is in `node/system/`.
  */
 export interface SocketListeners {
   /** Maximum number of peer connections, given the process's limit of open files. */

@@ -58,7 +58,7 @@ export class MapClient {
   readonly #options: MapClientOptions;
   #isLeaving = false;
   /** Reads that started after the last request was sent. */
-  #looks: ((isSeen: boolean) => void)[] = [];
+  #reads: ((isSeen: boolean) => void)[] = [];
   #isPolling = false;
 
   constructor(options: MapClientOptions) {
@@ -82,7 +82,7 @@ export class MapClient {
    * leader is asked share one request.
    */
   poll(run: (isSeen: boolean) => void): void {
-    this.#looks.push(run);
+    this.#reads.push(run);
     if (!this.#isPolling) void this.#servePolls();
   }
 
@@ -136,11 +136,11 @@ export class MapClient {
 
   async #servePolls(): Promise<void> {
     this.#isPolling = true;
-    while (this.#looks.length > 0) {
-      const looks = this.#looks.splice(0);
+    while (this.#reads.length > 0) {
+      const reads = this.#reads.splice(0);
       const isSeen = await this.#catchUp();
-      if (!isSeen) looks.push(...this.#looks.splice(0));
-      for (const run of looks) run(isSeen);
+      if (!isSeen) reads.push(...this.#reads.splice(0));
+      for (const run of reads) run(isSeen);
     }
     this.#isPolling = false;
   }

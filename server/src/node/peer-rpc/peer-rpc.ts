@@ -46,8 +46,8 @@ interface OpenRpc {
 }
 
 /**
- * Asks other nodes requests, and waits for their answers. A request ends without an answer if its
- * link breaks, or after a while.
+ * Sends requests to other nodes, and waits for their answers. A request ends without an answer if
+ * its link breaks, or after a while.
  */
 export class PeerRpc {
   readonly #options: PeerRpcOptions;

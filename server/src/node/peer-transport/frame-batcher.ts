@@ -17,7 +17,7 @@ import { HeldResults, rejectLarge } from './held-results.ts';
  */
 const heldMs = 5;
 
-/** Functions of the links that an outbox uses. */
+/** Functions of the links that `FrameBatcher` uses. */
 export type OutboxLinks = Pick<PeerLinks, 'send' | 'flush' | 'isConnected' | 'fullness'>;
 
 /** The messages that wait for one node. */

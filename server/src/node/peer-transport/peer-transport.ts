@@ -52,8 +52,8 @@ import { Directory } from './peer-directory.ts';
 import { framedChunks, readChunks } from './snapshot-stream.ts';
 
 /**
- * When it is this full, routers slow down. This is above the share for large results, but before
- * any answer is rejected.
+ * When the coordination lane is this full, routers slow down. This is above the share for large
+ * results, but before any answer is rejected.
  */
 const laneReadyShare = 1 / 8;
 
@@ -209,7 +209,7 @@ export class PeerTransport implements Peers {
     };
   }
 
-  /** The event histories of all partitions, from local or remote replicas. */
+  /** The event logs of all partitions, from local or remote replicas. */
   eventSources(): EventSources {
     return this.#open.reader.eventSources();
   }

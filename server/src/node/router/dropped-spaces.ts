@@ -8,7 +8,7 @@ import type { Partitions } from './router.ts';
 /** Pause before partitions without an answer are asked again, in ms. */
 const askAgainMs = 1_000;
 
-/** The requests for a space have the numbers from its id times this. */
+/** The call numbers of the requests for a space start at its id times this value. */
 const partitionsPerSpace = 1_024;
 
 /** Functions of the cluster map that the removal of dropped spaces uses. */

@@ -379,12 +379,12 @@ export class Router {
       else {
         open.call = real;
         real.start();
-        if (looking.isWaitEnded && this.#calls.has(number)) real.endWait?.();
+        if (lookup.isWaitEnded && this.#calls.has(number)) real.endWait?.();
       }
       this.#schedule();
     };
-    const looking = new MapLookupCall(this.#maker.ports, number, () => poll(begin), late);
-    return looking;
+    const lookup = new MapLookupCall(this.#maker.ports, number, () => poll(begin), late);
+    return lookup;
   }
 
   /** Reads the clock once per event. All work for this event uses the same time. */

@@ -19,7 +19,7 @@ export type Priority = 'low' | 'normal' | 'high';
 const useShareMax = 1 / 2;
 /** Each use has this share even if the account is full. So waiting calls cannot keep out their writes. */
 const useShareMin = 1 / 8;
-/** What these limits are multiplied by. */
+/** Scales the limits of an account by the priority of the work. */
 const factors: Readonly<Record<Priority, number>> = { low: 1 / 2, normal: 1, high: 3 / 2 };
 
 const rejections = {

@@ -79,7 +79,7 @@ export class FreedMemory {
   #otherBytes = emptyNodeBytes;
   /** Number of releases still to do while the process is idle. */
   #releases = 0;
-  /** Number of looks since the process was last busy. */
+  /** Number of polls since the process was last busy. */
   #idlePolls = 0;
 
   constructor(process: ProcessMemory) {

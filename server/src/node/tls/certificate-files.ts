@@ -74,7 +74,7 @@ export async function certificatesFrom(
     kind: 'mutual-tls',
     current,
   };
-  const looks = { interval: use.pollMs ?? certificatesPollMs, persistent: false };
+  const polling = { interval: use.pollMs ?? certificatesPollMs, persistent: false };
   let rejectedFor = '';
   let again: NodeJS.Timeout | undefined;
   const readAgain = async (): Promise<void> => {
@@ -94,7 +94,7 @@ export async function certificatesFrom(
       // Try again later even if the files stay the same, because a certificate may only become
       // valid then.
       clearTimeout(again);
-      again = setTimeout(changed, looks.interval).unref();
+      again = setTimeout(changed, polling.interval).unref();
     }
   };
   // Read one after the other, so that the last result matches the files.
@@ -103,7 +103,7 @@ export async function certificatesFrom(
     reading = reading.then(readAgain);
   };
   for (const path of [paths.authority, paths.certificate, paths.key])
-    watchFile(path, looks, changed);
+    watchFile(path, polling, changed);
   use.onReload?.(() => {
     // The operator asked for this reload. So if the files are still invalid, log the reason again.
     rejectedFor = '';

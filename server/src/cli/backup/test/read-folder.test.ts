@@ -63,12 +63,12 @@ async function nodeFolder(
 
 /** Bootstraps a cluster of two partitions that was restored once before. */
 function bootstrapped(): LogWrite {
-  const found = { kind: 'bootstrap', clusterId: 'c'.repeat(32), partitions: 2, ...lone } as const;
+  const begin = { kind: 'bootstrap', clusterId: 'c'.repeat(32), partitions: 2, ...lone } as const;
   const fresh = new ClusterMap();
-  fresh.apply(1 as LogIndex, { ...timestamp, command: found });
+  fresh.apply(1 as LogIndex, { ...timestamp, command: begin });
   const { spaces, nextSpaceId } = fresh.state();
   const restored = { backup: 'b', epoch: restoredIdsSkipped, nextSpaceId, spaces };
-  const payload = encodeMessage(writeMapEntry, { ...timestamp, command: { ...found, restored } });
+  const payload = encodeMessage(writeMapEntry, { ...timestamp, command: { ...begin, restored } });
   return entry(map, 4, payload);
 }
 

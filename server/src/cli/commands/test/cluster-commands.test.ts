@@ -17,10 +17,10 @@ async function waited(
     leader: 1,
     replicas: [{ node: 2, role: 'voter' }],
   }));
-  let looks = 0;
+  let polls = 0;
   const describeCluster = async (): Promise<ClusterDescription> => {
-    const state = states[looks] ?? states.at(-1);
-    looks += 1;
+    const state = states[polls] ?? states.at(-1);
+    polls += 1;
     return {
       nodes: [{ ...node, state }],
       groups,

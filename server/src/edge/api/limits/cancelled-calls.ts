@@ -17,7 +17,7 @@ export function limitResets(server: Server): void {
 }
 
 /**
- * After this many calls that were cancelled in quick fast failover, a client must continue on a new
+ * After this many calls that were cancelled in quick succession, a client must continue on a new
  * connection. Node.js breaks a connection after 1,000, and many can be cancelled at once.
  */
 const cancelledCallsMax = 500;

@@ -146,7 +146,7 @@ export class StreamMeter {
     const readBytes = length > grpcMessageBytesMax ? 0 : length;
     const bytes = Math.min(grpcMessageBytesMax, readBytes * (prefix[0] === 0 ? 1 : compressionMax));
     const isSmall = bytes + this.#keptBytes <= smallBytesMax;
-    // It could not wait for this, because all streams that have the room may be waiting too.
+    // Fail instead of waiting for room: the streams that occupy it may be waiting too.
     const full =
       isSmall || this.#use !== 'waits' ? undefined : this.account.rejection('waits', 'high');
     if (full !== undefined) {

@@ -18,7 +18,7 @@ function bench() {
     [2, true],
   ]);
   const stateOfPartition = (partition: number) => ({
-    history: {
+    eventLog: {
       countsOf: () => {
         const counts = new Array(12).fill(0);
         counts[loggedEventKinds.written] = written.get(partition) ?? 0;
@@ -49,7 +49,7 @@ function bench() {
       [1, 2].map((partition) => ({
         partition: partition as PartitionId,
         clockMs: leads.get(partition) === true ? 9_000 : undefined,
-        space: stateOfPartition(partition),
+        state: stateOfPartition(partition),
       })),
     waiting: () => new Map([[2 as SpaceId, 3]]),
     reads: () => new Map([[2 as SpaceId, 7]]),

@@ -57,11 +57,11 @@ export class MemoryCompactor {
   /** Compacts the current partition, for at most `compactMs` and `compactRows`. */
   tick(): void {
     if (this.#at >= this.#groups.length) this.#at = 0;
-    const space = this.#groups[this.#at]?.state;
-    if (space === undefined) return;
+    const state = this.#groups[this.#at]?.state;
+    if (state === undefined) return;
     this.#slice.begin(compactMs);
     for (let rows = 0; rows < compactRows; rows += compactPieceRows) {
-      if (!space.tuples.compactSlice(compactPieceRows)) {
+      if (!state.tuples.compactSlice(compactPieceRows)) {
         this.#at = (this.#at + 1) % this.#groups.length;
         this.#tidyCount = rows === 0 ? this.#tidyCount + 1 : 0;
         return;

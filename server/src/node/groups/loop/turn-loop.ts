@@ -368,7 +368,7 @@ export class TurnLoop {
     this.#parts.storage.log.append(writes, () => {
       if (this.#stopped) return;
       this.#writingSinceMs.shift();
-      // Their groups have stayed active.
+      // Groups with a pending write stay active, so `wake` needs no group.
       for (const { replica, write } of pending) replica.written(write);
       this.wake();
     });

@@ -57,7 +57,7 @@ export const lone: Bootstrap = { ...bootstrapAll(1, [1]), replicaCount: replicas
 /** Term of a group's first entries. No replica was elected in it. */
 export const bootstrapTerm: Term = 1 as Term;
 
-/** The history of a new group, which contains only its first entries. */
+/** The `GroupPast` of a new group, which contains only its first entries. */
 export const bootstrapPast: GroupPast = { ...noPast, appliedTerm: bootstrapTerm };
 
 /** The first entries of a group. Each adds one initial member. All are committed from the start. */

@@ -69,7 +69,7 @@ export class ClusterSnapshotParts {
       const { partition, epoch } = group;
       if (epoch === undefined) continue;
       const file = snapshotter.begin(group);
-      // Readers get the error.
+      // Avoid an unhandled rejection. Callers that read this part still get the error.
       file.catch(() => undefined);
       parts.set(partition, { epoch, file });
     }

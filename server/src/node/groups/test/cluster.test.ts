@@ -278,7 +278,7 @@ test('Raft messages that arrive before a turn take effect before its requests', 
 });
 
 test('a follower that is far behind gets a snapshot and converges', async (t) => {
-  // Without a history, snapshots are smaller than the log that they replace.
+  // Without events, snapshots are smaller than the log that they replace.
   const cluster = await HostCluster.start({ snapshotTailBytes: 4_000, eventBytesMax: 0 });
   const leader = await cluster.leaderOf(p1);
   const [behind] = cluster.others(leader) as [ClusterNode];
@@ -443,7 +443,7 @@ test('a cluster is bootstrapped once, with one id, in whatever order its initial
   }
 });
 
-test('initial members that lose power at any disk call of their first start still found one cluster', async (t) => {
+test('initial members that lose power at any disk call of their first start still bootstrap one cluster', async (t) => {
   const cuts = { starting: 0, bootstrap: 0, electing: 0 };
   for (let cut = 1; ; cut += 1) {
     const cluster = new HostCluster({ seed: cut, partitions: 1 });

@@ -92,7 +92,7 @@ test('an entry that cannot be encoded fails its call, and the node continues [10
   await world.close(host);
 });
 
-test('a restarted node without history rejects cursors, even those from its previous run [8.9]', async (t) => {
+test('a restarted node without events rejects cursors, even those from its previous run [8.9]', async (t) => {
   const world = new HostWorld();
   const write = async (host: PartitionHost): Promise<void> => {
     const router = world.router(host);

@@ -29,8 +29,8 @@ async function load(
 }
 
 /**
- * Repeatedly fills a space, drops it, and waits ten minutes until the history is cut. So the log
- * grows, but little data remains.
+ * Repeatedly fills a space, drops it, and waits ten minutes until its events are evicted. So the
+ * log grows, but little data remains.
  */
 async function churn(world: HostWorld, host: PartitionHost, cycles: number): Promise<void> {
   for (let cycle = 0; cycle < cycles; cycle += 1) {

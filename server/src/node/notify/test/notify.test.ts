@@ -38,7 +38,7 @@ class Bench {
 
   /** Writes `count` tuples in one revision. Each tuple ends with `last`. */
   write(partition: number, count = 1, last: Value = 0): void {
-    const state = this.#space(partition);
+    const state = this.#state(partition);
     const slot = 0 as Slot;
     const bytes = tuple('job', last);
     state.apply((state.appliedIndex + 1) as LogIndex, {
@@ -83,7 +83,7 @@ class Bench {
   #eventSources(): EventSources {
     const host = {
       eventBytesMax: this.#eventBytesMax,
-      stateOfPartition: (partition: PartitionId) => this.#space(partition),
+      stateOfPartition: (partition: PartitionId) => this.#state(partition),
       onApplied: (partition: PartitionId, run: () => void) => {
         this.#observers.set(partition, run);
         return () => undefined;
@@ -108,7 +108,7 @@ class Bench {
     };
   }
 
-  #space(partition: number): PartitionState {
+  #state(partition: number): PartitionState {
     const state = this.spaces[partition - 1];
     if (state === undefined) throw new Error('there is none');
     return state;

@@ -10,11 +10,11 @@ const p1 = 1 as PartitionId;
 class Bench {
   readonly clock = new HandClock();
   readonly asked: IndexAnswer[] = [];
-  readonly space = { appliedIndex: 5 as LogIndex };
+  readonly state = { appliedIndex: 5 as LogIndex };
   readonly ages = new ReplicaAges({
     clock: this.clock,
     replicas: () => [p1],
-    stateOfPartition: () => this.space,
+    stateOfPartition: () => this.state,
     invoke: (_partition, answer) => this.asked.push(answer),
   });
 
@@ -33,12 +33,12 @@ test('a replica keeps up if it has applied what its leader had committed', (t) =
   bench.answer(7);
   bench.clock.advance(10_000);
   t.false(bench.ages.keepsUp(p1));
-  bench.space.appliedIndex = 7 as LogIndex;
+  bench.state.appliedIndex = 7 as LogIndex;
   t.false(bench.ages.keepsUp(p1), 'it had this a long time ago');
   bench.answer(7);
   t.true(bench.ages.keepsUp(p1));
   // A new replica with less data replaces it.
-  bench.space.appliedIndex = 2 as LogIndex;
+  bench.state.appliedIndex = 2 as LogIndex;
   t.false(bench.ages.keepsUp(p1));
 });
 

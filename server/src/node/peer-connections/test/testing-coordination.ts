@@ -23,8 +23,8 @@ import {
   answers,
   betweenLeaders,
   changes,
+  eventsOutcomes,
   fromLeaderItem,
-  historyOutcomes,
   items,
   mapOutcomes,
   placementCommands,
@@ -89,17 +89,17 @@ export const everyKind: readonly ItemKind[] = [
     partition: 7 as PartitionId,
     message,
   })),
-  ...kindsOf<RpcRequest>(['ask'], requests, (_, request) => ({
+  ...kindsOf<RpcRequest>(['rpcCall'], requests, (_, request) => ({
     kind: 'rpc-call',
     call: 7,
     request,
   })),
   ...kindsOf<RpcResponse>(['reply'], rpcResponses, replyOf),
-  ...kindsOf<EventsOutcome>(['reply', 'readHistory'], historyOutcomes, (prng, outcome) =>
+  ...kindsOf<EventsOutcome>(['reply', 'readEvents'], eventsOutcomes, (prng, outcome) =>
     replyOf(prng, { kind: 'read-events', outcome }),
   ),
   ...kindsOf<MapCommand>(
-    ['rpc-call', 'changeMap'],
+    ['rpcCall', 'changeMap'],
     { ...spaceCommands, ...placementCommands } as never,
     (_, command) => ({ kind: 'rpc-call', call: 7, request: { kind: 'change-map', command } }),
   ),

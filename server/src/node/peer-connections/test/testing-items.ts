@@ -672,8 +672,8 @@ export function fromLeaderItem(prng: Prng, answer: Answer): CoordinationItem {
   return { kind: 'from-leader', router: wide(prng), message };
 }
 
-/** Answers to history requests by kind. */
-export const historyOutcomes: Makers<EventsOutcome> = {
+/** Answers to requests for events by kind. */
+export const eventsOutcomes: Makers<EventsOutcome> = {
   cut: (prng) => ({ kind: 'cut', place: place(prng) }),
   events: (prng) => ({
     kind: 'events',
@@ -770,7 +770,7 @@ export const rpcResponses: Makers<RpcResponse> = {
   'read-index': (prng) => ({ kind: 'read-index', index: wide<LogIndex>(prng) }),
   'read-events': (prng) => ({
     kind: 'read-events',
-    outcome: prng.pick(Object.values<(prng: Prng) => EventsOutcome>(historyOutcomes))(prng),
+    outcome: prng.pick(Object.values<(prng: Prng) => EventsOutcome>(eventsOutcomes))(prng),
   }),
   'find-finished': (prng) => ({
     kind: 'find-finished',

@@ -5,7 +5,7 @@ import { rejectLarge } from '../held-results.ts';
 const large = new Uint8Array(5_000);
 const small = new Uint8Array(1);
 
-test('a large history page is answered as if there were no replica, a small one is sent', (t) => {
+test('a large page of events is answered as if there were no replica, a small one is sent', (t) => {
   const page = (bytes: Uint8Array): CoordinationItem => {
     const outcome = { kind: 'events', records: [bytes] } as const;
     return { kind: 'reply', call: 1, answer: { kind: 'read-events', outcome } };

@@ -67,7 +67,7 @@ export class DirectTake implements Call {
         this.#ports.answer(this.#number, takenAnswer(message.result));
         return;
       case 'nothing':
-        // An earlier leader does not know what the present one does.
+        // Ignore a late answer of an earlier leader: the current one may have handed over a tuple.
         if (message.epoch !== this.#epoch) return;
         this.#ports.answer(
           this.#number,

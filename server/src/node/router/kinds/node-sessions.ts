@@ -14,8 +14,8 @@ import type { Answer, Receipt, Request, ReturnedTake } from '../request.ts';
 /** Unconfirmed receipts are resent after this time, in ms. */
 const receiptAgainMs = 200;
 /**
- * How many sequence numbers such a session uses above its low watermark. Below the 4,096 that a
- * session can use (semantics 4.17).
+ * How many sequence numbers one of the node's sessions uses above its low watermark. Below the
+ * 4,096 that a session can use (semantics 4.17).
  */
 const ownSessionOperationsMax = 4_000;
 

@@ -147,12 +147,12 @@ async function warnings(
   const paths = signed(by, { valid: [begin, '20400301120000Z'] });
   const wallMs = (days: number): number => Date.parse('2040-03-01T12:00:00Z') - days * 86_400_000;
   const own: string[] = [];
-  const looked = new EventEmitter();
+  const polled = new EventEmitter();
   let nowMs = wallMs(daysLeft[0] ?? 0);
   await certificatesFrom(paths, {
     host: '127.0.0.1',
     wallMs: () => {
-      looked.emit('poll');
+      polled.emit('poll');
       return nowMs;
     },
     onChanged: ignored,
@@ -165,7 +165,7 @@ async function warnings(
   const counts: number[] = [];
   for (const days of daysLeft) {
     nowMs = wallMs(days);
-    await once(looked, 'poll');
+    await once(polled, 'poll');
     counts.push(own.length);
   }
   return [counts, own[0]];

@@ -14,7 +14,7 @@ const group = 0 as GroupId;
 const term = 2 as Term;
 
 /** The entry that bootstraps the cluster. */
-function found(index: number): Entry {
+function bootstrapEntry(index: number): Entry {
   const { initialMembers, replicaCount } = lone;
   const head = { clusterId: 'c'.repeat(32), partitions: 1 };
   const command = { kind: 'bootstrap', ...head, initialMembers, replicaCount } as const;
@@ -61,7 +61,7 @@ async function recoveredFrom(
 }
 
 test('a single replica treats every durable entry as committed', async (t) => {
-  const recovered = await recoveredFrom([1], [found(2), creation(3), creation(4)], 1);
+  const recovered = await recoveredFrom([1], [bootstrapEntry(2), creation(3), creation(4)], 1);
   const start = recovered.replicas.get(group);
   t.is(start?.applied, 4 as LogIndex);
   t.is(start?.log.hardState.commit, 4);
@@ -70,7 +70,7 @@ test('a single replica treats every durable entry as committed', async (t) => {
 });
 
 test('one of three replicas applies only what is known to be committed (L1)', async (t) => {
-  const entries = [found(4), creation(5), creation(6)];
+  const entries = [bootstrapEntry(4), creation(5), creation(6)];
   const recovered = await recoveredFrom([1, 2, 3], entries, 5);
   const start = recovered.replicas.get(group);
   t.is(start?.applied, 5 as LogIndex);
@@ -85,7 +85,7 @@ test('one of three replicas applies only what is known to be committed (L1)', as
 });
 
 test('durable entries count as committed only up to the change that added a second replica', async (t) => {
-  const entries = [found(2), learner(3), creation(4), creation(5)];
+  const entries = [bootstrapEntry(2), learner(3), creation(4), creation(5)];
   const recovered = await recoveredFrom([1], entries, 1);
   const start = recovered.replicas.get(group);
   t.is(start?.applied, 3 as LogIndex);

@@ -140,7 +140,7 @@ test('an initial member without the common backup, or with a different one, does
     [own, /created from backup b1, but this node was started with backup b2; use that backup with/],
   ] as const) {
     const restoreOf = (node: number): Restore | undefined => (node === 3 ? third : restore);
-    // Node 3 may lead the map first and found the cluster from its own backup. Then the others
+    // Node 3 may lead the map first and bootstrap the cluster from its own backup. Then the others
     // stop.
     const cluster = new HostCluster({ nodes: 3, restoreOf, seed: 1 });
     await cluster.boot(cluster.node(1), cluster.node(2));
