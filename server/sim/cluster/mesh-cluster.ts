@@ -132,7 +132,7 @@ export class MeshCluster extends Cluster {
     return this.meshOf(node)?.directory;
   }
 
-  override historiesOf(node: ClusterNode): EventSources | undefined {
+  override eventSourcesOf(node: ClusterNode): EventSources | undefined {
     return this.meshOf(node)?.eventSources();
   }
 

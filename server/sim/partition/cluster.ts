@@ -118,7 +118,7 @@ export class Cluster {
   }
 
   /** The event logs that a node reports; undefined: those of its own replicas. */
-  historiesOf(_node: ClusterNode): EventSources | undefined {
+  eventSourcesOf(_node: ClusterNode): EventSources | undefined {
     return undefined;
   }
 

@@ -66,7 +66,7 @@ export class Gateways {
       partitions,
       view: this.#cluster.viewOf(node) ?? this.#viewOf(node, process),
       eventSources:
-        this.#cluster.historiesOf(node) ??
+        this.#cluster.eventSourcesOf(node) ??
         ownEventSources(host, host.map.cluster.clusterId, process.clock, (partition, answer) =>
           this.#readIndex(process, partition, answer),
         ),

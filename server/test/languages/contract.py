@@ -153,13 +153,13 @@ class Session:
         self.open.discard(sequence)
 
     @property
-    def lowWatermark(self):
+    def low_watermark(self):
         return min(self.open, default=self.sequence + 1)
 
     def operation(self, sequence):
         return space_pb2.OperationId(
             session=space_pb2.SessionOperation(
-                session_id=self.id, sequence=sequence, lowWatermark=self.lowWatermark
+                session_id=self.id, sequence=sequence, low_watermark=self.low_watermark
             )
         )
 
@@ -172,7 +172,7 @@ def connect():
 def acknowledge(spaces, session, sequence, tuple_id):
     receipt = space_pb2.Receipt(sequence=sequence, tuple_id=tuple_id)
     answer = spaces.Acknowledge(
-        space_pb2.AcknowledgeRequest(session_id=session.id, lowWatermark=session.lowWatermark, receipts=[receipt])
+        space_pb2.AcknowledgeRequest(session_id=session.id, low_watermark=session.low_watermark, receipts=[receipt])
     )
     session.end(sequence)
     return list(answer.received) == [receipt]
@@ -270,7 +270,7 @@ def main():
     spaces.Write(space_pb2.WriteRequest(space=SPACE, tuple=make("job", 43)))
     returned = [space_pb2.ReturnedTake(sequence=sequence)]
     answer = spaces.Acknowledge(
-        space_pb2.AcknowledgeRequest(session_id=session.id, lowWatermark=session.lowWatermark, returned=returned)
+        space_pb2.AcknowledgeRequest(session_id=session.id, low_watermark=session.low_watermark, returned=returned)
     )
     check("the take is returned", list(answer.returned) == returned, answer)
     session.end(sequence)

@@ -35,7 +35,7 @@ class Session:
         session, sequence, found = 0, next(self._sequences), None
         try:
             session = self._id or await self._open()
-            operation = {"session_id": session, "sequence": sequence, "lowWatermark": sequence}
+            operation = {"session_id": session, "sequence": sequence, "low_watermark": sequence}
             request = message("tuplet.v1.TakeManyRequest")(
                 space={"name": self._link.hasty.name},
                 operation={"session": operation},
@@ -106,7 +106,7 @@ class Session:
         """Confirms that the tuples of a take have arrived, or undoes an unanswered take."""
         receipts = [{"sequence": sequence, "tuple_id": each.tuple_id} for each in found or ()]
         returned = [{"sequence": sequence}] if found is None else []
-        request = {"session_id": session, "lowWatermark": sequence}
+        request = {"session_id": session, "low_watermark": sequence}
         request.update(receipts=receipts, returned=returned)  # type: ignore[call-overload]
         try:
             for failures in itertools.count():

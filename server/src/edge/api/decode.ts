@@ -510,7 +510,7 @@ function acknowledgeOf(message: contract.AcknowledgeRequest): Request {
   return {
     kind: 'acknowledge',
     session: positive(message.sessionId, 'session_id'),
-    lowWatermark: positive(message.lowWatermark, 'lowWatermark'),
+    lowWatermark: positive(message.lowWatermark, 'low_watermark'),
     receipts: receipts.map(({ sequence, tupleId }, position) => ({
       sequence: positive(sequence, `receipts[${position}].sequence`),
       tuple: positive(tupleId, `receipts[${position}].tuple_id`),
@@ -559,11 +559,11 @@ function operationOf(id: contract.OperationId | null): Identity | undefined {
   const sequence: Sequence = positive(kind.value.sequence, 'operation.session.sequence');
   const lowWatermark: Sequence = positive(
     kind.value.lowWatermark,
-    'operation.session.lowWatermark',
+    'operation.session.low_watermark',
   );
   if (lowWatermark > sequence) {
     const message = `must not exceed the operation's sequence number (${sequence}), got ${lowWatermark}`;
-    reject('REQUEST_INVALID', 'operation.session.lowWatermark', message);
+    reject('REQUEST_INVALID', 'operation.session.low_watermark', message);
   }
   const session: SessionId = positive(kind.value.sessionId, 'operation.session.session_id');
   return { kind: 'session', session, sequence, lowWatermark };

@@ -336,7 +336,7 @@ const invalid: readonly (readonly [
   ],
   [
     'REQUEST_INVALID',
-    'operation.session.lowWatermark',
+    'operation.session.low_watermark',
     (c) =>
       c.failure(methods.write, {
         space,
