@@ -99,7 +99,7 @@ async function notify(client: Client, seen: Seen, changer: Changer): Promise<voi
   const events = client.space('default').notify([t.int, t.string, t.any], { from: 'all' });
   for await (const { kind, tuple } of events) {
     if (kind === 'synced') changer.finish();
-    if (kind === 'restarted') throw new Error('the reader was too slow for the history');
+    if (kind === 'restarted') throw new Error('the reader was too slow for the event log');
     if (tuple === undefined) continue;
     const [number, what] = tuple;
     const { id = 0 } = metaOf(tuple) ?? {};

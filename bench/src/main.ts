@@ -76,7 +76,7 @@ interface Inspection {
 const inspections: readonly Inspection[] = [
   {
     name: 'memory',
-    says: 'memory per tuple with two indexes, with and without history',
+    says: 'memory per tuple with two indexes, with and without the event log',
     run: (folder, { tuples }) => memory(folder, tuples),
   },
   {
@@ -168,7 +168,7 @@ const inspections: readonly Inspection[] = [
   },
   {
     name: 'fair',
-    says: 'fair sharing between 10,000 customers, one of them with --tuples jobs',
+    says: 'fair sharing between 10,000 tenants, one of them with --tuples jobs',
     run: (folder, { tuples }) => fair(folder, tuples),
   },
   {

@@ -3,7 +3,7 @@ import { say, verdict } from './report.ts';
 import { MeasuredServer } from './server-process.ts';
 import { fill } from './tuples.ts';
 
-/** Maximum bytes per tuple: without a history after a snapshot, and with the default options. */
+/** Maximum bytes per tuple: without an event log after a snapshot, and with the defaults. */
 const targets = { 'history off': 200, defaults: 400 } as const;
 
 /** The results for one server. */
@@ -18,9 +18,7 @@ export interface MemoryResult {
   readonly bytesPerTuple: number;
 }
 
-/**
- * Measures the memory of `tuples` tuples of 60 bytes with two indexes, with and without history.
- */
+/** Measures the memory of tuples of 60 bytes with two indexes, with and without the event log. */
 export async function memory(folder: string, tuples: number): Promise<readonly MemoryResult[]> {
   const results: MemoryResult[] = [];
   for (const name of ['history off', 'defaults'] as const) {

@@ -22,9 +22,9 @@ export interface TargetClient {
   write(): Promise<void>;
   /** Takes any of the tuples that `write` has added. */
   takeAny(): Promise<void>;
-  /** Adds a tuple with a time stamp, for the client that waits in `receive`. */
+  /** Adds a tuple with a timestamp, for the client that waits in `receive`. */
   send(stamp: number): Promise<void>;
-  /** Waits for a tuple of `send`, and returns its time stamp. */
+  /** Waits for a tuple of `send`, and returns its timestamp. */
   receive(): Promise<number>;
   /** Adds the tuple with this key, and resolves when it is durable. */
   put(key: number): Promise<void>;

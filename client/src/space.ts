@@ -387,9 +387,9 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
 
   /**
    * Changes several tuples in one step, wherever they are. Takes a match of each template and calls
-   * `change` with these tuples. It returns what each of them becomes, in the same order: a tuple, or
-   * null to remove it. Joined tuples are new. Everything happens or nothing: if `change` throws, or
-   * this process dies, all tuples stay unchanged.
+   * `change` with these tuples. It returns what each of them becomes, in the same order: a tuple,
+   * or null to remove it. Extra tuples are written. Everything happens or nothing: if `change`
+   * throws, or this process dies, all tuples stay unchanged.
    *
    * Resolves with what `change` has returned. If a template has no free match for `waitMs` (default:
    * 5 s), changes nothing and rejects with TUPLE_BUSY or TUPLE_MISSING.
@@ -524,7 +524,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       if (tuple === undefined) return;
       yield tuple as Found<Tuple, From>;
     }
-    // The list would look complete.
+    // Throw, or the caller would take a partial list for a complete one.
     throw clientClosed(true).during(readEach.name);
   }
 

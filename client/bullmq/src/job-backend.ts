@@ -156,7 +156,7 @@ export class JobBackend extends ConnectedBackend {
     );
   }
 
-  // Requests about a job
+  // Queries about a job
 
   async getJobData(id: string): Promise<JobJson | undefined> {
     const job = await this.with(async (connection) => {

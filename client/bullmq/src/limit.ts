@@ -49,7 +49,7 @@ export async function setLimit(space: Space, queue: string, ms: number): Promise
   });
 }
 
-/** BullMQ's answer to the request how long the queue is limited, in ms. -2: there is no limit. */
+/** How long the queue stays rate limited, in ms, as BullMQ reports it. -2: there is no limit. */
 export async function limitedMs(
   space: Space,
   queue: string,

@@ -197,7 +197,7 @@ export class Taker {
     if (atOnce === undefined && max === undefined)
       return { jobs: await this.#next(view, count), limitMs: 0 };
     let jobs: readonly Claimed[] = [];
-    // Other workers of the queue must not take a job between the request and the answer.
+    // Other workers of the queue must not take a job between the check of the limit and its update.
     const counted = new Step(space).run(async (step) => {
       let limit = readLimit(await step.takeOrCreate(limitOf(queue), limitTuple(queue, noLimit)));
       limit = withinWindow(limit, duration);

@@ -5,7 +5,7 @@ import { readSettings, withPause } from './settings.ts';
 import type { Space } from './space.ts';
 import type { Blocker } from './take.ts';
 
-/** Resolves when the worker should look again. */
+/** Resolves when the worker should poll again. */
 export async function waitForJob(
   space: Space,
   queue: string,

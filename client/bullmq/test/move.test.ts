@@ -137,7 +137,7 @@ test.serial('jobs arrive with their state, order, options, attempts and logs', a
     (await client.space('bullmq').read(['bullmq/job', 'all:q', 'delayed', '2', m.rest]))?.[6],
     dueMs,
   );
-  t.false(await redis.hexists('tuplet-move', 'chunk').then(Boolean));
+  t.false(await redis.hexists('tuplet-move', 'parcel').then(Boolean));
 
   await to.resume();
   await moveHere(['all:q']);

@@ -60,7 +60,7 @@ const restarted: Event = {
 const waitingMax = 1_000;
 /** How often the position is stored while nothing changes, in ms. */
 const idleMs = 5_000;
-/** Pause before another look whether a different process still does the work, in ms. */
+/** Pause before checking again whether a different process still does the work, in ms. */
 const standbyMs = 1_000;
 /** After these events, the tuple is not in the space. */
 const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);

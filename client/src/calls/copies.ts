@@ -13,7 +13,7 @@ import { type CallOptions, callChecks, checkOptions, stateNumbers } from './opti
 import { BodyWriter } from './request-body.ts';
 import type { SpaceCalls } from './space-calls.ts';
 
-/** A call has about this many bytes of copies, or a single larger one. Then it cannot have too many fields. */
+/** Bytes of copies per call, so that it cannot have too many fields. A larger copy goes alone. */
 const callBytes = 250_000;
 const bounds = { tupleBytesMax: limits.tupleBytesMax };
 const bodies = new BodyWriter();

@@ -45,7 +45,7 @@ const bodies = new BodyWriter();
 
 /** How `find` reads or takes tuples. */
 type Find = 'read' | 'readMany' | 'take' | 'takeIfExists' | 'takeMany';
-/** Their options. `waits`: whether they wait by default. */
+/** The call and option checks of each method. `waits`: whether it waits by default. */
 const finds: Readonly<Record<Find, { kind: CallKind; checks: object; waits: boolean }>> = {
   read: { kind: callKinds.read, checks: readOneChecks, waits: false },
   readMany: { kind: callKinds.readMany, checks: { ...readChecks, ...manyChecks }, waits: false },

@@ -101,7 +101,7 @@ export class ClaimCalls {
   ): Promise<Claim<unknown[]> | undefined> =>
     this.claim(Claim.prototype.take, template, options, undefined, { anchor });
 
-  /** Whether there is a match. It may have been returned just now. */
+  /** Whether any tuple matches. Includes ready ones, because a claim may just have ended. */
   readonly exists = async (template: unknown, options: CallOptions): Promise<boolean> => {
     const states = ['ready', 'claimed', 'delayed', 'queued'] as const;
     return (await this.#calls.count(Claim.prototype.take, template, { ...options, states })) > 0;

@@ -65,8 +65,8 @@ const watchAfterMs = 100;
 /** The server answers a watch of a stopped job at once. It is repeated after this many ms. */
 const stoppedWatchMs = 1_000;
 /**
- * With more claims than this, only those are watched whose handlers ask for it. A stream can have twice as
- * many open calls, and needs room for those that end the claims.
+ * With more claims than this, a worker watches only those whose handlers ask for it. Each watch is
+ * an open call, and half of a stream's calls must stay free for ending claims.
  */
 const watchedClaimsMax = 8_192;
 
@@ -215,12 +215,12 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   #isSettled = false;
   /** Created when it is first needed. */
   #joinedChanges: JoinedTuples<Claim> | undefined;
-  /** Whether the function of a step is just being called. */
+  /** True during the synchronous part of a step's function. */
   #isInStep = false;
   #steps: Steps | undefined;
   #limited: LimitedSteps | undefined;
   #termination: TerminationGuard | undefined;
-  /** Aborts when the claim is lost or its overseer stops the handler. */
+  /** Aborts when the claim is lost or `#termination` stops the handler. */
   #stopSignal: AbortSignal | undefined;
   /** Why a client has stopped the job. */
   #stopReason: string | undefined;
@@ -340,7 +340,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   }
 
   /**
-   * Changes a joined tuple, such as a stock or an account, together with this work. `change` gets
+   * Changes another tuple, such as a stock or an account, together with this work. `change` gets
    * the tuple and returns the new one. No other call can take or change it until the claim ends. It
    * then has the new content if the work is completed. Otherwise it is unchanged, also if `change`
    * throws.
@@ -389,7 +389,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   }
 
   /**
-   * Uses up a joined tuple for this work, from any partition: `complete` removes it, in one step
+   * Uses up another tuple for this work, from any partition: `complete` removes it, in one step
    * with everything else. If the claim ends in another way, the tuple returns unchanged. To change
    * a tuple instead, use `update`.
    *
@@ -495,13 +495,13 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     const { traces } = this.#parts;
     const called = traces?.isOn ? (): unknown => traces.step(this, name, plain) : plain;
     const termination = this.#termination;
-    const overseen = async (): Promise<unknown> => {
+    const guarded = async (): Promise<unknown> => {
       await termination?.beginStep(name);
       // A parallel step may have ended the job meanwhile.
       if (this.#isSettled || this.#isLost) return failed(claimLost(), step);
       return await called();
     };
-    const body = termination === undefined ? called : overseen;
+    const body = termination === undefined ? called : guarded;
     const limit = options?.limit;
     // The limit comes first, or `onDead` would believe that a waiting step has begun.
     const limited = limit === undefined ? body : () => this.#limitedSteps.run(limit, body);
@@ -625,10 +625,10 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    */
   fail(reason: string, options?: FailOptions): Promise<void> {
     if (this.#termination === undefined || this.#isSettled) return this.#fail(reason, options);
-    return this.#failOverseen(this.#termination, reason, options);
+    return this.#failGuarded(this.#termination, reason, options);
   }
 
-  async #failOverseen(
+  async #failGuarded(
     termination: TerminationGuard,
     reason: string,
     wanted?: FailOptions,
@@ -760,23 +760,23 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     this.#abortIfStopped();
   }
 
-  /** An overseer has its own signal, because a stop must not interrupt `onDead`. */
+  /** With `#termination`, its signal reports a stop instead, so that `onDead` is not aborted. */
   #abortIfStopped(): void {
     if (this.#stopReason !== undefined && this.#termination === undefined)
       this.#lost?.abort(new Failure(this.#stopReason, { retry: false }));
   }
 
-  /**
-   * Asks the server to report when the claim ends or its job is stopped. The client itself only notices that
-   * the session ends or the claim times out.
-   */
+  /** Makes the claim lost as soon as the server reports its end, for example after a cancel. */
   #watch(): void {
     this.#isWatched = true;
     if (this.#hasEnded && !this.#isLost && !this.#isSettled) this.#lose();
     this.#ask();
   }
 
-  /** Without `#watch`, an answer does not make the claim lost: a worker abandons such handlers. */
+  /**
+   * Asks the server to report a stop or the end of the claim. The end marks the claim as lost only
+   * after `#watch`: a worker abandons the handler of a lost claim.
+   */
   #ask(afterMs = watchAfterMs): void {
     if (this.#unwatch !== undefined || !this.#parts.session.claims.has(this.#lose)) return;
     const watching = new AbortController();

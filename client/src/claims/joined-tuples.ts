@@ -92,7 +92,7 @@ export class JoinedTuples<Joined extends Claimed> {
     options?: WaitOptions,
   ): Promise<unknown> {
     return this.#run(async () => {
-      // A program could overlook that nothing has changed, so this rejects without a tuple.
+      // Rejects if no tuple matches, so that the program cannot miss a skipped update.
       const found = (await this.#find(method, template, options, true)) as Found;
       const prepared = new PreparedTemplate(template as Template);
       let { tuple, kept } = found;
@@ -105,7 +105,7 @@ export class JoinedTuples<Joined extends Claimed> {
           } catch (error) {
             return failed(TupletError.from(error), method);
           }
-          // Otherwise a program could believe that it changes the space.
+          // Frozen, because changing this array would not change the stored tuple.
           return Object.freeze(tuple);
         }
         // Another update of this work has changed the tuple meanwhile. So this one starts from that.
@@ -152,11 +152,10 @@ export class JoinedTuples<Joined extends Claimed> {
   }
 
   /**
-   * What the end of the work changes. Throws if the program has probably made a mistake: then nothing
-   * happens.
+   * Returns the changes that `complete` sends. Throws if the program has probably made a mistake.
    */
   changes(results: readonly unknown[]): Changes<Joined> {
-    // The program does not wait for these calls, and the error says so.
+    // `changeRuns` reports these calls, so they must not also be unhandled rejections.
     for (const { promise } of this.#running) promise?.catch(() => undefined);
     if (this.#running.size > 0) throw changeRuns();
     const isUnchanged = ({ id }: Claimed): boolean => {

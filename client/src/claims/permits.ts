@@ -42,7 +42,7 @@ export class SpacePermits implements Permits {
       await space.write([tag], { leaseMs: permitLeaseMs, signal });
     };
     await write();
-    // One call waits all the time, so that the step keeps its turn.
+    // Wait in a single `claim` call, so that the step keeps its place in the queue.
     const waiting = new AbortController();
     const end = (): void => waiting.abort();
     let failure: unknown;

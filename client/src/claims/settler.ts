@@ -102,7 +102,7 @@ export class Settler {
       }
     } catch (error) {
       const { definite, retryable, reason } = TupletError.from(error);
-      // Only the server knows how large the claimed tuples are (semantics 5.12).
+      // Split the batch. Only the server knows the size of the claimed tuples (semantics 5.12).
       if (reason === 'REQUEST_TOO_LARGE' && batch.length > 1) {
         const half = Math.ceil(batch.length / 2);
         await Promise.all(

@@ -68,7 +68,7 @@ export interface LimitedClaim {
 export class LimitedSteps {
   readonly #host: LimitedClaim;
   #waiting = 0;
-  /** Returns the job, because its worker stops or a limit cannot be used. */
+  /** The release of the job, because its worker stops or a limit cannot be used. */
   #releasing: Promise<void> | undefined;
   /** The reason for that. */
   #postponement: Postponement | undefined;
@@ -122,7 +122,7 @@ export class LimitedSteps {
           check();
         } catch (error) {
           if (!isRetryable(error)) check();
-          // A failure would let all jobs die, although the mistake is not theirs.
+          // Postpone instead of failing: a misconfigured limit would otherwise make every job dead.
           if (!isRetryable(error)) {
             const message = `cannot use the limit ${limit}: ${messageOf(error)}`;
             waiting.abort(new Postponement(message, postponeMs));
@@ -131,7 +131,7 @@ export class LimitedSteps {
         }
         if (!signal.aborted) continue;
         if (signal.reason instanceof Postponement && stopping !== undefined) {
-          // Not only by the error: a handler that catches it must not treat the step as failed.
+          // Release the job here, because the handler might catch the error and continue.
           this.#postponement ??= signal.reason;
           this.#releasing ??= this.#release(signal.reason);
           await this.#releasing;
@@ -174,7 +174,7 @@ export class LimitedSteps {
     let keptMs = Number.POSITIVE_INFINITY;
     const extendAfter = (usedMs: number): void => {
       if (!Number.isFinite(keptMs) || keptMs < 1 || leftMs() > keptMs - usedMs) return;
-      // Not awaited, because a delay after the permit brings calls closer together.
+      // Not awaited: a step that starts late would run too close to the next permitted one.
       void claim.extend(keptMs).catch(() => undefined);
     };
     const check = (): void => {
@@ -187,7 +187,9 @@ export class LimitedSteps {
   }
 }
 
-/** Frees the place of a permit. Otherwise it would be taken until the client closes. Never rejects. */
+/**
+ * Completes a permit, which would otherwise stay claimed until the client closes. Never rejects.
+ */
 async function endPermit(permit: Permit): Promise<void> {
   for (;;) {
     try {

@@ -41,7 +41,7 @@ export const endStep = 'tuplet/end';
 
 /** The key of a step is the same in each attempt, also in a copy of the job. */
 export function stepKeyOf(job: TupleMeta | undefined, name: string): string {
-  // Another cluster can have the same id.
+  // The key includes the write time, because ids are unique only within a cluster.
   const id = job?.originalId ?? job?.id;
   return `${id}-${job?.writtenAt?.toMilliseconds()}-${encodeURIComponent(name)}`;
 }
@@ -87,7 +87,7 @@ export class Steps {
     if (this.#stored.has(name)) return this.#stored.get(name);
     const [before] = this.#failed;
     if (before !== undefined && !this.#failed.has(name)) {
-      // A retry repeats the failed step, and can succeed. So this one must not make up for it.
+      // The failed step can still succeed in a retry, so no other step may compensate for it.
       this.#begun.delete(name);
       return failed(stepBlocked(name, ...before), method);
     }
@@ -112,7 +112,7 @@ export class Steps {
     }
     const result = await encoded(method, returned as Writable);
     await this.#store((step) => step.string(1, name).bytes(2, result));
-    // The same as after a retry.
+    // Return the decoded value, so that the first attempt sees the same result as a retry.
     return fromStored(decodeValue(result));
   }
 }

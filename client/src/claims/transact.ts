@@ -27,8 +27,8 @@ const templatesMax = 101;
 const bodies = new BodyWriter();
 
 /**
- * Gets the tuples of a transaction. Returns what each of them becomes, in the same order: a tuple, or
- * null to remove it. Joined tuples are new.
+ * Gets the tuples of a transaction. Returns what each of them becomes, in the same order: a tuple,
+ * or null to remove it. Extra tuples are written.
  */
 export type Change<
   Tuple extends readonly unknown[],
@@ -97,7 +97,7 @@ export async function transact<Result>(
   } catch (error) {
     // Fails if the claim is lost. Then the tuples return in any case.
     const released = claim.isSettled ? undefined : claim.release().catch(() => undefined);
-    // Without a server, the release would outlast the timeout or the signal of the call.
+    // After a timeout or an abort, do not wait for the release: the server may be unreachable.
     const { reason } = TupletError.from(error);
     if (reason !== 'DEADLINE' && reason !== 'CANCELLED') await released;
     throw error;

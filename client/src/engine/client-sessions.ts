@@ -84,8 +84,8 @@ export class ClientSessions {
 
   /**
    * Stops using the sessions whose lease is over. Call it before you send anything or return tuples
-   * (S4). The server may have been away and still know them, so the client goes on to send what it
-   * owes them, until a server says that they have ended.
+   * (S4). The server may still know them, so their receipts, returned takes and unanswered changes
+   * are resent until it reports their end.
    */
   leaveOver(nowMs: number): void {
     for (const session of this.#all.keys()) {
@@ -258,14 +258,14 @@ export class ClientSessions {
         }
       },
       lost: (atMs, error) => {
-        // No server lets this client in, so none will confirm what it owes.
+        // The client was rejected, so no server will confirm the session's pending messages.
         if (session.hasLapsed && !error.retryable) this.giveUp(session, atMs, error);
       },
     };
     writeSessionCall(link.outbox.writer, link.register(call, nowMs), 'keepSession', session);
     if (session.hasLargeResult && session.open.size === 0) {
       session.hasLargeResult = false;
-      // Without receipts and takes, this tells all partitions the low watermark.
+      // An empty Acknowledge sends the low watermark to all partitions.
       this.#sendReturned(link, session, [], nowMs);
     }
   }
@@ -291,7 +291,7 @@ export class ClientSessions {
         lost: () => receipts.lost(batch),
       };
       const callId = link.register(call, nowMs);
-      // A session that ends waits for the answer.
+      // A retiring session cannot close before the answer, so the server must not delay it.
       const acknowledgement = { receipts: batch.receipts, canWait: !session.retiring };
       writeAcknowledge(link.outbox.writer, callId, session, acknowledgement);
     }

@@ -69,7 +69,7 @@ export class Engine {
   #state: 'open' | 'draining' | 'closed' = 'open';
   /** If no server sends anything until then, `close` gives up. */
   #closeByMs = Number.POSITIVE_INFINITY;
-  /** Then `close` gives up in any case. */
+  /** When `close` gives up even if servers still answer. */
   #closeEndMs = Number.POSITIVE_INFINITY;
   #closed: (() => void)[] = [];
 
@@ -272,7 +272,7 @@ export class Engine {
       const isQuiet = this.#lanes.all.every((lane) => lane.open.size === 0);
       for (const session of this.#sessions) {
         session.retiring = true;
-        // Do this only now, so that the program could complete its claims before.
+        // Claims stay valid while calls are open, so that the program can still complete them.
         if (isQuiet) session.loseClaims();
       }
       if (isQuiet && this.#sessions.size === 0) {

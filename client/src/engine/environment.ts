@@ -34,8 +34,8 @@ export interface Channel {
    */
   send(bytes: Uint8Array): boolean;
   /**
-   * Returns how many bytes the server has sent, also for incomplete messages and to accept those of
-   * the client. Undefined if that is unknown.
+   * Returns how many bytes the server has sent, including incomplete messages and flow control.
+   * Undefined if that is unknown.
    */
   readonly bytesReceived?: () => number;
   /** Closes the stream. `closed` is not called. */

@@ -109,7 +109,7 @@ export class Link {
    * is no probe.
    */
   #dropAtMs = Number.POSITIVE_INFINITY;
-  /** What the channel had received at the last look. */
+  /** What the channel had received at the last check. */
   #bytesReceived = 0;
   #isHeard = false;
   /** The replies of the last message that were not handled yet. */
@@ -231,7 +231,7 @@ export class Link {
     if (this.#channel === undefined || this.nextWatchMs() > nowMs) return;
     const withinMs = silentMs * 2 ** Math.min(this.#silences(), silencesMax);
     if (this.#dropAtMs === Number.POSITIVE_INFINITY) this.#ask(nowMs, withinMs);
-    // It is just receiving or sending a large message over a slow network.
+    // The server is alive: a large message is in transit over a slow network.
     else if (this.#hasReceived()) this.#dropAtMs = nowMs + withinMs;
     else if (nowMs - this.#dropAtMs <= lateMs) this.#giveUp();
     // This process itself was suspended. First read the messages that have arrived since.

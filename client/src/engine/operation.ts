@@ -50,9 +50,9 @@ export const nothingHanded: readonly number[] = [];
 
 /**
  * The state of an operation. `queued`: not yet sent in a session. `sent`: waits for the answer.
- * `due`: must be resent. `backing-off`: waits until `retryAtMs`, or until its tuples are returned. `refreshing`: its space is being
- * looked up. `unconfirmed`: the program has the tuples, but the server has not confirmed their
- * receipts. `settled`: finished.
+ * `due`: must be resent. `backing-off`: waits until `retryAtMs`, or until its tuples are returned.
+ * `refreshing`: its space is being looked up. `unconfirmed`: the program has the tuples, but the
+ * server has not confirmed their receipts. `settled`: finished.
  */
 type Stage =
   | 'new'
@@ -102,7 +102,7 @@ export abstract class Operation {
   sequence = 0;
   /** Identifies a write without a session. */
   requestId: Uint8Array | undefined;
-  /** When it was sent for the first time after which it may have had an effect. */
+  /** Time of the earliest attempt that may have had an effect. */
   firstSentMs = 0;
   /** How often it was sent under this sequence number. */
   sends = 0;

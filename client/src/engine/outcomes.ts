@@ -51,7 +51,7 @@ interface OutcomesParts {
   wantFlush(): void;
 }
 
-/** An idle client does not leave a result of this size on the servers, in bytes (semantics 10.13). */
+/** Results of this many bytes are acknowledged even by an idle client (semantics 10.13). */
 const largeResultBytes = 16_384;
 
 /**
@@ -273,8 +273,7 @@ export class Outcomes {
     operation.callId = 0;
     if (operation.stage !== 'sent') return;
     operation.lastError = error;
-    // A server can end a stream with any error. But if a lost connection is definite, there has never
-    // been one, so this call was not sent.
+    // Only a definite CONNECTION_LOST proves that the call was never sent.
     const wasSent = !error.definite || error.reason !== 'CONNECTION_LOST';
     if (wasSent) operation.mayHaveActed = operation.kind.mutates;
     if (!error.retryable) this.#giveUp(operation, error);

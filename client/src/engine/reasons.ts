@@ -87,7 +87,7 @@ export function inStep(): TupletError {
   return make('REQUEST_INVALID', 'INVALID_ARGUMENT', message, uncertain);
 }
 
-/** The function of a worker has ended before its changes. */
+/** A handler has ended while `claim.update` or `claim.take` was still running. */
 export function changeRuns(): TupletError {
   const message =
     'claim.update or claim.take is still running: wait for it before the function returns';

@@ -149,7 +149,7 @@ class FollowedView<Tuple, Key> implements View<Tuple, Key> {
     const old = this.#byId.get(id);
     if (old !== undefined) this.#remove(old);
     if (tuple !== undefined) this.#add(tuple);
-    // The revision does not tell: a claim changes it but not the content, and `claim.save` does the opposite.
+    // Compare contents: a claim changes only the revision, and `claim.save` only the content.
     if (this.#isReady && this.#onChange !== undefined && !isDeepStrictEqual(tuple, old))
       this.#onChange(tuple, old);
   }

@@ -12,7 +12,7 @@ export const channelOptions: ChannelOptions = {
   'grpc.keepalive_time_ms': 20_000,
   'grpc.keepalive_timeout_ms': 5_000,
   'grpc.keepalive_permit_without_calls': 1,
-  // A DNS server that does not answer the request for this record would keep the process running.
+  // An unanswered DNS query for the service config (TXT record) would keep the process running.
   'grpc.service_config_disable_resolution': 1,
   // Look up names again soon, because a server can get a new address.
   'grpc.dns_min_time_between_resolutions_ms': 1_000,

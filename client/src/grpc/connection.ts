@@ -215,7 +215,7 @@ export class Connection {
     const asked = new Map<DialedClient, Promise<Answered>>();
     /** How many addresses in a row have failed for good. */
     let hopeless = 0;
-    /** What the present server had sent at the last look. */
+    /** What the current server had sent at the last check. */
     let bytesReceived = 0;
     try {
       for (let failures = 0; ; failures += 1) {

@@ -49,7 +49,7 @@ export class Dialer {
   /** Returns the metadata of a call: the name and the token of the client, if it has them. */
   metadata(): Metadata {
     const metadata = new Metadata();
-    // Only such a key allows all characters.
+    // gRPC allows non-ASCII values only for keys that end in `-bin`.
     if (this.#name !== '') metadata.set('client-name-bin', Buffer.from(this.#name));
     const { token } = this.#security;
     if (token !== undefined) metadata.set('authorization', `Bearer ${this.#currentToken(token)}`);

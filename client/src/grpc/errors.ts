@@ -14,8 +14,8 @@ const brokenCodes: ReadonlySet<number> = new Set([
 ]);
 
 /**
- * The answer of an older server to a newer call. Another service gives the same answer to all
- * calls, so this must not match older ones.
+ * An older server's answer to a method that it lacks. Lists only newer methods: a service that
+ * lacks the old ones is not Tuplet.
  */
 const unknownMethod =
   /does not implement the method \/tuplet\.v1\.(AdminService\/SnapshotCluster|ReaderService|HistoryService)/;

@@ -4,15 +4,9 @@ import type { Lease } from '../engine/engine.ts';
 import type { Security } from '../grpc/security.ts';
 import { HeartbeatMemory } from './shared-memory.ts';
 
-/**
- * How often the heartbeat thread's threads check each other, in ms, if the lease does not require
- * more (`heartbeat.ts`).
- */
+/** How often the two threads check each other, in ms. Shorter if the lease is under 10 s. */
 const heartbeatTickMs = 1_000;
-/**
- * In a client without a worker, the heartbeat thread starts its thread when a claim has existed for
- * this many ms.
- */
+/** Without a worker, the thread starts when a claim has existed for this many ms. */
 const heartbeatMomentMs = 50;
 /** Default time after which a blocked event loop counts as hung, in ms. */
 const stallTimeoutDefaultMs = 60_000;

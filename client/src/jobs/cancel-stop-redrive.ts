@@ -31,7 +31,7 @@ import { type Template, Union } from '../tuples/template.ts';
 import type { TupleVersion } from '../tuples/typed.ts';
 
 const bodies = new BodyWriter();
-/** All states in which a tuple can be cancelled. A client already has the others. */
+/** The states in which a tuple can be cancelled. */
 const cancellable = { states: ['ready', 'claimed', 'delayed', 'queued', 'dead'] } as const;
 
 /** See `Space.cancel`. Resolves with a number for a template, and with a boolean for one tuple. */
@@ -126,7 +126,7 @@ async function idsOf(
     ...options,
     states: ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'],
   } as const;
-  // This uses an index, but cannot return many tuples.
+  // Try `readMany` first: it uses an index, but returns a limited number of tuples.
   const first = await space.readMany(template, all).catch((error: TupletError) => {
     if (error.reason !== 'REQUEST_TOO_LARGE') throw error;
   });
@@ -146,7 +146,7 @@ export async function redrive(
   if (isVersion<TupleMeta>(target)) {
     try {
       checkOptions(options, redriveChecks);
-      // A release would also end the claim of a worker.
+      // A redrive is sent as a release, which would end a worker's claim of the tuple.
       if (target.state !== 'dead' && target.state !== 'delayed') return false;
       const { timeoutMs, signal } = options ?? {};
       return await release(calls, target, options?.retryInMs, { timeoutMs, signal } as CallOptions);
@@ -158,7 +158,7 @@ export async function redrive(
   const search = { template: target, options, checks: redriveChecks, among };
   return changeEach(calls, method, search, (tuple, total, each) => {
     const { id = 0, revision = 0, leaseEnd } = metaOf(tuple) ?? {};
-    // A tuple with a lease may expire during a delay.
+    // Large redrives are delayed, except for tuples with a lease, which could expire meanwhile.
     const isMany = total > manyMax && leaseEnd === undefined;
     const retryInMs = options?.retryInMs ?? (isMany ? total : undefined);
     return release(calls, { id, revision }, retryInMs, each);
@@ -226,7 +226,7 @@ async function changeEach<Options extends DiscardOptions & Pick<ReadOptions, 'st
     /** Ids of tuples that cannot be changed now, for example because of a transaction. */
     const rejected = new Set<unknown>();
     while (changed < total) {
-      // The oldest ones can be rejected, so it has to look behind them.
+      // Rejected tuples are read again, so read that many more.
       const wanted = { ...found, max: Math.min(max, total - changed + rejected.size) };
       const reading = calls.find<unknown[][]>('readMany', method, template, wanted);
       const tuples = await reading.catch((error: TupletError) => {

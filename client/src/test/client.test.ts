@@ -545,7 +545,7 @@ test('a waiting take survives the answers of a proxy or another service', async 
   t.deepEqual(await taking, ['job', 1]);
 });
 
-test('`connect` tries the next address if one rejects the connection', async (t) => {
+test('`connect` tries the next address if one refuses the connection', async (t) => {
   const fake = await startGrpcFake();
   t.teardown(() => fake.stop());
   const client = await connect(fake.url.replace('//', '//127.0.0.1:1,'));

@@ -56,7 +56,7 @@ function bodyOf(parts: readonly Uint8Array[], { start, templateEnd }: Body): Bod
 
 interface Field {
   readonly number: number;
-  /** Empty for a number. */
+  /** Empty if the field is a number. */
   readonly content: Uint8Array;
 }
 

@@ -183,7 +183,7 @@ export class Collector<Tuple, Result> {
     while (claims.length < this.#sizeFor(claims) && !signal.aborted) {
       const waitMs = Math.max(0, endMs - performance.now());
       const room = this.#sizeFor(claims) - claims.length;
-      // The claimed jobs must not stay behind. If the error lasts, the next batch reports it.
+      // Run the jobs claimed so far despite an error. If it lasts, the next batch reports it.
       const more = await this.#host.claim(room, signal, waitMs).catch(() => []);
       if (more.length === 0) break;
       claims.push(...more);

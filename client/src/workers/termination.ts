@@ -128,7 +128,7 @@ export class TerminationRules<Tuple, Result> {
     try {
       attempt.setDeadline(await this.#deadlineOf(claim));
     } catch (error) {
-      // A failure would let all jobs die, for example if the worker lacks the right to read.
+      // Postpone instead of failing: a missing right to read would otherwise make every job dead.
       const message = `cannot read the time of the servers, which deadlineMs needs: ${messageOf(error)}`;
       throw new Postponement(message, postponeMs, error);
     }
@@ -248,13 +248,13 @@ class Attempt<Tuple, Result> implements TerminationGuard {
 
   async beginStep(name: string): Promise<void> {
     if (this.#isFinishing) return;
-    // A watch could report too late that `stop` has resolved.
+    // Ask the server now: no step must begin after `Space.stop` has resolved.
     await askForStop(this.#claim);
     this.#checkDeadline();
     this.#stopping.signal.throwIfAborted();
     this.#unfinished.add(name);
     const store = (): Promise<void> => storeOwnStep(this.#claim, begunStep, [...this.#unfinished]);
-    // The handler can repeat a step that could not begin.
+    // Also store after an earlier store has failed, because the handler can retry that step.
     this.#storing = this.#storing.then(store, store);
     await this.#storing;
   }
@@ -281,7 +281,7 @@ class Attempt<Tuple, Result> implements TerminationGuard {
     } catch (error) {
       const { code, retryable } = TupletError.from(error);
       if (retryable || this.#claim.isLost) throw error;
-      // The steps of the job are full, so `onDead` cannot run safely. A full space can get room.
+      // `onDead` must not run unless the end is stored. Retry unless the job's steps are full.
       const retry = code !== 'INVALID_ARGUMENT';
       return { ...options, retry, retryInMs: postponeMs };
     }
@@ -290,7 +290,7 @@ class Attempt<Tuple, Result> implements TerminationGuard {
   }
 
   pauseMs(wantedMs: number): number {
-    // A job that cannot begin, or whose results have no room, must not return at once.
+    // Past the deadline, keep the full pause, or a postponed job would retry in a tight loop.
     return this.#isFinishing || this.#leftMs === 0 ? wantedMs : Math.min(wantedMs, this.#leftMs);
   }
 

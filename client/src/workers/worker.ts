@@ -159,7 +159,7 @@ export class ClaimingWorker<
 {
   readonly done: Promise<void>;
   readonly #host: WorkerHost<Tuple, Result>;
-  /** Runs the handler. `stop` recognizes it by its name. */
+  /** Runs the handler. `stop` searches the stack for its name to detect a call from a handler. */
   readonly #handle: (work: Work<Tuple, Result>) => Promise<Endings<Tuple, Result>>;
   /** Undefined without batches. */
   readonly #collector: Collector<Tuple, Result> | undefined;
@@ -230,7 +230,7 @@ export class ClaimingWorker<
       if (work instanceof Batch)
         return [...(await work.run(handler as BatchHandler<Tuple, Result>, begin))];
       try {
-        // Without `ends`, the handler starts at once, so that `#start` notices if it blocks.
+        // No `await` without `ends`: `#start` must call the handler synchronously to time it.
         if (ends === undefined) checkNotEnded(work);
         const instead = ends && (await ends.begin(work));
         const value = await (instead ?? (handler as Handler<Tuple, Result>))(work.tuple, work);
@@ -297,8 +297,8 @@ export class ClaimingWorker<
   }
 
   /**
-   * Results are not written yet, and other tuples must not wait for that. If a partition is not
-   * available, they start. If there is no room, they return: their results would only pile up here.
+   * Runs when claimed tuples have waited too long for earlier results to be written. Frees the
+   * slots, or releases the waiting tuples if those results wait for room.
    */
   readonly #freeSlots = (): void => {
     this.#patience = undefined;
@@ -311,7 +311,7 @@ export class ClaimingWorker<
     this.#next();
   };
 
-  /** These tuples can be the ones that make room, so the spare slot claims only when they are back. */
+  /** Releases the waiting tuples before the spare slot claims again: one of them may make room. */
   async #returnWaiting(): Promise<void> {
     const returns: Promise<void>[] = [];
     for (let work = this.#waiting.shift(); work !== undefined; work = this.#waiting.shift())
@@ -323,8 +323,8 @@ export class ClaimingWorker<
   }
 
   /**
-   * The slots that cannot start a handler. Without room, there is a spare one for the jobs that make room
-   * (semantics 10.4). The other slots have claimed in advance, before those jobs existed.
+   * Number of slots that wait for their results to be written. While results wait for room, one
+   * slot is kept free for jobs that make room (semantics 10.4).
    */
   get #blocked(): number {
     return this.#lacksRoom ? Math.max(0, this.#occupied - 1) : this.#occupied;
@@ -424,7 +424,7 @@ export class ClaimingWorker<
     else {
       const results = (ending.value ?? undefined) as Results<Result>;
       try {
-        // `if (claim.signal.aborted) return` must not look as if the work were done.
+        // A handler that saw the stop and returned no results has not done the work.
         if (stopOf(claim) === 'seen' && !results?.length)
           await this.#failed(claim, claim.signal.reason);
         else if (!claim.isSettled) await this.#retry(claim, () => claim.complete(results ?? []));
@@ -443,11 +443,11 @@ export class ClaimingWorker<
    * then, they may wait for calls to a cluster that does not respond.
    */
   #abandonLost(): void {
-    for (const [work, looks] of this.#running) {
+    for (const [work, polls] of this.#running) {
       if (!work.isLost) continue;
-      this.#running.set(work, looks + 1);
+      this.#running.set(work, polls + 1);
       const isFull = this.#abandoned >= this.#concurrency;
-      if (looks < (isFull ? hungPollsMax : lostPollsMax)) continue;
+      if (polls < (isFull ? hungPollsMax : lostPollsMax)) continue;
       this.#running.delete(work);
       this.#abandoned += 1;
       const error = this.#blamed(handlerHangs());

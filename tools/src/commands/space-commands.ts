@@ -176,7 +176,7 @@ function addCreate(space: Command): void {
         'space create inbox --max-tuples 100000 --max-bytes 2GB    # reject writes beyond this',
         'space create calls --take-limit api=50/1s    # workers start at most 50 jobs per second',
         'space create sync --take-limit sync/1=1    # one job at a time for each customer, in any order',
-        'space create mail --fair mail=1    # a customer (field 1) with many jobs delays no others',
+        'space create mail --fair mail=1    # a tenant (field 1) with many jobs delays no others',
       ),
     )
     .action(
@@ -239,12 +239,12 @@ function tagTexts({ tag = null, tags = [tag] }: TakeLimit): readonly string[] {
   return tags.map((each) => formatValue(each));
 }
 
-/** Parses a fair rule such as `mail=1`: field 1 names the customer. */
+/** Parses a fair rule such as `mail=1`: field 1 names the tenant. */
 function parseFair(text: string): FairRule {
   const [, tags, by] = /^(.+)=(\d{1,9})$/.exec(text) ?? [];
   const { tag } = tags === undefined ? {} : parseTags(tags);
   if (tag === undefined)
-    throw new InvalidArgumentError('A fair rule looks like mail=1, if field 1 names the customer.');
+    throw new InvalidArgumentError('A fair rule looks like mail=1, if field 1 names the tenant.');
   return { tag, by: Number(by) };
 }
 
@@ -408,7 +408,7 @@ function quotaOptions(command: Command, description: string): Command {
     )
     .option(
       '--fair <tag=field>',
-      'share workers fairly between the customers that this field names (mail=1); mail=0 removes the rule; may be repeated',
+      'share workers fairly between the tenants that this field names (mail=1); mail=0 removes the rule; may be repeated',
       (text: string, before: readonly FairRule[] = []) => [...before, parseFair(text)],
     );
 }

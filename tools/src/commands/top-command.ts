@@ -243,7 +243,7 @@ const nodeHeads: readonly string[] = [
   ...['NODE', 'STATE', '99%', 'CAN STOP', 'LEADS', 'VERSION', 'UPTIME', 'MEMORY', 'DISK', 'ALARMS'],
 ];
 
-/** A row for each machine. The latency is unknown without an earlier look, `before`. */
+/** A row for each machine. The latency is unknown without an earlier sample, `before`. */
 function nodeRows(
   before: ClusterSample | undefined,
   now: ClusterSample,

@@ -37,10 +37,10 @@ export class Feed {
   /** What the pages have seen in the last minutes. */
   readonly charted: Charted = new Charted();
   readonly #stuck: StuckFinder;
-  /** The takes that waited at the last look. */
+  /** The takes that waited at the last poll. */
   workers: readonly IdleWorker[] = [];
   /** Those of the last `kindsRatedMs`, or else the last one. */
-  #looks: readonly ClusterSample[] = [];
+  #samples: readonly ClusterSample[] = [];
   /** The last sample, also if no page was open since. */
   #known: Sample;
   #latest: News | undefined;
@@ -105,7 +105,7 @@ export class Feed {
       this.#latest = news;
       if (!('error' in news)) this.#known = news;
       for (const follower of this.#followers) follower(news);
-    } while (await pause(this.#looks.length === 1 ? soonMs : everyMs, signal));
+    } while (await pause(this.#samples.length === 1 ? soonMs : everyMs, signal));
   }
 
   #withoutSample(error: unknown): News {
@@ -114,13 +114,13 @@ export class Feed {
   }
 
   async #sampleOf(now: ClusterSample): Promise<Sample> {
-    const recent = this.#looks.filter(({ atMs }) => now.atMs - atMs <= kindsRatedMs);
-    const before = recent.find(({ atMs }) => now.atMs - atMs <= ratedMs) ?? this.#looks.at(-1);
+    const recent = this.#samples.filter(({ atMs }) => now.atMs - atMs <= kindsRatedMs);
+    const before = recent.find(({ atMs }) => now.atMs - atMs <= ratedMs) ?? this.#samples.at(-1);
     const kinds = kindsOf(
       recent.find((each) => termsOf(each) === termsOf(now)),
       now,
     );
-    this.#looks = [...recent, now];
+    this.#samples = [...recent, now];
     const { cluster } = now;
     this.workers = idleWorkers(cluster);
     const spaces = ratedLoads(before, now);

@@ -7,7 +7,7 @@ import type { Slowness } from '../commands/slow-nodes.ts';
 import { byMachine, numbersOf, presentNodes } from '../machines.ts';
 import type { ShownNode, ShownPartition } from './api.ts';
 
-/** Latencies are unknown without an earlier look, `before`. */
+/** Latencies are unknown without an earlier sample, `before`. */
 export function shownNodes(
   before: ClusterSample | undefined,
   now: ClusterSample,

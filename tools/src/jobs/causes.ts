@@ -149,7 +149,9 @@ const oldestKeptMs = 10_000;
 /** Number of kinds whose oldest job is read. */
 const examinedMax = 20;
 
-/** Finds stuck work in repeated looks at a cluster. It reads only the jobs of suspicious kinds. */
+/**
+ * Finds stuck work in successive samples of a cluster. It reads only the jobs of suspicious kinds.
+ */
 export class StuckFinder {
   readonly #client: Pick<Client, 'space'>;
   #oldest = new Map<string, { readonly atMs: number; readonly job: Promise<Tuple | undefined> }>();
@@ -218,7 +220,7 @@ export class StuckFinder {
         .space(space)
         .read([tag, t.rest], { states: ['ready'], timeoutMs: 1_000 })
         .catch((error: unknown) => {
-          // The look at the cluster reports nodes that do not answer.
+          // The sample of the cluster reports nodes that do not answer.
           if (!(error instanceof TupletError)) throw error;
           return undefined;
         });

@@ -53,7 +53,7 @@ const noTuples = {
   oldestReadyMs: undefined,
 };
 
-/** Sorted by space and tag. Rates need an earlier look, `before`. */
+/** Sorted by space and tag. Rates need an earlier sample, `before`. */
 export function kindsOf(before: ClusterSample | undefined, now: ClusterSample): readonly Kind[] {
   const workers = idleWorkers(now.cluster);
   const isRated = before !== undefined && termsOf(before) === termsOf(now);

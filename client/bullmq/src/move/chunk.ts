@@ -113,15 +113,16 @@ export async function pack(
 const chunkJobsMax = 90;
 const chunkBytesMax = 1_000_000;
 
+// The hash field keeps its old name `parcel`, so that an older version's move can be resumed.
 const script = `
 local call = redis.call
 local token = call('HGET', KEYS[1], 'token')
 if (call('HGET', KEYS[1], 'target') or ARGV[5]) ~= ARGV[5] then return false end
 if token and token ~= ARGV[1] then
   call('HSET', KEYS[1], 'target', ARGV[5])
-  return {token, token == ARGV[2] and '' or call('HGET', KEYS[1], 'chunk')}
+  return {token, token == ARGV[2] and '' or call('HGET', KEYS[1], 'parcel')}
 end
-call('HDEL', KEYS[1], 'token', 'target', 'chunk')
+call('HDEL', KEYS[1], 'token', 'target', 'parcel')
 local wanted = cjson.decode(ARGV[4])
 if not wanted.queue then return {'', ''} end
 
@@ -285,7 +286,7 @@ end
 
 -- Redis does not undo a script that fails. So nothing is removed before the chunk is stored.
 local chunk = #units > 0 and cjson.encode(units)
-if chunk then call('HSET', KEYS[1], 'token', ARGV[3], 'target', ARGV[5], 'chunk', chunk) end
+if chunk then call('HSET', KEYS[1], 'token', ARGV[3], 'target', ARGV[5], 'parcel', chunk) end
 for _, removal in ipairs(removals) do call(unpack(removal)) end
 return {chunk and ARGV[3] or '', chunk or '', count, blockers}
 `;

@@ -174,7 +174,7 @@ test('§8 a notification from the oldest event does not skip events after it has
   t.is(fake.notifies[0]?.from?.kind, 'oldest');
 });
 
-test('§8 the loop ends with CURSOR_COMPACTED if the history is gone [8.9]', async (t) => {
+test('§8 the loop ends with CURSOR_COMPACTED if the events are gone [8.9]', async (t) => {
   const { client, fake } = await start(t);
   fake.onNotify = [(call) => failWith(call, 'CURSOR_COMPACTED', codes.OUT_OF_RANGE)];
   const subscription = client.space('jobs').notify();

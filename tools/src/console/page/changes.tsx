@@ -9,7 +9,7 @@ import { call } from './server.ts';
 
 type Action = 'redrive' | 'cancel';
 
-/** Number of jobs that are retried without a question. */
+/** Number of jobs that are retried without confirmation. */
 const unaskedMax = 10;
 
 export function selectionOf(tuples: readonly TupleVersion[]): Selection {

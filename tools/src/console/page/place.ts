@@ -65,11 +65,11 @@ function onClick(event: MouseEvent): void {
 export function usePlace(): Place {
   const [place, setPlace] = useState(currentPlace);
   useEffect(() => {
-    const poll = (): void => setPlace(currentPlace());
-    addEventListener('popstate', poll);
+    const update = (): void => setPlace(currentPlace());
+    addEventListener('popstate', update);
     addEventListener('click', onClick);
     return () => {
-      removeEventListener('popstate', poll);
+      removeEventListener('popstate', update);
       removeEventListener('click', onClick);
     };
   }, []);

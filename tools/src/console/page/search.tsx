@@ -43,7 +43,7 @@ export function SearchPage({
   readonly space: string;
   readonly q: string;
 }): JSX.Element {
-  // The server knows the spaces after its first look at the cluster.
+  // The server knows the spaces after its first poll of the cluster.
   const wanted = sample.isLoading && sample.spaces.length === 0 ? undefined : { space, q };
   const { answer, error } = useCall('search', wanted, sample);
   const ended = useCall('ended', answer && wanted, sample);

@@ -27,7 +27,7 @@ final class Proxy {
     return "127.0.0.1:" + port.getLocalPort();
   }
 
-  /** Breaks all connections, and rejects new ones. */
+  /** Breaks all connections, and refuses new ones. */
   synchronized void cut() throws IOException {
     isCut = true;
     while (!sockets.isEmpty()) sockets.remove().close();
