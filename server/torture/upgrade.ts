@@ -4,7 +4,7 @@ import type { Client, ClusterDescription } from '@tuplet/client';
 import { problemsOf, stopBlocker } from '@tuplet/tools/commands/cluster-health';
 import type { ServerCluster } from '../test/cluster/server-cluster.ts';
 
-/** Milliseconds between two looks at the cluster. */
+/** Milliseconds between two polls of the cluster. */
 const pollMs = 200;
 /** Milliseconds of work with each mixture of versions. */
 const workMs = 3_000;

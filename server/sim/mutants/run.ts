@@ -196,7 +196,7 @@ function countOf(text: string): number {
 }
 
 async function main(): Promise<number> {
-  const values = new Command('sim:mutants')
+  const values = new Command('npm run suite mutants --')
     .description(
       'Put known bugs into a copy of the build, and check that the simulator notices each.',
     )

@@ -4,7 +4,7 @@ const waitMsMax = 200_000;
 /** The output of processes. */
 export class Heard {
   #text = '';
-  readonly #looks = new Set<() => void>();
+  readonly #polls = new Set<() => void>();
 
   /** The whole output. */
   get text(): string {
@@ -13,25 +13,25 @@ export class Heard {
 
   add(text: string): void {
     this.#text += text;
-    for (const poll of this.#looks) poll();
+    for (const poll of this.#polls) poll();
   }
 
   /** Resolves when the output matches. Rejects with the end of the output if it never does. */
   until(pattern: RegExp): Promise<void> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
-        this.#looks.delete(poll);
+        this.#polls.delete(poll);
         const end = this.#text.slice(-4_000);
         reject(new Error(`no output matched ${pattern} within ${waitMsMax} ms:\n${end}`));
       }, waitMsMax).unref();
       const poll = (): void => {
         if (!pattern.test(this.#text)) return;
-        // Each look reads the whole output again.
-        this.#looks.delete(poll);
+        // Each poll reads the whole output again.
+        this.#polls.delete(poll);
         clearTimeout(timer);
         resolve();
       };
-      this.#looks.add(poll);
+      this.#polls.add(poll);
       poll();
     });
   }

@@ -24,7 +24,7 @@ export interface ServerClusterOptions {
   readonly log?: (node: number, text: string) => void;
 }
 
-/** Real servers that found a cluster, each with its own process and folder, on loopback. */
+/** Real servers that bootstrap a cluster, each with its own process and folder, on loopback. */
 export class ServerCluster {
   readonly nodes: ServerProcess[];
   /** The arguments of each node. */

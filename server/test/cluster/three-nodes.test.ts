@@ -84,7 +84,7 @@ test.serial(
 
 async function isGone({ admin }: Client, name: string): Promise<void> {
   while ((await admin.listSpaces()).some((space) => space.name === name)) {
-    // Each question takes a round trip.
+    // Each request takes a round trip.
   }
 }
 

@@ -447,7 +447,7 @@ test.serial('a slow node is named, and marked among the others that can be stopp
       .filter({ hasText: /member.*yes/ })
       .waitFor();
   t.is(await page.locator('tbody tr').count(), 6);
-  // The leader can change between the question and the look at the page.
+  // The leader can change between the request and reading the page.
   const isShown = async (): Promise<boolean> => {
     const { groups, nodes } = await scene.client.admin.describeCluster();
     const leader = nodes.find(({ node }) => node === groups[1]?.leader)?.name;

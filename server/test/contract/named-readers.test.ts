@@ -33,7 +33,7 @@ async function readUntil(space: Space, last: number, name = 'billing'): Promise<
   return numbers;
 }
 
-test('a reader continues after the history is gone, and after a restart of the server [12.1, 12.4]', async (t) => {
+test('a reader continues after the recent events are gone, and after a restart of the server [12.1, 12.4]', async (t) => {
   const { node, client, space } = await startHouse(t, { partitions: 2 });
   await write(space, 0);
   await create(space);
@@ -44,7 +44,7 @@ test('a reader continues after the history is gone, and after a restart of the s
   const past = space.notify(orders, { from: 'oldest' });
   await past.ready;
   await write(space, 3);
-  t.like(await past.next(), { value: { tuple: ['order', 3] } }, 'the history has nothing older');
+  t.like(await past.next(), { value: { tuple: ['order', 3] } }, 'the event log has nothing older');
   await client.close();
   await node.close();
   const { space: later, node: restarted } = await startHouse(t, { disk: node.disk, partitions: 2 });

@@ -84,7 +84,7 @@ test('the two forms of a replacement can together exceed a message [8.2]', async
   const events = space.notify(['l', m.int, m.bytes]);
   await events.ready;
   const [before, after] = [new Uint8Array(2_900_000).fill(1), new Uint8Array(2_900_000).fill(2)];
-  // Read each event before the next write, because together they exceed the history.
+  // Read each event before the next write, because together they exceed the event log.
   await space.write(['l', 1, before]);
   const { value: written } = await events.next();
   await space.replace(['l', 1, m.bytes], ['l', 2, after]);
@@ -210,7 +210,7 @@ test('a stream resumes after a restart of its node without gap or repetition [8.
   stream.stream.cancel();
 });
 
-test('a partition keeps 8 MiB of history, and an older cursor gets CURSOR_COMPACTED [8.8, 8.9]', async (t) => {
+test('a partition keeps 8 MiB of events, and an older cursor gets CURSOR_COMPACTED [8.8, 8.9]', async (t) => {
   const { space } = await startHouse(t);
   const stream = space.notify(['job', m.rest]);
   await stream.ready;
@@ -223,7 +223,7 @@ test('a partition keeps 8 MiB of history, and an older cursor gets CURSOR_COMPAC
       await space.takeIfExists(['job', m.rest]);
     }
   };
-  // Each tuple appears in two events. The history has room for 3 tuples, but not for 6.
+  // Each tuple appears in two events. The event log has room for 3 tuples, but not for 6.
   await write(3);
   t.is((await first(space.notify(['job', m.rest], { from }), 6)).length, 6);
   await write(3);
@@ -250,7 +250,7 @@ test('a subscriber resumes after 18 MB of events that did not match [8.6, 8.7]',
   resumed.stream.cancel();
 });
 
-test('a partition keeps 10 minutes of history, and an older cursor gets CURSOR_COMPACTED [8.8, 8.9]', async (t) => {
+test('a partition keeps 10 minutes of events, and an older cursor gets CURSOR_COMPACTED [8.8, 8.9]', async (t) => {
   const { node, bare } = await startHouse(t);
   const stream = bare.notify({ space: jobs, from: fromNow });
   await stream.until(() => stream.cursors.length > 0);

@@ -463,7 +463,7 @@ test('updates of one tuple at the same time count all, and `undo` takes them bac
   }
 });
 
-test('transactions and further tuples can be as large as their space allows [1.19]', async (t) => {
+test('transactions and joined tuples can be as large as their space allows [1.19]', async (t) => {
   const { client, space: small } = await startHouse(t);
   await client.admin.createSpace('docs', { tupleBytesMax: 1_500_000 });
   const space = client.space('docs');

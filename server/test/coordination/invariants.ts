@@ -98,7 +98,7 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
 
   began(_client: CoordinationClient, operation: SimOperation): void {
     operation.emptySeen.clear();
-    for (const partition of operation.partitions) this.#poll(operation, partition);
+    for (const partition of operation.partitions) this.#noteIfEmpty(operation, partition);
   }
 
   /** I1. */
@@ -223,12 +223,12 @@ export class Invariants implements ApplyWatcher, ClientWatcher {
       for (const operation of client.operations) {
         if (operation.state !== 'open' || operation.change !== undefined) continue;
         if (operation.partitions.includes(state.partition))
-          this.#poll(operation, state.partition, state);
+          this.#noteIfEmpty(operation, state.partition, state);
       }
     }
   }
 
-  #poll(operation: SimOperation, partition: PartitionId, state?: PartitionState): void {
+  #noteIfEmpty(operation: SimOperation, partition: PartitionId, state?: PartitionState): void {
     const committed = state ?? this.#world.group(partition).state;
     if (!hasReadyMatch(committed, operation)) operation.emptySeen.add(partition);
   }

@@ -156,7 +156,7 @@ test('invalid values are rejected', (t) => {
 
 test('a new cluster needs a pod for each initial member, and a running one does not', async (t) => {
   t.throws(() => render({ replicas: 1 }), {
-    message: /replicas is 1 and cluster.initial members is 3: set replicas to at least 3, or/,
+    message: /replicas is 1 and cluster.initialMembers is 3: set replicas to at least 3, or/,
   });
   t.throws(() => render({ 'cluster.initialMembers': 4 }), { message: /replicas to at least 4/ });
   t.notThrows(() => render({ replicas: 1, 'cluster.initialMembers': 1 }));
@@ -170,7 +170,7 @@ test('a new cluster needs a pod for each initial member, and a running one does 
 test('an upgrade cannot change the initial members or the number of partitions', async (t) => {
   const installed = render();
   await t.throwsAsync(renderUpgrade(installed, { replicas: 5, 'cluster.initialMembers': 5 }), {
-    message: /cluster.initial members cannot be changed after the installation: set it to 3, got 5/,
+    message: /cluster.initialMembers cannot be changed after the installation: set it to 3, got 5/,
   });
   await t.throwsAsync(renderUpgrade(installed, { 'cluster.partitions': 32 }), {
     message: /cluster.partitions cannot be changed after the installation: set it to 16, got 32/,

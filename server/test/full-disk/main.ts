@@ -16,7 +16,7 @@ function show({ diskBytes, memoryBytes }: Footprint): string {
 }
 
 /** Events for `notify` need memory until this age. */
-const historyAgeMs = 15_000;
+const eventAgeMs = 15_000;
 /** Time after a drain within which the server must have returned disk and memory, in ms. */
 const returnMsMax = 90_000;
 
@@ -43,7 +43,7 @@ const disk = SmallDisk.mount(600);
 if (disk === undefined) throw new Error('cannot mount a tmpfs: run this as root');
 const server = await ServerProcess.start({
   folder: disk.folder,
-  arguments: ['--event-age', `${historyAgeMs}ms`],
+  arguments: ['--event-age', `${eventAgeMs}ms`],
 });
 const client = await connect(`tuplet://${server.address}`);
 try {

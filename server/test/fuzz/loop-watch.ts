@@ -1,7 +1,7 @@
 /**
- * Loaded into a server with `--import`: measures how much CPU time its event loop needs between two looks,
- * and reports the longest on the error output once a second. CPU time does not grow while the machine is
- * busy with other processes.
+ * Loaded into a server with `--import`: measures how much CPU time its event loop needs between two
+ * polls, and reports the longest on the error output once a second. CPU time does not grow while
+ * the machine is busy with other processes.
  */
 import { readFileSync } from 'node:fs';
 import { isMainThread } from 'node:worker_threads';

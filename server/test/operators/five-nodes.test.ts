@@ -3,7 +3,7 @@ import test from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 
-test.serial('five nodes found a cluster, and each serves all partitions', async (t) => {
+test.serial('five nodes bootstrap a cluster, and each serves all partitions', async (t) => {
   const cluster = await ServerCluster.start(5);
   try {
     const clients = await Promise.all(cluster.nodes.map((node) => connect(cluster.url([node]))));

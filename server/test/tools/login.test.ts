@@ -122,6 +122,6 @@ test('a cluster without access control gets no console for others', async (t) =>
   if (by === undefined) return;
   const { node } = await startHouse(t);
   await t.throwsAsync(open(t, node.url, by), {
-    message: /lifecycle its nodes with --admin-token-file/,
+    message: /start its nodes with --admin-token-file/,
   });
 });

@@ -3,7 +3,7 @@ import { type ClusterSample, latencies, spaceRates } from '@tuplet/tools/command
 import test from 'ava';
 import { startHouse } from '../contract/house.ts';
 
-test('rates count what happened between two looks', async (t) => {
+test('rates count what happened between two samples', async (t) => {
   const { client, space } = await startHouse(t);
   const poll = async (atMs: number): Promise<ClusterSample> => ({
     cluster: await client.admin.describeCluster({ withSpaces: true }),

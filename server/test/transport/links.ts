@@ -48,7 +48,8 @@ const opened: TestNode[] = [];
 export class TestNode {
   readonly node: NodeId;
   /**
-   * `connected 2`, `broken 2`, `frame 2`, `rejected 2 CLUSTER`, `rejecting 2 CLUSTER`, `expelled TWICE`, `unreached 2: why`, `stranger: why`.
+   * `connected 2`, `broken 2`, `frame 2`, `rejected 2 CLUSTER`, `rejecting 2 CLUSTER`,
+   * `expelled TWICE`, `unreached 2: why`, `stranger: why`.
    */
   readonly events: string[] = [];
   readonly frames: ReceivedFrame[] = [];
