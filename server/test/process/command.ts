@@ -1,9 +1,11 @@
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
-import { join } from 'node:path';
+import { resolve as resolvePath } from 'node:path';
 import { repositoryRoot } from '../repository.ts';
 
-/** The `tuplet` program. */
-export const tupletCommand: string = join(repositoryRoot, 'server/bin/tuplet.js');
+const { TESTED_COMMAND: named = 'server/bin/tuplet.js' } = process.env;
+
+/** The `tuplet` program: that of the checkout, unless the variable TESTED_COMMAND names another. */
+export const tupletCommand: string = resolvePath(repositoryRoot, named);
 
 /** The result of a run of `tuplet`. */
 export interface Ended {

@@ -116,7 +116,7 @@ test('each test file belongs to one suite, and CI runs the suites', async (t) =>
   );
   const ci = text('.ci/run');
   t.deepEqual(
-    suites.map(([name]) => name).filter((name) => !new RegExp(`suite ${name}\\b`).test(ci)),
+    suites.map(([name]) => name).filter((name) => !ci.includes(`[@]}" ${name}\n`)),
     // The first one is `npm test`, and the second one takes minutes and a registry.
     ['core', 'image'],
   );
