@@ -75,7 +75,8 @@ spec:
             - tuplet
           args:
             - --data=/data/node
-            - --initial-members={{ include "tuplet.initialMembers" . }}
+            # The old name of --initial-members, so that the image of the last version starts too.
+            - --founders={{ include "tuplet.initialMembers" . }}
             - --partitions={{ .Values.cluster.partitions }}
             - --replicas={{ .Values.cluster.replicationFactor }}
             - --processes={{ .Values.processes }}

@@ -16,8 +16,8 @@ export interface GroupFile {
   readonly sha256: string;
   /** Log index of the last entry in the snapshot. */
   readonly index: number;
-  /** Timestamp of that entry in milliseconds. */
-  readonly timestampMs: number;
+  /** Timestamp of that entry in milliseconds. The name is part of the format. */
+  readonly stampMs: number;
 }
 
 /** Summary of one space. */

@@ -104,7 +104,7 @@ async function writeGroups(
 }
 
 function groupFileOf({ group, bytes, sha256, index, timestampMs }: GroupRead): GroupFile {
-  return { group, file: fileOf(group), bytes, sha256, index, timestampMs };
+  return { group, file: fileOf(group), bytes, sha256, index, stampMs: timestampMs };
 }
 
 function fileOf(group: number): string {

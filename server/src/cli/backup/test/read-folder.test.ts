@@ -134,6 +134,11 @@ test('a backup from a folder has the newest snapshot and all entries, and change
     [4, 5, 3],
   );
   t.is(manifest.tuples, 2);
+  t.deepEqual(
+    Object.keys(manifest.groups[0] ?? {}),
+    ['group', 'file', 'bytes', 'sha256', 'index', 'stampMs'],
+    'these names are part of the format, which other versions and scripts read',
+  );
 });
 
 test('after the level was lowered, a backup from a folder contains the data that needs the higher one', async (t) => {
