@@ -26,6 +26,8 @@ jobs:
           package-manager-cache: false
       - run: node scripts/version.mjs --check "$GITHUB_REF_NAME"
       - run: npm ci && npm run packages
+      # A broken image must fail the release before anything is published.
+      - run: docker build -f server/deploy/Dockerfile -t tuplet . && docker run --rm tuplet --version
       - uses: actions/upload-artifact@v6
         with:
           name: packages

@@ -179,3 +179,8 @@ export function messageOf(error: unknown): string {
     return 'the program threw a value that cannot be converted to a string';
   }
 }
+
+/** Whether the same call can succeed later. */
+export function isRetryable(error: unknown): error is TupletError {
+  return error instanceof TupletError && error.retryable;
+}

@@ -693,8 +693,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
 
   /**
    * Gives matching tuples that have failed new attempts, and resolves with their number. It reaches
-   * dead tuples, and those that wait for their next attempt. To see them, call `readMany` with
-   * `{ states: ['dead', 'delayed'], failed: true }`.
+   * dead tuples (dead letters), and those that wait for their next attempt. To see them, call
+   * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
    *
    * By default, they can be taken again at once. More than 1,000 tuples are all delayed by 1 ms per
    * tuple (5,000 tuples: 5 s), so that none is dead again before all have been retried. `timeoutMs`

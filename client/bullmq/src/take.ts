@@ -125,13 +125,13 @@ export class Taker {
     const guess = this.#last;
     if (guess === undefined || !isOrdinary(guess) || this.#options.limiter !== undefined)
       return await this.offer(await this.poll());
-    const looked = this.poll();
-    looked.catch(() => undefined);
+    const polled = this.poll();
+    polled.catch(() => undefined);
     const offer = await this.offer(guess);
-    const now = await looked.catch(() => undefined);
+    const now = await polled.catch(() => undefined);
     if (now && isOrdinary(now) && now.priorities.length === guess.priorities.length) return offer;
     await giveBack(offer);
-    return await this.offer(await looked);
+    return await this.offer(await polled);
   }
 
   readonly #offer = batched((views: readonly View[]) =>

@@ -9,9 +9,9 @@
 import { clearInterval, setInterval, setTimeout } from 'node:timers';
 import type { Admin } from '../admin/admin.ts';
 import { orAborted } from '../calls/space-address.ts';
-import { TupletError } from '../error.ts';
+import { isRetryable, TupletError } from '../error.ts';
 import type { Space } from '../space.ts';
-import { isRetryable, type Permit, type Permits } from './step-limits.ts';
+import type { Permit, Permits } from './step-limits.ts';
 
 /** A permit expires after this many ms, unless it is claimed. */
 const permitLeaseMs = 10_000;

@@ -2,7 +2,7 @@
 import { clearInterval, setInterval } from 'node:timers';
 import { type Checks, rejectOption } from '../calls/options.ts';
 import { claimLost } from '../engine/reasons.ts';
-import { messageOf, TupletError } from '../error.ts';
+import { isRetryable, messageOf } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { Interruption, Postponement } from './failure.ts';
 
@@ -199,8 +199,4 @@ async function endPermit(permit: Permit): Promise<void> {
     }
     await pause(retryMs);
   }
-}
-
-export function isRetryable(error: unknown): boolean {
-  return error instanceof TupletError && error.retryable;
 }

@@ -24,7 +24,7 @@ import {
 } from '../claims/claim.ts';
 import { Failure, Interruption, Postponement } from '../claims/failure.ts';
 import { handlerHangs, tooManyHang } from '../engine/reasons.ts';
-import { messageOf, TupletError } from '../error.ts';
+import { isRetryable, messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/trace-field.ts';
 import type { Traces } from '../tracing/traces.ts';
@@ -602,8 +602,4 @@ function isAbort(error: unknown, { reason }: AbortSignal): boolean {
     // The program has defined a getter that throws.
     return false;
   }
-}
-
-function isRetryable(error: unknown): error is TupletError {
-  return error instanceof TupletError && error.retryable;
 }

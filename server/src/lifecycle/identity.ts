@@ -38,8 +38,8 @@ export interface NodeIdentity {
 
 const identityFile: JsonFile = { name: 'node.json', format: 1, what: "node's identity" };
 
-/** The file keeps a name that versions up to 0.9.0 read. */
-interface StoredIdentity extends Omit<NodeIdentity, 'initialMembers'> {
+/** The contents of `node.json`. It keeps a name that versions up to 0.9.0 read. */
+export interface StoredIdentity extends Omit<NodeIdentity, 'initialMembers'> {
   readonly founders?: NodeIdentity['initialMembers'];
 }
 

@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import type { Space } from '@tuplet/client';
 
 /**
@@ -47,6 +48,8 @@ export class TupleWriter {
       await space.write([`tag-${each % 40}`, each]);
       this.slowestMs = Math.max(this.slowestMs, performance.now() - begunMs);
       this.written.add();
+      // Without a pause, the writes would take the CPU from the nodes that the test waits for.
+      await pause(10);
     }
   }
 }

@@ -58,6 +58,8 @@ function working(client: Client): Load {
       );
       await notes.write(['note', done], { leaseMs: 3_600_000 });
       await jobs.take(['job', field.int, field.string]);
+      // Leaves CPU time to the backup.
+      await pause(10);
     }
   };
   const running = work();
@@ -68,71 +70,74 @@ function working(client: Client): Load {
   return { done: () => done, stop };
 }
 
-test('a backup under load is restored into one node and into five, with equal contents', async (t) => {
-  t.timeout(400_000);
-  const cluster = await ServerCluster.start(3);
-  t.teardown(() => cluster.dispose());
-  await using client = await connect(cluster.url());
-  const rule = { tag: 'job', spread: 64, fields: [1] };
-  await client.admin.createSpace('jobs', { rules: [rule] });
-  await client.admin.createSpace('gone');
-  await client.admin.dropSpace('gone');
-  for (let each = 0; each < 200; each += 1) await client.space('default').write(['before', each]);
-  const load = working(client);
-  let folder = '';
-  // On a busy machine, the first backups may meet less load.
-  for (let before = load.done(); load.done() - before < 12; ) {
-    before = load.done();
-    folder = await backedUp(t, cluster.url());
-  }
-  await load.stop();
-  const manifest = manifestOf(folder);
-  t.true(manifest.tuples >= 200);
-  t.is(manifest.partitions, 16);
-  await cluster.dispose();
+test.serial(
+  'a backup under load is restored into one node and into five, with equal contents',
+  async (t) => {
+    t.timeout(400_000);
+    const cluster = await ServerCluster.start(3);
+    t.teardown(() => cluster.dispose());
+    await using client = await connect(cluster.url());
+    const rule = { tag: 'job', spread: 64, fields: [1] };
+    await client.admin.createSpace('jobs', { rules: [rule] });
+    await client.admin.createSpace('gone');
+    await client.admin.dropSpace('gone');
+    for (let each = 0; each < 200; each += 1) await client.space('default').write(['before', each]);
+    const load = working(client);
+    let folder = '';
+    // On a busy machine, the first backups may meet less load.
+    for (let before = load.done(); load.done() - before < 12; ) {
+      before = load.done();
+      folder = await backedUp(t, cluster.url());
+    }
+    await load.stop();
+    const manifest = manifestOf(folder);
+    t.true(manifest.tuples >= 200);
+    t.is(manifest.partitions, 16);
+    await cluster.dispose();
 
-  const restore = ['--restore', folder];
-  const one = await ServerProcess.start({ firstArguments: restore });
-  t.teardown(() => one.dispose());
-  const five = await ServerCluster.start(5, { bootstrapArguments: restore });
-  t.teardown(() => five.dispose());
-  const urls = [`tuplet://${one.address}`, five.url()];
-  const [contents, others] = await Promise.all(urls.map((url) => contentsOf(t, url)));
-  t.is(contents?.length, manifest.spaces.length + manifest.tuples);
-  t.deepEqual(others, contents);
-  for (const url of urls) {
-    await using restored = await connect(url);
-    const space = restored.space('default');
-    const before = await space.takeMany(['before', field.int], { max: 1_000, waitMs: 0 });
-    t.is(before.length, 200);
-    t.deepEqual(
-      (await restored.admin.listSpaces()).map(({ name }) => name),
-      ['default', 'jobs'],
+    const restore = ['--restore', folder];
+    const one = await ServerProcess.start({ firstArguments: restore });
+    t.teardown(() => one.dispose());
+    const five = await ServerCluster.start(5, { bootstrapArguments: restore });
+    t.teardown(() => five.dispose());
+    const urls = [`tuplet://${one.address}`, five.url()];
+    const [contents, others] = await Promise.all(urls.map((url) => contentsOf(t, url)));
+    t.is(contents?.length, manifest.spaces.length + manifest.tuples);
+    t.deepEqual(others, contents);
+    for (const url of urls) {
+      await using restored = await connect(url);
+      const space = restored.space('default');
+      const before = await space.takeMany(['before', field.int], { max: 1_000, waitMs: 0 });
+      t.is(before.length, 200);
+      t.deepEqual(
+        (await restored.admin.listSpaces()).map(({ name }) => name),
+        ['default', 'jobs'],
+      );
+      const { rules } = await restored.admin.describeSpace('jobs');
+      t.deepEqual(rules, [rule]);
+      await restored.space('jobs').write(['job', -1, '']);
+      t.deepEqual(await restored.space('jobs').take(['job', -1, '']), ['job', -1, '']);
+      const { clusterId } = await restored.admin.describeNode();
+      t.not(clusterId, manifest.clusterId);
+    }
+    // After a restart without the backup, the data is still there.
+    await one.stop();
+    await one.restart();
+    t.is((await contentsOf(t, `tuplet://${one.address}`)).length, (contents?.length ?? 0) - 200);
+    // A restart with --restore keeps the data and logs that.
+    await one.stop();
+    const place = ['--listen', '127.0.0.1:0', '--data', one.folder];
+    const again = startCommand(['serve', ...place, ...restore]);
+    const [serving = ''] = await again.lines(1);
+    again.child.kill();
+    t.regex(
+      serving,
+      /\(--restore changed nothing: this folder already has the data of that backup\)$/,
     );
-    const { rules } = await restored.admin.describeSpace('jobs');
-    t.deepEqual(rules, [rule]);
-    await restored.space('jobs').write(['job', -1, '']);
-    t.deepEqual(await restored.space('jobs').take(['job', -1, '']), ['job', -1, '']);
-    const { clusterId } = await restored.admin.describeNode();
-    t.not(clusterId, manifest.clusterId);
-  }
-  // After a restart without the backup, the data is still there.
-  await one.stop();
-  await one.restart();
-  t.is((await contentsOf(t, `tuplet://${one.address}`)).length, (contents?.length ?? 0) - 200);
-  // A restart with --restore keeps the data and logs that.
-  await one.stop();
-  const place = ['--listen', '127.0.0.1:0', '--data', one.folder];
-  const again = startCommand(['serve', ...place, ...restore]);
-  const [serving = ''] = await again.lines(1);
-  again.child.kill();
-  t.regex(
-    serving,
-    /\(--restore changed nothing: this folder already has the data of that backup\)$/,
-  );
-  const { said } = await again.ended;
-  t.regex(said.join('\n'), /--restore changed nothing/);
-});
+    const { said } = await again.ended;
+    t.regex(said.join('\n'), /--restore changed nothing/);
+  },
+);
 
 const accounts = 100;
 const jobs = 3_000;
@@ -171,43 +176,46 @@ function transferring(client: Client): Load {
   };
 }
 
-test('a backup during transfers has the right sum, and each job or its result [9.6]', async (t) => {
-  t.timeout(400_000);
-  const cluster = await ServerCluster.start(3);
-  t.teardown(() => cluster.dispose());
-  await using client = await connect(cluster.url());
-  await client.admin.createSpace('bank', {
-    rules: [{ tag: 'account', spread: 1_000, fields: [1] }],
-  });
-  const bank = client.space('bank');
-  for (let each = 0; each < accounts; each += 1) await bank.write(['account', each, 1_000]);
-  await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', each]));
-  await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 1_000 + each]));
-  await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 2_000 + each]));
-  const load = transferring(client);
-  const folders: string[] = [];
-  while (folders.length < 4 || load.done() <= 50) folders.push(await backedUp(t, cluster.url()));
-  const exported = await contentsOf(t, cluster.url());
-  await load.stop();
-  t.is((await bank.count(['account', field.int, field.int])) as number, accounts);
-  await cluster.dispose();
+test.serial(
+  'a backup during transfers has the right sum, and each job or its result [9.6]',
+  async (t) => {
+    t.timeout(400_000);
+    const cluster = await ServerCluster.start(3);
+    t.teardown(() => cluster.dispose());
+    await using client = await connect(cluster.url());
+    await client.admin.createSpace('bank', {
+      rules: [{ tag: 'account', spread: 1_000, fields: [1] }],
+    });
+    const bank = client.space('bank');
+    for (let each = 0; each < accounts; each += 1) await bank.write(['account', each, 1_000]);
+    await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', each]));
+    await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 1_000 + each]));
+    await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 2_000 + each]));
+    const load = transferring(client);
+    const folders: string[] = [];
+    while (folders.length < 4 || load.done() <= 50) folders.push(await backedUp(t, cluster.url()));
+    const exported = await contentsOf(t, cluster.url());
+    await load.stop();
+    t.is((await bank.count(['account', field.int, field.int])) as number, accounts);
+    await cluster.dispose();
 
-  checkBank(t, tuplesIn(exported));
-  for (const folder of folders) {
-    const server = await ServerProcess.start({ firstArguments: ['--restore', folder] });
-    t.teardown(() => server.dispose());
-    await using restored = await connect(`tuplet://${server.address}`);
-    const space = restored.space('bank');
-    // The results that were on their way arrive, and transactions that were open are undone.
-    const untilMs = performance.now() + 120_000;
-    const isQuiet = async (): Promise<boolean> =>
-      (await space.count(['account', field.rest])) === accounts &&
-      (await space.count([field.rest])) === manifestOf(folder).tuples;
-    while (!(await isQuiet()) && performance.now() < untilMs) await pause(100);
-    checkBank(t, tuplesIn(await contentsOf(t, `tuplet://${server.address}`)));
-    await server.dispose();
-  }
-});
+    checkBank(t, tuplesIn(exported));
+    for (const folder of folders) {
+      const server = await ServerProcess.start({ firstArguments: ['--restore', folder] });
+      t.teardown(() => server.dispose());
+      await using restored = await connect(`tuplet://${server.address}`);
+      const space = restored.space('bank');
+      // The results that were on their way arrive, and transactions that were open are undone.
+      const untilMs = performance.now() + 120_000;
+      const isQuiet = async (): Promise<boolean> =>
+        (await space.count(['account', field.rest])) === accounts &&
+        (await space.count([field.rest])) === manifestOf(folder).tuples;
+      while (!(await isQuiet()) && performance.now() < untilMs) await pause(100);
+      checkBank(t, tuplesIn(await contentsOf(t, `tuplet://${server.address}`)));
+      await server.dispose();
+    }
+  },
+);
 
 type Entry = readonly [tag: string, id: number, balance: number];
 

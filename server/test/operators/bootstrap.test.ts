@@ -1,5 +1,7 @@
 /** A cluster can be bootstrapped in different ways, but only once. */
+
 import { rmSync } from 'node:fs';
+import { setTimeout as pause } from 'node:timers/promises';
 import { t as formal } from '@tuplet/client';
 import test from 'ava';
 import { present } from '../../src/base/assert.ts';
@@ -25,7 +27,10 @@ for (const at of [0, 2]) {
     await lost.restart();
     let described = await client.admin.describeCluster();
     // The answering node may still be connecting to it.
-    while (described.nodes[3]?.reachable !== true) described = await client.admin.describeCluster();
+    while (described.nodes[3]?.reachable !== true) {
+      await pause(100);
+      described = await client.admin.describeCluster();
+    }
     t.is(described.clusterId, clusterId);
     t.deepEqual(
       described.nodes.map(({ node, reachable }) => [node, reachable]),

@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, t as formal } from '@tuplet/client';
 import test from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
@@ -14,6 +15,8 @@ async function work(client: Client, round: string): Promise<void> {
 
 /** The leader and term of the cluster map and of each partition. */
 async function leadersOf({ admin }: Client): Promise<readonly string[]> {
+  // Callers poll in a loop.
+  await pause(100);
   const { groups } = await admin.describeCluster();
   return groups.map(({ leader, term }) => `node ${leader} in term ${term}`);
 }

@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises';
 import { t as formal } from '@tuplet/client';
 import test from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
@@ -18,7 +19,7 @@ test.serial('five nodes bootstrap a cluster, and each serves all partitions', as
         .join();
     };
     // Three replicas per partition. On a busy machine, one may be moving.
-    while ((await replicas()) !== '10,10,10,9,9') await new Promise(setImmediate);
+    while ((await replicas()) !== '10,10,10,9,9') await pause(100);
     await Promise.all(clients.map((client) => client.close()));
   } finally {
     await cluster.dispose();
@@ -39,7 +40,7 @@ test.serial(
         const map = groups.find(({ group }) => group === 0);
         return map?.replicas.filter(({ role }) => role === 'voter').length ?? 0;
       };
-      while ((await votes()) < 5) await new Promise((resolve) => setTimeout(resolve, 100));
+      while ((await votes()) < 5) await pause(100);
       await Promise.all([first?.kill(), second?.kill()]);
       await third?.restart();
       // Only these three nodes can change the map, and none of them was named to both of the

@@ -1,7 +1,9 @@
 /** `tuplet cluster up`, as a process. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import test from 'ava';
 import { freeClusterPort } from '../cluster/free-ports.ts';
 import { connect } from '../patient-client.ts';
@@ -22,8 +24,10 @@ test('a cluster is announced when every partition has a leader', async (t) => {
   await using client = await connect(url);
   let { nodes, groups } = await client.admin.describeCluster();
   // On a busy machine, a node may answer too late to say which partitions it leads.
-  while (nodes.some(({ version }) => version === ''))
+  while (nodes.some(({ version }) => version === '')) {
+    await pause(100);
     ({ nodes, groups } = await client.admin.describeCluster());
+  }
   t.is(groups.length, 17);
   t.deepEqual(
     groups.filter(({ leader }) => leader === undefined),

@@ -40,7 +40,7 @@ const defaultStates: Readonly<Record<Action, readonly TupleState[]>> = {
 };
 
 export function addChangeCommands(program: Command): void {
-  const redrive = 'retry dead tuples, and those that wait for their next attempt';
+  const redrive = 'retry dead tuples (dead letters), and those that wait for their next attempt';
   addForFailed(program, 'redrive', redrive)
     .addOption(statesOption(defaultStates.redrive, 'both'))
     .option('--delay <duration>', 'retry them after this time, such as 5m', parseDuration);

@@ -1,4 +1,4 @@
-/** Holds the client, the feed and the open pages of one user of the console. */
+/** Holds the client, the feed and the open pages of one signed-in user. */
 import type { ServerResponse } from 'node:http';
 import type { Client } from '@tuplet/client';
 import type { ConsoleCalls } from './api.ts';

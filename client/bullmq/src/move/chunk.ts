@@ -75,7 +75,7 @@ export interface Wanted {
 }
 
 /** How many members of a set the script has examined, and why some of them stay. */
-export interface Looked {
+export interface Scanned {
   readonly count: number;
   readonly blockers: readonly Blocker[];
 }
@@ -83,7 +83,7 @@ export interface Looked {
 export interface Packed {
   readonly chunk: Chunk | undefined;
   /** Undefined if the chunk is an older one. */
-  readonly looked?: Looked;
+  readonly scanned?: Scanned;
 }
 
 /**
@@ -106,7 +106,7 @@ export async function pack(
   const [token, units, count, blockers] = answer as [string, string, number?, Blocker[]?];
   const chunk =
     token === '' ? undefined : token === known?.token ? known : { token, units: JSON.parse(units) };
-  return count === undefined ? { chunk } : { chunk, looked: { count, blockers: blockers ?? [] } };
+  return count === undefined ? { chunk } : { chunk, scanned: { count, blockers: blockers ?? [] } };
 }
 
 /** A script blocks Redis, so a chunk is closed at this number of jobs or bytes. */

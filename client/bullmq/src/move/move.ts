@@ -10,9 +10,9 @@ import { Step } from '../step.ts';
 import {
   type Blocker,
   type Chunk,
-  type Looked,
   moveKey,
   pack,
+  type Scanned,
   sets,
   type Wanted,
 } from './chunk.ts';
@@ -90,11 +90,11 @@ export async function move(options: Move): Promise<Blockers> {
       blockers.set(queue, found);
       for (const set of sets)
         for (let left = await sizeOf(redis, queue, set), skip = 0; left > 0; ) {
-          const looked = await courier.carry({ queue, set, skip, queues, bytesMax });
-          if (looked.count === 0) break;
-          for (const blocker of looked.blockers) found.add(blocker);
-          left -= looked.count;
-          skip += looked.blockers.length;
+          const scanned = await courier.carry({ queue, set, skip, queues, bytesMax });
+          if (scanned.count === 0) break;
+          for (const blocker of scanned.blockers) found.add(blocker);
+          left -= scanned.count;
+          skip += scanned.blockers.length;
         }
     }
   }
@@ -153,9 +153,9 @@ class Courier {
   }
 
   /** Delivers the chunk in transit, and then a new one with the wanted jobs. */
-  async carry(wanted?: Wanted): Promise<Looked> {
+  async carry(wanted?: Wanted): Promise<Scanned> {
     const { redis, space } = this.#move;
-    let looked: Looked | undefined;
+    let scanned: Scanned | undefined;
     for (;;) {
       const step = new Step(space);
       try {
@@ -168,13 +168,13 @@ class Courier {
           this.#target,
           delivered,
           this.#chunk,
-          looked ? undefined : wanted,
+          scanned ? undefined : wanted,
         );
         this.#chunk = packed.chunk;
-        looked ??= packed.looked;
-        if (packed.chunk === undefined) return looked ?? { count: 0, blockers: [] };
+        scanned ??= packed.scanned;
+        if (packed.chunk === undefined) return scanned ?? { count: 0, blockers: [] };
         const { isComplete } = await this.#commit(step, packed.chunk, last);
-        if (isComplete && looked !== undefined) return looked;
+        if (isComplete && scanned !== undefined) return scanned;
       } finally {
         await step.undo();
       }

@@ -106,7 +106,11 @@ test('methods that throw are named in the stack, also those of admin and claims'
     t.is(error.operation, operation);
     t.true(error.message.startsWith(`${operation}: `), error.message);
     t.true(error.stack?.includes('caller.test'), error.stack);
-    t.notRegex(error.stack?.split('\n')[1] ?? '', /client\/src\/(?!caller\.test)/, error.stack);
+    t.notRegex(
+      error.stack?.split('\n')[1] ?? '',
+      /client\/src\/(?!calls\/test\/caller\.test)/,
+      error.stack,
+    );
   }
   await jobs.write(['a']);
   const claim = await jobs.claim(['a', m.rest]);

@@ -1,7 +1,7 @@
 /**
  * Writes, removes and returns single tuples, and decides when they are ready, delayed, queued or
- * dead, for example after a failed claim, and which reasons of failures they keep. Keeps events,
- * jobs and ordered groups consistent with the tuples.
+ * dead (dead letters), for example after a failed claim, and which reasons of failures they keep.
+ * Keeps events, jobs and ordered groups consistent with the tuples.
  */
 import { crashReason } from '@tuplet/proto';
 import {

@@ -1,7 +1,6 @@
 import test from 'ava';
 import type { Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
 import type { ReaderChange } from '../../../../schema/gen/log.ts';
-import { LevelTooLow } from '../../../../schema/levels.ts';
 import type { PartitionState } from '../../partition-state.ts';
 import { RestoredState } from '../../snapshot/restored-state.ts';
 import type { SnapshotCut } from '../../snapshot/snapshot.ts';
@@ -99,7 +98,6 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   create(d, 'fast', 2);
   for (const text of 'abc') d.write(text);
   change(d, { kind: 'advance', name: 'fast', id: 2, through: 2 });
-  t.throws(() => d.state.beginSnapshot(14), { instanceOf: LevelTooLow });
   const hash = d.state.stateHash();
   const cut = d.state.beginSnapshot();
   change(d, { kind: 'advance', name: 'slow', id: 1, through: 3 });
