@@ -56,7 +56,7 @@ test('each alert fires on its example, for one object only, and on no other exam
   const file = join(folderOf(t), 'tests.json');
   writeFileSync(
     file,
-    JSON.stringify({ rule_files: [rulesFile], evaluation_interval: '1m', tests }),
+    JSON.stringify({ rule_files: [rulesFile], evaluation_interval: '5m', tests }),
   );
   t.notThrows(() => execFileSync('promtool', ['test', 'rules', file], { encoding: 'utf8' }));
 });

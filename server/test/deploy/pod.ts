@@ -11,6 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { tupletCommand } from '../process/command.ts';
 import { repositoryRoot } from '../repository.ts';
 import type { Manifest } from './tools.ts';
 
@@ -49,7 +50,7 @@ mount --rbind "$REPOSITORY" ".$REPOSITORY"
 mount -t proc proc proc
 mount --rbind /dev dev
 cp "$folder/hosts" etc/hosts
-ln -sf "$REPOSITORY/server/bin/tuplet.js" usr/local/bin/tuplet
+ln -sf "${tupletCommand}" usr/local/bin/tuplet
 until ip link show eth0 >/dev/null 2>&1; do sleep 0.05; done
 ip link set lo up
 ip address add "$address/24" dev eth0

@@ -41,7 +41,10 @@ export function buildRelease(version: string): string {
     const archive = join(unfinished, 'source.tar');
     run(repositoryRoot, 'git', 'archive', '--output', archive, commit);
     run(unfinished, 'tar', '-xf', archive);
-    run(unfinished, 'npm', 'ci', '--prefer-offline', '--no-audit', '--no-fund');
+    // Only what the server needs to run. The compiler and the generator's packages are this
+    // checkout's, because the folder is inside it.
+    const install = 'ci --workspace=server --omit=dev --ignore-scripts --prefer-offline --no-audit';
+    run(unfinished, 'npm', ...install.split(' '));
     // Versions up to 0.9.0 have their generated code in git.
     if (!existsSync(join(unfinished, 'proto/src/gen')))
       run(unfinished, 'node', 'proto/tools/generate.mjs');
