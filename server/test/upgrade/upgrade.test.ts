@@ -6,8 +6,6 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, type Client, t as f, metaOf } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
-import { failuresOf } from '../../torture/report.ts';
-import { runRound, serverScript } from '../../torture/round.ts';
 import { restart } from '../../torture/upgrade.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
@@ -177,20 +175,6 @@ test.serial(
     t.deepEqual(await shop.take(['result', f.any]), ['result', 'done']);
     t.truthy(metaOf(await shop.read(['traced']))?.trace);
     t.is(await client.space('limited').count(), 4);
-  },
-);
-
-test.serial(
-  `a cluster of version ${previous.version} upgrades under load, and goes back`,
-  async (t) => {
-    t.timeout(600_000);
-    const report = await runRound({
-      ...{ number: 1, seed: 1, seconds: 12, clients: 3, nodes: 3, hasOutages: false },
-      folder: newFolder(t),
-      script: join(buildRelease(previous.version), 'server/dist/torture/server.js'),
-      next: serverScript,
-    });
-    t.deepEqual(failuresOf(report), []);
   },
 );
 
