@@ -1,12 +1,12 @@
 /** The suites of AVA tests. The folder of a test decides its suite. `npm run suite` lists them. */
 export const suites = {
   core: {
-    about: '`npm test`: values, Raft, partitions, and checks of this repository',
-    folders: ['proto/dist/src', 'server/dist/src/{base,schema,core}', 'server/dist/test/project'],
+    about: '`npm test`: Raft, partitions, and checks of this repository',
+    folders: ['server/dist/src/{base,schema,core}', 'server/dist/test/project'],
   },
   sdk: {
-    about: 'the SDK for TypeScript',
-    folders: ['client/dist/src', 'server/dist/test/sdk'],
+    about: 'values, templates and the SDK for TypeScript',
+    folders: ['proto/dist/src', 'client/dist/src', 'server/dist/test/sdk'],
   },
   node: {
     about: 'storage, groups, routing, connections and the API, in one process',
