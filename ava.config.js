@@ -35,9 +35,13 @@ export const suites = {
     about: 'the programs in the documentation',
     folders: ['server/dist/test/{guides,recipes}'],
   },
+  cluster: {
+    about: 'clients of a cluster of real processes, whose nodes fail',
+    folders: ['server/dist/test/cluster'],
+  },
   operators: {
-    about: 'clusters of real processes: nodes fail, join, drain and back up',
-    folders: ['server/dist/test/{cluster,operators}'],
+    about: 'what operators do with real processes: join, drain, back up, secure',
+    folders: ['server/dist/test/operators'],
   },
   upgrade: {
     about: 'data and clusters of released versions. Needs the history of git',
