@@ -58,7 +58,7 @@ export const clusterMutants: readonly Mutant[] = [
   focused(
     'machines',
     one(
-      'all initial members of a machine vote on the map',
+      'in a new cluster, all nodes of a machine vote on the map',
       machines,
       'initialMembers.slice(0, at)',
       '[]',

@@ -18,7 +18,11 @@ interface Setting {
 type Settings = Map<string, Setting>;
 
 /** The present names of options, by their names in the last version. These are hidden options. */
-const renamed: ReadonlyMap<string, string> = new Map([['founders', 'initial-members']]);
+const renamed: ReadonlyMap<string, string> = new Map([
+  ['founders', 'initial-members'],
+  ['history-bytes', 'event-bytes'],
+  ['history-age', 'event-age'],
+]);
 
 /** Combines the options of a command from all sources. */
 export class Configuration {

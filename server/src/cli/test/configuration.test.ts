@@ -226,7 +226,8 @@ test('the output of --check is a file for --config with the same options', async
   );
   for (const environment of [{}, Object.fromEntries(variables)]) {
     const { options, names, text } = await checked(environment);
-    t.deepEqual(names.sort(), [...Object.keys(served), 'config', 'check', 'founders'].sort());
+    const old = ['founders', 'history-bytes', 'history-age'];
+    t.deepEqual(names.sort(), [...Object.keys(served), ...old, 'config', 'check'].sort());
     t.deepEqual((await checked({ TUPLET_CONFIG: fileWith(t, text) })).options, options);
   }
 });
