@@ -13,8 +13,8 @@ import { ServerProcess } from '../process/server-process.ts';
 
 // Initial member 1, which the others join, and another initial member.
 for (const at of [0, 2]) {
-  test(`initial member ${at + 1} joins as a new node if its disk was emptied, and does not found a second cluster`, async (t) => {
-    const servers = await ServerCluster.start(3);
+  test.serial(`initial member ${at + 1} joins as a new node if its disk was emptied, and does not bootstrap a second cluster`, async (t) => {
+    const servers = await ServerCluster.start(3, { arguments: ['--partitions', '4'] });
     t.teardown(() => servers.dispose());
     const client = await connect(servers.url());
     const space = client.space('default');
@@ -47,7 +47,7 @@ for (const at of [0, 2]) {
   });
 }
 
-test('initial members with the same command line wait for each other, and late ones join', async (t) => {
+test.serial('initial members with the same command line wait for each other, and late ones join', async (t) => {
   const ports = await freePorts(4);
   const addresses = ports.map((port) => `127.0.0.1:${port}`);
   const initialMembers = addresses.slice(0, 3).map((address, at) => `${at + 1}=${address}`);
@@ -56,7 +56,7 @@ test('initial members with the same command line wait for each other, and late o
     ServerProcess.start({
       arguments: [
         ...['--initial-members', initialMembers.join(','), '--insecure', '--replicas', '3'],
-        ...['--listen-peer', addresses[at] ?? '', '--name', `pod-${at}`],
+        ...['--listen-peer', addresses[at] ?? '', '--name', `pod-${at}`, '--partitions', '4'],
       ],
       log: (text) => heard.add(text),
     });

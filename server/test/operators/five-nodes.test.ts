@@ -29,7 +29,7 @@ test.serial('five nodes bootstrap a cluster, and each serves all partitions', as
 test.serial(
   'an initial member that was down while others joined finds them, even if all nodes it knew are lost',
   async (t) => {
-    const cluster = await ServerCluster.start(3);
+    const cluster = await ServerCluster.start(3, { bootstrapArguments: ['--partitions', '2'] });
     try {
       const [first, second, third] = cluster.nodes;
       await third?.stop();

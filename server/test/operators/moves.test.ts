@@ -35,7 +35,7 @@ function clientsOf(nodes: readonly ServerProcess[]): Promise<Client[]> {
 const some = [formal.string, formal.int] as const;
 
 test.serial('a node that joins during writes gets its share of the tuples', async (t) => {
-  const cluster = await ServerCluster.start(3);
+  const cluster = await ServerCluster.start(3, { bootstrapArguments: ['--partitions', '4'] });
   const clients: Client[] = [];
   try {
     const client = await connect(cluster.url());
@@ -45,7 +45,7 @@ test.serial('a node that joins during writes gets its share of the tuples', asyn
     await cluster.join();
     const each = await clientsOf(cluster.nodes);
     clients.push(...each);
-    await spread(t, each, [12, 12, 12, 12]);
+    await spread(t, each, [3, 3, 3, 3]);
     await writer.written.more(200);
     t.log(`slowest write ${await writer.end()} ms`);
     for (const one of each) t.is(await one.space('default').count(some), writer.written.count);
@@ -57,7 +57,7 @@ test.serial('a node that joins during writes gets its share of the tuples', asyn
     if (again === undefined) return t.fail();
     clients.push(again);
     t.is(await again.space('default').count(some), writer.written.count);
-    t.is((await loads([again]))[0], 12);
+    t.is((await loads([again]))[0], 3);
   } finally {
     await Promise.all(clients.map((one) => one.close()));
     await cluster.dispose();
@@ -65,7 +65,7 @@ test.serial('a node that joins during writes gets its share of the tuples', asyn
 });
 
 test.serial('a node that is lost with its disk is replaced by a new one', async (t) => {
-  const cluster = await ServerCluster.start(3, { arguments: ['--replace-after', '1s'] });
+  const cluster = await ServerCluster.start(3, { arguments: ['--replace-after', '1s', '--partitions', '4'] });
   const clients: Client[] = [];
   try {
     const client = await connect(cluster.url());
@@ -78,7 +78,7 @@ test.serial('a node that is lost with its disk is replaced by a new one', async 
     const fourth = await cluster.join();
     const left = await clientsOf([first, third, fourth]);
     clients.push(...left);
-    await spread(t, left, [16, 16, 16]);
+    await spread(t, left, [4, 4, 4]);
     await writer.written.more(100);
     // Two of three nodes are enough again, because the new one has replaced the lost one.
     await first.kill();

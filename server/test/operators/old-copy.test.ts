@@ -14,7 +14,7 @@ async function countAt(node: ServerProcess): Promise<number> {
   return found;
 }
 
-test('a node with an older copy of its folder exits, and no acknowledged write is lost', async (t) => {
+test.serial('a node with an older copy of its folder exits, and no acknowledged write is lost', async (t) => {
   const { nodes, logs } = await threeNodes(t);
   const [away, newest, old] = nodes;
   await old.stop();
@@ -37,7 +37,7 @@ test('a node with an older copy of its folder exits, and no acknowledged write i
   t.is(await countAt(away), 310);
 });
 
-test('nodes that were restored together continue, and one with newer data does not end them', async (t) => {
+test.serial('nodes that were restored together continue, and one with newer data does not end them', async (t) => {
   const { nodes, logs } = await threeNodes(t);
   const [one, two, newest] = nodes;
   await write(nodes, { from: 0, count: 10 });
@@ -61,7 +61,7 @@ test('nodes that were restored together continue, and one with newer data does n
   t.is(await countAt(two), 20);
 });
 
-test('nodes that all lost their last writes in a power failure can continue without them', async (t) => {
+test.serial('nodes that all lost their last writes in a power failure can continue without them', async (t) => {
   const { nodes, logs } = await threeNodes(t);
   await write(nodes, { from: 0, count: 10 });
   await Promise.all(nodes.map((node) => node.stop()));
@@ -79,7 +79,7 @@ test('nodes that all lost their last writes in a power failure can continue with
   t.is(await countAt(nodes[0]), 10);
 });
 
-test('if the copy was not noticed, a node that still has the lost writes ends no process', async (t) => {
+test.serial('if the copy was not noticed, a node that still has the lost writes ends no process', async (t) => {
   const { nodes, logs } = await threeNodes(t);
   const [away, , old] = nodes;
   await loseWrites(t, nodes);
