@@ -42,6 +42,17 @@ export function rejectDebugger(): void {
 }
 
 /**
+ * Keeps the exit code if the terminal was closed. At its exit, Node.js restores the settings of each
+ * terminal that it still has open, and aborts if that fails.
+ */
+export function tolerateClosedTerminal(): void {
+  const terminals = [0, 1, 2].filter(isatty);
+  process.on('exit', () => {
+    for (const descriptor of terminals) if (!isatty(descriptor)) closeSync(descriptor);
+  });
+}
+
+/**
  * Handles all signals that would end the server before it hands over its leaderships. SIGKILL and
  * SIGQUIT (Ctrl-\) still end it at once.
  */

@@ -2,12 +2,13 @@
 /** The first file that the `tuplet` command runs. */
 import module from 'node:module';
 import { fileURLToPath } from 'node:url';
-import { rejectDebugger } from '@tuplet/tools/signals';
+import { rejectDebugger, tolerateClosedTerminal } from '@tuplet/tools/signals';
 import { print } from '@tuplet/tools/terminal';
 import { levels, levelsText } from '../schema/levels.ts';
 import { version } from '../version.ts';
 
 rejectDebugger();
+tolerateClosedTerminal();
 // Node.js 22 and later can keep compiled code, here if this folder is writable. In the default folder,
 // below /tmp, other users could plant code.
 (module as { enableCompileCache?: (folder: string) => void }).enableCompileCache?.(

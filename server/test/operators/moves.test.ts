@@ -65,7 +65,9 @@ test.serial('a node that joins during writes gets its share of the tuples', asyn
 });
 
 test.serial('a node that is lost with its disk is replaced by a new one', async (t) => {
-  const cluster = await ServerCluster.start(3, { arguments: ['--replace-after', '1s', '--partitions', '4'] });
+  const cluster = await ServerCluster.start(3, {
+    arguments: ['--replace-after', '1s', '--partitions', '4'],
+  });
   const clients: Client[] = [];
   try {
     const client = await connect(cluster.url());

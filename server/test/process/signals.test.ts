@@ -4,6 +4,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
 import { freeClusterPort } from '../cluster/free-ports.ts';
 import { Heard } from '../cluster/heard.ts';
@@ -75,16 +77,19 @@ test('SIGHUP recommends a restart only if the server could start with the change
 test('a server in a terminal prints what to try instead of its log, and stops when the terminal is closed', async (t) => {
   const folder = temporary(t);
   const serve = [process.execPath, tupletCommand, 'serve', '--data', folder, ...small];
-  // The shell in between stays alive, like a user's shell.
-  const args = ['-qfc', `${serve.join(' ')}; true`, '/dev/null'];
-  const terminal = spawn('script', args, { stdio: ['pipe', 'pipe', 'ignore'] });
+  // The outer shell is the user's. The inner one outlives the terminal, and reports the exit code.
+  const inner = `trap : HUP; ${serve.join(' ')}; echo $? >&3`;
+  const args = ['-qfc', `sh -c '${inner}'; true`, '/dev/null'];
+  const terminal = spawn('script', args, { stdio: ['pipe', 'pipe', 'ignore', 'pipe'] });
+  const exitCode = text(terminal.stdio[3] as Readable);
   const heard = new Heard();
-  terminal.stdout.on('data', (chunk: Buffer) => heard.add(chunk.toString()));
+  terminal.stdout?.on('data', (chunk: Buffer) => heard.add(chunk.toString()));
   await heard.until(/Ctrl-C/);
   terminal.kill('SIGKILL');
   t.regex(heard.text, /^serving at (\S+), data in .*tuplet write -s tuplet:\/\/\1 /ms);
   t.notRegex(heard.text, /INFO|"level"/);
   t.true(await isReleased(folder));
+  t.is(await exitCode, '0\n');
 });
 
 test('a server keeps running if its log output cannot be written', async (t) => {
