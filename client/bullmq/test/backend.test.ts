@@ -2,7 +2,7 @@
 import { on, once } from 'node:events';
 import { collectResults, createTupletBackend, tupletBackend } from '@tuplet/bullmq';
 import { type Client, connect, t as m, metaOf } from '@tuplet/client';
-import test, { type ExecutionContext } from 'ava';
+import parallel, { type ExecutionContext } from 'ava';
 import {
   FlowProducer,
   type Job,
@@ -14,6 +14,9 @@ import {
   withBackend,
 } from 'bullmq';
 import { type RealTimeNode, startRealTimeNode } from 'tuplet/test/example';
+
+/** Together, the tests would slow their one node down until steps give up waiting for each other. */
+const test = parallel.serial;
 
 let node: RealTimeNode;
 let client: Client;
