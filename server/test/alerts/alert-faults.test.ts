@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { truncate } from 'node:fs/promises';
 import { createServer } from 'node:http';
-import { type AddressInfo, connect as connectTcp } from 'node:net';
+import { type AddressInfo, connect as connectTcp, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -156,12 +156,17 @@ test.serial('alerts fire for workers, tuples and clients that cause trouble', as
     once: () => space.writeMany(Array.from({ length: 1_000 }, () => ['waits'])),
     again: () => space.write(['waits']),
   });
+  const [host = '', port] = server.address.split(':');
+  const sockets = new Set<Socket>();
+  t.teardown(() => {
+    for (const socket of sockets) socket.destroy();
+  });
   await watch.fire(['TupletConnectionsNearlyFull'], {
-    once: () => {
-      const [host = '', at] = server.address.split(':');
-      for (let count = 0; count < 3_800; count += 1) {
-        const socket = connectTcp(Number(at), host).on('error', () => undefined);
-        t.teardown(() => socket.destroy());
+    // The server closes silent connections, and a busy one does so before it has accepted all.
+    again: () => {
+      while (sockets.size < 3_900) {
+        const socket = connectTcp(Number(port), host).on('error', () => undefined);
+        sockets.add(socket.resume().on('close', () => sockets.delete(socket)));
       }
     },
   });
