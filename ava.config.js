@@ -36,11 +36,11 @@ export const suites = {
     folders: ['server/dist/test/{guides,recipes}'],
   },
   cluster: {
-    about: 'clients of a cluster of real processes, whose nodes fail',
+    about: 'clusters of real processes, whose nodes fail, join and drain',
     folders: ['server/dist/test/cluster'],
   },
   operators: {
-    about: 'what operators do with real processes: join, drain, back up, secure',
+    about: 'what operators do with real processes: back up, move, secure',
     folders: ['server/dist/test/operators'],
   },
   upgrade: {

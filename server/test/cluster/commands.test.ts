@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { t as formal } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { present } from '../../src/base/assert.ts';
-import { freeClusterPort } from '../cluster/free-ports.ts';
-import { Heard } from '../cluster/heard.ts';
-import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { type Ended, runCommand, startCommand } from '../process/command.ts';
+import { freeClusterPort } from './free-ports.ts';
+import { Heard } from './heard.ts';
+import { ServerCluster } from './server-cluster.ts';
 
 /** Runs `tuplet cluster …` with the addresses of these nodes. */
 function cluster(servers: ServerCluster, ...args: readonly string[]): Promise<Ended> {

@@ -15,12 +15,12 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, t as m } from '@tuplet/client';
 import parallel, { type ExecutionContext } from 'ava';
 import { nodeTextBytesMax } from '../../src/base/limits.ts';
-import { freeClusterPort, freePorts } from '../cluster/free-ports.ts';
-import { Heard } from '../cluster/heard.ts';
 import { connect } from '../patient-client.ts';
 import { runCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { Authority } from '../transport/authority.ts';
+import { freeClusterPort, freePorts } from './free-ports.ts';
+import { Heard } from './heard.ts';
 
 /** One after the other. A busy machine cannot start the servers of all tests at the same time. */
 const test = parallel.serial;
