@@ -148,6 +148,8 @@ class Container {
 }
 
 test('the Dockerfile builds an image that serves without root on a read-only file system', async (t) => {
+  // The build installs and compiles everything.
+  t.timeout(900_000);
   const folder = mkdtempSync(join(tmpdir(), 'tuplet-image-'));
   const images = new Images(folder);
   t.teardown(() => {
