@@ -15,7 +15,6 @@ import {
   checkOptions,
   checkTuples,
   countChecks,
-  type DiscardOptions,
   type ManyOptions,
   type ReadOneOptions,
   type ReadOptions,
@@ -64,7 +63,7 @@ import {
   type SyncKind,
 } from './events/notify.ts';
 import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
-import { cancel, discard, redrive, stop } from './jobs/cancel-stop-redrive.ts';
+import { cancel, redrive, stop } from './jobs/change-jobs.ts';
 import { type HistoryOptions, HistorySearch } from './jobs/history.ts';
 import {
   type Schedule,
@@ -106,7 +105,6 @@ import type {
 } from './tuples/typed.ts';
 import { toStoredFields } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
-import { claimLimitsOf } from './workers/termination.ts';
 import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
 
@@ -153,7 +151,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    * await space.write(['session', 'ann'], { leaseMs: 60_000 }); // expires after a minute
    * ```
    *
-   * To debounce, let each write replace the last one, unless its work has started:
+   * To debounce, let each write replace the older versions:
    *
    * ```ts
    * await space.write(['index', page, text], { replaces: ['index', page, t.any], delayMs: 5_000 });
@@ -167,10 +165,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       checkOptions(options, writeChecks);
       // Encode the arguments first, because a getter in them could call this space again.
       const fields = toStoredFields(tuple as WritableTuple);
-      const { leaseMs, delayMs, replaces } = options ?? {};
+      const { leaseMs, delayMs, replaces, maxDelayMs } = options ?? {};
       const old = replaces === undefined ? undefined : new PreparedTemplate(replaces as Template);
       const writer = bodies.begin().tuple(3, fields).duration(4, leaseMs).duration(5, delayMs);
-      const body = (old === undefined ? writer : writer.template(7, old)).body(false);
+      const body = (old === undefined ? writer : writer.template(7, old)).duration(8, maxDelayMs).body(false);
       return this.#calls.send('write', methods.write, body, readSureWrite, options);
     } catch (error) {
       return rejected(error, methods.write);
@@ -452,26 +450,19 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     const host: WorkerHost<Found<Tuple, From>, ResultFor<Tuple>> = {
       // The first handler may block the event loop at once.
       ready: () => this.#host.heartbeatThread.start(),
-      claim: async (max, signal, waitMs = Number.POSITIVE_INFINITY) => {
-        const address = this.#address;
-        if (options.batch !== undefined && !address.isKnown) await address.resolve(signal);
-        const limits = claimLimitsOf(options, address.maxFailures);
-        const { timeoutMs, stallTimeoutMs } = options;
+      claim: (max, signal, waitMs = Number.POSITIVE_INFINITY) => {
+        const { timeoutMs, stallTimeoutMs, maxFailures, maxCrashes, deadlineMs, batch } = options;
         // The wait for a full batch must not shorten the time of the handler.
         const claimTimeoutMs = timeoutMs && timeoutMs + (options.waitMs ?? 0);
         // A partition that does not answer must not hold up a batch that has jobs.
         const times = { waitMs, timeoutMs: waitMs + lateMsMax, claimTimeoutMs, stallTimeoutMs };
-        const claimed = { signal, ...times, ...limits };
-        const endsStopped = options.onDead !== undefined;
-        return this.#claims.claim(methods.worker, template, claimed, max, {
-          endsStopped,
-          stopping: signal,
-        });
+        const claimed = { signal, ...times, maxFailures, maxCrashes };
+        const worker = { canEnd: options.onDead !== undefined, deadlineMs, batch, stopping: signal };
+        return this.#claims.claim(methods.worker, template, claimed, max, { worker });
       },
       soon: this.#host.soon,
       traces: this.#calls.traces,
       caller: callerOf(methods.worker),
-      ends: { space: this as BasicSpace, maxFailures: () => this.#address.maxFailures },
     };
     try {
       return new ClaimingWorker(host, handler, options);
@@ -633,7 +624,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
 
   /**
    * Removes all matching tuples, whatever their state, and resolves with their number. If a worker
-   * has claimed one, `claim.signal` aborts there, and the worker can write no results.
+   * has claimed one, `claim.signal` aborts there, and the worker can write no results. The call also removes
+   * the matches that running jobs write meanwhile. To remove only dead letters, pass `{ states: ['dead'] }`.
    *
    * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
    * resolves with whether the tuple was removed. It is false if the tuple no longer exists.
@@ -642,7 +634,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    * await space.cancel(['resize', 'cat.png', t.rest], { reason: 'the file was deleted' });
    * ```
    *
-   * `timeoutMs` applies to each request, not to the whole call.
+   * With a template, the default of `timeoutMs` is 5 minutes. If the call fails, it can have removed some
+   * tuples: repeat it. Rejects with TUPLE_BUSY if a transaction keeps a match for 5 s.
    */
   cancel<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
@@ -657,19 +650,19 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Asks all matching jobs to end early, and resolves with their number. Unlike `cancel`, it lets their
+   * Ends all matching jobs early, and resolves with their number. Unlike `cancel`, it lets their
    * workers undo what they have done. A stop is final: even after `redrive`, no handler gets the job.
    *
    * ```ts
    * await space.stop(['order', 4711, t.rest], 'the customer has left');
    * ```
    *
-   * A job that no worker has claimed never gets to its handler. It goes to `onDead` with this reason, or
-   * is dead if its worker has no `onDead`. A running handler sees `claim.stopRequested`, and
-   * `claim.signal` aborts. It can still complete the job.
+   * When the promise resolves, these jobs can write no results, so their pipelines do not go on. In a running
+   * handler, `claim.signal` aborts. Each job then goes to `onDead` with this reason, or is dead if its worker
+   * has no `onDead`.
    *
    * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
-   * resolves with a boolean. `timeoutMs` applies to each request, not to the whole call.
+   * resolves with a boolean. For timeouts, see `cancel`.
    */
   stop<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
@@ -682,13 +675,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     options?: CallOptions,
   ): Promise<boolean>;
   stop(target: unknown, reason: string, options?: CallOptions): Promise<unknown> {
-    return stop(
-      { space: this as BasicSpace, calls: this.#calls },
-      methods.stop,
-      target,
-      reason,
-      options,
-    );
+    return stop(this.#calls, methods.stop, target, reason, options);
   }
 
   /**
@@ -696,9 +683,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    * dead tuples (dead letters), and those that wait for their next attempt. To see them, call
    * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
    *
-   * By default, they can be taken again at once. More than 1,000 tuples are all delayed by 1 ms per
-   * tuple (5,000 tuples: 5 s), so that none is dead again before all have been retried. `timeoutMs`
-   * applies to each request, not to the whole call.
+   * By default, they can be taken again at once. Each is retried once, even if it fails again during the
+   * call. For timeouts, see `cancel`.
    *
    * Instead of a template, you can pass `metaOf(tuple)` of a tuple that you have read. The call then
    * resolves with whether this tuple is retried. It is false if the tuple has changed since, or if it
@@ -714,14 +700,6 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   ): Promise<boolean>;
   redrive(target: unknown, options?: RedriveOptions): Promise<number | boolean> {
     return redrive(this.#calls, methods.redrive, target, options);
-  }
-
-  /** Like `cancel`, but removes only dead tuples. See `redrive`. */
-  discard<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    options?: DiscardOptions,
-  ): Promise<number> {
-    return discard(this.#calls, methods.discard, template, options);
   }
 
   /**

@@ -159,6 +159,11 @@ class Field {
     return (this.id << 3) | (isVarint && !this.isPacked ? 0 : 2);
   }
 
+  /** Whether `write` first checks that the field is set. */
+  get isChecked() {
+    return this.since !== undefined && !option(this.source, 'skip');
+  }
+
   /** Writes the field, if the level of the cluster allows it. */
   write() {
     const value = `message.${this.name}`;
@@ -175,12 +180,12 @@ class Field {
 
   writeAny() {
     const value = `message.${this.name}`;
-    const orNone = option(this.source, 'omit') && this.since === undefined ? ' ?? []' : '';
+    const orNone = option(this.source, 'omit') && !this.isChecked ? ' ?? []' : '';
     if (this.isList && !this.isPacked)
       return `for (const each of ${value}${orNone}) ${this.writeOne('each')}\n`;
     if (this.isList && this.isEnum)
       return `writePacked(writer, ${this.id}, ${value}.map((each) => numberOf${this.element}(each)));\n`;
-    if (this.isList) return `writePacked(writer, ${this.id}, ${value});\n`;
+    if (this.isList) return `writePacked(writer, ${this.id}, ${value}${orNone});\n`;
     if (this.isOptional && !this.isEnum)
       return `if (${value} !== undefined) ${this.writeOne(value)}\n`;
     return `${this.writeOne(value)}\n`;

@@ -1,7 +1,7 @@
 /**
  * Compares the .proto files with the last release (released.json), because running clusters and
- * programs use those messages. Fields can only be added. In the messages between servers and in their
- * logs, a new field, alternative or value also needs the level from which it exists.
+ * programs use those messages. A field of the API can go if its number is reserved. In the messages between
+ * servers and in their logs, fields can only be added, with the level from which they exist.
  *
  * node tools/generate.mjs --release   writes released.json. Only for a new version.
  */
@@ -49,8 +49,11 @@ export function writeReleased(root, level) {
 export function problemsOf(root, levelMax) {
   const { level, ...released } = JSON.parse(readFileSync(path, 'utf8'));
   const contents = contentsOf(root);
+  const isRetired = (name, shape) =>
+    !name.startsWith(internal) &&
+    root.lookup(name.slice(0, name.lastIndexOf('.')))?.isReservedId(Number.parseInt(shape, 10));
   const problems = Object.entries(released)
-    .filter(([name, shape]) => contents.get(name)?.shape !== shape)
+    .filter(([name, shape]) => contents.get(name)?.shape !== shape && !isRetired(name, shape))
     .map(
       ([name, shape]) =>
         `${name} was released as "${shape}" and must stay: add a new field instead`,

@@ -163,7 +163,9 @@ class Claim:
                     if inspect.isawaitable(result):
                         result = await result
             value = None if result is None else value_of(result)
-            self._check()
+            # Also after a stop of the job: then a later worker can undo the step.
+            if self.lost is None or self.lost.reason != "TUPLE_STOPPED" or self._has_ended:
+                self._check()
             step = {"name": name} if value is None else {"name": name, "result": value}
             await self._wait(self._when_room(lambda: self._space._store_step(self._stored, step)))
         except BaseException as error:

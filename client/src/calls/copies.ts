@@ -5,7 +5,7 @@ import { callKinds } from '../engine/calls.ts';
 import type { Body } from '../engine/operation.ts';
 import type { WriteOutcome } from '../error.ts';
 import { TupletError } from '../error.ts';
-import type { Job, TupleMeta } from '../tuples/answers.ts';
+import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
 import { WriteManyCall } from './call.ts';
 import { type Method, rejected } from './caller.ts';
@@ -99,11 +99,13 @@ function encodeCopy({ tuple, original, replaces }: Copy): Uint8Array {
 
 function storedOf(original: Original): StoredTupleInit {
   const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
-  const { due, crashes, reasons, failedAt, stopReason } = job ?? {};
-  const steps = job?.steps?.map(({ name, result }) => ({
+  const { due, crashes, reasons, failedAt, begunSteps, wait } = job ?? {};
+  const steps = job?.steps?.map(({ name, result, tuples }) => ({
     name,
     result: result === undefined ? null : encodeValue(toStored(result)),
+    tuples: tuples?.map((tuple) => encodeTuple(toStoredFields(tuple), bounds)),
   }));
+  const ending = job?.ending && { ...job.ending, cause: endingCauses.indexOf(job.ending.cause) + 1 };
   return {
     tupleId: original.id,
     originalId: original.originalId,
@@ -112,7 +114,7 @@ function storedOf(original: Original): StoredTupleInit {
     failures,
     writtenAt,
     leaseEnd,
-    job: job && { due, crashes, reasons, failedAt, steps, stopReason },
+    job: job && { due, crashes, reasons, failedAt, steps, begunSteps, ending, wait },
     trace,
   };
 }

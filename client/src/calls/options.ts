@@ -55,7 +55,7 @@ export const stateNumbers = {
 
 /**
  * State of a tuple. `ready`: can be taken. `handed`: taken and not yet acknowledged. `claimed`: a
- * worker has claimed it. `delayed`: becomes ready later. `queued`: waits for an older tuple of its
+ * worker has claimed it. `delayed`: waits for a time, or for other tuples. `queued`: waits for an older tuple of its
  * ordered group, or for a take limit. `dead`: has failed too often, or a worker reported that a retry
  * would not help.
  */
@@ -100,14 +100,20 @@ export interface WriteOptions<Template = never> extends ReplaceOptions {
    */
   readonly delayMs?: number;
   /**
-   * In the same step, removes the oldest match of this template that no client has taken or claimed
-   * yet. The template must match the new tuple, and start with the same value. If the space has a rule
-   * for this tag, the fields of the rule must be the same, too. Needs the right to take.
+   * The tuple is a newer version of the jobs that match this template. In the same step, those that wait are
+   * removed. One that runs can finish first, but is not retried. The template must match the new tuple, and
+   * start with the same value. If the space has a rule for this tag, the fields of the rule must be the same,
+   * too. Needs the right to take.
    */
   readonly replaces?: Template;
+  /**
+   * With `replaces`: the job waits at most this many ms after the first of its versions was written, however
+   * often it is replaced. It keeps the `writtenAt` of that version. Default: each write begins a new delay.
+   */
+  readonly maxDelayMs?: number;
 }
 const timeChecks = { ...replaceChecks, delayMs: checkedDuration };
-export const writeChecks: Checks<WriteOptions<unknown>> = { ...timeChecks, replaces: unchecked };
+export const writeChecks: Checks<WriteOptions<unknown>> = { ...timeChecks, replaces: unchecked, maxDelayMs: checkedDuration };
 
 /**
  * Options of calls that write several tuples: one value for all of them, or a list with one value
@@ -126,7 +132,7 @@ export const writeManyChecks: Checks<WriteManyOptions> = {
 };
 
 /** Options of `writeIfAbsent`. */
-export interface WriteIfAbsentOptions extends Omit<WriteOptions, 'replaces'> {
+export interface WriteIfAbsentOptions extends Omit<WriteOptions, 'replaces' | 'maxDelayMs'> {
   /** How long to wait until no tuple matches, in ms. Infinity means no limit. Default: 0. */
   readonly waitMs?: number;
 }
@@ -169,15 +175,11 @@ export interface RetryOptions extends CallOptions {
 }
 export const retryChecks: Checks<RetryOptions> = { ...callChecks, retryInMs: checkedDuration };
 
-/** Options of `discard`. */
-export interface DiscardOptions extends CallOptions {
-  /** Maximum number of tuples to change. Default: all. */
-  readonly max?: number;
+/** Options of calls that change all jobs that match a template. */
+export interface SelectOptions extends CallOptions {
+  /** Only jobs in these states. Default: all. */
+  readonly states?: readonly TupleState[];
 }
-export const discardChecks: Checks<DiscardOptions> = {
-  ...callChecks,
-  max: (name, count) => checkedCount(name, count, [1, Number.MAX_SAFE_INTEGER]),
-};
 
 /** Options of `cancel` for a single tuple. */
 export interface CancelOptions extends CallOptions {
@@ -190,26 +192,17 @@ export interface CancelOptions extends CallOptions {
 export const cancelChecks: Checks<CancelOptions> = { ...callChecks, reason: checkText };
 
 /** Options of `cancel` for a template. */
-export interface CancelManyOptions extends CancelOptions, DiscardOptions {
-  /** Only tuples in these states. Default: all but `handed`. */
-  readonly states?: readonly TupleState[];
-}
+export interface CancelManyOptions extends CancelOptions, SelectOptions {}
+
 export const cancelManyChecks: Checks<CancelManyOptions> = {
   ...cancelChecks,
-  ...discardChecks,
   states: countChecks.states,
 };
 
 /** Options of `redrive`. */
-export interface RedriveOptions extends RetryOptions, DiscardOptions {
-  /** Only tuples in these states. Default: `dead` and `delayed`. */
-  readonly states?: readonly TupleState[];
-}
-export const redriveChecks: Checks<RedriveOptions> = {
-  ...retryChecks,
-  ...discardChecks,
-  states: countChecks.states,
-};
+export interface RedriveOptions extends RetryOptions, SelectOptions {}
+
+export const redriveChecks: Checks<RedriveOptions> = { ...retryChecks, states: countChecks.states };
 
 /** Options of `fail`. */
 export interface FailOptions extends RetryOptions {

@@ -1,7 +1,7 @@
 /** Checks the options of reads, takes, writes and counts, then encodes and sends the calls. */
 import { manyMax } from '@tuplet/proto';
 import { CountResponse } from '@tuplet/proto/contract';
-import { readLostClaims, Settler } from '../claims/settler.ts';
+import { readSettled, Settler } from '../claims/settler.ts';
 import type { Permits } from '../claims/step-limits.ts';
 import { type CallKind, callKinds } from '../engine/calls.ts';
 import type { Engine } from '../engine/engine.ts';
@@ -90,7 +90,7 @@ export class SpaceCalls {
       const writer = bodies.begin();
       for (const item of items) writer.bytes(3, item);
       const { settle } = Settler.prototype;
-      return this.send('settleMany', settle, writer.body(false), readLostClaims, options);
+      return this.send('settleMany', settle, writer.body(false), readSettled, options);
     }, host);
   }
 

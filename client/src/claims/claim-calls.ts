@@ -18,7 +18,7 @@ import { type Body, type Decoded, nothingHanded } from '../engine/operation.ts';
 import type { TupletError } from '../error.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
 import { toStoredFields } from '../tuples/value.ts';
-import { type Anchor, Claim, type ClaimParts, type WatchClaim, writeVersion } from './claim.ts';
+import { type Anchor, Claim, type ClaimParts, type ClaimWorker, type WatchClaim, writeVersion } from './claim.ts';
 
 const bodies = new BodyWriter();
 
@@ -26,10 +26,8 @@ const bodies = new BodyWriter();
 interface ClaimContext {
   /** The claim that the new one joins. */
   readonly anchor?: Anchor;
-  /** Whether it can get a stopped job. */
-  readonly endsStopped?: boolean;
-  /** Aborts when its worker stops. */
-  readonly stopping?: AbortSignal;
+  /** The worker that claims. */
+  readonly worker?: ClaimWorker;
 }
 
 /** Claims the tuples of one space. */
@@ -48,7 +46,7 @@ export class ClaimCalls {
     template: unknown,
     options: ClaimOptions | undefined,
     max?: number,
-    { anchor, endsStopped, stopping }: ClaimContext = {},
+    { anchor, worker }: ClaimContext = {},
   ): Promise<Result> {
     try {
       checkOptions(options, claimChecks);
@@ -66,7 +64,9 @@ export class ClaimCalls {
             .number(2, failuresMax)
             .messages(3, anchor === undefined ? [] : [anchor], writeVersion)
             .number(4, crashesMax)
-            .number(5, endsStopped),
+            .number(6, worker?.canEnd)
+            .duration(7, worker?.deadlineMs)
+            .number(8, worker?.batch),
         )
         .body(waitMs > 0);
       const kind = max === undefined ? callKinds.claim : callKinds.claimMany;
@@ -79,7 +79,7 @@ export class ClaimCalls {
         traces,
         heartbeatThread: host.heartbeatThread,
         permits: host.permits,
-        stopping,
+        worker,
         stallTimeoutMs,
         join: this.#join,
         exists: this.exists,

@@ -3,12 +3,13 @@
  * claim, save progress, and take joined tuples.
  */
 import { clearTimeout, setTimeout } from 'node:timers';
-import { encodeValue, timerMsMax } from '@tuplet/proto';
+import { timerMsMax } from '@tuplet/proto';
 import { failed, type Method } from '../calls/caller.ts';
 import {
   type CallOptions,
   type Checks,
   callChecks,
+  checkedCount,
   checkedDuration,
   checkOptions,
   checkTuples,
@@ -23,24 +24,24 @@ import {
   writeManyChecks,
 } from '../calls/options.ts';
 import { BodyWriter, checked } from '../calls/request-body.ts';
-import { claimLost, inStep } from '../engine/reasons.ts';
+import { cannotWait, claimLost, inStep, jobStopped } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { traceField } from '../tracing/trace-field.ts';
 import type { Traces } from '../tracing/traces.ts';
-import { metaOf } from '../tuples/answers.ts';
+import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { AnyTuple, Found, TemplateFor, WritableTuple } from '../tuples/typed.ts';
-import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
-import { Failure } from './failure.ts';
-import { JoinedTuples } from './joined-tuples.ts';
+import { toStoredFields } from '../tuples/value.ts';
+import { Failure, Postponement } from './failure.ts';
+import { encoded, JoinedTuples } from './joined-tuples.ts';
 import type { Settler } from './settler.ts';
 import { LimitedSteps, type Permits, type StepOptions, stepChecks } from './step-limits.ts';
 import {
   type BegunStep,
   begunStepsOf,
-  ownStepPrefix,
   type Returned,
   type StepResult,
   Steps,
@@ -64,11 +65,37 @@ export const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FUL
 const watchAfterMs = 100;
 /** The server answers a watch of a stopped job at once. It is repeated after this many ms. */
 const stoppedWatchMs = 1_000;
-/**
- * With more claims than this, a worker watches only those whose handlers ask for it. Each watch is
- * an open call, and half of a stream's calls must stay free for ending claims.
- */
-const watchedClaimsMax = 8_192;
+/** A job can wait for up to this many tuples. */
+const waitCountMax = 10_000;
+
+/** Options of `Claim.waitFor`. */
+export interface WaitForOptions {
+  /**
+   * Waits until this many tuples match, 0 to 10,000, and takes them all at once. The result is then a list.
+   * More than 1 needs a pinned template.
+   */
+  readonly count?: number;
+  /** After this many ms, the wait takes nothing, and resolves with undefined. Default: no limit. */
+  readonly timeoutMs?: number;
+}
+
+/** What `Claim.waitFor` resolves with: a list with `count`, and possibly undefined with `timeoutMs`. */
+export type Waited<Tuple, Options> =
+  | ('count' extends keyof Options ? Tuple[] : Tuple)
+  | ('timeoutMs' extends keyof Options ? undefined : never);
+
+const waitForChecks: Checks<WaitForOptions> = {
+  count: (name, count) => checkedCount(name, count, [0, waitCountMax]),
+  timeoutMs: checkedDuration,
+};
+
+/** What only workers say when they release a claim. */
+interface WorkerRelease extends RetryOptions {
+  /** See Postponement. */
+  readonly batchMax?: number | undefined;
+  /** True if no handler has had the job. */
+  readonly isUnstarted?: boolean;
+}
 
 const movedMessage =
   'the new content belongs to another partition, ordered group or take limit than the claimed tuple: keep the first field and those of its routing rule and take limit, or complete the claim with the new tuple as its result';
@@ -84,6 +111,16 @@ export type WatchClaim = (
 export interface Anchor {
   readonly id: number;
   readonly token: number;
+}
+
+/** The worker of a claim. */
+export interface ClaimWorker {
+  /** Whether it has `onDead`. */
+  readonly canEnd: boolean;
+  readonly deadlineMs: number | undefined;
+  readonly batch: number | undefined;
+  /** Aborts when it stops. */
+  readonly stopping: AbortSignal;
 }
 
 /** What a claim needs from its space. */
@@ -111,47 +148,26 @@ export interface ClaimParts {
   readonly heartbeatThread: HeartbeatThread;
   readonly watch: WatchClaim;
   readonly permits: Permits;
-  /** Aborts when the worker of the claim stops. */
-  readonly stopping: AbortSignal | undefined;
+  readonly worker: ClaimWorker | undefined;
   /** See ClaimOptions. */
   readonly stallTimeoutMs: number | undefined;
 }
 
-/** Decides when the job of a claim ends early: see termination.ts. */
-export interface TerminationGuard {
-  /** Aborts when the handler must stop. */
-  readonly signal: AbortSignal;
-  /** A client has stopped the job. */
-  stop(reason: string): void;
-  /** Rejects if the step must not begin. */
-  beginStep(name: string): Promise<void>;
-  /** The result of the step is stored. */
-  endStep(name: string): void;
-  /** Resolves with the options that `fail` must use instead, or undefined if it is not a failure. */
-  failing(reason: string, options: FailOptions | undefined): Promise<FailOptions | undefined>;
-  /** Returns the pause that `release` must use instead, in ms. */
-  pauseMs(wantedMs: number): number;
-  /** The claim has ended. */
-  close(): void;
+/** Whether the claim has learnt that its job has become ending. */
+export let isStopped: (claim: Claim<unknown, unknown>) => boolean;
+/** Calls `leave` when the job waits without its worker. Its handler then never continues. */
+export let onWait: (claim: Claim<unknown, unknown>, leave: () => void) => void;
+/** Like `Claim.release`. */
+export let releaseInWorker: (claim: Claim<unknown, unknown>, options: WorkerRelease) => Promise<void>;
+/** Says that the claim is one of several in a call of a handler. Returns `Claim.step` for its batch. */
+export let joinBatch: (claim: Claim<unknown, unknown>, size: number) => BatchedSteps;
+
+/** How a batch runs steps for one of its claims. */
+export interface BatchedSteps {
+  step(name: string, run: (key: string) => unknown): Promise<unknown>;
+  limited(limit: string, run: () => unknown): Promise<unknown>;
 }
 
-/** Call it before the program gets the claim. */
-export let guardTermination: (
-  claim: Claim<unknown, unknown>,
-  termination: TerminationGuard,
-) => void;
-/** Stores a step of the SDK, or replaces it. */
-export let storeOwnStep: (
-  claim: Claim<unknown, unknown>,
-  name: string,
-  result: Writable,
-) => Promise<void>;
-/** Asks the server whether the job is stopped. Rejects if that is unknown, or the claim has ended. */
-export let askForStop: (claim: Claim<unknown, unknown>) => Promise<void>;
-/** Lets the claim learn soon if its job is stopped. */
-export let watchForStop: (claim: Claim<unknown, unknown>) => void;
-/** Whether the job is stopped or has missed its deadline, and whether the handler can have seen that. */
-export let stopOf: (claim: Claim<unknown, unknown>) => 'none' | 'requested' | 'seen';
 /** Whether the claim has ended because its tuple was cancelled. `signal` may have aborted before. */
 export let isCancelled: (claim: Claim<unknown, unknown>) => boolean;
 /** Whether a step of the claim waits, runs, or can still store its result. */
@@ -189,6 +205,8 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   readonly crashes: number;
   /** The last 5 reasons for these failures, the oldest first. */
   readonly reasons: readonly string[];
+  /** In `onDead`: why the job ends early. Otherwise undefined. */
+  readonly ending: Ending | undefined;
   readonly #parts: ClaimParts;
   /** Created when it is first needed, because it costs more than the rest of the claim. */
   #lost: AbortController | undefined;
@@ -205,10 +223,6 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   };
   /** Stops watching the claim. Undefined until it is watched. */
   #unwatch: (() => void) | undefined;
-  /** Whether the program wants to learn soon that the claim has ended. */
-  #isWatched = false;
-  /** Whether the server has reported that the claim has ended. */
-  #hasEnded = false;
   /** When the claim will have timed out, by the clock of `performance`. */
   #endMs = Number.POSITIVE_INFINITY;
   #timer: NodeJS.Timeout | undefined;
@@ -219,36 +233,29 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   #isInStep = false;
   #steps: Steps | undefined;
   #limited: LimitedSteps | undefined;
-  #termination: TerminationGuard | undefined;
-  /** Aborts when the claim is lost or `#termination` stops the handler. */
-  #stopSignal: AbortSignal | undefined;
-  /** Why a client has stopped the job. */
-  #stopReason: string | undefined;
-  /** Whether the program has used `signal`, or has seen that `stopRequested` is true. */
-  #canSeeStop = false;
+  /** Why the job has become ending during this claim. */
+  #stop: Failure | undefined;
+  /** Whether the handler has other jobs, too. */
+  #isInBatch = false;
+  /** Number of waits that have begun in this turn. */
+  #waits = 0;
+  #leave: (() => void) | undefined;
   /** Number of calls whose data waits for room. */
   #waitingResults = 0;
 
   static {
-    guardTermination = (claim, termination) => {
-      claim.#termination = termination;
-      if (claim.#stopReason !== undefined) termination.stop(claim.#stopReason);
-      if (claim.#isLost) termination.close();
+    isStopped = (claim) => #stop in claim && claim.#stop !== undefined;
+    onWait = (claim, leave) => {
+      if (#leave in claim) claim.#leave = leave;
     };
-    storeOwnStep = (claim, name, result) => claim.#storeOwnStep(name, result);
-    stopOf = (claim) => {
-      if (!(#termination in claim)) return 'none';
-      if (!(claim.#termination?.signal.aborted ?? claim.#stopReason !== undefined)) return 'none';
-      return claim.#canSeeStop ? 'seen' : 'requested';
-    };
-    watchForStop = (claim) => {
-      if (#ask in claim && claim.#parts.session.claims.size <= watchedClaimsMax) claim.#ask();
-    };
-    askForStop = async (claim) => {
-      const why = await claim.#parts.watch(claim, 0);
-      claim.#learn(why);
-      if (why !== undefined && why.reason !== 'TUPLE_STOPPED')
-        await failed(await claim.#failure(why), methods.step);
+    releaseInWorker = (claim, options) =>
+      #release in claim ? claim.#release(options, undefined) : (claim as Claim).release(options);
+    joinBatch = (claim, size) => {
+      claim.#isInBatch = size > 1;
+      return {
+        step: (name, run) => claim.#step(name, run, undefined),
+        limited: (limit, run) => claim.#limitedSteps.run(limit, run),
+      };
     };
     isCancelled = (claim) => #cancelled in claim && claim.#isLost && claim.#cancelled !== undefined;
     hasOpenStep = (claim) => !claim.#isSettled && !claim.#isLost && (claim.#steps?.open ?? 0) > 0;
@@ -266,7 +273,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     this.errors = job?.errors ?? failures;
     this.crashes = job?.crashes ?? 0;
     this.reasons = job?.reasons ?? noReasons;
-    this.#stopReason = job?.stopReason;
+    this.ending = job?.ending;
     this.#parts = parts;
     parts.session.claims.add(this.#lose);
     parts.heartbeatThread.claimed(parts.session.id, parts.stallTimeoutMs);
@@ -279,48 +286,27 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * caller of `Space.cancel` has given as the reason.
    *
    * Also aborts when the job is stopped (`Space.stop`), or misses the `deadlineMs` of its worker.
-   * `signal.reason` is then a Failure, and the claim continues.
+   * `signal.reason` is then a Failure. Steps that run can still store their results.
    */
   get signal(): AbortSignal {
-    this.#canSeeStop = true;
-    if (this.#termination === undefined) return this.#lostSignal;
-    this.#stopSignal ??= AbortSignal.any([this.#lostSignal, this.#termination.signal]);
-    return this.#stopSignal;
-  }
-
-  /**
-   * True if a client has called `Space.stop` for this job. If the handler then throws or returns no
-   * results, the job ends with `onDead`, or is dead.
-   *
-   * In a worker, it can be about a second late. Other claims ask the server only after you first read it,
-   * and so do all claims while the client has more than 8,192.
-   */
-  get stopRequested(): boolean {
-    this.#ask();
-    const isStopped = this.#stopReason !== undefined;
-    this.#canSeeStop ||= isStopped;
-    return isStopped;
+    if (this.#lost === undefined) {
+      this.#lost = new AbortController();
+      const why = this.#stop ?? (this.#isLost ? (this.#cancelled ?? claimLost()) : undefined);
+      if (why !== undefined) this.#lost.abort(why);
+    }
+    this.#watch();
+    return this.#lost.signal;
   }
 
   /**
    * The steps of earlier attempts, by name. In `onDead`, these are the steps to undo.
    *
-   * For a worker with `onDead` or `deadlineMs`, it also has the steps that have begun but never
+   * For a worker with `onDead`, it also has the steps that have begun but never
    * returned, because they threw or their process died. They may have had their effect. To find out,
    * run such a step again with `step`: it gets the same key.
    */
   get steps(): ReadonlyMap<string, BegunStep> {
     return begunStepsOf(metaOf(this.tuple as unknown[]));
-  }
-
-  get #lostSignal(): AbortSignal {
-    if (this.#lost === undefined) {
-      this.#lost = new AbortController();
-      if (this.#isLost) this.#lost.abort(this.#cancelled ?? claimLost());
-      else this.#abortIfStopped();
-    }
-    this.#watch();
-    return this.#lost.signal;
   }
 
   /**
@@ -467,22 +453,140 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     run: (key: string) => StepReturn | Promise<StepReturn>,
     options?: StepOptions,
   ): Promise<StepResult<StepReturn>> {
-    const { step } = methods;
     try {
-      if (typeof name !== 'string' || name.length < 1 || name.length > stepNameMax)
-        rejectOption('name', name, `a text of 1 to ${stepNameMax} characters`);
-      if (name.startsWith(ownStepPrefix))
-        rejectOption('name', name, `a text that does not begin with ${ownStepPrefix}`);
       if (typeof run !== 'function') rejectOption('run', run, 'a function');
       checkOptions(options, stepChecks);
-      if (this.#isSettled || this.#isLost) throw claimLost();
+    } catch (error) {
+      return failed(TupletError.from(error), methods.step);
+    }
+    this.#checkAlone();
+    return (await this.#step(name, run, options?.limit)) as StepResult<StepReturn>;
+  }
+
+  /**
+   * Pauses the job for `ms` milliseconds, without a worker. The handler does not continue in this process,
+   * not even in a `finally` block. Later, any worker runs it again from its start, and skips the finished
+   * steps and this one. So put all effects before it into steps.
+   *
+   * ```ts
+   * await claim.step('welcome', () => send(user, 'welcome'));
+   * await claim.sleep('three days', 3 * 86_400_000);
+   * await claim.step('remind', () => send(user, 'reminder'));
+   * ```
+   *
+   * A stop or the deadline ends the pause. Only the handler of a worker can call this, and not while a step
+   * or another wait runs.
+   */
+  async sleep(name: string, ms: number): Promise<void> {
+    await this.#wait(methods.sleep, name, (wait) => {
+      if (checkedDuration('ms', ms) === undefined) rejectOption('ms', ms, 'a number of milliseconds');
+      wait.duration(4, ms);
+    });
+  }
+
+  /**
+   * Like `sleep`, but waits until a tuple matches, also one that is already there. Takes it in the step that
+   * wakes the job, and resolves with it. Every later attempt gets the same tuple.
+   *
+   * ```ts
+   * const answer = await claim.waitFor('approval', ['approval', order, t.bool], { timeoutMs: 86_400_000 });
+   * const parts = await claim.waitFor('parts', ['part', order, t.int], { count: 3 });
+   * ```
+   *
+   * The job and all tuples that it has waited for can have 3 MiB together. If the matches are larger, they
+   * stay in the space, and the job fails for good.
+   */
+  waitFor<const From extends TemplateFor<AnyTuple>, const Options extends WaitForOptions = Record<never, never>>(
+    name: string,
+    template: From,
+    options?: Options,
+  ): Promise<Waited<Found<AnyTuple, From>, Options>>;
+  async waitFor(name: string, template: unknown, options?: WaitForOptions): Promise<unknown> {
+    let prepared: PreparedTemplate;
+    try {
+      checkOptions(options, waitForChecks);
+      prepared = new PreparedTemplate(template as Template);
+    } catch (error) {
+      return failed(TupletError.from(error), methods.waitFor);
+    }
+    const { count, timeoutMs } = options ?? {};
+    if (count === 0) return [];
+    const { tuples } = await this.#wait(methods.waitFor, name, (wait) =>
+      wait.template(2, prepared).number(3, count).duration(4, timeoutMs),
+    );
+    const found = tuples?.map((tuple) => valuesOf(encoded(tuple), prepared));
+    return count === undefined ? found?.[0] : found;
+  }
+
+  /** Resolves only if an earlier attempt has finished the wait. */
+  async #wait(method: Method, name: string, write: (wait: BodyWriter) => void): Promise<Step> {
+    this.#checkAlone();
+    try {
+      const stored = this.#begin(name);
+      if (stored !== undefined) return stored;
+      this.#waits += 1;
+      // In a `Promise.race` of two waits, the job would wait only for the first.
+      await Promise.resolve();
+      const isAlone = this.#waits === 1 && this.#ownSteps.open === 0;
+      queueMicrotask(() => {
+        this.#waits -= 1;
+      });
+      if (this.#leave === undefined) throw cannotWait('it has no worker; use `space.worker`');
+      if (!isAlone)
+        throw cannotWait('a step or another wait runs; await one after the other, or use `timeoutMs`, `count` or `t.oneOf`');
+    } catch (error) {
+      return failed(TupletError.from(error), method);
+    }
+    const encode = (): Uint8Array =>
+      settlementOf(this.id, this.token)
+        .message(10, (wait) => write(wait.string(1, name)))
+        .messages(6, this.#joinedChanges?.joined ?? [], writeVersion)
+        .finish();
+    await this.#settle(method, encode, undefined, callChecks).catch((error: TupletError) => {
+      if (error.reason !== 'TUPLE_STOPPED') throw error;
+    });
+    this.#leave();
+    // An error could be caught, and the handler would continue as if the wait had failed.
+    return new Promise(() => {});
+  }
+
+  /** A step's function can cover the whole batch, and a later batch must not get its result. */
+  #checkAlone(): void {
+    if (!this.#isInBatch) return;
+    const message =
+      'a job that has steps or waits of its own runs alone; for one call with all jobs of a batch, use `batch.step`';
+    throw new Postponement(message, 0, undefined, 1);
+  }
+
+  get #ownSteps(): Steps {
+    const stored = metaOf(this.tuple as unknown[])?.job?.steps ?? [];
+    this.#steps ??= new Steps(stored, (write) => this.#storeStep(write));
+    return this.#steps;
+  }
+
+  /** See `Steps.begin`. */
+  #begin(name: string): Step | undefined {
+    if (typeof name !== 'string' || name.length < 1 || name.length > stepNameMax)
+      rejectOption('name', name, `a text of 1 to ${stepNameMax} characters`);
+    if (this.#isSettled || this.#isLost) throw claimLost();
+    return this.#ownSteps.begin(name);
+  }
+
+  async #step(
+    name: string,
+    run: (key: string) => unknown,
+    limit: string | undefined,
+  ): Promise<unknown> {
+    const { step } = methods;
+    try {
+      const stored = this.#begin(name);
+      if (stored !== undefined) return stored.result;
     } catch (error) {
       return failed(TupletError.from(error), step);
     }
     // Learn soon if the tuple is cancelled, because no further step must begin then.
     this.#watch();
     const meta = metaOf(this.tuple as unknown[]);
-    this.#steps ??= new Steps(meta?.job?.steps ?? [], (write) => this.#storeStep(write));
     const key = stepKeyOf(meta, name);
     const plain = (): unknown => {
       this.#isInStep = true;
@@ -494,62 +598,57 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     };
     const { traces } = this.#parts;
     const called = traces?.isOn ? (): unknown => traces.step(this, name, plain) : plain;
-    const termination = this.#termination;
-    const guarded = async (): Promise<unknown> => {
-      await termination?.beginStep(name);
-      // A parallel step may have ended the job meanwhile.
-      if (this.#isSettled || this.#isLost) return failed(claimLost(), step);
-      return await called();
+    const { canEnd = false, deadlineMs } = this.#parts.worker ?? {};
+    const isRecorded = this.ending === undefined && (canEnd || deadlineMs !== undefined);
+    const body = (): unknown => {
+      if (this.#stop !== undefined) throw this.#stop;
+      return isRecorded ? this.#recordBegin(name).then(called) : called();
     };
-    const body = termination === undefined ? called : guarded;
-    const limit = options?.limit;
     // The limit comes first, or `onDead` would believe that a waiting step has begun.
     const limited = limit === undefined ? body : () => this.#limitedSteps.run(limit, body);
-    const result = await this.#steps.run(step, name, limited);
-    termination?.endStep(name);
-    return result as StepResult<StepReturn>;
+    return await this.#ownSteps.run(step, name, limited);
+  }
+
+  /** Rejects if the step must not begin. */
+  async #recordBegin(name: string): Promise<void> {
+    await this.#store(() => settlementOf(this.id, this.token).string(9, name).finish());
+    if (this.#stop !== undefined) throw this.#stop;
+    // A parallel step may have ended the claim meanwhile.
+    if (this.#isSettled || this.#isLost) await failed(claimLost(), methods.step);
   }
 
   get #limitedSteps(): LimitedSteps {
-    const { permits, stallTimeoutMs, stopping } = this.#parts;
+    const { permits, stallTimeoutMs, worker } = this.#parts;
     this.#limited ??= new LimitedSteps({
       claim: this,
       permits,
       stallTimeoutMs,
-      stopping,
-      ending: () => this.#termination?.signal ?? this.#lostSignal,
+      stopping: worker?.stopping,
+      ending: () => this.signal,
       leftMs: () => this.#endMs - performance.now(),
       openSteps: () => this.#steps?.open ?? 0,
     });
     return this.#limited;
   }
 
-  async #storeOwnStep(name: string, result: Writable): Promise<void> {
-    const bytes = encodeValue(toStored(result));
-    const encode = (): Uint8Array =>
-      settlementOf(this.id, this.token)
-        .message(7, (step) => step.string(1, name).bytes(2, bytes))
-        .finish();
-    try {
-      await this.#send(encode, undefined, callChecks);
-    } catch (error) {
-      return failed(await this.#failure(error), methods.step);
-    }
+  #storeStep(write: (step: BodyWriter) => void): Promise<void> {
+    return this.#store(() => settlementOf(this.id, this.token).message(7, write).finish());
   }
 
-  /** Stores a step. Retries while that can succeed, because otherwise the step would run again. */
-  async #storeStep(write: (step: BodyWriter) => void): Promise<void> {
-    const encode = (): Uint8Array => settlementOf(this.id, this.token).message(7, write).finish();
+  /** Stores a step or its begin. Retries while that can succeed, because otherwise the step would run again. */
+  async #store(encode: () => Uint8Array): Promise<void> {
     for (;;) {
       if (this.#isSettled || this.#isLost) return failed(claimLost(), methods.step);
       try {
-        await this.#send(encode, undefined, callChecks);
+        const isStopped = await this.#send(encode, undefined, callChecks);
+        if (isStopped && this.#stop === undefined)
+          this.#learn((await this.#parts.watch(this, 0)) ?? jobStopped(), true);
         return;
       } catch (error) {
         const failure = await this.#failure(error);
         if (!failure.retryable) return failed(failure, methods.step);
       }
-      await pause(retryMs, this.#stopReason === undefined ? this.#lostSignal : undefined);
+      await pause(retryMs, this.#stop === undefined ? this.signal : undefined);
     }
   }
 
@@ -579,8 +678,9 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   }
 
   /**
-   * Call it when the work is done. Removes the tuple, and writes up to 100 results and updated tuples,
-   * all or nothing. When the promise resolves, all of them are visible.
+   * Call it when the work is done. Removes the tuple, and writes up to 10,000 results and updated
+   * tuples, all or nothing. When the promise resolves, all of them are visible. If the job was stopped, it
+   * releases the claim instead, and rejects with TUPLE_STOPPED.
    */
   complete(results: readonly Result[] = [], options?: WriteManyOptions): Promise<void> {
     return this.#settle(
@@ -624,29 +724,6 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * `onDead`, that function runs instead.
    */
   fail(reason: string, options?: FailOptions): Promise<void> {
-    if (this.#termination === undefined || this.#isSettled) return this.#fail(reason, options);
-    return this.#failGuarded(this.#termination, reason, options);
-  }
-
-  async #failGuarded(
-    termination: TerminationGuard,
-    reason: string,
-    wanted?: FailOptions,
-  ): Promise<void> {
-    let options: FailOptions | undefined;
-    this.#isSettled = true;
-    try {
-      if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
-      checkOptions(wanted, failChecks);
-      options = await termination.failing(reason, wanted);
-    } catch (error) {
-      this.#isSettled = this.#isLost;
-      return failed(TupletError.from(error), methods.fail);
-    }
-    await (options === undefined ? this.release() : this.#fail(reason, options));
-  }
-
-  #fail(reason: string, options: FailOptions | undefined): Promise<void> {
     const encode = (): Uint8Array => {
       if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
       const text = shortReason(reason);
@@ -668,11 +745,12 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * Returns the tuple to the space without counting a failure. By default it can be taken at once.
    */
   release(options?: RetryOptions): Promise<void> {
-    const encode = (): Uint8Array => {
-      const wantedMs = options?.retryInMs;
-      const pauseMs = wantedMs && (this.#termination?.pauseMs(wantedMs) ?? wantedMs);
-      return releaseOf(this.id, this.token, pauseMs, this.#joinedChanges?.joined);
-    };
+    return this.#release(options, options);
+  }
+
+  #release(release: WorkerRelease | undefined, options: RetryOptions | undefined): Promise<void> {
+    const encode = (): Uint8Array =>
+      releaseOf(this.id, this.token, release, this.#joinedChanges?.joined);
     return this.#settle(methods.release, encode, options, retryChecks);
   }
 
@@ -725,7 +803,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
       for (const joined of this.#joinedChanges?.joined ?? []) joined.#settled();
     } catch (error) {
       const failure = await this.#failure(error);
-      this.#isSettled = hasEnded(failure);
+      this.#isSettled = hasEnded(failure) || failure.reason === 'TUPLE_STOPPED';
       return failed(failure, method);
     }
   }
@@ -739,7 +817,8 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   /** Returns the error of a call. If the claim has ended, the error says why. */
   async #failure(error: unknown): Promise<TupletError> {
     const failure = await this.#explained(TupletError.from(error));
-    if (hasEnded(failure)) this.#lose();
+    if (failure.reason === 'TUPLE_STOPPED') this.#learn(failure);
+    if (hasEnded(failure) || failure.reason === 'TUPLE_STOPPED') this.#lose();
     return failure;
   }
 
@@ -752,44 +831,26 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
       : claimLost(`the tuple was cancelled: ${cause.message}`, cause);
   }
 
-  #learn(why: TupletError | undefined): void {
+  #learn(why: TupletError | undefined, isStopped = why?.reason === 'TUPLE_STOPPED'): void {
     if (why?.reason === 'TUPLE_CANCELLED') this.#cancelled = why;
-    if (why?.reason !== 'TUPLE_STOPPED') return;
-    this.#stopReason = why.message;
-    this.#termination?.stop(why.message);
-    this.#abortIfStopped();
+    if (!isStopped) return;
+    this.#stop ??= new Failure(why?.message ?? '', { retry: false });
+    this.#lost?.abort(this.#stop);
   }
 
-  /** With `#termination`, its signal reports a stop instead, so that `onDead` is not aborted. */
-  #abortIfStopped(): void {
-    if (this.#stopReason !== undefined && this.#termination === undefined)
-      this.#lost?.abort(new Failure(this.#stopReason, { retry: false }));
-  }
-
-  /** Makes the claim lost as soon as the server reports its end, for example after a cancel. */
-  #watch(): void {
-    this.#isWatched = true;
-    if (this.#hasEnded && !this.#isLost && !this.#isSettled) this.#lose();
-    this.#ask();
-  }
-
-  /**
-   * Asks the server to report a stop or the end of the claim. The end marks the claim as lost only
-   * after `#watch`: a worker abandons the handler of a lost claim.
-   */
-  #ask(afterMs = watchAfterMs): void {
+  /** Asks the server to report a stop or the end of the claim, for example after a cancel. */
+  #watch(afterMs = watchAfterMs): void {
     if (this.#unwatch !== undefined || !this.#parts.session.claims.has(this.#lose)) return;
     const watching = new AbortController();
     const timer = setTimeout(async () => {
       const why = await this.#parts.watch(this, Number.POSITIVE_INFINITY, watching.signal);
       this.#learn(why);
-      this.#hasEnded = why !== undefined && hasEnded(why);
       // The claim may have ended because the program has settled it.
-      if (this.#hasEnded && this.#isWatched && !this.#isSettled) this.#lose();
+      if (why !== undefined && hasEnded(why) && !this.#isSettled) this.#lose();
       if (why?.reason !== 'TUPLE_STOPPED') return;
       // If the stop does not help, a client can still cancel the tuple.
       this.#unwatch = undefined;
-      this.#ask(stoppedWatchMs);
+      this.#watch(stoppedWatchMs);
     }, afterMs).unref();
     this.#unwatch = () => {
       clearTimeout(timer);
@@ -797,13 +858,13 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
     };
   }
 
-  /** Throws if the arguments are invalid. */
+  /** Resolves with whether the job has become ending. Throws if the arguments are invalid. */
   #send<Options extends CallOptions>(
     encode: () => Uint8Array,
     options: Options | undefined,
     checks: Checks<Options>,
     results = 0,
-  ): Promise<void> {
+  ): Promise<boolean> {
     checkOptions(options, checks);
     const settlement = { id: this.id, item: checked(encode), results };
     return this.#whenRoom(() => this.#parts.settler.settle(settlement, options));
@@ -813,14 +874,13 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * Semantics 10.4: in a worker, repeats a call until there is room for its data, or until the worker
    * stops. Otherwise the handler would run again. The claim's timeout pauses meanwhile.
    */
-  async #whenRoom(call: () => Promise<unknown>): Promise<void> {
-    const { stopping, timeoutMs } = this.#parts;
+  async #whenRoom<Answer>(call: () => Promise<Answer>): Promise<Answer> {
+    const { worker: { stopping } = {}, timeoutMs } = this.#parts;
     let isWaiting = false;
     try {
       for (;;) {
         try {
-          await call();
-          return;
+          return await call();
         } catch (error) {
           const { reason, message } = TupletError.from(error);
           if (!fullReasons.has(reason) || stopping?.aborted !== false || this.#isLost) throw error;
@@ -853,7 +913,6 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   #forget(): void {
     clearTimeout(this.#timer);
     this.#unwatch?.();
-    this.#termination?.close();
     this.#parts.session.claims.delete(this.#lose);
   }
 }
@@ -888,11 +947,11 @@ export function shortReason(reason: string): string {
 export function releaseOf(
   id: number,
   revision: number,
-  retryInMs?: number,
+  { retryInMs, batchMax, isUnstarted }: WorkerRelease = {},
   joined: readonly Anchor[] = [],
 ): Uint8Array {
   return settlementOf(id, revision)
-    .message(4, (release) => release.duration(1, retryInMs))
+    .message(4, (release) => release.duration(1, retryInMs).number(2, batchMax).number(3, isUnstarted))
     .messages(6, joined, writeVersion)
     .finish();
 }

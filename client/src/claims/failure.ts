@@ -53,10 +53,13 @@ export class Failure extends Error {
 export class Postponement extends Error {
   override readonly name = 'Postponement';
   readonly retryInMs: number;
+  /** The largest batch that the job can be part of from now on. Undefined: no change. */
+  readonly batchMax: number | undefined;
 
-  constructor(message: string, retryInMs: number, cause?: unknown) {
+  constructor(message: string, retryInMs: number, cause?: unknown, batchMax?: number) {
     super(message, cause === undefined ? undefined : { cause });
     this.retryInMs = retryInMs;
+    this.batchMax = batchMax;
   }
 }
 

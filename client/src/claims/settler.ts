@@ -1,14 +1,17 @@
 import { partitionOfId } from '@tuplet/proto';
 import { SettleManyResponse } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
-import { claimLost } from '../engine/reasons.ts';
+import { claimLost, jobStopped } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 
-/** Sends a SettleMany with encoded items. Resolves with the positions of lost claims. */
+/** The positions of the claims that have ended, and of those whose jobs are ending. */
+type Settled = Pick<SettleManyResponse, 'lost' | 'stopped'>;
+
+/** Sends a SettleMany with encoded items. */
 type SendSettleMany = (
   items: readonly Uint8Array[],
   options?: CallOptions,
-) => Promise<readonly number[]>;
+) => Promise<Settled>;
 
 /** The end or extension of a claim. */
 interface Settlement {
@@ -30,7 +33,7 @@ interface SettlerHost {
 
 interface Waiting {
   readonly item: Uint8Array;
-  resolve(): void;
+  resolve(isStopped: boolean): void;
   reject(error: unknown): void;
 }
 
@@ -39,7 +42,7 @@ interface Batch {
   results: number;
 }
 
-/** Maximum number of items in a request, and of their results, as on the server. */
+/** Maximum number of items in a request, and of their results and joined claims. */
 const itemsMax = 1_000;
 /** Larger items are sent alone, so that a batch does not exceed the size limit of a request. */
 const batchedItemBytesMax = 1_024;
@@ -63,8 +66,11 @@ export class Settler {
     this.#host = host;
   }
 
-  /** Rejects with CLAIM_LOST if the claim has ended. */
-  settle({ id, item, results }: Settlement, options: CallOptions | undefined): Promise<void> {
+  /**
+   * Resolves with whether the job has become ending. Rejects with CLAIM_LOST if the claim has ended, and with
+   * TUPLE_STOPPED if the server has released it instead.
+   */
+  settle({ id, item, results }: Settlement, options: CallOptions | undefined): Promise<boolean> {
     const isAlone = options?.signal !== undefined || options?.timeoutMs !== undefined;
     if (isAlone || item.length > batchedItemBytesMax) return this.#settleOne(item, options);
     return new Promise((resolve, reject) => {
@@ -95,10 +101,11 @@ export class Settler {
   /** Never rejects. */
   async #settleAll(batch: readonly Waiting[]): Promise<void> {
     try {
-      const lost = new Set(await this.#send(batch.map(({ item }) => item)));
+      const settled = await this.#send(batch.map(({ item }) => item));
+      const [lost, stopped] = [new Set(settled.lost), new Set(settled.stopped)];
       for (const [at, { resolve, reject }] of batch.entries()) {
-        if (lost.has(at)) reject(claimLost());
-        else resolve();
+        if (lost.has(at)) reject(stopped.has(at) ? jobStopped() : claimLost());
+        else resolve(stopped.has(at));
       }
     } catch (error) {
       const { definite, retryable, reason } = TupletError.from(error);
@@ -119,12 +126,13 @@ export class Settler {
     }
   }
 
-  async #settleOne(item: Uint8Array, options: CallOptions | undefined): Promise<void> {
-    const lost = await this.#send([item], options);
-    if (lost.length > 0) throw claimLost();
+  async #settleOne(item: Uint8Array, options: CallOptions | undefined): Promise<boolean> {
+    const { lost, stopped } = await this.#send([item], options);
+    if (lost.length > 0) throw stopped.length > 0 ? jobStopped() : claimLost();
+    return stopped.length > 0;
   }
 }
 
-export function readLostClaims(bytes: Uint8Array, start: number, end: number): readonly number[] {
-  return SettleManyResponse.decodeRun(bytes, start, end).lost;
+export function readSettled(bytes: Uint8Array, start: number, end: number): Settled {
+  return SettleManyResponse.decodeRun(bytes, start, end);
 }

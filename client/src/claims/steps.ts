@@ -26,18 +26,11 @@ export type StepResult<Result> = Result extends void ? undefined : ReadBack<Resu
 export interface BegunStep {
   /** False if the step has begun, but its result was never stored. It may have had its effect. */
   readonly isDone: boolean;
-  /** What it returned. Undefined if it returned nothing, or is not done. */
+  /** What it returned, or the list of tuples that a wait has taken. Undefined if there is nothing. */
   readonly result: Value | undefined;
   /** The key that its function got. */
   readonly key: string;
 }
-
-/** The steps of the SDK have names that begin with this. */
-export const ownStepPrefix = 'tuplet/';
-/** Lists the steps that were unfinished when the last one began, including that one. */
-export const begunStep = 'tuplet/begun';
-/** Says why the job has ended: see termination.ts. */
-export const endStep = 'tuplet/end';
 
 /** The key of a step is the same in each attempt, also in a copy of the job. */
 export function stepKeyOf(job: TupleMeta | undefined, name: string): string {
@@ -48,15 +41,11 @@ export function stepKeyOf(job: TupleMeta | undefined, name: string): string {
 
 /** See `Claim.steps`. */
 export function begunStepsOf(job: TupleMeta | undefined): ReadonlyMap<string, BegunStep> {
-  const stored = job?.job?.steps ?? [];
   const steps = new Map<string, BegunStep>();
-  for (const { name, result } of stored)
-    if (!name.startsWith(ownStepPrefix))
-      steps.set(name, { isDone: true, result, key: stepKeyOf(job, name) });
-  const begun = stored.find(({ name }) => name === begunStep)?.result ?? [];
-  for (const name of begun as readonly string[])
-    if (!steps.has(name))
-      steps.set(name, { isDone: false, result: undefined, key: stepKeyOf(job, name) });
+  for (const { name, result, tuples } of job?.job?.steps ?? [])
+    steps.set(name, { isDone: true, result: tuples ?? result, key: stepKeyOf(job, name) });
+  for (const name of job?.job?.begunSteps ?? [])
+    steps.set(name, { isDone: false, result: undefined, key: stepKeyOf(job, name) });
   return steps;
 }
 
@@ -67,8 +56,8 @@ type StoreStep = (write: (step: BodyWriter) => void) => Promise<void>;
 export class Steps {
   /** Number of steps that have begun, and have neither stored their result nor failed. */
   open = 0;
-  /** The results of earlier attempts, by name. */
-  readonly #stored: ReadonlyMap<string, Value | undefined>;
+  /** The finished steps of earlier attempts, by name. */
+  readonly #stored: ReadonlyMap<string, Step>;
   /** The steps that this claim has begun, except those that have failed. */
   readonly #begun = new Set<string>();
   /** The errors of steps that have failed, and have not succeeded since. */
@@ -76,21 +65,24 @@ export class Steps {
   readonly #store: StoreStep;
 
   constructor(stored: readonly Step[], store: StoreStep) {
-    this.#stored = new Map(stored.map(({ name, result }) => [name, result]));
+    this.#stored = new Map(stored.map((step) => [step.name, step]));
     this.#store = store;
   }
 
-  /** Runs a step, unless an earlier attempt has finished it. `method`: for errors. */
-  async run(method: Method, name: string, body: () => unknown): Promise<Value | undefined> {
-    if (this.#begun.has(name)) return failed(stepRepeated(name), method);
-    this.#begun.add(name);
-    if (this.#stored.has(name)) return this.#stored.get(name);
+  /** Begins a step. Returns it if an earlier attempt has finished it. Throws if it cannot begin. */
+  begin(name: string): Step | undefined {
+    if (this.#begun.has(name)) throw stepRepeated(name);
+    const stored = this.#stored.get(name);
     const [before] = this.#failed;
-    if (before !== undefined && !this.#failed.has(name)) {
-      // The failed step can still succeed in a retry, so no other step may compensate for it.
-      this.#begun.delete(name);
-      return failed(stepBlocked(name, ...before), method);
-    }
+    // The failed step can still succeed in a retry, so no other step may compensate for it.
+    if (stored === undefined && before !== undefined && !this.#failed.has(name))
+      throw stepBlocked(name, ...before);
+    this.#begun.add(name);
+    return stored;
+  }
+
+  /** Runs a step that has begun, and stores its result. `method`: for errors. */
+  async run(method: Method, name: string, body: () => unknown): Promise<Value | undefined> {
     this.open += 1;
     try {
       const result = await this.#finish(method, name, await body());

@@ -60,6 +60,8 @@ export const callKinds: { readonly [Name in OperationName]: CallKind } = {
   cancel: changing('cancel', 15),
   settleMany: changing('settle_many', 21),
   watchClaim: reading('watch_claim', 22, 3),
+  // It needs no session, because it can be repeated without harm.
+  changeJobs: reading('change_jobs', 23, 7),
 };
 
 export type OperationName =
@@ -78,7 +80,8 @@ export type OperationName =
   | 'renew'
   | 'cancel'
   | 'settleMany'
-  | 'watchClaim';
+  | 'watchClaim'
+  | 'changeJobs';
 
 /** The calls that the engine itself makes, with their field numbers in Call. */
 export const controlCalls = {

@@ -192,3 +192,25 @@ export function silent(): TupletError {
   const message = 'the server does not answer';
   return make('CONNECTION_LOST', 'UNAVAILABLE', message, { definite: false, retryable: true });
 }
+
+/** The server has not accepted the results or the wait of a job that is ending. */
+export function jobStopped(): TupletError {
+  return new TupletError({
+    reason: 'TUPLE_STOPPED',
+    code: 'FAILED_PRECONDITION',
+    definite: true,
+    retryable: false,
+    message: 'the job was stopped or has missed its deadline, so its work must not go on',
+  });
+}
+
+/** A program has called `sleep` or `waitFor` where its job cannot leave the worker. */
+export function cannotWait(why: string): TupletError {
+  return new TupletError({
+    reason: 'REQUEST_INVALID',
+    code: 'INVALID_ARGUMENT',
+    definite: true,
+    retryable: false,
+    message: `the job cannot wait, because ${why}`,
+  });
+}

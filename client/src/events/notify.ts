@@ -28,6 +28,7 @@ import {
 } from '../calls/options.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
+import { JobOutcome } from '@tuplet/proto/contract';
 import { clientClosed } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { asStored, timestampOf, tupleOf, valuesOf, withMeta } from '../tuples/answers.ts';
@@ -80,6 +81,8 @@ interface Happened<Kind extends EventKind | SyncKind> {
   readonly at: Timestamp | undefined;
   /** Why a claim has failed. Set for `failed` and `dead`. */
   readonly reason: string | undefined;
+  /** Set for `cancelled`, if `onDead` has ended the job: whether it was stopped, or has failed or was late. */
+  readonly outcome?: 'stopped' | 'failed';
 }
 
 /** An event of a matching tuple. */
@@ -470,7 +473,7 @@ export class EventDecoder {
       this.#old.set(message.place.partition, valuesOf(message.old, this.#forms));
       return undefined;
     }
-    const { kind, place, tuple, old, at, reason } = message;
+    const { kind, place, tuple, old, at, reason, outcome } = message;
     const name = kindNames.get(kind) as EventKind | 'present' | undefined;
     if (name === undefined || place === null || tuple === null) {
       throw TupletError.from(new TypeError('an event has no kind, position or tuple'));
@@ -487,6 +490,7 @@ export class EventDecoder {
       old: old === null ? before : valuesOf(old, this.#forms),
       at: timestampOf(at),
       reason: reason === '' ? undefined : reason,
+      ...(outcome > 0 && { outcome: outcome === JobOutcome.STOPPED ? 'stopped' : 'failed' }),
       ...(isReplaced && { matches: this.#matches(tuple.tuple ?? new Uint8Array()) }),
     } as TupleEvent<unknown>;
   }

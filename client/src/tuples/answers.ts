@@ -87,8 +87,34 @@ export interface Job {
   readonly failedAt: Timestamp | undefined;
   /** The steps that workers have finished: see `Claim.step`. */
   readonly steps: readonly Step[];
-  /** The reason that was given to `Space.stop`. Undefined if the job is not stopped. */
-  readonly stopReason: string | undefined;
+  /** The names of steps that have begun, but have no result. Only workers with `onDead` record them. */
+  readonly begunSteps: readonly string[];
+  /** Set if the work must not continue. */
+  readonly ending: Ending | undefined;
+  /** The `Claim.sleep` or `Claim.waitFor` that a delayed job is in. It lasts at most until `due`. */
+  readonly wait: Wait | undefined;
+  /** The largest batch that the job can be part of, because larger ones have failed. Undefined: any. */
+  readonly batchMax: number | undefined;
+}
+
+/** The causes of an early end, in the order of their numbers in the contract. */
+export const endingCauses = ['stopped', 'failed', 'late'] as const;
+
+/** Why a job ends early. */
+export interface Ending {
+  /** `stopped`: by `Space.stop` or a newer version. `failed`: too often, or for good. `late`: by its deadline. */
+  readonly cause: (typeof endingCauses)[number];
+  readonly reason: string;
+}
+
+/** What a job waits for. */
+export interface Wait {
+  /** The name of the step. */
+  readonly name: string;
+  /** The encoded Template message. Undefined for a sleep. */
+  readonly template: Uint8Array | undefined;
+  /** How many matches it needs. 0 for a sleep. */
+  readonly count: number;
 }
 
 /** A finished step of the work on a tuple. */
@@ -96,6 +122,8 @@ export interface Step {
   readonly name: string;
   /** What it returned. Undefined if it returned nothing. */
   readonly result: Value | undefined;
+  /** The tuples that `Claim.waitFor` has taken, if any. */
+  readonly tuples?: Value[][] | undefined;
 }
 
 /** The result of a read or a take. */
@@ -191,7 +219,7 @@ export function valuesOf(bytes: Uint8Array, converter: Converter | undefined): V
 }
 
 function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
-  const { sessionId, claimedAt, due, reasons, failedAt, crashes, steps, stopReason } = message;
+  const { sessionId, claimedAt, due, reasons, failedAt, crashes, steps, ending, wait } = message;
   return {
     session: sessionId === 0 ? undefined : sessionId,
     claimedAt: timestampOf(claimedAt),
@@ -200,11 +228,20 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
     crashes,
     reasons,
     failedAt: timestampOf(failedAt),
-    steps: steps.map(({ name, result }) => ({
+    steps: steps.map(({ name, result, tuples }) => ({
       name,
       result: result === null ? undefined : fromStored(decodeValue(result), isExact),
+      ...(tuples.length > 0 && {
+        tuples: tuples.map((bytes) => valuesOf(bytes, isExact ? asStored : undefined)),
+      }),
     })),
-    stopReason: stopReason || undefined,
+    begunSteps: message.begunSteps,
+    ending:
+      ending === null
+        ? undefined
+        : { cause: endingCauses[ending.cause - 1] ?? 'stopped', reason: ending.reason },
+    wait: wait === null ? undefined : { name: wait.name, template: wait.template?.slice(), count: wait.count },
+    batchMax: message.batchMax || undefined,
   };
 }
 

@@ -2,18 +2,20 @@
  * Collects claimed jobs into batches, and gives each job its outcome.
  *
  * If a whole batch fails, any of its jobs can be the cause. So they return without a failure, and come
- * back in smaller batches, until the cause fails alone. The size follows from what the server counts
- * for each job, so this also works across workers and crashes.
+ * back in smaller batches, until the cause fails alone. The server keeps that size with each job, so this
+ * also works across workers and crashes.
  */
 import { types } from 'node:util';
-import { rejectOption } from '../calls/options.ts';
-import { type Claim, hasOpenStep } from '../claims/claim.ts';
-import { Failure, Interruption, Postponement } from '../claims/failure.ts';
+import { checkOptions, rejectOption } from '../calls/options.ts';
+import { type BatchedSteps, type Claim, hasOpenStep, isStopped, joinBatch, onWait } from '../claims/claim.ts';
+import { Failure, Postponement } from '../claims/failure.ts';
+import { type StepOptions, stepChecks } from '../claims/step-limits.ts';
+import type { Returned as StepReturn, StepResult } from '../claims/steps.ts';
 import { messageOf } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { metaOf } from '../tuples/answers.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
-import type { Handler, Results, Returned } from './worker-options.ts';
+import type { Results, Returned } from './worker-options.ts';
 
 /**
  * The outcome of one job of a batch: its results, undefined if it is done without results, or an Error
@@ -29,30 +31,58 @@ type Outcomes<Result> = readonly Outcome<Result>[] | undefined | void;
 
 /**
  * Does the work for several jobs. Returns one outcome for each, in the same order, or nothing if all are
- * done without results. If it throws, or returns the wrong number of outcomes, the jobs are retried in
- * smaller batches, and only a job that fails alone counts an error.
+ * done without results. If it throws a Failure with `retryInMs`, that is the outcome of each job. After any
+ * other error, or the wrong number of outcomes, the jobs are retried in smaller batches, and only a job that
+ * fails alone counts an error.
  */
 export type BatchHandler<Tuple, Result = WritableTuple> = (
   tuples: readonly Tuple[],
   claims: readonly Claim<Tuple, Result>[],
+  batch: BatchSteps<Tuple>,
 ) => Outcomes<Result> | Promise<Outcomes<Result>>;
 
-/** How the handler has ended for one job. */
-export type Ending<Result> = PromiseSettledResult<Returned<Result>>;
+/** Runs steps for all jobs of a batch together. */
+export interface BatchSteps<Tuple> {
+  /**
+   * Like `Claim.step`, with one call for the whole batch. `run` gets the jobs that have not finished this step
+   * yet, and their keys. It returns one result for each, which is stored with that job. So the jobs can be
+   * retried in any batch. Resolves with the results of all jobs of the batch. A `limit` counts the call once.
+   *
+   * ```ts
+   * const vectors = await batch.step('embed', (jobs) => embed(jobs.map(([, text]) => text)), { limit: 'provider' });
+   * ```
+   */
+  step<Result extends StepReturn>(
+    name: string,
+    run: (tuples: readonly Tuple[], keys: readonly string[]) => readonly Result[] | Promise<readonly Result[]>,
+    options?: StepOptions,
+  ): Promise<StepResult<Result>[]>;
+}
 
-/** Each time a job returns without an error, the size of its batches is divided by this. */
+/** How the handler has ended for one job. */
+export type Return<Result> = PromiseSettledResult<Returned<Result>>;
+
+/** After a batch has failed, the batches of its jobs are smaller by this factor. */
 const shrinking = 4;
 /** A batch waits up to this many ms until the jobs that do not fit into it have returned. */
 const releaseMsMax = 1_000;
 /** How often an interrupted batch checks whether its steps have ended, in ms. */
 const stepPollMs = 50;
 
+/** Whether a worker's batches succeed. Then the cause of earlier failures is probably gone. */
+interface Streak {
+  /** Number of batches since the last one that has failed as a whole. */
+  successes: number;
+}
+
 /** The jobs of one call of the handler. */
 export class Batch<Tuple, Result> {
   readonly claims: readonly Claim<Tuple, Result>[];
+  readonly #streak: Streak;
 
-  constructor(claims: readonly Claim<Tuple, Result>[]) {
+  constructor(claims: readonly Claim<Tuple, Result>[], streak: Streak) {
     this.claims = claims;
+    this.#streak = streak;
   }
 
   /** Whether the handler can no longer complete any of the jobs. */
@@ -63,75 +93,121 @@ export class Batch<Tuple, Result> {
     );
   }
 
-  /**
-   * Runs the handler, and resolves with the ending of each claim. `begin` can return a function that
-   * runs instead for a job. Never rejects.
-   */
+  /** Runs the handler, and `alone` for each job that is ending. Never rejects. */
   async run(
     handler: BatchHandler<Tuple, Result>,
-    begin: (claim: Claim<Tuple, Result>) => Promise<Handler<Tuple, Result> | undefined>,
-  ): Promise<Map<Claim<Tuple, Result>, Ending<Result>>> {
-    const endings = new Map<Claim<Tuple, Result>, Ending<Result>>();
+    alone: (claim: Claim<Tuple, Result>) => Promise<Return<Result>>,
+  ): Promise<(readonly [Claim<Tuple, Result>, Return<Result>])[]> {
     const claims = this.claims.filter(({ isLost }) => !isLost);
-    const begun = await Promise.allSettled(claims.map(begin));
-    const usual: Claim<Tuple, Result>[] = [];
-    const others: (() => Promise<void>)[] = [];
-    for (const [at, claim] of claims.entries()) {
-      const each = begun[at] as (typeof begun)[number];
-      if (each.status === 'rejected') endings.set(claim, each);
-      else if (each.value === undefined) usual.push(claim);
-      else {
-        const instead = each.value;
-        others.push(async () => {
-          endings.set(claim, await endingOf(() => instead(claim.tuple, claim)));
-        });
+    const usual = claims.filter(({ ending }) => ending === undefined);
+    const ending = claims.filter((claim) => claim.ending !== undefined);
+    const [together, ...others] = await Promise.all([
+      usual.length > 0 ? this.#handle(handler, usual) : [],
+      ...ending.map(alone),
+    ]);
+    const returns = [...together, ...others];
+    return [...usual, ...ending].map((claim, at) => [claim, returns[at] as Return<Result>]);
+  }
+
+  /** Calls the handler, and resolves with how it has ended for each claim. */
+  async #handle(
+    handler: BatchHandler<Tuple, Result>,
+    claims: readonly Claim<Tuple, Result>[],
+  ): Promise<Return<Result>[]> {
+    const steps = claims.map((claim) => joinBatch(claim, claims.length));
+    const batch = { step: stepTogether.bind(undefined, claims, steps) } as BatchSteps<Tuple>;
+    // Only a job that runs alone can wait.
+    const leaving = new Promise<undefined>((leave) => {
+      for (const claim of claims) onWait(claim, () => leave(undefined));
+    });
+    try {
+      // If the handler sorted these lists, its outcomes would belong to other jobs.
+      const tuples = Object.freeze(claims.map(({ tuple }) => tuple));
+      const running = handler(tuples, Object.freeze([...claims]), batch);
+      const outcomes = (await Promise.race([running, leaving])) ?? claims.map(() => undefined);
+      const all = Array.isArray(outcomes) ? Array.from(outcomes) : [];
+      const returns = await Promise.all(all.map((each) => returnOf(leaving, () => resultsOf<Result>(each))));
+      if (returns.length !== claims.length) {
+        const wanted = `a list with one outcome for each of the ${claims.length} jobs`;
+        rejectOption('what the handler returns', outcomes, wanted);
       }
+      const isPostponed = returns.some((each) => each.status === 'rejected' && isPostponement(each.reason));
+      this.#streak.successes = isPostponed ? 0 : this.#streak.successes + 1;
+      return returns;
+    } catch (error) {
+      this.#streak.successes = 0;
+      // The steps of the other jobs would run again if these jobs returned now.
+      while (isPostponement(error) && claims.some(hasOpenStep)) await pause(stepPollMs);
+      const isPause = isFailure(error) && error.retry && error.retryInMs !== undefined;
+      const isForAll = claims.length === 1 || isPause || isPostponement(error);
+      const message = `a batch of ${claims.length} jobs has failed, and is retried in smaller ones: ${messageOf(error)}`;
+      const smaller = new Postponement(message, 0, error, Math.ceil(claims.length / shrinking));
+      return claims.map(() => ({ status: 'rejected', reason: isForAll ? error : smaller }));
     }
-    const together = async (): Promise<void> => {
-      for (const [at, ending] of (await handled(handler, usual)).entries())
-        endings.set(usual[at] as Claim<Tuple, Result>, ending);
-    };
-    await Promise.all([...(usual.length > 0 ? [together] : []), ...others].map((run) => run()));
-    return endings;
   }
 }
 
-async function endingOf<Result>(
+/** Runs a handler until it ends, or until its job has left to wait. Never rejects. */
+export function returnOf<Result>(
+  leaving: Promise<undefined>,
   run: () => Returned<Result> | PromiseLike<Returned<Result>>,
-): Promise<Ending<Result>> {
-  try {
-    return { status: 'fulfilled', value: await run() };
-  } catch (reason) {
-    return { status: 'rejected', reason };
-  }
+): Promise<Return<Result>> {
+  return new Promise<Returned<Result>>((resolve, reject) => {
+    void leaving.then(resolve);
+    Promise.resolve(run()).then(resolve, reject);
+  }).then(
+    (value) => ({ status: 'fulfilled', value }),
+    (reason: unknown) => ({ status: 'rejected', reason }),
+  );
 }
 
-/** Calls the handler, and resolves with an ending for each claim. */
-async function handled<Tuple, Result>(
-  handler: BatchHandler<Tuple, Result>,
-  claims: readonly Claim<Tuple, Result>[],
-): Promise<Ending<Result>[]> {
-  try {
-    // If the handler sorted these lists, its outcomes would belong to other jobs.
-    const tuples = Object.freeze(claims.map(({ tuple }) => tuple));
-    const outcomes =
-      (await handler(tuples, Object.freeze([...claims]))) ?? claims.map(() => undefined);
-    const all = Array.isArray(outcomes) ? Array.from(outcomes) : [];
-    const endings = await Promise.all(all.map((each) => endingOf(() => resultsOf<Result>(each))));
-    if (endings.length === claims.length) return endings;
-    const wanted = `a list with one outcome for each of the ${claims.length} jobs`;
-    return rejectOption('what the handler returns', outcomes, wanted);
-  } catch (error) {
-    const isInterrupted = types.isNativeError(error) && error instanceof Interruption;
-    // The steps of the other jobs would run again if these jobs returned now.
-    while (isInterrupted && claims.some(hasOpenStep)) await pause(stepPollMs);
-    if (claims.length === 1 || isInterrupted)
-      return claims.map(() => ({ status: 'rejected', reason: error }));
-    const message = `a batch of ${claims.length} jobs has failed, and is retried in smaller ones: ${messageOf(error)}`;
-    const retryInMs = (isFailure(error) && error.retryInMs) || 0;
-    const reason = new Postponement(message, retryInMs, error);
-    return claims.map(() => ({ status: 'rejected', reason }));
-  }
+/** See `BatchSteps.step`. Each claim runs the step, and all of them wait for one call of `run`. */
+async function stepTogether(
+  claims: readonly Claim<unknown, unknown>[],
+  steps: readonly BatchedSteps[],
+  name: string,
+  run: (tuples: readonly unknown[], keys: readonly string[]) => unknown,
+  options?: StepOptions,
+): Promise<unknown[]> {
+  if (typeof run !== 'function') rejectOption('run', run, 'a function');
+  checkOptions(options, stepChecks);
+  const together = async (): Promise<unknown[]> => {
+    const begun: { readonly at: number; readonly key: string }[] = [];
+    const each: Promise<unknown>[] = [];
+    // A job either begins the step, has finished it before, or cannot begin it.
+    const arrivals = steps.map(
+      (its, at) =>
+        new Promise((arrive) => {
+          const result = its.step(name, (key) => {
+            const place = begun.push({ at, key }) - 1;
+            arrive(undefined);
+            return results.then((all) => all[place]);
+          });
+          each.push(result);
+          result.then(arrive, arrive);
+        }),
+    );
+    const results: Promise<readonly unknown[]> = Promise.all(arrivals).then(async () => {
+      if (begun.length === 0) return [];
+      const order = begun.toSorted((one, other) => one.at - other.at);
+      const all = await run(order.map(({ at }) => claims[at]?.tuple), order.map(({ key }) => key));
+      if (!Array.isArray(all) || all.length !== order.length)
+        rejectOption('what the step returns', all, `a list with one result for each of its ${order.length} jobs`);
+      return begun.map((job) => all[order.indexOf(job)]);
+    });
+    await Promise.allSettled([results, ...each]);
+    await results;
+    const isCut = claims.length > 1 && claims.some((claim) => claim.isLost || isStopped(claim));
+    if (isCut) throw new Postponement('another job of its batch was stopped or lost', 0);
+    return await Promise.all(each);
+  };
+  const open = steps.find((_, at) => claims[at]?.steps.get(name)?.isDone !== true);
+  if (options?.limit === undefined || open === undefined) return await together();
+  return (await open.limited(options.limit, together)) as unknown[];
+}
+
+function isPostponement(error: unknown): error is Postponement {
+  return types.isNativeError(error) && error instanceof Postponement;
 }
 
 /** `instanceof` alone throws for a revoked Proxy. */
@@ -165,8 +241,7 @@ export class Collector<Tuple, Result> {
   readonly #waitMs: number;
   /** How many jobs the next batch can probably have. */
   #nextSize: number;
-  /** The jobs that wait for further ones. */
-  waiting: readonly Claim<Tuple, Result>[] = [];
+  readonly #streak: Streak = { successes: 0 };
 
   constructor(host: CollectorHost<Tuple, Result>, size: number, waitMs: number) {
     this.#host = host;
@@ -178,7 +253,6 @@ export class Collector<Tuple, Result> {
   /** Waits for a job, and then up to `waitMs` for further ones. */
   async collect(signal: AbortSignal): Promise<Batch<Tuple, Result>> {
     const claims = [...(await this.#host.claim(this.#nextSize, signal))];
-    this.waiting = claims;
     const endMs = performance.now() + this.#waitMs;
     while (claims.length < this.#sizeFor(claims) && !signal.aborted) {
       const waitMs = Math.max(0, endMs - performance.now());
@@ -188,7 +262,6 @@ export class Collector<Tuple, Result> {
       if (more.length === 0) break;
       claims.push(...more);
     }
-    this.waiting = [];
     let count = 0;
     let size = this.#size;
     for (const claim of claims) {
@@ -200,14 +273,16 @@ export class Collector<Tuple, Result> {
     // If the batch crashes the process, that must not count for jobs that are not part of it.
     const surplus = claims.splice(count).map((claim) => this.#host.release(claim));
     if (surplus.length > 0) await Promise.race([Promise.all(surplus), pause(releaseMsMax, signal)]);
-    return new Batch(claims);
+    return new Batch(claims, this.#streak);
   }
 
   /** The size of the largest batch that can have these jobs. */
   #sizeFor(claims: readonly Claim<Tuple, Result>[]): number {
-    const sizes = claims.map(({ tuple, errors, crashes }) => {
-      const returns = (metaOf(tuple as unknown[])?.deliveries ?? 0) - errors;
-      return crashes > 0 ? 1 : Math.ceil(this.#size / shrinking ** Math.max(0, returns));
+    // One bad job would have failed again within `shrinking` batches.
+    const grown = 2 ** Math.max(0, this.#streak.successes - shrinking);
+    const sizes = claims.map(({ tuple, crashes }) => {
+      const { batchMax = this.#size } = metaOf(tuple as unknown[])?.job ?? {};
+      return crashes > 0 ? batchMax : Math.max(batchMax, grown);
     });
     return Math.max(1, Math.min(this.#size, ...sizes));
   }

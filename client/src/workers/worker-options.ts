@@ -20,7 +20,7 @@ export type Handler<Tuple, Result = WritableTuple> = (
   claim: Claim<Tuple, Result>,
 ) => Returned<Result> | Promise<Returned<Result>>;
 
-/** Ends a job that cannot be completed, and returns the results, if any. See `onDead`. */
+/** Ends a job that cannot be completed, and returns the results, if any. See `onDead` and `Claim.ending`. */
 export type EndHandler<Tuple, Result = WritableTuple> = (
   tuple: Tuple,
   reason: string,
@@ -62,18 +62,16 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
    * If it throws or its process dies, it runs again, and the handler never does. So put its own actions
    * into `claim.step`. After a Failure with `retry: false`, the job is dead, and `redrive` runs it again.
    *
-   * All workers of these jobs need this option. It does not run for jobs that expire or are removed
-   * with `cancel`.
+   * Give this option to all workers of these jobs: a job is dead if it fails in another one. It does not
+   * run for jobs that expire or are removed with `cancel`.
    */
   readonly onDead?: EndHandler<Tuple, Result>;
   /**
    * A job must be done this many ms after it was written, including its delay and all attempts. After
-   * that, `claim.signal` aborts, no further step begins, and the job ends with `onDeadline` or `onDead`.
-   * If neither is set, it is dead. The worker needs the right to read. Default: no limit.
+   * that, it is stopped as by `Space.stop`: it can write no results, and goes to `onDead` or is dead.
+   * Default: no limit.
    */
   readonly deadlineMs?: number;
-  /** Like `onDead`, for jobs that have missed `deadlineMs`. Default: `onDead`. */
-  readonly onDeadline?: EndHandler<Tuple, Result>;
 }
 
 /** Options of `worker` for batches. `Size` is the type of `batch`. */

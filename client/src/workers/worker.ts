@@ -15,12 +15,13 @@ import {
   rejectOption,
 } from '../calls/options.ts';
 import {
-  Claim,
+  type Claim,
   fullReasons,
   isCancelled,
-  stopOf,
+  isStopped,
+  onWait,
+  releaseInWorker,
   waitsForRoom,
-  watchForStop,
 } from '../claims/claim.ts';
 import { Failure, Interruption, Postponement } from '../claims/failure.ts';
 import { handlerHangs, tooManyHang } from '../engine/reasons.ts';
@@ -30,8 +31,7 @@ import { tagOf } from '../tracing/trace-field.ts';
 import type { Traces } from '../tracing/traces.ts';
 import { metaOf } from '../tuples/answers.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
-import { Batch, type BatchHandler, Collector, type Ending } from './batch.ts';
-import { checkNotEnded, type TerminationHost, terminationRulesOf } from './termination.ts';
+import { Batch, type BatchHandler, Collector, type Return, returnOf } from './batch.ts';
 import type { BatchOptions, Handler, Results, WorkerOptions } from './worker-options.ts';
 
 /** The handler of a worker with these BatchOptions. */
@@ -43,7 +43,7 @@ export type HandlerFor<Size, Tuple, Result> = [Size] extends [undefined]
 type Work<Tuple, Result> = Claim<Tuple, Result> | Batch<Tuple, Result>;
 
 /** How a handler has ended for each of its claims. */
-type Endings<Tuple, Result> = readonly (readonly [Claim<Tuple, Result>, Ending<Result>])[];
+type Endings<Tuple, Result> = readonly (readonly [Claim<Tuple, Result>, Return<Result>])[];
 
 /** A running worker. */
 export interface Worker extends AsyncDisposable {
@@ -81,7 +81,6 @@ const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefine
   onFailure: checkedFunction,
   onDead: checkedFunction,
   deadlineMs: (name, ms) => checkedDuration(name, ms, 1),
-  onDeadline: checkedFunction,
   batch: (name, count) => checkedCount(name, count, [1, claimsMax]),
   waitMs: checkedDuration,
 };
@@ -118,7 +117,7 @@ const stopReasons: ReadonlySet<string> = new Set(['CANCELLED', 'CLIENT_CLOSED'])
 
 /** The methods that store what a handler has done. */
 const storing: ReadonlySet<string | undefined> = new Set(
-  [Claim.prototype.complete, Claim.prototype.step, Claim.prototype.save].map(({ name }) => name),
+  ['complete', 'step', 'save', 'sleep', 'waitFor'] satisfies (keyof Claim)[],
 );
 /** How long a tuple is delayed if its worker has stopped before there was room for its results, in ms. */
 const fullRetryMs = 5_000;
@@ -139,8 +138,6 @@ export interface WorkerHost<Tuple, Result = WritableTuple> {
   soon(run: () => void): void;
   /** The program's call that started the worker. */
   readonly caller?: Caller;
-  /** For `onDead` and `deadlineMs`. */
-  readonly ends?: TerminationHost;
   readonly traces?: Traces;
 }
 
@@ -219,26 +216,20 @@ export class ClaimingWorker<
     // Several requests would share the jobs, so that no batch is full.
     this.#requestsMax = batch === undefined ? requestsMax : 1;
     started += 1;
-    const ends = terminationRulesOf(host.ends, options);
-    const begin = async (
-      claim: Claim<Tuple, Result>,
-    ): Promise<Handler<Tuple, Result> | undefined> => {
-      if (ends === undefined) checkNotEnded(claim);
-      return await ends?.begin(claim);
+    const { onDead } = options;
+    const run = (claim: Claim<Tuple, Result>): Promise<Return<Result>> => {
+      const { tuple, ending } = claim;
+      const leaving = new Promise<undefined>((leave) => onWait(claim, () => leave(undefined)));
+      return returnOf(leaving, () =>
+        ending === undefined || onDead === undefined
+          ? (handler as Handler<Tuple, Result>)(tuple, claim)
+          : onDead(tuple, ending.reason, claim),
+      );
     };
-    this.#handle = async (work) => {
-      if (work instanceof Batch)
-        return [...(await work.run(handler as BatchHandler<Tuple, Result>, begin))];
-      try {
-        // No `await` without `ends`: `#start` must call the handler synchronously to time it.
-        if (ends === undefined) checkNotEnded(work);
-        const instead = ends && (await ends.begin(work));
-        const value = await (instead ?? (handler as Handler<Tuple, Result>))(work.tuple, work);
-        return [[work, { status: 'fulfilled', value }]];
-      } catch (reason) {
-        return [[work, { status: 'rejected', reason }]];
-      }
-    };
+    this.#handle = async (work) =>
+      work instanceof Batch
+        ? await work.run(handler as BatchHandler<Tuple, Result>, run)
+        : [[work, await run(work)]];
     Object.defineProperty(this.#handle, 'name', { value: `handler of worker ${started}` });
     this.#onFailure = options.onFailure ?? warnOfFailure;
     this.#ended = new Promise((resolve) => {
@@ -248,13 +239,7 @@ export class ClaimingWorker<
       this.#fail = reject;
       void this.#ended.then(resolve);
     });
-    this.#lostTimer = setInterval(() => {
-      this.#abandonLost();
-      // A handler may read `stopRequested` only once, after long work.
-      for (const work of this.#running.keys())
-        for (const each of claimsOf(work)) watchForStop(each);
-      for (const each of this.#collector?.waiting ?? []) watchForStop(each);
-    }, lostPollMs).unref();
+    this.#lostTimer = setInterval(() => this.#abandonLost(), lostPollMs).unref();
     void host.ready().then(() => this.#next());
   }
 
@@ -419,15 +404,12 @@ export class ClaimingWorker<
   }
 
   /** Never rejects. */
-  async #settle(claim: Claim<Tuple, Result>, ending: Ending<Result>): Promise<void> {
+  async #settle(claim: Claim<Tuple, Result>, ending: Return<Result>): Promise<void> {
     if (ending.status === 'rejected') await this.#failed(claim, readable(ending.reason));
     else {
       const results = (ending.value ?? undefined) as Results<Result>;
       try {
-        // A handler that saw the stop and returned no results has not done the work.
-        if (stopOf(claim) === 'seen' && !results?.length)
-          await this.#failed(claim, claim.signal.reason);
-        else if (!claim.isSettled) await this.#retry(claim, () => claim.complete(results ?? []));
+        if (!claim.isSettled) await this.#retry(claim, () => claim.complete(results ?? []));
       } catch (error) {
         await this.#failed(claim, this.#blamed(error));
       }
@@ -467,20 +449,21 @@ export class ClaimingWorker<
     if (isCancelled(claim)) return;
     const isBusy = error instanceof TupletError && error.reason === 'TUPLE_BUSY';
     // A handler that was told to stop usually throws.
-    const isStopped = stopOf(claim) !== 'none' && isAbort(error, claim.signal);
+    const isExpected = isStopped(claim) && isAbort(error, claim.signal);
     const isReported =
       error instanceof Interruption || (error instanceof Postponement && error === this.#reported);
     if (error instanceof Postponement) this.#reported = error;
     // If the listener throws, that is an uncaught exception, and the worker continues.
-    if (!isBusy && !isStopped && !isReported) queueMicrotask(() => this.#onFailure(error, claim));
+    if (!isBusy && !isExpected && !isReported) queueMicrotask(() => this.#onFailure(error, claim));
     if (claim.isSettled) return;
-    const reason = messageOf(isStopped ? claim.signal.reason : error);
+    const reason = messageOf(error);
     // This fails if the claim is lost. Then there is nothing left to do.
     await this.#retry(claim, () => {
       // The pause is random, so that two jobs do not wait for each other again.
       if (isBusy) return claim.release({ retryInMs: Math.ceil(Math.random() * busyRetryMs) });
-      if (error instanceof Postponement) return claim.release({ retryInMs: error.retryInMs });
-      if (isStopped) return claim.fail(reason, { retry: false });
+      if (isStopped(claim)) return claim.release();
+      if (error instanceof Postponement)
+        return releaseInWorker(claim, { retryInMs: error.retryInMs, batchMax: error.batchMax });
       if (error instanceof Failure) {
         const { retry, retryInMs } = error;
         return claim.fail(reason, { retry, ...(retryInMs !== undefined && { retryInMs }) });
@@ -498,7 +481,7 @@ export class ClaimingWorker<
 
   async #release(claim: Claim<Tuple, Result>): Promise<void> {
     this.#settling.add(claim);
-    await this.#retry(claim, () => claim.release()).catch(() => {});
+    await this.#retry(claim, () => releaseInWorker(claim, { isUnstarted: true })).catch(() => {});
     this.#settling.delete(claim);
     this.#next();
   }
@@ -594,9 +577,10 @@ function claimsOf<Tuple, Result>(work: Work<Tuple, Result>): readonly Claim<Tupl
   return work instanceof Batch ? work.claims : [work];
 }
 
-/** Whether a handler has thrown because the signal has aborted. */
+/** Whether a handler has thrown because its job was stopped. */
 function isAbort(error: unknown, { reason }: AbortSignal): boolean {
   try {
+    if (error instanceof TupletError && error.reason === 'TUPLE_STOPPED') return true;
     return error === reason || (error instanceof Error && error.cause === reason);
   } catch {
     // The program has defined a getter that throws.

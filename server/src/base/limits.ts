@@ -87,7 +87,7 @@ export const logPayloadBytesMax: number = 4 * mebibyte;
 /**
  * Maximum size that an entry adds to each of its tuples, in bytes: tags, lengths, slot and lease.
  */
-const logTupleOverheadBytes = 64;
+export const logTupleOverheadBytes = 64;
 /**
  * Maximum size that an entry adds in total, in bytes: timestamp, space, identity and one hand-over.
  */
@@ -258,8 +258,8 @@ assert(
 export const openBytesMax: number = 128 * mebibyte;
 /** Approximate memory of a tuple without its content, in bytes. */
 export const tupleOverheadBytes = 140;
-/** Maximum number of results of a completed claim (semantics 5.6). */
-export const resultsMax = 100;
+/** Maximum number of results of a completed claim, and of tuples that a job waits for (semantics 5.6). */
+export const resultsMax = 10_000;
 /**
  * Maximum size of the tuples in an answer, in bytes. Below the limit for messages, which leaves
  * room for other fields.

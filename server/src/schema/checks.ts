@@ -4,8 +4,10 @@
  */
 import {
   canonicalValue,
+  compileTemplate,
   durationMsMax,
   isCanonicalTuple,
+  isProblem,
   isTraceparent,
   isTracestate,
   malformed,
@@ -14,7 +16,8 @@ import {
 } from '@tuplet/proto';
 import { isNodeAddress } from '../base/address.ts';
 import { requestIdBytesMax, requestUserBytes } from '../base/limits.ts';
-import type { SettledClaim, Step } from './gen/log.ts';
+import { fromByteString } from './fields.ts';
+import type { SettledClaim, Step, Wait, WaitMessage } from './gen/log.ts';
 import type { MapEntry } from './gen/map.ts';
 import { checkLevel } from './levels.ts';
 
@@ -124,19 +127,29 @@ export function checkTuples({ tuples }: { readonly tuples: readonly EncodedTuple
 export function checkOutboxMessages({
   outboxMessages,
 }: {
-  readonly outboxMessages: readonly { readonly tuples: readonly EncodedTuple[] }[];
+  readonly outboxMessages: readonly { readonly tuples: readonly EncodedTuple[]; readonly wait?: WaitMessage | undefined }[];
 }): void {
-  for (const outboxMessage of outboxMessages) checkTuples(outboxMessage);
+  for (const { tuples, wait } of outboxMessages) {
+    checkTuples({ tuples });
+    if (wait?.kind === 'request') checkWait(wait);
+    for (const bytes of wait?.kind === 'matches' ? wait.tuples : []) checkBytes({ bytes });
+  }
 }
 
 /** Checks the results of completed claims. See `checkTuple`. */
 export function checkClaims({ claims }: { readonly claims: readonly SettledClaim[] }): void {
   for (const { settlement } of claims) {
     if (settlement.kind === 'step') checkStep(settlement);
+    if (settlement.kind === 'wait' && settlement.partitions.length > 0) checkWait(settlement);
     if (settlement.kind !== 'complete') continue;
     checkTuples(settlement);
     checkOutboxMessages(settlement);
   }
+}
+
+function checkWait({ template, count }: Pick<Wait, 'template' | 'count'>): void {
+  if (count < 1 || isProblem(compileTemplate(fromByteString(template))))
+    throw malformed('a wait must have a valid template and count');
 }
 
 function checkStep({ result }: Step): void {

@@ -34,6 +34,26 @@ export function readValue(reader: Reader): Value {
   return decodeValue(reader.lengthDelimited());
 }
 
+/** Bytes as a Latin-1 string, which needs a fifth of the memory of a short Uint8Array. */
+export type ByteString = string;
+
+export function toByteString({ buffer, byteOffset, length }: Uint8Array): ByteString {
+  return Buffer.from(buffer, byteOffset, length).toString('latin1');
+}
+
+export function fromByteString(text: ByteString): Uint8Array {
+  const { buffer, byteOffset, length } = Buffer.from(text, 'latin1');
+  return new Uint8Array(buffer, byteOffset, length);
+}
+
+export function writeByteString(writer: Writer, field: number, text: ByteString): void {
+  writeBytes(writer, field, fromByteString(text));
+}
+
+export function readByteString(reader: Reader): ByteString {
+  return toByteString(reader.lengthDelimited());
+}
+
 /** Templates of waiting calls, and those from other nodes. */
 export const templates: TemplateCache = new TemplateCache();
 

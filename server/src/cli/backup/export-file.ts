@@ -137,6 +137,12 @@ async function writeTuples(
   const last: string[] = [];
   for (const outboxMessage of undelivered({ groups })) {
     for (const { tuple } of outboxMessage.completed?.claims ?? []) completed.set(tuple, undefined);
+    const { wait } = outboxMessage;
+    if (wait?.kind === 'end' && wait.hasTaken)
+      for (const { tuple, anchor } of jobs.values()) {
+        const isMatch = anchor?.tuple === wait.job.tuple && anchor.revision === wait.job.revision;
+        if (isMatch && partitionOf(tuple) === outboxMessage.to) completed.set(tuple, undefined);
+      }
     const name = names.get(outboxMessage.space);
     for (const tuple of outboxMessage.tuples) {
       const { replaces = 0 } = tuple;

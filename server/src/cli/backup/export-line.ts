@@ -87,17 +87,25 @@ export function tupleLine(space: string, stored: Uint8Array, tuple: LoadedTuple)
 /** Adds the job to the line of its tuple. */
 export function withJob(line: string, job: SnapshotJob): string {
   const { crashes, reasons, failedAtMs, stop, trace } = job;
-  const steps = job.steps.map(({ name, result }) => ({
-    name,
-    result: result && valueToJson(decodeValue(result)),
-  }));
+  const begun = job.steps.filter(({ isOpen }) => isOpen).map(({ name }) => name);
+  const steps = job.steps
+    .filter(({ isOpen }) => !isOpen)
+    .map(({ name, result, tuples }) => ({
+      name,
+      result: result && valueToJson(decodeValue(result)),
+      tuples: tuples?.length ? tuples.map(fieldsOf) : undefined,
+    }));
   return lineOf({
     ...JSON.parse(line),
     crashes: crashes || undefined,
     reasons: reasons.length > 0 ? reasons : undefined,
     failedAt: timeOf(failedAtMs),
     steps: steps.length > 0 ? steps : undefined,
+    begunSteps: begun.length > 0 ? begun : undefined,
     stopReason: stop?.reason,
+    endingCause: stop?.cause,
+    // After an import, the handler begins the wait again.
+    ...(job.wait?.template && { state: undefined, delayEnd: undefined }),
     trace: trace && traceOf(trace),
   });
 }
@@ -165,11 +173,13 @@ export function parseLine(text: string): ExportLine {
       crashes,
       reasons,
       failedAt: timeIn('failedAt'),
-      steps: steps?.map(({ name, result }: Record<string, unknown>) => ({
+      steps: steps?.map(({ name, result, tuples }: Record<string, unknown[][] | undefined>) => ({
         name,
         result: result === undefined ? undefined : valueFromJson(result),
+        tuples: tuples?.map((fields) => fields.map(valueFromJson)),
       })),
-      stopReason,
+      begunSteps: others.begunSteps,
+      ending: stopReason && { cause: others.endingCause ?? 'stopped', reason: stopReason },
     },
     trace,
   };

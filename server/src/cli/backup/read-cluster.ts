@@ -59,7 +59,7 @@ export function undelivered({
   groups,
 }: {
   readonly groups: readonly Pick<GroupRead, 'group' | 'outbox' | 'received'>[];
-}): readonly OutboxMessage[] {
+}): readonly (OutboxMessage & { readonly to: number })[] {
   return groups.flatMap(({ group, outbox }) =>
     outbox
       .filter(
@@ -69,7 +69,7 @@ export function undelivered({
         const claims = outboxMessage.completed?.claims.filter(
           ({ tuple }) => partitionOf(tuple) === to,
         );
-        return { ...outboxMessage, completed: claims && { claims } };
+        return { ...outboxMessage, to, completed: claims && { claims } };
       }),
   );
 }

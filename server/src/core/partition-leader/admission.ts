@@ -8,7 +8,7 @@ import type {
   SessionOperation,
   SettledClaim,
 } from '../../schema/gen/log.ts';
-import { tooMuchJoined } from '../partition/claims.ts';
+import { tooMuchJoined } from '../partition/jobs/settle.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -87,6 +87,7 @@ function addedBytes(change: Change): number {
   let bytes = 0;
   for (const { settlement } of change.claims) {
     if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
+    if (settlement.kind === 'wait') bytes += settlement.template.length * (1 + settlement.partitions.length);
     if (settlement.kind !== 'complete') continue;
     for (const { tuples } of [settlement, ...settlement.outboxMessages])
       for (const tuple of tuples) bytes += tupleOverheadBytes + tuple.bytes.length;

@@ -1,7 +1,10 @@
+import { Fifo } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import type { RouterId, TupleId } from '../../base/ids.ts';
+import { DeadlineHeap } from '../../base/deadline-heap.ts';
+import type { RouterId, SpaceId, TupleId } from '../../base/ids.ts';
 import type { WatchClaim } from '../../schema/gen/coordination.ts';
-import type { CancelCommand } from '../../schema/gen/log.ts';
+import type { Command } from '../../schema/gen/log.ts';
+import { deadlineOf, interruption } from '../partition/jobs/job-life.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
@@ -17,7 +20,7 @@ interface Watch {
 const cancelledMax = 10_000;
 
 /**
- * Tells workers that their claims have ended, or that their jobs are stopped (semantics 5.18). A worker
+ * Tells workers that their claims have ended, or that their jobs are ending (semantics 5.18). A worker
  * asks, and the answer waits until then. After a fail-over the request is sent again, so no end is
  * missed.
  */
@@ -26,8 +29,12 @@ export class ClaimWatches implements RowObserver {
   /** The waiting requests, by claimed tuple, and then by router and call. */
   readonly #watches = new Map<TupleId, Map<string, Watch>>();
   #count = 0;
-  /** Why tuples were cancelled, the oldest first. A watch can arrive after the cancel. */
-  readonly #cancelled = new Map<TupleId, CancelCommand>();
+  /** The keys of `#cancelled`, the oldest first. */
+  readonly #order = new Fifo<TupleId>();
+  /** Why tuples were cancelled. A watch can arrive after the cancel. */
+  readonly #cancelled = new Map<TupleId, { readonly space: SpaceId; readonly reason: string }>();
+  /** The deadlines of watched jobs, by the partition's clock. */
+  readonly #deadlines = new DeadlineHeap<TupleId>();
   /** Watched tuples that have changed in this turn. */
   readonly #changed = new Set<TupleId>();
 
@@ -53,7 +60,9 @@ export class ClaimWatches implements RowObserver {
     const watches = this.#watches.get(tuple) ?? new Map<string, Watch>();
     this.#watches.set(tuple, watches.set(`${from} ${call}`, { from, message }));
     this.#count += 1;
-    this.#context.state.tuples.observers.add(this);
+    const { state } = this.#context;
+    this.#deadlines.set(tuple, deadlineOf(state, state.tuples.rowOf(tuple)));
+    state.tuples.observers.add(this);
   }
 
   changed(row: Row): void {
@@ -65,14 +74,31 @@ export class ClaimWatches implements RowObserver {
     this.changed(row);
   }
 
-  /** Call it when a CANCEL entry was applied. */
-  cancelled(command: CancelCommand, outcome: Outcome): void {
-    if (command.stop !== undefined && this.#watches.has(command.tuple))
-      this.#changed.add(command.tuple);
-    if (command.reason === undefined || !hasCancelled(outcome)) return;
-    this.#cancelled.set(command.tuple, command);
-    const [oldest] = this.#cancelled.keys();
-    if (this.#cancelled.size > cancelledMax && oldest !== undefined) this.#cancelled.delete(oldest);
+  /** Call it when an entry was applied. A stop changes no row, and a removed row has no reason. */
+  applied(command: Command, outcome: Outcome): void {
+    if (command.kind === 'cancel' && hasCancelled(outcome))
+      this.#ended(command.tuple, command.space, command.reason);
+    if (command.kind !== 'change-jobs' || outcome.kind !== 'changed') return;
+    const { change, selection } = command;
+    const reason = change.kind === 'cancel' ? change.reason || 'the tuple was cancelled' : undefined;
+    for (const tuple of outcome.tuples) this.#ended(tuple, selection.space, reason);
+  }
+
+  /** Without a reason, the tuple was not removed during a claim. */
+  #ended(tuple: TupleId, space: SpaceId, reason: string | undefined): void {
+    if (this.#watches.has(tuple)) this.#changed.add(tuple);
+    if (reason === undefined) return;
+    this.#cancelled.set(tuple, { space, reason });
+    this.#order.push(tuple);
+    if (this.#order.size > cancelledMax) this.#cancelled.delete(this.#order.shift() as TupleId);
+  }
+
+  /** Finds the watched jobs that have missed their deadline. */
+  tick(): void {
+    if (this.#count === 0) return;
+    const nowMs = this.#context.ports.timestampMs();
+    for (let late = this.#deadlines.takeDue(nowMs); late; late = this.#deadlines.takeDue(nowMs))
+      this.#changed.add(late);
   }
 
   /** Whether `settle` has work. */
@@ -95,7 +121,11 @@ export class ClaimWatches implements RowObserver {
   verify(): void {
     for (const watches of this.#watches.values())
       for (const { message } of watches.values())
-        assert(!this.#hasNews(message), 'a worker must learn that it must stop');
+        assert(
+          // Only the next tick notices a deadline.
+          !this.#hasNews(message) || this.#deadlines.nextMs <= this.#context.ports.timestampMs(),
+          'a worker must learn that it must stop',
+        );
   }
 
   /** Drops the requests of a router that has disconnected. */
@@ -114,11 +144,9 @@ export class ClaimWatches implements RowObserver {
     return !this.#exists(message) || this.#stopReason(message) !== undefined;
   }
 
-  /** Why the job of an existing claim was stopped. Undefined if its worker has claimed it to end it. */
   #stopReason({ tuple }: WatchClaim): string | undefined {
-    const { tuples, jobs } = this.#context.state;
-    const stop = jobs.get(tuples.rowOf(tuple))?.stop;
-    return stop?.isEnding === false ? stop.reason : undefined;
+    const { state, ports } = this.#context;
+    return interruption(state, state.tuples.rowOf(tuple), ports.timestampMs());
   }
 
   #answer({ from, message }: Watch): void {
@@ -137,7 +165,7 @@ export class ClaimWatches implements RowObserver {
       this.#context.answer(from, call, {
         kind: 'rejected',
         reason: 'TUPLE_CANCELLED',
-        message: cancelled.reason ?? '',
+        message: cancelled.reason,
       });
     else {
       const why = { reason: 'CLAIM_LOST', message: 'the claim has ended' } as const;
@@ -149,7 +177,9 @@ export class ClaimWatches implements RowObserver {
     const watches = this.#watches.get(tuple);
     if (watches?.delete(`${from} ${call}`) !== true) return;
     this.#count -= 1;
-    if (watches.size === 0) this.#watches.delete(tuple);
+    if (watches.size > 0) return;
+    this.#watches.delete(tuple);
+    this.#deadlines.delete(tuple);
     if (this.#count === 0) this.#context.state.tuples.observers.delete(this);
   }
 }

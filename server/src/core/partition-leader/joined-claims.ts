@@ -39,7 +39,7 @@ export class JoinedClaims {
     this.#stepsLeft = stepsMax;
     for (const [partition, claims] of this.#claimsToCheck()) {
       if (partition !== from) ports.sendLeader(partition, { kind: 'claims-query', from, claims });
-      else this.#release(this.#ended(from, claims));
+      else this.ended(this.#answerTo(from, claims));
     }
   }
 
@@ -56,7 +56,7 @@ export class JoinedClaims {
         next = this.#rows.next();
       }
       const row = next.value as Row;
-      const { anchor, claimedAtMs = 0 } = state.jobs.get(row) ?? {};
+      const { anchor, claimedAtMs = 0 } = state.jobs.of(row).claim ?? {};
       if (anchor === undefined || claimedAtMs > beforeMs) continue;
       const claim = { tuple: state.tuples.idOf(row), revision: state.tuples.rows.revision(row) };
       checked.push({ claim, anchor });
@@ -67,12 +67,15 @@ export class JoinedClaims {
   /** Answers only if some have ended. An outdated leader may not know the latest claims (L2). */
   asked({ from, claims }: ClaimsQuery): void {
     this.#context.ports.confirm(() => {
-      const { state, partition, ports } = this.#context;
-      const ended = this.#ended(from, claims);
-      if (ended.length === 0) return;
-      const number = state.outbox.to(from).at(-1)?.number ?? 0;
-      ports.sendLeader(from, { kind: 'claims-ended', from: partition, number, claims: ended });
+      const answer = this.#answerTo(from, claims);
+      if (answer.claims.length > 0) this.#context.ports.sendLeader(from, answer);
     });
+  }
+
+  #answerTo(from: PartitionId, claims: readonly JoinedClaim[]): ClaimsEnded {
+    const { state, partition } = this.#context;
+    const number = state.outbox.to(from).at(-1)?.number ?? 0;
+    return { kind: 'claims-ended', from: partition, number, claims: this.#ended(from, claims) };
   }
 
   /**
@@ -100,8 +103,8 @@ export class JoinedClaims {
   #lastAnchor(claim: ClaimKey, anchor: ClaimKey): ClaimKey | 'open' | 'none' {
     const { state, partition } = this.#context;
     for (let last = anchor; ; ) {
-      if (!state.isClaimed(last)) return 'none';
-      const next = state.jobs.get(state.tuples.rowOf(last.tuple))?.anchor;
+      if (!state.isClaimed(last)) return state.isWaiting(last) ? 'open' : 'none';
+      const next = state.jobs.of(state.tuples.rowOf(last.tuple)).claim?.anchor;
       if (next?.tuple === claim.tuple && next.revision === claim.revision) return 'none';
       if (next === undefined || this.#stepsLeft === 0) return 'open';
       this.#stepsLeft -= 1;
@@ -121,7 +124,7 @@ export class JoinedClaims {
     const bySpace = new Map<SpaceId, SettledClaim[]>();
     for (const claimed of claims) {
       const row = state.tuples.rowOf(claimed.tuple);
-      const anchor = state.isClaimed(claimed) ? state.jobs.get(row)?.anchor : undefined;
+      const anchor = state.isClaimed(claimed) ? state.jobs.of(row).claim?.anchor : undefined;
       if (anchor === undefined) continue;
       const settlement = { kind: 'release', retryMs: 0 } as const;
       const ended = { ...anchor, settlement, joined: { claims: [claimed] } };

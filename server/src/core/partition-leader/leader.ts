@@ -29,7 +29,9 @@ import { OutboxMessages } from './outbox-delivery.ts';
 import type { LeaderOptions, Settle } from './ports.ts';
 import { Reads } from './reads.ts';
 import { Admission, SessionHome } from './sessions.ts';
+import { Sweeps } from './sweeps.ts';
 import { Takes } from './takes.ts';
+import { WaitingJobs } from './waiting-jobs.ts';
 
 /** Current numbers of a leader, for operators. */
 export interface LeaderStats {
@@ -63,6 +65,8 @@ export class Leader implements RowObserver {
   readonly #joined: JoinedClaims;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
+  readonly #sweeps: Sweeps;
+  readonly #waitingJobs: WaitingJobs;
 
   constructor(options: LeaderOptions) {
     const context = new LeaderContext(options);
@@ -79,6 +83,8 @@ export class Leader implements RowObserver {
     this.#joined = new JoinedClaims(context);
     this.#claims = new ClaimWatches(context);
     this.#readers = new ReaderCalls(context);
+    this.#sweeps = new Sweeps(context, this.#outboxMessages);
+    this.#waitingJobs = new WaitingJobs(context);
   }
 
   /** Call it first. From now on, the leader observes the tuples. */
@@ -86,11 +92,13 @@ export class Leader implements RowObserver {
     this.#context.state.tuples.observers.add(this);
     this.#home.load();
     this.#readers.load();
+    this.#waitingJobs.load();
   }
 
   /** Call it last, and then discard this leader. */
   stepDown(): void {
     this.#context.state.tuples.observers.clear();
+    this.#context.state.waits.onAdded = undefined;
   }
 
   /** Handles a message from a router. */
@@ -148,6 +156,7 @@ export class Leader implements RowObserver {
     this.#admission.dropRouter(from);
     this.#claims.dropRouter(from);
     this.#readers.dropRouter(from);
+    this.#sweeps.dropRouter(from);
   }
 
   /**
@@ -162,7 +171,7 @@ export class Leader implements RowObserver {
     // Serve calls that already wait before calls that this entry lets continue.
     this.#settle();
     settle?.(outcome, index);
-    if (command.kind === 'cancel') this.#claims.cancelled(command, outcome);
+    this.#claims.applied(command, outcome);
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
 
@@ -176,10 +185,13 @@ export class Leader implements RowObserver {
     if (state.returns.count > 0) this.#housekeeping.giveBack();
     this.#readers.flush();
     this.#reads.forgetCopies();
+    this.#outboxMessages.flush();
+    this.#sweeps.flush();
     if (!this.hasSlices) return;
     this.#claims.settle();
     this.#reads.settle();
     this.#takes.resume();
+    this.#waitingJobs.resume(limits.searchSliceRows * rowBytes);
     matcher.build();
     allMatcher.build();
     searches.resume(limits.searchSliceRows * rowBytes);
@@ -207,7 +219,7 @@ export class Leader implements RowObserver {
     const { sessions, outbox, jobs } = this.#context.state;
     const { known, home } = sessions.counts;
     const calls = this.#takes.count + this.#reads.count + this.#admission.parkedCount;
-    return known + home + calls + jobs.joined.size + outbox.receivers().length === 0;
+    return known + home + calls + this.#sweeps.count + jobs.joined.size + outbox.receivers().length === 0;
   }
 
   /**
@@ -219,7 +231,7 @@ export class Leader implements RowObserver {
     this.#housekeeping.tick();
     this.#home.tick();
     this.#admission.tick();
-    this.#outboxMessages.tick();
+    this.#claims.tick();
     this.#joined.tick();
     this.#readers.tick();
     this.#context.tick();
@@ -230,6 +242,7 @@ export class Leader implements RowObserver {
   get hasSlices(): boolean {
     const { matcher, allMatcher, searches } = this.#context;
     if (matcher.isBuilding || allMatcher.isBuilding || searches.count > 0) return true;
+    if (this.#sweeps.hasSlices || this.#waitingJobs.hasSlices) return true;
     return this.#reads.hasAwake || this.#takes.hasAwake || this.#claims.hasChanged;
   }
 
@@ -378,6 +391,9 @@ export class Leader implements RowObserver {
         return;
       case 'reader-call':
         this.#readers.ask(from, message);
+        return;
+      case 'sweep':
+        this.#sweeps.receive(from, message);
         return;
       case 'watch-claim':
         this.#claims.watch(from, message);

@@ -14,6 +14,8 @@ export function messageBytes(message: ToLeader): number {
     case 'take':
     case 'read':
       return overheadBytes + templateBytes(message.query.template);
+    case 'sweep':
+      return overheadBytes + templateBytes(message.selection.template);
     default:
       return overheadBytes;
   }
@@ -35,6 +37,7 @@ function changeBytes(change: Change): number {
 function claimBytes({ settlement }: SettledClaim): number {
   let bytes = overheadBytes;
   if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
+  if (settlement.kind === 'wait') bytes += settlement.template.length;
   if (settlement.kind !== 'complete') return bytes;
   for (const tuple of settlement.tuples) bytes += tuple.bytes.length;
   for (const { tuples } of settlement.outboxMessages)

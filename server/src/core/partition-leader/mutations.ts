@@ -13,9 +13,9 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { SettledResult } from '../../schema/gen/results.ts';
 import { earlierOf } from '../partition/apply.ts';
+import { isUnstarted } from '../partition/jobs/debounce.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
-import { isUnstarted } from '../partition/write-if-absent.ts';
 import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
 import { tooMuchToSettle } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -33,8 +33,12 @@ export interface SentChange {
   readonly message: Mutate;
 }
 
+/** How many older versions one write replaces, besides those in flight (semantics 3.35). */
+const versionsMax = 100;
+
 const noChecks = { absence: undefined };
 
+type Write = Extract<Change, { readonly kind: 'write' }>;
 type WriteIfAbsent = Extract<Change, { readonly kind: 'write-if-absent' }>;
 
 /**
@@ -73,7 +77,7 @@ export class Mutations {
     switch (change.kind) {
       case 'write':
         if (change.replaces === undefined) this.#write(sent, change.space, change.tuples);
-        else this.#debounce(sent, change.space, change.tuples, change.replaces);
+        else this.#debounce(sent, change, change.replaces);
         return;
       case 'write-if-absent':
         this.#writeIfAbsent(sent, change);
@@ -193,7 +197,7 @@ export class Mutations {
     const { state } = this.#context;
     const row = state.tuples.rowOf(tuple);
     const errors =
-      row < 0 ? 0 : state.tuples.rows.failures(row) - (state.jobs.get(row)?.crashes ?? 0);
+      row < 0 ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;
     return { ...claim, settlement: { ...settlement, retryMs: retryPauseMs(tuple, errors) } };
   }
 
@@ -213,7 +217,8 @@ export class Mutations {
     const handOvers: HandOver[] = [];
     const left: NewTuple[] = [];
     for (const [at, tuple] of tuples.entries()) {
-      const waiter = this.#takes.receiver(space, tuple);
+      // A new version may have to wait for an older one.
+      const waiter = debounce ? undefined : this.#takes.receiver(space, tuple);
       if (waiter === undefined) {
         left.push(tuple);
         this.#takes.countWrite(tuple.slot, 1);
@@ -250,31 +255,30 @@ export class Mutations {
     }
   }
 
-  /** Like a write-if-absent, but looks for the oldest match that the write can replace (semantics 3.35). */
-  #debounce(
-    sent: SentChange,
-    space: SpaceId,
-    tuples: readonly NewTuple[],
-    template: Template,
-  ): void {
-    const { allMatcher, state } = this.#context;
+  /** Like a write-if-absent, but looks for the older versions that the write replaces (semantics 3.35). */
+  #debounce(sent: SentChange, { space, tuples, delayMsMax }: Write, template: Template): void {
+    const { allMatcher, state, limits } = this.#context;
     const walk = allMatcher.walk(space, template);
-    const row = walk.next((each) => isUnstarted(state, each));
-    if (row === noRow && !walk.isOver) {
-      this.searchFirst(sent, allMatcher, space, template);
-      return;
-    }
-    const found: VersionTarget | undefined =
-      row === noRow
-        ? undefined
-        : {
-            kind: 'version',
-            tuple: state.tuples.idOf(row),
-            revision: state.tuples.rows.revision(row),
-          };
     const changing = tuples.flatMap(({ slot }) => this.#changing(slot));
+    const matches: TupleId[] = [];
+    let found: VersionTarget | undefined;
+    for (let bytes = 0; matches.length < versionsMax && bytes < limits.touchedBytesMax; ) {
+      const row = walk.next();
+      if (row === noRow && walk.isOver) break;
+      if (row === noRow) {
+        this.searchFirst(sent, allMatcher, space, template);
+        return;
+      }
+      const tuple = state.tuples.idOf(row);
+      if (isUnstarted(state, row))
+        found ??= { kind: 'version', tuple, revision: state.tuples.rows.revision(row) };
+      // The entry compares those again that are changing.
+      if (!changing.includes(tuple)) matches.push(tuple);
+      bytes += state.answerBytes(row);
+    }
     const others = { template, since: state.tupleCounter, changing };
-    this.#write(sent, space, tuples, { absence: undefined, debounce: { found, others } });
+    const debounce = { found, others, matches, delayMsMax };
+    this.#write(sent, space, tuples, { absence: undefined, debounce });
   }
 
   /**
@@ -303,11 +307,11 @@ export class Mutations {
   #answerWhenDelivered({ from, message: { call } }: SentChange, result: SettledResult): void {
     // Keep only the data that the answer needs. If another partition has no leader, clients repeat
     // their calls, and the results of each copy can have 3.5 MiB.
-    const { lost, outboxMessages } = result;
+    const { outboxMessages } = result;
     const answer = (): void =>
       this.#context.answer(from, call, {
         kind: 'result',
-        result: { kind: 'settled', lost, outboxMessages: [] },
+        result: { ...result, outboxMessages: [] },
       });
     if (!this.#outboxMessages.whenDelivered(outboxMessages, answer))
       this.#context.answer(from, call, { ...tooManyDeliveries, inDoubt: true });

@@ -1,7 +1,8 @@
-import type { PartitionId } from '../../base/ids.ts';
+import type { PartitionId, TupleId } from '../../base/ids.ts';
 import type { Deliver, Delivered } from '../../schema/gen/coordination.ts';
 import type { OutboxMessage } from '../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../schema/gen/results.ts';
+import { bytesOf } from '../partition/outbox.ts';
 import { batches } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
 import { askAgainMs } from './sessions.ts';
@@ -61,9 +62,10 @@ export class OutboxMessages {
     return canWait;
   }
 
-  /** Resends outbox messages without an answer, including those of an earlier leader. */
-  tick(): void {
-    for (const partition of this.#context.state.outbox.receivers()) this.#send(partition);
+  /** Sends new outbox messages, and resends those without an answer, including those of an earlier leader. */
+  flush(): void {
+    const { outbox } = this.#context.state;
+    if (outbox.bytes > 0) for (const partition of outbox.receivers()) this.#send(partition);
   }
 
   /** D1: writes outbox messages from another partition, then confirms them. */
@@ -74,9 +76,7 @@ export class OutboxMessages {
     const unwritten = outboxMessages.filter(({ number }) => number > writing);
     // Write only one batch, because the sender cannot know the size of the tuples whose claims end
     // here. It resends the rest.
-    const [fresh] = batches(state, unwritten, ({ completed, returned }) =>
-      [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple),
-    );
+    const [fresh] = batches(state, unwritten, (each) => this.#touchedBy(each));
     if (fresh.length === 0) {
       if (writing === received) this.#confirm(from);
       return;
@@ -108,6 +108,14 @@ export class OutboxMessages {
     this.#send(from);
   }
 
+  /** The tuples of this partition that an outbox message changes. */
+  #touchedBy({ completed, returned, wait }: OutboxMessage): readonly TupleId[] {
+    const { tuples, jobs } = this.#context.state;
+    if (wait?.kind === 'matches') return [wait.job.tuple];
+    if (wait?.kind === 'end') return [...jobs.joinedTo(wait.job)].map((row) => tuples.idOf(row));
+    return [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple);
+  }
+
   #confirm(to: PartitionId): void {
     const { state, partition: from, ports } = this.#context;
     ports.sendLeader(to, { kind: 'delivered', from, number: state.outbox.receivedFrom(to) });
@@ -124,7 +132,8 @@ export class OutboxMessages {
     for (const outboxMessage of state.outbox.to(partition)) {
       if (outboxMessage.number <= delivery.written) continue;
       tuples += outboxMessage.tuples.length + (outboxMessage.completed?.claims.length ?? 0);
-      for (const tuple of outboxMessage.tuples) bytes += tuple.bytes.length;
+      if (outboxMessage.wait !== undefined) tuples += 1;
+      bytes += bytesOf(outboxMessage);
       const isFull = tuples > limits.batchTuplesMax || bytes > limits.batchBytesMax;
       if (isFull && outboxMessages.length > 0) break;
       outboxMessages.push(outboxMessage);

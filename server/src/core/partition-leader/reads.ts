@@ -3,7 +3,7 @@ import type { CallId, RouterId, TupleId } from '../../base/ids.ts';
 import { answerTupleBytesMax } from '../../base/limits.ts';
 import type { Answer, Count, Query, Read } from '../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
-import { contentBytes } from '../partition/jobs.ts';
+import { contentBytes } from '../partition/jobs/described.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
 import { tooManyWaiters } from './admission.ts';

@@ -115,5 +115,5 @@ export class Budgets {
 }
 
 function isStep({ settlement }: SettledClaim): boolean {
-  return settlement.kind === 'step';
+  return 'name' in settlement;
 }

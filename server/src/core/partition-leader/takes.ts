@@ -32,7 +32,7 @@ import type {
 } from '../../schema/gen/coordination.ts';
 import type { Command, NewTuple } from '../../schema/gen/log.ts';
 import { earlierOf } from '../partition/apply.ts';
-import { tooMuchJoined } from '../partition/claims.ts';
+import { tooMuchJoined } from '../partition/jobs/settle.ts';
 import type { OperationOutcome } from '../partition/outcome.ts';
 import { noRow } from '../partition/tuples/rows.ts';
 import { rejectionOfTake, tooManyWaiters } from './admission.ts';
@@ -245,7 +245,8 @@ export class Takes {
       state.tuples.rows.space(row),
       bytes,
       this.#offsets.scan(bytes),
-      (each) => each.query.min <= 1 || this.#hasEnough(each),
+      (each) =>
+        !this.#finder.isReserved(row, each.query) && (each.query.min <= 1 || this.#hasEnough(each)),
     );
     if (waiter === undefined) return false;
     if (waiter.query.max === 1) {
@@ -435,7 +436,12 @@ export class Takes {
         this.#enter(waiter, 'paused');
         waiter.heldUntilMs = this.#context.nowMs + laterStagesMs;
         this.#held.add(waiter);
-      } else this.#give(waiter, later ?? this.#fair.choose(query, template, tuples));
+        return;
+      }
+      const chosen = later ?? this.#fair.choose(query, template, tuples);
+      const { tuples: store } = this.#context.state;
+      const isAllowed = !chosen.some((id) => this.#finder.isReserved(store.rowOf(id), query));
+      this.#give(waiter, isAllowed ? chosen : tuples);
       return;
     }
     this.#enter(waiter, 'waiting');
@@ -459,6 +465,7 @@ export class Takes {
       template,
       states,
       max: manyMax,
+      filter: (row) => !this.#finder.isReserved(row, query),
     });
     waiter.search = search;
     this.#context.searches.add(router, search, () => {

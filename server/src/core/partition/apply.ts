@@ -9,11 +9,13 @@ import { assert, present } from '../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type SpaceId } from '../../base/ids.ts';
 import type {
   CancelCommand,
+  ChangeJobsCommand,
   ClaimOptions,
   DropSpaceCommand,
   EndCommand,
   ExpireCommand,
   HandCommand,
+  JobSelection,
   Operation,
   ReceiptCommand,
   RenewCommand,
@@ -25,35 +27,34 @@ import type {
 } from '../../schema/gen/log.ts';
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
-import {
-  claim,
-  claimReceived,
-  claimTimedOut,
-  forgetTake,
-  loseClaims,
-  settle,
-  stepsRejection,
-  tooMuchJoined,
-  unclaim,
-} from './claims.ts';
 import { writeCopy } from './copies.ts';
-import { noClaim } from './jobs.ts';
+import { writeVersion } from './jobs/debounce.ts';
+import { finite, handedTuple } from './jobs/described.ts';
+import {
+  admitPreferred,
+  admitsTake,
+  cancelJob,
+  canRevive,
+  claimJob,
+  confirmTake,
+  endOf,
+  forgetTake,
+  handTuple,
+  loseClaims,
+  returnTuples,
+  reviveJob,
+  stopJob,
+  timeIsUp,
+  unclaim,
+  writeTuple,
+} from './jobs/job-life.ts';
+import { settle, stepsRejection, tooMuchJoined } from './jobs/settle.ts';
 import type { OperationOutcome, Outcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
 import { newContents } from './replace.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions.ts';
-import { failStopped, stopJob } from './stops.ts';
-import {
-  admitPreferred,
-  becomeReady,
-  endOf,
-  finite,
-  removeTuple,
-  returnTuples,
-  writeTuple,
-} from './tuple-lifecycle.ts';
-import { noRow, type Row } from './tuples/rows.ts';
-import { debouncedRow, isPresent } from './write-if-absent.ts';
+import { noRow, type Row, stateNumbers } from './tuples/rows.ts';
+import { newMatches } from './write-if-absent.ts';
 
 const noRows: readonly Row[] = [];
 
@@ -64,23 +65,19 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   if (early !== undefined) return early;
   if (state.dropped.has(space)) return { kind: 'miss' };
   if (command.absence !== undefined) {
-    const isFound = isPresent(state, space, command.absence);
-    if (isFound === undefined) return { kind: 'miss' };
-    if (isFound) return finish(state, command, { kind: 'unchanged', rejection: undefined });
-  }
-  const replaced = command.debounce ? debouncedRow(state, space, command.debounce) : noRow;
-  if (replaced === undefined) return { kind: 'miss' };
-  if (replaced !== noRow) {
-    state.eventLog.add('cancelled', state, replaced);
-    state.finished.add(replaced, 'cancelled', 'a newer tuple has replaced it');
-    removeTuple(state, replaced);
+    const found = newMatches(state, space, command.absence, 1);
+    if (found === undefined) return { kind: 'miss' };
+    if (found.length > 0) return finish(state, command, { kind: 'unchanged', rejection: undefined });
   }
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
-    const { original } = tuple;
-    tuples.push(
-      original ? writeCopy(state, space, tuple, original) : writeTuple(state, space, tuple),
-    );
+    let written: WrittenTuple | undefined;
+    if (command.debounce) written = writeVersion(state, space, tuple, command.debounce);
+    else if (tuple.original) written = writeCopy(state, space, tuple, tuple.original);
+    else written = writeTuple(state, space, tuple);
+    // A write that replaces others has only one tuple, so nothing has changed.
+    if (written === undefined) return { kind: 'miss' };
+    tuples.push(written);
   }
   const outcome = finish(state, command, { kind: 'written', tuples });
   if (command.handOvers.length === 0) return outcome;
@@ -109,7 +106,7 @@ export function applyHand(state: PartitionState, command: HandCommand): Outcome 
   }
   if (state.level >= featureLevels.boundedEntries && tooMuchJoined(state, command.claim))
     return { kind: 'miss' };
-  if (failStopped(state, rows, command.claim)) return { kind: 'miss' };
+  if (!admitsTake(state, rows, command.claim)) return { kind: 'miss' };
   const result = handOver(state, operation, rows, command.claim);
   return { kind: 'result', result };
 }
@@ -125,11 +122,7 @@ export function applyReceipt(state: PartitionState, command: ReceiptCommand): Ou
     if (row === noRow) continue;
     const bytes = handedBytes(tuples.rows.size(row));
     if (!sessions.receive(command.session, sequence, row, bytes)) continue;
-    if (tuples.rows.isClaimed(row)) claimReceived(state, row);
-    else {
-      state.finished.add(row, 'taken');
-      removeTuple(state, row);
-    }
+    confirmTake(state, row);
   }
   for (const sequence of command.returned)
     returnUnreceived(state, [sessions.recall(command.session, sequence)]);
@@ -157,7 +150,7 @@ export function applyReplace(state: PartitionState, command: ReplaceCommand): Ou
   if (isClaimed) {
     // Count the tuple as received, so that the session's size does not depend on the new content.
     forgetTake(state, row);
-    claimReceived(state, row);
+    confirmTake(state, row);
   }
   const leaseEndMs =
     leaseMs === undefined ? tuples.rows.leaseEndMs(row) : endOf(timestampMs, leaseMs);
@@ -182,17 +175,38 @@ export function applyCancel(state: PartitionState, command: CancelCommand): Outc
     return finish(state, command, { kind: 'cancelled', found: exists });
   }
   const found =
-    exists &&
-    (!rows.isHeld(row) ||
-      (rows.isClaimed(row) && command.reason !== undefined && !state.jobs.joined.has(row)));
-  if (found) {
-    forgetTake(state, row);
-    state.eventLog.add('cancelled', state, row);
-    if (command.isCopy === true) state.finished.skip(row);
-    else state.finished.add(row, 'cancelled', command.reason);
-    removeTuple(state, row);
-  }
+    exists && canCancel(state, row) && (command.reason !== undefined || !rows.isClaimed(row));
+  if (found && command.isCopy) state.finished.skip(row);
+  if (found) cancelJob(state, row, command.isCopy ? undefined : (command.reason ?? ''));
   return finish(state, command, { kind: 'cancelled', found });
+}
+
+function canCancel({ tuples, jobs }: PartitionState, row: Row): boolean {
+  return tuples.rows.state(row) !== 'handed' && !jobs.joined.has(row);
+}
+
+/** Whether a tuple exists, and has the space and one of the states of a selection. */
+export function isSelectable(state: PartitionState, row: Row, selection: JobSelection): boolean {
+  const { rows } = state.tuples;
+  if (row === noRow || rows.space(row) !== selection.space) return false;
+  const hasState = (selection.states & (1 << stateNumbers[rows.state(row)])) !== 0;
+  return hasState && (rows.isHeld(row) || rows.leaseEndMs(row) > state.timestampMs);
+}
+
+/** B1: cancels, stops or retries jobs. Each is compared again, because it can have changed meanwhile. */
+export function applyChangeJobs(state: PartitionState, command: ChangeJobsCommand): Outcome {
+  const { selection, change } = command;
+  const tuples = command.tuples.filter((id) => {
+    const row = state.tuples.rowOf(id);
+    if (!isSelectable(state, row, selection) || !state.tuples.matches(row, selection.template))
+      return false;
+    if (change.kind === 'stop') stopJob(state, row, change.reason);
+    else if (change.kind === 'retry' && canRevive(state, row)) reviveJob(state, row, change.retryMs);
+    else if (change.kind === 'cancel' && canCancel(state, row)) cancelJob(state, row, change.reason);
+    else return false;
+    return true;
+  });
+  return { kind: 'changed', tuples };
 }
 
 /** Renews the lease of a tuple in any state. An expired lease cannot be renewed. */
@@ -245,13 +259,7 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
         rows.state(row) === 'queued'
       )
         state.takeLimits.changed(row, 'queued', 'queued');
-    } else if (rows.isClaimed(row)) claimTimedOut(state, row);
-    else if (rows.leaseEndMs(row) > state.timestampMs) becomeReady(state, row);
-    else {
-      state.eventLog.add('expired', state, row);
-      state.finished.add(row, 'expired');
-      removeTuple(state, row);
-    }
+    } else timeIsUp(state, row);
   }
   return { kind: 'done' };
 }
@@ -267,6 +275,7 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
   const { tuples, limits } = state;
   state.dropped.add(command.space);
   state.readers.drop(command.space);
+  state.waits.drop(command.space);
   state.finished.drop(command.space);
   let bytes = 0;
   const batch: Row[] = [];
@@ -278,11 +287,7 @@ export function applyDropSpace(state: PartitionState, command: DropSpaceCommand)
     batch.push(row);
     if (batch.length === limits.batchTuplesMax) break;
   }
-  for (const row of batch) {
-    forgetTake(state, row);
-    state.eventLog.add('cancelled', state, row);
-    removeTuple(state, row);
-  }
+  for (const row of batch) cancelJob(state, row, undefined);
   // No stream reads the events of the space any more, and snapshots must not keep its data.
   if (
     state.level >= featureLevels.blankDroppedEvents &&
@@ -306,49 +311,6 @@ function* droppedRows(state: PartitionState, space: SpaceId): Generator<Row> {
   for (let row = list.oldest; row !== noRow; row = rows.next(row)) {
     if (!rows.isReady(row) && rows.state(row) !== 'handed') yield row;
   }
-}
-
-/**
- * A tuple for the client that takes it. If it has failed, the client learns why, and which steps are
- * finished.
- */
-function handedTuple(state: PartitionState, row: Row): StoredTuple {
-  const { rows } = state.tuples;
-  const job = state.jobs.get(row);
-  // Only a tuple that has returned can have steps.
-  const hasSteps = rows.deliveries(row) > 0 && (job?.steps.length ?? 0) > 0;
-  const isJob = hasSteps || rows.failures(row) > 0 || job?.stop !== undefined;
-  if (isJob) return described(state, row);
-  const tuple = state.tuples.stored(row);
-  return job?.trace === undefined ? tuple : { ...tuple, trace: job.trace };
-}
-
-/** A tuple with its claim, delay, failures, steps and trace. */
-export function described({ tuples, jobs }: PartitionState, row: Row): StoredTuple {
-  const tuple = tuples.stored(row);
-  const job = jobs.get(row);
-  const dueMs = tuples.rows.isReady(row) ? undefined : finite(tuples.rows.dueMs(row));
-  if (job === undefined && dueMs === undefined) return tuple;
-  const { session, claimedAtMs, crashes, reasons, steps, stop, trace, schedule } = job ?? noClaim;
-  const traced = trace === undefined ? tuple : { ...tuple, trace };
-  // A trace or old attempts alone must not make the tuple look like a job.
-  const isPlain =
-    claimedAtMs + reasons.length + steps.length === 0 && (schedule ?? stop) === undefined;
-  const isKept = trace !== undefined || (job?.attempts.length ?? 0) > 0;
-  if (isKept && isPlain && dueMs === undefined) return traced;
-  return {
-    ...traced,
-    job: {
-      session: session === 0 ? undefined : session,
-      claimedAtMs: claimedAtMs === 0 ? undefined : claimedAtMs,
-      dueMs,
-      reasons,
-      crashes: crashes === 0 ? undefined : crashes,
-      steps,
-      ...(stop && { stopReason: stop.reason }),
-      ...(job?.failedAtMs !== undefined && { failedAtMs: job.failedAtMs }),
-    },
-  };
 }
 
 /** Adds the content of a large tuple that was changed, if the tuple still has this revision. */
@@ -460,10 +422,8 @@ function handOver(
   let bytes = 0;
   const handed: StoredTuple[] = [];
   for (const row of rows) {
-    if (options === undefined) {
-      tuples.setState(row, 'handed');
-      state.eventLog.add('taken', state, row);
-    } else claim(state, row, operation, options);
+    if (options === undefined) handTuple(state, row);
+    else claimJob(state, row, operation, options);
     bytes += handedBytes(tuples.rows.size(row));
     handed.push(handedTuple(state, row));
   }

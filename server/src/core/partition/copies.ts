@@ -5,10 +5,13 @@
 import type { SpaceId } from '../../base/ids.ts';
 import type { NewTuple, Original } from '../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../schema/gen/results.ts';
-import { noClaim } from './jobs.ts';
+import { featureLevels } from '../../schema/levels.ts';
+import { finite } from './jobs/described.ts';
+import { type Job, noJob } from './jobs/job.ts';
+import { becomeReady, endWait, makeDead, writeTuple } from './jobs/job-life.ts';
+import { withoutOldSteps } from './jobs/old-steps.ts';
 import type { PartitionState } from './partition-state.ts';
 import { staysInPlace } from './replace.ts';
-import { becomeReady, finite, writeTuple } from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
 const never = Number.POSITIVE_INFINITY;
@@ -21,7 +24,7 @@ export function writeCopy(
   original: Original,
 ): WrittenTuple {
   const { tuples, jobs, timestampMs, appliedIndex: revision } = state;
-  const { leaseEndMs = never, deliveries, failures, crashes, reasons, failedAtMs } = original;
+  const { leaseEndMs = never, deliveries, failures } = original;
   // For a tuple that waits for a take limit, the time is not its own: it says when the limit has room.
   const hasOwnDelay = !original.isQueued || tuple.group !== undefined;
   const delayMs = hasOwnDelay ? Math.max(0, (original.dueMs ?? 0) - timestampMs) : 0;
@@ -29,24 +32,40 @@ export function writeCopy(
   if (row === noRow) {
     const leaseMs = leaseEndMs === never ? undefined : leaseEndMs - timestampMs;
     const timed = { ...tuple, leaseMs, delayMs: delayMs || undefined };
-    row = tuples.rowOf(writeTuple(state, space, timed).id);
+    row = tuples.rowOf(writeTuple(state, space, timed, original.writtenAtMs).id);
   } else {
+    endWait(state, row);
     const old = tuples.kept(row);
     tuples.replace(row, { revision, bytes: tuple.bytes, leaseEndMs });
     tuples.rows.setReturns(row, deliveries, failures);
     state.eventLog.add('replaced', state, row, old);
   }
-  // Copy the results, because the memory of the entry is reused.
-  const steps = original.steps.map((step) => ({ ...step, result: step.result?.slice() }));
-  const stop = original.stop === undefined ? undefined : { reason: original.stop, isEnding: false };
-  const { trace } = jobs.get(row) ?? noClaim;
-  jobs.set(row, { ...noClaim, crashes, reasons, failedAtMs, steps, stop, trace });
-  if (original.isDead) makeDead(state, row);
-  else {
+  const job = { ...jobOf(original), origin: jobs.of(row).origin, newer: jobs.of(row).newer };
+  jobs.set(row, state.level < featureLevels.jobLife ? job : withoutOldSteps(job));
+  if (original.isDead) {
+    if (tuples.rows.state(row) !== 'dead') makeDead(state, row);
+  } else {
     makeAlive(state, row, delayMs === 0 ? never : timestampMs + delayMs);
     if (!original.isQueued && deliveries > 0) makeFirst(state, row);
   }
   return { id: tuples.idOf(row), revision, leaseEndMs: finite(leaseEndMs) };
+}
+
+function jobOf({ crashes, reasons, failedAtMs, steps, stop, cause }: Original): Job {
+  return {
+    ...noJob,
+    // Otherwise the original would be dead.
+    rules: cause === 'failed' ? { ...noJob.rules, canEnd: true } : noJob.rules,
+    failures: { crashes, reasons, lastMs: failedAtMs, batchMax: undefined },
+    // Copy the bytes, because the memory of the entry is reused.
+    steps: steps.map(({ result, tuples, ...step }) => ({
+      ...step,
+      result: result?.slice(),
+      ...(tuples && { tuples: tuples.map((tuple) => tuple.slice()) }),
+    })),
+    ending:
+      stop === undefined ? undefined : { cause: cause ?? 'stopped', reason: stop, hasBegun: false },
+  };
 }
 
 /** The row of the copy that a tuple can replace, or `noRow`. */
@@ -55,15 +74,6 @@ function earlierCopy(state: PartitionState, space: SpaceId, tuple: NewTuple): Ro
   const row = tuple.replaces === undefined ? noRow : state.tuples.rowOf(tuple.replaces);
   if (row === noRow || rows.space(row) !== space || rows.isHeld(row)) return noRow;
   return staysInPlace(state, row, tuple) ? row : noRow;
-}
-
-function makeDead(state: PartitionState, row: Row): void {
-  const { tuples, groups } = state;
-  if (tuples.rows.state(row) === 'dead') return;
-  const next = tuples.rows.group(row) > 0 ? groups.leave(row) : noRow;
-  tuples.setState(row, 'dead');
-  state.eventLog.add('dead', state, row);
-  if (next !== noRow) becomeReady(state, next);
 }
 
 /** A job that has begun stays first in its ordered group, even if an older one was revived (semantics 7.6). */

@@ -1,9 +1,8 @@
 /** Removes tuples whose files are damaged on all replicas, without reading them (semantics 4.31). */
 import type { Sequence, TupleId } from '../../base/ids.ts';
-import { claimReceived, forgetTake } from './claims.ts';
+import { cancelJob, confirmTake, forgetTake } from './jobs/job-life.ts';
 import type { PartitionState } from './partition-state.ts';
 import { handedBytes } from './sessions.ts';
-import { removeTuple } from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import { placeholderOf } from './tuples/stub.ts';
 
@@ -20,16 +19,14 @@ export function removeLost(state: PartitionState, ids: readonly TupleId[]): void
       tuples.setState(row, 'ready', timestampMs);
     } else if (rows.isClaimed(row)) {
       forgetTake(state, row);
-      claimReceived(state, row);
+      confirmTake(state, row);
     }
     state.lostTuples += 1;
     const bytes = placeholderOf(tuples.stub(row));
     tuples.replace(row, { revision: rows.revision(row), bytes, leaseEndMs: timestampMs });
     // Its worker has the contents, and can still complete the job. If it does not, the tuple expires.
     if (rows.isClaimed(row)) continue;
-    state.eventLog.add('cancelled', state, row);
-    state.finished.add(row, 'cancelled', 'its file was damaged, and no replica had a copy');
-    removeTuple(state, row);
+    cancelJob(state, row, 'its file was damaged, and no replica had a copy');
   }
 }
 

@@ -121,9 +121,12 @@ function placesOf(numbers: NumberMap<number>): OutboxMessagePlace[] {
   }));
 }
 
-function bytesOf({ tuples, completed, returned }: OutboxMessage): number {
+/** Approximate size of an outbox message, in bytes. */
+export function bytesOf({ tuples, completed, returned, wait }: OutboxMessage): number {
   const claims = (completed?.claims.length ?? 0) + (returned?.claims.length ?? 0);
-  let bytes = claims * tupleBytes;
+  let bytes = (claims + (wait === undefined ? 0 : 1)) * tupleBytes;
+  if (wait?.kind === 'request') bytes += wait.template.length;
+  for (const match of wait?.kind === 'matches' ? wait.tuples : []) bytes += match.length;
   for (const tuple of tuples) bytes += tupleBytes + tuple.bytes.length + (tuple.trace?.length ?? 0);
   return bytes;
 }

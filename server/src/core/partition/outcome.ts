@@ -1,7 +1,7 @@
 /**
  * The outcome of an applied entry, the same on every replica. The leader answers callers with it.
  */
-import type { SessionId } from '../../base/ids.ts';
+import type { SessionId, TupleId } from '../../base/ids.ts';
 import type { Rejection, Result } from '../../schema/gen/results.ts';
 
 /** The outcome of an operation: its result, new or stored, or why it was rejected. */
@@ -25,6 +25,8 @@ export type Outcome =
    */
   | { readonly kind: 'miss' }
   | { readonly kind: 'received' }
+  /** The jobs that were cancelled, stopped or retried. */
+  | { readonly kind: 'changed'; readonly tuples: readonly TupleId[] }
   | { readonly kind: 'session-opened'; readonly session: SessionId; readonly leaseMs: number }
   /**
    * TOUCH: whether the session is open at its home. KNOW: whether the partition now knows the

@@ -12,6 +12,7 @@ import type { StoredTuple } from '../../schema/gen/results.ts';
 import { featureLevels, levels } from '../../schema/levels.ts';
 import {
   applyCancel,
+  applyChangeJobs,
   applyDropSpace,
   applyEnd,
   applyExpire,
@@ -22,16 +23,20 @@ import {
   applySettle,
   applyUnchanged,
   applyWrite,
-  described,
   nextSession,
 } from './apply.ts';
-import { deliver } from './claims.ts';
 import { DroppedIds } from './dropped-space-ids.ts';
 import { EventLog } from './events/event-log.ts';
 import { NamedReaders } from './events/named-readers.ts';
 import { PartitionFiles, type ReadRecord } from './file-references.ts';
 import { FinishedJobs } from './job-history/finished-jobs.ts';
-import { detailBytes, Jobs, noClaim } from './jobs.ts';
+import { described, detailBytes } from './jobs/described.ts';
+import { admitQueued, giveBack } from './jobs/job-life.ts';
+import { JobTable } from './jobs/job-table.ts';
+import { withoutOldSteps } from './jobs/old-steps.ts';
+import { deliver } from './jobs/settle.ts';
+import { WaitTable } from './jobs/wait-table.ts';
+import { sendMatches } from './jobs/waits.ts';
 import { removeLost } from './lost-tuples.ts';
 import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
@@ -44,7 +49,6 @@ import { setClock } from './set-clock.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
 import { stateHashOf } from './snapshot/state-hash.ts';
 import { TakeLimits } from './take-limits.ts';
-import { admitQueued, giveBack } from './tuple-lifecycle.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import { TupleStore, type TupleUse } from './tuples/tuple-store.ts';
 
@@ -92,7 +96,8 @@ export class PartitionState {
   /** The histories of spaces (semantics §13). */
   readonly finished: FinishedJobs = new FinishedJobs(this);
   readonly returns: Returns;
-  readonly jobs: Jobs;
+  readonly jobs: JobTable;
+  readonly waits: WaitTable = new WaitTable();
   readonly groups: OrderedGroups;
   readonly takeLimits: TakeLimits = new TakeLimits(this);
   /** Tuples for other partitions. */
@@ -131,7 +136,7 @@ export class PartitionState {
     this.eventLog = new EventLog(this.limits);
     this.returns = new Returns(this.limits);
     this.groups = new OrderedGroups(this.tuples);
-    this.jobs = new Jobs(this.tuples.rows);
+    this.jobs = new JobTable(this.tuples.rows);
     this.tuples.limited = (row, from, to) => this.takeLimits.changed(row, from, to);
   }
 
@@ -156,6 +161,8 @@ export class PartitionState {
       this.takeLimits.endPostponing();
       this.jobs.forgetAttempts((space) => !this.finished.spaces.has(space));
     }
+    if (entry.level >= featureLevels.jobLife && this.level < featureLevels.jobLife)
+      for (const row of this.jobs.rows()) this.jobs.set(row, withoutOldSteps(this.jobs.of(row)));
     this.level = entry.level;
     this.finished.beginEntry();
     const outcome = applyCommand(this, entry.command);
@@ -181,8 +188,9 @@ export class PartitionState {
 
   /** Maximum size of a row's tuple in an answer, in bytes. */
   answerBytes(row: Row): number {
-    const job = this.jobs.get(row) ?? noClaim;
-    const details = detailBytes(job, job.stop?.reason, job.trace);
+    const { failures, steps, wait, ending, origin } = this.jobs.of(row);
+    const { reasons } = failures;
+    const details = detailBytes({ reasons, steps, wait, stopReason: ending?.reason }, origin.trace);
     return answerEnvelopeBytes + this.tuples.rows.size(row) + details;
   }
 
@@ -216,7 +224,7 @@ export class PartitionState {
 
   /** Approximate memory that counts towards the budget of a space, in bytes (semantics 10.13). */
   heldFor(space: SpaceId): number {
-    return this.sessions.heldFor(space) + this.jobs.heldFor(space);
+    return this.sessions.heldFor(space) + this.jobs.heldFor(space) + this.waits.heldFor(space);
   }
 
   /**
@@ -240,6 +248,12 @@ export class PartitionState {
     const { rows } = this.tuples;
     const row = this.tuples.rowOf(tuple);
     return row !== noRow && rows.isClaimed(row) && rows.revision(row) === revision;
+  }
+
+  /** Whether a job still waits in the wait that gave it this revision. */
+  isWaiting({ tuple, revision }: ClaimKey): boolean {
+    const row = this.tuples.rowOf(tuple);
+    return this.jobs.of(row).wait !== undefined && this.tuples.rows.revision(row) === revision;
   }
 
   /** Memory used, in bytes. `tuples` includes their columns and index. */
@@ -284,7 +298,7 @@ export class PartitionState {
     const { known, home, ended } = sessions.counts;
     const items = (known + home + ended + takeLimits.count) * snapshotItemBytes;
     const parts = requests.bytes + jobs.bytes + outbox.bytes + readers.bytes + this.finished.bytes;
-    return snapshotHeadBytes + parts + items;
+    return snapshotHeadBytes + parts + this.waits.bytes + items;
   }
 
   /**
@@ -309,7 +323,7 @@ export class PartitionState {
     const { jobs, groups, outbox, takeLimits } = this;
     tuples.verify();
     for (const space of tuples.spaces()) if (!dropped.has(space)) tuples.tags.verify(space);
-    jobs.verify((row) => tuples.rows.isClaimed(row));
+    jobs.verify();
     groups.verify();
     takeLimits.verify();
     outbox.verify();
@@ -326,7 +340,7 @@ export class PartitionState {
           assert(tuples.rows.isHeld(row), 'the rows of an operation must be handed over');
           assert(!handed.has(row), 'a row must belong to only one operation');
           if (!tuples.rows.isClaimed(row)) handed.add(row);
-          else assert(jobs.get(row)?.sequence === sequence, 'a claim must refer to its take');
+          else assert(jobs.of(row).claim?.sequence === sequence, 'a claim must refer to its take');
         }
       }
     }
@@ -354,6 +368,10 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return applyReplace(state, command);
     case 'cancel':
       return applyCancel(state, command);
+    case 'change-jobs':
+      return applyChangeJobs(state, command);
+    case 'match': // A2
+      return { kind: sendMatches(state, command) ? 'done' : 'miss' };
     case 'renew':
       return applyRenew(state, command);
     case 'unchanged':

@@ -12,6 +12,7 @@ import type {
   RequestRejection,
 } from '../../schema/gen/log.ts';
 import { incremented } from './increment.ts';
+import { roomBytes } from './jobs/steps.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
@@ -23,6 +24,11 @@ export const revisionChanged: RequestRejection = {
 
 /** The worker has lost its claim. */
 const claimEnded: RequestRejection = { reason: 'CLAIM_LOST', message: 'the claim has ended' };
+
+const tooLarge: RequestRejection = {
+  reason: 'TUPLE_TOO_LARGE',
+  message: 'with the tuples that its waits have taken, the job would have more than 3 MiB',
+};
 
 /** The new contents, and the new lease unless the tuple keeps its old one. */
 interface NewContents {
@@ -41,6 +47,7 @@ export function newContents(
 ): NewContents | RequestRejection | undefined {
   const contents = contentsOf(state, row, change);
   if (contents === undefined || 'reason' in contents) return contents;
+  if (outgrows(state, row, contents)) return tooLarge;
   if (!changesLimit(state, row, contents)) return contents;
   const message = 'the new tuple belongs to another take limit than the old one';
   return { reason: 'GROUP_CHANGES', message };
@@ -48,7 +55,14 @@ export function newContents(
 
 /** Whether a result can take the place of a claimed tuple. Otherwise it is a new tuple. */
 export function staysInPlace(state: PartitionState, row: Row, result: NewTuple): boolean {
-  return moved(state, row, result) === undefined && !changesLimit(state, row, result);
+  if (moved(state, row, result) !== undefined || outgrows(state, row, result)) return false;
+  return !changesLimit(state, row, result);
+}
+
+/** Whether a job would no longer fit into an answer. */
+function outgrows({ jobs }: PartitionState, row: Row, { bytes }: NewContents): boolean {
+  const { steps } = jobs.of(row);
+  return steps.some(({ tuples }) => tuples?.length) && roomBytes(bytes.length, steps) < 0;
 }
 
 function changesLimit(

@@ -1,8 +1,8 @@
 /** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.33). */
 import type { TimestampMs } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
+import { endOf } from './jobs/job-life.ts';
 import type { PartitionState } from './partition-state.ts';
-import { endOf } from './tuple-lifecycle.ts';
 import type { Row } from './tuples/rows.ts';
 
 /** Sets the clock forward or back to `nowMs`. Reads all rows, but is rarely needed. */
@@ -23,6 +23,11 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
   );
   // Only `isOlder` rows keep their times. Without them, all times move alike and keep their order.
   if (undoesOutage) tuples.deadlines.reorder();
+  for (const row of state.jobs.rows()) {
+    const job = state.jobs.of(row);
+    const newer = job.newer && { ...job.newer, dueMs: moved(job.newer.dueMs) as TimestampMs };
+    if (newer !== undefined) state.jobs.set(row, { ...job, newer });
+  }
   state.takeLimits.moveTimes(moved);
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);
@@ -32,6 +37,6 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
 }
 
 function hasFirstDelay({ tuples: { rows }, jobs }: PartitionState, row: Row): boolean {
-  const isNew = rows.deliveries(row) === 0 && jobs.get(row)?.stop === undefined;
+  const isNew = rows.deliveries(row) === 0 && jobs.of(row).ending === undefined;
   return isNew && rows.state(row) === 'delayed';
 }

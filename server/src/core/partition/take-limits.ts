@@ -306,11 +306,19 @@ export class TakeLimits {
     return row !== noRow && tuples.rows.state(row) === 'queued';
   }
 
+  /** Forgets the take of a tuple at this time, because its worker has not begun the work. */
+  refund(row: Row, takenAtMs: number): void {
+    const group = this.#groups.get(this.#state.tuples.rows.limitGroup(row));
+    if (group === undefined) return;
+    const endMs = endOfTake(group.limit, takenAtMs);
+    group.takes = group.takes
+      .map((each) => (each.endMs === endMs ? { endMs, count: each.count - 1 } : each))
+      .filter(({ count }) => count > 0);
+  }
+
   #countTake(group: LimitGroup): void {
-    const { max, perMs } = group.limit;
-    if (max === Number.POSITIVE_INFINITY) return;
-    const stepMs = max > exactTakesMax ? Math.ceil(perMs / exactTakesMax) : 1;
-    const endMs = Math.ceil((this.#state.timestampMs + perMs) / stepMs) * stepMs;
+    if (group.limit.max === Number.POSITIVE_INFINITY) return;
+    const endMs = endOfTake(group.limit, this.#state.timestampMs);
     const others = this.#counting(group);
     const count = 1 + (others.find((each) => each.endMs === endMs)?.count ?? 0);
     group.takes = [...others.filter((each) => each.endMs !== endMs), { endMs, count }];
@@ -436,6 +444,12 @@ export class TakeLimits {
 
 function newGroup(limit: Limit): LimitGroup {
   return { limit, ready: 0, held: 0, waiting: undefined, takes: [] };
+}
+
+/** When a take stops counting. */
+function endOfTake({ max, perMs }: Limit, takenAtMs: number): number {
+  const stepMs = max > exactTakesMax ? Math.ceil(perMs / exactTakesMax) : 1;
+  return Math.ceil((takenAtMs + perMs) / stepMs) * stepMs;
 }
 
 function endOfTakes({ takes }: LimitGroup): number {

@@ -11,7 +11,7 @@ import {
   type Template,
 } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
-import type { Absence, Debounce } from '../../schema/gen/log.ts';
+import type { Absence } from '../../schema/gen/log.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import { isComplete } from './tuples/stub.ts';
@@ -34,52 +34,17 @@ const smallBytesMax = 64;
 const offsets = new FieldOffsets();
 
 /**
- * Whether a tuple matches that the leader has not compared, in any state (semantics 3.17): it was
- * written since then, or an entry between may have changed it. Undefined if too much would have to be
- * compared: then the leader must search again.
+ * Up to `max` matches in any state that the leader has not compared (semantics 3.17): they were written since
+ * then, or an entry between may have changed them. Undefined if too much would have to be compared: then the
+ * leader must search again.
  */
-export function isPresent(
-  state: PartitionState,
-  space: SpaceId,
-  absence: Absence,
-): boolean | undefined {
-  const row = newMatch(state, space, absence);
-  return row === undefined ? undefined : row !== noRow;
-}
-
-/** The tuple that a write replaces, or `noRow`. Undefined if the leader must search again. */
-export function debouncedRow(
-  state: PartitionState,
-  space: SpaceId,
-  { found, others }: Debounce,
-): Row | undefined {
-  const isWaiting = (row: Row): boolean => isUnstarted(state, row);
-  if (found === undefined) return newMatch(state, space, others, isWaiting);
-  const row = state.tuples.rowOf(found.tuple);
-  if (row !== noRow && state.tuples.rows.revision(row) === found.revision && isWaiting(row))
-    return row;
-  // If no other write has replaced it, there can be a match that is older than this entry.
-  const other = newMatch(state, space, others, isWaiting);
-  return other === noRow ? undefined : other;
-}
-
-/** Whether no client has taken, claimed or stopped a tuple yet. */
-export function isUnstarted(
-  { tuples: { rows }, jobs, timestampMs }: PartitionState,
-  row: Row,
-): boolean {
-  if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= timestampMs)
-    return false;
-  return jobs.get(row)?.stop === undefined;
-}
-
-/** The first match that the leader has not compared, or `noRow`. See `isPresent`. */
-function newMatch(
+export function newMatches(
   { tuples, tupleCounter, timestampMs }: PartitionState,
   space: SpaceId,
   { template, since, changing }: Absence,
+  max: number,
   isWanted?: (row: Row) => boolean,
-): Row | undefined {
+): readonly Row[] | undefined {
   const { rows } = tuples;
   let bytesLeft = comparedBytesMax;
   const isMatch = (row: Row): boolean => {
@@ -100,13 +65,12 @@ function newMatch(
     bytesLeft -= bytesToCompare(template, chunk, offsets);
     return bytesLeft >= 0 && missedBy(template, chunk, offsets) === MATCHES;
   };
-  for (let counter = since + 1; counter <= tupleCounter && bytesLeft >= 0; counter += 1) {
-    const row = tuples.rowOfCounter(counter);
-    if (isMatch(row)) return row;
-  }
-  const changed = changing.find((id) => isMatch(tuples.rowOf(id)));
-  if (changed !== undefined) return tuples.rowOf(changed);
-  return bytesLeft < 0 ? undefined : noRow;
+  const found: Row[] = [];
+  const isEnough = (row: Row): boolean => isMatch(row) && found.push(row) === max;
+  for (let counter = since + 1; counter <= tupleCounter && bytesLeft >= 0; counter += 1)
+    if (isEnough(tuples.rowOfCounter(counter))) return found;
+  if (changing.some((id) => isEnough(tuples.rowOf(id)))) return found;
+  return bytesLeft < 0 ? undefined : found;
 }
 
 /**

@@ -44,6 +44,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   take: ['take'],
   takeMany: ['take'],
   cancel: ['take'],
+  changeJobs: ['take'],
   // Writing results also needs `write`.
   settle: ['take'],
   settleMany: ['take'],

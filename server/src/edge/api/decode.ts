@@ -3,6 +3,7 @@
  * converts them into router requests. Rejects missing and out-of-range fields.
  */
 import {
+  canonicalTuple,
   canonicalValue,
   durationMsMax,
   type ErrorReason,
@@ -16,7 +17,7 @@ import {
   tracestateMax,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { TupleState } from '@tuplet/proto/contract';
+import { EndingCause, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
 import type {
   LogIndex,
@@ -34,8 +35,8 @@ import {
   resultsMax,
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
-import { stepsProblem } from '../../core/partition/jobs.ts';
-import { reasonsMax, timeMsMax } from '../../core/partition/tuple-lifecycle.ts';
+import { reasonsMax, timeMsMax } from '../../core/partition/jobs/job-life.ts';
+import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { failuresCounted } from '../../core/partition/tuples/rows.ts';
 import { electionTicks } from '../../core/raft/options.ts';
 import { type Failure, invalid } from '../../node/router/failure.ts';
@@ -45,16 +46,22 @@ import type {
   ReplaceRequest,
   Request,
   RequestedTuple,
+  RequestedWait,
   SettleItem,
   SpaceRef,
   States,
 } from '../../node/router/request.ts';
-import type { ClaimKey, Original, Step } from '../../schema/gen/log.ts';
+import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
+import { namesTupleState } from '../../schema/gen/results.ts';
 
 /** Maximum length of the reason for a failure, stop or cancellation. Longer ones are cut. */
 const reasonCharactersMax = 500;
 /** Maximum length of the name of a step, in characters. */
 const stepNameMax = 200;
+/** Maximum size of the template that a job waits for, in bytes. Up to every partition keeps a copy. */
+const waitTemplateBytesMax = 4_096;
+/** Maximum number of claims that end together with another one (semantics 5.14). */
+const joinedMax = 100;
 /** Minimum lease of a session, in ms (semantics 4.5). */
 const sessionLeaseMsMin = 1_000;
 assert(
@@ -91,13 +98,16 @@ export type RouterCall = Exclude<contract.CallRequest, { readonly kind: 'endCall
 export function requestOf(call: RouterCall): Request {
   switch (call.kind) {
     case 'write': {
-      const { space, operation, tuple, lease, delay, replaces, trace } = call.value;
+      const { space, operation, tuple, lease, delay, replaces, delayMax, trace } = call.value;
+      if (delayMax !== null && replaces === null)
+        reject('REQUEST_INVALID', 'delay_max', 'needs `replaces`: it limits the delay of all versions');
       return {
         kind: 'write',
         space: spaceOf(space),
         operation: operationOf(operation),
         tuple: tupleOf(tuple, lease, delay, '', traceOf(trace, '')),
         replaces: replaces ?? undefined,
+        delayMsMax: delayMax === null ? undefined : durationMs(delayMax, 'delay_max', 0),
       };
     }
     case 'writeMany':
@@ -174,6 +184,8 @@ function shortRequestOf(
       };
     case 'cancel':
       return cancelOf(call.value);
+    case 'changeJobs':
+      return changeJobsOf(call.value);
     case 'watchClaim':
       return {
         kind: 'watch-claim',
@@ -214,9 +226,34 @@ function cancelOf(message: contract.CancelRequest): Request {
     ...head(message),
     tuple: positive(tupleId, 'tuple_id'),
     ...(claim !== null && { reason: shortened(claim.reason) || 'the tuple was cancelled' }),
-    ...(stop !== null && { stop: shortened(stop.reason) || 'the job was stopped' }),
+    ...(stop !== null && { stop: stopReasonOf(stop) }),
     ...(isCopy && { isCopy }),
   };
+}
+
+function changeJobsOf(message: contract.ChangeJobsRequest): Request {
+  const { states, wait } = message;
+  return {
+    kind: 'change-jobs',
+    space: spaceOf(message.space),
+    template: required(message.template, 'template'),
+    states: states.length === 0 ? namesTupleState : statesOf(states),
+    change: jobChangeOf(message.change),
+    waitMs: wait === null ? Infinity : durationMs(wait, 'wait', 1),
+  };
+}
+
+function jobChangeOf(change: contract.ChangeJobsRequest['change']): JobChange {
+  if (change === null)
+    reject('REQUEST_INVALID', 'change', 'missing; set one of cancel, stop and retry');
+  if (change.kind === 'cancel') return { kind: 'cancel', reason: shortened(change.value.reason) };
+  if (change.kind === 'stop') return { kind: 'stop', reason: stopReasonOf(change.value) };
+  const { retryIn } = change.value;
+  return { kind: 'retry', retryMs: retryIn === null ? 0 : durationMs(retryIn, 'retry.retry_in', 0) };
+}
+
+function stopReasonOf({ reason }: { readonly reason: string }): string {
+  return shortened(reason) || 'the job was stopped';
 }
 
 function readOf(call: Extract<RouterCall, { readonly kind: 'read' | 'readMany' }>): Request {
@@ -243,7 +280,7 @@ function takeOf(call: Extract<RouterCall, { readonly kind: 'take' | 'takeMany' }
 }
 
 function claimOf(options: contract.ClaimOptions): ClaimRequest {
-  const { timeout, failuresMax, crashesMax, joins, endsStopped } = options;
+  const { timeout, failuresMax, crashesMax, joins, canEnd, deadline, batch } = options;
   if (joins !== null && timeout !== null) {
     const message = 'must not be set with `joins`: such a claim ends with the one that it joins';
     reject('REQUEST_INVALID', 'claim.timeout', message);
@@ -254,8 +291,16 @@ function claimOf(options: contract.ClaimOptions): ClaimRequest {
     timeoutMs: timeout === null ? undefined : durationMs(timeout, 'claim.timeout', 1),
     failuresMax: failureLimitOf(failuresMax, 'claim.failures_max'),
     crashesMax: failureLimitOf(crashesMax, 'claim.crashes_max'),
-    endsStopped: endsStopped || undefined,
+    canEnd: canEnd || undefined,
+    deadlineMs: deadline === null ? undefined : durationMs(deadline, 'claim.deadline', 1),
+    batch: batchSizeOf(batch, 'claim.batch'),
   };
+}
+
+function batchSizeOf(size: number, field: string): number | undefined {
+  if (size > manyMax)
+    reject('REQUEST_INVALID', field, `must be 1 to ${manyMax}, got ${size}`, manyMax);
+  return size || undefined;
 }
 
 /** Returns a limit of a claim: 0 for none, and undefined for the default. */
@@ -321,15 +366,15 @@ function copyOf(
   const field = `${path}original`;
   if (lease !== null || delay !== null)
     reject('REQUEST_INVALID', field, 'must not be set with `lease` or `delay`');
-  const steps = (job?.steps ?? []).map((step, at) => stepOf(step, `${field}.job.steps[${at}]`));
-  const problem = stepsProblem(steps);
-  if (problem !== undefined) reject(problem.reason, `${field}.job.steps`, problem.message);
+  const steps = job === null ? [] : copiedSteps(job, tuple?.length ?? 0, `${field}.job`);
+  // A copy does not wait for tuples: its handler begins the wait again.
+  const due = job?.wait?.template ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
     writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
     leaseEndMs: instantMs(leaseEnd, `${field}.lease_end`),
-    dueMs: isHeld ? undefined : instantMs(job?.due ?? null, `${field}.job.due`),
+    dueMs: isHeld ? undefined : instantMs(due, `${field}.job.due`),
     isDead: state === TupleState.DEAD,
     isQueued: state === TupleState.QUEUED,
     // Takes return the steps only of a tuple that has returned.
@@ -339,10 +384,46 @@ function copyOf(
     reasons: job?.reasons.slice(-reasonsMax).map(shortened) ?? [],
     failedAtMs: instantMs(job?.failedAt ?? null, `${field}.job.failed_at`),
     steps,
-    stop: shortened(job?.stopReason ?? '') || undefined,
+    stop: job?.ending ? stopReasonOf(job.ending) : undefined,
+    cause: causeOf.get(job?.ending?.cause),
   };
   const copy = { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
   return replaces === 0 ? copy : { ...copy, replaces: replaces as TupleId };
+}
+
+/** Leaves out the cause of a stop, as `savedCause` does. */
+const causeOf: ReadonlyMap<EndingCause | undefined, Original['cause']> = new Map([
+  [EndingCause.FAILED, 'failed'],
+  [EndingCause.LATE, 'late'],
+]);
+
+function copiedSteps(job: contract.Job, tupleBytes: number, field: string): readonly Step[] {
+  const finished = job.steps.map((step, at): Step => {
+    const path = `${field}.steps[${at}]`;
+    const tuples = step.tuples.map((tuple) => {
+      const bytes = canonicalTuple(tuple, limits);
+      return isProblem(bytes) ? reject(bytes.reason, `${path}.tuples`, bytes.message) : bytes;
+    });
+    if (tuples.length > resultsMax) rejectCount(`${path}.tuples`, tuples.length);
+    return { ...stepOf(step, path), ...(tuples.length > 0 && { tuples }) };
+  });
+  const begun = job.begunSteps.map((name, at): Step => {
+    const path = `${field}.begun_steps[${at}]`;
+    return { kind: 'step', name: stepNameOf(name, path), result: undefined, isOpen: true };
+  });
+  const steps = [...finished, ...begun];
+  const problem = stepsProblem(steps);
+  if (problem !== undefined) reject(problem.reason, `${field}.steps`, problem.message);
+  if (steps.some(({ tuples }) => tuples) && roomBytes(tupleBytes, steps) < 0) {
+    const message = `with the tuples of its steps, a job can have ${limits.tupleBytesMax} bytes`;
+    reject('REQUEST_TOO_LARGE', `${field}.steps`, message, limits.tupleBytesMax);
+  }
+  return steps;
+}
+
+function rejectCount(field: string, count: number): never {
+  const message = `must have at most ${resultsMax} tuples, got ${count}`;
+  return reject('REQUEST_TOO_LARGE', field, message, resultsMax);
 }
 
 /** Converts a time to Unix ms. Throws RejectedError if a partition cannot store it. */
@@ -367,10 +448,13 @@ function settleManyOf(message: contract.SettleManyRequest): Request {
     if (outcome?.kind === 'complete') results += outcome.value.results.length;
     others += joined.length + returned.length;
   }
-  for (const [what, count] of Object.entries({ results, 'joined and returned claims': others }))
-    if (count > manyMax) {
-      const text = `must have at most ${manyMax} ${what} in total, got ${count}`;
-      reject('REQUEST_TOO_LARGE', 'items', text, manyMax);
+  for (const [what, count, max] of [
+    ['results', results, resultsMax],
+    ['joined and returned claims', others, manyMax],
+  ] as const)
+    if (count > max) {
+      const text = `must have at most ${max} ${what} in total, got ${count}`;
+      reject('REQUEST_TOO_LARGE', 'items', text, max);
     }
   const settled = items.map((item, position) => settleItemOf(item, `items[${position}].`));
   return { kind: 'settle', ...head(message), items: settled, many: true };
@@ -383,16 +467,16 @@ function settleItemOf(
   const { claim, outcome } = item;
   const key = claimKeyOf(claim, `${path}claim`);
   if (outcome === null) {
-    const text = 'missing; set one of complete, fail, release, extend and step';
+    const text = 'missing; set one of complete, fail, release, extend, step, begin and wait';
     reject('REQUEST_INVALID', `${path}outcome`, text);
   }
   const joined = claimsOf(item.joined, `${path}joined`);
   const returned = claimsOf(item.returned, `${path}returned`);
   const others = returned.filter(({ tuple }) => tuple !== key.tuple);
   const count = joined.length + others.length;
-  if (count > resultsMax) {
-    const text = `joined and returned must have at most ${resultsMax} claims, got ${count}`;
-    reject('REQUEST_TOO_LARGE', `${path}joined`, text, resultsMax);
+  if (count > joinedMax) {
+    const text = `joined and returned must have at most ${joinedMax} claims, got ${count}`;
+    reject('REQUEST_TOO_LARGE', `${path}joined`, text, joinedMax);
   }
   const settled = outcomeOf(outcome, path);
   if (settled.kind !== 'complete') {
@@ -435,10 +519,7 @@ function outcomeOf(
   switch (outcome.kind) {
     case 'complete': {
       const { results } = outcome.value;
-      if (results.length > resultsMax) {
-        const message = `must have at most ${resultsMax} tuples, got ${results.length}`;
-        reject('REQUEST_TOO_LARGE', `${path}complete.results`, message, resultsMax);
-      }
+      if (results.length > resultsMax) rejectCount(`${path}complete.results`, results.length);
       const trace = traceOf(outcome.value.trace, `${path}complete.`);
       if (results.some(({ original }) => original !== null))
         reject('REQUEST_INVALID', `${path}complete.results`, 'a result cannot be a copy');
@@ -455,22 +536,50 @@ function outcomeOf(
       return { kind: 'fail', reason: shortened(reason), retryMs, isFinal };
     }
     case 'release': {
-      const { retryIn } = outcome.value;
+      const { retryIn, unstarted } = outcome.value;
       const retryMs = retryIn === null ? 0 : durationMs(retryIn, `${path}release.retry_in`, 0);
-      return { kind: 'release', retryMs };
+      const batchMax = batchSizeOf(outcome.value.batchMax, `${path}release.batch_max`);
+      return { kind: 'release', retryMs, batchMax, isUnstarted: unstarted || undefined };
     }
     case 'step':
       return stepOf(outcome.value, `${path}step`);
+    case 'begin':
+      return { kind: 'begin', name: stepNameOf(outcome.value, `${path}begin`) };
+    case 'wait':
+      return waitOf(outcome.value, `${path}wait`);
     default:
       return { kind: 'extend', timeoutMs: durationMs(outcome.value, `${path}extend`, 1) };
   }
 }
 
-function stepOf({ name, result }: contract.Step, path: string): Step {
-  if (name.length < 1 || name.length > stepNameMax) {
-    const message = `must have 1 to ${stepNameMax} characters, got ${name.length}`;
-    reject('REQUEST_INVALID', `${path}.name`, message, stepNameMax);
+function waitOf({ name, template, count, timeout }: contract.Wait, path: string): RequestedWait {
+  if (template === null && timeout === null)
+    reject('REQUEST_INVALID', path, 'needs a template, a timeout or both');
+  if (template !== null && template.length > waitTemplateBytesMax) {
+    const message = `must have at most ${waitTemplateBytesMax} bytes, got ${template.length}`;
+    reject('REQUEST_TOO_LARGE', `${path}.template`, message, waitTemplateBytesMax);
   }
+  if (count > resultsMax) {
+    const message = `must be 1 to ${resultsMax}, got ${count}`;
+    reject('REQUEST_INVALID', `${path}.count`, message, resultsMax);
+  }
+  return {
+    kind: 'wait',
+    name: stepNameOf(name, `${path}.name`),
+    template: template ?? undefined,
+    count: count || 1,
+    timeoutMs: timeout === null ? undefined : durationMs(timeout, `${path}.timeout`, 0),
+  };
+}
+
+function stepNameOf(name: string, field: string): string {
+  if (name.length >= 1 && name.length <= stepNameMax) return name;
+  const message = `must have 1 to ${stepNameMax} characters, got ${name.length}`;
+  return reject('REQUEST_INVALID', field, message, stepNameMax);
+}
+
+function stepOf({ name, result }: contract.Step, path: string): Step {
+  stepNameOf(name, `${path}.name`);
   // A result that is not a value would fail everybody who reads the job, or a page of the history.
   const value = result === null || result.length === 0 ? undefined : canonicalValue(result);
   if (value !== undefined && isProblem(value))

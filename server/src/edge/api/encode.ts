@@ -2,11 +2,12 @@
 
 import { durationOfMs, timestampOfMs, traceparentLength } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { EmptyScope, Outcome, TupleState } from '@tuplet/proto/contract';
+import { EmptyScope, EndingCause, Outcome, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
 import { partitionOf } from '../../base/ids.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Answer, EmptyScope as Scope } from '../../node/router/request.ts';
+import { fromByteString } from '../../schema/fields.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import type { RouterCall } from './decode.ts';
 import { statusOf } from './status.ts';
@@ -74,8 +75,14 @@ function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Su
     case 'watchClaim':
       if (answer.kind !== 'cancelled') only(answer, 'claimed');
       return { kind, value: {} };
-    case 'settleMany':
-      return { kind, value: { lost: only(answer, 'settled').lost } };
+    case 'settleMany': {
+      const { lost, stopped } = only(answer, 'settled');
+      return { kind, value: { lost, stopped } };
+    }
+    case 'changeJobs':
+      // Only the caller cancels it, and then it no longer waits for the answer.
+      if (answer.kind === 'cancelled') return { kind, value: {} };
+      return { kind, value: { count: only(answer, 'counted').count } };
     case 'acknowledge': {
       const { receipts, returned } = only(answer, 'received');
       const received = receipts.map(({ sequence, tuple }) => ({ sequence, tupleId: tuple }));
@@ -170,16 +177,29 @@ const stateNumbers: Readonly<Record<StoredTuple['state'], TupleState>> = {
   dead: TupleState.DEAD,
 };
 
+const causeNumbers = {
+  stopped: EndingCause.STOPPED,
+  failed: EndingCause.FAILED,
+  late: EndingCause.LATE,
+} as const;
+
 function jobOf(job: JobInfo): contract.JobInit {
-  const { session, claimedAtMs, dueMs, reasons, failedAtMs, crashes, steps, stopReason } = job;
+  const { session, claimedAtMs, dueMs, reasons, failedAtMs, crashes, steps, batchMax } = job;
+  const { stopReason: reason, cause = 'stopped', wait } = job;
   return {
     sessionId: session,
     claimedAt: instant(claimedAtMs),
     due: instant(dueMs),
     reasons,
     crashes,
-    steps,
-    stopReason,
+    steps: steps.filter(({ isOpen }) => !isOpen),
+    begunSteps: steps.filter(({ isOpen }) => isOpen).map(({ name }) => name),
+    ending: reason === undefined ? undefined : { cause: causeNumbers[cause], reason },
+    wait: wait && {
+      name: wait.name,
+      ...(wait.template !== '' && { template: fromByteString(wait.template), count: wait.count }),
+    },
+    batchMax,
     failedAt: instant(failedAtMs),
   };
 }

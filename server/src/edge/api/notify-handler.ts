@@ -1,7 +1,7 @@
 import type { ServerWritableStream } from '@grpc/grpc-js';
 import { limits } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { EventKind } from '@tuplet/proto/contract';
+import { EventKind, JobOutcome } from '@tuplet/proto/contract';
 import { present } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex } from '../../base/ids.ts';
@@ -319,6 +319,7 @@ export function eventOf({ event, partition, last, listed }: NotifyEvent): contra
     last,
     at: instant(event.timestampMs),
     reason: event.reason,
+    outcome: event.outcome && (event.outcome === 'stopped' ? JobOutcome.STOPPED : JobOutcome.FAILED),
   };
 }
 

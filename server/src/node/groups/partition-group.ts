@@ -499,6 +499,8 @@ function tuplesNamedBy(command: Command): readonly TupleId[] {
   switch (command.kind) {
     case 'hand':
     case 'expire':
+    case 'change-jobs':
+    case 'match':
       return command.tuples;
     case 'replace':
     case 'cancel':

@@ -16,7 +16,7 @@ import {
   tuplesIn,
 } from '../../core/partition/events/event-codec.ts';
 import type { LoggedEventKind, SpaceEvent } from '../../core/partition/events/event-log.ts';
-import { contentBytes } from '../../core/partition/jobs.ts';
+import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';

@@ -3,9 +3,10 @@
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
+import { stateNumbers } from '../../core/partition/tuples/rows.ts';
 import type { Call, CallPorts } from './call.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
-import { changeCall, noSuchId, writeManyCall } from './kinds/change-calls.ts';
+import { changeCall, noSuchId, notPinned, writeManyCall } from './kinds/change-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
@@ -13,9 +14,11 @@ import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, HomeCall } from './kinds/session-calls.ts';
 import { type OwnTakePorts, SessionlessTake } from './kinds/sessionless-take.ts';
+import { SweepCall } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
 import type {
   AcknowledgeRequest,
+  ChangeJobsRequest,
   CountRequest,
   ReadRequest,
   Request,
@@ -53,6 +56,8 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return take(making, request);
     case 'count':
       return count(making, request);
+    case 'change-jobs':
+      return changeJobs(making, request);
     case 'watch-claim': {
       const { tuple, revision, waitMs } = request;
       if (!space.canHave(tuple)) return noSuchId('claim.tuple_id', tuple);
@@ -186,15 +191,19 @@ function count({ maker, number, space }: Making, request: CountRequest): Call | 
   return new CountCall(maker.ports, number, partitions, what);
 }
 
+function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {
+  const target = space.target(request.template, 'template', true);
+  if (isFailure(target)) return target;
+  const states = request.states.reduce((bits, state) => bits | (1 << stateNumbers[state]), 0);
+  const selection = { space: space.id, template: target.template, states };
+  return new SweepCall(maker.ports, number, target.partitions, { selection, change: request.change });
+}
+
 /** Finds the target of a read or take, which can wait and can ask for several tuples. */
 function blockingTarget(space: RoutedSpace, request: ReadRequest | TakeRequest): Target | Failure {
   const target = space.target(request.template, 'template', request.waitMs > 0);
   if (isFailure(target)) return target;
-  if (request.min > 1 && target.slot === undefined) {
-    const message = `to wait for ${request.min} tuples, the first field of the template must be a plain value; if the space has a rule for this tag, the fields of the rule must be plain values, too`;
-    return invalid('NOT_PINNED', 'template', message);
-  }
-  return target;
+  return request.min > 1 && target.slot === undefined ? notPinned(request.min, 'template') : target;
 }
 
 function acknowledge(

@@ -17,14 +17,16 @@ import type { ReaderOperation, ReadersAnswer, SearchPlan } from '../../schema/ge
 import type {
   ClaimOptions,
   ClaimTarget,
+  JobChange,
   JoinedClaims,
   Original,
   RequestOperation,
   SessionOperation,
   Settlement,
   VersionTarget,
+  Wait,
 } from '../../schema/gen/log.ts';
-import type { StoredTuple, TupleState, WrittenTuple } from '../../schema/gen/results.ts';
+import type { SettledResult, StoredTuple, TupleState, WrittenTuple } from '../../schema/gen/results.ts';
 import type { Failure } from './failure.ts';
 
 /** Identifies the operation. The router adds the space to a request id. */
@@ -63,8 +65,10 @@ export interface WriteRequest {
   readonly space: SpaceRef;
   readonly operation: Identity | undefined;
   readonly tuple: RequestedTuple;
-  /** A template for the tuple that the write removes (semantics 3.35). */
+  /** A template for the older versions that the write replaces (semantics 3.35). */
   readonly replaces?: Uint8Array | undefined;
+  /** See Debounce. */
+  readonly delayMsMax?: number | undefined;
 }
 export interface WriteManyRequest {
   readonly kind: 'write-many';
@@ -158,6 +162,16 @@ export interface CancelRequest {
   /** See CancelCommand. */
   readonly isCopy?: boolean;
 }
+/** Cancels, stops or retries all matching jobs. */
+export interface ChangeJobsRequest {
+  readonly kind: 'change-jobs';
+  readonly space: SpaceRef;
+  readonly template: Uint8Array;
+  readonly states: States;
+  readonly change: JobChange;
+  /** How long the call can take. More than 0. */
+  readonly waitMs: number;
+}
 /** Waits until a claim has ended. */
 interface WatchClaimRequest {
   readonly kind: 'watch-claim';
@@ -191,12 +205,17 @@ export interface SettleRequest {
    */
   readonly many: boolean;
 }
+export interface RequestedWait extends Pick<Wait, 'kind' | 'name' | 'timeoutMs' | 'count'> {
+  /** Undefined for a sleep. */
+  readonly template: Uint8Array | undefined;
+}
 export interface SettleItem {
   readonly tuple: TupleId;
   readonly revision: LogIndex;
   readonly outcome:
     | { readonly kind: 'complete'; readonly results: readonly RequestedTuple[] }
-    | Exclude<Settlement, { readonly kind: 'complete' }>;
+    | RequestedWait
+    | Exclude<Settlement, { readonly kind: 'complete' | 'wait' }>;
   /** The claims that have joined this one. */
   readonly joined?: JoinedClaims;
   /** See SettledClaim. */
@@ -254,6 +273,7 @@ export type Request =
   | CountRequest
   | RenewRequest
   | CancelRequest
+  | ChangeJobsRequest
   | SettleRequest
   | WatchClaimRequest
   | ReaderRequest
@@ -278,6 +298,7 @@ export function requestBytes(request: Request): number {
     case 'read':
     case 'take':
     case 'increment':
+    case 'change-jobs':
       return request.template.length;
     case 'count':
       return request.template?.length ?? 0;
@@ -295,6 +316,7 @@ const idBytes = 16;
 
 function settledBytes({ outcome }: SettleItem): number {
   if (outcome.kind === 'step') return idBytes + (outcome.result?.length ?? 0);
+  if (outcome.kind === 'wait') return idBytes + (outcome.template?.length ?? 0);
   if (outcome.kind !== 'complete') return idBytes;
   return outcome.results.reduce((sum, { bytes }) => sum + bytes.length, idBytes);
 }
@@ -338,7 +360,7 @@ export type Answer =
     }
   /** read, take. */
   | { readonly kind: 'nothing'; readonly scope: EmptyScope }
-  /** read, take, watch-claim. */
+  /** read, take, watch-claim, change-jobs. */
   | { readonly kind: 'cancelled' }
   /** watch-claim: the claim has not ended. */
   | { readonly kind: 'claimed' }
@@ -362,7 +384,7 @@ export type Answer =
     }
   /** cancel. */
   | { readonly kind: 'removed'; readonly found: boolean }
-  | { readonly kind: 'settled'; readonly lost: readonly number[] }
+  | Pick<SettledResult, 'kind' | 'lost' | 'stopped'>
   /** acknowledge: what is confirmed. */
   | {
       readonly kind: 'received';

@@ -262,7 +262,7 @@ export class Router {
 
   /** How many partitions get the template of a request. All, if that is not known yet. */
   #partitionsAsked(request: Request): number {
-    if (request.kind !== 'read' && request.kind !== 'take' && request.kind !== 'count') return 1;
+    if (!('template' in request) || request.kind === 'increment') return 1;
     const { spaces } = this.#maker;
     const space = spaces.resolve(request.space);
     if (isFailure(space) || request.template === undefined) return spaces.partitions;

@@ -1,7 +1,8 @@
 import { limits as shared, type Template } from '@tuplet/proto';
-import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { TupleId } from '../../../base/ids.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { RequeuedTuples } from '../../../schema/gen/log.ts';
+import { isReserved } from '../../partition/jobs/job-life.ts';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import type { LeaderContext } from '../leader-context.ts';
 import { type RowFilter, Walk } from './walk.ts';
@@ -58,6 +59,12 @@ export class Finder {
     return this.#passes(row);
   }
 
+  /** Whether a take must leave a tuple to workers that can end its job. */
+  isReserved(row: Row, { claim }: Query): boolean {
+    const job = this.#context.state.jobs.get(row);
+    return job !== undefined && isReserved(job, claim);
+  }
+
   /**
    * Finds the oldest unlocked matches. If the template prefers its first alternatives, returns the
    * matches of the first one that has enough. Undefined if the search needs more than one turn.
@@ -83,7 +90,8 @@ export class Finder {
     let isFull = false;
     // Skip locked tuples without comparing them. Takes in flight lock the oldest matches, and every
     // search would compare them again.
-    for (let row = walk.next(this.#passes); row >= 0; row = walk.next(this.#passes)) {
+    const passes: RowFilter = (row) => this.#passes(row) && !this.isReserved(row, query);
+    for (let row = walk.next(passes); row >= 0; row = walk.next(passes)) {
       bytes += state.answerBytes(row);
       isFull = bytes > shared.messageBytesMax && tuples.length > 0;
       if (isFull) break;
@@ -129,8 +137,8 @@ export class Finder {
    * Semantics 7.9: if a template prefers queued tuples to the ones that were found, they take the places
    * of these. Both must share a take limit. Undefined if there are none.
    */
-  preferred({ space, template }: Query, found: readonly TupleId[]): Preferred | undefined {
-    const { ranked } = template;
+  preferred(query: Query, found: readonly TupleId[]): Preferred | undefined {
+    const { ranked } = query.template;
     if (ranked === undefined) return undefined;
     const { tuples } = this.#context.state;
     const requeued: TupleId[] = [];
@@ -138,7 +146,7 @@ export class Finder {
     for (const id of found) {
       const row = tuples.rowOf(id);
       if (tuples.rows.limitGroup(row) === 0) continue;
-      const better = this.#queued(space, ranked, row, chosen);
+      const better = this.#queued(query, ranked, row, chosen);
       if (better === undefined) continue;
       chosen.delete(id);
       chosen.add(better);
@@ -151,7 +159,7 @@ export class Finder {
 
   /** The oldest queued tuple that matches an earlier alternative than a ready one. */
   #queued(
-    space: SpaceId,
+    query: Query,
     ranked: readonly Template[],
     ready: Row,
     chosen: ReadonlySet<TupleId>,
@@ -165,10 +173,11 @@ export class Finder {
       rows.state(row) === 'queued' &&
       state.answerBytes(row) <= bytesMax &&
       !chosen.has(state.tuples.idOf(row)) &&
+      !this.isReserved(row, query) &&
       this.#passes(row);
     for (const template of ranked) {
       if (state.tuples.matches(ready, template)) return undefined;
-      const walk = this.#context.allMatcher.walk(space, template);
+      const walk = this.#context.allMatcher.walk(query.space, template);
       const row = walk.next(canReplace);
       if (row >= 0) return state.tuples.idOf(row);
       if (!walk.isOver) return undefined;

@@ -7,6 +7,7 @@ import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import type { RowObserver } from '../../partition/tuples/tuple-store.ts';
 import { rowBytes, work } from '../comparison-budget.ts';
 import type { Chain, TupleMatcher } from './tuple-matcher.ts';
+import type { RowFilter } from './walk.ts';
 
 /** A search is costly if its rows cost this many times as much as small ones. */
 const costlyShare = 16;
@@ -19,6 +20,8 @@ export interface SearchQuery {
   readonly states: readonly TupleState[];
   /** Whether to leave out tuples that have never failed. */
   readonly failed?: boolean | undefined;
+  /** Leaves out further tuples. The search does not notice if its answer for a tuple changes. */
+  readonly filter?: RowFilter;
   /** Ends the search when this many matches were found. */
   readonly max: number;
 }
@@ -234,8 +237,9 @@ export class Search implements RowObserver {
   /** Whether the tuple has one of the states, and its lease is not over (semantics 4.25). */
   #isWanted(row: Row): boolean {
     const { rows } = this.#state.tuples;
-    const { states, failed = false } = this.#query;
+    const { states, failed = false, filter } = this.#query;
     if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
+    if (filter?.(row) === false) return false;
     return !rows.isReady(row) || rows.leaseEndMs(row) > this.#state.timestampMs;
   }
 

@@ -91,7 +91,13 @@ export interface EventMore {
   readonly revision?: LogIndex;
   /** When a delayed tuple becomes ready. It is stored in the place of the old revision. */
   readonly dueMs?: number;
+  /** How a worker has ended a job. It is stored in the same place. */
+  readonly outcome?: EarlyOutcome;
 }
+
+/** How a job has ended whose worker has not done its work, by its stored number minus 1. */
+const earlyOutcomes = ['stopped', 'failed'] as const;
+export type EarlyOutcome = (typeof earlyOutcomes)[number];
 
 /** Encodes the reason of a failure. */
 export function reasonFor(reason: string): EventMore {
@@ -104,6 +110,12 @@ export function reasonFor(reason: string): EventMore {
 export function dueAt(dueMs: number): EventMore {
   return { dueMs, bytes: nothing };
 }
+
+/** Encodes how a worker has ended a job. */
+export function endedAs(outcome: EarlyOutcome): EventMore {
+  return { outcome, bytes: nothing };
+}
+
 const nothing = new Uint8Array(0);
 
 /** Selects events. */
@@ -181,7 +193,8 @@ export function putEvent(
   const returns = content.deliveries | (content.failures << failuresShift);
   view.setUint32(at + deliveriesAt, returns, true);
   view.setUint32(at + sizeAt, size, true);
-  putWide(view, at + oldRevisionAt, at + oldRevisionHighAt, more?.dueMs ?? more?.revision ?? 0);
+  const outcome = more?.outcome === undefined ? 0 : earlyOutcomes.indexOf(more.outcome) + 1;
+  putWide(view, at + oldRevisionAt, at + oldRevisionHighAt, more?.dueMs ?? more?.revision ?? outcome);
   if (fields === undefined) slabs.copyInto(content.place, size, bytes, at + eventHeadBytes);
   else bytes.set(fields, at + eventHeadBytes);
   if (more !== undefined) bytes.set(more.bytes, at + eventHeadBytes + size);
@@ -283,7 +296,8 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
     throw malformed('the length of an event does not match its content');
   const leaseEndMs = wide(view, leaseEndAt, leaseEndHighAt);
   const failures = view.getUint32(deliveriesAt, true) >>> failuresShift;
-  const dueMs = kind === 'written' ? wide(view, oldRevisionAt, oldRevisionHighAt) : 0;
+  const more = wide(view, oldRevisionAt, oldRevisionHighAt);
+  const dueMs = kind === 'written' ? more : 0;
   return {
     place: { revision: head.revision as LogIndex, position: head.position },
     kind,
@@ -306,11 +320,12 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
     },
     old: replaced
       ? {
-          revision: wide(view, oldRevisionAt, oldRevisionHighAt) as LogIndex,
+          revision: more as LogIndex,
           bytes: record.slice(oldAt),
         }
       : undefined,
     reason: hasMore && !replaced ? new Reader(record.subarray(oldAt)).string() : undefined,
+    ...(kind === 'cancelled' && more > 0 && { outcome: required(earlyOutcomes[more - 1]) }),
   };
 }
 

@@ -15,6 +15,7 @@ import { ByteLog, type ByteLogCut, recordsOf } from './byte-log.ts';
 import {
   blankedIf,
   decodeEvent,
+  type EarlyOutcome,
   type EventFilter,
   type EventHead,
   type EventMore,
@@ -48,6 +49,8 @@ export interface SpaceEvent {
   readonly old: { readonly revision: LogIndex; readonly bytes: Uint8Array } | undefined;
   /** Why a claim has failed. Undefined for other events, and for those of version 0.3.0. */
   readonly reason: string | undefined;
+  /** For `cancelled`, if a worker has ended the job. */
+  readonly outcome?: EarlyOutcome;
 }
 
 /**

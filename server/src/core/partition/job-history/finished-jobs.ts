@@ -1,28 +1,17 @@
 /** The histories of the spaces in a partition: records each job that ends (semantics §13). */
-import {
-  canonicalValue,
-  decodeValue,
-  FieldOffsets,
-  isProblem,
-  isSchedule,
-  malformed,
-} from '@tuplet/proto';
+import { FieldOffsets, isSchedule, malformed } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
-import type { KeepDoneCommand, RemoveDoneCommand, Step } from '../../../schema/gen/log.ts';
+import type { KeepDoneCommand, RemoveDoneCommand } from '../../../schema/gen/log.ts';
 import type { JobOutcome } from '../../../schema/gen/results.ts';
 import type { HistoryItem, SavedBlock } from '../../../schema/gen/snapshot.ts';
 import { featureLevels } from '../../../schema/levels.ts';
-import { noClaim } from '../jobs.ts';
+import { oldEnding } from '../jobs/old-steps.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { Row } from '../tuples/rows.ts';
 import { type Block, SpaceHistory } from './space-history.ts';
 
-/** In this step, a worker stores why it ends a job early (semantics 5.23). */
-const endStep = 'tuplet/end';
-/** A larger result of that step is not from the SDK, and is not decoded. In bytes. */
-const endBytesMax = 4_096;
 /** Approximate memory of a block that is in files, and its size in a snapshot, in bytes. */
 const blockItemBytes = 100;
 
@@ -123,13 +112,18 @@ export class FinishedJobs {
     if (history === undefined) return;
     const stored = tuples.stored(row);
     if (isSchedule(stored.bytes, offsets.scan(stored.bytes))) return;
-    const { attempts, steps, stop, trace } = jobs.get(row) ?? noClaim;
-    const tuple = trace === undefined ? stored : { ...stored, trace };
+    const { attempts, steps: all, origin } = jobs.of(row);
+    const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
+    // The tuples that a wait has taken have their own entries.
+    const steps = all.filter(({ isOpen }) => !isOpen).map(({ tuples: _, ...step }) => step);
     const job = { endedAtMs, outcome, tuple, reason, attempts, steps };
-    if (outcome !== 'completed') history.add(job);
-    else if (stop?.isEnding === true)
-      history.add({ ...job, outcome: 'stopped', reason: stop.reason, ...earlyEndOf(steps) });
-    else history.add({ ...job, ...earlyEndOf(steps) });
+    const isCompleted = outcome === 'completed' || outcome === 'stopped';
+    const old = isCompleted && this.#state.level < featureLevels.jobLife && oldEnding(steps);
+    if (!old) history.add(job);
+    else {
+      const early = old.cause === 'stopped' ? 'stopped' : 'failed';
+      history.add({ ...job, outcome: early, reason: old.reason });
+    }
     this.#dueMs = Math.min(this.#dueMs, history.dueMs);
   }
 
@@ -202,21 +196,4 @@ function* itemsOf({ place, ...range }: Block): Generator<SavedItem> {
     yield { item: { ...block, jobs: undefined }, address: place.jobs };
     yield { item: { kind: 'filter' }, address: place.filter };
   }
-}
-
-/** A worker completes a job after `onDead` or `onDeadline` too, but its work was not done. */
-function earlyEndOf(
-  steps: readonly Step[],
-): { readonly outcome: JobOutcome; readonly reason: string } | undefined {
-  const result = steps.find(({ name }) => name === endStep)?.result;
-  if (result === undefined || result.length > endBytesMax) return undefined;
-  // Older versions have stored results without a check.
-  if (isProblem(canonicalValue(result))) return undefined;
-  const end = decodeValue(result);
-  if (!(end instanceof Map)) return undefined;
-  const reason = end.get('reason');
-  return {
-    outcome: end.get('kind') === 'stop' ? 'stopped' : 'failed',
-    reason: typeof reason === 'string' ? reason : '',
-  };
 }

@@ -3,7 +3,8 @@
  * cluster, and the finished steps of their work. Tuples that were handed over or claimed are returned
  * to the space. Claims that have joined others continue, because an outbox message may complete
  * them (J2). Sessions, request results and events are left out, because they belong to clients of
- * the old cluster. Named readers keep their events, and spaces their history.
+ * the old cluster. Named readers keep their events, and spaces their history. Jobs that wait for tuples
+ * begin their waits again, because the snapshots of other partitions can be older or newer.
  */
 import { malformed } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
@@ -11,7 +12,8 @@ import type { SpaceId } from '../../../base/ids.ts';
 import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
 import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 import type { ReadRecord } from '../file-references.ts';
-import { failedOf, noClaim } from '../jobs.ts';
+import { loadedJob } from '../jobs/job.ts';
+import { unclaimed } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow } from '../tuples/rows.ts';
 import { TupleReader } from '../tuples/tuple-reader.ts';
@@ -26,7 +28,6 @@ const countersPerPartition = 2 ** 44;
 export class RestoredState {
   readonly #spaces: ReadonlySet<SpaceId>;
   readonly #reader: TupleReader;
-  /** Jobs with failures, finished steps, traces or attempts, those of schedules, stopped ones, and joined claims. */
   readonly #jobs: SnapshotJob[] = [];
   #state: PartitionState | undefined;
 
@@ -46,18 +47,12 @@ export class RestoredState {
           this.#load(present(this.#state, 'a snapshot must begin with a header'), tuple, bytes),
         // The receiver's snapshot says whether it has already written this outbox message.
         outboxMessage: ({ to, outboxMessage }) => {
-          if (this.#spaces.has(outboxMessage.space)) this.#state?.outbox.load(to, outboxMessage);
+          if (this.#spaces.has(outboxMessage.space) && outboxMessage.wait?.kind !== 'request')
+            this.#state?.outbox.load(to, outboxMessage);
         },
         reader: (item) => this.#state?.readers.load(item),
         history: (saved) => this.#state?.finished.load(saved),
-        job: (job) => {
-          const { anchor, reasons, steps, schedule, stop, trace, attempts = [] } = job;
-          if (
-            reasons.length + steps.length + attempts.length > 0 ||
-            (anchor ?? schedule ?? stop ?? trace) !== undefined
-          )
-            this.#jobs.push(job);
-        },
+        job: (job) => void this.#jobs.push(job),
       },
       limits,
       read,
@@ -79,17 +74,7 @@ export class RestoredState {
     state.level = state.snapshotLevel;
     for (const _ of state.tuples.finishLoad());
     if (!state.groups.load()) throw malformed('the order of a group is invalid');
-    for (const { tuple, claimedAtMs = 0, anchor, attempts = [], ...saved } of this.#jobs) {
-      const row = state.tuples.rowOf(tuple);
-      if (row === noRow) continue;
-      const { crashes, reasons, failedAtMs, steps, schedule, stop, trace } = saved;
-      const kept = { crashes, reasons, failedAtMs, steps, schedule, stop, trace };
-      const job = { ...noClaim, ...kept, attempts: failedOf(attempts) };
-      state.jobs.set(row, job);
-      if (anchor === undefined) continue;
-      state.tuples.setState(row, 'claimed');
-      state.jobs.set(row, { ...job, claimedAtMs, isDetached: true, anchor });
-    }
+    for (const job of this.#jobs) restoreJob(state, job);
     state.takeLimits.postponeTurns();
     state.readers.restored(this.#spaces);
     for (const space of [...state.finished.spaces.keys()])
@@ -123,5 +108,19 @@ export class RestoredState {
     }
     if (!state.tuples.load(tuple, bytes, tuple.from, tuple.to))
       throw malformed('a tuple appears twice');
+  }
+}
+
+function restoreJob({ tuples, jobs, timestampMs }: PartitionState, saved: SnapshotJob): void {
+  const row = tuples.rowOf(saved.tuple);
+  if (row === noRow) return;
+  const { claim, wait, ...others } = loadedJob(saved);
+  const isSleep = wait?.template === '';
+  if (wait !== undefined && !isSleep) tuples.setState(row, 'delayed', timestampMs);
+  const job = unclaimed({ ...others, claim: undefined, wait: isSleep ? wait : undefined });
+  if (claim?.anchor === undefined) jobs.set(row, job);
+  else {
+    tuples.setState(row, 'claimed');
+    jobs.set(row, { ...job, claim: { ...claim, session: 0, sequence: 0 } });
   }
 }

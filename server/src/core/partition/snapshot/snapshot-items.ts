@@ -35,7 +35,9 @@ import {
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
 import type { ByteRun } from '../events/byte-log.ts';
-import type { Job } from '../jobs.ts';
+import { type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
+import { featureLevels, needLevel } from '../../../schema/levels.ts';
+import { type Job, savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { HomeSession } from '../sessions.ts';
 import { type RowContent, stateNumbers } from '../tuples/rows.ts';
@@ -65,6 +67,7 @@ export const ItemField = {
   address: 14,
   record: 15,
   history: 16,
+  wait: 17,
 } as const;
 
 /** Number of items of each kind. */
@@ -85,6 +88,7 @@ export function noItems(): ItemCounts {
     outboxMessages: 0,
     readers: undefined,
     histories: undefined,
+    waits: undefined,
   };
 }
 
@@ -271,32 +275,12 @@ export function jobItems({ jobs, tuples }: PartitionState): Iterable<SnapshotJob
   const rows = jobs.rows();
   return itemsOfJobs(
     rows.map((row) => tuples.idOf(row)),
-    rows.map((row) => present(jobs.get(row), 'the row must have a job')),
+    rows.map((row) => jobs.of(row)),
   );
 }
 
 function* itemsOfJobs(ids: readonly TupleId[], jobs: readonly Job[]): Generator<SnapshotJob> {
-  for (const [at, job] of jobs.entries()) {
-    yield {
-      tuple: ids[at] as TupleId,
-      session: job.session === 0 ? undefined : job.session,
-      sequence: job.sequence === 0 ? undefined : job.sequence,
-      claimedAtMs: job.claimedAtMs === 0 ? undefined : job.claimedAtMs,
-      failuresMax: job.failuresMax,
-      crashesMax: job.crashesMax,
-      detached: job.isDetached,
-      lost: job.isLost,
-      crashes: job.crashes,
-      reasons: job.reasons,
-      failedAtMs: job.failedAtMs,
-      anchor: job.anchor,
-      steps: job.steps,
-      schedule: job.schedule,
-      stop: job.stop,
-      trace: job.trace,
-      attempts: job.attempts,
-    };
-  }
+  for (const [at, job] of jobs.entries()) yield savedJob(ids[at] as TupleId, job);
 }
 
 export function writeJob(writer: Writer, job: SnapshotJob): void {
@@ -319,6 +303,11 @@ export function writeReader(writer: Writer, item: ReaderItem): void {
 
 export function writeHistory(writer: Writer, item: HistoryItem): void {
   writeItem(writer, ItemField.history, writeHistoryItem, item);
+}
+
+export function writeWait(writer: Writer, wait: WaitRequest): void {
+  needLevel(writer, featureLevels.jobLife, 'a job that waits');
+  writeItem(writer, ItemField.wait, writeWaitRequest, wait);
 }
 
 export function writeEnd(writer: Writer, counts: ItemCounts): void {

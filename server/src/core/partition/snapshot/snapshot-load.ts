@@ -22,7 +22,8 @@ import {
   readSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import type { ReadRecord } from '../file-references.ts';
-import { noClaim } from '../jobs.ts';
+import { readWaitRequest } from '../../../schema/gen/log.ts';
+import { loadedJob } from '../jobs/job.ts';
 import { PartitionState } from '../partition-state.ts';
 import {
   allPartitions,
@@ -152,6 +153,9 @@ export class SnapshotLoader {
     } else if (field === ItemField.history) {
       state.finished.load({ item: readHistoryItem(reader), address: this.#takeAddress() });
       this.#counts.histories = (this.#counts.histories ?? 0) + 1;
+    } else if (field === ItemField.wait) {
+      state.waits.add(readWaitRequest(reader));
+      this.#counts.waits = (this.#counts.waits ?? 0) + 1;
     } else if (field === ItemField.end) checkEnd(reader, this.#counts);
     else throw malformed(`an item of the snapshot has the unknown kind ${field}`);
   }
@@ -183,28 +187,11 @@ export class SnapshotLoader {
   #loadJob(reader: Reader, state: PartitionState): void {
     // Copy the job, because the memory of the chunk is reused.
     const job = readSnapshotJob(new Reader(rest(reader).slice()));
-    const { tuple, session, sequence, claimedAtMs } = job;
+    const { tuple, claimedAtMs } = job;
     const row = state.tuples.rowOf(tuple);
     if (row === noRow || state.tuples.rows.isClaimed(row) !== (claimedAtMs !== undefined))
       throw malformed('a job has no tuple, or one in another state');
-    state.jobs.set(row, {
-      session: session ?? 0,
-      sequence: sequence ?? 0,
-      claimedAtMs: claimedAtMs ?? 0,
-      failuresMax: job.failuresMax,
-      crashesMax: job.crashesMax,
-      isDetached: job.detached,
-      isLost: job.lost,
-      crashes: job.crashes,
-      reasons: job.reasons,
-      failedAtMs: job.failedAtMs,
-      anchor: job.anchor,
-      steps: job.steps,
-      schedule: job.schedule,
-      stop: job.stop,
-      trace: job.trace,
-      attempts: job.attempts ?? noClaim.attempts,
-    });
+    state.jobs.set(row, loadedJob(job));
     if (claimedAtMs !== undefined) this.#claimed += 1;
     this.#counts.jobs += 1;
   }

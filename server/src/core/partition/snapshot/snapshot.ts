@@ -16,6 +16,7 @@ import type {
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
 import { type ByteLogCut, recordsOf, runsOf } from '../events/byte-log.ts';
+import type { WaitRequest } from '../../../schema/gen/log.ts';
 import type { SavedItem } from '../job-history/finished-jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { closedOperation, type HomeSession, type KnownSession } from '../sessions.ts';
@@ -33,6 +34,7 @@ import {
   writeHistory,
   writeHome,
   writeJob,
+  writeWait,
   writeKnown,
   writeOperation,
   writeOutboxMessageItem,
@@ -77,6 +79,7 @@ export class SnapshotCut {
   readonly #outboxMessages: readonly SnapshotOutboxMessage[];
   readonly #readers: Iterable<ReaderItem>;
   readonly #histories: Iterable<SavedItem>;
+  readonly #waits: readonly WaitRequest[];
   readonly #items: Generator<void>;
   readonly #content = new RowContent();
   /** The current slice is full at this size. */
@@ -89,7 +92,9 @@ export class SnapshotCut {
     this.#state = state;
     this.#jobs = jobItems(state);
     this.#outboxMessages = [...outboxMessageItems(state)];
-    if (level < levels.levelMax) checkWritable(level, jobItems(state), this.#outboxMessages);
+    this.#waits = state.waits.all();
+    if (level < levels.levelMax)
+      checkWritable(level, jobItems(state), this.#outboxMessages, this.#waits);
     this.#readers = state.readers.items();
     this.#histories = state.finished.items();
     this.#item((writer) => writeHeader(writer, state, level));
@@ -219,6 +224,11 @@ export class SnapshotCut {
       this.#item((writer) => writeHistory(writer, item));
       yield;
     }
+    if (this.#waits.length > 0) counts.waits = this.#waits.length;
+    for (const wait of this.#waits) {
+      this.#item((writer) => writeWait(writer, wait));
+      yield;
+    }
     this.#item((writer) => writeEnd(writer, counts));
   }
 
@@ -257,9 +267,11 @@ function checkWritable(
   level: number,
   jobs: Iterable<SnapshotJob>,
   outboxMessages: readonly SnapshotOutboxMessage[],
+  [wait]: readonly WaitRequest[],
 ): void {
   const writer = new Writer();
   writer.level = level;
+  if (wait !== undefined) writeWait(writer, wait);
   for (const job of jobs) {
     writer.reset();
     writeJob(writer, job);

@@ -19,6 +19,7 @@ import {
   writeHistory,
   writeHome,
   writeJob,
+  writeWait,
   writeKnown,
   writeOperation,
   writeOutboxMessageItem,
@@ -85,6 +86,7 @@ export function stateHashOf(state: PartitionState): bigint {
   for (const outboxMessage of outboxMessageItems(state))
     sum.add(0, (writer) => writeOutboxMessageItem(writer, outboxMessage));
   for (const item of state.readers.items()) sum.add(0, (writer) => writeReader(writer, item));
+  for (const wait of state.waits.all()) sum.add(0, (writer) => writeWait(writer, wait));
   addHistories(sum, state);
   return sum.value;
 }

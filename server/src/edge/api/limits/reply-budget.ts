@@ -1,6 +1,6 @@
 /** Limits how many calls a stream runs at a time, so that their replies fit into memory. */
 import { NumberMap } from '@tuplet/proto';
-import { contentBytes } from '../../../core/partition/jobs.ts';
+import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { RouterCall } from '../decode.ts';
 

@@ -8,12 +8,15 @@ import {
   FieldOffsets,
   isProblem,
   limits,
+  manyMax,
   matchTuple,
   numberOf,
 } from '@tuplet/proto';
 import { present } from '../../../base/assert.ts';
 import { type CallId, type PartitionId, partitionOf, type TupleId } from '../../../base/ids.ts';
+import { logTupleOverheadBytes } from '../../../base/limits.ts';
 import { numberBytesMax } from '../../../core/partition/increment.ts';
+import { toByteString } from '../../../schema/fields.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type {
   NewTuple,
@@ -31,6 +34,7 @@ import type {
   IncrementRequest,
   RenewRequest,
   ReplaceRequest,
+  RequestedWait,
   SettleItem,
   SettleRequest,
   WriteIfAbsentRequest,
@@ -42,6 +46,9 @@ import { MutationCall } from './mutation.ts';
 import { SplitWriteCall } from './split-write.ts';
 
 const { messageBytesMax } = limits;
+/** More results need the level `jobLife`. */
+const fewResultsMax = 100;
+const noPartitions: readonly PartitionId[] = [];
 const offsets = new FieldOffsets();
 
 type ChangeRequest =
@@ -75,14 +82,13 @@ export function changeCall(
   const plan = planOf(request, space);
   if (isFailure(plan)) return plan;
   const { kind } = request;
-  const isOneClaim = kind === 'settle' && !request.many;
+  const oneOutcome = kind === 'settle' && !request.many ? request.items[0]?.outcome.kind : undefined;
   return new MutationCall(ports, number, {
     ...plan,
     operation,
     settled: (outcome) => {
       const answer: Answer = isFailure(outcome) ? outcome : answerOf(kind, outcome, plan.partition);
-      const isLost = isOneClaim && answer.kind === 'settled' && answer.lost.length > 0;
-      ports.answer(number, isLost ? claimLost : answer);
+      ports.answer(number, oneOutcome === undefined ? answer : answerForOne(answer, oneOutcome));
     },
   });
 }
@@ -117,7 +123,10 @@ export function writeManyCall(
 /** Size of the reasons and steps of a copy, in bytes. */
 function originalBytes({ reasons, steps }: Original): number {
   let bytes = Buffer.byteLength(reasons.join(''));
-  for (const { name, result } of steps) bytes += Buffer.byteLength(name) + (result?.length ?? 0);
+  for (const { name, result, tuples = [] } of steps) {
+    bytes += Buffer.byteLength(name) + (result?.length ?? 0);
+    for (const tuple of tuples) bytes += tuple.length;
+  }
   return bytes;
 }
 
@@ -148,7 +157,7 @@ function write(request: WriteRequest, space: RoutedSpace): Plan | Failure {
   if (isFailure(replaces)) return replaces;
   const { template } = replaces;
   if (matchTuple(template, tuple.bytes, offsets.scan(tuple.bytes)))
-    return { partition, change: { ...change, replaces: template } };
+    return { partition, change: { ...change, replaces: template, delayMsMax: request.delayMsMax } };
   const message =
     'the template must match the new tuple, so that the next write can replace it; use a wildcard for each field that changes';
   return invalid('REQUEST_INVALID', 'replaces', message);
@@ -273,6 +282,9 @@ function settle({ items, many }: SettleRequest, space: RoutedSpace): Plan | Fail
     bytes += checked.bytes;
     claims.push({ tuple, revision, settlement: checked.settlement, joined, returned });
   }
+  const results = items.flatMap(({ outcome }) => (outcome.kind === 'complete' ? outcome.results : []));
+  // An entry has room for the other fields of only this many tuples.
+  for (const { trace = '' } of results.slice(manyMax)) bytes += logTupleOverheadBytes + trace.length;
   if (bytes > messageBytesMax) {
     const message = `the encoded results and reasons have ${bytes} bytes, limit ${messageBytesMax}`;
     const field = many ? 'items' : 'complete.results';
@@ -295,7 +307,9 @@ function settlementOf(
     if (isProblem(result)) return rejectedArgument(result, `${field}step.result`);
     return { settlement: { ...outcome, result }, bytes: result.length };
   }
+  if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
+  const hasMany = outcome.results.length > fewResultsMax || undefined;
   const tuples: NewTuple[] = [];
   const parts = new Map([[partition, tuples]]);
   let bytes = 0;
@@ -312,7 +326,27 @@ function settlementOf(
     partition: to,
     tuples: outboxMessage,
   }));
-  return { settlement: { kind: 'complete', tuples, outboxMessages }, bytes };
+  return { settlement: { kind: 'complete', tuples, outboxMessages, hasMany }, bytes };
+}
+
+function waitOf(
+  { template, ...wait }: RequestedWait,
+  space: RoutedSpace,
+  field: string,
+): { readonly settlement: Settlement; readonly bytes: number } | Failure {
+  if (template === undefined)
+    return { settlement: { ...wait, template: '', partitions: noPartitions }, bytes: 0 };
+  const target = space.target(template, field);
+  if (isFailure(target)) return target;
+  if (wait.count > 1 && target.slot === undefined) return notPinned(wait.count, field);
+  const settlement = { ...wait, template: toByteString(template), partitions: target.partitions };
+  return { settlement, bytes: template.length };
+}
+
+/** Several tuples can be counted or taken at once only in one partition. */
+export function notPinned(count: number, field: string): Failure {
+  const message = `to wait for ${count} tuples, the first field of the template must be a plain value; if the space has a rule for this tag, the fields of the rule must be plain values, too`;
+  return invalid('NOT_PINNED', field, message);
 }
 
 export function noSuchId(field: string, tuple: TupleId): Failure {
@@ -362,6 +396,16 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
       return result;
   }
 }
+
+/** A request for one claim fails unless its outcome has taken effect. */
+function answerForOne(answer: Answer, outcome: SettleItem['outcome']['kind']): Answer {
+  if (answer.kind !== 'settled') return answer;
+  const isLost = answer.lost.length > 0;
+  if (answer.stopped?.length && (isLost || outcome === 'begin')) return jobStopped;
+  return isLost ? claimLost : answer;
+}
+
+const jobStopped: Failure = { reason: 'TUPLE_STOPPED', message: 'the job was stopped or has missed its deadline, so its work must not go on' };
 
 const claimLost: Failure = {
   reason: 'CLAIM_LOST',

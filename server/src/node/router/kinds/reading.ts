@@ -1,7 +1,7 @@
 /** Reads and counts in one or more partitions, and decides when their answers are complete. */
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
-import { contentBytes } from '../../../core/partition/jobs.ts';
+import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import type { Count, FromLeader, Query, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { CallPorts } from '../call.ts';

@@ -1,18 +1,9 @@
 /**
- * Starts, extends and ends claims, stores their steps and results, and retries tuples that have
- * failed when a client asks for it (semantics §5). A claimed tuple stays in the space until its
- * worker completes it. The claim gives the tuple a new revision, which is the claim's token. A
- * request with an older token comes from a worker that has lost the claim.
+ * Applies what workers say about their claims (protocol E6), together with the claims that have joined them
+ * (J1), and what other partitions send (D1).
  */
-import { unreachable } from '../../base/assert.ts';
-import {
-  type LogIndex,
-  type PartitionId,
-  partitionOf,
-  type SessionId,
-  type SpaceId,
-  type TupleId,
-} from '../../base/ids.ts';
+import { unreachable } from '../../../base/assert.ts';
+import { type PartitionId, partitionOf, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type {
   ClaimKey,
   ClaimOptions,
@@ -21,62 +12,31 @@ import type {
   JoinedClaims,
   NewTuple,
   RequestRejection,
-  SessionOperation,
   SettleCommand,
   SettledClaim,
+  Settlement,
   Step,
-} from '../../schema/gen/log.ts';
-import type { OutboxMessagePlace, SettledResult } from '../../schema/gen/results.ts';
-import { noClaim, stepsProblem, unclaimed, withAttempt, withStep } from './jobs.ts';
-import type { PartitionState } from './partition-state.ts';
-import { staysInPlace } from './replace.ts';
-import { handedBytes } from './sessions.ts';
+} from '../../../schema/gen/log.ts';
+import type { OutboxMessagePlace, SettledResult } from '../../../schema/gen/results.ts';
+import { featureLevels } from '../../../schema/levels.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { staysInPlace } from '../replace.ts';
+import { noRow, type Row } from '../tuples/rows.ts';
 import {
-  endClaim,
+  beginWait,
+  canRevive,
+  completeJob,
   endOf,
-  failTuple,
-  releaseTuple,
-  removeTuple,
+  failJob,
+  forgetTake,
+  interruption,
+  keepStep,
+  releaseJob,
+  reviveJob,
   writeTuple,
-} from './tuple-lifecycle.ts';
-import { noRow, type Row } from './tuples/rows.ts';
-
-/** No claim has this revision, because the first entry of a partition claims nothing. */
-const noClaimsRevision = 1 as LogIndex;
-
-/**
- * Claims a ready tuple for a take. The client has not confirmed yet that it has received the tuple.
- */
-export function claim(
-  state: PartitionState,
-  row: Row,
-  { session, sequence }: SessionOperation,
-  { timeoutMs, failuresMax, crashesMax, detached, anchor, worker = '' }: ClaimOptions,
-): void {
-  const { tuples, jobs, timestampMs } = state;
-  const known = unclaimed(jobs.get(row));
-  tuples.rows.setRevision(row, state.appliedIndex);
-  const isJoined = anchor !== undefined;
-  // A client can guess the token of a later claim. Two that join each other would never end.
-  const isLater =
-    isJoined &&
-    partitionOf(anchor.tuple) === state.partition &&
-    anchor.revision >= state.appliedIndex;
-  tuples.setState(row, 'claimed', endOf(timestampMs, isJoined ? undefined : timeoutMs));
-  jobs.set(row, {
-    ...known,
-    session,
-    sequence,
-    claimedAtMs: timestampMs,
-    failuresMax,
-    crashesMax,
-    isDetached: detached || isJoined,
-    anchor: isLater ? { ...anchor, revision: noClaimsRevision } : anchor,
-    stop: known.stop && { ...known.stop, isEnding: true },
-    attempts: state.finished.keeps(row) ? withAttempt(known, timestampMs, worker) : known.attempts,
-  });
-  state.eventLog.add('claimed', state, row);
-}
+} from './job-life.ts';
+import { stepsProblem, withStep } from './steps.ts';
+import { receiveWaitMessage } from './waits.ts';
 
 /**
  * Semantics 5.13: returns why no further claim can join the anchor in these options, or undefined.
@@ -95,51 +55,9 @@ export function tooMuchJoined(
   return { reason: 'REQUEST_TOO_LARGE', message };
 }
 
-/** E3: the client has confirmed the tuple. A detached claim no longer needs the session. */
-export function claimReceived({ jobs }: PartitionState, row: Row): void {
-  const job = jobs.get(row) ?? noClaim;
-  jobs.set(row, { ...job, sequence: 0, session: job.isDetached ? 0 : job.session });
-}
-
-/** The claim has timed out, which counts as a crash. */
-export function claimTimedOut(state: PartitionState, row: Row): void {
-  forgetTake(state, row);
-  failTuple(state, row, { reason: 'the claim has timed out', isCrash: true });
-}
-
 /**
- * Ends the claims of a session that has ended, and returns their rows, sorted by age. The tuples
- * wait until they can return to the space.
- */
-export function loseClaims(state: PartitionState, session: SessionId): Row[] {
-  const { tuples, jobs } = state;
-  const { rows } = tuples;
-  const lost: Row[] = [];
-  const claims = [...jobs.claimedBy(session)];
-  for (const row of claims.sort((a, b) => rows.counter(a) - rows.counter(b))) {
-    const job = jobs.get(row) ?? noClaim;
-    if (job.isDetached) {
-      jobs.set(row, { ...job, session: 0, sequence: 0 });
-      continue;
-    }
-    const { failuresMax, crashesMax } = job;
-    tuples.setState(row, 'handed');
-    jobs.set(row, { ...unclaimed(job), failuresMax, crashesMax, isLost: true });
-    lost.push(row);
-  }
-  return lost;
-}
-
-/** The client has closed the take before it got the tuple, so returning it is not a failure. */
-export function unclaim(state: PartitionState, row: Row): void {
-  if (!state.tuples.rows.isClaimed(row)) return;
-  state.tuples.setState(row, 'handed');
-  endClaim(state, row);
-}
-
-/**
- * Returns why a result of these steps cannot be stored, or undefined. Steps of one request can belong
- * to the same tuple.
+ * Returns why one of these steps cannot be stored, or undefined. Steps of one request can belong to the
+ * same tuple.
  */
 export function stepsRejection(
   { tuples, jobs }: Pick<PartitionState, 'tuples' | 'jobs'>,
@@ -147,9 +65,10 @@ export function stepsRejection(
 ): RequestRejection | undefined {
   const steps = new Map<TupleId, readonly Step[]>();
   for (const { tuple, settlement } of claims) {
-    if (settlement.kind !== 'step') continue;
-    const others = steps.get(tuple) ?? jobs.get(tuples.rowOf(tuple))?.steps ?? [];
-    const all = withStep(others, settlement);
+    if (!('name' in settlement)) continue;
+    const others = steps.get(tuple) ?? jobs.of(tuples.rowOf(tuple)).steps;
+    const result = settlement.kind === 'step' ? settlement.result : undefined;
+    const all = withStep(others, { kind: 'step', name: settlement.name, result });
     const problem = stepsProblem(all);
     if (problem !== undefined) return problem;
     steps.set(tuple, all);
@@ -157,22 +76,42 @@ export function stepsRejection(
   return undefined;
 }
 
-/**
- * E6 `SETTLE`: ends or extends claims, each one independently. The result lists those that no
- * longer exist.
- */
+/** E6 `SETTLE`: ends or continues claims, each one independently. */
 export function settle(state: PartitionState, { space, claims }: SettleCommand): SettledResult {
   const lost: number[] = [];
+  const stopped: number[] = [];
   const outboxMessages: OutboxMessagePlace[] = [];
   for (const [position, claimed] of claims.entries()) {
-    const sent = settleOne(state, space, claimed);
-    if (sent === 'lost') lost.push(position);
-    else outboxMessages.push(...sent);
+    const { kind } = claimed.settlement;
+    const isStopped = mustStop(state, space, claimed);
+    if (isStopped) stopped.push(position);
+    if (isStopped && kind === 'begin') continue;
+    // Semantics 5.26: the work must not go on.
+    const isRejected = isStopped && (kind === 'complete' || kind === 'wait');
+    const sent = settleOne(state, space, isRejected ? released(claimed) : claimed);
+    if (sent === 'lost' || isRejected) lost.push(position);
+    if (sent !== 'lost') outboxMessages.push(...sent);
   }
-  return { kind: 'settled', lost, outboxMessages };
+  return { kind: 'settled', lost, outboxMessages, ...(stopped.length > 0 && { stopped }) };
 }
 
-/** Settles one claim. Returns where its results for other partitions are in the outbox. */
+/** Whether a claim exists, and its job has become ending since it began. */
+function mustStop(state: PartitionState, space: SpaceId, claimed: ClaimKey): boolean {
+  const row = rowWith(state, space, claimed);
+  if (row === noRow || !state.tuples.rows.isClaimed(row)) return false;
+  const isEnforced = state.level >= featureLevels.jobLife;
+  return isEnforced && interruption(state, row, state.timestampMs) !== undefined;
+}
+
+/** Releases a claim with all that have joined it. */
+function released({ tuple, revision, joined, returned }: SettledClaim): SettledClaim {
+  const all = [...(joined?.claims ?? []), ...(returned?.claims ?? [])];
+  const claims = all.filter((each) => each.tuple !== tuple);
+  const settlement: Settlement = { kind: 'release', retryMs: 0 };
+  return { tuple, revision, settlement, ...(claims.length > 0 && { joined: { claims } }) };
+}
+
+/** Settles one claim. Returns where its messages for other partitions are in the outbox. */
 function settleOne(
   state: PartitionState,
   space: SpaceId,
@@ -191,7 +130,7 @@ function settleOne(
     // J2: a client can let claims join a tuple that is not claimed.
     if (joined.length > 0) releaseJoined(state, space, [claimed, ...joined]);
     if (joined.length > 0 || !canRevive(state, row)) return 'lost';
-    revive(state, row, settlement.retryMs);
+    reviveJob(state, row, settlement.retryMs);
     return nothingSent;
   }
   // J1: a joined claim ends only with the one that it has joined.
@@ -201,33 +140,29 @@ function settleOne(
       return complete(state, row, claimed, settlement);
     case 'fail':
       forgetTake(state, row);
-      failTuple(state, row, settlement);
+      failJob(state, row, settlement);
       return returnJoined(state, space, claimed);
     case 'release':
       forgetTake(state, row);
-      releaseTuple(state, row, settlement.retryMs);
+      releaseJob(state, row, settlement);
+      return returnJoined(state, space, claimed);
+    case 'wait':
+      forgetTake(state, row);
+      beginWait(state, row, settlement);
       return returnJoined(state, space, claimed);
     case 'extend':
       state.tuples.extend(row, endOf(state.timestampMs, settlement.timeoutMs));
       return nothingSent;
+    case 'begin':
+      keepStep(state, row, { ...settlement, kind: 'step', result: undefined, isOpen: true });
+      return nothingSent;
     case 'step':
-      keepStep(state, row, settlement);
-      state.eventLog.addChanged(state, row);
+      // Copy the result, because the memory of the entry is reused.
+      keepStep(state, row, { ...settlement, result: settlement.result?.slice() });
       return nothingSent;
     default:
       return unreachable(settlement);
   }
-}
-
-function keepStep({ jobs, finished, timestampMs }: PartitionState, row: Row, step: Step): void {
-  const job = jobs.get(row) ?? noClaim;
-  // Copy the result, because the memory of the entry is reused.
-  const own = {
-    ...step,
-    result: step.result?.slice(),
-    ...(finished.keeps(row) && { atMs: timestampMs }),
-  };
-  jobs.set(row, { ...job, steps: withStep(job.steps, own) });
 }
 
 const nothingSent: readonly OutboxMessagePlace[] = [];
@@ -326,7 +261,7 @@ function endingRows(
     const row = state.tuples.rowOf(claimed.tuple);
     // A claim can join one of another space, in which its worker may have more rights.
     if (!state.isClaimed(claimed) || rows.space(row) !== space) continue;
-    const anchor = state.jobs.get(row)?.anchor;
+    const anchor = state.jobs.of(row).claim?.anchor;
     if (anchor === undefined || isNamed(anchor)) ending.add(row);
   }
   return ending;
@@ -343,7 +278,7 @@ function completeTuples(
   for (const row of rows) {
     const id = state.tuples.idOf(row);
     const result = others.find(({ replaces }) => replaces === id);
-    if (result === undefined || !staysInPlace(state, row, result)) completeTuple(state, row);
+    if (result === undefined || !staysInPlace(state, row, result)) completeJob(state, row);
     else {
       replaceClaimed(state, row, result);
       others = others.filter((other) => other !== result);
@@ -365,56 +300,14 @@ function replaceClaimed(
   forgetTake(state, row);
   tuples.replace(row, { revision: state.appliedIndex, bytes, leaseEndMs });
   state.eventLog.add('replaced', state, row, old);
-  releaseTuple(state, row, delayMs);
+  releaseJob(state, row, { retryMs: delayMs });
 }
 
 function releaseJoined(state: PartitionState, space: SpaceId, claims: readonly ClaimKey[]): void {
   for (const row of endingRows(state, space, claims)) {
     forgetTake(state, row);
-    releaseTuple(state, row, 0);
+    releaseJob(state, row);
   }
-}
-
-function completeTuple(state: PartitionState, row: Row): void {
-  forgetTake(state, row);
-  state.eventLog.add('completed', state, row);
-  state.finished.add(row, 'completed');
-  removeTuple(state, row);
-}
-
-/** Whether a tuple has failed, and is dead or waits for its next attempt. */
-function canRevive({ tuples: { rows }, timestampMs }: PartitionState, row: Row): boolean {
-  if (rows.leaseEndMs(row) <= timestampMs) return false;
-  if (rows.state(row) === 'dead') return true;
-  return rows.state(row) === 'delayed' && rows.failures(row) > 0;
-}
-
-/**
- * Gives a failed tuple new attempts, after a pause if `retryMs` is not 0. In an ordered group, a dead
- * tuple returns to its old place if that is free. A delayed one has kept its place.
- */
-function revive(state: PartitionState, row: Row, retryMs: number): void {
-  const { tuples, groups, jobs, takeLimits } = state;
-  const { rows } = tuples;
-  rows.clearFailures(row);
-  rows.setRevision(row, state.appliedIndex);
-  const { steps, schedule, stop, trace, attempts } = jobs.get(row) ?? noClaim;
-  jobs.set(row, { ...noClaim, steps, schedule, stop, trace, attempts });
-  const group = rows.state(row) === 'dead' ? rows.group(row) : 0;
-  const isLimited = retryMs === 0 && !takeLimits.admits(rows.limitGroup(row), false);
-  const mustWait = isLimited || (group > 0 && groups.isBusy(group));
-  const next = retryMs === 0 ? 'ready' : 'delayed';
-  const dueMs = endOf(state.timestampMs, retryMs === 0 && mustWait ? undefined : retryMs);
-  tuples.setState(row, mustWait ? 'queued' : next, dueMs);
-  if (group > 0) groups.join(row);
-  state.eventLog.add('returned', state, row);
-}
-
-/** The claim ends, so the take that claimed the tuple needs no receipt any more. */
-export function forgetTake(state: PartitionState, row: Row): void {
-  const { session, sequence } = state.jobs.get(row) ?? noClaim;
-  if (session === 0 || sequence === 0) return;
-  state.sessions.receive(session, sequence, row, handedBytes(state.tuples.rows.size(row)));
 }
 
 /** Writes a result. That of a schedule is left out while its last tuple is unfinished (semantics 11.4). */
@@ -423,20 +316,20 @@ function writeResult(state: PartitionState, space: SpaceId, tuple: NewTuple): vo
   const { schedule } = tuple;
   for (const row of schedule === undefined ? [] : jobs.scheduledBy(space, schedule))
     if (tuples.rows.state(row) !== 'dead' && tuples.rows.leaseEndMs(row) > timestampMs) return;
-  const { id } = writeTuple(state, space, tuple);
-  if (schedule !== undefined) jobs.set(tuples.rowOf(id), { ...noClaim, schedule });
+  writeTuple(state, space, tuple);
 }
 
 /**
- * D1: writes tuples from another partition, and ends joined claims. Skips outbox messages that are
- * already written, because the sender repeats them until it gets a confirmation.
+ * D1: writes tuples from another partition, ends joined claims, and continues waits. Skips outbox messages
+ * that are already written, because the sender repeats them until it gets a confirmation.
  */
 export function deliver(state: PartitionState, { from, outboxMessages }: DeliverCommand): void {
-  for (const { number, space, tuples, completed, returned } of outboxMessages) {
+  for (const { number, space, tuples, completed, returned, wait } of outboxMessages) {
     if (number <= state.outbox.receivedFrom(from)) continue;
     state.outbox.receive(from, number);
     if (state.dropped.has(space)) continue;
     completeTuples(state, space, endingRows(state, space, completed?.claims ?? []), tuples);
     if (returned !== undefined) releaseJoined(state, space, returned.claims);
+    if (wait !== undefined) receiveWaitMessage(state, from, space, wait);
   }
 }

@@ -1,0 +1,65 @@
+/** Applies a write that replaces older versions of its job (semantics 3.35). */
+import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { Debounce, NewTuple } from '../../../schema/gen/log.ts';
+import type { WrittenTuple } from '../../../schema/gen/results.ts';
+import { featureLevels } from '../../../schema/levels.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { noRow, type Row } from '../tuples/rows.ts';
+import { newMatches } from '../write-if-absent.ts';
+import { replaceJob, writeTuple } from './job-life.ts';
+
+/** Replaces the older versions, and writes the new one. Undefined if the leader must search again. */
+export function writeVersion(
+  state: PartitionState,
+  space: SpaceId,
+  tuple: NewTuple,
+  debounce: Debounce,
+): WrittenTuple | undefined {
+  const { tuples, timestampMs } = state;
+  const isOldLevel = state.level < featureLevels.jobLife;
+  const older = (isOldLevel ? oldestUnstarted : allVersions)(state, space, debounce);
+  if (older === undefined) return undefined;
+  const { delayMsMax } = debounce;
+  const waiting = delayMsMax === undefined ? [] : older.filter((row) => isUnstarted(state, row));
+  const firstMs = Math.min(timestampMs, ...waiting.map((row) => tuples.rows.writtenAtMs(row)));
+  const leftMs = firstMs + (delayMsMax ?? Number.POSITIVE_INFINITY) - timestampMs;
+  const delayMs = Math.max(0, Math.min(tuple.delayMs ?? 0, leftMs)) || undefined;
+  const staying = older.filter((row) => replaceJob(state, row));
+  return writeTuple(state, space, { ...tuple, delayMs }, firstMs as TimestampMs, staying);
+}
+
+/** Whether no client has taken, claimed or stopped a tuple yet. */
+export function isUnstarted(
+  { tuples: { rows }, jobs, timestampMs }: PartitionState,
+  row: Row,
+): boolean {
+  if (rows.isHeld(row) || rows.deliveries(row) > 0 || rows.leaseEndMs(row) <= timestampMs)
+    return false;
+  return jobs.of(row).ending === undefined;
+}
+
+/** The matches that the leader has found, and those that it could not know. */
+function allVersions(
+  state: PartitionState,
+  space: SpaceId,
+  { matches, others }: Debounce,
+): readonly Row[] | undefined {
+  const newer = newMatches(state, space, others, Number.POSITIVE_INFINITY);
+  const known = matches.map((id) => state.tuples.rowOf(id)).filter((row) => row !== noRow);
+  return newer && [...new Set([...known, ...newer])];
+}
+
+/** Below the level `jobLife`, a write replaces only the oldest version that has not started. */
+function oldestUnstarted(
+  state: PartitionState,
+  space: SpaceId,
+  { found, others }: Debounce,
+): readonly Row[] | undefined {
+  const isWaiting = (row: Row): boolean => isUnstarted(state, row);
+  const row = found === undefined ? noRow : state.tuples.rowOf(found.tuple);
+  if (row !== noRow && state.tuples.rows.revision(row) === found?.revision && isWaiting(row))
+    return [row];
+  const newer = newMatches(state, space, others, 1, isWaiting);
+  // If no other write has replaced it, there can be a match that is older than this entry.
+  return found !== undefined && newer?.length === 0 ? undefined : newer;
+}

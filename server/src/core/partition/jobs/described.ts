@@ -1,0 +1,83 @@
+/** Describes tuples and their jobs for clients, and says how large that makes an answer. */
+import type { TimestampMs } from '../../../base/ids.ts';
+import type { Step, Wait } from '../../../schema/gen/log.ts';
+import type { StoredTuple } from '../../../schema/gen/results.ts';
+import type { PartitionState } from '../partition-state.ts';
+import type { Row } from '../tuples/rows.ts';
+import { noJob, savedCause } from './job.ts';
+import { bytesOfSteps } from './steps.ts';
+
+type Described = Pick<PartitionState, 'tuples' | 'jobs'>;
+
+/** Converts a time for a result. Infinity becomes undefined. */
+export function finite(timeMs: number): TimestampMs | undefined {
+  return timeMs === Number.POSITIVE_INFINITY ? undefined : (timeMs as TimestampMs);
+}
+
+/** A tuple for the client that takes it. It has its job only if earlier claims or a stop have left something. */
+export function handedTuple(state: Described, row: Row): StoredTuple {
+  const { rows } = state.tuples;
+  const { steps, ending, failures, origin } = state.jobs.get(row) ?? noJob;
+  // Only a tuple that has returned can have steps.
+  const hasSteps = rows.deliveries(row) > 0 && steps.length > 0;
+  if (hasSteps || rows.failures(row) > 0 || (ending ?? failures.batchMax) !== undefined)
+    return described(state, row);
+  const tuple = state.tuples.stored(row);
+  return origin.trace === undefined ? tuple : { ...tuple, trace: origin.trace };
+}
+
+/** A tuple with its claim, delay, failures, steps and trace. */
+export function described({ tuples, jobs }: Described, row: Row): StoredTuple {
+  const stored = tuples.stored(row);
+  const { claim, failures, steps, wait, ending, origin } = jobs.get(row) ?? noJob;
+  const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
+  const dueMs = tuples.rows.isReady(row) ? undefined : finite(tuples.rows.dueMs(row));
+  const { crashes, reasons, lastMs, batchMax } = failures;
+  const hasDetails = (claim ?? dueMs ?? wait ?? ending ?? batchMax ?? origin.schedule) !== undefined;
+  if (!hasDetails && reasons.length + steps.length === 0) return tuple;
+  const cause = ending && savedCause(ending);
+  return {
+    ...tuple,
+    job: {
+      session: claim?.session || undefined,
+      claimedAtMs: claim?.claimedAtMs || undefined,
+      dueMs,
+      reasons,
+      crashes: crashes || undefined,
+      steps,
+      ...(ending && { stopReason: ending.reason }),
+      ...(cause && { cause }),
+      ...(lastMs && { failedAtMs: lastMs }),
+      ...(wait && { wait }),
+      ...(batchMax && { batchMax }),
+    },
+  };
+}
+
+/** The parts of a job whose size varies. */
+interface Details {
+  readonly reasons?: readonly string[];
+  readonly steps?: readonly Step[];
+  readonly stopReason?: string | undefined;
+  readonly wait?: Wait | undefined;
+}
+
+/** Maximum size that these details of a tuple add to an answer, in bytes. */
+export function detailBytes(
+  { reasons = noJob.failures.reasons, steps = noJob.steps, stopReason, wait }: Details,
+  trace: string | undefined,
+): number {
+  let bytes = bytesOfSteps(steps);
+  // Its fields need 8 further bytes.
+  if (trace !== undefined) bytes += trace.length + 8;
+  for (const reason of reasons) bytes += 3 * reason.length + 3;
+  // The time of the last failure.
+  if (reasons.length > 0) bytes += 16;
+  if (wait !== undefined) bytes += 3 * wait.name.length + wait.template.length + 16;
+  return stopReason === undefined ? bytes : bytes + 3 * stopReason.length + 3;
+}
+
+/** Maximum size of a tuple's fields and details in an answer, in bytes. */
+export function contentBytes({ bytes, job, trace }: StoredTuple): number {
+  return bytes.length + detailBytes(job ?? {}, trace);
+}

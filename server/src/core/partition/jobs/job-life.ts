@@ -1,0 +1,761 @@
+/**
+ * The life of a job: every change of a tuple's state, with its event and its place in the history.
+ * docs/reference/job-life.md draws it. Commands decide which tuples change, and call these functions.
+ *
+ *     write ─▶ delayed, queued ─▶ ready ─▶ claimed ─▶ gone
+ *                    ▲              ▲         │
+ *                    └─ fail, wait ─┴─────────┴─▶ dead
+ *
+ * A job that is stopped, late or exhausted is _ending_. It moves through the same states, but only a claim
+ * that can end it gets it.
+ */
+import { crashReason } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
+import {
+  idIn,
+  type LogIndex,
+  type PartitionId,
+  partitionOf,
+  type SessionId,
+  type Slot,
+  type SpaceId,
+  type TimestampMs,
+  type TupleId,
+} from '../../../base/ids.ts';
+import type {
+  ClaimOptions,
+  EndingCause,
+  FailClaim,
+  HandCommand,
+  NewTuple,
+  ReleaseClaim,
+  Step,
+  Wait,
+  WaitMessage,
+} from '../../../schema/gen/log.ts';
+import type { Attempt, TupleState, WrittenTuple } from '../../../schema/gen/results.ts';
+import { featureLevels } from '../../../schema/levels.ts';
+import { dueAt, endedAs, reasonFor } from '../events/event-codec.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { handedBytes } from '../sessions.ts';
+import { failuresCounted, noRow, type Row } from '../tuples/rows.ts';
+import { finite } from './described.ts';
+import { type Claim, type Ending, type Job, lostClaim, noJob, type Rules } from './job.ts';
+import { roomBytes, withStep } from './steps.ts';
+
+// Replicas must agree on these limits, so they can only change with a new level.
+
+/** How many reasons for failures a job keeps. Older ones are dropped. */
+export const reasonsMax = 5;
+/** How many attempts a job keeps. */
+const attemptsMax = 10;
+/** After this many crashes a job is exhausted by default. Ending it can crash as often again. */
+const crashesMaxDefault = 30;
+/** A further crash divides the size of a job's batches by this. */
+const batchShrinking = 4;
+/** That takes a batch of 1,000 down to one job in this many crashes. */
+const shrinkingCrashes = 6;
+
+/** The latest time that a column can store. No real clock reaches it. */
+export const timeMsMax: number = 2 ** 48 - 1;
+const never = Number.POSITIVE_INFINITY;
+/** No claim has this revision, because the first entry of a partition claims nothing. */
+const noClaimsRevision = 1 as LogIndex;
+const replacedReason = 'a newer tuple has replaced it';
+
+/** The timestamp plus a duration. Infinity without a duration. */
+export function endOf(timestampMs: TimestampMs, durationMs: number | undefined): number {
+  return durationMs === undefined ? never : Math.min(timestampMs + durationMs, timeMsMax);
+}
+
+function change({ jobs }: PartitionState, row: Row, parts: Partial<Job>): void {
+  jobs.set(row, { ...jobs.of(row), ...parts });
+}
+
+// Before a claim.
+
+/** The fields of a new tuple. The object is reused for every write, because `add` copies it. */
+const newColumns = {
+  counter: 0,
+  revision: 0 as LogIndex,
+  writtenAtMs: 0 as TimestampMs,
+  space: 0 as SpaceId,
+  slot: 0 as Slot,
+  state: 'ready' as TupleState,
+  deliveries: 0,
+  failures: 0,
+  leaseEndMs: never,
+  dueMs: never,
+  group: 0,
+  originalId: 0,
+};
+
+/**
+ * Writes a tuple. It is queued if its group is busy or its limit reached, otherwise delayed or ready. It
+ * waits until `older`, which are versions that `replaceJob` has left, are gone or dead.
+ */
+export function writeTuple(
+  state: PartitionState,
+  space: SpaceId,
+  tuple: NewTuple,
+  writtenAtMs: TimestampMs = state.timestampMs,
+  older?: readonly Row[],
+): WrittenTuple {
+  const { appliedIndex: revision, timestampMs, groups, takeLimits } = state;
+  const { original, trace, schedule } = tuple;
+  const leaseEndMs = endOf(timestampMs, tuple.leaseMs);
+  const dueMs = endOf(timestampMs, tuple.delayMs);
+  const group = tuple.group ?? 0;
+  const limitGroup = takeLimits.groupOf(space, tuple.bytes);
+  state.tupleCounter += 1;
+  newColumns.counter = state.tupleCounter;
+  newColumns.revision = revision;
+  newColumns.writtenAtMs = writtenAtMs;
+  newColumns.originalId = original?.id ?? 0;
+  newColumns.space = space;
+  newColumns.slot = tuple.slot;
+  newColumns.leaseEndMs = leaseEndMs;
+  newColumns.dueMs = dueMs;
+  newColumns.group = group || limitGroup;
+  if (group > 0 && groups.isBusy(group)) newColumns.state = 'queued';
+  else if (dueMs < never || older?.length) newColumns.state = 'delayed';
+  else newColumns.state = takeLimits.admits(limitGroup, false) ? 'ready' : 'queued';
+  if (newColumns.state === 'delayed' && older?.length) newColumns.dueMs = never;
+  const row = state.tuples.add(newColumns, tuple.bytes);
+  if (group > 0) groups.join(row);
+  if (original) state.tuples.rows.setReturns(row, original.deliveries, original.failures);
+  if (schedule !== undefined) change(state, row, { origin: { schedule } });
+  else if (trace !== undefined && state.jobs.hasRoomForTrace)
+    change(state, row, { origin: { trace } });
+  const hasDue = newColumns.state === 'delayed' && newColumns.dueMs < never;
+  state.eventLog.add('written', state, row, hasDue ? dueAt(dueMs) : undefined);
+  const id = idIn(state.partition, state.tupleCounter) as TupleId;
+  for (const each of older ?? [])
+    change(state, each, { newer: { tuple: id, dueMs: finite(dueMs) ?? timestampMs } });
+  return { id, revision, leaseEndMs: finite(leaseEndMs) };
+}
+
+/** Makes a delayed or queued tuple ready, unless its own delay has not ended yet. */
+export function becomeReady(state: PartitionState, row: Row): void {
+  const { tuples, timestampMs } = state;
+  const dueMs = tuples.rows.dueMs(row);
+  if (dueMs < never && dueMs > timestampMs) {
+    tuples.setState(row, 'delayed', dueMs);
+    return;
+  }
+  if (makeReady(state, row)) state.eventLog.add('ready', state, row);
+}
+
+/** Makes a tuple ready, or queues it if its take limit is reached. Returns whether it is ready. */
+function makeReady({ tuples, takeLimits, timestampMs }: PartitionState, row: Row): boolean {
+  const { rows } = tuples;
+  const isReady = takeLimits.admits(rows.limitGroup(row), rows.isHeld(row));
+  if (isReady) tuples.setState(row, 'ready', timestampMs);
+  else tuples.setState(row, 'queued');
+  return isReady;
+}
+
+/** Ends the delay of a tuple now, or at another time. */
+function endDelay(state: PartitionState, row: Row, dueMs: number = state.timestampMs): void {
+  state.tuples.setState(row, 'delayed', dueMs);
+  becomeReady(state, row);
+}
+
+/** The lease, the delay, the wait or the claim of a tuple has run out. */
+export function timeIsUp(state: PartitionState, row: Row): void {
+  const { rows } = state.tuples;
+  if (rows.isClaimed(row)) {
+    forgetTake(state, row);
+    failJob(state, row, { reason: 'the claim has timed out', isCrash: true });
+  } else if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
+  else {
+    noticeDeadline(state, row);
+    const { wait, ending } = state.jobs.of(row);
+    if (wait !== undefined && (ending?.hasBegun ?? true)) finishWait(state, row);
+    else endWait(state, row);
+    becomeReady(state, row);
+  }
+}
+
+/**
+ * Makes queued tuples ready, as far as their take limits allow. Call it at the end of each entry. If
+ * there are too many, or if a tuple only waits for time to pass, it gets a deadline, and an EXPIRE
+ * entry continues.
+ */
+export function admitQueued(state: PartitionState): void {
+  const { tuples, takeLimits, timestampMs, limits } = state;
+  let tuplesLeft = limits.batchTuplesMax;
+  let bytesLeft = limits.batchBytesMax;
+  for (const group of takeLimits.takeChanged()) {
+    let row = takeLimits.firstOf(group);
+    while (row !== noRow && tuplesLeft > 0 && bytesLeft > 0 && takeLimits.hasRoom(group)) {
+      tuplesLeft -= 1;
+      bytesLeft -= tuples.rows.size(row);
+      tuples.setState(row, 'ready', timestampMs);
+      state.eventLog.add('ready', state, row);
+      row = takeLimits.firstOf(group);
+    }
+    if (row === noRow) continue;
+    const nextMs = takeLimits.hasRoom(group) ? timestampMs : takeLimits.nextRoomMs(group);
+    if (tuples.rows.dueMs(row) !== nextMs) tuples.setState(row, 'queued', nextMs);
+  }
+  takeLimits.settled();
+}
+
+/**
+ * Semantics 7.9: makes the queued tuples of a hand-over ready, each in the place of a ready one that
+ * shares its take limit. Returns false, and changes nothing, if one of them cannot.
+ */
+export function admitPreferred(
+  state: PartitionState,
+  { tuples: handed, requeued }: HandCommand,
+): boolean {
+  const { tuples, timestampMs } = state;
+  const { rows } = tuples;
+  const queued = handed
+    .map((id) => tuples.rowOf(id))
+    .filter((row) => row !== noRow && rows.state(row) === 'queued');
+  const ready = (requeued?.tuples ?? []).map((id) => tuples.rowOf(id));
+  const canSwap = (row: Row, at: number): boolean => {
+    const other = queued[at] ?? noRow;
+    if (row === noRow || other === noRow || !rows.visible(row, timestampMs)) return false;
+    if (rows.leaseEndMs(other) <= timestampMs || handed.includes(tuples.idOf(row))) return false;
+    return rows.limitGroup(row) > 0 && rows.limitGroup(row) === rows.limitGroup(other);
+  };
+  if (queued.length !== ready.length || !ready.every(canSwap)) return false;
+  for (const row of ready) {
+    tuples.setState(row, 'queued');
+    // Reads no longer find the tuple, so views must learn of it.
+    if (state.level >= featureLevels.requeuedEvent) state.eventLog.add('returned', state, row);
+  }
+  for (const row of queued) tuples.setState(row, 'ready', timestampMs);
+  return true;
+}
+
+// Claims.
+
+/** Whether a take with these options must leave a ready job to a claim that can end it. */
+export function isReserved({ ending, rules }: Job, options: ClaimOptions | undefined): boolean {
+  return ending !== undefined && rules.canEnd === true && options?.canEnd !== true;
+}
+
+/**
+ * Whether a take with these options can have these ready tuples. If it cannot end those that are ending,
+ * and no other worker is known that can, they die: the client would do their work.
+ */
+export function admitsTake(
+  state: PartitionState,
+  rows: readonly Row[],
+  options: ClaimOptions | undefined,
+): boolean {
+  if (state.jobs.count === 0 && options?.deadlineMs === undefined) return true;
+  let admitsAll = true;
+  for (const row of rows) {
+    noticeDeadline(state, row, options ?? noJob.rules);
+    const job = state.jobs.of(row);
+    if (job.ending === undefined || (options?.canEnd ?? options?.endsStopped) === true) continue;
+    admitsAll = false;
+    if (!isReserved(job, options)) failJob(state, row, { reason: job.ending.reason, isFinal: true });
+  }
+  return admitsAll;
+}
+
+/** Hands a ready tuple over to a take that removes it. The client has not confirmed it yet. */
+export function handTuple(state: PartitionState, row: Row): void {
+  state.tuples.setState(row, 'handed');
+  state.eventLog.add('taken', state, row);
+}
+
+/**
+ * Claims a ready tuple. It gets a new revision, which is the claim's token: a request with an older one
+ * comes from a worker that has lost its claim.
+ */
+export function claimJob(
+  state: PartitionState,
+  row: Row,
+  { session, sequence }: Pick<Claim, 'session' | 'sequence'>,
+  options: ClaimOptions,
+): void {
+  const { tuples, jobs, timestampMs: claimedAtMs } = state;
+  const { timeoutMs, detached, anchor: joins, worker = '' } = options;
+  const job = jobs.of(row);
+  // A client can guess the token of a later claim. Two that join each other would never end.
+  const isLater =
+    joins && partitionOf(joins.tuple) === state.partition && joins.revision >= state.appliedIndex;
+  const anchor = isLater ? { ...joins, revision: noClaimsRevision } : joins;
+  const isDetached = detached || anchor !== undefined;
+  tuples.rows.setRevision(row, state.appliedIndex);
+  tuples.setState(row, 'claimed', endOf(claimedAtMs, anchor ? undefined : timeoutMs));
+  jobs.set(row, {
+    ...job,
+    claim: { session, sequence, claimedAtMs, isDetached, anchor },
+    rules: options,
+    ending: job.ending && { ...job.ending, hasBegun: true },
+    attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
+  });
+  state.eventLog.add('claimed', state, row);
+}
+
+/** E3: the client has confirmed the tuple. A detached claim no longer needs the session. */
+export function confirmTake(state: PartitionState, row: Row): void {
+  const { claim } = state.jobs.of(row);
+  if (claim === undefined) {
+    state.finished.add(row, 'taken');
+    removeTuple(state, row);
+  } else {
+    const session = claim.isDetached ? 0 : claim.session;
+    change(state, row, { claim: { ...claim, sequence: 0, session } });
+  }
+}
+
+/** The claim ends, so the take that claimed the tuple needs no receipt any more. */
+export function forgetTake(state: PartitionState, row: Row): void {
+  const { session, sequence } = state.jobs.of(row).claim ?? lostClaim;
+  if (session === 0 || sequence === 0) return;
+  state.sessions.receive(session, sequence, row, handedBytes(state.tuples.rows.size(row)));
+}
+
+/** Stores a step. One that begins does not replace a result. */
+export function keepStep(state: PartitionState, row: Row, step: Step): void {
+  const { steps } = state.jobs.of(row);
+  if (step.isOpen && steps.some(({ name }) => name === step.name)) return;
+  const timed = state.finished.keeps(row) ? { ...step, atMs: state.timestampMs } : step;
+  change(state, row, { steps: withStep(steps, timed) });
+  state.eventLog.addChanged(state, row);
+}
+
+/** Removes a claimed tuple. If its worker has only ended it, its work does not count as done. */
+export function completeJob(state: PartitionState, row: Row): void {
+  const { ending } = state.jobs.of(row);
+  forgetTake(state, row);
+  if (ending?.hasBegun) {
+    const outcome = ending.cause === 'stopped' ? 'stopped' : 'failed';
+    if (state.level < featureLevels.jobLife) state.eventLog.add('completed', state, row);
+    else state.eventLog.add('cancelled', state, row, endedAs(outcome));
+    state.finished.add(row, outcome, ending.reason);
+  } else {
+    state.eventLog.add('completed', state, row);
+    state.finished.add(row, 'completed');
+  }
+  removeTuple(state, row);
+}
+
+/** Returns a tuple that a client or worker had to its old place, without a failure. */
+export function releaseJob(
+  state: PartitionState,
+  row: Row,
+  { retryMs = 0, batchMax, isUnstarted }: Partial<ReleaseClaim> = {},
+): void {
+  const job = state.jobs.of(row);
+  if (isUnstarted && job.claim) state.takeLimits.refund(row, job.claim.claimedAtMs);
+  if (!returns(state, row)) return;
+  state.tuples.rows.countReturn(row, false);
+  endClaim(state, row);
+  if (batchMax !== undefined) change(state, row, { failures: { ...job.failures, batchMax } });
+  retry(state, row, retryMs);
+  state.eventLog.add('returned', state, row);
+}
+
+/** How a job has failed. Without `retryMs`, it has no delay. */
+type Failure = Pick<FailClaim, 'reason'> &
+  Partial<FailClaim> & {
+    /** Whether the worker has lost the claim, instead of reporting an error. */
+    readonly isCrash?: boolean;
+  };
+
+/** Like `releaseJob`, but counts a failure. After too many, the job is ending or dead. */
+export function failJob(
+  state: PartitionState,
+  row: Row,
+  { reason, retryMs = 0, isFinal = false, isCrash = false }: Failure,
+): void {
+  if (!returns(state, row)) return;
+  const { rows } = state.tuples;
+  const job = state.jobs.of(row);
+  rows.countReturn(row, true);
+  const crashes = Math.min(job.failures.crashes + Number(isCrash), rows.failures(row));
+  change(state, row, {
+    failures: {
+      crashes,
+      reasons: [...job.failures.reasons, reason].slice(-reasonsMax),
+      lastMs: state.timestampMs,
+      batchMax: isCrash ? batchMaxAfterCrash(job, crashes) : job.failures.batchMax,
+    },
+    attempts: withFailure(job, state.timestampMs, reason),
+  });
+  endClaim(state, row);
+  const isOver = isFinal || isExhausted(job, isCrash, crashes, rows.failures(row));
+  if (isOver && (job.rules.canEnd !== true || job.ending?.hasBegun)) {
+    // A late request by its last worker must not revive the tuple.
+    rows.setRevision(row, state.appliedIndex);
+    makeDead(state, row, reason);
+    return;
+  }
+  if (isOver) beginEnding(state, row, 'failed', reason);
+  retry(state, row, retryMs);
+  state.eventLog.add('failed', state, row, reasonFor(reason));
+}
+
+/** Semantics 5.10 and 5.23: whether a job has reached its limit for this kind of failure. */
+function isExhausted(job: Job, isCrash: boolean, crashes: number, failures: number): boolean {
+  const max = isCrash ? crashLimit(job.rules) : job.rules.failuresMax;
+  if (max === 0) return false;
+  if (job.rules.canEnd && job.ending?.hasBegun)
+    return isCrash && crashes >= Math.min(max + crashesMaxDefault, failuresCounted);
+  return (isCrash ? crashes : failures - crashes) >= max || failures >= failuresCounted;
+}
+
+/** After how many crashes a job is exhausted. 0 means never. */
+function crashLimit({ failuresMax, crashesMax, batch = 1 }: Rules): number {
+  // `failuresMax` 1 forbids a second attempt, also after a crash.
+  const limit = crashesMax ?? (failuresMax > 1 ? crashesMaxDefault : failuresMax);
+  // The first crash of a job in a batch can be the fault of another job.
+  return limit === 1 && batch > 1 ? 2 : limit;
+}
+
+/** Most crashes have nothing to do with the jobs. But a job must run alone before it is exhausted. */
+function batchMaxAfterCrash({ rules, failures }: Job, crashes: number): number | undefined {
+  if (rules.batch === undefined) return failures.batchMax;
+  const limit = crashLimit(rules);
+  if (limit > 0 && crashes + shrinkingCrashes > limit) return 1;
+  if (crashes === 1) return failures.batchMax;
+  return Math.ceil((failures.batchMax ?? rules.batch) / batchShrinking);
+}
+
+/**
+ * Ends the claims of a session that has ended, and returns their rows, sorted by age. The tuples
+ * wait until they can return to the space.
+ */
+export function loseClaims(state: PartitionState, session: SessionId): Row[] {
+  const { tuples, jobs } = state;
+  const { rows } = tuples;
+  const lost: Row[] = [];
+  const claims = [...jobs.claimedBy(session)];
+  for (const row of claims.sort((a, b) => rows.counter(a) - rows.counter(b))) {
+    const { claim } = jobs.of(row);
+    if (claim?.isDetached) change(state, row, { claim: { ...claim, session: 0, sequence: 0 } });
+    else {
+      tuples.setState(row, 'handed');
+      change(state, row, { claim: lostClaim });
+      lost.push(row);
+    }
+  }
+  return lost;
+}
+
+/** The client has closed the take before it got the tuple, so returning it is not a failure. */
+export function unclaim(state: PartitionState, row: Row): void {
+  if (!state.tuples.rows.isClaimed(row)) return;
+  state.tuples.setState(row, 'handed');
+  endClaim(state, row);
+}
+
+/**
+ * Returns tuples to the space whose clients have not confirmed them, or whose claims ended with a
+ * session. This entry returns a limited number, and GIVE-BACK entries return the rest.
+ */
+export function returnTuples(state: PartitionState, held: readonly (readonly Row[])[]): void {
+  if (held.every((rows) => rows.length === 0)) return;
+  for (const rows of held) state.returns.add(rows);
+  giveBack(state);
+}
+
+/** Returns waiting tuples to the space, as many as one entry can. */
+export function giveBack(state: PartitionState): void {
+  const { tuples, jobs, groups, appliedIndex } = state;
+  // If a tuple dies or expires, the history copies its steps, and the next one of its group has an event.
+  const sizeOf = (row: Row): number =>
+    tuples.rows.size(row) +
+    (state.level < featureLevels.spaceBudgets ? 0 : jobs.stepBytesOf(row) + groups.nextBytes(row));
+  const next = (): Row => state.returns.next(appliedIndex, sizeOf);
+  for (let row = next(); row !== noRow; row = next()) {
+    if (jobs.of(row).claim !== lostClaim) releaseJob(state, row);
+    else failJob(state, row, { reason: crashReason, isCrash: true });
+  }
+}
+
+/**
+ * Call it when a tuple is about to return to the space. Returns false, and removes it, if it has expired, a
+ * newer version has replaced it, or its space was dropped.
+ */
+function returns(state: PartitionState, row: Row): boolean {
+  const { rows } = state.tuples;
+  if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
+  else if (state.dropped.has(rows.space(row))) cancelJob(state, row, undefined);
+  else if (state.jobs.of(row).newer !== undefined && !mustBeEnded(state.jobs.of(row)))
+    cancelJob(state, row, replacedReason);
+  else {
+    if (state.jobs.of(row).newer !== undefined) beginEnding(state, row, 'stopped', replacedReason);
+    noticeDeadline(state, row);
+    return true;
+  }
+  return false;
+}
+
+function endClaim(state: PartitionState, row: Row): void {
+  const job = state.jobs.get(row);
+  if (job !== undefined) state.jobs.set(row, unclaimed(job));
+}
+
+/** What remains of a job when its claim ends. One that is released does not count as an attempt. */
+export function unclaimed(job: Job): Job {
+  const { canEnd, deadlineMs } = job.rules;
+  const rules =
+    (canEnd ?? deadlineMs) === undefined ? noJob.rules : { failuresMax: 0, canEnd, deadlineMs };
+  return { ...job, claim: undefined, rules, attempts: failedAttempts(job) };
+}
+
+function retry(state: PartitionState, row: Row, retryMs: number): void {
+  // A late request by its last worker must change nothing.
+  state.tuples.rows.setRevision(row, state.appliedIndex);
+  // A job that has become ending during its claim must not wait for its end.
+  if (retryMs === 0 || state.jobs.of(row).ending?.hasBegun === false) makeReady(state, row);
+  else delay(state, row, retryMs);
+}
+
+/** Delays a job, at most until its deadline. */
+function delay(state: PartitionState, row: Row, delayMs: number | undefined): void {
+  const dueMs = Math.min(endOf(state.timestampMs, delayMs), deadlineOf(state, row));
+  state.tuples.setState(row, 'delayed', dueMs);
+}
+
+function withAttempt(job: Job, startedAtMs: TimestampMs, worker: string): Attempt[] {
+  return [...failedAttempts(job), { startedAtMs, worker, reason: '' }].slice(-attemptsMax);
+}
+
+function withFailure({ attempts }: Job, failedAtMs: TimestampMs, reason: string): Job['attempts'] {
+  const last = attempts.at(-1);
+  if (last === undefined || last.failedAtMs !== undefined) return attempts;
+  return attempts.with(-1, { ...last, failedAtMs, reason });
+}
+
+function failedAttempts({ attempts }: Job): Job['attempts'] {
+  const isOpen = attempts.length > 0 && attempts.at(-1)?.failedAtMs === undefined;
+  return isOpen ? attempts.slice(0, -1) : attempts;
+}
+
+// Waits. waits.ts has the side of the partitions with the matches.
+
+/**
+ * A1: ends a claim, and delays its job until the wait is over. The job has made progress, so it forgets its
+ * failures. A sleep counts as finished at once: the delay alone continues it, also in a copy of the job.
+ */
+export function beginWait(state: PartitionState, row: Row, wait: Wait): void {
+  const { rows } = state.tuples;
+  if (!returns(state, row)) return;
+  if (state.jobs.of(row).ending?.hasBegun === false) {
+    releaseJob(state, row);
+    return;
+  }
+  const { name, template, count, partitions } = wait;
+  if (template === '') keepStep(state, row, { kind: 'step', name, result: undefined });
+  rows.setReturns(row, rows.deliveries(row) + 1, 0);
+  rows.setRevision(row, state.appliedIndex);
+  const job = unclaimed(state.jobs.of(row));
+  state.jobs.set(row, { ...job, failures: noJob.failures, wait });
+  delay(state, row, wait.timeoutMs);
+  state.eventLog.add('returned', state, row);
+  const key = { tuple: state.tuples.idOf(row), revision: state.appliedIndex };
+  const space = rows.space(row);
+  const bytesMax = Math.max(0, roomBytes(rows.size(row), job.steps));
+  for (const partition of partitions)
+    tell(state, partition, space, { kind: 'request', job: key, space, template, count, bytesMax });
+}
+
+/** A3: a waiting job takes the matches that a partition has sent. None: it has no room for them. */
+export function wakeJob(
+  state: PartitionState,
+  row: Row,
+  from: PartitionId,
+  tuples: readonly Uint8Array[],
+): void {
+  if (tuples.length === 0) {
+    const { name = '' } = state.jobs.of(row).wait ?? {};
+    endWait(state, row);
+    const reason = `the tuples that step ${JSON.stringify(name)} waits for are too large: a job can have 3 MiB with all of them; wait for small tuples, and read the large data by their keys`;
+    failJob(state, row, { reason, isFinal: true });
+  } else {
+    finishWait(state, row, from, tuples);
+    endDelay(state, row);
+  }
+}
+
+/** Stores the step of a wait. Without `tuples`, it has timed out. */
+function finishWait(
+  state: PartitionState,
+  row: Row,
+  from?: PartitionId,
+  tuples?: readonly Uint8Array[],
+): void {
+  const { wait } = state.jobs.of(row);
+  assert(wait !== undefined, 'only a job that waits can finish its wait');
+  if (wait.template !== '')
+    keepStep(state, row, { kind: 'step', name: wait.name, result: undefined, tuples });
+  endWait(state, row, from);
+}
+
+/** Ends the wait of a job, if it has one. It has taken the matches of the partition `from`. */
+export function endWait(state: PartitionState, row: Row, from?: PartitionId): void {
+  const { wait } = state.jobs.of(row);
+  if (wait === undefined) return;
+  const { rows } = state.tuples;
+  const job = { tuple: state.tuples.idOf(row), revision: rows.revision(row) };
+  for (const partition of wait.partitions)
+    tell(state, partition, rows.space(row), { kind: 'end', job, hasTaken: partition === from });
+  change(state, row, { wait: undefined });
+}
+
+/** Also uses the outbox for this partition itself, so that a wait works in only one way. */
+export function tell(
+  { outbox, dropped }: PartitionState,
+  partition: PartitionId,
+  space: SpaceId,
+  wait: WaitMessage,
+): void {
+  if (!dropped.has(space)) outbox.add(partition, { space, tuples: [], wait });
+}
+
+// Early ends.
+
+/** When a job becomes ending, unless it already is. Infinity if it has no deadline. */
+export function deadlineOf(
+  { tuples, jobs }: PartitionState,
+  row: Row,
+  { deadlineMs }: Rules = jobs.of(row).rules,
+): number {
+  if (deadlineMs === undefined || jobs.of(row).ending !== undefined) return never;
+  return endOf(tuples.rows.writtenAtMs(row), deadlineMs);
+}
+
+/** Why the worker of a claim must stop at this time. Undefined if it can continue, or ends the job itself. */
+export function interruption(state: PartitionState, row: Row, nowMs: number): string | undefined {
+  const { ending, rules } = state.jobs.of(row);
+  if (ending !== undefined) return ending.hasBegun ? undefined : ending.reason;
+  return deadlineOf(state, row) <= nowMs ? lateReason(rules) : undefined;
+}
+
+function lateReason({ deadlineMs }: Rules): string {
+  return `the job has missed its deadline of ${deadlineMs} ms`;
+}
+
+/** A deadline needs no timer: each change of a job that depends on it calls this first. */
+function noticeDeadline(state: PartitionState, row: Row, rules = state.jobs.of(row).rules): void {
+  if (deadlineOf(state, row, rules) <= state.timestampMs)
+    beginEnding(state, row, 'late', lateReason(rules));
+}
+
+/** The first cause counts. */
+function beginEnding(state: PartitionState, row: Row, cause: EndingCause, reason: string): void {
+  if (state.jobs.of(row).ending !== undefined) return;
+  const ending: Ending = { cause, reason, hasBegun: false };
+  change(state, row, { ending });
+  state.eventLog.addChanged(state, row);
+}
+
+/** Makes a job ending, and ends its delay or its wait. A claim continues. */
+export function stopJob(state: PartitionState, row: Row, reason: string): void {
+  const { tuples } = state;
+  if (state.jobs.of(row).ending !== undefined) return;
+  beginEnding(state, row, 'stopped', reason);
+  endWait(state, row);
+  const from = tuples.rows.state(row);
+  if (from === 'delayed') endDelay(state, row);
+  // In an ordered group, the delay of a tuple can last beyond its turn.
+  else if (from === 'queued' && tuples.rows.group(row) > 0) tuples.setState(row, 'queued');
+}
+
+/** Whether a worker must end a job before it is removed, because it has steps to undo. */
+function mustBeEnded({ rules, steps, ending }: Job): boolean {
+  return rules.canEnd === true && (steps.length > 0 || ending !== undefined);
+}
+
+/**
+ * Semantics 3.35: a newer version replaces a job. Returns whether that version must wait, because this one
+ * is running, or has steps to undo.
+ */
+export function replaceJob(state: PartitionState, row: Row): boolean {
+  const { rows } = state.tuples;
+  if (rows.isHeld(row)) return true;
+  if (!mustBeEnded(state.jobs.of(row))) {
+    cancelJob(state, row, replacedReason);
+    return false;
+  }
+  stopJob(state, row, replacedReason);
+  return rows.state(row) !== 'dead';
+}
+
+/** Makes a tuple dead. The next tuple of its group can then be taken. The reason is for the history. */
+export function makeDead(state: PartitionState, row: Row, reason?: string): void {
+  const { tuples, groups } = state;
+  const next = tuples.rows.group(row) > 0 ? groups.leave(row) : noRow;
+  tuples.setState(row, 'dead');
+  state.eventLog.add('dead', state, row, reason === undefined ? undefined : reasonFor(reason));
+  if (reason !== undefined) state.finished.add(row, 'dead', reason);
+  releaseNewer(state, row);
+  if (next !== noRow) becomeReady(state, next);
+}
+
+/** Whether a tuple has failed, and is dead or waits for its next attempt. */
+export function canRevive({ tuples: { rows }, timestampMs }: PartitionState, row: Row): boolean {
+  if (rows.leaseEndMs(row) <= timestampMs) return false;
+  if (rows.state(row) === 'dead') return true;
+  return rows.state(row) === 'delayed' && rows.failures(row) > 0;
+}
+
+/**
+ * Gives a failed tuple new attempts, after a pause if `retryMs` is not 0. In an ordered group, a dead
+ * tuple returns to its old place if that is free. A delayed one has kept its place.
+ */
+export function reviveJob(state: PartitionState, row: Row, retryMs: number): void {
+  const { tuples, groups, takeLimits } = state;
+  const { rows } = tuples;
+  rows.clearFailures(row);
+  rows.setRevision(row, state.appliedIndex);
+  change(state, row, { failures: noJob.failures });
+  const group = rows.state(row) === 'dead' ? rows.group(row) : 0;
+  const isLimited = retryMs === 0 && !takeLimits.admits(rows.limitGroup(row), false);
+  const mustWait = isLimited || (group > 0 && groups.isBusy(group));
+  const next = retryMs === 0 ? 'ready' : 'delayed';
+  const dueMs = endOf(state.timestampMs, retryMs === 0 && mustWait ? undefined : retryMs);
+  tuples.setState(row, mustWait ? 'queued' : next, dueMs);
+  if (group > 0) groups.join(row);
+  state.eventLog.add('returned', state, row);
+}
+
+// Removal.
+
+/** Removes a tuple that is not handed over. Without a reason, the history does not record it. */
+export function cancelJob(state: PartitionState, row: Row, reason: string | undefined): void {
+  forgetTake(state, row);
+  state.eventLog.add('cancelled', state, row);
+  if (reason !== undefined) state.finished.add(row, 'cancelled', reason);
+  removeTuple(state, row);
+}
+
+function expire(state: PartitionState, row: Row): void {
+  state.eventLog.add('expired', state, row);
+  state.finished.add(row, 'expired');
+  removeTuple(state, row);
+}
+
+/** Removes a tuple permanently. The next tuple of its group can then be taken. */
+export function removeTuple(state: PartitionState, row: Row): void {
+  const isMember = state.tuples.rows.group(row) > 0 && state.tuples.rows.state(row) !== 'dead';
+  const next = isMember ? state.groups.leave(row) : noRow;
+  endWait(state, row);
+  releaseNewer(state, row);
+  state.jobs.delete(row);
+  state.tuples.remove(row);
+  if (next !== noRow) becomeReady(state, next);
+}
+
+/** Lets the version that has replaced a job continue with its own delay. */
+function releaseNewer(state: PartitionState, row: Row): void {
+  const { newer } = state.jobs.of(row);
+  if (newer === undefined) return;
+  change(state, row, { newer: undefined });
+  const { rows } = state.tuples;
+  const next = state.tuples.rowOf(newer.tuple);
+  const isWaiting = next !== noRow && rows.state(next) === 'delayed' && rows.deliveries(next) === 0;
+  if (isWaiting && rows.dueMs(next) === never) endDelay(state, next, newer.dueMs);
+}

@@ -1,0 +1,157 @@
+/** What a partition knows about the work on a tuple. Only job-life.ts decides how it changes. */
+import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
+import type { ClaimKey, ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
+import type { Attempt } from '../../../schema/gen/results.ts';
+import type { NewerVersion, SnapshotJob } from '../../../schema/gen/snapshot.ts';
+
+/** Never changed, only replaced, because snapshots share it. */
+export interface Job {
+  /** Undefined if no worker has the job. */
+  readonly claim: Claim | undefined;
+  /** The rules of the present claim, or those that outlast the last one. */
+  readonly rules: Rules;
+  readonly failures: Failures;
+  /** The last claims that have failed, and then the present one. Empty unless the space has a history. */
+  readonly attempts: readonly Attempt[];
+  /** The steps that have begun or finished. They survive every claim. */
+  readonly steps: readonly Step[];
+  /** What the job waits for. It is delayed meanwhile. */
+  readonly wait: Wait | undefined;
+  /** Set if the work must not continue. Nothing undoes that. */
+  readonly ending: Ending | undefined;
+  /** The version that has replaced this one. It waits until this one is gone or dead. */
+  readonly newer: NewerVersion | undefined;
+  readonly origin: Origin;
+}
+
+export interface Claim {
+  /** The session that the claim belongs to, or that must still confirm the tuple. 0: none. */
+  readonly session: SessionId | 0;
+  /** The take that has claimed the tuple. 0 after the client has confirmed it. */
+  readonly sequence: Sequence | 0;
+  /** 0 in `lostClaim`. */
+  readonly claimedAtMs: TimestampMs | 0;
+  /** Whether the claim continues when the session ends. */
+  readonly isDetached: boolean;
+  /** The claim or wait that this claim has joined. It ends only with that one (protocol J1). */
+  readonly anchor: ClaimKey | undefined;
+}
+
+/** When a job is dead or ending. */
+export type Rules = Pick<
+  ClaimOptions,
+  'failuresMax' | 'crashesMax' | 'canEnd' | 'deadlineMs' | 'batch'
+>;
+
+/** The number of all failures is in the tuple's row. */
+export interface Failures {
+  /** How many failures were crashes. The others are errors. */
+  readonly crashes: number;
+  /** Reasons for the last ones, the oldest first. */
+  readonly reasons: readonly string[];
+  /** When the job has last failed. Undefined if it has not, or before version 0.8.0. */
+  readonly lastMs: TimestampMs | undefined;
+  /** The largest batch that the job can be part of, because larger ones have failed. Undefined: any. */
+  readonly batchMax: number | undefined;
+}
+
+export interface Ending {
+  readonly cause: EndingCause;
+  readonly reason: string;
+  /** Whether a worker has claimed the job since then, to end it. */
+  readonly hasBegun: boolean;
+}
+
+/** Where a tuple comes from. */
+export interface Origin {
+  /** The name of the schedule that has written it. */
+  readonly schedule?: string | undefined;
+  /** The trace that it was written with: see NewTuple. */
+  readonly trace?: string | undefined;
+}
+
+/** The claim of a session that has ended. It counts as a crash when the tuple returns to the space. */
+export const lostClaim: Claim = {
+  session: 0,
+  sequence: 0,
+  claimedAtMs: 0,
+  isDetached: false,
+  anchor: undefined,
+};
+
+/** The job of a tuple that has none. */
+export const noJob: Job = {
+  claim: undefined,
+  rules: { failuresMax: 0 },
+  failures: { crashes: 0, reasons: [], lastMs: undefined, batchMax: undefined },
+  attempts: [],
+  steps: [],
+  wait: undefined,
+  ending: undefined,
+  newer: undefined,
+  origin: {},
+};
+
+/** Whether a job says nothing that `noJob` does not say. */
+export function isEmpty(job: Job): boolean {
+  const { claim, rules, failures, attempts, steps, wait, ending, newer, origin } = job;
+  if (failures.reasons.length + attempts.length + steps.length > 0) return false;
+  const others = claim ?? rules.canEnd ?? rules.deadlineMs ?? failures.batchMax ?? wait;
+  return (others ?? ending ?? newer ?? origin.schedule ?? origin.trace) === undefined;
+}
+
+/** Converts a job to the format of snapshots. */
+export function savedJob(tuple: TupleId, job: Job): SnapshotJob {
+  const { claim, rules, failures, ending } = job;
+  return {
+    tuple,
+    session: claim?.session || undefined,
+    sequence: claim?.sequence || undefined,
+    claimedAtMs: claim?.claimedAtMs || undefined,
+    detached: claim?.isDetached ?? false,
+    lost: claim === lostClaim,
+    anchor: claim?.anchor,
+    failuresMax: rules.failuresMax,
+    crashesMax: rules.crashesMax,
+    canEnd: rules.canEnd,
+    deadlineMs: rules.deadlineMs,
+    batch: rules.batch,
+    crashes: failures.crashes,
+    reasons: failures.reasons,
+    failedAtMs: failures.lastMs,
+    batchMax: failures.batchMax,
+    attempts: job.attempts,
+    steps: job.steps,
+    wait: job.wait,
+    stop: ending && { reason: ending.reason, isEnding: ending.hasBegun, cause: savedCause(ending) },
+    newer: job.newer,
+    schedule: job.origin.schedule,
+    trace: job.origin.trace,
+  };
+}
+
+/** Messages leave out the cause of a stop, because versions up to 0.10.0 know no other. */
+export function savedCause({ cause }: Ending): EndingCause | undefined {
+  return cause === 'stopped' ? undefined : cause;
+}
+
+/** The opposite of `savedJob`. Shares the empty parts, because a million jobs can wait. */
+export function loadedJob(saved: SnapshotJob): Job {
+  const { session = 0, sequence = 0, claimedAtMs, detached: isDetached, anchor } = saved;
+  const { failuresMax, crashesMax, canEnd, deadlineMs, batch } = saved;
+  const { crashes, reasons, failedAtMs: lastMs, batchMax, stop, schedule, trace } = saved;
+  const claim = claimedAtMs && { session, sequence, claimedAtMs, isDetached, anchor };
+  const hasRules = failuresMax > 0 || (crashesMax ?? canEnd ?? deadlineMs ?? batch) !== undefined;
+  const hasFailures = crashes + reasons.length > 0 || (lastMs ?? batchMax) !== undefined;
+  return {
+    claim: saved.lost ? lostClaim : claim,
+    rules: hasRules ? { failuresMax, crashesMax, canEnd, deadlineMs, batch } : noJob.rules,
+    failures: hasFailures ? { crashes, reasons, lastMs, batchMax } : noJob.failures,
+    attempts: saved.attempts?.length ? saved.attempts : noJob.attempts,
+    steps: saved.steps.length > 0 ? saved.steps : noJob.steps,
+    wait: saved.wait,
+    ending: stop && { cause: stop.cause ?? 'stopped', reason: stop.reason, hasBegun: stop.isEnding },
+    newer: saved.newer,
+    origin: (schedule ?? trace) === undefined ? noJob.origin : { schedule, trace },
+  };
+}

@@ -1,0 +1,76 @@
+/**
+ * Gives waiting jobs their matches (protocol A1 to A3). The matches can be in another partition than the job.
+ * That partition claims them and sends copies. The job's partition then decides whether it still waits. So a
+ * match is taken exactly once, or returns unchanged to its place.
+ */
+import { unreachable } from '../../../base/assert.ts';
+import { type PartitionId, partitionOf, type SpaceId } from '../../../base/ids.ts';
+import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { noRow, type Row } from '../tuples/rows.ts';
+import { claimJob, completeJob, forgetTake, releaseJob, tell, wakeJob } from './job-life.ts';
+import { takenTupleBytes } from './steps.ts';
+import { templateOf } from './wait-table.ts';
+
+/** Applies a message that the partition `from` has sent. */
+export function receiveWaitMessage(
+  state: PartitionState,
+  from: PartitionId,
+  space: SpaceId,
+  message: WaitMessage,
+): void {
+  switch (message.kind) {
+    case 'request':
+      state.waits.add(message);
+      return;
+    case 'matches': {
+      // Otherwise, the end of the wait is already on its way to the sender.
+      if (!state.isWaiting(message.job)) return;
+      // Copy the tuples, because the memory of the entry is reused.
+      const tuples = message.tuples.map((tuple) => tuple.slice());
+      wakeJob(state, state.tuples.rowOf(message.job.tuple), from, tuples);
+      return;
+    }
+    case 'end':
+      endMatches(state, space, message);
+      return;
+    default:
+      unreachable(message);
+  }
+}
+
+/** Whether a wait can take a tuple that matches it. Only workers get jobs that are ending. */
+export function canBeTaken({ tuples, jobs, timestampMs }: PartitionState, row: Row): boolean {
+  return row !== noRow && tuples.rows.visible(row, timestampMs) && !jobs.of(row).ending;
+}
+
+/** A2: claims the matches of a wait, and sends them. Returns false if the leader must search again. */
+export function sendMatches(state: PartitionState, { job, tuples: ids }: MatchCommand): boolean {
+  const { tuples, waits } = state;
+  const wait = waits.get(job);
+  const rows = ids.map((id) => tuples.rowOf(id));
+  if (wait === undefined || !rows.every((row) => canBeTaken(state, row))) return false;
+  const bytes = rows.reduce((sum, row) => sum + takenTupleBytes + tuples.rows.size(row), 0);
+  const sent = bytes <= wait.bytesMax ? rows : [];
+  const template = templateOf(wait);
+  if (!sent.every((row) => tuples.matches(row, template))) return false;
+  waits.delete(job);
+  const options = { timeoutMs: undefined, failuresMax: 0, detached: true, anchor: job };
+  for (const row of sent) claimJob(state, row, { session: 0, sequence: 0 }, options);
+  const copies = sent.map((row) => tuples.kept(row).bytes);
+  tell(state, partitionOf(job.tuple), wait.space, { kind: 'matches', job, tuples: copies });
+  return true;
+}
+
+/** A3: forgets a wait, and removes or returns the matches that it has here. */
+function endMatches(state: PartitionState, space: SpaceId, { job, hasTaken }: WaitEnd): void {
+  const { rows } = state.tuples;
+  state.waits.delete(job);
+  // A client can let a claim of another space join any tuple.
+  const matches = [...state.jobs.joinedTo(job)].filter((row) => rows.space(row) === space);
+  for (const row of matches.sort((a, b) => rows.counter(a) - rows.counter(b))) {
+    forgetTake(state, row);
+    if (hasTaken) completeJob(state, row);
+    else releaseJob(state, row);
+  }
+}
