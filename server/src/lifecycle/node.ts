@@ -81,6 +81,11 @@ import { damageIn } from './rejoin.ts';
  */
 const closeMsMax = 10_000;
 /**
+ * The wait for the disk ends at the latest this long after the shutdown began, in ms. Servers stop
+ * within 20 s. The steps before it take at most 15 s, if there is no quorum.
+ */
+const shutdownMsMax = 18_000;
+/**
  * When a node has been unreachable for this long, its replicas are moved to other nodes, in ms.
  * Operators can change this.
  */
@@ -211,7 +216,7 @@ export interface NodeOptions {
   readonly gatewayLimits?: Partial<GatewayLimits>;
   /** Pause between two checks of all files, in ms. Default: at least a minute. */
   readonly scrubPauseMs?: number;
-  /** How long `close` waits for the disk, in ms. Default: 10,000. */
+  /** How long `close` waits for the disk at most, in ms. Default: 10,000. */
   readonly closeMs?: number;
   /**
    * Called when the node can no longer write to its disk. The process must exit; after a restart,
@@ -567,6 +572,7 @@ function runningNode(parts: {
   const { clock, closeMs, monitor } = parts;
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
+    const endMs = clock.monotonicMs() + shutdownMsMax;
     watch.close();
     parts.clocks.close();
     monitor.leave();
@@ -579,13 +585,14 @@ function runningNode(parts: {
     // the SDK.
     router.drain();
     await closed;
-    const ended = router.settled().then(() => {
-      router.close();
-      membership.left();
-      return host.close();
-    });
+    await router.settled();
+    router.close();
+    membership.left();
+    // If the process was suspended, `endMs` can be over although the disk is healthy.
+    const leftMs = Math.round(endMs - clock.monotonicMs());
+    const diskMs = leftMs > 0 ? Math.min(closeMs, leftMs) : closeMs;
     try {
-      await within(clock, closeMs, ended, `the disk has not answered for ${closeMs} ms`);
+      await within(clock, diskMs, host.close(), `the disk has not answered for ${diskMs} ms`);
     } catch (error) {
       host.abandon();
       throw error;

@@ -116,8 +116,6 @@ async function startNodes(
           segmentBytes: 8_388_608,
         },
         ...{ partitions: 4, access: { adminTokenFile } },
-        // All three stop at once, so each can wait 8 of the usual 10 s for a leader.
-        closeMs: 60_000,
         cluster: {
           ...{ listen, advertise: listen, credentials: { kind: 'insecure' } },
           way: { kind: 'initialMembers', node, initialMembers, replicaCount: 3 },

@@ -4,10 +4,12 @@ import * as contract from '@tuplet/proto/contract';
 import test from 'ava';
 import { pino } from 'pino';
 import { BareClient } from '../../../test/gateway/client.ts';
-import { template, tuple } from '../../../test/router/bench.ts';
+import { turns } from '../../../test/gateway/start.ts';
+import { HandClock, template, tuple } from '../../../test/router/bench.ts';
 import { present } from '../../base/assert.ts';
 import type { Disk, DiskFile } from '../../base/environment.ts';
 import type { NodeId } from '../../base/ids.ts';
+import { Router } from '../../node/router/router.ts';
 import { MemoryDisk } from '../../node/system/memory-disk.ts';
 import { writeNodeIdentity } from '../identity.ts';
 import { startNode } from '../node.ts';
@@ -70,6 +72,34 @@ test('a node whose disk hangs waits a limited time to close, and reports it', as
   await t.throwsAsync(node.close(), { message: 'the disk has not answered for 50 ms' });
   await t.throwsAsync(node.close(), { message: /not answered/ }, 'a second call fails alike');
 });
+
+// Serial: it changes all routers of this process.
+test.serial(
+  'the wait for leaders does not count as time of the disk, and a stop takes at most 18 s',
+  async (t) => {
+    const { settled } = Router.prototype;
+    t.teardown(() => Object.assign(Router.prototype, { settled }));
+    for (const { leadersMs, diskMs } of [
+      { leadersMs: 8_000, diskMs: 10_000 },
+      { leadersMs: 15_000, diskMs: 3_000 },
+    ]) {
+      const clock = Object.assign(new HandClock(), { soon: setImmediate });
+      const disk = new FaultyDisk();
+      const node = await startNode({ disk, clock, listen: '127.0.0.1:0', partitions: 1 });
+      Router.prototype.settled = async () => clock.advance(leadersMs);
+      disk.hangs = true;
+      let isOver = false;
+      const message = `the disk has not answered for ${diskMs} ms`;
+      const closed = t.throwsAsync(node.close(), { message }).finally(() => {
+        isOver = true;
+      });
+      await disk.hung;
+      for (await turns(1); !isOver; await turns(1)) clock.advance(1_000);
+      await closed;
+      t.is(clock.monotonicMs(), leadersMs + diskMs);
+    }
+  },
+);
 
 async function hasWaiters(client: BareClient): Promise<boolean> {
   const { partitions } = await client.call(contract.AdminService.methods.describeNode, {});

@@ -56,7 +56,7 @@ const callMsMax = 10_000;
 const settleMsMax = 1_000;
 /**
  * How long this takes at most if the messages include receipts, in ms. Without its receipt, a tuple
- * that one client has received would also go to another. Shorter than a node waits for its disk.
+ * that one client has received would also go to another. Part of the 20 s in which a server stops.
  */
 const settleReceiptsMsMax = 7_000;
 /** Interval of a router's ticks while it has deadlines, in ms. */
