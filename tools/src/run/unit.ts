@@ -37,7 +37,7 @@ const restartMs = 500;
 const restartMsMax = 30_000;
 /** New code must run this long before old processes stop, in ms. */
 const proofMs = 1_000;
-/** While new code replaces old code, there can be this share of additional processes. */
+/** While processes are replaced, there can be this share of additional processes. */
 const surge = 0.25;
 /** If a report is this many ms late, a handler blocks the process, and so it is busy. */
 const lateReportMs = 2_000;
@@ -59,6 +59,8 @@ export class Unit {
   /** No process starts before this time. */
   #nextStartMs = Number.NEGATIVE_INFINITY;
   #isReplacing = false;
+  /** Whether a start waits until a stopping process has ended. */
+  #isCrowded = false;
   #isStopped = false;
 
   constructor(name: string, assignment: Assignment, options: UnitOptions) {
@@ -124,7 +126,22 @@ export class Unit {
     }
     if (this.#options.nowMs() < this.#nextStartMs) return;
     const most = Math.min(wanted, wanted + Math.ceil(wanted * surge) - old.length);
-    for (let count = current.length; count < most; count += 1) this.#start();
+    const missing = most - current.length;
+    const room = this.#room();
+    if (missing > room && !this.#isCrowded)
+      this.#log('the next process starts when a stopping one has finished its jobs');
+    this.#isCrowded = missing > room;
+    for (let count = 0; count < Math.min(missing, room); count += 1) this.#start();
+  }
+
+  /**
+   * How many more processes can exist. Stopping ones count, because they keep their memory until their
+   * jobs end. Old code has room of its own, so that long jobs do not delay a reload.
+   */
+  #room(): number {
+    const { max } = this.#options;
+    const current = [...this.#members].filter(({ assignment }) => assignment === this.#assignment);
+    return Math.min(max + Math.ceil(max * surge) - current.length, 2 * max - this.#members.size);
   }
 
   /** Resolves when all processes have finished their jobs and ended. */

@@ -292,6 +292,28 @@ test('a process with too much memory is replaced, and finishes its job', async (
   ]);
 });
 
+test('processes that finish long jobs do not pile up, for too much memory or for new code', async (t) => {
+  for (const [max, isReloaded, most] of [
+    [1, false, 2],
+    [8, false, 10],
+    [1, true, 2],
+    [8, true, 16],
+  ] as const) {
+    const world = new World({ min: max, max });
+    world.jobMs = 60_000;
+    world.jobs.push(...Array(100).fill(0));
+    for (let round = 0; round < 5; round += 1) {
+      await world.pass(10_000);
+      if (isReloaded) world.unit.reload(code(`version ${round}`));
+      else for (const fake of world.fakes) fake.memoryBytes = 150e6;
+    }
+    t.true(world.lines.some((line) => line.includes('starts when a stopping one has finished')));
+    await world.pass(100_000);
+    t.deepEqual([world.most, world.working.length], [most, max]);
+    t.true(world.working.every(({ file }) => file === (isReloaded ? 'version 4' : 'old')));
+  }
+});
+
 test('a process that blocks its event loop is killed when it has lost its claims, not earlier', async (t) => {
   for (const stallMs of [0, 200_000]) {
     const world = new World({ max: 1 });
