@@ -32,6 +32,10 @@ import { spawn } from 'node:child_process';
 import { appendFileSync } from 'node:fs';
 import { t } from '@tuplet/client';
 const kept = [];
+process.once('beforeExit', async () => {
+  await new Promise(setImmediate);
+  appendFileSync('cleaned', process.pid + '\\n');
+});
 export const jobs = (space) =>
   space.worker(['job', t.int, t.string], async ([, id, gate], claim) => {
     appendFileSync('starts', id + '\\n');
@@ -76,7 +80,11 @@ class Project {
 
   /** The ids of the jobs that were started, in ascending order. */
   starts(): number[] {
-    const text = readFileSync(join(this.folder, 'starts'), { encoding: 'utf8', flag: 'a+' });
+    return this.numbersIn('starts');
+  }
+
+  numbersIn(file: string): number[] {
+    const text = readFileSync(join(this.folder, file), { encoding: 'utf8', flag: 'a+' });
     return (text.match(/\d+/g) ?? []).map(Number).sort((a, b) => a - b);
   }
 
@@ -139,6 +147,11 @@ test('20 times the jobs get ten times the processes, which go again, and each jo
   t.deepEqual(project.starts(), [...results.keys()]);
   t.true(results.every(({ failures }) => failures === 0));
   t.is(await space.count(), 1);
+  const cleaned = project.numbersIn('cleaned');
+  t.true(
+    pids.every((pid) => cleaned.includes(pid)),
+    'each process has cleaned up',
+  );
 });
 
 test('SIGHUP loads new code while a job of the old code runs, and broken code changes nothing', async (t) => {
@@ -199,7 +212,7 @@ test('a process that dies or uses too much memory is replaced, and none outlives
   t.deepEqual(project.starts(), [0, 1, 2]);
 });
 
-test('after --stop-timeout, a job returns to the space without a failure', async (t) => {
+test('after --stop-timeout, a job returns to the space without a failure, and its process cleans up', async (t) => {
   const project = await Project.create(t);
   const running = project.run('units.mjs', '--max', '1', '--stop-timeout', '100ms');
   await project.begin(0, 'never');
@@ -209,6 +222,7 @@ test('after --stop-timeout, a job returns to the space without a failure', async
   t.notRegex(said.join('\n'), /failed/);
   const job = await project.space.read(['job', m.rest], { states: ['ready'], waitMs: 60_000 });
   t.like(metaOf(job), { state: 'ready', failures: 0 });
+  t.is(project.numbersIn('cleaned').length, 2, 'once for the check, and once for the job');
 });
 
 test.serial('a wrong file ends the command with the reason, and no job is taken', async (t) => {

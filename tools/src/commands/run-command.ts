@@ -39,6 +39,8 @@ SIGHUP loads new code. If that fails, the old processes continue.
 After Ctrl-C or SIGTERM, the processes finish their jobs. After --stop-timeout or a second signal, they
 return the unfinished ones to the space. This does not count as a failure of these jobs.
 
+To clean up after the workers of a process have stopped: process.once('beforeExit', () => pool.end())
+
 To scale, the command needs the right to read the jobs.
 ${examples(
   'run units.mjs',

@@ -20,6 +20,8 @@ import { WatchedWorkers } from './watched-workers.ts';
 const slowStartMs = 10_000;
 /** How long a process tries to return its jobs before it exits, in ms. */
 const abandonMs = 8_000;
+/** How long a process waits for the listeners of `beforeExit`, in ms. */
+const cleanUpMs = 5_000;
 
 /** Does what the JSON of an Assignment says, and ends the process. */
 export async function runUnitProcess(json: string): Promise<void> {
@@ -32,6 +34,7 @@ class UnitHost {
   #workersLeft = 0;
   #isStarted = false;
   #isEnding = false;
+  #cleanedUp: Promise<void> | undefined;
 
   constructor(assignment: Assignment) {
     this.#assignment = assignment;
@@ -141,15 +144,37 @@ class UnitHost {
     this.#isEnding = true;
     await this.#running?.workers.finish();
     await this.#running?.client.close();
-    process.exit();
+    await this.#exit();
   }
 
   async #abandon(): Promise<void> {
     this.#isEnding = true;
     const { workers, client } = this.#running ?? {};
     await Promise.race([workers?.abandon().then(() => client?.close()), pause(abandonMs)]);
+    await this.#exit();
+  }
+
+  async #exit(): Promise<void> {
+    this.#cleanedUp ??= cleanUp();
+    await this.#cleanedUp;
     process.exit();
   }
+}
+
+/**
+ * Calls the listeners of `beforeExit`, and waits for their promises. Node.js only calls them when nothing
+ * keeps the process alive, and an open pool does. Never rejects.
+ */
+async function cleanUp(): Promise<void> {
+  const cleaning = process.listeners('beforeExit').map(async (listener) => {
+    try {
+      await listener.call(process, Number(process.exitCode ?? 0));
+    } catch (error) {
+      say(`tuplet: a listener of beforeExit failed: ${inspect(error)}`);
+    }
+  });
+  const late = `tuplet: a listener of beforeExit did not finish within ${cleanUpMs / 1_000} s`;
+  await Promise.race([Promise.all(cleaning), pause(cleanUpMs).then(() => say(late))]);
 }
 
 /** Resolves when the report is sent, or cannot be sent. */
