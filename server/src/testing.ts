@@ -12,11 +12,12 @@
  * await node.close(); // also closes the client
  * ```
  */
+import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
 import { type Client, type ConnectOptions, connect, renewSessions } from '@tuplet/client';
 import { DeadlineHeap } from './base/deadline-heap.ts';
 import type { Cancel, Clock } from './base/environment.ts';
 import { sessionLeaseMsMax } from './base/limits.ts';
-import { type NodeOptions, startNode } from './lifecycle/node.ts';
+import { type NodeOptions, type RunningNode, startNode } from './lifecycle/node.ts';
 import { MemoryDisk } from './node/system/memory-disk.ts';
 
 /** Options of a test node. */
@@ -40,8 +41,9 @@ export interface TestNode extends AsyncDisposable {
    */
   connect(options?: Omit<ConnectOptions, 'sessionLeaseMs'>): Promise<Client>;
   /**
-   * Moves the node's clock forward. Leases, waits and expiry follow this clock; gRPC deadlines
-   * follow the caller's real clock. Resolves once everything that fell due is done.
+   * Moves the node's clock forward, from one deadline to the next. Leases, waits and expiry follow this
+   * clock; gRPC deadlines follow the caller's real clock. If a worker claims a job meanwhile, the clock
+   * waits up to a real second for its end. Resolves once everything that fell due is done.
    */
   advance(ms: number): Promise<void>;
   /** Closes the clients of `connect` and shuts the node down. */
@@ -79,12 +81,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
       clients.push(client);
       return client;
     },
-    advance: async (ms) => {
-      for (let leftMs = ms; leftMs > 0; leftMs -= renewalMs) {
-        for (const client of clients) renewSessions(client);
-        await clock.advance(Math.min(leftMs, renewalMs));
-      }
-    },
+    advance: (ms) => advance(node, clock, clients, ms),
     close,
     [Symbol.asyncDispose]: close,
   };
@@ -92,16 +89,70 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
 
 /** The clock of the last node on each disk. After a restart, the time continues from it. */
 const clocks = new WeakMap<MemoryDisk, Clock>();
-/** How far the clock moves between two renewals of the clients' sessions. */
-const renewalMs = sessionLeaseMsMax / 3;
 /** Size of a log segment in bytes: holds two of the largest entries and is quick to prepare. */
 const testSegmentBytes = 8_388_608;
-/**
- * The clock moves in steps of this many milliseconds, so that sessions are kept alive in between.
- */
-const stepMs = 20;
-/** Turns of the event loop after each step, which give messages and the disk time to finish. */
-const turnsAStep = 4;
+/** The shortest step of the clock, in ms. */
+const stepMsMin = 20;
+/** The longest step, in ms. The clients renew their sessions this often. */
+const stepMsMax = sessionLeaseMsMax / 4;
+/** A step counts at most this much for sessions, in ms: a leader takes the rest for a suspension. */
+const sessionStepMs = 1_000;
+/** How long the clock waits for the handlers of new claims, in real ms. */
+const handlersMsMax = 1_000;
+/** After this many turns of the event loop without work for the node, no message is on its way. */
+const quietTurns = 8;
+/** The clock waits at most this many turns for that, because a client may call without a pause. */
+const busyTurnsMax = 200;
+
+/** Moves the clock from deadline to deadline, and lets the node and its clients react to each. */
+async function advance(
+  node: RunningNode,
+  clock: HandClock,
+  clients: readonly Client[],
+  ms: number,
+): Promise<void> {
+  await clock.quiet();
+  const startMs = clock.monotonicMs();
+  const endMs = startMs + ms;
+  const sessionsEndMs = startMs + expiringLeaseMs(node) + 2 * sessionStepMs;
+  let deadlineMs = startMs;
+  let handlersMs = handlersMsMax;
+  let renewedMs = Number.NEGATIVE_INFINITY;
+  for (let nowMs = startMs; nowMs < endMs; nowMs = clock.monotonicMs()) {
+    if (nowMs - renewedMs >= stepMsMax) {
+      renewedMs = nowMs;
+      for (const client of clients) renewSessions(client);
+      await clock.quiet();
+    }
+    const dueInMs = node.dueInMs();
+    // Steps are short after a deadline, because its effects can need further ticks and timers.
+    const grownMs = 3 * (nowMs - deadlineMs);
+    const longestMs = nowMs < sessionsEndMs ? sessionStepMs : stepMsMax;
+    const stepMs = Math.max(stepMsMin, Math.min(dueInMs, grownMs, longestMs));
+    if (stepMs >= dueInMs) deadlineMs = nowMs + stepMs;
+    const claimed = countClaims(node);
+    clock.moveTo(Math.min(endMs, nowMs + stepMs));
+    await clock.quiet();
+    const lateMs = performance.now() + handlersMs;
+    while (countClaims(node) > claimed && performance.now() < lateMs) {
+      await pause(1);
+      await clock.quiet();
+    }
+    // Handlers that wait for the test must not cost a second each.
+    if (countClaims(node) > claimed) handlersMs /= 2;
+  }
+}
+
+/** The longest lease of the sessions that can expire. Those of `TestNode.connect` cannot. */
+function expiringLeaseMs(node: RunningNode): number {
+  const sessions = node.states().flatMap((state) => [...state.sessions.allHome()]);
+  const leases = sessions.map(({ leaseMs }) => leaseMs);
+  return Math.max(0, ...leases.filter((leaseMs) => leaseMs < sessionLeaseMsMax));
+}
+
+function countClaims(node: RunningNode): number {
+  return node.states().reduce((sum, { tuples }) => sum + tuples.counts().claimed, 0);
+}
 
 /** A clock that only moves when the test moves it. The event loop itself runs normally. */
 class HandClock implements Clock {
@@ -109,6 +160,8 @@ class HandClock implements Clock {
   readonly #deadlines: DeadlineHeap = new DeadlineHeap();
   #nowMs = 0;
   #nextTimer = 1;
+  /** Turns of the event loop since the node last had work. */
+  #idleTurns = 0;
   readonly #startMs: number;
 
   constructor(startMs: number) {
@@ -135,19 +188,22 @@ class HandClock implements Clock {
   }
 
   soon(run: () => void): void {
+    this.#idleTurns = 0;
     setImmediate(run);
   }
 
-  async advance(ms: number): Promise<void> {
-    const endMs = this.#nowMs + ms;
-    while (this.#nowMs < endMs) {
-      this.#nowMs = Math.min(endMs, this.#nowMs + stepMs);
-      this.#runDue();
-      for (let turn = 0; turn < turnsAStep; turn += 1) await nextTurn();
+  /** Resolves when the node and its clients in this process have answered each other. */
+  async quiet(): Promise<void> {
+    this.#idleTurns = 0;
+    for (let turn = 0; turn < busyTurnsMax && this.#idleTurns < quietTurns; turn += 1) {
+      this.#idleTurns += 1;
+      await nextTurn();
     }
   }
 
-  #runDue(): void {
+  /** Sets the time, and runs the timers that are due. A periodic one runs only once. */
+  moveTo(nowMs: number): void {
+    this.#nowMs = nowMs;
     for (;;) {
       const timer = this.#deadlines.takeDue(this.#nowMs);
       if (timer === undefined) return;
@@ -160,7 +216,3 @@ class HandClock implements Clock {
 
 /** 2026-01-01 UTC. */
 const wallMsAtStart = 1_767_225_600_000;
-
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => setImmediate(resolve));
-}

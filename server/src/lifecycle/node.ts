@@ -14,6 +14,7 @@ import {
   raftTickMs,
 } from '../base/limits.ts';
 import { mapGroup } from '../core/cluster/placements.ts';
+import type { PartitionState } from '../core/partition/partition-state.ts';
 import type { Diagnostics } from '../edge/api/admin/admin-streams.ts';
 import { Gateway, type GatewayLimits, type GatewayOptions } from '../edge/api/gateway.ts';
 import { Alarms } from '../edge/monitoring/alarms.ts';
@@ -239,6 +240,10 @@ export interface RunningNode {
   readonly record: NodeRecord | undefined;
   /** The nodes that were removed, and no longer have a replica of the map. */
   readonly formerNodes: readonly number[];
+  /** The states of the partitions with a replica on this node. For the test clock. */
+  states(): readonly PartitionState[];
+  /** In how many ms the next lease, delay, claim or wait ends, or Infinity. For the test clock. */
+  dueInMs(): number;
   /** Begins to move all replicas away. The node then removes itself, and `onExpelled` is called. */
   retire(): void;
   /**
@@ -618,6 +623,11 @@ function runningNode(parts: {
       const placed = cluster.placement(mapGroup)?.replicas.map(({ node }) => node) ?? [];
       const removed = cluster.nodes().filter(({ state }) => state === 'removed');
       return removed.map(({ id }) => id).filter((id) => !placed.includes(id));
+    },
+    states: () => host.partitions().map(({ state }) => state),
+    dueInMs: () => {
+      const nowMs = clock.monotonicMs();
+      return Math.min(host.dueInMs(nowMs), router.dueMs - nowMs);
     },
     retire: () => membership.retire(),
     close: () => {

@@ -159,9 +159,10 @@ test('a schedule runs, however many others clients have claimed [11.1]', async (
   for (let version = 1; version <= count; version += 1) {
     const held = ['tuplet/schedule', 'held', version, 1_000, 'UTC', ['x'.repeat(16_000)], null];
     const same = ['tuplet/schedule', 'held', version, m.rest] as const;
-    await space.writeIfAbsent(held, same, { delayMs: 60_000 });
+    // 50 fit into one answer. Of more, the node would claim some before the worker.
+    await space.writeIfAbsent(held, same, { delayMs: 10_000 * Math.ceil(version / 50) });
   }
-  while (claimed < count) await node.advance(10_000);
+  while (claimed < count) await node.advance(60_000);
   await space.schedule('it', { every: 10_000 }, report);
   await node.advance(10_200);
   t.deepEqual(await space.takeIfExists(report), [...report]);

@@ -1,4 +1,6 @@
 /** Features that the SDK adds to the contract, against a real node in this process. */
+import { pbkdf2 } from 'node:crypto';
+import { promisify } from 'node:util';
 import { type Client, connect, t as m, type Space, Timestamp } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
@@ -93,11 +95,27 @@ test('`ifNotExists` returns an existing space', async (t) => {
   await t.throwsAsync(client.admin.createSpace('jobs'), { message: /^createSpace: / });
 });
 
-test("the session of a test node's client survives `advance`", async (t) => {
+test('`advance` jumps through a day in order, waits for handlers, and keeps its sessions', async (t) => {
   const { node, space } = await start(t, { partitions: 1 });
   await space.write(['job']);
   const claim = await space.claim(['job']);
-  await node.advance(11_000);
+  const log: string[] = [];
+  space.worker(['run', m.string], async ([, name]) => {
+    // Real work takes more than some turns of the event loop.
+    await promisify(pbkdf2)(name, 'salt', 10_000, 32, 'sha256');
+    log.push(name);
+  });
+  await space.schedule('hourly', '0 * * * *', ['run', 'hour']);
+  await space.write(['run', 'delay'], { delayMs: 90 * 60_000 });
+  await space.write(['lease'], { leaseMs: 150 * 60_000 });
+  void space.read(['never'], { waitMs: 150 * 60_000 }).then(async () => {
+    log.push(`wait, ${await space.count(['lease'])} leases`);
+  });
+  const countTurns = (): number => performance.nodeTiming.uvMetricsInfo.loopCount;
+  const turns = countTurns();
+  await node.advance(24 * 3_600_000 + 1_000);
+  t.true(countTurns() - turns < 1_000_000, 'steps of 20 ms would take 17 million turns');
+  t.deepEqual(log, ['hour', 'delay', 'hour', 'wait, 0 leases', ...Array(22).fill('hour')]);
   t.false(claim.signal.aborted);
   await t.notThrowsAsync(claim.complete());
 });

@@ -363,6 +363,11 @@ export class PartitionHost {
     }));
   }
 
+  /** In how many ms the next lease, delay or claim ends in the partitions that this node leads, or Infinity. */
+  dueInMs(nowMs: number): number {
+    return Math.min(...this.#parts.groups.partitions.map((group) => group.dueInMs(nowMs)));
+  }
+
   /** The clocks of the partitions that this node leads, at a monotonic time. */
   clocks(
     nowMs: number,

@@ -436,6 +436,11 @@ export class Router {
     });
   }
 
+  /** When the next wait of a call ends, in monotonic ms, or Infinity. */
+  get dueMs(): number {
+    return this.#deadlines.nextMs;
+  }
+
   get spaces(): SpaceDirectory {
     return this.#maker.spaces;
   }
