@@ -360,7 +360,7 @@ export const t: Matchers = {
     upper: { value: Number.MAX_SAFE_INTEGER },
   }),
   bigint: formal<bigint>(Kind.INT, toBigInt),
-  float: formal<number>(Kind.FLOAT),
+  float: formal<number>(Kind.NUMBER, toNumber),
   number: formal<number>(Kind.NUMBER, toNumber),
   string: formal<string>(Kind.STRING),
   bytes: formal<Uint8Array>(Kind.BYTES),
@@ -424,7 +424,7 @@ export interface Matchers {
   readonly int: Matcher<number>;
   /** Any 64-bit int, returned as a bigint. */
   readonly bigint: Matcher<bigint>;
-  /** A float. */
+  /** The same as `number`, because JavaScript writes 1.0 as the int 1. */
   readonly float: Matcher<number>;
   /** An int or float. An int beyond ±(2^53−1) is returned as the nearest number. */
   readonly number: Matcher<number>;

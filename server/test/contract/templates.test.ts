@@ -6,6 +6,7 @@ import {
   encodeTuple,
   FieldOffsets,
   isProblem,
+  Kind,
   type MatcherSpec,
   matchTuple,
   type TemplateSpec,
@@ -75,7 +76,12 @@ test('a formal matches its kind, and number matches ints and floats [2.3]', asyn
   t.deepEqual(await finds(m.null), [0]);
   t.deepEqual(await finds(m.bool), [1]);
   t.deepEqual(await finds(m.bigint), [2, 3]);
-  t.deepEqual(await finds(m.float), [4, 5, 6]);
+  // The SDK has no matcher for floats alone (semantics 1.17).
+  const onlyFloats = Object.create(m.any, {
+    spec: { value: { kind: 'formal', formal: Kind.FLOAT } },
+  });
+  t.deepEqual(await finds(onlyFloats), [4, 5, 6]);
+  t.deepEqual(await finds(m.float), [2, 3, 4, 5, 6]);
   t.deepEqual(await finds(m.number), [2, 3, 4, 5, 6]);
   t.deepEqual(await finds(m.string), [7, 8, 9]);
   t.deepEqual(await finds(m.bytes), [10, 11]);

@@ -251,7 +251,7 @@ test('an error that a worker catches leaves the tuples that it has updated as th
   await space.take(['accepted', 40]);
   t.deepEqual(await space.read(['account', 'account-1', m.int]), ['account', 'account-1', 60]);
   // It is still a float, although the SDK returns floats as numbers.
-  t.is(await space.count(['price', 'tea', m.float], { states: ['ready'] }), 1);
+  t.is(await space.count(['price', 'tea', m.not(m.bigint)], { states: ['ready'] }), 1);
   await worker.stop();
 });
 

@@ -220,7 +220,8 @@ test('values are stored as written: their kind, the sign of zero, and NaN in one
   const [, zero, ...rest] = (await space.read(['z', m.rest])) ?? [];
   t.true(Object.is(zero, -0));
   t.deepEqual(rest, [1, 1, Number.NaN]);
-  t.truthy(await space.read(['z', m.float, m.float, m.int, m.float]), 'fields keep their types');
+  const noInt = m.not(m.bigint);
+  t.truthy(await space.read(['z', noInt, noInt, m.int, noInt]), 'fields keep their types');
   // NaN with a payload and a sign, as other languages may send it.
   const odd = Buffer.from('0a032a01790a0921010000000000f8ff', 'hex');
   await bare.call(methods.write, { space: jobs, tuple: odd });
@@ -245,7 +246,7 @@ test('a safe integer is stored as an int, any other number as a float, and float
   for (const [at, [value]] of kinds.entries()) await space.write(['k', at, value]);
   for (const [at, [value, kind]] of kinds.entries()) {
     const isInt = (await space.read(['k', at, m.bigint])) !== undefined;
-    const isFloat = (await space.read(['k', at, m.float])) !== undefined;
+    const isFloat = (await space.read(['k', at, m.not(m.bigint)])) !== undefined;
     t.deepEqual([isInt, isFloat], [kind === 'int', kind === 'float'], `${at}: ${String(value)}`);
   }
 });

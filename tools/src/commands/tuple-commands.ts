@@ -37,7 +37,7 @@ Templates:  * any   ?int a kind   >=2 <5 1..9 ranges   ^pre prefix   a|b one of 
             ... more fields may follow   [..] {k: ..} inside lists and records   ; or else
             []?int a list of ints
 Kinds:      ${kindNames.join(', ')};
-            640.0 is a float: ?int does not match it, but ?number does`;
+            640.0 is a float: ?int does not match it. ?float and ?number match it, and 640 too`;
 
 export function addTupleCommands(program: Command): void {
   addWrite(program);
