@@ -270,7 +270,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    * Returns a matching tuple without removing it. Resolves with undefined if there is none. To wait
    * for one, set `waitMs`.
    *
-   * `read` and `count` see a tuple until its work is done, also while a worker or a transaction has it.
+   * It also finds a tuple that a worker or a transaction has. To find a delayed, queued or dead one,
+   * set `states`.
    */
   read<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
@@ -607,7 +608,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     }
   }
 
-  /** Counts matching tuples, or all tuples without a template. */
+  /**
+   * Counts matching tuples, or all tuples without a template. A tuple counts until its work is done:
+   * also while it is claimed, delayed, queued or dead.
+   */
   count<const From extends TemplateFor<Tuple>>(
     template?: Fitting<Tuple, From>,
     options?: CallOptions & Omit<ReadOptions, 'waitMs'>,

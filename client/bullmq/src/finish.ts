@@ -15,6 +15,7 @@ import {
   type Job,
   type JobPlace,
   jobOf,
+  readable,
   seen,
   tupleOf,
   waiting,
@@ -184,7 +185,7 @@ export async function trim(
   // Read before counting. Otherwise two workers could each remove the excess, as different jobs.
   for (let max = ended, round = 0; round < trimRoundsMax; round += 1) {
     const first = await readSome(space, template, { max: Math.min(max, 1_000) });
-    const excess = (await space.count(template)) - count;
+    const excess = (await space.count(template, readable)) - count;
     // Another worker may have removed some of them before the count. Then others are left.
     max = excess - (await forget(space, queue, first.slice(0, Math.max(0, excess))));
     if (max <= 0) return;

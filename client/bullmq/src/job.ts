@@ -35,6 +35,8 @@ export const inWork: object = t.oneOf(...workStates);
 
 /** States of an unclaimed tuple. Only workers without BullMQ make tuples delayed or dead. */
 export const unclaimed = ['ready', 'delayed', 'dead'] as const;
+/** Makes a count agree with a read. */
+export const readable = { states: ['ready', 'claimed'] } as const;
 
 /** What BullMQ knows about a job, except its id, name, data and priority. */
 export type Details = Partial<Omit<JobJson, 'id' | 'name' | 'data' | 'priority'>> & {

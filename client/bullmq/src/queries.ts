@@ -11,6 +11,7 @@ import {
   type JobPlace,
   jobOf,
   jsonOf,
+  readable,
   type State,
   seen,
   unclaimed,
@@ -22,7 +23,7 @@ import { anyOf, readAll, readSome, type Space, type States, type Tuple } from '.
 const logTag = 'bullmq/log';
 
 /** A waiting job that is claimed is active. */
-const scopeOf = (state: State): States => (isWaiting(state) ? { states: unclaimed } : {});
+const scopeOf = (state: State): States => (isWaiting(state) ? { states: unclaimed } : readable);
 
 /** The active jobs: those that a worker has, and those that have stalled or ended. */
 const activeScopes = (queue: string): readonly (readonly [object, States])[] => [

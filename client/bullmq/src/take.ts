@@ -5,7 +5,7 @@ import { type Held, markMs, tryMark } from './active-jobs.ts';
 import { dueAlarms, promoteLate, ring } from './alarm.ts';
 import { batched } from './batch.ts';
 import type { QueueConnection } from './connection.ts';
-import { detailsWith, inQueue, type Job, jobOf, jsonOf, tupleOf, withId } from './job.ts';
+import { detailsWith, inQueue, type Job, jobOf, jsonOf, readable, tupleOf, withId } from './job.ts';
 import { leftMs, limitOf, limitTuple, noLimit, readLimit, withinWindow } from './limit.ts';
 import { areTooMany, byUrgency, mostUrgent, prioritiesIn, prioritiesOf } from './priority.ts';
 import { firstOf, partsOf } from './queries.ts';
@@ -203,7 +203,7 @@ export class Taker {
       limit = withinWindow(limit, duration);
       let allowed = Math.min(count, (max ?? Number.POSITIVE_INFINITY) - limit.taken);
       if (atOnce !== undefined && allowed > 0) {
-        const free = atOnce - (await space.count(inQueue(queue, 'active')));
+        const free = atOnce - (await space.count(inQueue(queue, 'active'), readable));
         if (free < allowed) this.blocker = 'full';
         allowed = Math.min(allowed, free);
       }

@@ -1,6 +1,6 @@
 /** Lets a worker wait until there may be a job. */
 import { dueOr } from './alarm.ts';
-import { inQueue, waitingStates } from './job.ts';
+import { inQueue, readable, waitingStates } from './job.ts';
 import { readSettings, withPause } from './settings.ts';
 import type { Space } from './space.ts';
 import type { Blocker } from './take.ts';
@@ -30,6 +30,7 @@ async function lessActive(space: Space, queue: string, signal: AbortSignal): Pro
   const ends = space.notify(active, { kinds, signal });
   await ends.ready;
   const { concurrency } = await readSettings(space, queue);
-  if (concurrency === undefined || (await space.count(active)) < Number(concurrency)) return;
+  if (concurrency === undefined || (await space.count(active, readable)) < Number(concurrency))
+    return;
   for await (const _ of ends) return;
 }

@@ -138,7 +138,7 @@ class Space:
         return fields
 
     async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
-        """Returns the number of matching tuples. Default: of all. For `states` see `read`."""
+        """Returns the number of matching tuples, by default in all `states` but "handed"."""
         request = {"template": template_of(template), "states": _states(states)}
         await self._client._taken()
         return int((await self._call("Count", **request)).count)

@@ -63,7 +63,7 @@ export type TupleState = keyof typeof stateNumbers;
 
 /** Options of reads. */
 export interface ReadOptions extends WaitOptions {
-  /** States of the tuples to search. Default: `ready` and `claimed`. */
+  /** States of the tuples to search. Default: `ready` and `claimed`. For `count`: all but `handed`. */
   readonly states?: readonly TupleState[];
   /** True to leave out tuples that have never failed. Needs `states` without `ready`. */
   readonly failed?: boolean;

@@ -23,7 +23,8 @@ export function changeWhenFree<Result>(
   const repeat = async (): Promise<Result | undefined> => {
     const endMs = performance.now() + busyMsMax;
     // This also counts ready tuples, because a claim may just have ended.
-    while ((await calls.count(method, template, left())) > 0) {
+    const states = ['ready', 'claimed'] as const;
+    while ((await calls.count(method, template, { ...left(), states })) > 0) {
       const waitMs = endMs - performance.now();
       if (waitMs <= 0) throw noneJoined(shown(template), true, busyMsMax);
       await calls.find('read', method, template, { ...left(), states: ['ready'], waitMs });

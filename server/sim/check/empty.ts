@@ -19,10 +19,12 @@ interface Span {
 
 /** The states that reads and counts find, unless they name others. All other calls need a ready tuple. */
 const visible: readonly TupleState[] = ['ready', 'claimed'];
+const unfinished: readonly TupleState[] = [...visible, 'delayed', 'queued', 'dead'];
 const readyOnly: readonly TupleState[] = ['ready'];
 
 function statesOf({ operation, arguments: { states } }: Operation): readonly TupleState[] {
-  return states ?? (/^(read|count)/.test(operation) ? visible : readyOnly);
+  if (operation === 'count') return states ?? unfinished;
+  return states ?? (operation.startsWith('read') ? visible : readyOnly);
 }
 
 /** After these events, it is sure that the tuple was claimed until then. */

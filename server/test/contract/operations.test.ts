@@ -315,6 +315,22 @@ test('renew extends a lease from now on or forever, and cancel removes the tuple
   t.is(await space.renew(id, 1_000), undefined);
 });
 
+test('by default, a count includes delayed, queued and dead tuples, and a read does not [3.16]', async (t) => {
+  const { client } = await startHouse(t);
+  await client.admin.createSpace('limited', { takeLimits: [{ tag: 'job', atOnce: 1 }] });
+  const space = client.space('limited');
+  const job = ['job', m.int] as const;
+  await space.writeMany([1, 2, 3].map((id) => ['job', id]));
+  await space.write(['job', 4], { delayMs: 60_000 });
+  await (await space.claim(job))?.fail('broken', { retry: false });
+  await space.claim(job);
+  for (const state of ['claimed', 'delayed', 'queued', 'dead'] as const)
+    t.is(await space.count(job, { states: [state] }), 1, state);
+  t.deepEqual([await space.count(job), await space.count()], [4, 4]);
+  t.deepEqual(await space.readMany(job), [['job', 2]]);
+  t.is(await space.replace(['job', 4], ['job', 5]), undefined, 'a delayed tuple is not busy');
+});
+
 test('a handed-over tuple is visible only on request, and never counts as absent [3.16, 3.17]', async (t) => {
   const { bare, space } = await startHouse(t);
   const session = await BareSession.open(bare);

@@ -473,7 +473,7 @@ test('`redrive` does not delay tuples with a lease, which could expire meanwhile
     await new Promise((resolve) => setTimeout(resolve, 20));
   await worker.stop();
   t.is(await space.redrive(job), count);
-  t.is(await space.count(job), count);
+  t.is(await space.count(job, { states: ['ready'] }), count);
 });
 
 test('`redrive` and `discard` can change a few tuples, and retry them later [5.10]', async (t) => {
@@ -485,7 +485,7 @@ test('`redrive` and `discard` can change a few tuples, and retry them later [5.1
   t.is(await space.redrive(job, { max: 1, retryInMs: 5_000 }), 1);
   t.is(await space.discard(job, { max: 1 }), 1);
   t.deepEqual(await space.readMany(job, { states: ['dead'] }), [['job', 3]]);
-  t.is(await space.count(job), 0);
+  t.is(await space.count(job, { states: ['ready'] }), 0);
   await node.advance(5_150);
   t.deepEqual(await space.take(job), ['job', 1]);
 });
@@ -627,9 +627,9 @@ test('tuples and results with a delay appear later [5.6, 7.1]', async (t) => {
   await space.write(['now']);
   await (await space.claim(['now'])).complete([['job', 4]], { delayMs });
   t.is(await space.count(job, { states: ['delayed'] }), 4);
-  t.is(await space.count(), 0);
+  t.is(await space.read(job), undefined);
   await node.advance(5_150);
-  t.is(await space.count(job), 4);
+  t.is(await space.count(job, { states: ['ready'] }), 4);
 });
 
 test('`t.prefer` takes earlier alternatives first [7.7]', async (t) => {

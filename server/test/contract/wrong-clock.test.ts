@@ -101,7 +101,8 @@ class Server {
     for (const _ of [1, 2]) await this.aheadMs();
     let done = 0;
     for await (const _ of this.shop.history(['done'])) done += 1;
-    const [leased, ready] = [await this.shop.count(['leased']), await this.shop.count(['delayed'])];
+    const leased = await this.shop.count(['leased']);
+    const ready = await this.shop.count(['delayed'], { states: ['ready'] });
     return { leased, ready, done };
   }
 

@@ -211,7 +211,8 @@ test('a mirror keeps the copy of a tuple that its source has lost, also after a 
     await (await node.disk.open(`files/${name}`)).write(20, Uint8Array.of(7, 7, 7, 7));
     // This notices the damage.
     void source.read(['mail', 0, m.any]).catch(() => undefined);
-    while ((await target.count(['mail', m.rest])) === 40) await node.advance(200);
+    while ((await target.count(['mail', m.rest], { states: ['ready'] })) === 40)
+      await node.advance(200);
   });
   await source.take(['mail', 39, m.any]);
   await mirrorUntil(async () => {

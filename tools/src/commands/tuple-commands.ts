@@ -185,7 +185,7 @@ export function statesOption(
 function addCount(program: Command): void {
   const description = 'count matching tuples, or all tuples';
   clientCommand(program, 'count [template]', description, { hasSpace: true })
-    .addOption(statesOption())
+    .addOption(statesOption(tupleStates, 'all but handed'))
     .addOption(new Option('--handed', 'same as --states handed').implies({ states: ['handed'] }))
     .addHelpText(
       'after',

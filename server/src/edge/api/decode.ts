@@ -162,7 +162,7 @@ function shortRequestOf(
         kind: 'count',
         space: spaceOf(call.value.space),
         template: call.value.template ?? undefined,
-        states: statesOf(call.value.states),
+        states: statesOf(call.value.states, unfinished),
         failed: hasFailedOnly(call.value, call.value.template),
       };
     case 'renew':
@@ -608,9 +608,9 @@ function traceOf(trace: contract.TraceContext | null, path: string): string | un
   return [traceparent, tracestate].join('');
 }
 
-/** By default, reads see a tuple until its work is done (semantics 3.16). */
-export function statesOf(states: readonly contract.TupleState[]): States {
-  if (states.length === 0) return visible;
+/** The states that a call names, or `usual` if it names none (semantics 3.16). */
+export function statesOf(states: readonly contract.TupleState[], usual: States = visible): States {
+  if (states.length === 0) return usual;
   return [...new Set(states.map((state) => stateOf.get(state) ?? 'ready'))];
 }
 
@@ -633,6 +633,7 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
 ]);
 
 const visible: States = ['ready', 'claimed'];
+const unfinished: States = [...visible, 'delayed', 'queued', 'dead'];
 
 /**
  * Converts a duration to ms, rounded up. Throws RejectedError if it is below `leastMs` or above 100

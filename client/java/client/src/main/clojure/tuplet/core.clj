@@ -165,7 +165,7 @@
      (mapv <-tuple (.readMany space (->template template) (int max) (constants State states))))))
 
 (defn count
-  "Returns the number of matches. Option: :states, by default [:ready :claimed]."
+  "Returns the number of matches. Option: :states, by default all but :handed."
   ([space template] (count space template nil))
   ([^Space space template options]
    (.count space (->template template) (constants State (:states (checked options :states))))))

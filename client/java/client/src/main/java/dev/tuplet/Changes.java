@@ -171,7 +171,7 @@ final class Changes {
   }
 
   static TupletException unavailable(Space space, Template<?> template) {
-    return space.count(template) > 0
+    return space.count(template, State.READY, State.CLAIMED) > 0
         ? new TupletException(
             "TUPLE_BUSY",
             "other claims have had all tuples that match "

@@ -155,7 +155,7 @@ public final class Space {
         .toList();
   }
 
-  /** Returns the number of matches in these states. Default: ready and claimed. */
+  /** Returns the number of matches in these states. Default: all but handed. */
   public long count(Template<?> template, State... states) {
     return call(counting(template, states)).getCount().getCount();
   }
