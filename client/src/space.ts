@@ -106,6 +106,7 @@ import type {
 } from './tuples/typed.ts';
 import { toStoredFields } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
+import { type ReadExact, watchForStrandedJobs } from './workers/stranded-jobs.ts';
 import { claimLimitsOf } from './workers/termination.ts';
 import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
@@ -468,6 +469,11 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
           endsStopped,
           stopping: signal,
         });
+      },
+      watch: (signal) => {
+        const read: ReadExact = (pattern, options) =>
+          this.#calls.find('readMany', methods.worker, pattern, { ...options, signal }, true);
+        void watchForStrandedJobs(this.name, template as Template, read, signal);
       },
       soon: this.#host.soon,
       traces: this.#calls.traces,

@@ -135,12 +135,13 @@ export class SpaceCalls {
     return { kind, method, space: this.#address, body, waitMs, timeoutMs };
   }
 
-  /** Reads or takes tuples. */
+  /** Reads or takes tuples. With `isExact`, it returns values as they are stored. */
   find<Result>(
     name: Find,
     method: Method,
     template: unknown,
     options: (ReadOneOptions & ManyOptions) | undefined,
+    isExact = false,
   ): Promise<Result> {
     const { kind, checks, waits } = finds[name];
     try {
@@ -148,7 +149,7 @@ export class SpaceCalls {
       const isWaiting = waits || options?.min !== undefined;
       const waitMs = options?.waitMs ?? (isWaiting ? Number.POSITIVE_INFINITY : 0);
       const prepared = new PreparedTemplate(template as Template);
-      const converter = this.converter(prepared);
+      const converter = isExact ? asStored : this.converter(prepared);
       const field = kind.handsOver ? 3 : 2;
       const writer = bodies.begin().template(field, prepared);
       const isMany = 'max' in checks;

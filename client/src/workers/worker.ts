@@ -135,6 +135,8 @@ export interface WorkerHost<Tuple, Result = WritableTuple> {
     signal: AbortSignal,
     waitMs?: number,
   ): Promise<readonly Claim<Tuple, Result>[]>;
+  /** Watches for stranded jobs until the signal aborts. */
+  watch?(signal: AbortSignal): void;
   /** See Pool. */
   soon(run: () => void): void;
   /** The program's call that started the worker. */
@@ -256,6 +258,7 @@ export class ClaimingWorker<
       for (const each of this.#collector?.waiting ?? []) watchForStop(each);
     }, lostPollMs).unref();
     void host.ready().then(() => this.#next());
+    host.watch?.(this.#stopping.signal);
   }
 
   async stop(): Promise<void> {

@@ -1,0 +1,85 @@
+/** A worker warns of jobs that it misses because of their shape. The tests end its pauses by hand. */
+import { EventEmitter, once } from 'node:events';
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers';
+import { float, t as m, type Space, type Template } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { startHouse } from '../contract/house.ts';
+
+const pauses = new EventEmitter();
+const { setTimeout } = timers;
+timers.setTimeout = ((end: () => void, ms: number, ...rest: []) => {
+  if (!new Error().stack?.includes('workers/stranded-jobs')) return setTimeout(end, ms, ...rest);
+  const timer = setTimeout(() => {}, 3_600_000);
+  pauses.emit('pause', { end, ms, timer });
+  return timer;
+}) as typeof setTimeout;
+syncBuiltinESMExports();
+
+let warnings: string[] = [];
+process.emitWarning = (text) => void warnings.push(String(text));
+
+/** Starts a worker, and returns the warnings of its first two checks. `meanwhile` runs in a check. */
+async function warningsOf(
+  t: ExecutionContext,
+  space: Space,
+  template: Template,
+  meanwhile?: () => Promise<unknown>,
+): Promise<string[]> {
+  warnings = [];
+  let next = once(pauses, 'pause');
+  await using _ = space.worker(template, () => {});
+  for (let checks = 0; ; ) {
+    const [{ end, ms, timer }] = await next;
+    t.false(timer.hasRef());
+    if (ms < 10_000) await meanwhile?.();
+    else if (checks++ === 2) return warnings;
+    next = once(pauses, 'pause');
+    end();
+  }
+}
+
+test.serial('a worker warns once of a job with fewer fields that blocks its group', async (t) => {
+  const { client } = await startHouse(t);
+  const rules = [{ tag: 'hook', fields: [1], spread: 64, ordered: true }];
+  await client.admin.createSpace('hooks', { rules });
+  const space = client.space('hooks');
+  const { id } = await space.write(['hook', 'ann', 1]);
+  await space.write(['hook', 'ann', 2, 'en']);
+  t.deepEqual(await warningsOf(t, space, ['hook', m.string, m.int, m.string]), [
+    `no worker takes tuple ${id} (hook) in space hooks: it has 3 fields, but this worker asks for 4`,
+  ]);
+});
+
+test.serial('a warning names the types but no values, also behind older records', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([1, 2, 3, 4].map((id) => ['order', id, 'done']));
+  await space.write(['order', float(5), 'new', { to: 'ann' }]);
+  await space.write(['order', 6, 'new', { for: 'ann' }]);
+  const found = await warningsOf(t, space, ['order', m.int, 'new', m.record({ to: m.string })]);
+  t.deepEqual(
+    found.map((text) => text.split(': ')[1]),
+    [
+      'field 1 has the type float, but this worker asks for int',
+      'field 3 has the type record, but this worker asks for other contents',
+    ],
+  );
+});
+
+test.serial('tuples with other values are no reason to warn, whatever their shape', async (t) => {
+  const { space } = await startHouse(t);
+  for (const [tag, stage] of Object.entries({ a: 'new', b: m.oneOf('new'), c: m.null })) {
+    await space.write([tag, 1, 'paid', 'receipt']);
+    t.deepEqual(await warningsOf(t, space, [tag, m.int, stage]), [], tag);
+  }
+});
+
+test.serial('a worker does not warn of jobs that others claim or take', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([1, 2].map((id) => ['mail', id]));
+  const claim = await space.claim(['mail', m.int]);
+  const template = ['mail', m.int, m.string];
+  t.deepEqual(await warningsOf(t, space, template), []);
+  await claim?.complete();
+  t.deepEqual(await warningsOf(t, space, template, () => space.take(['mail', m.int])), []);
+});
