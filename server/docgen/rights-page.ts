@@ -23,7 +23,7 @@ const notes = `
 - An administrator can do everything, also with tuples.
 - Health checks need no credentials.
 
-Workers of the SDK need \`take\`, and \`write\` for their results. With \`deadlineMs\`, they also need \`read\`.
+Workers of the SDK need \`take\`, and \`write\` for their results. With \`deadlineMs\`, they also need \`read\`. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs).
 
 \`cancel\`, \`redrive\` and \`discard\` of the SDK need \`take\`. With a template, they also need \`read\`.
 `;

@@ -23,6 +23,7 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     ['gRPC API', 'docs/reference/api.md'],
     ['Traces', 'docs/guides/traces.md'],
     ['History', 'docs/guides/history.md'],
+    'docs/guides/change-a-job.md',
     ['AI agents', 'docs/guides/agents.md'],
     'docs/reference/errors.md',
     'docs/guides/from-bullmq.md',
