@@ -105,6 +105,7 @@ import type {
 } from './tuples/typed.ts';
 import { toStoredFields } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
+import { type ReadExact, watchForStrandedJobs } from './workers/stranded-jobs.ts';
 import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
 
@@ -268,7 +269,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    * Returns a matching tuple without removing it. Resolves with undefined if there is none. To wait
    * for one, set `waitMs`.
    *
-   * `read` and `count` see a tuple until its work is done, also while a worker or a transaction has it.
+   * It also finds a tuple that a worker or a transaction has. To find a delayed, queued or dead one,
+   * set `states`.
    */
   read<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
@@ -460,6 +462,11 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
         const worker = { canEnd: options.onDead !== undefined, deadlineMs, batch, stopping: signal };
         return this.#claims.claim(methods.worker, template, claimed, max, { worker });
       },
+      watch: (signal) => {
+        const read: ReadExact = (pattern, options) =>
+          this.#calls.find('readMany', methods.worker, pattern, { ...options, signal }, true);
+        void watchForStrandedJobs(this.name, template as Template, read, signal);
+      },
       soon: this.#host.soon,
       traces: this.#calls.traces,
       caller: callerOf(methods.worker),
@@ -598,7 +605,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     }
   }
 
-  /** Counts matching tuples, or all tuples without a template. */
+  /**
+   * Counts matching tuples, or all tuples without a template. A tuple counts until its work is done:
+   * also while it is claimed, delayed, queued or dead.
+   */
   count<const From extends TemplateFor<Tuple>>(
     template?: Fitting<Tuple, From>,
     options?: CallOptions & Omit<ReadOptions, 'waitMs'>,

@@ -134,6 +134,8 @@ export interface WorkerHost<Tuple, Result = WritableTuple> {
     signal: AbortSignal,
     waitMs?: number,
   ): Promise<readonly Claim<Tuple, Result>[]>;
+  /** Watches for stranded jobs until the signal aborts. */
+  watch?(signal: AbortSignal): void;
   /** See Pool. */
   soon(run: () => void): void;
   /** The program's call that started the worker. */
@@ -241,6 +243,7 @@ export class ClaimingWorker<
     });
     this.#lostTimer = setInterval(() => this.#abandonLost(), lostPollMs).unref();
     void host.ready().then(() => this.#next());
+    host.watch?.(this.#stopping.signal);
   }
 
   async stop(): Promise<void> {
