@@ -61,7 +61,7 @@ export type {
   WriteManyOptions,
   WriteOptions,
 } from './calls/options.ts';
-export type { Claim } from './claims/claim.ts';
+export type { Claim, Waited, WaitForOptions } from './claims/claim.ts';
 export { Failure, type FailureOptions } from './claims/failure.ts';
 export type { StepOptions } from './claims/step-limits.ts';
 export type { BegunStep } from './claims/steps.ts';
@@ -105,6 +105,7 @@ export {
 export type { Schedule, ScheduleOptions, When } from './jobs/schedules.ts';
 export type { Space } from './space.ts';
 export {
+  type Ending,
   type Job,
   metaOf,
   type Renewed,
@@ -113,6 +114,7 @@ export {
   type Trace,
   type TupleMeta,
   type TupleReference,
+  type Wait,
 } from './tuples/answers.ts';
 export {
   type MatchedField,
@@ -148,7 +150,7 @@ export type {
 } from './tuples/typed.ts';
 export { float, type Value, type Writable } from './tuples/value.ts';
 export type { Written } from './tuples/written.ts';
-export type { BatchHandler, Outcome } from './workers/batch.ts';
+export type { BatchHandler, BatchSteps, Outcome } from './workers/batch.ts';
 export type { HandlerFor, Worker } from './workers/worker.ts';
 export type {
   BatchOptions,

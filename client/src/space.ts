@@ -132,7 +132,6 @@ const visible = ['ready', 'claimed'] as const;
 export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   readonly name: string;
   readonly #host: SpaceHost;
-  readonly #address: SpaceAddress;
   readonly #calls: SpaceCalls;
   readonly #claims: ClaimCalls;
 
@@ -140,7 +139,6 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   constructor(host: SpaceHost, address: SpaceAddress, isTraced: boolean) {
     this.name = address.name;
     this.#host = host;
-    this.#address = address;
     this.#calls = new SpaceCalls(host, address, isTraced);
     this.#claims = new ClaimCalls(this.#calls);
   }
@@ -169,7 +167,9 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       const { leaseMs, delayMs, replaces, maxDelayMs } = options ?? {};
       const old = replaces === undefined ? undefined : new PreparedTemplate(replaces as Template);
       const writer = bodies.begin().tuple(3, fields).duration(4, leaseMs).duration(5, delayMs);
-      const body = (old === undefined ? writer : writer.template(7, old)).duration(8, maxDelayMs).body(false);
+      const body = (old === undefined ? writer : writer.template(7, old))
+        .duration(8, maxDelayMs)
+        .body(false);
       return this.#calls.send('write', methods.write, body, readSureWrite, options);
     } catch (error) {
       return rejected(error, methods.write);
@@ -459,7 +459,12 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
         // A partition that does not answer must not hold up a batch that has jobs.
         const times = { waitMs, timeoutMs: waitMs + lateMsMax, claimTimeoutMs, stallTimeoutMs };
         const claimed = { signal, ...times, maxFailures, maxCrashes };
-        const worker = { canEnd: options.onDead !== undefined, deadlineMs, batch, stopping: signal };
+        const worker = {
+          canEnd: options.onDead !== undefined,
+          deadlineMs,
+          batch,
+          stopping: signal,
+        };
         return this.#claims.claim(methods.worker, template, claimed, max, { worker });
       },
       watch: (signal) => {

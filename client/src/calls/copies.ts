@@ -1,6 +1,11 @@
 /** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
 import { encodeTuple, encodeValue, limits, manyMax } from '@tuplet/proto';
-import { CancelResponse, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
+import {
+  CancelResponse,
+  type EndingCause,
+  type StoredTupleInit,
+  WriteItem,
+} from '@tuplet/proto/contract';
 import { callKinds } from '../engine/calls.ts';
 import type { Body } from '../engine/operation.ts';
 import type { WriteOutcome } from '../error.ts';
@@ -105,7 +110,10 @@ function storedOf(original: Original): StoredTupleInit {
     result: result === undefined ? null : encodeValue(toStored(result)),
     tuples: tuples?.map((tuple) => encodeTuple(toStoredFields(tuple), bounds)),
   }));
-  const ending = job?.ending && { ...job.ending, cause: endingCauses.indexOf(job.ending.cause) + 1 };
+  const ending = job?.ending && {
+    ...job.ending,
+    cause: (endingCauses.indexOf(job.ending.cause) + 1) as EndingCause,
+  };
   return {
     tupleId: original.id,
     originalId: original.originalId,

@@ -113,7 +113,11 @@ export interface WriteOptions<Template = never> extends ReplaceOptions {
   readonly maxDelayMs?: number;
 }
 const timeChecks = { ...replaceChecks, delayMs: checkedDuration };
-export const writeChecks: Checks<WriteOptions<unknown>> = { ...timeChecks, replaces: unchecked, maxDelayMs: checkedDuration };
+export const writeChecks: Checks<WriteOptions<unknown>> = {
+  ...timeChecks,
+  replaces: unchecked,
+  maxDelayMs: checkedDuration,
+};
 
 /**
  * Options of calls that write several tuples: one value for all of them, or a list with one value

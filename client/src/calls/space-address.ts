@@ -38,8 +38,6 @@ export class SpaceAddress implements SpaceReference {
   reference: { readonly id: number; readonly mapEpoch: number } | undefined;
   /** Whether id and map version are known. */
   isKnown = false;
-  /** The limit of the space for errors. 0 if there is none, or until the space is known. */
-  maxFailures = 0;
   /** The reference by name. */
   readonly #named: Uint8Array;
   #placement: Placement | undefined;
@@ -82,7 +80,6 @@ export class SpaceAddress implements SpaceReference {
   async #poll(): Promise<void> {
     const described = await this.#describe();
     const { id, mapEpoch, routingName, rules, together, partitions } = described;
-    this.maxFailures = described.maxFailures;
     this.encoded = bodies
       .begin()
       .message(1, (space) => space.number(2, id).number(3, mapEpoch))

@@ -18,7 +18,14 @@ import { type Body, type Decoded, nothingHanded } from '../engine/operation.ts';
 import type { TupletError } from '../error.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
 import { toStoredFields } from '../tuples/value.ts';
-import { type Anchor, Claim, type ClaimParts, type ClaimWorker, type WatchClaim, writeVersion } from './claim.ts';
+import {
+  type Anchor,
+  Claim,
+  type ClaimParts,
+  type ClaimWorker,
+  type WatchClaim,
+  writeVersion,
+} from './claim.ts';
 
 const bodies = new BodyWriter();
 

@@ -158,7 +158,10 @@ export let isStopped: (claim: Claim<unknown, unknown>) => boolean;
 /** Calls `leave` when the job waits without its worker. Its handler then never continues. */
 export let onWait: (claim: Claim<unknown, unknown>, leave: () => void) => void;
 /** Like `Claim.release`. */
-export let releaseInWorker: (claim: Claim<unknown, unknown>, options: WorkerRelease) => Promise<void>;
+export let releaseInWorker: (
+  claim: Claim<unknown, unknown>,
+  options: WorkerRelease,
+) => Promise<void>;
 /** Says that the claim is one of several in a call of a handler. Returns `Claim.step` for its batch. */
 export let joinBatch: (claim: Claim<unknown, unknown>, size: number) => BatchedSteps;
 
@@ -479,7 +482,8 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    */
   async sleep(name: string, ms: number): Promise<void> {
     await this.#wait(methods.sleep, name, (wait) => {
-      if (checkedDuration('ms', ms) === undefined) rejectOption('ms', ms, 'a number of milliseconds');
+      if (checkedDuration('ms', ms) === undefined)
+        rejectOption('ms', ms, 'a number of milliseconds');
       wait.duration(4, ms);
     });
   }
@@ -496,7 +500,10 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * The job and all tuples that it has waited for can have 3 MiB together. If the matches are larger, they
    * stay in the space, and the job fails for good.
    */
-  waitFor<const From extends TemplateFor<AnyTuple>, const Options extends WaitForOptions = Record<never, never>>(
+  waitFor<
+    const From extends TemplateFor<AnyTuple>,
+    const Options extends WaitForOptions = Record<never, never>,
+  >(
     name: string,
     template: From,
     options?: Options,
@@ -533,7 +540,9 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
       });
       if (this.#leave === undefined) throw cannotWait('it has no worker; use `space.worker`');
       if (!isAlone)
-        throw cannotWait('a step or another wait runs; await one after the other, or use `timeoutMs`, `count` or `t.oneOf`');
+        throw cannotWait(
+          'a step or another wait runs; await one after the other, or use `timeoutMs`, `count` or `t.oneOf`',
+        );
     } catch (error) {
       return failed(TupletError.from(error), method);
     }
@@ -951,7 +960,9 @@ export function releaseOf(
   joined: readonly Anchor[] = [],
 ): Uint8Array {
   return settlementOf(id, revision)
-    .message(4, (release) => release.duration(1, retryInMs).number(2, batchMax).number(3, isUnstarted))
+    .message(4, (release) =>
+      release.duration(1, retryInMs).number(2, batchMax).number(3, isUnstarted),
+    )
     .messages(6, joined, writeVersion)
     .finish();
 }

@@ -8,10 +8,7 @@ import { TupletError } from '../error.ts';
 type Settled = Pick<SettleManyResponse, 'lost' | 'stopped'>;
 
 /** Sends a SettleMany with encoded items. */
-type SendSettleMany = (
-  items: readonly Uint8Array[],
-  options?: CallOptions,
-) => Promise<Settled>;
+type SendSettleMany = (items: readonly Uint8Array[], options?: CallOptions) => Promise<Settled>;
 
 /** The end or extension of a claim. */
 interface Settlement {

@@ -158,6 +158,8 @@ export class Outcomes {
       operation.mayHaveActed = true;
       this.#takeAgain(operation, 0);
     } else if (!error.retryable) this.#giveUp(operation, error);
+    // The server has waited for the tuple already.
+    else if (error.reason === 'TUPLE_BUSY') this.#giveUp(operation, error);
     else if (operation.kind.handsOver && operation.mayHaveActed)
       this.#takeAgain(operation, this.#pauseAfter(operation, error));
     else this.#backOff(operation, error, nowMs);

@@ -10,6 +10,7 @@ import {
 } from '@tuplet/proto';
 import {
   type Event as EventMessage,
+  JobOutcome,
   NotifyRequest,
   NotifyResponse,
   type EventPlace as PlaceMessage,
@@ -28,7 +29,6 @@ import {
 } from '../calls/options.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
-import { JobOutcome } from '@tuplet/proto/contract';
 import { clientClosed } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { asStored, timestampOf, tupleOf, valuesOf, withMeta } from '../tuples/answers.ts';

@@ -27,7 +27,6 @@ import {
   numbersOf,
   rejectOption,
 } from '../calls/options.ts';
-import { ownStepPrefix } from '../claims/steps.ts';
 import { TupletError } from '../error.ts';
 import { unary } from '../events/named-readers.ts';
 import type { NotifyHost } from '../events/notify.ts';
@@ -47,7 +46,7 @@ const outcomeNumbers: Readonly<Record<JobOutcome, OutcomeNumber>> = {
 
 /**
  * How a job has ended. `taken`: without a claim. `failed` and `stopped`: a worker has ended it with
- * `onDead` or `onDeadline`. A `dead` job stays in the space, so it can end again.
+ * `onDead`. A `dead` job stays in the space, so it can end again.
  */
 export type JobOutcome =
   | 'completed'
@@ -244,13 +243,11 @@ function finishedJobOf(
     worker: worker || undefined,
     reason: reason || undefined,
   }));
-  const steps = job.steps
-    .filter(({ name }) => !name.startsWith(ownStepPrefix))
-    .map(({ name, result, finishedAt }) => ({
-      name,
-      result: result === null ? undefined : fromStored(decodeValue(result)),
-      finishedAt: timestampOf(finishedAt),
-    }));
+  const steps = job.steps.map(({ name, result, finishedAt }) => ({
+    name,
+    result: result === null ? undefined : fromStored(decodeValue(result)),
+    finishedAt: timestampOf(finishedAt),
+  }));
   return {
     id: tuple.tupleId,
     tuple: tupleOf(tuple, converter),

@@ -327,7 +327,6 @@ const ofSpace = (space: Space): Calls<Space> => ({
   cancel: (wrong) => space.cancel(1, wrong),
   redrive: (wrong) => space.redrive(['a'], wrong),
   stop: (wrong) => space.stop(['a'], 'b', wrong),
-  discard: (wrong) => space.discard(['a'], wrong),
   schedule: (wrong) => space.schedule('a', '* * * * *', ['a'], wrong),
   schedules: (wrong) => space.schedules(wrong),
   unschedule: (wrong) => space.unschedule('a', wrong),

@@ -240,7 +240,10 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
       ending === null
         ? undefined
         : { cause: endingCauses[ending.cause - 1] ?? 'stopped', reason: ending.reason },
-    wait: wait === null ? undefined : { name: wait.name, template: wait.template?.slice(), count: wait.count },
+    wait:
+      wait === null
+        ? undefined
+        : { name: wait.name, template: wait.template?.slice(), count: wait.count },
     batchMax: message.batchMax || undefined,
   };
 }

@@ -7,10 +7,17 @@
  */
 import { types } from 'node:util';
 import { checkOptions, rejectOption } from '../calls/options.ts';
-import { type BatchedSteps, type Claim, hasOpenStep, isStopped, joinBatch, onWait } from '../claims/claim.ts';
+import {
+  type BatchedSteps,
+  type Claim,
+  hasOpenStep,
+  isStopped,
+  joinBatch,
+  onWait,
+} from '../claims/claim.ts';
 import { Failure, Postponement } from '../claims/failure.ts';
 import { type StepOptions, stepChecks } from '../claims/step-limits.ts';
-import type { Returned as StepReturn, StepResult } from '../claims/steps.ts';
+import type { StepResult, Returned as StepReturn } from '../claims/steps.ts';
 import { messageOf } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { metaOf } from '../tuples/answers.ts';
@@ -54,7 +61,10 @@ export interface BatchSteps<Tuple> {
    */
   step<Result extends StepReturn>(
     name: string,
-    run: (tuples: readonly Tuple[], keys: readonly string[]) => readonly Result[] | Promise<readonly Result[]>,
+    run: (
+      tuples: readonly Tuple[],
+      keys: readonly string[],
+    ) => readonly Result[] | Promise<readonly Result[]>,
     options?: StepOptions,
   ): Promise<StepResult<Result>[]>;
 }
@@ -126,12 +136,16 @@ export class Batch<Tuple, Result> {
       const running = handler(tuples, Object.freeze([...claims]), batch);
       const outcomes = (await Promise.race([running, leaving])) ?? claims.map(() => undefined);
       const all = Array.isArray(outcomes) ? Array.from(outcomes) : [];
-      const returns = await Promise.all(all.map((each) => returnOf(leaving, () => resultsOf<Result>(each))));
+      const returns = await Promise.all(
+        all.map((each) => returnOf(leaving, () => resultsOf<Result>(each))),
+      );
       if (returns.length !== claims.length) {
         const wanted = `a list with one outcome for each of the ${claims.length} jobs`;
         rejectOption('what the handler returns', outcomes, wanted);
       }
-      const isPostponed = returns.some((each) => each.status === 'rejected' && isPostponement(each.reason));
+      const isPostponed = returns.some(
+        (each) => each.status === 'rejected' && isPostponement(each.reason),
+      );
       this.#streak.successes = isPostponed ? 0 : this.#streak.successes + 1;
       return returns;
     } catch (error) {
@@ -178,10 +192,12 @@ async function stepTogether(
     const arrivals = steps.map(
       (its, at) =>
         new Promise((arrive) => {
-          const result = its.step(name, (key) => {
+          const result = its.step(name, async (key) => {
             const place = begun.push({ at, key }) - 1;
             arrive(undefined);
-            return results.then((all) => all[place]);
+            // This can be called at once, before `results` exists.
+            await Promise.resolve();
+            return (await results)[place];
           });
           each.push(result);
           result.then(arrive, arrive);
@@ -190,9 +206,16 @@ async function stepTogether(
     const results: Promise<readonly unknown[]> = Promise.all(arrivals).then(async () => {
       if (begun.length === 0) return [];
       const order = begun.toSorted((one, other) => one.at - other.at);
-      const all = await run(order.map(({ at }) => claims[at]?.tuple), order.map(({ key }) => key));
+      const all = await run(
+        order.map(({ at }) => claims[at]?.tuple),
+        order.map(({ key }) => key),
+      );
       if (!Array.isArray(all) || all.length !== order.length)
-        rejectOption('what the step returns', all, `a list with one result for each of its ${order.length} jobs`);
+        rejectOption(
+          'what the step returns',
+          all,
+          `a list with one result for each of its ${order.length} jobs`,
+        );
       return begun.map((job) => all[order.indexOf(job)]);
     });
     await Promise.allSettled([results, ...each]);
@@ -250,11 +273,12 @@ export class Collector<Tuple, Result> {
     this.#waitMs = waitMs;
   }
 
-  /** Waits for a job, and then up to `waitMs` for further ones. */
+  /** Waits for a job, and then up to `waitMs` for further ones, unless one is ending. */
   async collect(signal: AbortSignal): Promise<Batch<Tuple, Result>> {
     const claims = [...(await this.#host.claim(this.#nextSize, signal))];
     const endMs = performance.now() + this.#waitMs;
-    while (claims.length < this.#sizeFor(claims) && !signal.aborted) {
+    const isUrgent = (): boolean => claims.some(({ ending }) => ending !== undefined);
+    while (claims.length < this.#sizeFor(claims) && !signal.aborted && !isUrgent()) {
       const waitMs = Math.max(0, endMs - performance.now());
       const room = this.#sizeFor(claims) - claims.length;
       // Run the jobs claimed so far despite an error. If it lasts, the next batch reports it.

@@ -116,9 +116,13 @@ const lostPollMs = 1_000;
 const stopReasons: ReadonlySet<string> = new Set(['CANCELLED', 'CLIENT_CLOSED']);
 
 /** The methods that store what a handler has done. */
-const storing: ReadonlySet<string | undefined> = new Set(
-  ['complete', 'step', 'save', 'sleep', 'waitFor'] satisfies (keyof Claim)[],
-);
+const storing: ReadonlySet<string | undefined> = new Set([
+  'complete',
+  'step',
+  'save',
+  'sleep',
+  'waitFor',
+] satisfies (keyof Claim)[]);
 /** How long a tuple is delayed if its worker has stopped before there was room for its results, in ms. */
 const fullRetryMs = 5_000;
 /** Longest pause before a job is tried again that could not take its tuples, in ms. */

@@ -127,7 +127,10 @@ export function checkTuples({ tuples }: { readonly tuples: readonly EncodedTuple
 export function checkOutboxMessages({
   outboxMessages,
 }: {
-  readonly outboxMessages: readonly { readonly tuples: readonly EncodedTuple[]; readonly wait?: WaitMessage | undefined }[];
+  readonly outboxMessages: readonly {
+    readonly tuples: readonly EncodedTuple[];
+    readonly wait?: WaitMessage | undefined;
+  }[];
 }): void {
   for (const { tuples, wait } of outboxMessages) {
     checkTuples({ tuples });

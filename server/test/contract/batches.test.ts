@@ -104,7 +104,7 @@ test('a job that crashes its process costs the others of its batch one crash [5.
 test('jobs of a batch can end with onDead, and its handler can stop the worker [5.23, 5.25]', async (t) => {
   const { space } = await startHouse(t);
   await writeJobs(space, 3);
-  await (await space.claim(['job', 1])).fail('rejected', { retryInMs: 0 });
+  await space.stop(['job', 1], 'rejected');
   const worker = space.worker(
     job,
     async (jobs) => {
@@ -118,4 +118,45 @@ test('jobs of a batch can end with onDead, and its handler can stop the worker [
   await worker.done;
   t.deepEqual((await space.readMany(done)).map(([, n]) => n).sort(), [-1, 0, 2]);
   t.throws(() => space.worker(job, () => {}, { waitMs: 5 }), { message: /batch must be/ });
+});
+
+test('batches stay full after a pause that the provider has asked for, and after a redrive [5.25]', async (t) => {
+  const { space } = await startHouse(t);
+  await writeJobs(space, 40);
+  const sizes: number[] = [];
+  const handler: BatchHandler<Job> = (jobs) => {
+    if (sizes.push(jobs.length) <= 2) throw new Failure('429', { retryInMs: 0 });
+    return jobs.map((each) =>
+      sizes.length === 3 ? new Failure('no', { retry: false }) : finish(each),
+    );
+  };
+  space.worker(job, handler, { batch: 40, waitMs: 3_600_000, onFailure });
+  await space.readMany(job, { ...dead, min: 40 });
+  t.is(await space.redrive(job), 40);
+  await space.readMany(done, { min: 40 });
+  t.deepEqual(sizes, [40, 40, 40, 40]);
+});
+
+test('a step of a batch gives each job its own result, also in another batch [5.25]', async (t) => {
+  const { space } = await startHouse(t);
+  await writeJobs(space, 4);
+  const embedded: number[] = [];
+  const handler: BatchHandler<Job> = async (jobs, claims, batch) => {
+    const squares = await batch.step('square', (open) => {
+      embedded.push(...open.map(([, n]) => n));
+      return open.map(([, n]) => n * n);
+    });
+    return jobs.map(([, n], at) =>
+      n % 2 === 1 && claims[at]?.errors === 0
+        ? new Failure('later', { retryInMs: 0 })
+        : [['done', n, squares[at] as number]],
+    );
+  };
+  space.worker(job, handler, { batch: 4, onFailure });
+  const results = await space.readMany(['done', m.int, m.int], { min: 4 });
+  t.deepEqual(
+    results.sort(),
+    [0, 1, 2, 3].map((n) => ['done', n, n * n]),
+  );
+  t.deepEqual(embedded, [0, 1, 2, 3]);
 });

@@ -36,7 +36,7 @@ test('`cancel` removes all matching tuples, whatever their state [5.17]', async 
   await space.write(['job', 'delayed'], { delayMs: 60_000 });
   await space.write(['job', 'ready']);
   await space.writeMany([1, 2, 3].map((n) => ['mail', 'ann', n]));
-  t.is(await space.cancel(['job', m.string], { max: 1 }), 1);
+  t.is(await space.cancel(['job', m.string], { states: ['dead'] }), 1);
   t.is(await space.cancel(['job', m.string]), 4);
   t.is(await space.cancel(['job', m.string]), 0);
   t.is(await space.cancel(['mail', 'ann', m.atLeast(2)]), 2, 'also queued tuples');
@@ -168,14 +168,31 @@ test('a tuple that belongs to a transaction can only be cancelled with its first
   ]);
   const claim = await space.claim(job);
   await claim.take(['account', m.int]);
-  t.is(await space.cancel(['account', m.int]), 0);
   await space.writeMany([6, 7, 8].map((amount) => ['account', amount]));
-  t.is(await space.cancel(['account', m.int], { max: 1 }), 1, 'it is not the oldest one');
-  t.is(await space.count(['account', m.int]), 3);
-  t.is(await space.cancel(['account', m.int]), 2);
+  const busy = t.throwsAsync(space.cancel(['account', m.int]));
+  t.like(await advanceUntil(node, busy), { reason: 'TUPLE_BUSY', definite: false });
+  t.is(await space.count(['account', m.int]), 1);
   t.is(await space.cancel(job), 1);
   t.like(await t.throwsAsync(claim.complete()), { reason: 'CLAIM_LOST' });
   const account = space.take(['account', m.int]);
   await node.advance(2_500);
   t.deepEqual(await account, ['account', 5]);
+});
+
+test('a cancel leaves nothing of a pipeline that runs in several partitions [5.29, B1]', async (t) => {
+  const { space } = await startHouse(t);
+  const tags = ['a', 'b', 'c', 'd', 'e'];
+  for (const [at, tag] of tags.entries()) {
+    const next = tags[(at + 1) % tags.length] as string;
+    space.worker([tag, m.int], ([, tenant]) => [[next, tenant]], {
+      concurrency: 8,
+      onFailure() {},
+    });
+  }
+  for (let tenant = 0; tenant < 10; tenant += 1) {
+    await space.writeMany(Array.from({ length: 40 }, () => ['a', tenant]));
+    await space.read(['c', tenant], { waitMs: Number.POSITIVE_INFINITY });
+    t.is(await space.cancel([m.string, tenant]), 40);
+    t.is(await space.count([m.string, tenant]), 0);
+  }
 });

@@ -1,4 +1,4 @@
-/** Writes that replace a tuple whose work has not started (semantics 3.35). */
+/** Writes that replace older versions of a job (semantics 3.35). */
 import { t as m } from '@tuplet/client';
 import test from 'ava';
 import { advanceUntil, startHouse } from './house.ts';
@@ -24,23 +24,44 @@ test('each write replaces the last one, and begins the delay again [3.35]', asyn
   t.deepEqual(seen, ['written 1', 'cancelled 1', 'written 2']);
 });
 
-test('a write leaves work alone that has started or is stopped [3.35]', async (t) => {
+test('the newest version replaces all that do not run [3.35]', async (t) => {
   const { space } = await startHouse(t);
   const claimed = async (name: string) => {
-    await space.write(['index', 'a', name], replaces);
+    await space.write(['index', 'a', name]);
     return await space.claim(['index', 'a', name]);
   };
-  await claimed('claimed');
   await (await claimed('failed')).fail('no luck');
   await (await claimed('dead')).fail('no luck', { retry: false });
   await (await claimed('released')).release();
-  await space.stop(await space.write(['index', 'a', 'stopped'], replaces), 'too late');
   await space.writeMany(['oldest', 'second'].map((name) => ['index', 'a', name]));
   await space.write(['index', 'a', 'new'], replaces);
-  t.deepEqual(
-    (await space.readMany(page, all)).map(([, , name]) => name),
-    ['claimed', 'failed', 'dead', 'released', 'stopped', 'second', 'new'],
-  );
+  t.deepEqual(await space.readMany(page, all), [['index', 'a', 'new']]);
+});
+
+test('the newest version waits for one that runs, which is not retried [3.35]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['index', 'a', 'old']);
+  const old = await space.claim(page);
+  for (const name of ['newer', 'newest']) await space.write(['index', 'a', name], replaces);
+  t.is(await space.take(page, { waitMs: 0 }), undefined);
+  await old.fail('no luck', { retryInMs: 0 });
+  t.deepEqual(await space.take(page), ['index', 'a', 'newest']);
+  t.is(await space.count(page, all), 0);
+});
+
+test('with maxDelayMs, a job runs although new versions keep coming [3.35]', async (t) => {
+  const { node, space } = await startHouse(t);
+  const ready: unknown[] = [];
+  for (let version = 0; version < 4; version += 1) {
+    await space.write(['index', 'a', version], {
+      ...replaces,
+      delayMs: 60_000,
+      maxDelayMs: 150_000,
+    });
+    await node.advance(40_000);
+    ready.push((await space.read(page))?.[2]);
+  }
+  t.deepEqual(ready, [undefined, undefined, undefined, 3]);
 });
 
 test('of writes at the same time, one stays, and a worker gets the last one [3.35]', async (t) => {

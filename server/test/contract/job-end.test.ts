@@ -125,19 +125,17 @@ test('once a job has ended, no handler gets it again, whatever happens to onDead
   await failing.stop();
   await space.redrive(job);
 
-  const errors: unknown[] = [];
-  const plain = space.worker(job, handler, { onFailure: (error) => errors.push(error) });
-  t.is(metaOf(await space.read(job, delayed))?.failures, 0);
-  await plain.stop();
-  t.regex(String(errors), /has ended \(rejected\) and waits for a worker with onDead/);
-
+  // Other takes leave the job to a worker with `onDead`, even if they have waited longer.
+  t.is(await space.takeIfExists(job), undefined);
+  space.worker(job, handler, { onFailure });
+  await node.advance(1_000);
   space.worker(job, handler, { onDead });
-  t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', 'rejected']);
+  t.deepEqual(await space.take(ended), ['ended', 'rejected']);
   t.is(runs, 1);
   t.deepEqual(await space.readMany([m.rest], { states }), [['stock', 1]]);
 });
 
-test('a job whose steps leave no room for its end is dead [5.23]', async (t) => {
+test('a job whose steps are full can still be ended [5.23]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['job']);
   const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
@@ -145,11 +143,11 @@ test('a job whose steps leave no room for its end is dead [5.23]', async (t) => 
     throw new Failure('rejected', { retry: false });
   };
   space.worker(job, handler, { onDead, onFailure });
-  t.deepEqual(metaOf(await space.read(job, dead))?.job?.reasons, ['rejected']);
+  t.deepEqual(await space.take(ended), ['ended', 'rejected']);
 });
 
-test('after the deadline, no step begins, and only results complete the job [5.24]', async (t) => {
-  const { space } = await startHouse(t);
+test('after the deadline, no step begins, and no results are written [5.24]', async (t) => {
+  const { node, space } = await startHouse(t);
   const late = async ({ signal }: Claim<unknown>): Promise<void> => {
     if (!signal.aborted) await once(signal, 'abort');
   };
@@ -164,12 +162,12 @@ test('after the deadline, no step begins, and only results complete the job [5.2
     onFailure: (error) => t.fail(String(error)),
     onDead: (_, _reason, claim) => [['ended', claim.signal.aborted, ...stepsOf(claim)]],
   });
-  for (const way of ['step', 'returns', 'empty']) {
+  for (const way of Object.keys(ways)) {
     await space.write(['job', way]);
-    t.deepEqual(await space.take(ended), ['ended', false]);
+    await space.read(job, { ...dead, states: ['claimed'] });
+    await node.advance(1_200);
+    t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', false]);
   }
-  await space.write(['job', 'finishes']);
-  t.deepEqual(await space.take(ended), ['ended', 'finished']);
 });
 
 test('a worker whose date is wrong ends no job early, also beside a similar job [5.24]', async (t) => {
@@ -201,8 +199,7 @@ test('a deadline ends waiting and failed jobs, by the clock of the server [5.24]
   space.worker(job, handler, {
     deadlineMs: 2_000,
     onFailure,
-    onDead,
-    onDeadline: ([, name]) => [['ended', String(name)]],
+    onDead: ([, name], _, { ending }) => [['ended', ending?.cause === 'late' && String(name)]],
   });
   const first = await space.take(ended);
   t.deepEqual(first, ['ended', 'old']);
@@ -213,25 +210,17 @@ test('a deadline ends waiting and failed jobs, by the clock of the server [5.24]
 });
 
 test('a deadline stops a running handler, and without onDead the job is dead [5.24]', async (t) => {
-  const { space } = await startHouse(t);
+  const { node, space } = await startHouse(t);
   await space.write(['job']);
   const handler = async (_: unknown, { signal }: Claim<unknown>): Promise<void> => {
     await space.read(['packed'], { ...dead, signal });
   };
   const worker = space.worker(job, handler, { deadlineMs: 200, onFailure });
-  const reasons = metaOf(await space.read(job, dead))?.job?.reasons;
+  const reasons = metaOf(await advanceUntil(node, space.read(job, dead)))?.job?.reasons;
   t.deepEqual(reasons, ['the job has missed its deadline of 200 ms']);
   await worker.stop();
   // The deadline is no error, which this limit would not allow.
-  space.worker(job, handler, { deadlineMs: 200, maxFailures: 1, onDeadline: onDead });
+  space.worker(job, handler, { deadlineMs: 200, maxFailures: 1, onDead });
   await space.write(['job']);
-  t.deepEqual(await space.take(ended), ['ended', reasons?.[0]]);
-});
-
-test('mistakes with the end of a job are errors [5.23, 5.24]', async (t) => {
-  const { space } = await startHouse(t);
-  t.throws(() => space.worker(job, () => {}, { onDeadline: onDead }), { message: /deadlineMs/ });
-  await space.write(['job']);
-  const claim = await space.claim(job);
-  await t.throwsAsync(claim.step('tuplet/end', onFailure), { message: /not begin with tuplet/ });
+  t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', reasons?.[0]]);
 });

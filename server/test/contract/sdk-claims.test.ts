@@ -429,7 +429,7 @@ test('dead tuples can be read, revived and discarded, however large they are [5.
   t.like(metaOf(dead ?? []), { state: 'dead', failures: 1, job: { reasons: ['no luck'] } });
   t.is(await space.redrive(['job', m.lessThan(2), m.any]), 2);
   t.deepEqual((await space.claim(['job', m.int, m.any])).failures, 0);
-  t.is(await space.discard(['job', m.rest]), 3);
+  t.is(await space.cancel(['job', m.rest], { states: ['dead'] }), 3);
   t.is(await space.redrive(['job', m.rest]), 0);
   t.is(await space.count(undefined, { states: ['dead'] }), 1);
 });
@@ -476,14 +476,14 @@ test('`redrive` does not delay tuples with a lease, which could expire meanwhile
   t.is(await space.count(job, { states: ['ready'] }), count);
 });
 
-test('`redrive` and `discard` can change a few tuples, and retry them later [5.10]', async (t) => {
+test('`redrive` can retry tuples later [5.10]', async (t) => {
   const { node, space } = await startHouse(t);
   for (const number of [1, 2, 3]) {
     await space.write(['job', number]);
     await (await space.claim(job)).fail('broken', { retry: false });
   }
-  t.is(await space.redrive(job, { max: 1, retryInMs: 5_000 }), 1);
-  t.is(await space.discard(job, { max: 1 }), 1);
+  t.is(await space.redrive(['job', 1], { retryInMs: 5_000 }), 1);
+  t.is(await space.cancel(['job', 2], { states: ['dead'] }), 1);
   t.deepEqual(await space.readMany(job, { states: ['dead'] }), [['job', 3]]);
   t.is(await space.count(job, { states: ['ready'] }), 0);
   await node.advance(5_150);

@@ -11,7 +11,7 @@ const dead = { states: ['dead'], waitMs: Number.POSITIVE_INFINITY } as const;
 const hourMs = 3_600_000;
 const onFailure = (): void => {};
 const onDead = ([, name]: unknown[], reason: string, claim: Claim<unknown>) => [
-  ['ended', name as string, reason, claim.stopRequested, [...claim.steps.keys()]],
+  ['ended', name as string, reason, claim.ending?.cause === 'stopped', [...claim.steps.keys()]],
 ];
 
 /** Writes a job in each state in which it can wait. */
@@ -29,7 +29,7 @@ test('a stopped job that waits goes to onDead at once, and never to its handler 
   await writeIdleJobs(space);
   t.is(await space.stop(job, 'too late'), 3);
   t.is(await space.stop(job, 'the first reason counts'), 3);
-  t.is(metaOf(await space.read(job))?.job?.stopReason, 'too late');
+  t.is(metaOf(await space.read(job))?.job?.ending?.reason, 'too late');
   space.worker(job, () => t.fail(), { onDead });
   t.deepEqual(await space.takeMany(ended, { min: 3 }), [
     ['ended', 'failed', 'too late', true, ['charge']],
@@ -65,13 +65,13 @@ test('no other take gets a stopped job: it is dead, also after each redrive [5.2
   t.is((await space.takeMany(ended, { min: 4 })).length, 4);
 });
 
-test('a handler learns of a stop, and its job ends unless it returns results [5.18, 5.26]', async (t) => {
+test('a handler learns of a stop, and its job ends whatever it returns [5.18, 5.26]', async (t) => {
   const { space } = await startHouse(t);
   const ways: Record<string, (claim: Claim<unknown>) => Promise<unknown>> = {
     throws: async ({ signal }) => pause(hourMs, undefined, { signal }),
     returns: async ({ signal }) => void (await once(signal, 'abort')),
     polls: async (claim) => {
-      while (!claim.stopRequested) await pause(5);
+      while (!claim.signal.aborted) await pause(5);
     },
     completes: async ({ signal }) => {
       await once(signal, 'abort');
@@ -90,29 +90,26 @@ test('a handler learns of a stop, and its job ends unless it returns results [5.
     const worker = space.worker(job, handler, { ...options, onFailure: (why) => errors.push(why) });
     for (const way of Object.keys(ways)) {
       await space.write(['job', way]);
-      if (way === 'completes') t.deepEqual(await space.take(ended), ['ended', 'enough']);
-      else if ('onDead' in options)
+      if ('onDead' in options)
         t.deepEqual(await space.take(ended), ['ended', way, 'enough', true, []]);
       else t.deepEqual(metaOf(await space.read(['job', way], dead))?.job?.reasons, ['enough']);
     }
     await worker.stop();
-    await space.discard(job);
+    await space.cancel(job);
+    t.is(await space.count(), 0);
   }
   t.deepEqual(errors, []);
 });
 
-test('a worker watches long handlers, so a single look at stopRequested is enough [5.18]', async (t) => {
+test('after a stop, a handler that notices nothing writes no results [5.26]', async (t) => {
   const { space } = await startHouse(t);
-  await space.write(['job']);
-  space.worker(job, async (_, claim) => {
-    await space.stop(claim, 'enough');
-    // Any look would begin the watch. So wait for the timers of the worker and the claim, in this order.
-    await pause(1_000);
-    await pause(200);
-    for (let turn = 0; turn < 20; turn += 1) await space.count();
-    return [['ended', claim.stopRequested]];
-  });
-  t.deepEqual(await space.take(ended), ['ended', true]);
+  const events = space.notify(job, { kinds: ['completed', 'cancelled'] });
+  await events.ready;
+  await space.write(['job', 1]);
+  space.worker(job, (_, claim) => space.stop(claim, 'enough').then(() => [['next']]), { onDead });
+  t.deepEqual(await space.take(ended), ['ended', 1, 'enough', true, []]);
+  t.is(await space.count(), 0);
+  t.like((await events.next()).value, { kind: 'cancelled', outcome: 'stopped' });
 });
 
 test('a job that is stopped while it waits for its batch goes to onDead [5.25, 5.27]', async (t) => {
@@ -125,10 +122,6 @@ test('a job that is stopped while it waits for its batch goes to onDead [5.25, 5
   });
   await space.read(job, { ...dead, states: ['claimed'] });
   await space.stop(job, 'enough');
-  // Wait for the timers of the worker and the claim, in this order.
-  await pause(1_000);
-  await pause(200);
-  for (let turn = 0; turn < 20; turn += 1) await space.count();
   await space.write(['job', 2]);
   t.deepEqual(await space.take(['ended', 1, m.rest]), ['ended', 1, 'enough', true, []]);
   t.deepEqual(await space.take(ended), ['ended', 2]);
@@ -185,7 +178,7 @@ test('a job that is stopped during its claim returns without a pause, but onDead
   const claim = await space.claim(job);
   t.true(await space.stop(written, ''));
   await claim.fail('no luck', { retryInMs: hourMs });
-  t.like(metaOf(await space.read(job)), { job: { stopReason: 'the job was stopped' } });
+  t.like(metaOf(await space.read(job)), { job: { ending: { reason: 'the job was stopped' } } });
   space.worker(job, () => t.fail(), {
     onFailure,
     onDead: () => Promise.reject(new Failure('no refund yet', { retryInMs: hourMs })),

@@ -116,7 +116,8 @@ const claimed: Send = async (caller) => {
     timeout,
     failuresMax: number(random),
     crashesMax: number(random),
-    endsStopped: random.chance(1, 2),
+    canEnd: random.chance(1, 2),
+    deadline: duration(random),
   };
   const wait = { seconds: 0, nanos: 0 };
   const { found } = await bare.call(methods.take, { space, template, wait, claim }, callMs);
@@ -150,7 +151,9 @@ const claimed: Send = async (caller) => {
     { kind: 'release', value: { retryIn } },
     { kind: 'extend', value: timeout },
     { kind: 'step', value: { name: 'x', result: encodeValue(value(random)) } },
-    { kind: 'step', value: { name: 'tuplet/end', result: encodeValue(value(random)).subarray(1) } },
+    { kind: 'step', value: { name: 'y', result: encodeValue(value(random)).subarray(1) } },
+    { kind: 'begin', value: 'x' },
+    { kind: 'wait', value: { name: 'z', template, count: number(random), timeout: retryIn } },
   ]);
   const ended = { space, claim: version, outcome, joined: some(), returned: some() };
   await call(methods.settle, () => ended)(caller);

@@ -4,7 +4,7 @@ import { closeSync, mkdtempSync, openSync, rmSync, statSync, writeFileSync } fro
 import { createConnection, createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { t as m } from '@tuplet/client';
+import { t as m, metaOf, type TupleMeta } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { Heard } from '../cluster/heard.ts';
 import { connect } from '../patient-client.ts';
@@ -313,7 +313,7 @@ test('cancel --stop leaves jobs to onDead, and other commands do not work on the
   );
   const stop = (...args: string[]) => tuplet('stopping', 'cancel', '--stop', ...args);
   done(t, await stop('job,...', '--reason', 'too late'), '1000');
-  done(t, await tuplet('stopping', 'read', 'job,0', '-o', 'json'), /"stopReason":"too late"/);
+  done(t, await tuplet('stopping', 'read', 'job,0', '-o', 'json'), /"reason":"too late"/);
   const onDead = (_: unknown, reason: string) => [['ended', reason]];
   space.worker(['job', 0], () => t.fail(), { onDead });
   await space.take(['ended', 'too late']);
@@ -380,7 +380,10 @@ test('a question changes nothing after Ctrl-C, and after yes no more than it has
   t.is(await space.count(), 12);
   for (let left = 12; left > 0; left -= 1)
     await (await space.claim(['job', m.int])).fail('broken', { retry: false });
-  await answer('discard --reason broken', () => space.redrive(['job', m.int], { max: 1 }));
+  await answer('discard --reason broken', async () => {
+    const oldest = await space.read(['job', m.int], { states: ['dead'] });
+    return space.redrive(metaOf(oldest) as TupleMeta);
+  });
   t.is(await space.count(), 1);
 });
 

@@ -80,12 +80,12 @@ async function visible(space: Space): Promise<readonly object[]> {
     for await (const tuple of space.readEach([tag, m.rest], { states })) {
       const { id, originalId = id, revision: _, job, ...others } = metaOf(tuple) ?? {};
       const { state, deliveries = 0, ...meta } = { ...others, originalId };
-      const { reasons = [], steps = [], crashes = 0, failedAt, stopReason, due } = job ?? {};
+      const { reasons = [], steps = [], crashes = 0, failedAt, ending, due } = job ?? {};
       const returned =
         state === 'claimed'
           ? { state: 'ready', deliveries: deliveries + 1 }
           : { state, deliveries };
-      all.push({ tuple, ...meta, ...returned, reasons, steps, crashes, failedAt, stopReason, due });
+      all.push({ tuple, ...meta, ...returned, reasons, steps, crashes, failedAt, ending, due });
     }
   return all;
 }

@@ -16,6 +16,7 @@ import { type Cause, causeOfWait } from '../jobs/causes.ts';
 import { clientsOf, readById, writtenMsOf } from '../jobs/find.ts';
 import { idleWorkers, kindsOf } from '../jobs/kinds.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
+import { waitText } from '../jobs/wait-text.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { instant, shortened, type Tuple, table, tupleJson } from '../output.ts';
 import { say } from '../terminal.ts';
@@ -144,6 +145,11 @@ export async function statusOf(client: Client, space: Space, tuple: Tuple): Prom
     }
     case 'delayed': {
       const left = ageText((job?.due?.toMilliseconds() ?? 0) - Date.now());
+      if (job?.wait !== undefined) {
+        const { template } = job.wait;
+        const most = template === undefined ? '' : 'at most ';
+        return waitText(job.wait) + (job.due === undefined ? '' : `, for ${most}${left} more`);
+      }
       return reason === undefined
         ? `delayed for ${left} more`
         : `failed, next attempt in ${left}: ${reason}`;

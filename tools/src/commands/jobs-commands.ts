@@ -242,6 +242,8 @@ function failureCells(tuple: Tuple): readonly string[] {
     String(job?.errors ?? ''),
     String(job?.crashes ?? ''),
     shortened(formatTuple(tuple as readonly Writable[])),
-    shortened(job?.stopReason ? `stopped: ${job.stopReason}` : (job?.reasons.at(-1) ?? '')),
+    shortened(
+      job?.ending ? `${job.ending.cause}: ${job.ending.reason}` : (job?.reasons.at(-1) ?? ''),
+    ),
   ];
 }

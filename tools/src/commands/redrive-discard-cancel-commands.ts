@@ -96,7 +96,7 @@ function changeCommand(program: Command, action: Action, description: string): C
     .option('-y, --yes', `in a terminal, do not ask before changing more than ${unaskedMax} tuples`)
     .action((text: string, { timeout = 0, ...options }: ChangeOptions) =>
       run(options, async (session) => {
-        // The time limit applies to each batch.
+        // The time limit applies to counting. Changing millions of jobs takes longer.
         const plan = await planOf(session, action, parseTemplate(text), options, timeout);
         const isAsked =
           !options.dryRun && !options.yes && process.stdin.isTTY && process.stderr.isTTY;
@@ -136,24 +136,27 @@ async function planOf(
   // For `cancel`, the reason is a message to the workers.
   const test = action === 'cancel' ? undefined : testOf({ reason, from: options.since?.getTime() });
   const retry = defined({ retryInMs: options.delay });
+  const told = action === 'cancel' ? defined({ reason }) : {};
+  const find = async (most: number, among?: ReadonlySet<number>): Promise<Version[]> => {
+    const found: Version[] = [];
+    for await (const tuple of readAll(space, template, states, failed)) {
+      const { id = 0, revision = 0, state = 'dead' } = metaOf(tuple) ?? {};
+      if (among?.has(id) === false || test?.(tuple) === false) continue;
+      if (found.push({ id, revision, state }) === most) break;
+    }
+    return found;
+  };
+  const each = (found: Version[]): Promise<number> =>
+    changeEach(space, failed ? 'redrive' : 'cancel', found, { ...retry, ...told });
   if (test !== undefined) {
-    const find = async (among?: ReadonlySet<number>): Promise<Version[]> => {
-      const found: Version[] = [];
-      for await (const tuple of readAll(space, template, states, failed)) {
-        const { id = 0, revision = 0, state = 'dead' } = metaOf(tuple) ?? {};
-        if (among?.has(id) === false || !test(tuple)) continue;
-        if (found.push({ id, revision, state }) === max) break;
-      }
-      return found;
-    };
-    const counted = await find();
+    const counted = await find(max);
     return {
       count: async () => counted.length,
       change: async (agreed) => {
         // During the question, another user may have retried some, and a cancel ignores the state.
         const left =
-          agreed === undefined ? counted : await find(new Set(counted.map(({ id }) => id)));
-        return changeEach(space, failed ? 'redrive' : 'cancel', left, retry);
+          agreed === undefined ? counted : await find(max, new Set(counted.map(({ id }) => id)));
+        return each(left);
       },
     };
   }
@@ -162,10 +165,6 @@ async function planOf(
   return {
     count,
     change: async (agreed) => {
-      const wanted = {
-        timeoutMs,
-        ...defined({ states: options.states, max: agreed ?? options.max }),
-      };
       if (options.stop) {
         // A stop has no maximum.
         const now = agreed === undefined ? 0 : await count();
@@ -173,10 +172,12 @@ async function planOf(
           throw new UsageError(
             `${now} tuples match now, so nothing was stopped; repeat the command, or add --yes`,
           );
-        return space.stop(template, reason ?? '', { timeoutMs });
+        return space.stop(template, reason ?? '');
       }
-      if (action === 'cancel') return space.cancel(template, { ...wanted, ...defined({ reason }) });
-      return space[action](template, { ...wanted, ...retry });
+      const most = agreed ?? options.max;
+      if (most !== undefined) return each(await find(most));
+      if (failed) return space.redrive(template, { states, ...retry });
+      return space.cancel(template, { states, ...told });
     },
   };
 }

@@ -153,7 +153,10 @@ export interface ShownTuple {
   readonly reasons: readonly string[];
   /** The names of its finished steps. */
   readonly steps: readonly string[];
+  /** Why it is ending. */
   readonly stopReason: string | undefined;
+  /** What it waits for without a worker. */
+  readonly wait: string | undefined;
 }
 
 /** A ready tuple that does not match a template. */

@@ -1,6 +1,7 @@
 /** Converts tuples for the pages, with the names of their workers. */
 import { type Client, metaOf } from '@tuplet/client';
 import { clientsOf } from '../jobs/find.ts';
+import { waitText } from '../jobs/wait-text.ts';
 import type { Tuple } from '../output.ts';
 import type { ShownTuple, TupleVersion } from './api.ts';
 import { cut, fieldTexts, templateOf } from './tuple-texts.ts';
@@ -16,7 +17,7 @@ export async function shownTuples(
   return tuples.map((tuple) => {
     const meta = metaOf(tuple);
     const { job } = meta ?? {};
-    const { session, errors = 0, crashes = 0, reasons = [], steps = [], stopReason } = job ?? {};
+    const { session, errors = 0, crashes = 0, reasons = [], steps = [], ending, wait } = job ?? {};
     const name = session === undefined ? undefined : workers.get(session) || `session ${session}`;
     return {
       ...versionOf(tuple),
@@ -31,7 +32,8 @@ export async function shownTuples(
       worker: name,
       reasons: reasons.map((reason) => cut(reason, lengthMax)),
       steps: steps.map((step) => cut(step.name, lengthMax)),
-      stopReason,
+      stopReason: ending?.reason,
+      wait: wait && cut(waitText(wait), lengthMax),
     };
   });
 }

@@ -80,10 +80,13 @@ function contentHash(tuple: readonly unknown[]): string {
 
 /** The same text for an original and its copy, if that is up to date. */
 function stateHash({ state, deliveries, failures, leaseEnd, job }: TupleMeta): string {
-  const times = [leaseEnd, job?.due, job?.failedAt].map((at) => at?.toMilliseconds());
+  // A copy does not wait for tuples.
+  const due = job?.wait?.template === undefined ? job?.due : undefined;
+  const times = [leaseEnd, due, job?.failedAt].map((at) => at?.toMilliseconds());
   const steps = job?.steps.map(({ name, result = null }) => contentHash([name, result])) ?? [];
   const counts = [deliveries, failures, job?.crashes ?? 0];
-  return hash(JSON.stringify([state === 'dead', counts, times, steps, job?.stopReason]));
+  const begun = job?.begunSteps ?? [];
+  return hash(JSON.stringify([state === 'dead', counts, times, steps, begun, job?.ending]));
 }
 
 function hash(data: Uint8Array | string): string {

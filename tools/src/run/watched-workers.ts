@@ -6,17 +6,13 @@ import type { Load, WorkerInfo } from './messages.ts';
 /** A handler of any kind. */
 type Run = (...args: unknown[]) => unknown;
 
-/** Options whose functions work on a job instead of the handler. */
-const endHandlers = ['onDead', 'onDeadline'] as const;
-
 /** `Space.worker`, without the types that depend on the template. */
 type StartWorker = (
   this: Space,
   template: Template,
   handler: Run,
   options?: Partial<
-    Record<'concurrency' | 'batch' | 'stallTimeoutMs', number> &
-      Record<(typeof endHandlers)[number], Run>
+    Record<'concurrency' | 'batch' | 'stallTimeoutMs', number> & Record<'onDead', Run>
   >,
 ) => Worker;
 
@@ -70,9 +66,7 @@ export class WatchedWorkers {
       // The SDK rejects arguments that have a wrong type, so these stay as they are.
       const counted = (run: Run): Run =>
         typeof run === 'function' ? (...args) => workers.#handle(watched, run, args) : run;
-      let passed = options;
-      for (const name of endHandlers)
-        if (options?.[name] !== undefined) passed = { ...passed, [name]: counted(options[name]) };
+      const passed = options?.onDead ? { ...options, onDead: counted(options.onDead) } : options;
       const started = start.call(this, template, counted(handler), passed);
       const { concurrency = 1, batch = 1, stallTimeoutMs = 0 } = options ?? {};
       // JSON has no Infinity.
@@ -138,7 +132,11 @@ export class WatchedWorkers {
   async #handle(watched: Watched, handler: Run, args: readonly unknown[]): Promise<unknown> {
     // The handler of a batch has a list of claims.
     const claims = args.flat().filter(isClaim);
-    for (const claim of claims) this.#claims.add(claim);
+    for (const claim of claims) {
+      this.#claims.add(claim);
+      claim.sleep = uncounted(watched, claim.sleep.bind(claim));
+      claim.waitFor = uncounted(watched, claim.waitFor.bind(claim));
+    }
     count(watched, 1);
     try {
       return await handler(...args);
@@ -170,6 +168,17 @@ function count(watched: Watched, change: number): void {
   watched.busyMs += watched.running * (nowMs - watched.countedMs);
   watched.countedMs = nowMs;
   watched.running += change;
+}
+
+/** Returns a wait of a claim whose handler does not count as running meanwhile. It may never continue. */
+function uncounted<Wait extends (...args: never[]) => Promise<unknown>>(
+  watched: Watched,
+  wait: Wait,
+): Wait {
+  return ((...args) => {
+    count(watched, -1);
+    return wait(...args).finally(() => count(watched, 1));
+  }) as Wait;
 }
 
 function isClaim(value: unknown): value is Claim {

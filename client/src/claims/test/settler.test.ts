@@ -19,7 +19,7 @@ function settlerWith(answer: (items: number[]) => number[]): {
     async (items) => {
       const numbers = items.map(([first = 0]) => first);
       requests.push(numbers);
-      return answer(numbers);
+      return { lost: answer(numbers), stopped: [] };
     },
     { unsent, soon: setImmediate },
   );

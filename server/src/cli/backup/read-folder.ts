@@ -7,8 +7,8 @@ import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts'
 import { encodeMessage } from '../../base/wire-fields.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
-import { PartitionState } from '../../core/partition/partition-state.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
+import { PartitionState } from '../../core/partition/partition-state.ts';
 import { loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
 import { spilledIn } from '../../node/groups/repair/records.ts';
 import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';

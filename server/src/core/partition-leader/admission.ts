@@ -87,7 +87,8 @@ function addedBytes(change: Change): number {
   let bytes = 0;
   for (const { settlement } of change.claims) {
     if (settlement.kind === 'step') bytes += settlement.result?.length ?? 0;
-    if (settlement.kind === 'wait') bytes += settlement.template.length * (1 + settlement.partitions.length);
+    if (settlement.kind === 'wait')
+      bytes += settlement.template.length * (1 + settlement.partitions.length);
     if (settlement.kind !== 'complete') continue;
     for (const { tuples } of [settlement, ...settlement.outboxMessages])
       for (const tuple of tuples) bytes += tupleOverheadBytes + tuple.bytes.length;

@@ -80,7 +80,8 @@ export class ClaimWatches implements RowObserver {
       this.#ended(command.tuple, command.space, command.reason);
     if (command.kind !== 'change-jobs' || outcome.kind !== 'changed') return;
     const { change, selection } = command;
-    const reason = change.kind === 'cancel' ? change.reason || 'the tuple was cancelled' : undefined;
+    const reason =
+      change.kind === 'cancel' ? change.reason || 'the tuple was cancelled' : undefined;
     for (const tuple of outcome.tuples) this.#ended(tuple, selection.space, reason);
   }
 

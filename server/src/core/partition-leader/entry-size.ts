@@ -44,7 +44,8 @@ export function batches<Item>(
 
 /** The tuples that the end of a claim reads. Steps and extensions read none. */
 export function endedBy({ tuple, settlement, joined, returned }: SettledClaim): readonly TupleId[] {
-  if (settlement.kind === 'step' || settlement.kind === 'begin' || settlement.kind === 'extend') return [];
+  if (settlement.kind === 'step' || settlement.kind === 'begin' || settlement.kind === 'extend')
+    return [];
   const others = [...(joined?.claims ?? []), ...(returned?.claims ?? [])];
   return [tuple, ...others.map((claim) => claim.tuple)];
 }

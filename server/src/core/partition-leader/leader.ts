@@ -219,7 +219,9 @@ export class Leader implements RowObserver {
     const { sessions, outbox, jobs } = this.#context.state;
     const { known, home } = sessions.counts;
     const calls = this.#takes.count + this.#reads.count + this.#admission.parkedCount;
-    return known + home + calls + this.#sweeps.count + jobs.joined.size + outbox.receivers().length === 0;
+    return (
+      known + home + calls + this.#sweeps.count + jobs.joined.size + outbox.receivers().length === 0
+    );
   }
 
   /**

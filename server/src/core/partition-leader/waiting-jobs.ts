@@ -125,7 +125,8 @@ export class WaitingJobs implements RowObserver {
       const ids = free.slice(0, count).map((row) => state.tuples.idOf(row));
       if (ids.length === count) this.#log(wait, ids);
       // A long search does not learn when an entry in flight takes or leaves a tuple.
-      else if (free.length < rows.length || (this.#lacking.get(wait) ?? 1) < 1) this.#due.push(wait);
+      else if (free.length < rows.length || (this.#lacking.get(wait) ?? 1) < 1)
+        this.#due.push(wait);
       else if (count > 1) this.#lacking.set(wait, count - ids.length);
     };
     if (state.tuples.counts(space).ready === 0) {

@@ -67,7 +67,8 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   if (command.absence !== undefined) {
     const found = newMatches(state, space, command.absence, 1);
     if (found === undefined) return { kind: 'miss' };
-    if (found.length > 0) return finish(state, command, { kind: 'unchanged', rejection: undefined });
+    if (found.length > 0)
+      return finish(state, command, { kind: 'unchanged', rejection: undefined });
   }
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
@@ -201,8 +202,10 @@ export function applyChangeJobs(state: PartitionState, command: ChangeJobsComman
     if (!isSelectable(state, row, selection) || !state.tuples.matches(row, selection.template))
       return false;
     if (change.kind === 'stop') stopJob(state, row, change.reason);
-    else if (change.kind === 'retry' && canRevive(state, row)) reviveJob(state, row, change.retryMs);
-    else if (change.kind === 'cancel' && canCancel(state, row)) cancelJob(state, row, change.reason);
+    else if (change.kind === 'retry' && canRevive(state, row))
+      reviveJob(state, row, change.retryMs);
+    else if (change.kind === 'cancel' && canCancel(state, row))
+      cancelJob(state, row, change.reason);
     else return false;
     return true;
   });

@@ -118,7 +118,11 @@ export function resultBytes(result: ChangeResult): number {
     case 'renewed':
       return 16;
     case 'settled':
-      return 16 + (result.lost.length + (result.stopped?.length ?? 0)) * 8 + result.outboxMessages.length * 16;
+      return (
+        16 +
+        (result.lost.length + (result.stopped?.length ?? 0)) * 8 +
+        result.outboxMessages.length * 16
+      );
     case 'unchanged':
       return 16 + (result.rejection?.message.length ?? 0);
     default:

@@ -100,7 +100,11 @@ export function requestOf(call: RouterCall): Request {
     case 'write': {
       const { space, operation, tuple, lease, delay, replaces, delayMax, trace } = call.value;
       if (delayMax !== null && replaces === null)
-        reject('REQUEST_INVALID', 'delay_max', 'needs `replaces`: it limits the delay of all versions');
+        reject(
+          'REQUEST_INVALID',
+          'delay_max',
+          'needs `replaces`: it limits the delay of all versions',
+        );
       return {
         kind: 'write',
         space: spaceOf(space),
@@ -249,7 +253,10 @@ function jobChangeOf(change: contract.ChangeJobsRequest['change']): JobChange {
   if (change.kind === 'cancel') return { kind: 'cancel', reason: shortened(change.value.reason) };
   if (change.kind === 'stop') return { kind: 'stop', reason: stopReasonOf(change.value) };
   const { retryIn } = change.value;
-  return { kind: 'retry', retryMs: retryIn === null ? 0 : durationMs(retryIn, 'retry.retry_in', 0) };
+  return {
+    kind: 'retry',
+    retryMs: retryIn === null ? 0 : durationMs(retryIn, 'retry.retry_in', 0),
+  };
 }
 
 function stopReasonOf({ reason }: { readonly reason: string }): string {

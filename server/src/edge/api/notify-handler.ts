@@ -319,7 +319,8 @@ export function eventOf({ event, partition, last, listed }: NotifyEvent): contra
     last,
     at: instant(event.timestampMs),
     reason: event.reason,
-    outcome: event.outcome && (event.outcome === 'stopped' ? JobOutcome.STOPPED : JobOutcome.FAILED),
+    outcome:
+      event.outcome && (event.outcome === 'stopped' ? JobOutcome.STOPPED : JobOutcome.FAILED),
   };
 }
 

@@ -150,7 +150,8 @@ export class FullNode {
     }
     let bytes = 0;
     for (const { tuples, jobs, waits } of states())
-      bytes += tuples.slabs.liveBytes + tuples.count * tupleOverheadBytes + jobs.bytes + waits.bytes;
+      bytes +=
+        tuples.slabs.liveBytes + tuples.count * tupleOverheadBytes + jobs.bytes + waits.bytes;
     const halveAtMs = nowMs + halveHistoriesMs;
     const doneBytesMax = Number.POSITIVE_INFINITY;
     this.#shortage ??= { startBytes: bytes, bytes, doneBytesMax, halveAtMs };

@@ -196,7 +196,10 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
   if (isFailure(target)) return target;
   const states = request.states.reduce((bits, state) => bits | (1 << stateNumbers[state]), 0);
   const selection = { space: space.id, template: target.template, states };
-  return new SweepCall(maker.ports, number, target.partitions, { selection, change: request.change });
+  return new SweepCall(maker.ports, number, target.partitions, {
+    selection,
+    change: request.change,
+  });
 }
 
 /** Finds the target of a read or take, which can wait and can ask for several tuples. */

@@ -26,7 +26,12 @@ import type {
   VersionTarget,
   Wait,
 } from '../../schema/gen/log.ts';
-import type { SettledResult, StoredTuple, TupleState, WrittenTuple } from '../../schema/gen/results.ts';
+import type {
+  SettledResult,
+  StoredTuple,
+  TupleState,
+  WrittenTuple,
+} from '../../schema/gen/results.ts';
 import type { Failure } from './failure.ts';
 
 /** Identifies the operation. The router adds the space to a request id. */

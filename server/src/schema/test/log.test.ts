@@ -185,6 +185,15 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     ...{ kind: fc.constant('limit' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
     takeLimits: fc.array(takeLimit, { maxLength: 3 }),
   }),
+  'change-jobs': fc.record({
+    ...{ kind: fc.constant('change-jobs' as const), tuples },
+    selection: fc.record({ space, template, states: fc.nat(127) }),
+    change: fc.record({ kind: fc.constant('retry' as const), retryMs: fc.nat() }),
+  }),
+  match: fc.record({
+    ...{ kind: fc.constant('match' as const), tuples },
+    job: fc.record({ tuple: as<TupleId>(wide), revision: as<LogIndex>(wide) }),
+  }),
   'set-clock': fc.record({ kind: fc.constant('set-clock' as const), toMs: as<TimestampMs>(wide) }),
   'keep-done': fc.record({
     ...{ kind: fc.constant('keep-done' as const), space, mapTimestampMs: as<TimestampMs>(wide) },

@@ -218,6 +218,11 @@ function Facts({ tuple }: { readonly tuple: ShownTuple }): JSX.Element {
           <Time ms={dueMs} />
         </Fact>
       )}
+      {tuple.wait !== undefined && (
+        <Fact name="Waiting">
+          <bdi>{tuple.wait}</bdi>
+        </Fact>
+      )}
       {tuple.stopReason !== undefined && (
         <Fact name="Stopped">
           <bdi>{tuple.stopReason || 'without a reason'}</bdi>

@@ -2,7 +2,7 @@ import test from 'ava';
 import type { SessionId } from '../../../base/ids.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
 import type { Settlement } from '../../../schema/gen/log.ts';
-import { noClaim } from '../../partition/jobs.ts';
+import { noJob } from '../../partition/jobs/job.ts';
 import { loadState } from '../../partition/test/testing-driver.ts';
 import {
   any,
@@ -102,7 +102,7 @@ test('steps and failures that fill the budget do not block large changes [10.13]
   const group = limitedGroup();
   const { jobs, tuples } = group.state;
   const steps = [{ kind: 'step', name: 'render', result: new Uint8Array(budget) } as const];
-  jobs.set(tuples.oldest(testSpace), { ...noClaim, steps });
+  jobs.set(tuples.oldest(testSpace), { ...noJob, steps });
   t.is(send(group, [withSession(group), 1, 1], increment('large')), 'result');
 });
 

@@ -194,7 +194,12 @@ export function putEvent(
   view.setUint32(at + deliveriesAt, returns, true);
   view.setUint32(at + sizeAt, size, true);
   const outcome = more?.outcome === undefined ? 0 : earlyOutcomes.indexOf(more.outcome) + 1;
-  putWide(view, at + oldRevisionAt, at + oldRevisionHighAt, more?.dueMs ?? more?.revision ?? outcome);
+  putWide(
+    view,
+    at + oldRevisionAt,
+    at + oldRevisionHighAt,
+    more?.dueMs ?? more?.revision ?? outcome,
+  );
   if (fields === undefined) slabs.copyInto(content.place, size, bytes, at + eventHeadBytes);
   else bytes.set(fields, at + eventHeadBytes);
   if (more !== undefined) bytes.set(more.bytes, at + eventHeadBytes + size);

@@ -33,7 +33,8 @@ export function described({ tuples, jobs }: Described, row: Row): StoredTuple {
   const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
   const dueMs = tuples.rows.isReady(row) ? undefined : finite(tuples.rows.dueMs(row));
   const { crashes, reasons, lastMs, batchMax } = failures;
-  const hasDetails = (claim ?? dueMs ?? wait ?? ending ?? batchMax ?? origin.schedule) !== undefined;
+  const hasDetails =
+    (claim ?? dueMs ?? wait ?? ending ?? batchMax ?? origin.schedule) !== undefined;
   if (!hasDetails && reasons.length + steps.length === 0) return tuple;
   const cause = ending && savedCause(ending);
   return {

@@ -255,7 +255,8 @@ export function admitsTake(
     const job = state.jobs.of(row);
     if (job.ending === undefined || (options?.canEnd ?? options?.endsStopped) === true) continue;
     admitsAll = false;
-    if (!isReserved(job, options)) failJob(state, row, { reason: job.ending.reason, isFinal: true });
+    if (!isReserved(job, options))
+      failJob(state, row, { reason: job.ending.reason, isFinal: true });
   }
   return admitsAll;
 }
@@ -585,7 +586,7 @@ function finishWait(
   state: PartitionState,
   row: Row,
   from?: PartitionId,
-  tuples?: readonly Uint8Array[],
+  tuples: readonly Uint8Array[] = [],
 ): void {
   const { wait } = state.jobs.of(row);
   assert(wait !== undefined, 'only a job that waits can finish its wait');

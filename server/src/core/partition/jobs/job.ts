@@ -137,10 +137,16 @@ export function savedCause({ cause }: Ending): EndingCause | undefined {
 
 /** The opposite of `savedJob`. Shares the empty parts, because a million jobs can wait. */
 export function loadedJob(saved: SnapshotJob): Job {
-  const { session = 0, sequence = 0, claimedAtMs, detached: isDetached, anchor } = saved;
+  const { session, sequence, claimedAtMs, detached: isDetached, anchor } = saved;
   const { failuresMax, crashesMax, canEnd, deadlineMs, batch } = saved;
   const { crashes, reasons, failedAtMs: lastMs, batchMax, stop, schedule, trace } = saved;
-  const claim = claimedAtMs && { session, sequence, claimedAtMs, isDetached, anchor };
+  const claim: Claim | undefined = claimedAtMs && {
+    session: session ?? 0,
+    sequence: sequence ?? 0,
+    claimedAtMs,
+    isDetached,
+    anchor,
+  };
   const hasRules = failuresMax > 0 || (crashesMax ?? canEnd ?? deadlineMs ?? batch) !== undefined;
   const hasFailures = crashes + reasons.length > 0 || (lastMs ?? batchMax) !== undefined;
   return {
@@ -150,7 +156,11 @@ export function loadedJob(saved: SnapshotJob): Job {
     attempts: saved.attempts?.length ? saved.attempts : noJob.attempts,
     steps: saved.steps.length > 0 ? saved.steps : noJob.steps,
     wait: saved.wait,
-    ending: stop && { cause: stop.cause ?? 'stopped', reason: stop.reason, hasBegun: stop.isEnding },
+    ending: stop && {
+      cause: stop.cause ?? 'stopped',
+      reason: stop.reason,
+      hasBegun: stop.isEnding,
+    },
     newer: saved.newer,
     origin: (schedule ?? trace) === undefined ? noJob.origin : { schedule, trace },
   };

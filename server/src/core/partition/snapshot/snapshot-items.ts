@@ -2,7 +2,6 @@
  * Writes the items of a snapshot (`tuplet.internal.v1.SnapshotItem`). snapshot-load.ts reads them.
  */
 import { copyBytes, type Writer } from '@tuplet/proto';
-import { present } from '../../../base/assert.ts';
 import { addressBytes } from '../../../base/file-address.ts';
 import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import {
@@ -12,6 +11,7 @@ import {
   openField,
   putNumber,
 } from '../../../base/wire-fields.ts';
+import { type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
 import {
   type HistoryItem,
   type OperationRecord,
@@ -33,10 +33,8 @@ import {
   writeSnapshotJob,
   writeSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
-import { levels } from '../../../schema/levels.ts';
+import { featureLevels, levels, needLevel } from '../../../schema/levels.ts';
 import type { ByteRun } from '../events/byte-log.ts';
-import { type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
-import { featureLevels, needLevel } from '../../../schema/levels.ts';
 import { type Job, savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { HomeSession } from '../sessions.ts';

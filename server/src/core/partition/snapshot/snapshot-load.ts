@@ -8,6 +8,7 @@ import type { FileAddress } from '../../../base/file-address.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
+import { readWaitRequest } from '../../../schema/gen/log.ts';
 import {
   readEndedSession,
   readHistoryItem,
@@ -22,7 +23,6 @@ import {
   readSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import type { ReadRecord } from '../file-references.ts';
-import { readWaitRequest } from '../../../schema/gen/log.ts';
 import { loadedJob } from '../jobs/job.ts';
 import { PartitionState } from '../partition-state.ts';
 import {

@@ -8,6 +8,7 @@
 import { Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type TupleId } from '../../../base/ids.ts';
+import type { WaitRequest } from '../../../schema/gen/log.ts';
 import type {
   ReaderItem,
   OperationRecord as SavedOperation,
@@ -16,7 +17,6 @@ import type {
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
 import { type ByteLogCut, recordsOf, runsOf } from '../events/byte-log.ts';
-import type { WaitRequest } from '../../../schema/gen/log.ts';
 import type { SavedItem } from '../job-history/finished-jobs.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { closedOperation, type HomeSession, type KnownSession } from '../sessions.ts';
@@ -34,7 +34,6 @@ import {
   writeHistory,
   writeHome,
   writeJob,
-  writeWait,
   writeKnown,
   writeOperation,
   writeOutboxMessageItem,
@@ -43,6 +42,7 @@ import {
   writeRequest,
   writeReturning,
   writeTuple,
+  writeWait,
 } from './snapshot-items.ts';
 
 /** Default size of a chunk, in bytes. It takes about a millisecond. */

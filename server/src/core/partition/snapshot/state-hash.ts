@@ -19,13 +19,13 @@ import {
   writeHistory,
   writeHome,
   writeJob,
-  writeWait,
   writeKnown,
   writeOperation,
   writeOutboxMessageItem,
   writeReader,
   writeReturning,
   writeTuple,
+  writeWait,
 } from './snapshot-items.ts';
 
 /** A 64-bit sum in two halves. */

@@ -25,7 +25,7 @@ import type {
   SessionOperation,
   Settlement,
 } from '../../../schema/gen/log.ts';
-import { levels } from '../../../schema/levels.ts';
+import { featureLevels, levels } from '../../../schema/levels.ts';
 import { templateOf } from './testing-driver.ts';
 import type { ModelLimits, StateModel } from './testing-model.ts';
 
@@ -114,9 +114,9 @@ export function entryOf(model: StateModel, choice: Choice): Entry {
   return { level: levelOf(choice), timestampMs, command: pick(makers, choice.kind)(model, choice) };
 }
 
-/** The level is lowered from time to time. */
+/** The level is lowered from time to time. The model has the rules of jobs from below `jobLife`. */
 export function levelOf({ c }: Choice): number {
-  return c % 20 === 0 ? levels.levelMin : levels.levelMax;
+  return c % 20 === 0 ? levels.levelMin : featureLevels.jobLife - 1;
 }
 
 function repeat(times: number, make: Make): Make[] {
@@ -207,7 +207,9 @@ function makeWrite(model: StateModel, choice: Choice): Command {
     space,
     tuples,
     absence: choice.a % 5 === 0 ? others : undefined,
-    debounce: isDebounced ? { found: choice.b % 2 === 0 ? found : undefined, others } : undefined,
+    debounce: isDebounced
+      ? { found: choice.b % 2 === 0 ? found : undefined, others, matches: [] }
+      : undefined,
     handOvers,
   };
 }

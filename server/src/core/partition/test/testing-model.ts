@@ -334,6 +334,9 @@ export class StateModel {
       case 'lead':
         this.ledSinceMs = this.timestampMs;
         return { kind: 'done' };
+      case 'change-jobs':
+      case 'match':
+        throw new Error(`the model lacks ${command.kind}`);
       default:
         return unreachable(command);
     }
@@ -590,7 +593,7 @@ export class StateModel {
       this.#forgetTake(tuple);
       if (settlement.kind === 'fail') this.#fail(tuple, settlement);
       else if (settlement.kind === 'release') this.#release(tuple, settlement.retryMs);
-      else {
+      else if (settlement.kind === 'complete') {
         this.#event('completed', tuple.id);
         this.#remove(tuple.id);
         for (const each of settlement.tuples) this.#writeOne(tuple.space, each);

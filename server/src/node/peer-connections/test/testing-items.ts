@@ -307,6 +307,13 @@ const epoch = (prng: Prng): Term => wide<Term>(prng);
 
 /** Messages to leaders by kind. */
 export const toLeaders: Makers<ToLeader> = {
+  sweep: (prng) => ({
+    kind: 'sweep',
+    call: call(prng),
+    selection: { space: space(prng), template: template(prng), states: prng.between(0, 127) },
+    change: { kind: 'retry', retryMs: prng.between(0, 1_000) },
+    round: 'first',
+  }),
   accept: (prng) => ({
     kind: 'accept',
     call: call(prng),

@@ -82,7 +82,8 @@ export function changeCall(
   const plan = planOf(request, space);
   if (isFailure(plan)) return plan;
   const { kind } = request;
-  const oneOutcome = kind === 'settle' && !request.many ? request.items[0]?.outcome.kind : undefined;
+  const oneOutcome =
+    kind === 'settle' && !request.many ? request.items[0]?.outcome.kind : undefined;
   return new MutationCall(ports, number, {
     ...plan,
     operation,
@@ -282,9 +283,12 @@ function settle({ items, many }: SettleRequest, space: RoutedSpace): Plan | Fail
     bytes += checked.bytes;
     claims.push({ tuple, revision, settlement: checked.settlement, joined, returned });
   }
-  const results = items.flatMap(({ outcome }) => (outcome.kind === 'complete' ? outcome.results : []));
+  const results = items.flatMap(({ outcome }) =>
+    outcome.kind === 'complete' ? outcome.results : [],
+  );
   // An entry has room for the other fields of only this many tuples.
-  for (const { trace = '' } of results.slice(manyMax)) bytes += logTupleOverheadBytes + trace.length;
+  for (const { trace = '' } of results.slice(manyMax))
+    bytes += logTupleOverheadBytes + trace.length;
   if (bytes > messageBytesMax) {
     const message = `the encoded results and reasons have ${bytes} bytes, limit ${messageBytesMax}`;
     const field = many ? 'items' : 'complete.results';
@@ -405,7 +409,10 @@ function answerForOne(answer: Answer, outcome: SettleItem['outcome']['kind']): A
   return isLost ? claimLost : answer;
 }
 
-const jobStopped: Failure = { reason: 'TUPLE_STOPPED', message: 'the job was stopped or has missed its deadline, so its work must not go on' };
+const jobStopped: Failure = {
+  reason: 'TUPLE_STOPPED',
+  message: 'the job was stopped or has missed its deadline, so its work must not go on',
+};
 
 const claimLost: Failure = {
   reason: 'CLAIM_LOST',
