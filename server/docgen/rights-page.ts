@@ -25,7 +25,7 @@ const notes = `
 
 Workers of the SDK need \`take\`, and \`write\` for their results. With \`deadlineMs\`, they also need \`read\`. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs).
 
-\`cancel\`, \`redrive\` and \`discard\` of the SDK need \`take\`. With a template, they also need \`read\`.
+\`cancel\`, \`stop\` and \`redrive\` of the SDK need \`take\`.
 `;
 
 function labelOf(rule: Rule): string {

@@ -354,7 +354,8 @@ export function endText({
   outcome,
   endedAtMs,
 }: Pick<FinishedJob, 'tuple' | 'outcome' | 'endedAtMs'>): string {
-  return `${tuple.id} ${outcome === 'stopped' ? 'completed' : outcome} ${endedAtMs}`;
+  const kind = outcome === 'stopped' || outcome === 'failed' ? 'cancelled' : outcome;
+  return `${tuple.id} ${kind} ${endedAtMs}`;
 }
 
 /** All jobs of a history, the oldest first. */

@@ -70,7 +70,7 @@ class Space:
             lease: the tuple expires after this time. Default: never.
             delay: the tuple can be read and taken only after this time.
             replaces: a template that matches the new tuple. In the same step, the write removes the
-                oldest match that no client has taken yet. With `delay`, this debounces a job.
+                matches that do not run, and waits for one that does. With `delay`, this debounces a job.
         """
         item: dict[str, Any] = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
         if replaces is not None:

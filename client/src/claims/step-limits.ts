@@ -164,7 +164,7 @@ export class LimitedSteps {
   #blocker(): unknown {
     const { stopping, openSteps } = this.#host;
     // Other steps must store their results before the job returns.
-    const isStopped = stopping?.aborted && openSteps() === this.#waiting;
+    const isStopped = stopping?.aborted && openSteps() <= this.#waiting;
     return this.#end() ?? (isStopped ? new Interruption() : undefined);
   }
 

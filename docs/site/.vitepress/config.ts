@@ -62,6 +62,7 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
     'docs/reference/processes.md',
   ],
   'Check it': [
+    'docs/reference/job-life.md',
     ['Semantics', 'docs/reference/semantics.md'],
     'docs/guides/consistency.md',
     ['Protocol', 'docs/reference/protocol.md'],

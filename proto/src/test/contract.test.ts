@@ -98,6 +98,7 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     tuple,
     lease: null,
     delay: null,
+    delayMax: null,
     replaces: null,
     trace: null,
   });
@@ -109,6 +110,7 @@ test('fields keep their names, and missing fields get their defaults', (t) => {
     tuple: null,
     lease: null,
     delay: null,
+    delayMax: null,
     replaces: null,
     trace: null,
   });

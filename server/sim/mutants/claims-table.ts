@@ -2,9 +2,9 @@
 import type { Edit, Mutant } from './table.ts';
 
 const apply = 'server/dist/src/core/partition/apply.js';
-const claims = 'server/dist/src/core/partition/claims.js';
-const changes = 'server/dist/src/core/partition/tuple-lifecycle.js';
-const jobs = 'server/dist/src/core/partition/jobs.js';
+const settle = 'server/dist/src/core/partition/jobs/settle.js';
+const life = 'server/dist/src/core/partition/jobs/job-life.js';
+const job = 'server/dist/src/core/partition/jobs/job.js';
 const outbox = 'server/dist/src/core/partition/outbox.js';
 const groups = 'server/dist/src/core/partition/ordered-groups.js';
 const limits = 'server/dist/src/core/partition/take-limits.js';
@@ -32,32 +32,32 @@ const unchecked: readonly Edit[] = [
 ];
 
 const ends: readonly Mutant[] = [
-  one('a stale token is accepted', claims, 'rows.revision(row) === revision && ', ''),
+  one('a stale token is accepted', settle, 'rows.revision(row) === revision && ', ''),
   several(
     'a claim reuses the token of the previous one',
     {
-      file: claims,
-      find: 'tuples.rows.setRevision(row, state.appliedIndex);\n    const isJoined',
-      replace: 'const isJoined',
+      file: life,
+      find: "tuples.rows.setRevision(row, state.appliedIndex);\n    tuples.setState(row, 'claimed'",
+      replace: "tuples.setState(row, 'claimed'",
     },
     // A tuple that returns gets a new revision, too.
     {
-      file: changes,
-      find: 'state.tuples.rows.setRevision(row, state.appliedIndex);\n    // A job that was stopped',
-      replace: '// A job that was stopped',
+      file: life,
+      find: 'state.tuples.rows.setRevision(row, state.appliedIndex);\n    // A job that has become ending',
+      replace: '// A job that has become ending',
     },
   ),
   one(
     'results of a lost claim are written',
-    claims,
+    settle,
     'if (row === noRow) {',
     "if (row === noRow) {\n        if (state.tuples.rowOf(claimed.tuple) !== noRow && settlement.kind === 'complete')\n            for (const result of settlement.tuples)\n                writeTuple(state, space, result);",
   ),
   one(
     'a completed tuple returns',
-    claims,
-    "state.finished.add(row, 'completed');\n    removeTuple(state, row);",
-    "state.finished.add(row, 'completed');\n    releaseTuple(state, row, 0);",
+    life,
+    "state.finished.add(row, 'completed');",
+    "state.finished.add(row, 'completed');\n        return releaseJob(state, row);",
   ),
   one(
     'a resent completion fails with a lost claim',
@@ -65,32 +65,27 @@ const ends: readonly Mutant[] = [
     'return finish(state, command, settle(state, command));',
     'return finish(state, { ...command, operation: undefined }, settle(state, command));',
   ),
-  one(
-    'a lost claim counts no failure',
-    changes,
-    'if (jobs.get(row)?.isLost === true)',
-    'if (false)',
-  ),
+  one('a lost claim counts no failure', life, 'if (jobs.of(row).claim !== lostClaim)', 'if (true)'),
   one('claims outlive their session', apply, 'held = [...held, loseClaims(state, session)];', ''),
   several(
     "a claim without a session ends with its node's session",
     {
-      file: claims,
-      find: 'session: job.isDetached ? 0 : job.session',
-      replace: 'session: job.session',
+      file: life,
+      find: 'claim.isDetached ? 0 : claim.session',
+      replace: 'claim.session',
     },
-    { file: claims, find: 'if (job.isDetached) {', replace: 'if (false) {' },
+    { file: life, find: 'if (claim?.isDetached)', replace: 'if (false)' },
   ),
   one(
     'extending a claim has no effect',
-    claims,
+    settle,
     'state.tuples.extend(row, endOf(state.timestampMs, settlement.timeoutMs));',
     '',
   ),
   one(
     'claims do not time out',
-    claims,
-    "tuples.setState(row, 'claimed', endOf(timestampMs, isJoined ? undefined : timeoutMs));",
+    life,
+    "tuples.setState(row, 'claimed', endOf(claimedAtMs, anchor ? undefined : timeoutMs));",
     "tuples.setState(row, 'claimed');",
   ),
 ];
@@ -98,13 +93,13 @@ const ends: readonly Mutant[] = [
 const failures: readonly Mutant[] = [
   one(
     'a tuple is dead one failure too early',
-    changes,
-    'count < countMax &&',
-    'count < countMax - 1 &&',
+    life,
+    'failures - crashes) >= max',
+    'failures - crashes) >= max - 1',
   ),
   one(
     'a dead tuple is handed out',
-    changes,
+    life,
     "tuples.setState(row, 'dead');",
     "tuples.setState(row, 'ready');",
   ),
@@ -119,11 +114,11 @@ const failures: readonly Mutant[] = [
 const steps: readonly Mutant[] = [
   one(
     'a retry forgets the finished steps',
-    jobs,
-    'return { ...noClaim, crashes, reasons, failedAtMs, steps, schedule, stop, trace, attempts };',
-    'return { ...noClaim, crashes, reasons, failedAtMs, schedule, stop, trace, attempts };',
+    life,
+    '...job, claim: undefined,',
+    '...job, steps: [], claim: undefined,',
   ),
-  one('snapshots omit finished steps', items, 'steps: job.steps,', 'steps: [],'),
+  one('snapshots omit finished steps', job, 'steps: job.steps,', 'steps: [],'),
   one(
     'saving progress ends the claim',
     apply,
@@ -133,7 +128,7 @@ const steps: readonly Mutant[] = [
 ];
 
 const times: readonly Mutant[] = [
-  one('a failed tuple is ready without a delay', changes, 'if (retryMs === 0 ||', 'if (true ||'),
+  one('a failed tuple is ready without a delay', life, 'if (retryMs === 0 ||', 'if (true ||'),
   one(
     'a restart forgets the end of a delay',
     items,
@@ -148,7 +143,7 @@ const times: readonly Mutant[] = [
   ),
   one(
     'the next tuple of a group is ready before its own delay is over',
-    changes,
+    life,
     'if (dueMs < never && dueMs > timestampMs) {',
     'if (false) {',
   ),
@@ -157,13 +152,13 @@ const times: readonly Mutant[] = [
 const order: readonly Mutant[] = [
   several(
     'the second tuple of a group is handed out beside the first',
-    { file: changes, find: 'group > 0 && groups.isBusy(group)', replace: 'false' },
+    { file: life, find: 'if (group > 0 && groups.isBusy(group))', replace: 'if (false)' },
     ...unchecked,
   ),
   several(
     'the next tuple of a group never becomes ready',
     {
-      file: changes,
+      file: life,
       find: 'state.tuples.remove(row);\n    if (next !== noRow)\n        becomeReady(state, next);',
       replace: 'state.tuples.remove(row);',
     },
@@ -210,7 +205,7 @@ const elsewhere: readonly Mutant[] = [
       replace: '0',
     },
     {
-      file: claims,
+      file: settle,
       find: 'if (number <= state.outbox.receivedFrom(from))\n            continue;',
       replace: '',
     },

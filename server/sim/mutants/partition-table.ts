@@ -13,7 +13,8 @@ const loop = 'server/dist/src/node/groups/loop/turn-loop.js';
 const installer = 'server/dist/src/node/groups/snapshots/snapshot-installer.js';
 const room = 'server/dist/src/node/groups/full-disk-or-memory.js';
 const takes = 'server/dist/src/core/partition-leader/takes.js';
-const claims = 'server/dist/src/core/partition/claims.js';
+const life = 'server/dist/src/core/partition/jobs/job-life.js';
+const settle = 'server/dist/src/core/partition/jobs/settle.js';
 const sessions = 'server/dist/src/core/partition/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const sessionlessTake = 'server/dist/src/node/router/kinds/sessionless-take.js';
@@ -47,15 +48,15 @@ const returned: readonly Mutant[] = [
 const joined: readonly Mutant[] = [
   one(
     'a joined claim ends with its session',
-    claims,
-    'isDetached: detached || isJoined,',
-    'isDetached: detached,',
+    life,
+    'isDetached = detached || anchor !== undefined;',
+    'isDetached = detached;',
   ),
   one(
     'a joined claim times out',
-    claims,
-    'endOf(timestampMs, isJoined ? undefined : timeoutMs)',
-    'endOf(timestampMs, isJoined ? 1_000 : timeoutMs)',
+    life,
+    'endOf(claimedAtMs, anchor ? undefined : timeoutMs)',
+    'endOf(claimedAtMs, anchor ? 1_000 : timeoutMs)',
   ),
   one(
     'a joined claim ends before the outbox message that completes it has arrived',
@@ -65,9 +66,9 @@ const joined: readonly Mutant[] = [
   ),
   one(
     'joined claims are completed although the first claim has ended',
-    claims,
+    settle,
     'if (!state.tuples.rows.isClaimed(row)) {',
-    "if (!state.tuples.rows.isClaimed(row)) {\n        if (settlement.kind === 'complete')\n            for (const each of endingRows(state, space, [claimed, ...joined]))\n                completeTuple(state, each);",
+    "if (!state.tuples.rows.isClaimed(row)) {\n        if (settlement.kind === 'complete')\n            for (const each of endingRows(state, space, [claimed, ...joined]))\n                completeJob(state, each);",
   ),
 ].map((mutant) => focused('transfers', mutant));
 

@@ -2,6 +2,7 @@
 import type { Mutant } from './table.ts';
 
 const partition = 'server/dist/src/core/partition';
+const life = `${partition}/jobs/job-life.js`;
 const leader = 'server/dist/src/core/partition-leader';
 
 /** Runs in the partition world, whose leaders change and send snapshots. */
@@ -12,39 +13,53 @@ function one(name: string, file: string, find: string, replace: string): Mutant 
 export const shopMutants: readonly Mutant[] = [
   one(
     'any take gets a stopped job',
-    `${partition}/stops.js`,
-    'options?.endsStopped === true',
+    life,
+    '(options?.canEnd ?? options?.endsStopped) === true',
     'true',
   ),
-  one(
-    'a stop does not end a delay',
-    `${partition}/stops.js`,
-    "rows.state(row) !== 'delayed'",
-    'true',
-  ),
+  one('a stop does not end a delay', life, "if (from === 'delayed')", 'if (false)'),
   one(
     'a stop of a claimed job is lost',
-    `${partition}/stops.js`,
-    'job.stop !== undefined',
-    'job.stop !== undefined || rows.isClaimed(row)',
+    life,
+    "beginEnding(state, row, 'stopped', reason);",
+    "if (!tuples.rows.isClaimed(row))\n        beginEnding(state, row, 'stopped', reason);",
   ),
   one(
-    'a write replaces a job that has had an attempt',
-    `${partition}/write-if-absent.js`,
-    ' || rows.deliveries(row) > 0',
-    '',
+    'a job that was stopped during its claim writes its results',
+    `${partition}/jobs/settle.js`,
+    'isRejected ? released(claimed) : claimed',
+    'claimed',
   ),
   one(
-    'a write replaces a stopped job',
-    `${partition}/write-if-absent.js`,
-    'return jobs.get(row)?.stop === undefined;',
-    'return true;',
+    'a job that a worker has only ended has the event of a completion',
+    life,
+    'if (state.level < featureLevels.jobLife)',
+    'if (true)',
+  ),
+  one('a write removes a job during its claim', life, 'if (rows.isHeld(row))', 'if (false)'),
+  one(
+    'a write leaves a job that has had an attempt',
+    life,
+    'if (rows.isHeld(row))',
+    'if (rows.isHeld(row) || rows.deliveries(row) > 0)',
+  ),
+  one(
+    'a new version starts beside the running one',
+    `${partition}/jobs/debounce.js`,
+    'firstMs, staying)',
+    'firstMs, [])',
+  ),
+  one(
+    'a new version waits for an older one that is gone',
+    life,
+    'if (isWaiting && rows.dueMs(next) === never)',
+    'if (false)',
   ),
   one(
     'a write does not replace a job that was written after its search',
-    `${partition}/write-if-absent.js`,
-    'return newMatch(state, space, others, isWaiting);',
-    'return noRow;',
+    `${partition}/jobs/debounce.js`,
+    '[...known, ...newer]',
+    'known',
   ),
   one(
     'tags that share a limit count separately',
@@ -72,17 +87,17 @@ export const shopMutants: readonly Mutant[] = [
   ),
   one(
     'a history has a stopped job as completed',
-    `${partition}/job-history/finished-jobs.js`,
-    'stop?.isEnding === true',
-    'false',
+    life,
+    'state.finished.add(row, outcome, ending.reason);',
+    "state.finished.add(row, 'completed');",
   ),
   one(
     'a failure removes the trace of a job',
-    `${partition}/tuple-lifecycle.js`,
-    'failedAtMs: state.timestampMs, attempts }',
-    'failedAtMs: state.timestampMs, attempts, trace: undefined }',
+    life,
+    'attempts: withFailure(job, state.timestampMs, reason),',
+    'attempts: withFailure(job, state.timestampMs, reason), origin: {},',
   ),
-  one('a copy loses its steps', `${partition}/copies.js`, 'original.steps.map(', '[].map('),
+  one('a copy loses its steps', `${partition}/copies.js`, 'steps: steps.map(', 'steps: [].map('),
   one(
     'a delay stays when the clock is set',
     `${partition}/set-clock.js`,

@@ -35,7 +35,7 @@ export function focused(profile: ClusterProfile, mutant: Mutant): Mutant {
 }
 
 const apply = 'server/dist/src/core/partition/apply.js';
-const tupleChanges = 'server/dist/src/core/partition/tuple-lifecycle.js';
+const jobLife = 'server/dist/src/core/partition/jobs/job-life.js';
 const sessions = 'server/dist/src/core/partition/sessions.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const partitionState = 'server/dist/src/core/partition/partition-state.js';
@@ -205,8 +205,8 @@ const receipts: readonly Mutant[] = [
   ),
   one(
     'a receipt removes nothing',
-    apply,
-    "state.finished.add(row, 'taken');\n            removeTuple(state, row);",
+    jobLife,
+    "state.finished.add(row, 'taken');\n        removeTuple(state, row);",
     '',
   ),
   one(
@@ -278,7 +278,7 @@ const emptiness: readonly Mutant[] = [
     'tuples.expiredIn(space, timestampMs)',
     'tuples.expiredIn(space, timestampMs + 5000)',
   ),
-  one('two write-if-absent calls both succeed', apply, 'if (isFound)', 'if (false)'),
+  one('two write-if-absent calls both succeed', apply, 'if (found.length > 0)', 'if (false)'),
   one(
     'a handed-over tuple counts as absent',
     mutations,
@@ -333,18 +333,18 @@ const time: readonly Mutant[] = [
         replace: 'const timestampMs = ports.timestampMs() + 500;',
       },
       {
-        file: apply,
-        find: 'else if (rows.leaseEndMs(row) > state.timestampMs)',
-        replace: 'else if (rows.state(row) === "delayed")',
+        file: jobLife,
+        find: 'else if (rows.leaseEndMs(row) <= state.timestampMs)',
+        replace: "else if (rows.state(row) !== 'delayed')",
       },
       { file: apply, find: 'rows.deadlineMs(row) > state.timestampMs', replace: 'false' },
     ],
   },
   one(
     'a tuple that is given back after its lease is ready',
-    tupleChanges,
-    'const isOver = rows.leaseEndMs(row) <= state.timestampMs;',
-    'const isOver = false;',
+    jobLife,
+    'const { rows } = state.tuples;\n    if (rows.leaseEndMs(row) <= state.timestampMs)',
+    'const { rows } = state.tuples;\n    if (false)',
     'sessions',
   ),
   one('nothing expires', housekeeping, 'nextMs > timestampMs && postponed.length === 0', 'true'),

@@ -23,7 +23,7 @@ export interface Written {
 
 export interface Claimed {
   readonly askedAt: number;
-  readonly endsStopped: boolean;
+  readonly canEnd: boolean;
   readonly tuple: StoredTuple;
 }
 
@@ -46,9 +46,13 @@ export class Books {
   readonly events: Map<PartitionId, ShopEvent[]> = new Map();
   /** By the unique text of the tuple, whatever the outcome was. */
   readonly writes: Map<string, Written> = new Map();
+  /** The unique texts of the jobs that were written without a delay. */
+  readonly undelayed: Set<string> = new Set();
   readonly claims: Claimed[] = [];
   /** Jobs that a client has tried to stop, and when the first stop was confirmed: Infinity if none was. */
   readonly stops: Map<TupleId, number> = new Map();
+  /** By the unique text of a result: the claim that has tried to write it. */
+  readonly results: Map<string, StoredTuple> = new Map();
   readonly readers: ReaderLife[] = [];
   /** The ends of jobs whose removal from the history was confirmed. See `endText`. */
   readonly removed: Set<string> = new Set();
@@ -71,13 +75,22 @@ export class Books {
     return this.writes.get(fieldsOf(tuple).unique)?.original;
   }
 
+  /** The claim with this token. Undefined if its answer was lost. */
+  claimOf({ id, revision }: StoredTuple): Claimed | undefined {
+    return this.claims.find(({ tuple }) => tuple.id === id && tuple.revision === revision);
+  }
+
   /** When a stop of the job was confirmed. Infinity if none was. */
   stoppedAt(id: TupleId): number {
     return this.stops.get(id) ?? Number.POSITIVE_INFINITY;
   }
 }
 
-export function fieldsOf({ bytes }: StoredTuple): { tag: string; key: number; unique: string } {
+export function fieldsOf({ bytes }: Pick<StoredTuple, 'bytes'>): {
+  tag: string;
+  key: number;
+  unique: string;
+} {
   const [tag, key, unique] = decodeTuple(bytes, limits);
   return { tag: String(tag), key: Number(key), unique: String(unique) };
 }

@@ -5,10 +5,20 @@ import type { SpaceEvent } from '../../src/core/partition/events/event-log.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Row } from '../../src/core/partition/tuples/rows.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
+import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';
 import { endText, finishedJobsIn } from '../tap.ts';
 import { type Books, type Claimed, fieldsOf, type ReaderLife, type ShopEvent } from './books.ts';
-import { atOnceMax, messageRate, permitTag, type ShopOptions } from './settings.ts';
+import {
+  atOnceMax,
+  failuresMax,
+  finalReason,
+  messageRate,
+  permitTag,
+  resultTag,
+  type ShopOptions,
+  stopReason,
+} from './settings.ts';
 
 /** A run at rest. */
 export interface ShopAtRest {
@@ -25,6 +35,7 @@ export function checkShop(shop: ShopAtRest): void {
   for (const claimed of shop.books.claims) {
     checkContent(shop, claimed);
     const original = shop.books.originalOf(claimed.tuple);
+    if (claimed.tuple.job?.cause === 'failed') checkExhausted(shop, claimed);
     if (original === undefined) checkStop(shop, claimed);
     else checkCopy(shop, claimed, original);
     if (shop.hasAllEvents) checkFairness(shop, claimed);
@@ -32,9 +43,10 @@ export function checkShop(shop: ShopAtRest): void {
   for (const state of shop.states) {
     checkWaiting(shop, state);
     checkOutcomes(shop, state);
-    if (!shop.hasAllEvents) continue;
     const events = shop.books.events.get(state.partition) ?? [];
-    checkDebouncing(shop, events);
+    checkCompletions(shop, events);
+    if (!shop.hasAllEvents) continue;
+    checkDebouncing(shop, state, events);
     checkLimits(shop, events);
     countStops(shop, events);
     for (const life of shop.books.readers)
@@ -58,19 +70,54 @@ function checkCopy({ record }: ShopAtRest, { tuple }: Claimed, original: Origina
   if (original.isDead) say('was claimed, although its original is dead');
   if (original.dueMs !== undefined && !original.isQueued) say('was claimed during its delay');
   if ((tuple.failures ?? 0) < original.failures) say('has lost failures');
-  if (tuple.job?.stopReason !== original.stop) say(`has the stop ${tuple.job?.stopReason}`);
+  const stop = tuple.job?.cause === 'failed' ? undefined : tuple.job?.stopReason;
+  if (stop !== original.stop) say(`has the stop ${stop}`);
   const hasStep = tuple.job?.steps.some(({ name }) => name === 'copied') ?? false;
   if (hasStep !== original.steps.length > 0) say('has other steps than its original');
 }
 
 /** Semantics 5.26 and 5.27. */
-function checkStop({ books, record }: ShopAtRest, { askedAt, endsStopped, tuple }: Claimed): void {
+function checkStop({ books, record }: ShopAtRest, { askedAt, canEnd, tuple }: Claimed): void {
   const say = (text: string): void => record.say('stops', `job ${tuple.id} ${text}`);
   if (tuple.job?.stopReason === undefined) {
     if (books.stoppedAt(tuple.id) < askedAt) say('was stopped, but a later claim was not told');
-  } else if (!books.stops.has(tuple.id)) say('is stopped, but no client has asked for that');
-  else if (!endsStopped) say('is stopped, but went to a claim that cannot end it');
-  else record.count('a claim ended a stopped job');
+  } else if (!canEnd) say('is ending, but went to a claim that cannot end it');
+  else if (isEndedAsReplaced(tuple)) {
+    if (fieldsOf(tuple).tag !== 'digest') say(`has the stop ${tuple.job.stopReason}`);
+  } else if (tuple.job.cause === undefined) {
+    if (books.stops.has(tuple.id)) record.count('a claim ended a stopped job');
+    else say('is stopped, but no client has asked for that');
+  }
+}
+
+function checkExhausted({ record }: ShopAtRest, { tuple }: Claimed): void {
+  record.count('a claim ended an exhausted job');
+  if ((tuple.failures ?? 0) < failuresMax && tuple.job?.stopReason !== finalReason)
+    record.say('stops', `job ${tuple.id} is exhausted after ${tuple.failures} failures`);
+}
+
+/**
+ * Semantics 5.26. A stop is only confirmed while its job exists. So that job is never completed, and only
+ * a claim that was told of its end can write results.
+ */
+function checkCompletions({ books, record }: ShopAtRest, events: readonly ShopEvent[]): void {
+  const isStopped = ({ id }: StoredTuple): boolean => Number.isFinite(books.stoppedAt(id));
+  for (const { kind, tag, tuple, outcome } of events) {
+    const job =
+      kind === 'written' && tag === resultTag && books.results.get(fieldsOf(tuple).unique);
+    if (job) record.count('a job wrote a result');
+    if (job && isStopped(job) && outcomeOf(job) === 'completed')
+      record.say('stops', `job ${job.id} has written the result ${tuple.id} after its stop`);
+    if (kind !== 'completed' && outcome === undefined) continue;
+    if (kind === 'completed' && isStopped(tuple))
+      record.say('stops', `job ${tuple.id} was completed after its stop`);
+    const expected = outcomeOf(books.claimOf(tuple)?.tuple);
+    if ((outcome ?? kind) !== expected)
+      record.say(
+        'outcomes',
+        `an event has job ${tuple.id} as ${outcome ?? kind}, not as ${expected}`,
+      );
+  }
 }
 
 /** A stopped job waits for no delay, except after a claim that has tried to end it (semantics 5.26). */
@@ -80,7 +127,7 @@ function checkWaiting(
 ): void {
   for (let row: Row = tuples.oldest(space); row >= 0; row = tuples.rows.next(row)) {
     if (tuples.rows.stubBytes(row) > 0) record.count('a job was in a file');
-    if (jobs.get(row)?.stop?.isEnding === true) continue;
+    if (jobs.get(row)?.ending?.hasBegun === true) continue;
     const id = tuples.idOf(row);
     if (tuples.rows.state(row) === 'delayed' && Number.isFinite(books.stoppedAt(id)))
       record.say('stops', `job ${id} was stopped, but is still delayed`);
@@ -100,7 +147,7 @@ function countStops({ books, record }: ShopAtRest, events: readonly ShopEvent[])
   }
 }
 
-/** A completed job counts as stopped exactly if its claim was told of the stop (semantics 13.2). */
+/** A completed job counts as stopped or failed exactly if its claim was told so (semantics 13.2). */
 function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionState): void {
   const history = state.finished.spaces.get(space);
   if (history === undefined) return;
@@ -110,42 +157,84 @@ function checkOutcomes({ books, record, space }: ShopAtRest, state: PartitionSta
   for (const job of finishedJobsIn(state, history)) {
     const { outcome, tuple } = job;
     if (books.removed.has(endText(job))) record.say('outcomes', `job ${tuple.id} was not removed`);
-    if (outcome !== 'completed' && outcome !== 'stopped') continue;
-    const claim = books.claims.find((each) => isSameVersion(each.tuple, tuple));
-    const expected = claim?.tuple.job?.stopReason === undefined ? 'completed' : 'stopped';
+    if (outcome !== 'completed' && outcome !== 'stopped' && outcome !== 'failed') continue;
+    const expected = outcomeOf(books.claimOf(tuple)?.tuple);
     if (outcome === 'stopped') record.count('a history had a stopped job');
     if (outcome !== expected)
       record.say('outcomes', `the history has job ${tuple.id} as ${outcome}, not as ${expected}`);
   }
 }
 
-/** Semantics 3.35. Only debounced writes cancel tuples here. */
-function checkDebouncing({ books, record }: ShopAtRest, all: readonly ShopEvent[]): void {
+/** A digest that exists. */
+interface Version {
+  readonly id: TupleId;
+  readonly key: number;
+  state: StoredTuple['state'];
+  /** False if it has had no claim, or if the last one could not end it. */
+  canEnd: boolean;
+  isReplaced: boolean;
+}
+
+/** Semantics 3.35. Only debounced writes remove digests without a worker. */
+function checkDebouncing(
+  { books, record }: ShopAtRest,
+  { tuples }: PartitionState,
+  all: readonly ShopEvent[],
+): void {
   const events = all.filter(({ tag }) => tag === 'digest');
-  /** The digests that exist, and whether a client has had them. */
-  const there = new Map<TupleId, { readonly key: number; isStarted: boolean }>();
-  for (const [at, { kind, tuple, key, place }] of events.entries()) {
-    const say = (text: string): void => record.say('debouncing', `job ${tuple.id} ${text}`);
-    const known = there.get(tuple.id) ?? { key, isStarted: false };
-    there.set(tuple.id, known);
-    // A stopped job can die without a claim.
-    known.isStarted ||= kind === 'claimed' || kind === 'dead';
-    if (kind === 'completed' || kind === 'cancelled') there.delete(tuple.id);
-    if (kind === 'cancelled') {
-      record.count('a write replaced a waiting job');
+  const there = new Map<TupleId, Version>();
+  const olderThan = ({ id, key }: Version): Version[] =>
+    [...there.values()].filter((each) => each.key === key && each.id < id);
+  const blockerOf = (version: Version): Version | undefined =>
+    olderThan(version).find(({ state }) => state !== 'dead');
+  for (const event of events) {
+    const { kind, tuple, key, place } = event;
+    const { id, state } = tuple;
+    const say = (text: string): void => record.say('debouncing', `job ${id} ${text}`);
+    const known = there.get(id) ?? { id, key, state, canEnd: false, isReplaced: false };
+    there.set(id, known);
+    if (kind === 'written') {
+      for (const older of olderThan(known)) {
+        older.isReplaced = true;
+        if (older.state === 'claimed') record.count('a write left a started job alone');
+        else if (!older.canEnd) say(`has not removed job ${older.id}, which is ${older.state}`);
+      }
+    } else if (kind === 'claimed') {
+      const claim = books.claimOf(tuple);
+      known.canEnd = claim?.canEnd ?? true;
+      if (claim !== undefined && outcomeOf(claim.tuple) === 'completed') {
+        const blocker = blockerOf(known);
+        if (known.isReplaced) say('was started again after a write had replaced it');
+        if (blocker) say(`was started while the older job ${blocker.id} was ${blocker.state}`);
+      } else if (claim !== undefined && isEndedAsReplaced(claim.tuple)) {
+        if (known.isReplaced) record.count('a claim ended a replaced job');
+        else say('was stopped without a write of its key');
+      }
+    } else if (kind === 'cancelled' && event.outcome === undefined) {
       const by = events.find(
         (each) => each.kind === 'written' && each.place.revision === place.revision,
       );
-      const askedAt = by && books.writes.get(fieldsOf(by.tuple).unique)?.askedAt;
-      if (by?.key !== key) say('was removed without a write of its key');
-      else if (known.isStarted) say('was replaced after its claim');
-      else if (books.stoppedAt(tuple.id) < (askedAt ?? 0)) say('was replaced after its stop');
-    }
-    if (events[at + 1]?.place.revision === place.revision) continue;
-    const same = [...there].filter(([, each]) => each.key === key);
-    if (kind === 'written' && same.length > 1) record.count('a write left a started job alone');
-    const waiting = same.filter(([id, { isStarted }]) => !isStarted && !books.stops.has(id));
-    if (waiting.length > 1) say(`is one of ${waiting.length} that wait with the key ${key}`);
+      const isDue = tuple.deliveries === 0 && books.undelayed.has(fieldsOf(tuple).unique);
+      const hadOlder = events.some(
+        (each) => each.key === key && each.tuple.id < id && each.place.revision === place.revision,
+      );
+      if (isDue && state === 'delayed' && !hadOlder && blockerOf(known) === undefined)
+        say('has waited for an older one that had ended');
+      if (known.state !== 'claimed' && by?.key === key)
+        record.count('a write replaced a waiting job');
+      else if (by?.key === key) say('was removed during its claim');
+      else if (known.isReplaced) record.count('a replaced job was removed when it returned');
+      else say('was removed without a write of its key');
+    } else if (known.state === 'claimed' && known.isReplaced && !known.canEnd && !isRemoval(event))
+      say('has returned after a write had replaced it');
+    known.state = state;
+    if (isRemoval(event)) there.delete(id);
+  }
+  for (const version of there.values()) {
+    const row = tuples.rowOf(version.id);
+    if (row < 0 || tuples.rows.state(row) !== 'delayed') continue;
+    if (!Number.isFinite(tuples.rows.dueMs(row)) && blockerOf(version) === undefined)
+      record.say('debouncing', `job ${version.id} waits for an older one that has ended`);
   }
 }
 
@@ -251,6 +340,13 @@ function isRemoval({ kind }: SpaceEvent): boolean {
   return kind === 'completed' || kind === 'cancelled' || kind === 'expired';
 }
 
-function isSameVersion(one: Claimed['tuple'], other: Claimed['tuple']): boolean {
-  return one.id === other.id && one.revision === other.revision;
+/** How a job ends if this claim completes it. */
+function outcomeOf(claimed: StoredTuple | undefined): string {
+  if (claimed?.job?.stopReason === undefined) return 'completed';
+  return claimed.job.cause === 'failed' ? 'failed' : 'stopped';
+}
+
+/** Whether a claimed job has a stop that no client has worded. */
+function isEndedAsReplaced(claimed: StoredTuple): boolean {
+  return outcomeOf(claimed) === 'stopped' && claimed.job?.stopReason !== stopReason;
 }

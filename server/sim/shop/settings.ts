@@ -11,6 +11,13 @@ export const shopName = 'shop';
 export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
 /** As the SDK does for the limit of a step: a worker writes such a tuple, claims one and removes it. */
 export const permitTag = 'permit';
+/** The result of a job. No worker takes it. */
+export const resultTag = 'result';
+/** The reason of each stop that a client asks for. */
+export const stopReason = 'enough';
+/** The reason of each failure that allows no further attempt. */
+export const finalReason = 'never';
+export const failuresMax = 3;
 export const keysCount = 3;
 
 /** Take limits change during a run. No limit allows more tuples at once than this. */
@@ -68,17 +75,22 @@ export function shopSettingsOf(quotas: SpaceQuotas): SpaceSettings {
     { tag: 'mail', moreTags: ['text'], spread: 4, fields: [1] },
     { tag: 'task', spread: 4, fields: [1], ordered: true },
   ];
-  return { rules, like: undefined, tupleBytesMax: 65_536, failuresMax: 3, quotas };
+  return { rules, like: undefined, tupleBytesMax: 65_536, failuresMax, quotas };
 }
 
 /** What runs with a shop must reach. */
 export const shopPaths = [
   'a claim ended a stopped job',
+  'a claim ended an exhausted job',
+  'a claim ended a replaced job',
+  'a stop rejected a completion',
+  'a job wrote a result',
   'a stopped job died in another take',
   'a job was stopped during its claim',
   'a delayed job was stopped',
   'a write replaced a waiting job',
   'a write left a started job alone',
+  'a replaced job was removed when it returned',
   'a job waited for a limit that tags share',
   'a step waited for its limit',
   'the limits of a space changed',

@@ -20,14 +20,17 @@ import { endText, type Tap } from '../tap.ts';
 import { Books, fieldsOf, type ReaderLife } from './books.ts';
 import { checkShop } from './checkers.ts';
 import {
+  finalReason,
   jobTags,
   keysCount,
   permitTag,
   quotasOf,
+  resultTag,
   type ShopOptions,
   shopName,
   shopOptionsOf,
   shopSettingsOf,
+  stopReason,
 } from './settings.ts';
 
 /** A call without an answer after this time has an unknown outcome, in ms. */
@@ -156,6 +159,7 @@ export class Shop {
     // A long delay would stop an ordered group.
     const delayMs = random.pick([0, 0, 0, 200, tag === 'task' ? 50 : longDelayMs]);
     const tuple = { ...this.#newTuple(tag, key), delayMs: delayMs || undefined };
+    if (delayMs === 0) this.#books.undelayed.add(fieldsOf(tuple).unique);
     const replaces = tag === 'digest' ? templateOf(tag, key) : undefined;
     const answer = await this.#call({
       kind: 'write',
@@ -190,7 +194,7 @@ export class Shop {
       crashes: 0,
       reasons: failures > 0 ? ['earlier'] : [],
       steps: failures > 0 ? [{ kind: 'step', name: 'copied', result: undefined }] : [],
-      stop: random.chance(1, 6) ? 'enough' : undefined,
+      stop: random.chance(1, 6) ? stopReason : undefined,
     };
     const tuple = {
       ...this.#newTuple(tag, key, original),
@@ -282,7 +286,13 @@ export class Shop {
     if (tuple === undefined) return;
     const books = this.#books;
     books.stops.set(tuple, books.stoppedAt(tuple));
-    const request = { kind: 'cancel', space, operation: undefined, tuple, stop: 'enough' } as const;
+    const request = {
+      kind: 'cancel',
+      space,
+      operation: undefined,
+      tuple,
+      stop: stopReason,
+    } as const;
     const answer = await this.#call(request);
     if (answer?.kind !== 'removed' || !answer.found) return;
     books.stops.set(tuple, Math.min(books.stoppedAt(tuple), books.now()));
@@ -303,8 +313,13 @@ export class Shop {
     if (random.chance(1, 2)) await this.#limitedStep(job);
     // Then the claim times out.
     if (random.chance(1, 7)) return;
+    const result = { ...this.#newTuple(resultTag, 0), leaseMs: 2_000 };
+    this.#books.results.set(fieldsOf(result).unique, job);
     const outcome = random.pick<SettleItem['outcome']>([
-      ...[1, 2, 3, 4].map(() => ({ kind: 'complete', results: [] }) as const),
+      ...[[], [result], [result], [result]].map(
+        (results) => ({ kind: 'complete', results }) as const,
+      ),
+      { kind: 'fail', reason: finalReason, retryMs: 0, isFinal: true },
       { kind: 'fail', reason: 'no', retryMs: random.pick([0, 300]), isFinal: false },
       { kind: 'release', retryMs: random.pick([0, tag === 'task' ? 50 : longDelayMs]) },
     ]);
@@ -322,17 +337,18 @@ export class Shop {
     await this.#settle(job, { kind: 'step', name: 'charge', result: undefined });
   }
 
-  async #claim(
-    tag: string,
-    waitMs: number,
-    endsStopped: boolean,
-  ): Promise<StoredTuple | undefined> {
+  async #claim(tag: string, waitMs: number, canEnd: boolean): Promise<StoredTuple | undefined> {
     const askedAt = this.#books.now();
-    const claim = { timeoutMs: 1_500, failuresMax: undefined, detached: true, endsStopped };
+    const claim = {
+      timeoutMs: 1_500,
+      failuresMax: undefined,
+      detached: true,
+      ...(canEnd && { canEnd }),
+    };
     const take = { template: templateOf(tag), max: 1, min: 1, waitMs, claim };
     const answer = await this.#call({ kind: 'take', space, operation: undefined, ...take });
     const tuple = answer?.kind === 'found' ? answer.tuples[0] : undefined;
-    if (tuple !== undefined) this.#books.claims.push({ askedAt, endsStopped, tuple });
+    if (tuple !== undefined) this.#books.claims.push({ askedAt, canEnd, tuple });
     return tuple;
   }
 
@@ -341,7 +357,18 @@ export class Shop {
     outcome: SettleItem['outcome'],
   ): Promise<void> {
     const items = [{ tuple, revision, outcome }];
-    await this.#call({ kind: 'settle', space, operation: undefined, items, many: false });
+    const answer = await this.#call({
+      kind: 'settle',
+      space,
+      operation: undefined,
+      items,
+      many: false,
+    });
+    if (answer === undefined || !('reason' in answer) || answer.reason !== 'TUPLE_STOPPED') return;
+    const { record } = this.#place;
+    if (outcome.kind === 'complete' && this.#books.stops.has(tuple))
+      record.count('a stop rejected a completion');
+    else record.say('stops', `job ${tuple} could not ${outcome.kind} because of a stop`);
   }
 
   /** Creates a reader in a partition that has jobs. */

@@ -107,7 +107,7 @@ test('one invalid result rejects the whole completion [5.6]', async (t) => {
   const wrong = complete({ tuple: tuple('done', 1) }, { tuple: new Uint8Array(0) });
   const failure = await bare.failure(methods.settle, settleRequest(claimed, wrong));
   t.is(failure.reason, 'TUPLE_ARITY');
-  const many = complete(...Array.from({ length: 101 }, () => ({ tuple: tuple('done', 1) })));
+  const many = complete(...Array.from({ length: 10_001 }, () => ({ tuple: tuple('done', 1) })));
   const tooMany = await bare.failure(methods.settle, settleRequest(claimed, many));
   t.is(tooMany.reason, 'REQUEST_TOO_LARGE');
   t.deepEqual([await countOf(bare, READY), await countOf(bare, CLAIMED)], [0, 1]);
@@ -138,10 +138,10 @@ test('several claims are settled independently in one request [5.12]', async (t)
   const mixed = { space: jobs, items: [itemOf(c, release), itemOf(other, release)] };
   const failure = await bare.failure(methods.settleMany, mixed);
   t.is(failure.reason, 'REQUEST_INVALID');
-  const results = Array.from({ length: 91 }, () => ({ tuple: tuple('done', 1) }));
+  const results = Array.from({ length: 910 }, () => ({ tuple: tuple('done', 1) }));
   const large = Array.from({ length: 11 }, () => itemOf(c, complete(...results)));
   const tooMany = await bare.failure(methods.settleMany, { space: jobs, items: large });
-  t.is(tooMany.reason, 'REQUEST_TOO_LARGE', '1,001 results');
+  t.is(tooMany.reason, 'REQUEST_TOO_LARGE', '10,010 results');
   // In one entry, each could cause a message to every other partition.
   const joined = Array.from({ length: 91 }, () => itemOf(c, release).claim ?? {});
   const many = Array.from({ length: 11 }, () => ({ ...itemOf(c, release), joined }));

@@ -49,6 +49,18 @@ test('the newest version waits for one that runs, which is not retried [3.35]', 
   t.is(await space.count(page, all), 0);
 });
 
+test('the newest version waits for all older ones that run [3.35]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany([1, 2].map((version) => ['index', 'a', version]));
+  const running = await space.claimMany(page, 2);
+  await space.write(['index', 'a', 3], replaces);
+  for (const claim of running) {
+    t.is(await space.take(page, { waitMs: 0 }), undefined);
+    await claim.complete();
+  }
+  t.deepEqual(await space.take(page), ['index', 'a', 3]);
+});
+
 test('with maxDelayMs, a job runs although new versions keep coming [3.35]', async (t) => {
   const { node, space } = await startHouse(t);
   const ready: unknown[] = [];

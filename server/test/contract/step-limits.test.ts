@@ -121,34 +121,24 @@ test('a stopped worker returns a waiting job without a failure, after its runnin
   t.is(await space.count(['payment rejected']), 0);
 });
 
-test('a stopped worker returns a batch only after the running steps of all its jobs [5.28]', async (t) => {
-  const { space, queued } = await start(t);
+test('a stopped worker returns a batch that waits for its limit, without a failure [5.25, 5.28]', async (t) => {
+  const { space, occupy, queued } = await start(t);
+  await occupy();
   await space.writeMany([['job'], ['job']]);
-  let [begin, end] = [(): void => {}, (): void => {}];
-  const begun = new Promise<void>((resolve) => {
-    begin = resolve;
-  });
-  const charge = (): Promise<void> =>
-    new Promise((resolve) => {
-      end = resolve;
-      begin();
-    });
   const worker = space.worker(
     ['job'],
-    async (_, claims) => {
-      await Promise.all(claims.map((claim) => claim.step('charge', charge, limited)));
+    async (_, __, batch) => {
+      await batch.step('charge', (): never => t.fail(), limited);
     },
     { batch: 2, waitMs: 60_000, onFailure: (error) => t.fail(String(error)) },
   );
-  await Promise.all([begun, queued()]);
-  const stopped = worker.stop();
-  const returned = await space.claim(['job']);
-  // Time for the other job to return too early.
-  await pause(100);
-  end();
-  await stopped;
-  const charged = await space.claim(['job']);
-  t.deepEqual([returned.steps.size, [...charged.steps.keys()]], [0, ['charge']]);
+  await queued();
+  await worker.stop();
+  const returned = [await space.claim(['job']), await space.claim(['job'])];
+  t.deepEqual(
+    returned.map(({ failures, steps }) => failures + steps.size),
+    [0, 0],
+  );
 });
 
 test('onDead of a stopped job waits for its limit [5.28]', async (t) => {

@@ -108,7 +108,8 @@ test('`advance` jumps through a day in order, waits for handlers, and keeps its 
   await space.schedule('hourly', '0 * * * *', ['run', 'hour']);
   await space.write(['run', 'delay'], { delayMs: 90 * 60_000 });
   await space.write(['lease'], { leaseMs: 150 * 60_000 });
-  void space.read(['never'], { waitMs: 150 * 60_000 }).then(async () => {
+  // A second later, because an expiry needs a log entry, and the end of a wait does not.
+  void space.read(['never'], { waitMs: 150 * 60_000 + 1_000 }).then(async () => {
     log.push(`wait, ${await space.count(['lease'])} leases`);
   });
   const countTurns = (): number => performance.nodeTiming.uvMetricsInfo.loopCount;

@@ -149,12 +149,12 @@ async function changeAll(
     action === 'redrive' ? state === 'dead' || state === 'delayed' : state !== 'handed',
   );
   if (wanted.length === 0 || max === 0) return 0;
-  if (test === undefined)
+  if (test === undefined && max === undefined)
     return action === 'redrive'
-      ? space.redrive(template, { states: wanted, ...defined({ max }) })
-      : space.cancel(template, { states: wanted, ...defined({ max }), ...options });
+      ? space.redrive(template, { states: wanted })
+      : space.cancel(template, { states: wanted, ...options });
   const found: Version[] = [];
   for await (const tuple of readAll(space, template, wanted, action === 'redrive'))
-    if (test(tuple) && found.push(versionOf(tuple)) === max) break;
+    if (test?.(tuple) !== false && found.push(versionOf(tuple)) === max) break;
   return changeEach(space, action, found, options);
 }

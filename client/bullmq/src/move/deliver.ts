@@ -12,7 +12,7 @@ import { type NewIds, unpackFamily, unpackJob, unpackScheduler } from './unpack.
 
 /** The tag of jobs that are skipped because Tuplet already has them. The fields are a job's. */
 export const duplicateTag = 'bullmq/duplicate';
-/** A step can write 100 tuples, one of which is the receipt, and 3 MiB. */
+/** A step writes at most 100 tuples, one of which is the receipt, and 3 MiB. */
 const stepTuplesMax = 90;
 const stepBytesMax = 1_000_000;
 

@@ -234,6 +234,7 @@ export class Leader implements RowObserver {
     this.#home.tick();
     this.#admission.tick();
     this.#claims.tick();
+    this.#outboxMessages.tick();
     this.#joined.tick();
     this.#readers.tick();
     this.#context.tick();

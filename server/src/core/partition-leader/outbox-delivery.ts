@@ -12,6 +12,8 @@ import type { Takes } from './takes.ts';
 interface Delivery {
   /** Number of the last outbox message that the receiver has written. 0 if unknown. */
   written: number;
+  /** The last outbox message that `flush` has seen. */
+  flushed: number;
   /** When the outbox messages that were sent last are sent again. 0 if none are on their way. */
   againAtMs: number;
   /** Functions to call when an outbox message is written. */
@@ -35,6 +37,8 @@ export class OutboxMessages {
   constructor(context: LeaderContext, takes: Takes) {
     this.#context = context;
     this.#takes = takes;
+    for (const partition of context.state.outbox.receivers())
+      this.#delivery(partition).flushed = this.#lastTo(partition);
   }
 
   /**
@@ -62,10 +66,21 @@ export class OutboxMessages {
     return canWait;
   }
 
-  /** Sends new outbox messages, and resends those without an answer, including those of an earlier leader. */
+  /** Sends new outbox messages. Those of an earlier leader wait for a tick: their receivers may be starting. */
   flush(): void {
     const { outbox } = this.#context.state;
-    if (outbox.bytes > 0) for (const partition of outbox.receivers()) this.#send(partition);
+    if (outbox.bytes === 0) return;
+    for (const partition of outbox.receivers()) {
+      const delivery = this.#delivery(partition);
+      if (delivery.flushed === this.#lastTo(partition)) continue;
+      delivery.flushed = this.#lastTo(partition);
+      this.#send(partition);
+    }
+  }
+
+  /** Resends outbox messages without an answer, including those of an earlier leader. */
+  tick(): void {
+    for (const partition of this.#context.state.outbox.receivers()) this.#send(partition);
   }
 
   /** D1: writes outbox messages from another partition, then confirms them. */
@@ -114,6 +129,10 @@ export class OutboxMessages {
     if (wait?.kind === 'matches') return [wait.job.tuple];
     if (wait?.kind === 'end') return [...jobs.joinedTo(wait.job)].map((row) => tuples.idOf(row));
     return [...(completed?.claims ?? []), ...(returned?.claims ?? [])].map(({ tuple }) => tuple);
+  }
+
+  #lastTo(partition: PartitionId): number {
+    return this.#context.state.outbox.to(partition).at(-1)?.number ?? 0;
   }
 
   #confirm(to: PartitionId): void {
@@ -168,7 +187,7 @@ export class OutboxMessages {
   #delivery(partition: PartitionId): Delivery {
     let delivery = this.#deliveries.get(partition);
     if (delivery === undefined) {
-      delivery = { written: 0, againAtMs: 0, waiting: [] };
+      delivery = { written: 0, flushed: 0, againAtMs: 0, waiting: [] };
       this.#deliveries.set(partition, delivery);
     }
     return delivery;

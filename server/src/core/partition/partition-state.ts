@@ -7,7 +7,13 @@
 import { assert, unreachable } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId, TimestampMs, TupleId } from '../../base/ids.ts';
 import { limits, type StateLimits } from '../../base/limits.ts';
-import type { ClaimKey, Command, Entry, OpenSessionCommand } from '../../schema/gen/log.ts';
+import type {
+  ClaimKey,
+  Command,
+  Entry,
+  LeadCommand,
+  OpenSessionCommand,
+} from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { featureLevels, levels } from '../../schema/levels.ts';
 import {
@@ -424,12 +430,16 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       state.lostTuples = 0;
       return { kind: 'done' };
     case 'lead':
-      state.requests.ledSinceMs = state.timestampMs;
-      removeLost(state, command.lost?.tuples ?? []);
-      return { kind: 'done' };
+      return applyLead(state, command);
     default:
       return unreachable(command);
   }
+}
+
+function applyLead(state: PartitionState, { lost }: LeadCommand): Outcome {
+  state.requests.ledSinceMs = state.timestampMs;
+  removeLost(state, lost?.tuples ?? []);
+  return { kind: 'done' };
 }
 
 function openSession(state: PartitionState, command: OpenSessionCommand): Outcome {

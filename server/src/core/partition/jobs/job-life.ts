@@ -750,11 +750,12 @@ export function removeTuple(state: PartitionState, row: Row): void {
   if (next !== noRow) becomeReady(state, next);
 }
 
-/** Lets the version that has replaced a job continue with its own delay. */
+/** Lets the version that has replaced a job continue with its own delay, if that job was the last one. */
 function releaseNewer(state: PartitionState, row: Row): void {
   const { newer } = state.jobs.of(row);
   if (newer === undefined) return;
   change(state, row, { newer: undefined });
+  if (state.jobs.hasOlder(newer.tuple)) return;
   const { rows } = state.tuples;
   const next = state.tuples.rowOf(newer.tuple);
   const isWaiting = next !== noRow && rows.state(next) === 'delayed' && rows.deliveries(next) === 0;

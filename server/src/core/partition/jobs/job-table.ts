@@ -1,6 +1,6 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { SessionId, SpaceId } from '../../../base/ids.ts';
+import type { SessionId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { ClaimKey } from '../../../schema/gen/log.ts';
 import type { Row, TupleRows } from '../tuples/rows.ts';
 import { isEmpty, type Job, lostClaim, noJob } from './job.ts';
@@ -41,6 +41,8 @@ export class JobTable {
   readonly #joinedTo = new Map<string, Set<Row>>();
   /** The tuples that each schedule has written, by its space and name. */
   readonly #scheduled = new Map<string, Set<Row>>();
+  /** The older versions that each tuple waits for. */
+  readonly #older = new Map<TupleId, Set<Row>>();
   #traceCount = 0;
   #bytes = 0;
 
@@ -115,6 +117,11 @@ export class JobTable {
     return this.#scheduled.get(`${space}/${schedule}`) ?? noRows;
   }
 
+  /** Whether a tuple still waits for an older version. */
+  hasOlder(tuple: TupleId): boolean {
+    return this.#older.has(tuple);
+  }
+
   /** The rows that a session has claimed, in no particular order. */
   claimedBy(session: SessionId): Iterable<Row> {
     return this.#claims.get(session) ?? noRows;
@@ -138,6 +145,7 @@ export class JobTable {
       addTo(this.#joinedTo, textOf(anchor), row);
     }
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
+    if (job.newer !== undefined) addTo(this.#older, job.newer.tuple, row);
     if (session !== 0) addTo(this.#claims, session, row);
   }
 
@@ -152,6 +160,7 @@ export class JobTable {
     this.#joined.delete(row);
     if (anchor !== undefined) removeFrom(this.#joinedTo, textOf(anchor), row);
     if (schedule !== undefined) removeFrom(this.#scheduled, this.#keyOf(row, schedule), row);
+    if (job.newer !== undefined) removeFrom(this.#older, job.newer.tuple, row);
     if (session !== 0) removeFrom(this.#claims, session, row);
   }
 

@@ -137,7 +137,7 @@
       delay (.delay (duration delay)))))
 
 (defn write!
-  "Writes a tuple. Options: :lease, :delay, and :replaces, a template whose oldest match is removed."
+  "Writes a tuple. Options: :lease, :delay, and :replaces, a template of the older versions."
   ([space tuple] (write! space tuple nil))
   ([^Space space tuple options]
    (let [write (timed tuple (dissoc (checked options :lease :delay :replaces) :replaces))]

@@ -257,12 +257,12 @@ public final class Claim<T extends Record> implements AutoCloseable {
     return changes.run(() -> changes.find(other, wait).map(held -> changes.remove(held, other)));
   }
 
-  /** Removes the tuple and writes up to 100 results, all or nothing. */
+  /** Removes the tuple and writes up to 10,000 results, all or nothing. */
   public void complete(Record... results) {
     complete(Arrays.asList(results));
   }
 
-  /** Removes the tuple and writes up to 100 results, all or nothing. */
+  /** Removes the tuple and writes up to 10,000 results, all or nothing. */
   public void complete(List<? extends Record> results) {
     whenRoom(() -> Sender.join(completing(results)));
   }

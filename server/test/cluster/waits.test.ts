@@ -1,0 +1,55 @@
+import { setTimeout as pause } from 'node:timers/promises';
+import { t as m } from '@tuplet/client';
+import test from 'ava';
+import { connect } from '../patient-client.ts';
+import { ServerCluster } from './server-cluster.ts';
+import { patienceMs } from './writing.ts';
+
+const orders = 150;
+const tags = ['a', 'b', 'c', 'd'] as const;
+
+test.serial(
+  'while nodes are killed, each waiting job takes one of its matches, and leaves the other [5.32, A3]',
+  async (t) => {
+    const cluster = await ServerCluster.start(3);
+    const client = await connect(cluster.url());
+    try {
+      const space = client.space('default');
+      const ids = Array.from({ length: orders }, (_, id) => id);
+      await space.writeMany(ids.map((id) => ['order', id]));
+      space.worker(
+        ['order', m.int],
+        async ([, id], claim) => {
+          const [tag] = await claim.waitFor('answer', [m.oneOf(...tags), id]);
+          await claim.sleep('pause', 100);
+          return [['done', id, tag]];
+        },
+        { concurrency: 8, onFailure() {} },
+      );
+      // Two partitions offer a match to each job at the same time.
+      const answersOf = (id: number): string[] => [0, 1].map((at) => `${tags[(id + at) % 4]}`);
+      const writes = ids.map(async (id) => {
+        await pause(25 * id);
+        const options = { timeoutMs: patienceMs };
+        await Promise.all(answersOf(id).map((tag) => space.write([tag, id], options)));
+      });
+      for (const node of cluster.nodes.slice(0, 2)) {
+        await pause(800);
+        await node.kill();
+        await node.restart();
+      }
+      await Promise.all(writes);
+      const all = { min: orders, waitMs: patienceMs };
+      const taken = await space.takeMany(['done', m.int, m.string], all);
+      const left = await space.readMany([m.oneOf(...tags), m.int], { ...all, states: ['ready'] });
+      t.deepEqual(
+        [...taken.map(([, id, tag]) => `${tag},${id}`), ...left.map(String)].sort(),
+        ids.flatMap((id) => answersOf(id).map((tag) => `${tag},${id}`)).sort(),
+      );
+      t.is(await space.count(), orders);
+    } finally {
+      await client.close();
+      await cluster.dispose();
+    }
+  },
+);
