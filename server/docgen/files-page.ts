@@ -52,6 +52,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition':
     'What each replica of a partition stores, and how log entries change it.',
   'server/src/core/partition/tuples': 'Tuples in memory.',
+  'server/src/core/partition/jobs': 'The life of a job: claims, steps, waits and ends.',
   'server/src/core/partition/job-history': 'The history of finished jobs.',
   'server/src/core/partition/events': 'Events for `notify` and named readers.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",

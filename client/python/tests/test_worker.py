@@ -9,6 +9,7 @@ import pytest
 import tuplet
 import tuplet.sync
 from tuplet import _worker
+from tuplet._values import template_of
 
 
 async def test_failures_are_retried_with_their_reason(space):
@@ -188,6 +189,23 @@ async def test_a_stopped_job_is_dead_and_its_worker_continues(space):
                 assert await space.read((handler.__name__, number), states=["dead"], wait=50)
     assert {error.reason for error in lost} == {"TUPLE_STOPPED"}, lost
     assert [error.message for error in lost] == 2 * ["enough"] + 2 * ["the job was stopped"], lost
+
+
+async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
+    def handle(claim):
+        def charge(_key):
+            space._client._run(space._call("Cancel", tuple_id=claim.id, stop={})).result()
+            while not claim.lost:
+                time.sleep(0.01)
+
+        claim.step("charge", charge)
+
+    async with space.worker(("order",), handle):
+        await space.write(("order",))
+        assert await space.read(("order",), states=["dead"], wait=50)
+    request = {"template": template_of(("order",)), "states": ["TUPLE_STATE_DEAD"]}
+    found = await space._call("Read", **request)
+    assert [step.name for step in found.tuple.job.steps] == ["charge"]
 
 
 async def test_a_stopped_worker_returns_its_tuple(space):

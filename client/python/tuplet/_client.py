@@ -272,10 +272,13 @@ class Client:
             raise TupletError("REQUEST_TOO_LARGE", text)
         until = math.inf if wait is None else time.monotonic() + wait
         end = until + (self._timeout if timeout is None else timeout)
+        # In Settle, `wait` is an outcome instead.
+        field = request.DESCRIPTOR.fields_by_name.get("wait")
+        can_wait = field is not None and field.message_type.name == "Duration"
         definite = True
         for failures in itertools.count():
             self._check_open()
-            if wait is not None and "wait" in request.DESCRIPTOR.fields_by_name:
+            if wait is not None and can_wait:
                 request.wait.FromTimedelta(timedelta(seconds=max(0, until - time.monotonic())))
                 request.wait.SetInParent()
             server, left = self._server, end - time.monotonic()

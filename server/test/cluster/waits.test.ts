@@ -9,7 +9,7 @@ const orders = 150;
 const tags = ['a', 'b', 'c', 'd'] as const;
 
 test.serial(
-  'while nodes are killed, each waiting job takes one of its matches, and leaves the other [5.32, A3]',
+  'while nodes are killed, each waiting job takes one of its matches, and leaves the other [5.32]',
   async (t) => {
     const cluster = await ServerCluster.start(3);
     const client = await connect(cluster.url());

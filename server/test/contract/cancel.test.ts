@@ -179,7 +179,7 @@ test('a tuple that belongs to a transaction can only be cancelled with its first
   t.deepEqual(await account, ['account', 5]);
 });
 
-test('a cancel leaves nothing of a pipeline that runs in several partitions [5.29, B1]', async (t) => {
+test('a cancel leaves nothing of a pipeline that runs in several partitions [5.29]', async (t) => {
   const { space } = await startHouse(t);
   const tags = ['a', 'b', 'c', 'd', 'e'];
   for (const [at, tag] of tags.entries()) {

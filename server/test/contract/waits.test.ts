@@ -14,7 +14,7 @@ function waiting(space: Space, id: number): Promise<readonly unknown[] | undefin
   return space.read(['order', id], { states: ['delayed'], waitMs: forever });
 }
 
-test('jobs that wait need no worker, and each takes its own match [5.32, A1, A2, A3]', async (t) => {
+test('jobs that wait need no worker, and each takes its own match [5.32]', async (t) => {
   const { space } = await startHouse(t);
   await space.writeMany([...[1, 2, 3].map((id) => ['order', id]), ['approved', 3, 'early']]);
   const runs: number[] = [];

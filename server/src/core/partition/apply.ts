@@ -73,10 +73,11 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
     let written: WrittenTuple | undefined;
-    if (command.debounce) written = writeVersion(state, space, tuple, command.debounce);
+    if (command.debounce && tuples.length === 0)
+      written = writeVersion(state, space, tuple, command.debounce);
     else if (tuple.original) written = writeCopy(state, space, tuple, tuple.original);
     else written = writeTuple(state, space, tuple);
-    // A write that replaces others has only one tuple, so nothing has changed.
+    // Only the first tuple replaces others, so nothing has changed.
     if (written === undefined) return { kind: 'miss' };
     tuples.push(written);
   }

@@ -92,7 +92,7 @@ export function settle(state: PartitionState, { space, claims }: SettleCommand):
     if (sent === 'lost' || isRejected) lost.push(position);
     if (sent !== 'lost') outboxMessages.push(...sent);
   }
-  return { kind: 'settled', lost, outboxMessages, ...(stopped.length > 0 && { stopped }) };
+  return { kind: 'settled', lost, outboxMessages, stopped };
 }
 
 /** Whether a claim exists, and its job has become ending since it began. */

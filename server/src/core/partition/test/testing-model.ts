@@ -558,7 +558,7 @@ export class StateModel {
       if (sent === undefined) lost.push(position);
       return sent ?? [];
     });
-    const result: Result = { kind: 'settled', lost, outboxMessages };
+    const result: Result = { kind: 'settled', lost, outboxMessages, stopped: [] };
     this.#remember(command.operation, result);
     return { kind: 'result', result };
   }

@@ -54,6 +54,10 @@ const calls: readonly (readonly [Right[] | 'user', contract.CallRequestInit])[] 
   [['take'], { kind: 'takeMany', value: { space, template: template('none'), max: 1, wait: now } }],
   [['take'], { kind: 'cancel', value: { space, tupleId: claim.tupleId } }],
   [['take'], { kind: 'cancel', value: { space, tupleId: claim.tupleId, stop: {} } }],
+  [
+    ['take'],
+    { kind: 'changeJobs', value: { space, template: job, change: { kind: 'cancel', value: {} } } },
+  ],
   [['write'], { kind: 'renew', value: { space, tupleId: claim.tupleId } }],
   [
     ['take', 'write'],

@@ -276,7 +276,11 @@ test('a full follower that its group needs uses its last log space to catch up i
 
 test('the reserve for workers counts what was added since the node became full [10.4]', (t) => {
   const slabs = { liveBytes: 5_000 };
-  const state = { tuples: { slabs, count: 0 }, jobs: { bytes: 0 } } as unknown as PartitionState;
+  const state = {
+    tuples: { slabs, count: 0 },
+    jobs: { bytes: 0 },
+    waits: { bytes: 0 },
+  } as unknown as PartitionState;
   let full: Full | undefined = 'disk';
   let logRoomBytes = 10_000;
   const room = new FullNode({

@@ -230,6 +230,7 @@ export const results: Makers<Result> = {
   settled: (prng) => ({
     kind: 'settled',
     lost: several(prng, 0, (inner) => inner.below(1_000)),
+    stopped: several(prng, 1, (inner) => inner.below(1_000)),
     outboxMessages: several(prng, 0, (inner) => ({
       partition: partition(inner),
       number: 1 + inner.uint32(),

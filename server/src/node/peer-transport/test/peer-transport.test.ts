@@ -50,7 +50,13 @@ function write(call: number): ToLeader {
     original: undefined,
   };
   const tuples = [{ slot: 1 as Slot, bytes: encodeTuple(['job', call]), ...rest }];
-  const change = { kind: 'write', space: 1 as SpaceId, tuples, replaces: undefined } as const;
+  const change = {
+    kind: 'write',
+    space: 1 as SpaceId,
+    tuples,
+    replaces: undefined,
+    delayMsMax: undefined,
+  } as const;
   return { kind: 'mutate', call, operation: undefined, epoch: 3 as Term, change };
 }
 

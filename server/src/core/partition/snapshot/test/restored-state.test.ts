@@ -159,7 +159,9 @@ test('a job of a restored space keeps its finished steps [5.20]', (t) => {
   const claims = [{ tuple: id, revision, settlement: step }];
   before.do({ kind: 'settle', operation: undefined, space: home, claims });
   const { state } = restored(chunksOf(before.state));
-  t.deepEqual(state.described(state.tuples.rowOf(id)).job?.steps, [step]);
+  t.deepEqual(state.described(state.tuples.rowOf(id)).job?.steps, [
+    { ...step, isOpen: undefined, tuples: [] },
+  ]);
 });
 
 test('a job of a restored space is still stopped [5.26]', (t) => {
