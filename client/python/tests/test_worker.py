@@ -205,7 +205,7 @@ async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
         assert await space.read(("order",), states=["dead"], wait=50)
     request = {"template": template_of(("order",)), "states": ["TUPLE_STATE_DEAD"]}
     found = await space._call("Read", **request)
-    assert [step.name for step in found.tuple.job.steps] == ["charge"]
+    assert [step.name for step in found.found.job.steps] == ["charge"]
 
 
 async def test_a_stopped_worker_returns_its_tuple(space):
