@@ -61,6 +61,16 @@ test('the newest version waits for all older ones that run [3.35]', async (t) =>
   t.deepEqual(await space.take(page), ['index', 'a', 3]);
 });
 
+test('a version is not stranded if another write replaces only its predecessor [3.35]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['index', 'a', 1]);
+  const running = await space.claim(page);
+  await space.write(['index', 'a', 2], replaces);
+  await space.write(['index', 'a', 1], { replaces: ['index', 'a', 1] });
+  await running.complete();
+  t.is(await space.count(page, { states: ['ready'] }), 2);
+});
+
 test('with maxDelayMs, a job runs although new versions keep coming [3.35]', async (t) => {
   const { node, space } = await startHouse(t);
   const ready: unknown[] = [];

@@ -10,7 +10,7 @@ import type { RouterId, TupleId } from '../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../schema/gen/coordination.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 import { isSelectable } from '../partition/apply.ts';
-import { type Row, stateNumbers } from '../partition/tuples/rows.ts';
+import { noRow, type Row, stateNumbers } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
 import { isDropped, spaceDropped } from './admission.ts';
 import { rowBytes, work } from './comparison-budget.ts';
@@ -181,6 +181,10 @@ export class Sweeps implements RowObserver {
     this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
       sweep.applied += 1;
       for (const id of outcome.kind === 'changed' ? outcome.tuples : []) sweep.done.add(id);
+      // A job that was completed first may have written its next stage.
+      const hasEscaped = (id: TupleId): boolean =>
+        !sweep.done.has(id) && state.tuples.rowOf(id) === noRow;
+      if (Number.isFinite(sweep.answerAt) && tuples.some(hasEscaped)) sweep.answerAt = undefined;
       if (change.kind !== 'cancel') return;
       for (const id of tuples) if (this.#hasJoined(id)) sweep.busy.add(id);
     });

@@ -130,8 +130,11 @@ export function writeTuple(
   const hasDue = newColumns.state === 'delayed' && newColumns.dueMs < never;
   state.eventLog.add('written', state, row, hasDue ? dueAt(dueMs) : undefined);
   const id = idIn(state.partition, state.tupleCounter) as TupleId;
-  for (const each of older ?? [])
+  for (const each of older ?? []) {
+    // A job wakes only one newer version. With different templates, an earlier one can still exist.
+    releaseNewer(state, each);
     change(state, each, { newer: { tuple: id, dueMs: finite(dueMs) ?? timestampMs } });
+  }
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
 }
 
@@ -290,7 +293,8 @@ export function claimJob(
   jobs.set(row, {
     ...job,
     claim: { session, sequence, claimedAtMs, isDetached, anchor },
-    rules: options,
+    // A transaction or a wait only borrows a job, so the rules of its own worker stay.
+    rules: anchor && job.rules.canEnd ? { ...options, canEnd: true } : options,
     ending: job.ending && { ...job.ending, hasBegun: true },
     attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
   });

@@ -29,7 +29,9 @@ export function withoutOldSteps(job: Job): Job {
     if (typeof name === 'string' && name !== '' && steps.every((step) => step.name !== name))
       steps.push({ kind: 'step', name, result: undefined, isOpen: true });
   const ending = job.ending ?? oldEnding(job.steps);
-  return { ...job, steps, ending, rules: { ...job.rules, canEnd: true } };
+  // A worker with only a deadline has stored begun steps, too.
+  const rules = oldEnding(job.steps) === undefined ? job.rules : { ...job.rules, canEnd: true };
+  return { ...job, steps, ending, rules };
 }
 
 function resultOf(steps: readonly Step[], name: string): Value | undefined {

@@ -8,7 +8,15 @@ import { type PartitionId, partitionOf, type SpaceId } from '../../../base/ids.t
 import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
-import { claimJob, completeJob, forgetTake, releaseJob, tell, wakeJob } from './job-life.ts';
+import {
+  claimJob,
+  completeJob,
+  forgetTake,
+  releaseJob,
+  tell,
+  timeIsUp,
+  wakeJob,
+} from './job-life.ts';
 import { takenTupleBytes } from './steps.ts';
 import { templateOf } from './wait-table.ts';
 
@@ -26,9 +34,12 @@ export function receiveWaitMessage(
     case 'matches': {
       // Otherwise, the end of the wait is already on its way to the sender.
       if (!state.isWaiting(message.job)) return;
+      const row = state.tuples.rowOf(message.job.tuple);
       // Copy the tuples, because the memory of the entry is reused.
       const tuples = message.tuples.map((tuple) => tuple.slice());
-      wakeJob(state, state.tuples.rowOf(message.job.tuple), from, tuples);
+      // The entry that ends the wait can be late. A job whose lease is over would lose the matches.
+      if (state.tuples.rows.deadlineMs(row) <= state.timestampMs) timeIsUp(state, row);
+      else wakeJob(state, row, from, tuples);
       return;
     }
     case 'end':
