@@ -502,12 +502,11 @@ test.serial('`connect` waits for a server that starts, and says why it waits', a
 test.serial(
   '`connect` fails if no server listens, and prints a warning while it waits',
   async (t) => {
-    const fake = await startGrpcFake();
-    fake.stop();
+    // Another test could get a port that was only just closed.
+    const address = '127.0.0.1:1';
     const warned = once(process, 'warning');
-    const error = await t.throwsAsync(connect(fake.url, { connectTimeoutMs: 1_500 }));
+    const error = await t.throwsAsync(connect(`tuplet://${address}`, { connectTimeoutMs: 1_500 }));
     t.like(error, { reason: 'CONNECTION_LOST', definite: true });
-    const address = fake.url.replace('tuplet://', '');
     const why = `${address}: connect ECONNREFUSED ${address}; correct the URL, or start the server`;
     t.is(error?.message, `connect: no connection within 1500 ms to ${why}`);
     const [{ name, message }] = (await warned) as [Error];

@@ -186,7 +186,7 @@ test('a space behaves like its model for every command (E1 to E5)', (t) => {
   t.pass();
 });
 
-test('no entry of the newest level depends on how much its templates read', (t) => {
+test('no entry above the lowest level depends on how much its templates read', (t) => {
   const counted = Object.getOwnPropertyDescriptor(matching, 'bytes') ?? {};
   let bytes = 0;
   const get = (): number => {
@@ -195,7 +195,7 @@ test('no entry of the newest level depends on how much its templates read', (t) 
   };
   Object.defineProperty(matching, 'bytes', { configurable: true, get, set: () => undefined });
   const property = fc.property(choices(100), (history) =>
-    behavesLikeModel(history.filter((choice) => levelOf(choice) === levels.levelMax)),
+    behavesLikeModel(history.filter((choice) => levelOf(choice) > levels.levelMin)),
   );
   try {
     fc.assert(property, { numRuns: Math.ceil(numRuns / 10) });

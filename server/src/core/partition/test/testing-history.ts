@@ -274,7 +274,14 @@ function makeSettle(model: StateModel, choice: Choice): Command {
 
 function stepOf({ a, b, d }: Choice): Settlement {
   const result = a % 3 === 0 ? undefined : encodeValue(d);
-  return { kind: 'step', name: `s${b % 3}`, result, atMs: undefined };
+  return {
+    kind: 'step',
+    name: `s${b % 3}`,
+    result,
+    atMs: undefined,
+    isOpen: undefined,
+    tuples: [],
+  };
 }
 
 function makeDeliver(model: StateModel, choice: Choice): Command {
