@@ -157,7 +157,7 @@ test('onDead of a stopped job waits for its limit [5.28]', async (t) => {
 });
 
 test('the deadline ends the wait, and the step has not begun [5.28]', async (t) => {
-  const { space, occupy } = await start(t);
+  const { node, space, occupy, queued } = await start(t);
   await occupy();
   await using _worker = space.worker(
     ['job'],
@@ -168,7 +168,8 @@ test('the deadline ends the wait, and the step has not begun [5.28]', async (t) 
     },
   );
   await space.write(['job']);
-  t.deepEqual(await space.take(['ended', m.rest]), ['ended', 0, 0]);
+  await queued();
+  t.deepEqual(await advanceUntil(node, space.take(['ended', m.rest])), ['ended', 0, 0]);
 });
 
 test('the wait ends with the claim, or when the job is stopped [5.28]', async (t) => {
