@@ -41,7 +41,10 @@ test.serial(
       await Promise.all(writes);
       const all = { min: orders, waitMs: patienceMs };
       const taken = await space.takeMany(['done', m.int, m.string], all);
-      const left = await space.readMany([m.oneOf(...tags), m.int], { ...all, states: ['ready'] });
+      const answers = [m.oneOf(...tags), m.int] as const;
+      // The matches that no job has taken are on their way back.
+      while ((await space.count(answers, { states: ['claimed'] })) > 0) await pause(50);
+      const left = await space.readMany(answers);
       t.deepEqual(
         [...taken.map(([, id, tag]) => `${tag},${id}`), ...left.map(String)].sort(),
         ids.flatMap((id) => answersOf(id).map((tag) => `${tag},${id}`)).sort(),
