@@ -12,7 +12,7 @@
  * await node.close(); // also closes the client
  * ```
  */
-import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises';
+import { setTimeout as pause } from 'node:timers/promises';
 import { type Client, type ConnectOptions, connect, renewSessions } from '@tuplet/client';
 import { DeadlineHeap } from './base/deadline-heap.ts';
 import type { Cancel, Clock } from './base/environment.ts';
@@ -216,3 +216,7 @@ class HandClock implements Clock {
 
 /** 2026-01-01 UTC. */
 const wallMsAtStart = 1_767_225_600_000;
+
+function nextTurn(): Promise<void> {
+  return new Promise((resolve) => setImmediate(resolve));
+}
