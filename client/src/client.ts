@@ -16,8 +16,7 @@ import {
 import { checked } from './calls/request-body.ts';
 import { SpaceAddress } from './calls/space-address.ts';
 import type { SpaceHost } from './calls/space-calls.ts';
-import { SpacePermits } from './claims/permits.ts';
-import type { Permits } from './claims/step-limits.ts';
+import { SpaceCalls } from './calls/space-calls.ts';
 import type { Engine } from './engine/engine.ts';
 import type { EngineRandom } from './engine/environment.ts';
 import type { Operation } from './engine/operation.ts';
@@ -185,7 +184,8 @@ class GrpcTuplet implements Client, SpaceHost {
   readonly admin: Admin;
   readonly notifyHost: NotifyHost;
   readonly heartbeatThread: HeartbeatThread;
-  readonly permits: Permits;
+  readonly callsOf = (space: string): SpaceCalls =>
+    new SpaceCalls(this, this.#address(checkedName(space)), false);
   readonly onUnconfirmed: ConnectOptions['onUnconfirmed'];
   readonly exactValues: boolean;
   readonly unsent = new Set<() => void>();
@@ -215,11 +215,6 @@ class GrpcTuplet implements Client, SpaceHost {
       (path, request, call) => pool.first().unary(path, request, call),
       (path, request, address) => pool.first().openStream(path, request, { address }),
     );
-    // Permits are no work of the program, so they have no traces.
-    this.permits = new SpacePermits({
-      admin: this.admin,
-      space: (name) => new Space(this, this.#address(checkedName(name)), false),
-    });
     const client = this;
     this.notifyHost = {
       random,

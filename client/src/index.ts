@@ -79,6 +79,7 @@ export type {
   NamedNotifyOptions,
   NamedSubscription,
   ReaderDescription,
+  ReaderOptions,
 } from './events/named-readers.ts';
 export type {
   EventKind,

@@ -1,6 +1,5 @@
 /** The methods of a space: `write`, `read`, `take`, `claim`, `worker`, `notify` and all others. */
 import { encodeValue, type Float, manyMax, type Timestamp } from '@tuplet/proto';
-import type { BasicSpace } from './calls/basic-space.ts';
 import { type ReadAnswer, WriteManyCall } from './calls/call.ts';
 import { callerOf, failed, type Method, rejected, thrown } from './calls/caller.ts';
 import { type Copy, removeCopy, writeCopies } from './calls/copies.ts';
@@ -37,7 +36,6 @@ import { watchRaces } from './calls/race-warning.ts';
 import { BodyWriter } from './calls/request-body.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
-import { changeWhenFree } from './calls/wait-for-busy.ts';
 import { writeOnceAbsent } from './calls/write-if-absent.ts';
 import type { Claim } from './claims/claim.ts';
 import { ClaimCalls } from './claims/claim-calls.ts';
@@ -48,10 +46,12 @@ import { clientClosed } from './engine/reasons.ts';
 import type { WriteOutcome } from './error.ts';
 import { TupletError } from './error.ts';
 import {
+  createReader,
   listReaders,
   type NamedNotifyOptions,
   NamedSubscription,
   type ReaderDescription,
+  type ReaderOptions,
   removeReader,
 } from './events/named-readers.ts';
 import {
@@ -572,12 +572,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     };
     const read: ReadAnswer<Result> = (bytes, start, end) =>
       readReplaced(bytes, start, end, this.#calls.converter(template)) as Result;
-    const { replace } = methods;
-    const change = (left: CallOptions | undefined): Promise<Result> =>
-      this.#calls.plain('replace', replace, encode, read, left, replaceChecks);
-    const isVersioned = isVersion(target) || metaOf(target as readonly unknown[]) !== undefined;
-    if (isVersioned) return change(options);
-    return changeWhenFree(change, this.#calls, replace, target, options);
+    return this.#calls.plain('replace', methods.replace, encode, read, options, replaceChecks);
   }
 
   /**
@@ -601,10 +596,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       type Result = IncrementedTuple<From> | undefined;
       const read = (bytes: Uint8Array, start: number, end: number): Result =>
         readIncremented(bytes, start, end, converter) as Result;
-      const { increment } = methods;
-      const change = (left: CallOptions | undefined): Promise<Result> =>
-        this.#calls.send('increment', increment, body, read, left);
-      return changeWhenFree(change, this.#calls, increment, template, options);
+      return this.#calls.send('increment', methods.increment, body, read, options);
     } catch (error) {
       return rejected(error, methods.increment);
     }
@@ -740,23 +732,21 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     tuple: TupleFor<Tuple, Fields>,
     options?: ScheduleOptions,
   ): Promise<Timestamp | undefined> {
-    const { schedule: method } = methods;
-    return schedule(this as BasicSpace, name, when, tuple as WritableTuple, options).catch(
-      (error) => rejected(error, method),
-    );
+    return schedule(this.#calls, methods.schedule, name, when, tuple as WritableTuple, options);
   }
 
   /** Returns the schedules of the space, up to 1,000. */
   schedules(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
     const { schedules: method } = methods;
-    const found = schedules(this as BasicSpace, options) as Promise<Schedule<ReturnedFor<Tuple>>[]>;
+    const found = schedules(this.#calls, method, options) as Promise<
+      Schedule<ReturnedFor<Tuple>>[]
+    >;
     return found.catch((error) => rejected(error, method));
   }
 
   /** Removes a schedule. Resolves with false if there is none with this name. */
   unschedule(name: string, options?: CallOptions): Promise<boolean> {
-    const { unschedule: method } = methods;
-    return unschedule(this as BasicSpace, name, options).catch((error) => rejected(error, method));
+    return unschedule(this.#calls, methods.unschedule, name, options);
   }
 
   /**
@@ -805,8 +795,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     try {
       const prepared =
         template === undefined ? undefined : new PreparedTemplate(template as Template);
-      const { notifyHost } = this.#host;
-      return new NamedSubscription(notifyHost, this.name, prepared, options, callerOf(notify));
+      return new NamedSubscription(this.#calls, this.#claims, notify, prepared, options);
     } catch (error) {
       throw thrown(error, notify);
     }
@@ -852,19 +841,37 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     return removeCopy(this.#calls, methods.removeCopy, id, options);
   }
 
-  /** Returns the named readers of the space, and how far behind they are. Users get only their own. */
+  /**
+   * Creates a named reader, unless it exists. From then on, the servers write a job for each matching event:
+   *
+   * ```ts
+   * await space.createReader('billing', ['order', t.int], { kinds: ['completed'] });
+   * space.worker(['tuplet/event', 'billing', t.rest], ([, , kind, order]) => bill(order));
+   * ```
+   *
+   * Without a template, all tuples match. Rejects with READER_DIFFERS if the reader has another template or
+   * other kinds, and with READER_OVERFLOWED if it has lost events.
+   */
+  async createReader<const From extends TemplateFor<Tuple>>(
+    name: string,
+    template?: Fitting<Tuple, From>,
+    options?: ReaderOptions,
+  ): Promise<void> {
+    const prepare = () => template && new PreparedTemplate(template as Template);
+    await createReader(this.#calls, methods.createReader, name, prepare, options);
+  }
+
+  /** Returns the named readers of the space, and how far behind they are. */
   readers(options?: CallOptions): Promise<ReaderDescription[]> {
-    const found = listReaders(this.#host.notifyHost, this.name, options);
-    return found.catch((error) => rejected(error, methods.readers));
+    return listReaders(this.#calls, methods.readers, options);
   }
 
   /**
    * Removes a named reader and the events that it has not handled. Its loops reject with
-   * READER_NOT_FOUND. Resolves with false if the user has no reader with this name.
+   * READER_NOT_FOUND. Resolves with false if there is no reader with this name.
    */
   removeReader(name: string, options?: CallOptions): Promise<boolean> {
-    const found = removeReader(this.#host.notifyHost, this.name, name, options);
-    return found.catch((error) => rejected(error, methods.removeReader));
+    return removeReader(this.#calls, methods.removeReader, name, options);
   }
 
   #follow(

@@ -40,12 +40,13 @@ export {
 export {
   damagedText,
   equalStored,
-  isSchedule,
+  eventTag,
   MATCHES,
   matching,
   matchTuple,
   matchValue,
   missedBy,
+  reservedTagOf,
   scheduleTag,
 } from './match.ts';
 export { NumberMap } from './number-map.ts';
@@ -61,7 +62,7 @@ export {
   type RoutingRule,
   tagsOfRule,
 } from './slots.ts';
-export { contentStart, FieldOffsets, lengthAt, StoredTag, word } from './stored.ts';
+export { contentStart, ELEMENT_TAG, FieldOffsets, lengthAt, StoredTag, word } from './stored.ts';
 export {
   type CompiledMatcher,
   type CompiledPattern,

@@ -18,6 +18,8 @@ export const limits = {
   tupleBytesDefault: 1_048_576,
   /** Highest maximum tuple size that a space can set, in bytes (semantics 1.19). */
   tupleBytesMax: 3_145_728,
+  /** Size of the largest stored tuple, in bytes: an event with a tuple of `tupleBytesMax` (semantics 12.2). */
+  storedBytesMax: 3_153_920,
   /**
    * Bytes of a request, or of an answer such as that of `takeMany` (semantics 1.20). Below gRPC's
    * usual 4 MiB, to leave room for headers.

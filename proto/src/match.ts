@@ -53,12 +53,12 @@ export function missedBy(
   return missed;
 }
 
-/**
- * The tag of schedules (semantics 11.8). Only templates that name it match them, so that a take of any
- * tuple does not remove a schedule.
- */
+/** The tag of schedules (semantics 11). */
 export const scheduleTag = 'tuplet/schedule';
+/** The tag of the events of named readers (semantics 12). */
+export const eventTag = 'tuplet/event';
 const storedScheduleTag = encodeValue(scheduleTag);
+const storedEventTag = encodeValue(eventTag);
 
 /** Stands for each large field of a tuple whose file is damaged (semantics 4.31). */
 export const damagedText = 'tuplet/damaged';
@@ -76,15 +76,25 @@ function matchPattern(pattern: CompiledPattern, tuple: Uint8Array, offsets: Fiel
   }
   const kind = matchers[0]?.kind;
   if (kind === 'actual' || kind === 'any-of') return true;
-  return !isSchedule(tuple, offsets);
+  return reservedTagOf(tuple, offsets) === undefined;
 }
 
-/** Whether a canonical tuple whose fields are in `offsets` has the tag of schedules. */
-export function isSchedule(tuple: Uint8Array, offsets: FieldOffsets): boolean {
+/**
+ * The tag of a canonical tuple whose fields are in `offsets`, if it belongs to the servers. Only templates
+ * that name such a tag match it, so that a take of any tuple does not remove a schedule or an event.
+ */
+export function reservedTagOf(
+  tuple: Uint8Array,
+  offsets: FieldOffsets,
+): typeof scheduleTag | typeof eventTag | undefined {
+  if (hasTag(tuple, offsets, storedScheduleTag)) return scheduleTag;
+  return hasTag(tuple, offsets, storedEventTag) ? eventTag : undefined;
+}
+
+function hasTag(tuple: Uint8Array, offsets: FieldOffsets, tag: Uint8Array): boolean {
   const start = offsets.start(0);
   const end = offsets.end(0);
-  const { length } = storedScheduleTag;
-  return end - start === length && startsWithBytes(tuple, start, end, storedScheduleTag, 0, length);
+  return end - start === tag.length && startsWithBytes(tuple, start, end, tag, 0, tag.length);
 }
 
 /** True if a matcher matches the canonical stored value in `start` to `end`. */

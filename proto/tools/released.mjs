@@ -1,6 +1,7 @@
 /**
  * Compares the .proto files with the last release (released.json), because running clusters and
- * programs use those messages. A field of the API can go if its number is reserved. In the messages between
+ * programs use those messages. A field of the API can go with its message, or if its number is
+ * reserved. In the messages between
  * servers and in their logs, fields can only be added, with the level from which they exist.
  *
  * node tools/generate.mjs --release   writes released.json. Only for a new version.
@@ -51,7 +52,8 @@ export function problemsOf(root, levelMax) {
   const contents = contentsOf(root);
   const isRetired = (name, shape) =>
     !name.startsWith(internal) &&
-    root.lookup(name.slice(0, name.lastIndexOf('.')))?.isReservedId(Number.parseInt(shape, 10));
+    (root.lookup(name.slice(0, name.lastIndexOf('.')))?.isReservedId(Number.parseInt(shape, 10)) ??
+      true);
   const problems = Object.entries(released)
     .filter(([name, shape]) => contents.get(name)?.shape !== shape && !isRetired(name, shape))
     .map(

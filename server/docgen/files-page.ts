@@ -36,6 +36,8 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/node/router':
     "Sends each client's call to the partitions that it needs, and combines their answers.",
   'server/src/node/router/kinds': 'One state machine for each kind of call.',
+  'server/src/node/router/procedures':
+    'Calls that consist of several others: schedules and named readers.',
   'server/src/node/notify': 'Sends events to clients, and reads them from the best replica.',
   'server/src/node/peer-transport':
     'Brings the messages of replicas, calls and leaders to the right node.',
@@ -63,7 +65,6 @@ export const folders: Readonly<Record<string, string>> = {
     'The cluster map (spaces, nodes, places of replicas), and the plans made from it.',
   'server/src/node/placement': 'Adds, moves and removes replicas as the cluster map demands.',
   'server/src/edge/api/admin': 'Calls for administrators.',
-  'server/src/edge/api/readers': 'The calls of named readers.',
   'server/src/lifecycle':
     'Starts one server process: bootstraps or joins a cluster, connects its parts, and writes its log lines.',
   'server/src/node/schedules': 'Runs schedules.',

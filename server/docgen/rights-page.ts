@@ -17,13 +17,13 @@ const notes = `
 - \`Settle\` and \`SettleMany\` also need \`write\` if they write results.
 - Results go to the space of the claimed tuple.
 - \`Notify\` also needs \`read\` if it begins with all tuples. If it only lists tuples, it needs \`read\` alone.
-- A named reader belongs to the user that has created it. Other users cannot use, list or remove it.
+- The events of a named reader are tuples of its space, so users with \`read\` or \`take\` can get them.
 - Users with \`observe\` in any space see the nodes of the cluster. \`DescribeCluster\` tells how many tuples there are,
   and which calls wait, only for the spaces in which they have this right. The templates of these calls also need \`read\`.
 - An administrator can do everything, also with tuples.
 - Health checks need no credentials.
 
-Workers of the SDK need \`take\`, and \`write\` for their results. With \`deadlineMs\`, they also need \`read\`. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs).
+Workers of the SDK need \`take\`, and \`write\` for their results. Without \`read\`, they do not warn of [stranded jobs](../guides/change-a-job.md#find-and-repair-stranded-jobs).
 
 \`cancel\`, \`stop\` and \`redrive\` of the SDK need \`take\`.
 `;

@@ -49,6 +49,8 @@ export function jsonOf(value: Value): FieldJson {
   if (value instanceof Float) return { float: value.value };
   if (value instanceof Timestamp) return { timestamp: String(value.toNanoseconds()) };
   if (value instanceof Uint8Array) return { bytes: Buffer.from(value).toString('hex') };
+  if (value instanceof Map)
+    return { record: Object.fromEntries([...value].map(([key, each]) => [key, jsonOf(each)])) };
   assert(Array.isArray(value), 'the simulator uses few kinds of fields');
   return { list: value.map(jsonOf) };
 }

@@ -36,7 +36,7 @@ async def test_a_retry_skips_finished_steps(space):
 async def test_steps_share_a_limit(client, space, create_space):
     payments = {"tag": {"string_value": "payments"}, "at_once": 1}
     daily = {"tag": {"string_value": "daily"}, "max": 1, "period": {"seconds": 86_400}}
-    limits = client.space(create_space("limits", take_limits=[payments, daily]))
+    create_space("limits", take_limits=[payments, daily])
     running, counts = [], []
 
     def call(key):
@@ -66,15 +66,14 @@ async def test_steps_share_a_limit(client, space, create_space):
             for n in range(6):
                 await space.take(("paid",))
     # The first limit is not defined, and the second one is used up when the worker stops.
-    await limits.write(("daily",))
-    await limits.take(("daily",))
     async with space.worker(("hide", str), hide):
+        await space.write(("hide", "daily"))
+        await space.take(("paid",))
         await space.write(("hide", "missing"))
         await space.write(("hide", "daily"))
-        while not await limits.count(("daily",), states=["queued"]):
-            await asyncio.sleep(0.01)
+        await space.read(("hide", "daily"), states=["claimed"])
     assert await space.take(("hide", "daily"), wait=0)
-    assert counts == [1] * 6 and await space.count(("paid",)) == 0, counts
+    assert counts == [1] * 7 and await space.count(("paid",)) == 0, counts
 
 
 async def test_a_failed_step_is_repeated_before_others_begin(space):

@@ -1,26 +1,23 @@
-"""Lets steps wait for a limit that all workers share, as client/src/claims/step-limits.ts does."""
+"""Lets steps wait for a limit that all workers share (semantics 5.28)."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
 import logging
-import threading
 import time
 from typing import TYPE_CHECKING, Any
 
-from ._contract import TupletError, message
-from ._values import duration_of, plain, shown, template_of, tuple_of
+from ._contract import TupletError, number
+from ._values import shown
 
 if TYPE_CHECKING:
     from ._claim import Claim
-    from ._space import Space
 
 log = logging.getLogger("tuplet")
-# A permit expires after this time, unless it is claimed. A waiting step writes the next one earlier.
-_LEASE_SECONDS = 10
-_RENEWAL_SECONDS = 4
-# After a crash, the place of a permit is free within this time.
-_CLAIM_SECONDS = 15
+# Time between two reports of a running step.
+_REPORT_SECONDS = 1
 # A function that hangs keeps its permit this much longer than its job's claim lasts.
 _HANGING_SECONDS = 60
 _CHECK_SECONDS = 0.05
@@ -29,56 +26,46 @@ _GRACE_SECONDS = 1
 # Pause of a job whose step cannot use its limit.
 _POSTPONE_SECONDS = 5
 
+_numbers = itertools.count()
+
 
 class Permit:
     """The right of a step to make one call. It ends with its `with` block."""
 
     def __init__(self, claim: Claim) -> None:
         self._claim = claim
-        self._has_ended = threading.Event()
-        self._held: tuple[Space, Any] | None = None
+        self._number = next(_numbers) % 2**32
+        self._limit = ""
+        # Whether the servers may count the permit until it is released.
+        self._is_held = False
 
     def __enter__(self) -> Permit:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._has_ended.set()
-        if self._held:
-            space, stored = self._held
-            space._settle(stored, complete={})
+        if self._is_held:
+            self._is_held = False
+            # If the client is closed, the permit ends with the claim of its job.
+            with contextlib.suppress(TupletError):
+                self._claim._space._client._run(self._release())
 
     async def wait(self, limit: str) -> None:
         """Waits until the limit allows a call. Raises TupletError if the step must not run."""
-        claim, client = self._claim, self._claim._space._client
-        prefix, slash, tag = limit.rpartition("/")
-        space = client.space(f"{prefix}{slash}limits")
-        taking: asyncio.Future[Any] | None = None
-        writing = asyncio.ensure_future(_write(space, tag))
-        renewal = time.monotonic() + _RENEWAL_SECONDS
+        claim = self._claim
+        self._limit, self._is_held = limit, True
+        acquiring = asyncio.ensure_future(self._acquire())
         grace = time.monotonic() + _GRACE_SECONDS
         claim._waiting += 1
         try:
-            while taking is None or not taking.done():
-                await asyncio.wait([taking or writing], timeout=_CHECK_SECONDS)
+            while not acquiring.done():
+                await asyncio.wait([acquiring], timeout=_CHECK_SECONDS)
                 claim._check()
                 # Other steps must store their results before the job returns.
                 is_stopping = claim._is_stopping() and time.monotonic() > grace
                 if is_stopping and claim._open == claim._waiting:
                     claim._postponed = 0
                     raise TupletError("CANCELLED", "the worker has stopped while a step waited")
-                if not writing.done():
-                    continue
-                writing.result()
-                if taking is None:
-                    # One call waits all the time, so that the step keeps its turn.
-                    timeout = duration_of(_CLAIM_SECONDS)
-                    taking = asyncio.ensure_future(
-                        space._claim(template_of((tag,)), None, timeout=timeout)
-                    )
-                elif time.monotonic() > renewal:
-                    writing = asyncio.ensure_future(_write(space, tag))
-                    renewal = time.monotonic() + _RENEWAL_SECONDS
-            taking.result()
+            self._is_held = acquiring.result()
         except TupletError as error:
             # A failure would let all jobs die, although the mistake is not theirs.
             if claim._postponed is None and not (claim.lost or claim._has_ended):
@@ -88,40 +75,46 @@ class Permit:
             raise
         finally:
             claim._waiting -= 1
-            writing.cancel()
-            if taking and not taking.cancel() and not taking.exception():
-                self._held = (space, taking.result())
-                client._run(self._keep(*self._held))
+            acquiring.cancel()
+        if self._is_held:
+            claim._space._client._run(self._keep())
 
-    async def _keep(self, space: Space, stored: Any) -> None:
-        """Extends the claim of the permit. Runs in the client's thread."""
-        part, late = _CLAIM_SECONDS / 3, 0.0
+    async def _acquire(self) -> bool:
+        """Returns whether the permit is held until it is released."""
+        while not (answer := await self._send("acquire", wait=None)).is_granted:
+            pass
+        return bool(answer.is_held)
+
+    async def _keep(self) -> None:
+        """Reports that the step still runs. Runs in the client's thread."""
+        late = 0
         while late < _HANGING_SECONDS:
-            await asyncio.sleep(part)
-            if self._has_ended.is_set():
+            await asyncio.sleep(_REPORT_SECONDS)
+            if not self._is_held:
                 return
             if self._claim.lost or self._claim._has_ended:
-                late += part
+                late += _REPORT_SECONDS
+            with contextlib.suppress(TupletError):
+                await self._send("keep")
+
+    async def _release(self) -> None:
+        while True:
             try:
-                await space._end(stored, part, extend=duration_of(_CLAIM_SECONDS))
+                await self._send("release")
+                return
             except TupletError as error:
                 if not error.retryable:
                     return
+            await asyncio.sleep(_REPORT_SECONDS)
 
-
-async def _write(space: Space, tag: str) -> None:
-    """Writes a permit if the limit exists. Without one, the permit would be ready at once."""
-    request = message("tuplet.v1.DescribeSpaceRequest")(name=space.name)
-    response = message("tuplet.v1.DescribeSpaceResponse")
-    path = "/tuplet.v1.AdminService/DescribeSpace"
-    try:
-        found = await space._client._send(path, request, response)
-        verb, limits = "set", found.space.settings.quotas.take_limits
-    except TupletError as error:
-        if error.reason != "SPACE_NOT_FOUND":
-            raise
-        verb, limits = "create", []
-    if not any(plain(each.tag) == tag and not each.more_tags for each in limits):
-        fix = f"Run for example `tuplet space {verb} {space.name} --take-limit {tag}=5/1s`."
-        raise TupletError("REQUEST_INVALID", "the limit is not defined for this tag alone", fix)
-    await space._write(tuple=tuple_of((tag,)), lease=duration_of(_LEASE_SECONDS))
+    async def _send(self, action: str, wait: float | None = 0) -> Any:
+        prefix, slash, tag = self._limit.rpartition("/")
+        space = self._claim._space._client.space(f"{prefix}{slash}limits")
+        return await space._call(
+            "Permit",
+            wait=wait,
+            tag=tag,
+            claim={"tuple_id": self._claim.id, "revision": self._claim.token},
+            number=self._number,
+            action=number("PermitAction", action),
+        )

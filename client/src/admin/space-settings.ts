@@ -141,7 +141,7 @@ export interface SpaceQuotas {
    */
   readonly maxWriteRate?: number;
   /**
-   * Bytes of events that each partition keeps for the named readers of the space, from 64 KiB to 1 GiB.
+   * Bytes of events that each partition keeps for named readers while the space is full, 64 KiB to 1 GiB.
    * Beyond it, the reader that has the most fails with READER_OVERFLOWED. Default 0: 32 MiB.
    */
   readonly maxReaderBytes?: number;

@@ -112,6 +112,14 @@ export class BodyWriter {
     return this;
   }
 
+  /** Adds a boolean of a `oneof`, where false differs from undefined. */
+  flag(field: number, value: boolean | undefined): this {
+    if (value === undefined) return this;
+    this.#writer.uint32(field << 3);
+    this.#writer.uint32(Number(value));
+    return this;
+  }
+
   /** Adds bytes or an encoded message. */
   bytes(field: number, bytes: Uint8Array): this {
     this.#writer.uint32((field << 3) | 2);

@@ -2,7 +2,6 @@
 import { manyMax } from '@tuplet/proto';
 import { CountResponse } from '@tuplet/proto/contract';
 import { readSettled, Settler } from '../claims/settler.ts';
-import type { Permits } from '../claims/step-limits.ts';
 import { type CallKind, callKinds } from '../engine/calls.ts';
 import type { Engine } from '../engine/engine.ts';
 import type { Body, Operation } from '../engine/operation.ts';
@@ -61,8 +60,8 @@ export interface SpaceHost {
   readonly notifyHost: NotifyHost;
   /** Keeps claims while a handler blocks the event loop. */
   readonly heartbeatThread: HeartbeatThread;
-  /** For steps with a limit. */
-  readonly permits: Permits;
+  /** The calls of another space, for steps with a limit. */
+  readonly callsOf: (space: string) => SpaceCalls;
   readonly onUnconfirmed: UnconfirmedListener | undefined;
   /** See Settler. */
   readonly unsent: Set<() => void>;

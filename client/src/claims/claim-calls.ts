@@ -16,6 +16,7 @@ import type { SpaceCalls } from '../calls/space-calls.ts';
 import { callKinds } from '../engine/calls.ts';
 import { type Body, type Decoded, nothingHanded } from '../engine/operation.ts';
 import type { TupletError } from '../error.ts';
+import { asStored } from '../tuples/answers.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
 import { toStoredFields } from '../tuples/value.ts';
 import {
@@ -35,6 +36,8 @@ interface ClaimContext {
   readonly anchor?: Anchor;
   /** The worker that claims. */
   readonly worker?: ClaimWorker;
+  /** True to get the values as they are stored. */
+  readonly isExact?: boolean;
 }
 
 /** Claims the tuples of one space. */
@@ -53,7 +56,7 @@ export class ClaimCalls {
     template: unknown,
     options: ClaimOptions | undefined,
     max?: number,
-    { anchor, worker }: ClaimContext = {},
+    { anchor, worker, isExact }: ClaimContext = {},
   ): Promise<Result> {
     try {
       checkOptions(options, claimChecks);
@@ -85,7 +88,7 @@ export class ClaimCalls {
         settler,
         traces,
         heartbeatThread: host.heartbeatThread,
-        permits: host.permits,
+        callsOf: host.callsOf,
         worker,
         stallTimeoutMs,
         join: this.#join,
@@ -94,7 +97,8 @@ export class ClaimCalls {
         watch: this.#watch,
       };
       const pick = max === undefined ? one : 'many';
-      const call = new ClaimCall(input, this.#calls.converter(prepared), pick, parts);
+      const converter = isExact ? asStored : this.#calls.converter(prepared);
+      const call = new ClaimCall(input, converter, pick, parts);
       return this.#calls.start(call as Call<Result>, options?.signal);
     } catch (error) {
       return rejected(error, method);

@@ -24,6 +24,7 @@ import {
   writeManyChecks,
 } from '../calls/options.ts';
 import { BodyWriter, checked } from '../calls/request-body.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
 import { cannotWait, claimLost, inStep, jobStopped } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
 import { TupletError } from '../error.ts';
@@ -37,8 +38,9 @@ import type { AnyTuple, Found, TemplateFor, WritableTuple } from '../tuples/type
 import { toStoredFields } from '../tuples/value.ts';
 import { Failure, Postponement } from './failure.ts';
 import { encoded, JoinedTuples } from './joined-tuples.ts';
+import { Permit } from './permits.ts';
 import type { Settler } from './settler.ts';
-import { LimitedSteps, type Permits, type StepOptions, stepChecks } from './step-limits.ts';
+import { LimitedSteps, type StepOptions, stepChecks } from './step-limits.ts';
 import {
   type BegunStep,
   begunStepsOf,
@@ -147,7 +149,8 @@ export interface ClaimParts {
   readonly traces?: Traces;
   readonly heartbeatThread: HeartbeatThread;
   readonly watch: WatchClaim;
-  readonly permits: Permits;
+  /** The calls of the space that defines a limit. */
+  readonly callsOf: (space: string) => SpaceCalls;
   readonly worker: ClaimWorker | undefined;
   /** See ClaimOptions. */
   readonly stallTimeoutMs: number | undefined;
@@ -627,11 +630,10 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
   }
 
   get #limitedSteps(): LimitedSteps {
-    const { permits, stallTimeoutMs, worker } = this.#parts;
+    const { callsOf, worker } = this.#parts;
     this.#limited ??= new LimitedSteps({
       claim: this,
-      permits,
-      stallTimeoutMs,
+      permit: (limit, number) => new Permit(callsOf, limit, this, number),
       stopping: worker?.stopping,
       ending: () => this.signal,
       leftMs: () => this.#endMs - performance.now(),

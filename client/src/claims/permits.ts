@@ -1,96 +1,86 @@
-/**
- * Gets permits for the steps of a client that wait for a limit (semantics 5.28).
- *
- * The limit `payments` is a take limit of the space `limits`. A step writes the permit `['payments']`
- * there, claims any such tuple, and removes it when its function has ended. Permits have a lease, so a
- * step that stops waiting, or whose process dies, need not clean up. In the space of the jobs, they
- * would count towards its quotas, and templates without a tag would match them.
- */
-import { clearInterval, setInterval, setTimeout } from 'node:timers';
-import type { Admin } from '../admin/admin.ts';
-import { orAborted } from '../calls/space-address.ts';
+/** Asks the servers for the permits of steps that wait for a limit (semantics 5.28). */
+import { PermitAction, PermitResponse } from '@tuplet/proto/contract';
+import { PlainCall } from '../calls/call.ts';
+import { BodyWriter } from '../calls/request-body.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
+import { callKinds } from '../engine/calls.ts';
 import { isRetryable, TupletError } from '../error.ts';
-import type { Space } from '../space.ts';
-import type { Permit, Permits } from './step-limits.ts';
+import { pause } from '../grpc/pause.ts';
 
-/** A permit expires after this many ms, unless it is claimed. */
-const permitLeaseMs = 10_000;
-/** A waiting step writes another permit after this many ms, well before its last one expires. */
-const renewalMs = 4_000;
-/** How long the client remembers that a limit exists, in ms. */
-const definedMs = 1_000;
+const bodies = new BodyWriter();
+/** Time between two reports of a running step, and before a failed call is repeated, in ms. */
+export const reportMs = 1_000;
 
-interface PermitHost {
-  readonly admin: Admin;
-  space(name: string): Space;
-}
+/** The right of a step to make one call. */
+export class Permit {
+  readonly #calls: SpaceCalls;
+  readonly #space: string;
+  readonly #tag: string;
+  readonly #claim: { readonly id: number; readonly token: number };
+  readonly #number: number;
+  /** Whether the servers may count it until it is released. */
+  #isHeld = false;
 
-export class SpacePermits implements Permits {
-  readonly #client: PermitHost;
-  /** The lookups of the last `definedMs`, by limit. */
-  readonly #lookups = new Map<string, Promise<void>>();
-
-  constructor(client: PermitHost) {
-    this.#client = client;
+  /** `limit` is as in StepOptions. `number` must differ for each permit of the claim. */
+  constructor(
+    callsOf: (space: string) => SpaceCalls,
+    limit: string,
+    claim: { readonly id: number; readonly token: number },
+    number: number,
+  ) {
+    const at = limit.lastIndexOf('/') + 1;
+    this.#space = `${limit.slice(0, at)}limits`;
+    this.#tag = limit.slice(at);
+    this.#calls = callsOf(this.#space);
+    this.#claim = claim;
+    this.#number = number;
   }
 
-  async claim(limit: string, signal: AbortSignal, stallTimeoutMs?: number): Promise<Permit> {
-    const { name, tag } = placeOf(limit);
-    const space = this.#client.space(name);
-    const write = async (): Promise<void> => {
-      await this.#check(limit, signal);
-      await space.write([tag], { leaseMs: permitLeaseMs, signal });
-    };
-    await write();
-    // Wait in a single `claim` call, so that the step keeps its place in the queue.
-    const waiting = new AbortController();
-    const end = (): void => waiting.abort();
-    let failure: unknown;
-    const renewals = setInterval(() => {
-      write().catch((error: unknown) => {
-        if (isRetryable(error)) return;
-        failure = error;
-        end();
-      });
-    }, renewalMs);
+  /** Waits until the limit allows the call, or until the signal aborts. */
+  async acquire(signal: AbortSignal): Promise<void> {
+    this.#isHeld = true;
     try {
-      const stall = stallTimeoutMs === undefined ? {} : { stallTimeoutMs };
-      const options = { signal: AbortSignal.any([signal, waiting.signal]), maxFailures: 0 };
-      return await space.claim([tag], { ...options, ...stall });
+      const { isGranted, isHeld } = await this.#send(PermitAction.ACQUIRE, signal);
+      if (!isGranted) throw TupletError.cancelled(signal.reason);
+      this.#isHeld = isHeld;
     } catch (error) {
-      throw failure ?? error;
-    } finally {
-      clearInterval(renewals);
+      const { reason, field } = TupletError.from(error);
+      if (reason !== 'SPACE_NOT_FOUND' && field !== 'tag') throw error;
+      const command = `tuplet space ${field === 'tag' ? 'set' : 'create'} ${this.#space} --take-limit ${this.#tag}=5/1s`;
+      throw new Error(`it is not defined; run for example \`${command}\``);
     }
   }
 
-  /** Rejects unless the limit exists. Without one, each permit would be ready at once. */
-  #check(limit: string, signal: AbortSignal): Promise<void> {
-    let lookup = this.#lookups.get(limit);
-    if (lookup === undefined) {
-      lookup = this.#poll(limit);
-      this.#lookups.set(limit, lookup);
-      const forget = (): boolean => this.#lookups.delete(limit);
-      lookup.then(() => setTimeout(forget, definedMs).unref(), forget);
-    }
-    return orAborted(lookup, signal);
+  /** Reports that the step still runs. Never rejects. */
+  async keep(): Promise<void> {
+    if (this.#isHeld) await this.#send(PermitAction.KEEP).catch(() => undefined);
   }
 
-  async #poll(limit: string): Promise<void> {
-    const { name, tag } = placeOf(limit);
-    const space = await this.#client.admin.describeSpace(name).catch((error: unknown) => {
-      if (TupletError.from(error).reason !== 'SPACE_NOT_FOUND') throw error;
-    });
-    if (space?.takeLimits.some((each) => each.tag === tag)) return;
-    if (space?.takeLimits.some(({ tags }) => tags?.includes(tag)))
-      throw new Error('it has several tags; give it only one, and name that in all its steps');
-    throw new Error(
-      `it is not defined; run for example \`tuplet space ${space ? 'set' : 'create'} ${name} --take-limit ${tag}=5/1s\``,
+  /** Call it after each `acquire`, also after one that has failed. Never rejects. */
+  async release(): Promise<void> {
+    while (this.#isHeld) {
+      this.#isHeld = await this.#send(PermitAction.RELEASE).then(() => false, isRetryable);
+      if (this.#isHeld) await pause(reportMs);
+    }
+  }
+
+  #send(action: PermitAction, signal?: AbortSignal): Promise<PermitResponse> {
+    const waitMs = action === PermitAction.ACQUIRE ? Number.POSITIVE_INFINITY : 0;
+    const { id, token } = this.#claim;
+    const body = bodies
+      .begin()
+      .string(2, this.#tag)
+      .message(3, (claim) => claim.number(1, id).number(2, token))
+      .number(4, this.#number)
+      .number(5, action)
+      .body(waitMs > 0);
+    const input = this.#calls.input(
+      callKinds.permit,
+      Permit.prototype.acquire,
+      body,
+      undefined,
+      waitMs,
     );
+    return this.#calls.start(new PlainCall(input, PermitResponse.decodeRun), signal);
   }
-}
-
-function placeOf(limit: string): { readonly name: string; readonly tag: string } {
-  const at = limit.lastIndexOf('/') + 1;
-  return { name: `${limit.slice(0, at)}limits`, tag: limit.slice(at) };
 }

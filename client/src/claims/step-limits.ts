@@ -5,6 +5,7 @@ import { claimLost } from '../engine/reasons.ts';
 import { isRetryable, messageOf } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { Interruption, Postponement } from './failure.ts';
+import { type Permit, reportMs } from './permits.ts';
 
 /** Options of `Claim.step`. */
 export interface StepOptions {
@@ -27,22 +28,10 @@ export const stepChecks: Checks<StepOptions> = {
 const checkMs = 50;
 /** A step waits this many ms although its worker stops. So a job finishes if its limit has room. */
 const graceMs = 1_000;
-/** Pause before a failed call is repeated, in ms. */
-const retryMs = 1_000;
 /** Pause of a job whose step cannot use its limit, in ms. */
 const postponeMs = 5_000;
 /** A function that hangs keeps its permit this many ms longer than its job's claim lasts. */
 const hangingMsMax = 60_000;
-
-/** The right to run one step. It must be ended with `endPermit`. */
-export interface Permit {
-  complete(): Promise<void>;
-}
-
-export interface Permits {
-  /** Waits for a permit until the signal aborts. */
-  claim(limit: string, signal: AbortSignal, stallTimeoutMs?: number): Promise<Permit>;
-}
 
 /** What the limited steps of a claim need from it. */
 export interface LimitedClaim {
@@ -52,8 +41,8 @@ export interface LimitedClaim {
     extend(timeoutMs: number): Promise<unknown>;
     release(options: { readonly retryInMs: number }): Promise<void>;
   };
-  readonly permits: Permits;
-  readonly stallTimeoutMs: number | undefined;
+  /** Creates a permit for this claim. */
+  permit(limit: string, number: number): Permit;
   /** Aborts when the worker stops. Undefined for a claim without a worker. */
   readonly stopping: AbortSignal | undefined;
   /** Aborts when the job must end, for example at its deadline. */
@@ -67,6 +56,7 @@ export interface LimitedClaim {
 /** Runs the limited steps of one claim. */
 export class LimitedSteps {
   readonly #host: LimitedClaim;
+  #permits = 0;
   #waiting = 0;
   /** The release of the job, because its worker stops or a limit cannot be used. */
   #releasing: Promise<void> | undefined;
@@ -79,28 +69,32 @@ export class LimitedSteps {
 
   /** Waits for the limit, and then calls `body`. */
   async run(limit: string, body: () => unknown): Promise<unknown> {
-    const permit = await this.#permit(limit);
+    this.#permits += 1;
+    const permit = this.#host.permit(limit, this.#permits);
     const ended = new AbortController();
-    void this.#hold(permit, ended.signal);
     try {
+      await this.#acquire(permit, limit);
+      void this.#keep(permit, ended.signal);
       return await body();
     } finally {
       ended.abort();
+      void permit.release();
     }
   }
 
   /** Never rejects. */
-  async #hold(permit: Permit, ended: AbortSignal): Promise<void> {
+  async #keep(permit: Permit, ended: AbortSignal): Promise<void> {
     const { claim } = this.#host;
-    for (let lateMs = 0; !ended.aborted && lateMs < hangingMsMax; ) {
-      await pause(retryMs, ended);
-      if (claim.isLost || claim.isSettled) lateMs += retryMs;
+    for (let lateMs = 0; lateMs < hangingMsMax; ) {
+      await pause(reportMs, ended);
+      if (ended.aborted) return;
+      void permit.keep();
+      if (claim.isLost || claim.isSettled) lateMs += reportMs;
     }
-    await endPermit(permit);
   }
 
-  async #permit(limit: string): Promise<Permit> {
-    const { permits, stallTimeoutMs, stopping } = this.#host;
+  async #acquire(permit: Permit, limit: string): Promise<void> {
+    const { stopping } = this.#host;
     const waiting = new AbortController();
     const { signal } = waiting;
     const timeout = this.#pauseTimeout();
@@ -115,10 +109,9 @@ export class LimitedSteps {
     try {
       for (;;) {
         try {
-          const permit = await permits.claim(limit, signal, stallTimeoutMs);
+          await permit.acquire(signal);
           timeout.resume();
-          if (!signal.aborted && this.#end() === undefined) return permit;
-          void endPermit(permit);
+          if (!signal.aborted && this.#end() === undefined) return;
           check();
         } catch (error) {
           if (!isRetryable(error)) check();
@@ -127,7 +120,7 @@ export class LimitedSteps {
             const message = `cannot use the limit ${limit}: ${messageOf(error)}`;
             waiting.abort(new Postponement(message, postponeMs));
           }
-          await pause(retryMs, signal);
+          await pause(reportMs, signal);
         }
         if (!signal.aborted) continue;
         if (signal.reason instanceof Postponement && stopping !== undefined) {
@@ -184,19 +177,5 @@ export class LimitedSteps {
     };
     check();
     return { check, resume: () => extendAfter(checkMs) };
-  }
-}
-
-/**
- * Completes a permit, which would otherwise stay claimed until the client closes. Never rejects.
- */
-async function endPermit(permit: Permit): Promise<void> {
-  for (;;) {
-    try {
-      return await permit.complete();
-    } catch (error) {
-      if (!isRetryable(error)) return;
-    }
-    await pause(retryMs);
   }
 }

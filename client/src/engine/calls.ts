@@ -60,8 +60,14 @@ export const callKinds: { readonly [Name in OperationName]: CallKind } = {
   cancel: changing('cancel', 15),
   settleMany: changing('settle_many', 21),
   watchClaim: reading('watch_claim', 22, 3),
-  // It needs no session, because it can be repeated without harm.
+  // These need no session, because they can be repeated without harm.
   changeJobs: reading('change_jobs', 23, 7),
+  permit: reading('permit', 24, 6),
+  setSchedule: reading('set_schedule', 25, 0),
+  deleteSchedule: reading('delete_schedule', 26, 0),
+  createReader: reading('create_reader', 27, 0),
+  listReaders: reading('list_readers', 28, 0),
+  removeReader: reading('remove_reader', 29, 0),
 };
 
 export type OperationName =
@@ -81,7 +87,13 @@ export type OperationName =
   | 'cancel'
   | 'settleMany'
   | 'watchClaim'
-  | 'changeJobs';
+  | 'changeJobs'
+  | 'permit'
+  | 'setSchedule'
+  | 'deleteSchedule'
+  | 'createReader'
+  | 'listReaders'
+  | 'removeReader';
 
 /** The calls that the engine itself makes, with their field numbers in Call. */
 export const controlCalls = {

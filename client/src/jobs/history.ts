@@ -27,8 +27,8 @@ import {
   numbersOf,
   rejectOption,
 } from '../calls/options.ts';
+import { unary } from '../calls/unary.ts';
 import { TupletError } from '../error.ts';
-import { unary } from '../events/named-readers.ts';
 import type { NotifyHost } from '../events/notify.ts';
 import { asStored, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';

@@ -1,28 +1,27 @@
-/**
- * Creates, changes, lists and removes schedules (semantics §11). The servers run them: see
- * server/src/node/schedules/schedules.ts for the form of the tuples. Each change writes a new version, which
- * replaces the old one when a server has started it.
- */
-import { durationMsMax, manyMax, type Timestamp, scheduleTag as tag } from '@tuplet/proto';
-import type { BasicSpace } from '../calls/basic-space.ts';
+/** Sets, lists and removes schedules (semantics §11). The servers run them. */
+import { manyMax, scheduleTag, type Timestamp } from '@tuplet/proto';
+import { DeleteScheduleResponse, SetScheduleResponse } from '@tuplet/proto/contract';
+import type { ReadAnswer } from '../calls/call.ts';
+import type { Method } from '../calls/caller.ts';
 import {
   type CallOptions,
   type Checks,
   callChecks,
+  checkedDuration,
   checkFlag,
   checkOptions,
   checkTuples,
   rejectOption,
-  stateNumbers,
-  type TupleState,
 } from '../calls/options.ts';
-import { timeLeft } from '../calls/time-left.ts';
-import { TupletError } from '../error.ts';
-import { pause } from '../grpc/pause.ts';
-import { metaOf } from '../tuples/answers.ts';
+import { BodyWriter } from '../calls/request-body.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
+import type { Body } from '../engine/operation.ts';
+import { timestampOf } from '../tuples/answers.ts';
 import { t } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
-import type { Value } from '../tuples/value.ts';
+import { toStoredFields, type Value } from '../tuples/value.ts';
+
+const bodies = new BodyWriter();
 
 /** When a schedule runs: a cron expression, or an interval in ms. */
 export type When = string | { readonly every: number };
@@ -61,16 +60,64 @@ const scheduleChecks: Checks<ScheduleOptions> = {
   paused: checkFlag,
   ifSame: checkFlag,
 };
-const states = Object.keys(stateNumbers) as TupleState[];
-const live = states.filter((state) => state !== 'dead');
-/**
- * How long to wait until a server has started a schedule, in ms. It usually takes milliseconds, but more
- * than ten seconds if that server fails.
- */
-const startMsMax = 20_000;
-/** Pause before another try if a server runs the schedule at this moment, in ms. */
-const busyMs = 50;
 
+/** See `Space.schedule`. */
+export function schedule(
+  calls: SpaceCalls,
+  method: Method,
+  name: string,
+  when: When,
+  tuple: WritableTuple,
+  options: ScheduleOptions | undefined,
+): Promise<Timestamp | undefined> {
+  const encode = (): Body => {
+    const every = typeof when === 'object' ? when?.every : undefined;
+    if (typeof when !== 'string' && typeof every !== 'number')
+      rejectOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
+    checkedDuration('every', every);
+    checkTuples('tuple', [tuple]);
+    const fields = toStoredFields(tuple);
+    const { timeZone = '', paused, ifSame } = options ?? {};
+    const writer = named(name);
+    if (typeof when === 'string') writer.string(3, when);
+    else writer.duration(4, Math.round(when.every));
+    return writer
+      .string(5, timeZone)
+      .tuple(6, fields)
+      .flag(7, paused)
+      .number(8, ifSame)
+      .body(false);
+  };
+  const read: ReadAnswer<Timestamp | undefined> = (...answer) =>
+    timestampOf(SetScheduleResponse.decodeRun(...answer).next);
+  return calls.plain('setSchedule', method, encode, read, options, scheduleChecks);
+}
+
+/** See `Space.unschedule`. */
+export function unschedule(
+  calls: SpaceCalls,
+  method: Method,
+  name: string,
+  options: CallOptions | undefined,
+): Promise<boolean> {
+  const read: ReadAnswer<boolean> = (...answer) =>
+    DeleteScheduleResponse.decodeRun(...answer).found;
+  return calls.plain(
+    'deleteSchedule',
+    method,
+    () => named(name).body(false),
+    read,
+    options,
+    callChecks,
+  );
+}
+
+function named(name: string): BodyWriter {
+  if (typeof name !== 'string') rejectOption('name', name, 'a string such as "sales"');
+  return bodies.begin().string(2, name);
+}
+
+/** The tuple of a schedule. While it is changed, a schedule has several versions. */
 type Row = [
   tag: string,
   name: string,
@@ -81,107 +128,28 @@ type Row = [
   next: unknown,
 ];
 
-/** See `Space.schedule`. */
-export async function schedule(
-  space: BasicSpace,
-  name: string,
-  when: When,
-  tuple: WritableTuple,
-  options: ScheduleOptions = {},
-): Promise<Timestamp | undefined> {
-  checkOptions(options, scheduleChecks);
-  if (typeof name !== 'string') rejectOption('name', name, 'a string such as "sales"');
-  const interval = typeof when === 'object' ? when?.every : undefined;
-  if (typeof when !== 'string' && typeof interval !== 'number')
-    rejectOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
-  checkTuples('tuple', [tuple]);
-  const { timeZone = 'UTC', paused, ifSame, ...calls } = options;
-  const left = timeLeft(calls);
-  const form = [interval ?? when, timeZone, tuple] as const;
-  for (;;) {
-    const versions = (await space.readMany([tag, name, t.int, t.rest], {
-      ...left(),
-      states,
-    })) as Row[];
-    const version = Math.max(0, ...versions.map(([, , each]) => each));
-    const known = versions.find(([, , each]) => each === version);
-    if (ifSame === true) {
-      // An invalid version is dead, and has not replaced the one before.
-      const valid = versions.filter((each) => metaOf(each)?.state !== 'dead');
-      const newest = Math.max(0, ...valid.map(([, , each]) => each));
-      const expected = [tag, name, newest, ...form, t.any] as const;
-      if ((await space.count(expected, { ...left(), states: live })) === 0) throw changed(name);
-    }
-    const isPaused = paused ?? known?.[6] === false;
-    const same = [tag, name, version, ...form, isPaused ? false : t.not(false)] as const;
-    const isKnown = (await space.count(same, { ...left(), states: live })) > 0;
-    const next = isKnown ? version : version + 1;
-    if (!isKnown) {
-      const absent = [tag, name, t.atLeast(next), t.rest] as const;
-      const delayMs = isPaused ? durationMsMax : 0;
-      const row = [tag, name, next, ...form, isPaused ? false : null] as const;
-      // Another client has changed the schedule at the same time.
-      if ((await space.writeIfAbsent(row, absent, { ...left(), delayMs })) === undefined) continue;
-    }
-    const started = isPaused ? undefined : await start(space, name, next, left(false));
-    // Without this, the old versions would disappear at their next run.
-    await Promise.all(
-      versions.filter((each) => each[2] < next).map((old) => space.cancel(old, left(false))),
-    );
-    return started;
-  }
-}
-
-function changed(name: string): TupletError {
-  return new TupletError({
-    reason: 'REVISION_CHANGED',
-    code: 'ABORTED',
-    definite: true,
-    retryable: false,
-    message: `another client has changed or removed the schedule ${name}; read it again`,
-  });
-}
-
-/** Waits until a server has computed the next run. */
-async function start(
-  space: BasicSpace,
-  name: string,
-  version: number,
-  calls: CallOptions,
-): Promise<Timestamp> {
-  const template = [tag, name, version, t.rest] as const;
-  const waiting = { ...calls, waitMs: startMsMax, states: ['delayed', 'dead'] } as const;
-  const row = (await space.read(template, waiting)) as Row | undefined;
-  if (row === undefined)
-    throw new TupletError({
-      reason: 'DEADLINE',
-      code: 'DEADLINE_EXCEEDED',
-      definite: false,
-      retryable: true,
-      message: 'no server has started the schedule yet; see `tuplet cluster status`',
-    });
-  const { state, job } = metaOf(row) ?? {};
-  if (state !== 'dead') return row[6] as Timestamp;
-  await space.cancel(row, calls);
-  throw new TupletError({
-    reason: 'REQUEST_INVALID',
-    code: 'INVALID_ARGUMENT',
-    definite: true,
-    retryable: false,
-    message: job?.reasons.at(-1) ?? 'invalid schedule',
-    field: 'when',
-  });
-}
-
 /** See `Space.schedules`. */
-export async function schedules(space: BasicSpace, options?: CallOptions): Promise<Schedule[]> {
+export async function schedules(
+  calls: SpaceCalls,
+  method: Method,
+  options?: CallOptions,
+): Promise<Schedule[]> {
   checkOptions(options, callChecks);
-  const template = [tag, t.string, t.int, t.any, t.string, t.list(t.rest), t.not(null)] as const;
-  const rows = (await space.readMany(template, {
+  const template = [
+    scheduleTag,
+    t.string,
+    t.int,
+    t.any,
+    t.string,
+    t.list(t.rest),
+    t.not(null),
+  ] as const;
+  const states = ['ready', 'handed', 'claimed', 'delayed', 'queued'] as const;
+  const rows = await calls.find<Row[]>('readMany', method, template, {
     ...options,
-    states: live,
+    states,
     max: manyMax,
-  })) as Row[];
+  });
   const newest = new Map<string, Row>();
   for (const row of rows) {
     const [, name, version] = row;
@@ -194,24 +162,4 @@ export async function schedules(space: BasicSpace, options?: CallOptions): Promi
     tuple,
     next: next === false ? undefined : (next as Timestamp),
   }));
-}
-
-/** See `Space.unschedule`. */
-export async function unschedule(
-  space: BasicSpace,
-  name: string,
-  options?: CallOptions,
-): Promise<boolean> {
-  checkOptions(options, callChecks);
-  const left = timeLeft(options);
-  for (let isFound = false; ; isFound = true) {
-    const versions = await space.readMany([tag, name, t.int, t.rest], {
-      ...left(!isFound),
-      states,
-    });
-    if (versions.length === 0) return isFound;
-    // The newest one last, because an older one would run again without it.
-    for (const row of (versions as Row[]).toSorted((a, b) => a[2] - b[2]))
-      if (!(await space.cancel(row, left(!isFound)))) await pause(busyMs, options?.signal);
-  }
 }

@@ -331,6 +331,7 @@ const ofSpace = (space: Space): Calls<Space> => ({
   schedules: (wrong) => space.schedules(wrong),
   unschedule: (wrong) => space.unschedule('a', wrong),
   notify: (wrong) => space.notify(['a'], wrong),
+  createReader: (wrong) => space.createReader('a', ['a'], wrong),
   readers: (wrong) => space.readers(wrong),
   history: (wrong) => space.history(['a'], wrong),
   removeReader: (wrong) => space.removeReader('a', wrong),

@@ -133,7 +133,7 @@ export interface Found {
   readonly ids: readonly number[];
 }
 
-const bounds = { tupleBytesMax: limits.tupleBytesMax };
+const bounds = { tupleBytesMax: limits.storedBytesMax };
 const stateNames = Object.keys(stateNumbers) as TupleState[];
 const cancelledOutcome = 3;
 

@@ -74,6 +74,12 @@ export const shopMutants: readonly Mutant[] = [
     'if (true)',
   ),
   one(
+    'a new leader forgets the permits of the last one',
+    `${leader}/permits.js`,
+    'const opensMs = this.#ledSinceMs + unknownMs;',
+    'const opensMs = 0;',
+  ),
+  one(
     'a named reader finishes one event too many',
     `${partition}/events/named-readers.js`,
     'advance(kept, reader, change.through)',

@@ -27,21 +27,6 @@ export interface Claimed {
   readonly tuple: StoredTuple;
 }
 
-/** One named reader in one partition, from its creation on. */
-export interface ReaderLife {
-  readonly partition: PartitionId;
-  readonly name: string;
-  readonly id: number;
-  readonly kinds: readonly SpaceEvent['kind'][];
-  readonly createdAt: number;
-  readonly batches: (readonly { readonly number: number; readonly event: SpaceEvent }[])[];
-  /** The highest number that a client has tried to finish, and the highest that was confirmed. */
-  finishAsked: number;
-  finished: number;
-  /** Whether a client has tried to remove it. */
-  isRemoved: boolean;
-}
-
 export class Books {
   readonly events: Map<PartitionId, ShopEvent[]> = new Map();
   /** By the unique text of the tuple, whatever the outcome was. */
@@ -53,7 +38,6 @@ export class Books {
   readonly stops: Map<TupleId, number> = new Map();
   /** By the unique text of a result: the claim that has tried to write it. */
   readonly results: Map<string, StoredTuple> = new Map();
-  readonly readers: ReaderLife[] = [];
   /** The ends of jobs whose removal from the history was confirmed. See `endText`. */
   readonly removed: Set<string> = new Set();
   #now = 0;

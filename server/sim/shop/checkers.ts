@@ -1,6 +1,5 @@
 /** The rules for the shop. They also count the paths that a run has reached. DESIGN.md lists them. */
 import { partitionOf, type SpaceId, type TupleId } from '../../src/base/ids.ts';
-import { decodeEvent } from '../../src/core/partition/events/event-codec.ts';
 import type { SpaceEvent } from '../../src/core/partition/events/event-log.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Row } from '../../src/core/partition/tuples/rows.ts';
@@ -8,13 +7,12 @@ import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';
 import { endText, finishedJobsIn } from '../tap.ts';
-import { type Books, type Claimed, fieldsOf, type ReaderLife, type ShopEvent } from './books.ts';
+import { type Books, type Claimed, fieldsOf, type ShopEvent } from './books.ts';
 import {
   atOnceMax,
   failuresMax,
   finalReason,
   messageRate,
-  permitTag,
   resultTag,
   type ShopOptions,
   stopReason,
@@ -49,8 +47,6 @@ export function checkShop(shop: ShopAtRest): void {
     checkDebouncing(shop, state, events);
     checkLimits(shop, events);
     countStops(shop, events);
-    for (const life of shop.books.readers)
-      if (life.partition === state.partition) checkReader(shop, life, state, events);
   }
 }
 
@@ -243,13 +239,12 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
   const groups = new Map<string, { readonly held: Set<TupleId>; readonly takes: number[] }>();
   for (const { kind, tag, key, tuple, timestampMs } of events) {
     const isMessage = tag === 'mail' || tag === 'text';
-    if (!isMessage && tag !== permitTag && (!options.limitsAll || tag === 'task')) continue;
+    if (!isMessage && (!options.limitsAll || tag === 'task')) continue;
     const name = `${isMessage ? 'mail and text' : tag} ${key}`;
     const group = groups.get(name) ?? { held: new Set(), takes: [] };
     groups.set(name, group);
     if (kind === 'written' && tuple.state === 'queued') {
       if (isMessage) record.count('a job waited for a limit that tags share');
-      if (tag === permitTag) record.count('a step waited for its limit');
     }
     if (kind !== 'claimed') {
       group.held.delete(tuple.id);
@@ -295,44 +290,6 @@ function checkFairness({ books, record }: ShopAtRest, { askedAt, tuple }: Claime
   if (passed === undefined) return;
   const text = `customer ${key} got order ${tuple.id}, although customer ${passed.key} had fewer`;
   record.say('fair sharing', `${text} and order ${passed.tuple.id} was ready`);
-}
-
-/** Semantics 12.1, 12.2, 12.4 and 12.6. */
-function checkReader(
-  { record, options, space }: ShopAtRest,
-  life: ReaderLife,
-  state: PartitionState,
-  events: readonly ShopEvent[],
-): void {
-  const say = (text: string): void => record.say('readers', `reader ${life.name} ${text}`);
-  const reader = state.readers.get(space, life.name);
-  if (reader === undefined && !life.isRemoved) say('is gone');
-  if (reader?.overflowed === true) record.count('a named reader overflowed');
-  if (reader?.overflowed === true && !options.isTight) say('has overflowed below its limit');
-  const kept = Array.from({ length: reader?.count ?? 0 }, (_, at) => reader?.at(at) ?? []).flat();
-  if ((kept[0]?.number ?? Number.POSITIVE_INFINITY) <= life.finished) say('has finished events');
-  const fetched = life.batches.flat();
-  if (fetched.length > 0) record.count('a named reader got events');
-  const done = new Map(fetched.map(({ number, event }) => [number, event]));
-  if (done.size < fetched.length) record.count('a named reader got events again');
-  const isWhole = reader !== undefined && !reader.overflowed;
-  // What it has finished and what it still has must be all events, from one before its creation on.
-  const got = [
-    ...[...done]
-      .filter(([number]) => number <= life.finishAsked && number < (kept[0]?.number ?? Infinity))
-      .map(([, event]) => event),
-    ...kept.map((each) => decodeEvent(each.record)),
-  ].map(textOf);
-  const wanted = events.filter(({ kind }) => life.kinds.includes(kind));
-  const early = wanted.filter(({ seenAt }) => seenAt < life.createdAt).map(textOf);
-  const from = early.includes(got[0] ?? '') ? early.indexOf(got[0] ?? '') : early.length;
-  const expected = wanted.slice(from, isWhole ? undefined : from + got.length).map(textOf);
-  const at = [...expected, ''].findIndex((text, index) => text !== (got[index] ?? ''));
-  if (at >= 0) say(`has the event "${got[at]}" in the place of "${expected[at]}"`);
-}
-
-function textOf({ place, kind, tuple }: SpaceEvent): string {
-  return `${place.revision}.${place.position} ${kind} ${tuple.id} ${fieldsOf(tuple).unique}`;
 }
 
 /** Such an event shows the state that the tuple had. */

@@ -9,8 +9,12 @@ export const shopName = 'shop';
  * mails and texts share a take limit for each key, and tasks are ordered by key.
  */
 export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
-/** As the SDK does for the limit of a step: a worker writes such a tuple, claims one and removes it. */
-export const permitTag = 'permit';
+/** The limits of steps. Only the permits of the last one are logged. */
+export const stepLimits = [
+  { tag: 'printer', atOnce: 1, max: 0, perMs: 0 },
+  { tag: 'payments', atOnce: 0, max: 1, perMs: 3_000 },
+  { tag: 'daily', atOnce: 0, max: 2, perMs: 86_400_000 },
+] as const;
 /** The result of a job. No worker takes it. */
 export const resultTag = 'result';
 /** The reason of each stop that a client asks for. */
@@ -61,7 +65,7 @@ export function quotasOf(
     writeRateMax: 0,
     takeLimits: [
       { tag: 'mail', moreTags: ['text'], fields: [1], ...atOnce(), ...messageRate },
-      { tag: permitTag, fields: [], ...atOnce() },
+      ...stepLimits.map((limit) => ({ ...limit, fields: [] })),
       ...further.map((tag) => ({ tag, fields: [1], ...atOnce() })),
     ],
     fair: [{ tag: 'order', by: 1 }],
@@ -92,12 +96,10 @@ export const shopPaths = [
   'a write left a started job alone',
   'a replaced job was removed when it returned',
   'a job waited for a limit that tags share',
-  'a step waited for its limit',
+  'steps reached their limit',
   'the limits of a space changed',
   'a fair rule passed over an older job',
   'a named reader got events',
-  'a named reader got events again',
-  'a named reader overflowed',
   'a named reader was removed',
   'a job was in a file',
   'a history had a stopped job',

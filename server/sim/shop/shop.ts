@@ -2,14 +2,11 @@
  * Clients that mix stops, debouncing, shared limits, limits of steps, fair sharing, traces, copies and named
  * readers in one space, remove finished jobs and set clocks. They call the routers of random gateways, beside the other clients of a run.
  */
-import { encodeTemplate, encodeTuple, type Value } from '@tuplet/proto';
-import { type PartitionId, partitionOf, type TupleId } from '../../src/base/ids.ts';
-import { decodeEvent, loggedEventKinds } from '../../src/core/partition/events/event-codec.ts';
-import type { LoggedEventKind } from '../../src/core/partition/events/event-log.ts';
+import { encodeTemplate, encodeTuple, eventTag, type Value } from '@tuplet/proto';
+import { partitionOf, type TupleId } from '../../src/base/ids.ts';
 import { withoutMatches } from '../../src/core/partition/job-history/block-search.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
 import type { Answer, Request, SettleItem } from '../../src/node/router/request.ts';
-import type { ReaderOperation } from '../../src/schema/gen/coordination.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import { Prng } from '../../test/prng.ts';
@@ -17,19 +14,21 @@ import type { SimGateway } from '../gateway.ts';
 import type { RunRecord, Seen } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { endText, type Tap } from '../tap.ts';
-import { Books, fieldsOf, type ReaderLife } from './books.ts';
+import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
+import { Permits } from './permits.ts';
+import { Readers } from './readers.ts';
 import {
   finalReason,
   jobTags,
   keysCount,
-  permitTag,
   quotasOf,
   resultTag,
   type ShopOptions,
   shopName,
   shopOptionsOf,
   shopSettingsOf,
+  stepLimits,
   stopReason,
 } from './settings.ts';
 
@@ -38,10 +37,6 @@ const answerMs = 3_000;
 /** Longer than any run, so only a stop ends such a delay. In ms. */
 const longDelayMs = 10 * 3_600_000;
 const space = { name: shopName };
-/** Named readers cannot get `changed`. */
-const allKinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter(
-  (kind) => kind !== 'changed',
-);
 
 /** What the shop needs from its world. */
 export interface ShopPlace {
@@ -59,6 +54,8 @@ export class Shop {
   readonly #random: Prng;
   readonly #options: ShopOptions;
   readonly #books = new Books();
+  readonly #permits: Permits;
+  readonly #readers: Readers;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
   #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
@@ -69,9 +66,19 @@ export class Shop {
     this.#place = place;
     this.#random = new Prng(place.seed, 'shop');
     this.#options = shopOptionsOf(this.#random);
+    const call = this.#call.bind(this);
+    this.#permits = new Permits(call, () => place.scheduler.nowMs);
+    this.#readers = new Readers(this.#books, this.#random, call);
     place.tap.follow(shopName, (partition, event) => {
-      this.#books.committed(partition, event);
       const { kind, tuple, timestampMs: endedAtMs } = event;
+      if (kind !== 'changed' && fieldsOf(tuple).tag === eventTag) {
+        this.#readers.committed(event);
+        // Histories leave out the events of named readers.
+        if (kind === 'cancelled')
+          place.tap.removable.add(endText({ tuple, outcome: kind, endedAtMs }));
+        return;
+      }
+      this.#books.committed(partition, event);
       // The original has ended, so the history of this space does not have that end.
       if (kind === 'dead' && this.#books.originalOf(tuple)?.isDead === true)
         place.tap.removable.add(endText({ tuple, outcome: kind, endedAtMs }));
@@ -95,7 +102,10 @@ export class Shop {
     if (seen === undefined || id === undefined) return;
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
     const [books, options] = [this.#books, this.#options];
-    checkShop({ books, options, record, states, space: id, hasAllEvents: !tap.isBlind });
+    const shop = { books, options, record, states, space: id, hasAllEvents: !tap.isBlind };
+    checkShop(shop);
+    this.#permits.check(shop);
+    this.#readers.check(shop);
   }
 
   async #run(): Promise<void> {
@@ -103,13 +113,6 @@ export class Shop {
     const repeat = async (pauseMsMax: number, step: () => unknown): Promise<void> => {
       for (await this.#pause(pauseMsMax); this.#isOpen; await this.#pause(pauseMsMax)) await step();
     };
-    const reader = (name: string): Promise<void> => {
-      let life: ReaderLife | undefined;
-      return repeat(300, async () => {
-        life = await (life === undefined ? this.#createReader(name) : this.#read(life));
-      });
-    };
-    let asleep: ReaderLife | undefined;
     await Promise.all([
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
@@ -118,11 +121,7 @@ export class Shop {
       repeat(400, () => this.#copy()),
       repeat(1_500, () => this.#removeFinished()),
       this.#options.setsClocks && repeat(2_000, () => this.#setClock()),
-      ...['billing', 'audit'].map(reader),
-      // It reads nothing, so it can overflow.
-      repeat(300, async () => {
-        if (asleep === undefined) asleep = await this.#createReader('asleep');
-      }),
+      repeat(300, () => this.#readers.step()),
     ]);
   }
 
@@ -328,12 +327,8 @@ export class Shop {
 
   /** Semantics 5.28. */
   async #limitedStep(job: StoredTuple): Promise<void> {
-    const tuple = { ...this.#newTuple(permitTag, 0), leaseMs: 2_000 };
-    await this.#call({ kind: 'write', space, operation: undefined, tuple });
-    const permit = await this.#claim(permitTag, 500, false);
-    if (permit === undefined) return;
-    await this.#pause(300);
-    await this.#settle(permit, { kind: 'complete', results: [] });
+    const limit = this.#random.pick(stepLimits);
+    if (!(await this.#permits.run(job, limit, () => this.#pause(300)))) return;
     await this.#settle(job, { kind: 'step', name: 'charge', result: undefined });
   }
 
@@ -369,62 +364,6 @@ export class Shop {
     if (outcome.kind === 'complete' && this.#books.stops.has(tuple))
       record.count('a stop rejected a completion');
     else record.say('stops', `job ${tuple} could not ${outcome.kind} because of a stop`);
-  }
-
-  /** Creates a reader in a partition that has jobs. */
-  async #createReader(prefix: string): Promise<ReaderLife | undefined> {
-    const job = this.#recent.at(-1);
-    if (job === undefined) return undefined;
-    this.#uniques += 1;
-    const [partition, name] = [partitionOf(job), `${prefix}-${this.#uniques}`];
-    const kinds = this.#random.pick([allKinds, ['written', 'cancelled', 'dead'] as const]);
-    const bits = kinds.reduce((sum, kind) => sum | (1 << loggedEventKinds[kind]), 0);
-    const options = { name, id: 0, owner: undefined, template: undefined, kinds: bits };
-    const answer = await this.#ask(partition, { kind: 'create', options, slots: undefined });
-    const id = answer?.readers[0]?.options.id;
-    if (id === undefined) return undefined;
-    const nothing = { batches: [], finishAsked: 0, finished: 0, isRemoved: false };
-    const life = { partition, name, id, kinds, createdAt: this.#books.now(), ...nothing };
-    this.#books.readers.push(life);
-    return life;
-  }
-
-  /** Fetches a batch, and usually finishes a part of it. Returns undefined if the reader has ended. */
-  async #read(life: ReaderLife): Promise<ReaderLife | undefined> {
-    const [random, { record }] = [this.#random, this.#place];
-    const { partition, name, id } = life;
-    const named = { name, id, consumer: 'only' };
-    const max = random.between(1, 12);
-    const answer = await this.#ask(partition, { kind: 'fetch', ...named, max });
-    if (answer === undefined) return life;
-    if (answer.readers[0]?.overflowed === true) return undefined;
-    const batch = answer.events.map(({ number, record }) => ({
-      number,
-      event: decodeEvent(record),
-    }));
-    if (batch.length > 0) life.batches.push(batch);
-    if (batch.length > 0 && random.chance(4, 5)) {
-      const through = random.pick([...batch.slice(-1), random.pick(batch)]).number;
-      life.finishAsked = Math.max(life.finishAsked, through);
-      const done = await this.#ask(partition, {
-        kind: 'finish',
-        ...named,
-        through,
-        continues: true,
-      });
-      if (done !== undefined) life.finished = Math.max(life.finished, through);
-    }
-    if (!random.chance(1, 30)) return life;
-    life.isRemoved = true;
-    if (await this.#ask(partition, { kind: 'delete', name, id }))
-      record.count('a named reader was removed');
-    return undefined;
-  }
-
-  async #ask(partition: PartitionId, request: ReaderOperation) {
-    const routed = { space, partition, user: undefined, request, waitMs: 0 };
-    const answer = await this.#call({ kind: 'reader', ...routed });
-    return answer?.kind === 'readers' ? answer : undefined;
   }
 
   /** Resolves with undefined if there is no answer in time. */

@@ -96,7 +96,7 @@ interface EncodedTuple {
   readonly trace?: string | undefined;
 }
 
-const tupleLimits = { tupleBytesMax: sharedLimits.tupleBytesMax } as const;
+const tupleLimits = { tupleBytesMax: sharedLimits.storedBytesMax } as const;
 
 /** Checks that a tuple is in canonical form. Later code does not check it again. */
 export function checkBytes({ bytes }: Pick<EncodedTuple, 'bytes'>): void {

@@ -1,22 +1,18 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { t as f, type Space } from '@tuplet/client';
-import * as contract from '@tuplet/proto/contract';
+import { t as f, metaOf, type Space, type Writable } from '@tuplet/client';
 import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
-import { BareClient } from '../gateway/client.ts';
-import { startSecured } from '../gateway/secured.ts';
 import { repositoryRoot } from '../repository.ts';
-import { advanceUntil, jobs, startHouse } from './house.ts';
+import { advanceUntil, startHouse } from './house.ts';
 
-const { methods } = contract.ReaderService;
 const orders = ['order', f.int] as const;
 const billing = { name: 'billing', kinds: ['written'] } as const;
 
-/** Creates a reader, and leaves it alone. */
-async function create(space: Space, name = 'billing'): Promise<void> {
-  await using reader = space.notify(orders, { ...billing, name });
-  await reader.ready;
+const events = ['tuplet/event', 'billing', f.rest] as const;
+
+function create(space: Space, name = 'billing'): Promise<void> {
+  return space.createReader(name, orders, { kinds: billing.kinds });
 }
 
 function write(space: Space, ...numbers: readonly number[]): Promise<unknown> {
@@ -47,10 +43,9 @@ test('a reader continues after the recent events are gone, and after a restart o
   t.like(await past.next(), { value: { tuple: ['order', 3] } }, 'the event log has nothing older');
   await client.close();
   await node.close();
-  const { space: later, node: restarted } = await startHouse(t, { disk: node.disk, partitions: 2 });
+  const { space: later } = await startHouse(t, { disk: node.disk, partitions: 2 });
   const [listed] = await later.readers();
-  t.like(listed, { ...billing, events: 4, maxBytes: 2 ** 25, isOverflowed: false });
-  await restarted.advance(6_000);
+  t.like(listed, { ...billing, events: 3, isOverflowed: false });
   t.deepEqual(await readUntil(later, 3), [1, 2, 3]);
   t.like(await later.readers(), [{ events: 1 }]);
 });
@@ -88,11 +83,10 @@ test('a killed process loses no event [12.2]', async (t) => {
   const options = { cwd: repositoryRoot, stdio: 'inherit' } as const;
   const child = spawn(process.execPath, ['--input-type=module', '-e', program], options);
   t.deepEqual(await once(child, 'exit'), [null, 'SIGKILL']);
-  await node.advance(12_000);
-  t.deepEqual((await readUntil(space, 3)).slice(-2), [2, 3]);
+  t.deepEqual(await advanceUntil(node, readUntil(space, 3)), [2, 3]);
 });
 
-test('another template or other kinds do not change a reader [12.1, 12.9]', async (t) => {
+test('another template or other kinds do not change a reader [12.1, 12.8]', async (t) => {
   const { space } = await startHouse(t, { partitions: 2 });
   await create(space);
   await write(space, 1);
@@ -107,12 +101,13 @@ test('another template or other kinds do not change a reader [12.1, 12.9]', asyn
   t.deepEqual(await readUntil(space, 1), [1]);
 });
 
-test('processes share a name: each event comes once, in the order of its partition [12.3]', async (t) => {
+test('processes share a name: each event comes once, in the order of its slot [12.3]', async (t) => {
   const { client, sdkClient } = await startHouse(t, { partitions: 4 });
   await client.admin.createSpace('shop', { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
   const space = client.space('shop');
-  await create(space);
-  const revisions = new Map<number, number[]>();
+  const numbered = ['order', f.int, f.int] as const;
+  await space.createReader('billing', numbered, { kinds: ['written'] });
+  const orderOf = new Map<number, number[]>();
   const seen: number[] = [];
   const stop = new AbortController();
   let arrived = 0;
@@ -122,90 +117,126 @@ test('processes share a name: each event comes once, in the order of its partiti
   });
   const run = async (): Promise<void> => {
     const own = (await sdkClient()).space('shop');
-    for await (const { tuple, place } of own.notify(orders, { ...billing, signal: stop.signal })) {
+    for await (const { tuple } of own.notify(numbered, { ...billing, signal: stop.signal })) {
       // Neither continues until the other one has events, too.
       arrived += 1;
       if (arrived === 2) go();
       await both;
-      const { partition, revision, position } = place;
-      revisions.set(partition, [...(revisions.get(partition) ?? []), revision * 1e3 + position]);
-      if (seen.push(tuple[1]) === 900) stop.abort();
+      const [, customer, number] = tuple;
+      orderOf.set(customer, [...(orderOf.get(customer) ?? []), number]);
+      if (seen.push(number) === 300) stop.abort();
     }
   };
   const loops = Promise.allSettled([run(), run()]);
-  const all = Array.from({ length: 900 }, (_, at) => at);
-  for (let at = 0; at < 900; at += 300) await write(space, ...all.slice(at, at + 300));
+  const all = Array.from({ length: 300 }, (_, at) => at);
+  await space.writeMany(all.map((number) => ['order', number % 7, number]));
   await loops;
   const sorted = (numbers: number[]): number[] => numbers.toSorted((a, b) => a - b);
   t.deepEqual(sorted(seen), all);
-  for (const each of revisions.values()) t.deepEqual(each, sorted(each));
-  t.like(await space.readers(), [{ events: 0, bytes: 0, oldestAt: undefined }]);
+  for (const each of orderOf.values()) t.deepEqual(each, sorted(each));
+  t.like(await space.readers(), [{ events: 0 }]);
 });
 
-test('the events of a silent consumer go to another one [12.2, 12.3]', async (t) => {
-  const { node, space, bare } = await startHouse(t, { partitions: 1 });
-  const open = contract.OpenReaderRequest.encode({ space: jobs, name: 'all' });
-  const { readerId } = contract.OpenReaderResponse.decode(
-    (await bare.first(methods.openReader, open)) as Buffer,
-  );
+test('a worker gets events as jobs, and one that keeps failing no longer blocks the others [12.2]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 4 });
+  await create(space);
   await write(space, 1, 2, 3);
-  const as = (consumer: string) => ({ space: jobs, name: 'all', readerId, partition: 1, consumer });
-  const fetch = (consumer: string) =>
-    bare.call(methods.fetchEvents, { reader: as(consumer), max: 9 });
-  const report = (through: number) =>
-    bare.call(methods.acknowledgeEvents, { reader: as('a'), through, continues: true });
-  t.is((await fetch('a')).through, 3);
-  await node.advance(8_000);
-  t.deepEqual(await report(1), { holds: true });
-  await node.advance(8_000);
-  t.deepEqual(await fetch('b'), { events: [], through: 0 });
-  const loop = space.notify(undefined, { name: 'all' })[Symbol.asyncIterator]();
-  t.like(await advanceUntil(node, loop.next()), { value: { tuple: ['order', 2] } });
-  await loop.next();
-  await loop.return?.();
-  t.deepEqual(await report(1), { holds: false });
+  await using _worker = space.worker(
+    ['tuplet/event', 'billing', f.string, f.list(f.string, f.int), f.rest],
+    ([, , kind, [, number]]) => {
+      if (number === 2) throw new Error('no such customer');
+      return [['billed', kind, number]];
+    },
+    { maxFailures: 1, onFailure: () => {} },
+  );
+  t.deepEqual(await space.take(['billed', f.string, 3]), ['billed', 'written', 3]);
+  t.like(await space.readMany(events, { states: ['dead'] }), [{ 3: ['order', 2] }]);
+  t.deepEqual([await space.count(['billed', f.rest]), await space.count(events)], [1, 1]);
 });
 
-test('a new leader keeps the events for the consumer that has them [12.4]', async (t) => {
-  const first = await startHouse(t, { partitions: 1 });
-  const open = contract.OpenReaderRequest.encode({ space: jobs, name: 'all' });
-  const opened = (await first.bare.first(methods.openReader, open)) as Buffer;
-  const { readerId } = contract.OpenReaderResponse.decode(opened);
-  await write(first.space, 1, 2);
-  await first.client.close();
-  await first.node.close();
-  const { node, bare } = await startHouse(t, { disk: first.node.disk, partitions: 1 });
-  const as = (consumer: string) => ({ space: jobs, name: 'all', readerId, partition: 1, consumer });
-  const fetched = async (): Promise<number> =>
-    (await bare.call(methods.fetchEvents, { reader: as('b'), max: 9 })).events.length;
-  t.is(await fetched(), 0);
-  const report = { reader: as('a'), through: 1, continues: true };
-  t.deepEqual(await bare.call(methods.acknowledgeEvents, report), { holds: true });
-  await node.advance(6_000);
-  t.is(await fetched(), 0);
-  await node.advance(6_000);
-  t.is(await fetched(), 1);
+test('events are no ordinary tuples: they cause no events, and clients cannot write them or take them by mistake [12.5]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 4 });
+  await space.createReader('billing');
+  await write(space, 1);
+  await space.read(events);
+  t.deepEqual(await space.takeMany([f.any, f.rest]), [['order', 1]]);
+  const kinds = [(await space.take(events))[2], (await space.take(events))[2]];
+  t.deepEqual(kinds, ['written', 'taken']);
+  t.like(await space.readers(), [{ events: 0 }]);
+  await t.throwsAsync(space.write(['tuplet/event', 'billing']), { message: /only the servers/ });
 });
 
-test('a reader beyond the limit gets an error, and writers and other readers continue [12.6]', async (t) => {
+test('a loop gets the event as `notify` does, also of a tuple that is nested as deeply as possible [12.2]', async (t) => {
+  const { space } = await startHouse(t);
+  const template = ['deep', f.rest] as const;
+  const loops = [space.notify(template), space.notify(template, { name: 'all' })] as const;
+  await Promise.all(loops.map(({ ready }) => ready));
+  let deep: Writable = 1;
+  for (let depth = 0; depth < 16; depth += 1) deep = [deep];
+  await space.writeMany([
+    ['deep', deep],
+    ['deep', { size: 2.5, at: new Date(5) }],
+  ]);
+  await (await space.claim(template)).fail('too deep', { retry: false });
+  const [plain, named] = await Promise.all(
+    loops.map(async (loop) => {
+      const all: unknown[] = [];
+      for await (const event of loop)
+        if (all.push({ ...event, meta: metaOf(event.tuple) }) === 4) break;
+      return all;
+    }),
+  );
+  t.deepEqual(named, plain);
+});
+
+test('neither large events nor those of other tags make a reader overflow [12.6]', async (t) => {
+  const { client } = await startHouse(t, { partitions: 2 });
+  await client.admin.createSpace('shop', { together: true, maxReaderBytes: 2 ** 16 });
+  const space = client.space('shop');
+  await space.createReader('billing', ['order', f.rest]);
+  const photo = new Uint8Array(100_000);
+  await space.writeMany(
+    [1, 2, 3].flatMap((at) => [
+      ['photo', photo],
+      ['order', at, photo],
+    ]),
+  );
+  await space.readMany(events, { min: 3, states: ['ready', 'queued'] });
+  t.like(await space.readers(), [{ events: 3, isOverflowed: false }]);
+});
+
+test('while its space is full, the events of a reader wait, and beyond a limit it overflows [12.6]', async (t) => {
   const { node, client, space } = await startHouse(t, { partitions: 2 });
   await create(space);
-  await space.notify(['rare'], { name: 'rare' }).ready;
+  await space.createReader('rare', ['rare']);
   await space.write(['rare']);
-  await client.admin.setSpaceQuotas('jobs', { maxReaderBytes: 2 ** 16 });
+  await space.read(['tuplet/event', 'rare', f.rest]);
+  await space.createReader('claims', ['job', f.bytes], { kinds: ['claimed'] });
+  await space.write(['job', new Uint8Array(30_000)]);
+  await client.admin.setSpaceQuotas('jobs', { maxReaderBytes: 2 ** 16, maxTuples: 1 });
   await node.advance(2_000);
-  const loop = space.notify(orders, billing);
-  await loop.ready;
-  await write(space, ...Array.from({ length: 300 }, (_, at) => at));
-  const failure = { reason: 'READER_OVERFLOWED', retryable: false };
-  t.like(await t.throwsAsync(loop[Symbol.asyncIterator]().next()), failure);
-  const error = await t.throwsAsync(readUntil(space, 0), { message: /tuplet reader remove/ });
-  t.like(error, failure);
+  const claimOnce = async (): Promise<void> => {
+    await (await space.claim(['job', f.bytes])).release();
+    await node.advance(1_000);
+  };
+  await claimOnce();
+  await claimOnce();
+  t.like(await space.readers(), [{ events: 0 }, { events: 2, isOverflowed: false }, { events: 1 }]);
+  t.is(await space.count(['tuplet/event', 'claims', f.rest]), 0);
+  await claimOnce();
   t.like(await space.readers(), [
-    { name: 'billing', isOverflowed: true, events: 0, maxBytes: 2 ** 16 },
-    { name: 'rare', isOverflowed: false, events: 1 },
+    { events: 0 },
+    { events: 0, isOverflowed: true },
+    { isOverflowed: false },
   ]);
+  const { ready } = space.notify(['job', f.bytes], { name: 'claims', kinds: ['claimed'] });
+  const error = await t.throwsAsync(ready, { message: /tuplet reader remove claims/ });
+  t.like(error, { reason: 'READER_OVERFLOWED', retryable: false });
+  await client.admin.setSpaceQuotas('jobs', { maxTuples: 100 });
+  await node.advance(2_000);
+  await write(space, 499);
   t.true(await space.removeReader('billing'));
+  t.is(await space.count(events), 0);
   await create(space);
   await write(space, 500);
   t.deepEqual(await readUntil(space, 500), [500]);
@@ -214,7 +245,7 @@ test('a reader beyond the limit gets an error, and writers and other readers con
 });
 
 test('a loop ends if its reader or its space is removed, or its client closed [12.7]', async (t) => {
-  const { client, space, sdkClient } = await startHouse(t);
+  const { node, client, space, sdkClient } = await startHouse(t);
   const waiting = async (its: Space): Promise<{ readonly end: Promise<unknown> }> => {
     const reader = its.notify(orders, billing);
     await reader.ready;
@@ -223,7 +254,7 @@ test('a loop ends if its reader or its space is removed, or its client closed [1
   };
   const removed = await waiting(space);
   t.true(await space.removeReader('billing'));
-  t.is(await removed.end, 'READER_NOT_FOUND');
+  t.is(await advanceUntil(node, removed.end), 'READER_NOT_FOUND');
   t.false(await space.removeReader('billing'));
   const other = await sdkClient();
   const closed = await waiting(other.space('jobs'));
@@ -234,48 +265,21 @@ test('a loop ends if its reader or its space is removed, or its client closed [1
   t.is(await dropped.end, 'SPACE_NOT_FOUND');
 });
 
-test('a reader gets a replacement of the largest tuples [8.2, 12.1]', async (t) => {
-  const { client } = await startHouse(t, { partitions: 1 });
+test('a reader gets a replacement of large tuples, without the old one if both do not fit [12.2]', async (t) => {
+  const { client } = await startHouse(t, { partitions: 2 });
   await client.admin.createSpace('large', { tupleBytesMax: 3 * 2 ** 20 });
   const space = client.space('large');
   const reader = space.notify(['file', f.string], { name: 'files', kinds: ['replaced'] });
   await reader.ready;
-  const [old, next] = ['a'.repeat(2_000_000), 'b'.repeat(2_000_000)];
-  await space.write(['file', old]);
+  const texts = ['a'.repeat(1_000_000), 'b'.repeat(2_000_000), 'c'.repeat(3 * 2 ** 20 - 20)];
+  await space.write(['file', texts[0] ?? '']);
   const claim = await space.claim(['file', f.string]);
-  await claim.save(['file', next]);
-  for await (const event of reader) {
-    t.true(event.old[1] === old && event.tuple[1] === next && event.matches);
-    break;
-  }
-});
-
-test('other users cannot read, advance, list or remove a reader [12.8]', async (t) => {
-  const { address, admin, user, client } = await startSecured(t);
-  const ann = (await client(await user('ann', ['notify']))).space('default');
-  const token = await user('bob', ['notify', 'read', 'take', 'write']);
-  const bob = (await client(token)).space('default');
-  await create(ann);
-  await write(bob, 1);
-  t.like(await t.throwsAsync(readUntil(bob, 1)), { reason: 'PERMISSION_DENIED' });
-  t.deepEqual(await bob.readers(), []);
-  t.false(await bob.removeReader('billing'));
-  const bare = new BareClient(address, token);
-  t.teardown(() => bare.close());
-  const reasons = new Set<string>();
-  // Ids are easy to guess.
-  for (let counter = 1; counter < 9; counter += 1)
-    for (const partition of [1, 2]) {
-      const ids = { readerId: 2 ** 44 + counter, partition, consumer: 'bob' };
-      const reader = { space: { name: 'default' }, name: 'billing', ...ids };
-      reasons.add((await bare.failure(methods.fetchEvents, { reader, max: 9 })).reasonText);
-      const done = { reader, through: 99 };
-      reasons.add((await bare.failure(methods.acknowledgeEvents, done)).reasonText);
-    }
-  t.deepEqual([...reasons].sort(), ['PERMISSION_DENIED', 'READER_NOT_FOUND']);
-  t.like(await admin.space('default').readers(), [{ name: 'billing', owner: 'ann', events: 1 }]);
-  t.deepEqual(await readUntil(ann, 1), [1]);
-  t.true(await admin.space('default').removeReader('billing'));
+  for (const text of texts.slice(1)) await claim.save(['file', text]);
+  const loop = reader[Symbol.asyncIterator]();
+  const [first, second] = [(await loop.next()).value, (await loop.next()).value];
+  await reader.return();
+  t.true(first.old[1] === texts[0] && first.tuple[1] === texts[1] && first.matches);
+  t.true(second.old === undefined && second.tuple[1] === texts[2]);
 });
 
 test.serial('`tuplet reader` lists and removes readers [12.7]', async (t) => {

@@ -71,7 +71,7 @@ test('an invalid schedule is rejected, and the old one continues [11.5]', async 
     ['0 9 * *', {}, /schedule: when: invalid cron expression "0 9 \* \*"/],
     ['0 9 * * 1', { timeZone: 'Berlin' }, /unknown time zone "Berlin"/],
     [{ every: 5 }, {}, /at least 1000 ms .*, got 5/],
-    [`0${',0'.repeat(300_000)} * * * *`, {}, /a schedule can have at most 16384 bytes, got 6000/],
+    [`0${',0'.repeat(300_000)} * * * *`, {}, /when: can have at most 200 characters, got 6000/],
     ['0 0 30 2 *', {}, /"0 0 30 2 \*" matches no date/],
     [{ ms: 5 } as never, {}, /when must be a cron expression .*got \{ ms: 5 \}/],
   ] as const)

@@ -1,28 +1,39 @@
 /** Steps with a limit over a real node (semantics 5.28). */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, t as m, metaOf, type Space, type TakeLimit } from '@tuplet/client';
+import {
+  type Claim,
+  type ClusterDescription,
+  t as m,
+  metaOf,
+  type Space,
+  type TakeLimit,
+} from '@tuplet/client';
+import { PermitAction, TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { advanceUntil, startHouse } from './house.ts';
 
 const limited = { limit: 'payments' };
 const states = ['ready', 'claimed', 'queued', 'delayed', 'dead'] as const;
+const { methods } = TupleSpaceService;
+
+function isWaiting({ waiting }: ClusterDescription): boolean {
+  return waiting.some(({ space }) => space === 'limits');
+}
 
 async function start(t: ExecutionContext, limit: TakeLimit = { atOnce: 1 }) {
   const house = await startHouse(t);
   const { client, space } = house;
   await client.admin.createSpace('limits', { takeLimits: [{ tag: 'payments', ...limit }] });
-  const limits = client.space('limits');
   const claimed = async (its: Space = space): Promise<Claim> => {
     await its.write(['other']);
     return its.claim(['other']);
   };
   return {
     ...house,
-    limits,
     claimed,
     /** Resolves when a step waits. */
     queued: async (): Promise<void> => {
-      while ((await limits.count(undefined, { states: ['queued'] })) === 0) await pause(10);
+      while (!isWaiting(await client.admin.describeCluster({ withWaiting: true }))) await pause(10);
     },
     /** Begins a step that runs until the returned function is called. */
     occupy: async (its?: Space): Promise<() => void> => {
@@ -36,7 +47,7 @@ async function start(t: ExecutionContext, limit: TakeLimit = { atOnce: 1 }) {
 }
 
 test('the steps of all workers share a limit, also if their space is full [5.28]', async (t) => {
-  const { client, space, limits, sdkClient } = await start(t, { atOnce: 3 });
+  const { client, space, sdkClient } = await start(t, { atOnce: 3 });
   await space.writeMany(Array.from({ length: 12 }, (_, at) => ['job', at]));
   await client.admin.setSpaceQuotas('jobs', { maxTuples: 12 });
   let [running, most] = [0, 0];
@@ -54,8 +65,7 @@ test('the steps of all workers share a limit, also if their space is full [5.28]
   };
   const spaces = [space, (await sdkClient()).space('jobs')];
   const workers = spaces.map((each) => each.worker([m.any, m.rest], handler, { concurrency: 4 }));
-  while ((await space.count()) + (await limits.count(undefined, { states: ['claimed'] })) > 0)
-    await pause(10);
+  while ((await space.count()) > 0) await pause(10);
   for (const worker of workers) await worker.stop();
   t.deepEqual([most, seen], [3, Array(12).fill('job')]);
 });
@@ -72,26 +82,68 @@ test('a retry counts again, and a stored step does not [5.28]', async (t) => {
   const refund = second.step('refund', () => (hasRun = true), limited);
   await queued();
   t.false(hasRun);
-  // The permit expires, too. The step writes another one.
   await node.advance(601_000);
   t.true(await refund);
 });
 
-test('a process that dies frees its place, and its permits expire [5.28]', async (t) => {
-  const { node, limits, claimed, occupy, queued, sdkClient } = await start(t);
-  const dying = await sdkClient();
-  await occupy(dying.space('jobs'));
-  const lost = t.throwsAsync((await claimed(dying.space('jobs'))).step('a', () => 1, limited));
-  await queued();
-  const charge = (await claimed()).step('charge', () => 17, limited);
-  await dying.close();
-  await lost;
-  t.is(await charge, 17);
-  const empty = async (): Promise<void> => {
-    while ((await limits.count(undefined, { states })) > 0) await pause(10);
+test('a process that dies frees its place, and one that is only silent does not [5.28]', async (t) => {
+  const { node, space, bare, claimed, queued } = await start(t);
+  const silent = await claimed();
+  const claim = { tupleId: silent.id, revision: silent.token };
+  const request = {
+    space: { name: 'limits' },
+    tag: 'payments',
+    claim,
+    action: PermitAction.ACQUIRE,
   };
-  await advanceUntil(node, empty());
+  t.deepEqual(await bare.call(methods.permit, request), { isGranted: true, isHeld: true });
+  let hasRun = false;
+  const charge = (await claimed()).step('charge', () => (hasRun = true), limited);
+  await queued();
+  await node.advance(8_000);
+  t.false(hasRun);
+  await space.cancel(silent.id);
+  t.true(await advanceUntil(node, charge));
 });
+
+test('a message that comes after the release does not get the permit again [5.28]', async (t) => {
+  const { bare, claimed } = await start(t);
+  const { id: tupleId, token: revision } = await claimed();
+  const send = async (action: PermitAction, number = 1): Promise<boolean> => {
+    const permit = {
+      space: { name: 'limits' },
+      tag: 'payments',
+      claim: { tupleId, revision },
+      number,
+    };
+    return (await bare.call(methods.permit, { ...permit, action, wait: {} })).isGranted;
+  };
+  t.true(await send(PermitAction.ACQUIRE));
+  t.true(await send(PermitAction.ACQUIRE), 'a retry');
+  t.false(await send(PermitAction.ACQUIRE, 2));
+  await send(PermitAction.RELEASE);
+  t.deepEqual([await send(PermitAction.KEEP), await send(PermitAction.ACQUIRE)], [false, false]);
+  t.true(await send(PermitAction.ACQUIRE, 2));
+});
+
+for (const [limit, quietMs] of [
+  [{ max: 1, perMs: 2_500 }, 1_000],
+  [{ atOnce: 1 }, 1_000],
+  [{ max: 1, perMs: 3_600_000 }, 3_000_000],
+] as const)
+  test(`a restart does not forget a permit of ${JSON.stringify(limit)} [5.28]`, async (t) => {
+    const first = await start(t, limit);
+    await first.occupy();
+    await first.node.close();
+    const { node, space } = await startHouse(t, { disk: first.node.disk });
+    await space.write(['job']);
+    let hasRun = false;
+    const charge = (await space.claim(['job'])).step('charge', () => (hasRun = true), limited);
+    await node.advance(quietMs);
+    t.false(hasRun);
+    await node.advance(quietMs);
+    t.true(await advanceUntil(node, charge));
+  });
 
 test('a stopped worker returns a waiting job without a failure, after its running steps [5.28]', async (t) => {
   const { space, occupy, queued } = await start(t);
@@ -208,10 +260,10 @@ test('a limit that is not defined lets no step run, and no job fail [5.28]', asy
   await client.admin.createSpace('team/limits', { takeLimits, together: true });
   const claim = await claimed();
   const step = (limit: string) => claim.step('charge', () => t.fail(), { limit });
+  t.is(await claim.step('text', () => 1, { limit: 'team/sms' }), 1);
   await t.throwsAsync(step('shop/mail'), {
     message: /space create shop\/limits --take-limit mail=/,
   });
-  await t.throwsAsync(step('team/sms'), { message: /it has several tags/ });
   await t.throwsAsync(step(''), { message: /the name of a limit/ });
   await space.write(['job']);
   const reported = new Promise((onFailure) => {

@@ -135,17 +135,6 @@ test('a job with a retry is one tree, which shows no field but the tag [5.31]', 
   t.notRegex(JSON.stringify(spans()), /secret/);
 });
 
-test('the permit of a step has no span and no trace [5.28, 5.31]', async (t) => {
-  const { client, space } = await traced(t);
-  await client.admin.createSpace('limits', { takeLimits: [{ tag: 'payments', atOnce: 1 }] });
-  await space.write(['job']);
-  const claim = await space.claim(job);
-  const read = () => client.space('limits').read(['payments'], { states: ['claimed'] });
-  const permit = async () => traceIdOf(await read()) ?? 'no trace';
-  t.is(await claim.step('charge', permit, { limit: 'payments' }), 'no trace');
-  t.false(allSpans().some(({ name }) => name === 'write payments'));
-});
-
 test('a batch has links to its jobs, and each result continues the trace of its job [5.31]', async (t) => {
   const { space, spans } = await traced(t);
   for (const n of [1, 2]) await space.write(['job', n]);

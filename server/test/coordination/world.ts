@@ -291,6 +291,7 @@ export class SimGroup {
           },
           quotas: this.partition % 2 === 0 ? fairQuotas : plainQuotas,
           timestampMs: 1 as TimestampMs,
+          spaceById: () => undefined,
           wasDropped: () => false,
         },
         hasRoom: () => true,

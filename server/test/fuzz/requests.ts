@@ -21,7 +21,6 @@ import {
 
 const { methods } = contract.TupleSpaceService;
 const { methods: admin } = contract.AdminService;
-const { methods: readers } = contract.ReaderService;
 const { READY, CLAIMED, DELAYED, QUEUED, DEAD } = contract.TupleState;
 const states = [READY, CLAIMED, DELAYED, QUEUED, DEAD] as const;
 /** Calls that still wait after this time are cancelled, in ms. */
@@ -175,25 +174,6 @@ const scheduled: Send = async ({ random, client }) => {
 const readerNameOf = (random: Prng): string =>
   random.chance(1, 10) ? String(value(random)) : `reader${random.below(80)}`;
 
-/** Opens a named reader, and fetches and acknowledges events with numbers that can be wrong. */
-const read: Send = async (caller) => {
-  const { random, bare } = caller;
-  const [space, name] = [spaceOf(random), readerNameOf(random)];
-  const template = random.chance(1, 2) ? null : templateBytes(random);
-  const kinds = random.chance(3, 4) ? [] : [random.below(14) as contract.EventKind];
-  const request = contract.OpenReaderRequest.encode({ space, name, template, kinds });
-  const { readerId } = contract.OpenReaderResponse.decode(
-    (await bare.first(readers.openReader, request)) as Buffer,
-  );
-  for (let left = 4; left > 0; left -= 1) {
-    const partition = 1 + random.below(4);
-    const reader = { space, name, readerId, partition, consumer: `c${random.below(2)}` };
-    await call(readers.fetchEvents, () => ({ reader, max: 1 + random.below(1_000) }))(caller);
-    const done = { reader, through: number(random), continues: random.chance(1, 2) };
-    await call(readers.acknowledgeEvents, () => done)(caller);
-  }
-};
-
 const searchOf = (random: Prng) => ({
   ...{ space: spaceOf(random), template: templateBytes(random) },
   wait: random.chance(3, 4) ? { seconds: 0, nanos: 0 } : duration(random),
@@ -271,9 +251,34 @@ export const sends: Readonly<Record<string, Send>> = {
     ...{ space: spaceOf(random), template: templateBytes(random), field: random.below(5) },
     delta: encodeValue(when(random)),
   })),
-  reader: read,
-  listReaders: call(readers.listReaders, (random) => ({ space: spaceOf(random) })),
-  removeReader: call(readers.removeReader, (random) => ({
+  permit: call(methods.permit, (random) => ({
+    ...{ space: spaceOf(random), tag: String(value(random)), number: random.below(3) },
+    claim: {
+      tupleId: (1 + random.below(4)) * 2 ** 44 + random.below(99),
+      revision: number(random),
+    },
+    ...{ action: random.below(4) as contract.PermitAction, wait: duration(random) },
+  })),
+  setSchedule: call(methods.setSchedule, (random) => ({
+    ...{ space: spaceOf(random), name: readerNameOf(random), tuple: tupleBytes(random) },
+    when: random.chance(1, 2)
+      ? ({ kind: 'cron', value: random.pick(['* * * * *', String(value(random))]) } as const)
+      : ({ kind: 'every', value: duration(random) ?? {} } as const),
+    ...{
+      change: { kind: 'paused', value: random.chance(1, 4) } as const,
+      ifSame: random.chance(1, 8),
+    },
+  })),
+  deleteSchedule: call(methods.deleteSchedule, (random) => ({
+    ...{ space: spaceOf(random), name: readerNameOf(random) },
+  })),
+  createReader: call(methods.createReader, (random) => ({
+    ...{ space: spaceOf(random), name: readerNameOf(random) },
+    template: random.chance(1, 2) ? null : templateBytes(random),
+    kinds: random.chance(3, 4) ? [] : [random.below(14) as contract.EventKind],
+  })),
+  listReaders: call(methods.listReaders, (random) => ({ space: spaceOf(random) })),
+  removeReader: call(methods.removeReader, (random) => ({
     ...{ space: spaceOf(random), name: readerNameOf(random) },
   })),
   searchHistory: call(contract.HistoryService.methods.searchHistory, (random) => ({

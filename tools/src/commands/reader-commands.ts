@@ -2,10 +2,9 @@
 import type { ReaderDescription } from '@tuplet/client';
 import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
-import { formatSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import { formatTemplate } from '../language/format-template.ts';
-import { instant, shortened } from '../output.ts';
+import { shortened } from '../output.ts';
 import { say } from '../terminal.ts';
 
 export function addReaderCommands(program: Command): void {
@@ -17,16 +16,18 @@ export function addReaderCommands(program: Command): void {
     .addHelpText(
       'after',
       `
-LIMIT is how much of the space's --max-reader-bytes the events use in the fullest partition. An overflowed
-reader has lost events: remove it. To create a reader, use \`tuplet notify --name\`.
-${examples('reader list', 'reader list --space shop -o json')}`,
+An overflowed reader has lost events: remove it. To create a reader, use \`tuplet notify --name\`.
+Events are jobs with the tag tuplet/event and the reader's name, so all commands for jobs work on them.
+${examples('reader list', 'reader list --space shop -o json', "read 'tuplet/event,billing,...'")}`,
     )
     .action(
       withClient(async ({ space, showRows }) => {
-        const heads = ['NAME', 'USER', 'EVENTS', 'OLDEST', 'LIMIT', 'TEMPLATE'];
+        const heads = ['NAME', 'EVENTS', 'OVERFLOWED', 'TEMPLATE'];
         showRows(await space.readers(), jsonOf, heads, (one) => [
-          ...[one.name, one.owner ?? '-', String(one.events), instant(one.oldestAt) ?? '-'],
-          ...[limitText(one), shortened(templateText(one))],
+          one.name,
+          String(one.events),
+          one.isOverflowed ? 'yes' : 'no',
+          shortened(templateText(one)),
         ]);
       }),
     );
@@ -36,7 +37,7 @@ ${examples('reader list', 'reader list --space shop -o json')}`,
     .action(
       withClient(async ({ space, print }, name: string) => {
         if (!(await space.removeReader(name))) {
-          say(`tuplet: you have no reader with the name ${name}; see \`tuplet reader list\``);
+          say(`tuplet: there is no reader with the name ${name}; see \`tuplet reader list\``);
           return exitCodes.nothing;
         }
         print(`removed ${name}`);
@@ -45,16 +46,10 @@ ${examples('reader list', 'reader list --space shop -o json')}`,
     );
 }
 
-function limitText({ isOverflowed, bytes, maxBytes }: ReaderDescription): string {
-  if (isOverflowed) return 'overflowed';
-  return `${Math.floor((100 * bytes) / maxBytes)}% of ${formatSize(maxBytes)}`;
-}
-
 function templateText({ template }: ReaderDescription): string {
   return template === undefined ? '...' : formatTemplate(template);
 }
 
 function jsonOf(one: ReaderDescription): object {
-  const { owner = null, oldestAt } = one;
-  return { ...one, owner, template: templateText(one), oldestAt: instant(oldestAt) };
+  return { ...one, template: templateText(one) };
 }

@@ -388,7 +388,7 @@ function quotaOptions(command: Command, description: string): Command {
     )
     .option(
       '--max-reader-bytes <size>',
-      'events that each partition keeps for named readers, up to 1GiB; 0: the default of 32MiB',
+      'events that each partition keeps for named readers while the space is full, up to 1GiB; 0: the default of 32MiB',
       parseSize(0),
     )
     .option(

@@ -20,7 +20,7 @@ import {
   t,
   type Writable,
 } from '@tuplet/client';
-import { damagedText, scheduleTag } from '@tuplet/proto';
+import { damagedText, eventTag, scheduleTag } from '@tuplet/proto';
 import { UsageError } from '../exit.ts';
 import { EarlierCopies } from './earlier-copies.ts';
 
@@ -305,9 +305,9 @@ function isDamaged(tuple: Tuple | undefined): boolean {
   return tuple?.includes(damagedText) === true;
 }
 
-/** Each cluster has its own mark and its own schedules. */
+/** Each cluster has its own mark, schedules and named readers. */
 function isMirrored([first]: readonly unknown[]): boolean {
-  return first !== tag && first !== scheduleTag;
+  return first !== tag && first !== scheduleTag && first !== eventTag;
 }
 
 /** One change for each tuple, in the order of their first events. */

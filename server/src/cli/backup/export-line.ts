@@ -21,7 +21,7 @@ export type ExportLine =
   | { readonly kind: 'tuple'; readonly space: string; readonly copy: Copy };
 
 /** Limits that accept every tuple that a space can contain. */
-const bounds = { tupleBytesMax: limits.tupleBytesMax };
+const bounds = { tupleBytesMax: limits.storedBytesMax };
 
 /** The lines of spaces. A space that was created like another one comes after it. */
 export function spaceLines(spaces: ClusterMapState['spaces']): string[] {

@@ -5,7 +5,7 @@
 import { createReadStream, existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { type Client, type Copy, type Space, TupletError } from '@tuplet/client';
-import { scheduleTag } from '@tuplet/proto';
+import { eventTag, scheduleTag } from '@tuplet/proto';
 import { fileMode } from '../../node/system/make-folders.ts';
 import { BackupError } from './backup-error.ts';
 import { parseLine } from './export-line.ts';
@@ -146,7 +146,9 @@ async function importBatch(
         if (options.space === undefined)
           await client.admin.createSpace(space, settings, { timeoutMs });
         fates[at] = 'created';
-      } else if (hasExpired(line.copy)) fates[at] = 'ended';
+      }
+      // An export has no named readers, so no reader would ever get these events.
+      else if (hasExpired(line.copy) || line.copy.tuple[0] === eventTag) fates[at] = 'ended';
       else if (line.copy.tuple[0] === scheduleTag)
         fates[at] = await importSchedule(client.space(space), line.copy);
       else spaces.set(space, (spaces.get(space) ?? new Map()).set(at, line.copy));

@@ -5,6 +5,7 @@ import type { StateLimits } from '../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Command, RequestRejection } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
+import { BusyTuples } from './busy-tuples.ts';
 import { LimitUpdates } from './limit-updates.ts';
 import { Locks } from './locks.ts';
 import { messageBytes } from './message-bytes.ts';
@@ -29,6 +30,7 @@ export class LeaderContext {
   readonly ports: LeaderPorts;
   readonly limits: StateLimits;
   readonly locks: Locks;
+  readonly busy: BusyTuples = new BusyTuples(this);
   /** Finds ready tuples. */
   readonly matcher: TupleMatcher;
   /** Finds tuples in any state. */
@@ -87,8 +89,9 @@ export class LeaderContext {
     if (this.#waiting.length === waitingProposalsMax) this.#proposeWaiting();
   }
 
-  /** Proposes the entries of `proposeLater` that have waited long enough. */
+  /** Proposes the entries of `proposeLater` that have waited long enough, and ends waits for busy tuples. */
   tick(): void {
+    this.busy.tick();
     if (this.nowMs >= this.waitEndMs) this.#proposeWaiting();
   }
 
@@ -124,7 +127,8 @@ export class LeaderContext {
   /** Checks what remains while no entry is in flight. `parked`: how many requests wait for their session. */
   verify(parked: number): void {
     this.locks.verify();
-    const waiting = parked + this.locks.blockedCount + this.searches.count + this.awake.size;
+    const waiting =
+      parked + this.locks.blockedCount + this.busy.count + this.searches.count + this.awake.size;
     assert(
       waiting > 0 || this.#keptBytes === 0,
       'requests that no longer wait must need no memory',

@@ -26,6 +26,7 @@ import { LeaderContext } from './leader-context.ts';
 import { Mutations } from './mutations.ts';
 import { ReaderCalls } from './named-reader-calls.ts';
 import { OutboxMessages } from './outbox-delivery.ts';
+import { Permits } from './permits.ts';
 import type { LeaderOptions, Settle } from './ports.ts';
 import { Reads } from './reads.ts';
 import { Admission, SessionHome } from './sessions.ts';
@@ -65,6 +66,7 @@ export class Leader implements RowObserver {
   readonly #joined: JoinedClaims;
   readonly #claims: ClaimWatches;
   readonly #readers: ReaderCalls;
+  readonly #permits: Permits;
   readonly #sweeps: Sweeps;
   readonly #waitingJobs: WaitingJobs;
 
@@ -82,7 +84,8 @@ export class Leader implements RowObserver {
     this.#housekeeping = new Housekeeping(context);
     this.#joined = new JoinedClaims(context);
     this.#claims = new ClaimWatches(context);
-    this.#readers = new ReaderCalls(context);
+    this.#readers = new ReaderCalls(context, this.#takes, this.#outboxMessages);
+    this.#permits = new Permits(context);
     this.#sweeps = new Sweeps(context, this.#outboxMessages);
     this.#waitingJobs = new WaitingJobs(context);
   }
@@ -91,7 +94,6 @@ export class Leader implements RowObserver {
   serve(): void {
     this.#context.state.tuples.observers.add(this);
     this.#home.load();
-    this.#readers.load();
     this.#waitingJobs.load();
   }
 
@@ -140,6 +142,7 @@ export class Leader implements RowObserver {
         return;
       case 'claims-ended':
         this.#joined.ended(message);
+        this.#permits.ended(message);
         return;
       default:
         unreachable(message);
@@ -155,7 +158,7 @@ export class Leader implements RowObserver {
     this.#reads.dropRouter(from);
     this.#admission.dropRouter(from);
     this.#claims.dropRouter(from);
-    this.#readers.dropRouter(from);
+    this.#permits.dropRouter(from);
     this.#sweeps.dropRouter(from);
   }
 
@@ -172,6 +175,7 @@ export class Leader implements RowObserver {
     this.#settle();
     settle?.(outcome, index);
     this.#claims.applied(command, outcome);
+    if (command.kind === 'limit') this.#permits.tick();
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
 
@@ -198,13 +202,13 @@ export class Leader implements RowObserver {
   }
 
   /**
-   * In how many ms a tick must run: when the lease, delay or claim of a tuple ends, or a log entry has
-   * waited long enough. Infinity if neither is known. Everything else can wait for a regular tick.
+   * In how many ms a tick must run: when the lease, delay or claim of a tuple ends, a log entry has
+   * waited long enough, or a permit is due. Infinity if none is known. Everything else can wait for a regular tick.
    */
   dueInMs(): number {
     const { state, ports, waitEndMs, nowMs } = this.#context;
     const deadlineMs = state.tuples.deadlines.nextMs;
-    const waitMs = waitEndMs - nowMs;
+    const waitMs = Math.min(waitEndMs, this.#permits.dueMs) - nowMs;
     if (deadlineMs === Number.POSITIVE_INFINITY) return waitMs;
     const leftMs = deadlineMs - ports.timestampMs();
     // If the deadline has passed, the entry that removes the tuple is in flight.
@@ -219,9 +223,8 @@ export class Leader implements RowObserver {
     const { sessions, outbox, jobs } = this.#context.state;
     const { known, home } = sessions.counts;
     const calls = this.#takes.count + this.#reads.count + this.#admission.parkedCount;
-    return (
-      known + home + calls + this.#sweeps.count + jobs.joined.size + outbox.receivers().length === 0
-    );
+    const others = this.#sweeps.count + this.#permits.count + this.#context.busy.count;
+    return known + home + calls + others + jobs.joined.size + outbox.receivers().length === 0;
   }
 
   /**
@@ -237,6 +240,7 @@ export class Leader implements RowObserver {
     this.#outboxMessages.tick();
     this.#joined.tick();
     this.#readers.tick();
+    this.#permits.tick();
     this.#context.tick();
     this.flush();
   }
@@ -394,6 +398,9 @@ export class Leader implements RowObserver {
         return;
       case 'reader-call':
         this.#readers.ask(from, message);
+        return;
+      case 'permit':
+        this.#permits.receive(from, message);
         return;
       case 'sweep':
         this.#sweeps.receive(from, message);

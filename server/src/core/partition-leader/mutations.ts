@@ -31,6 +31,8 @@ import type { Waiter } from './waiter.ts';
 export interface SentChange {
   readonly from: RouterId;
   readonly message: Mutate;
+  /** Set once it has found no ready match: until when it waits for claimed ones, in monotonic ms. */
+  readonly busyEndMs?: number;
 }
 
 /** How many older versions one write replaces, besides those in flight (semantics 3.35). */
@@ -153,17 +155,19 @@ export class Mutations {
     return why !== undefined;
   }
 
-  /** Waits until the tuple is released, then decides the change again. */
-  block(sent: SentChange, tuple: TupleId): void {
+  /** Waits until the tuple is unlocked, or with `endMs` until its claim ends. Then decides the change again. */
+  block(sent: SentChange, tuple: TupleId, endMs?: number): void {
     const rejection = this.#context.keep(sent.message);
     if (rejection !== undefined) {
       this.reject(sent, rejection);
       return;
     }
-    this.#context.locks.block(tuple, () => {
+    const resume = (): void => {
       this.#context.release(sent.message);
       this.begin(sent);
-    });
+    };
+    if (endMs === undefined) this.#context.locks.block(tuple, resume);
+    else this.#context.busy.wait(tuple, { endMs, resume });
   }
 
   /**

@@ -10,7 +10,7 @@ import type {
 } from '../../base/ids.ts';
 import type { BetweenLeaders, Change, FromLeader, Full } from '../../schema/gen/coordination.ts';
 import type { Command, RequestRejection } from '../../schema/gen/log.ts';
-import type { SpaceQuotas } from '../../schema/gen/map.ts';
+import type { SpaceQuotas, SpaceRecord } from '../../schema/gen/map.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 
@@ -27,6 +27,7 @@ export interface MapInfo {
   readonly quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
   /** The clock of the map. */
   readonly timestampMs: TimestampMs;
+  spaceById(space: SpaceId): SpaceRecord | undefined;
   wasDropped(space: SpaceId): boolean;
 }
 

@@ -1,14 +1,15 @@
 import { FieldOffsets, matchTuple, type Template } from '@tuplet/proto';
 import type { TupleId } from '../../base/ids.ts';
-import type { ContentChange } from '../../schema/gen/log.ts';
+import type { ContentChange, RequestRejection } from '../../schema/gen/log.ts';
 import { revisionChanged } from '../partition/replace.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
+import { busyMsMax } from './busy-tuples.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { Mutations, SentChange } from './mutations.ts';
 import type { Takes } from './takes.ts';
 
 /**
- * Handles replace and increment: chooses the tuple, waits if all matches are locked, and logs the
+ * Handles replace and increment: chooses the tuple, waits if all matches are busy, and logs the
  * change. The new contents are computed when the entry is applied, so several changes of one tuple
  * can be in flight.
  */
@@ -40,13 +41,19 @@ export class Replaces {
     else this.#mutations.block(sent, tuple);
   }
 
-  /** Changes the oldest match that is free. If all matches are locked, waits for the oldest. */
+  /** Changes the oldest match that is free. If all matches are locked or claimed, waits for the oldest. */
   #changeOldest(sent: SentChange, change: ContentChange, template: Template): void {
-    const { matcher, state } = this.#context;
+    const { state, nowMs } = this.#context;
+    const { rows } = state.tuples;
+    const { busyEndMs } = sent;
+    // The search among ready tuples is cheaper, and usually enough.
+    const matcher = busyEndMs === undefined ? this.#context.matcher : this.#context.allMatcher;
     const walk = matcher.walk(change.space, template);
     let locked: TupleId | undefined;
+    let claimed: TupleId | undefined;
     for (let row = walk.next(); row >= 0; row = walk.next()) {
-      if (!state.tuples.rows.visible(row, state.timestampMs)) continue;
+      if (rows.isClaimed(row)) claimed ??= state.tuples.idOf(row);
+      if (!rows.visible(row, state.timestampMs)) continue;
       if (this.#isFree(row, template)) {
         this.#log(sent, change, row);
         return;
@@ -54,8 +61,12 @@ export class Replaces {
       locked ??= state.tuples.idOf(row);
     }
     if (!walk.isOver) this.#mutations.searchFirst(sent, matcher, change.space, template);
-    else if (locked === undefined) this.#mutations.logUnchanged(sent);
-    else this.#mutations.block(sent, locked);
+    else if (locked !== undefined) this.#mutations.block(sent, locked);
+    else if (busyEndMs === undefined && state.tuples.counts(change.space).claimed > 0)
+      this.#changeOldest({ ...sent, busyEndMs: nowMs + busyMsMax }, change, template);
+    else if (claimed === undefined || busyEndMs === undefined) this.#mutations.logUnchanged(sent);
+    else if (nowMs < busyEndMs) this.#mutations.block(sent, claimed, busyEndMs);
+    else this.#mutations.reject(sent, tupleBusy(claimed));
   }
 
   /**
@@ -104,4 +115,9 @@ export class Replaces {
       this.#mutations.settle(sent, outcome);
     });
   }
+}
+
+function tupleBusy(tuple: TupleId): RequestRejection {
+  const message = `workers or transactions have had all matches for ${busyMsMax} ms, such as tuple ${tuple}`;
+  return { reason: 'TUPLE_BUSY', message };
 }

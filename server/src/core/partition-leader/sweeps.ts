@@ -13,6 +13,7 @@ import { isSelectable } from '../partition/apply.ts';
 import { noRow, type Row, stateNumbers } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
 import { isDropped, spaceDropped } from './admission.ts';
+import { busyMsMax } from './busy-tuples.ts';
 import { rowBytes, work } from './comparison-budget.ts';
 import { touchedBytes } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -21,8 +22,6 @@ import { Search } from './search/search.ts';
 
 /** How many sweeps a leader has at a time. Each one compares every tuple of its space that changes. */
 const sweepsMax = 256;
-/** How long a cancel waits for a tuple that a transaction has, in ms (semantics 5.29). */
-const busyMsMax = 5_000;
 
 interface Sweep {
   readonly from: RouterId;

@@ -17,6 +17,7 @@ import type {
   HandCommand,
   JobSelection,
   Operation,
+  ReaderCommand,
   ReceiptCommand,
   RenewCommand,
   ReplaceCommand,
@@ -237,6 +238,21 @@ export function applySettle(state: PartitionState, command: SettleCommand): Outc
   const rejection = stepsRejection(state, command.claims);
   if (rejection !== undefined) return finish(state, command, { kind: 'unchanged', rejection });
   return finish(state, command, settle(state, command));
+}
+
+/** Creates or removes a named reader, or turns its oldest events into tuples (R1). */
+export function applyReader(state: PartitionState, command: ReaderCommand): Outcome {
+  const { space, change } = command;
+  if (state.dropped.has(space)) return { kind: 'done' };
+  if (change?.kind === 'advance' && change.written !== undefined) {
+    const { partition, tuples } = change.written;
+    if (state.readers.get(space, change.name)?.options.id !== change.id) return { kind: 'done' };
+    if (partition !== state.partition) state.outbox.add(partition, { space, tuples });
+    else for (const tuple of tuples) writeTuple(state, space, tuple);
+  }
+  // The counter of sessions never repeats a number, not even after a restore.
+  state.readers.apply(command, () => nextSession(state));
+  return { kind: 'done' };
 }
 
 /** Changes nothing, but stores the answer, so that a repeated message gets the same one. */

@@ -23,6 +23,7 @@ import {
   applyEnd,
   applyExpire,
   applyHand,
+  applyReader,
   applyReceipt,
   applyRenew,
   applyReplace,
@@ -97,8 +98,8 @@ export class PartitionState {
   readonly requests: RequestResults;
   /** The events for notify (semantics §8). */
   readonly eventLog: EventLog;
-  /** The events that named readers still need (semantics §12). */
-  readonly readers: NamedReaders = new NamedReaders();
+  /** Named readers, and those of their events that are no tuples yet (semantics §12). */
+  readonly readers: NamedReaders = new NamedReaders(this);
   /** The histories of spaces (semantics §13). */
   readonly finished: FinishedJobs = new FinishedJobs(this);
   readonly returns: Returns;
@@ -362,6 +363,7 @@ export class PartitionState {
   }
 }
 
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each command.
 function applyCommand(state: PartitionState, command: Command): Outcome {
   switch (command.kind) {
     case 'write':
@@ -411,10 +413,11 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
     case 'limit':
       state.takeLimits.set(command);
       return { kind: 'done' };
-    case 'reader':
-      // The counter of sessions never repeats a number, not even after a restore.
-      if (!state.dropped.has(command.space)) state.readers.apply(command, () => nextSession(state));
+    case 'permits': // P1
+      state.takeLimits.countPermits(command);
       return { kind: 'done' };
+    case 'reader':
+      return applyReader(state, command);
     case 'keep-done':
       state.finished.set(command);
       return { kind: 'done' };

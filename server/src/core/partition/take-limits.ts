@@ -9,6 +9,7 @@
  * or ceases to share a limit.
  */
 import {
+  encodeTuple,
   equalBytes,
   FieldOffsets,
   type Hash64,
@@ -16,13 +17,14 @@ import {
   keyOf,
   NumberMap,
   tagsOfRule,
+  limits as tupleLimits,
   Writer,
   writeFieldKey,
 } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import { DeadlineHeap } from '../../base/deadline-heap.ts';
 import type { SpaceId, TupleId } from '../../base/ids.ts';
-import type { LimitCommand } from '../../schema/gen/log.ts';
+import type { LimitCommand, PermitsCommand } from '../../schema/gen/log.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
 import type { RecentTakes, TakesUntil } from '../../schema/gen/snapshot.ts';
 import { featureLevels } from '../../schema/levels.ts';
@@ -277,12 +279,14 @@ export class TakeLimits {
   /** Call it for each change of a tuple with a limit. Undefined: the tuple is new, or removed. */
   changed(row: Row, from: TupleState | undefined, to: TupleState | undefined): void {
     if (isHeld(from) && isHeld(to)) return;
-    const key = this.#state.tuples.rows.limitGroup(row);
-    const group = this.#groups.get(key) ?? this.#add(key, row);
+    const { tuples } = this.#state;
+    const key = tuples.rows.limitGroup(row);
+    const group =
+      this.#groups.get(key) ?? this.#add(key, tuples.rows.space(row), tuples.bytesWith(row, [0]));
     if (from !== to) {
       this.#count(group, row, from, -1);
       this.#count(group, row, to, 1);
-      if (isHeld(to) && from !== undefined) this.#countTake(group);
+      if (isHeld(to) && from !== undefined) this.#countTakes(group, 1);
     }
     this.#giveTurn(group);
     if (group.waiting === undefined && group.ready + group.held === 0) this.#rest(key, group);
@@ -316,12 +320,25 @@ export class TakeLimits {
       .filter(({ count }) => count > 0);
   }
 
-  #countTake(group: LimitGroup): void {
+  /** P1: counts permits of steps like takes of the tuple `[tag]`. */
+  countPermits({ space, tag, count }: PermitsCommand): void {
+    const tuple = encodeTuple([tag], tupleLimits);
+    const key = this.groupOf(space, tuple);
+    if (key === 0) return;
+    const group = this.#groups.get(key) ?? this.#add(key, space, tuple);
+    this.#countTakes(group, count);
+    this.#giveTurn(group);
+    if (group.waiting === undefined && group.ready + group.held === 0) this.#rest(key, group);
+  }
+
+  /** What `countPermits` has counted. */
+  permitsOf(space: SpaceId, tag: string): readonly TakesUntil[] {
+    return this.#groups.get(this.groupOf(space, encodeTuple([tag], tupleLimits)))?.takes ?? noTakes;
+  }
+
+  #countTakes(group: LimitGroup, count: number): void {
     if (group.limit.max === Number.POSITIVE_INFINITY) return;
-    const endMs = endOfTake(group.limit, this.#state.timestampMs);
-    const others = this.#counting(group);
-    const count = 1 + (others.find((each) => each.endMs === endMs)?.count ?? 0);
-    group.takes = [...others.filter((each) => each.endMs !== endMs), { endMs, count }];
+    group.takes = withTakes(group.takes, group.limit, this.#state.timestampMs, count);
   }
 
   /** The takes that count now. */
@@ -337,10 +354,8 @@ export class TakeLimits {
     return Math.min(limit.atOnce - held + leaving, limit.max - taken) - ready;
   }
 
-  #add(key: number, row: Row): LimitGroup {
-    const { tuples } = this.#state;
-    const space = tuples.rows.space(row);
-    const length = readTag(tuples.bytesWith(row, [0]));
+  #add(key: number, space: SpaceId, tuple: Uint8Array): LimitGroup {
+    const length = readTag(tuple);
     const limit =
       this.#limitOf(space, keys.bytes, length) ?? withoutLimit(space, keys.bytes.slice(0, length));
     const group = newGroup(limit);
@@ -446,8 +461,23 @@ function newGroup(limit: Limit): LimitGroup {
   return { limit, ready: 0, held: 0, waiting: undefined, takes: [] };
 }
 
+/** At most `max` takes in each period. */
+type Rate = Pick<Limit, 'max' | 'perMs'>;
+
+/** Returns the takes that still count, with so many further ones. */
+export function withTakes(
+  takes: readonly TakesUntil[],
+  rate: Rate,
+  nowMs: number,
+  added: number,
+): readonly TakesUntil[] {
+  const endMs = endOfTake(rate, nowMs);
+  const count = added + (takes.find((each) => each.endMs === endMs)?.count ?? 0);
+  return [...takes.filter((each) => each.endMs > nowMs && each.endMs !== endMs), { endMs, count }];
+}
+
 /** When a take stops counting. */
-function endOfTake({ max, perMs }: Limit, takenAtMs: number): number {
+function endOfTake({ max, perMs }: Rate, takenAtMs: number): number {
   const stepMs = max > exactTakesMax ? Math.ceil(perMs / exactTakesMax) : 1;
   return Math.ceil((takenAtMs + perMs) / stepMs) * stepMs;
 }

@@ -6,7 +6,6 @@ import type { Right } from '@tuplet/proto';
 import type {
   AdminService,
   HistoryService,
-  ReaderService,
   SessionService,
   TupleSpaceService,
 } from '@tuplet/proto/contract';
@@ -15,7 +14,6 @@ import type {
 export type MethodName =
   | keyof typeof TupleSpaceService.methods
   | keyof typeof SessionService.methods
-  | keyof typeof ReaderService.methods
   | keyof typeof HistoryService.methods
   | keyof typeof AdminService.methods;
 
@@ -49,17 +47,19 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   settle: ['take'],
   settleMany: ['take'],
   watchClaim: ['take'],
+  // In the space that defines the limit.
+  permit: ['take'],
+  setSchedule: ['read', 'take', 'write'],
+  deleteSchedule: ['take'],
   // These return the old tuple.
   replace: ['take', 'write'],
   increment: ['take', 'write'],
   // A stream that begins with all tuples also needs `read`, and a list of tuples only that.
   notify: ['notify'],
-  // Only for the user's own readers.
-  openReader: ['notify'],
-  fetchEvents: ['notify'],
-  acknowledgeEvents: ['notify'],
+  // A reader writes tuples, which its workers take.
+  createReader: ['notify', 'take', 'write'],
   listReaders: ['notify'],
-  removeReader: ['notify'],
+  removeReader: ['notify', 'take'],
   // Each call in the exchange is checked separately.
   exchange: 'user',
   openSession: 'user',

@@ -38,7 +38,6 @@ export const codeNames = [
 const services = [
   contract.TupleSpaceService,
   contract.SessionService,
-  contract.ReaderService,
   contract.HistoryService,
   contract.AdminService,
 ] as const;

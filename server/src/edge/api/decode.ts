@@ -2,6 +2,7 @@
  * Checks the requests of clients, sets defaults (a tuple without a lease never expires), and
  * converts them into router requests. Rejects missing and out-of-range fields.
  */
+
 import {
   canonicalTuple,
   canonicalValue,
@@ -17,7 +18,7 @@ import {
   tracestateMax,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { EndingCause, TupleState } from '@tuplet/proto/contract';
+import { EndingCause, EventKind, PermitAction, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
 import type {
   LogIndex,
@@ -31,10 +32,12 @@ import {
   heartbeatMsMax,
   holdMsMax,
   nameBytesMax,
+  readerTemplateBytesMax,
   requestIdBytesMax,
   resultsMax,
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
+import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import { reasonsMax, timeMsMax } from '../../core/partition/jobs/job-life.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { failuresCounted } from '../../core/partition/tuples/rows.ts';
@@ -43,6 +46,7 @@ import { type Failure, invalid } from '../../node/router/failure.ts';
 import type {
   ClaimRequest,
   Identity,
+  PermitRequest,
   ReplaceRequest,
   Request,
   RequestedTuple,
@@ -51,6 +55,7 @@ import type {
   SpaceRef,
   States,
 } from '../../node/router/request.ts';
+import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 
@@ -197,6 +202,26 @@ function shortRequestOf(
         ...claimKeyOf(call.value.claim, 'claim'),
         waitMs: call.value.wait === null ? Infinity : durationMs(call.value.wait, 'wait', 0),
       };
+    case 'permit':
+      return permitOf(call.value);
+    case 'setSchedule':
+      return scheduleOf(call.value);
+    case 'deleteSchedule':
+      return {
+        kind: 'delete-schedule',
+        space: spaceOf(call.value.space),
+        name: textOf(call.value.name, 'name'),
+      };
+    case 'createReader':
+      return readerOf(call.value);
+    case 'listReaders':
+      return { kind: 'list-readers', space: spaceOf(call.value.space) };
+    case 'removeReader':
+      return {
+        kind: 'remove-reader',
+        space: spaceOf(call.value.space),
+        name: readerNameOf(call.value.name),
+      };
     case 'settle': {
       const items = [settleItemOf(call.value, '')];
       return { kind: 'settle', ...head(call.value), items, many: false };
@@ -245,6 +270,85 @@ function changeJobsOf(message: contract.ChangeJobsRequest): Request {
     change: jobChangeOf(message.change),
     waitMs: wait === null ? Infinity : durationMs(wait, 'wait', 1),
   };
+}
+
+const permitActions = new Map<contract.PermitAction, PermitRequest['action']>([
+  [PermitAction.ACQUIRE, 'acquire'],
+  [PermitAction.KEEP, 'keep'],
+  [PermitAction.RELEASE, 'release'],
+]);
+
+function permitOf({
+  space,
+  tag,
+  claim,
+  number,
+  action: asked,
+  wait,
+}: contract.PermitRequest): Request {
+  const action = permitActions.get(asked);
+  if (action === undefined) reject('REQUEST_INVALID', 'action', 'must be ACQUIRE, KEEP or RELEASE');
+  const waitMs = wait === null ? Infinity : durationMs(wait, 'wait', 0);
+  return {
+    kind: 'permit',
+    space: spaceOf(space),
+    tag: textOf(tag, 'tag'),
+    claim: claimKeyOf(claim, 'claim'),
+    number,
+    action: action === 'acquire' && waitMs === 0 ? 'try' : action,
+    waitMs: action === 'acquire' ? waitMs : 0,
+  };
+}
+
+function scheduleOf(message: contract.SetScheduleRequest): Request {
+  const { when, change, ifSame } = message;
+  if (when === null) reject('REQUEST_INVALID', 'when', 'missing; set `cron` or `every`');
+  return {
+    kind: 'set-schedule',
+    space: spaceOf(message.space),
+    name: textOf(message.name, 'name'),
+    when: when.kind === 'cron' ? textOf(when.value, 'when') : durationMs(when.value, 'when', 0),
+    timeZone: textOf(message.timeZone, 'time_zone') || 'UTC',
+    tuple: required(message.tuple, 'tuple').slice(),
+    isPaused: change?.value,
+    ifSame,
+  };
+}
+
+function textOf(text: string, field: string): string {
+  if (text.length <= textLengthMax) return text;
+  const message = `can have at most ${textLengthMax} characters, got ${text.length}`;
+  return reject('REQUEST_INVALID', field, message, textLengthMax);
+}
+
+/** The kinds of events that a named reader can get, with their bits in its options. */
+export const readerKindBits: ReadonlyMap<contract.EventKind, number> = new Map(
+  Object.entries(loggedEventKinds)
+    .filter(([name]) => name !== 'changed')
+    .map(([name, number]) => [
+      EventKind[name.toUpperCase() as keyof typeof EventKind],
+      1 << number,
+    ]),
+);
+
+function readerOf(message: contract.CreateReaderRequest): Request {
+  const template = message.template?.slice();
+  if (template !== undefined && template.length > readerTemplateBytesMax) {
+    const text = `the template of a named reader can have at most ${readerTemplateBytesMax} bytes, got ${template.length}`;
+    reject('REQUEST_TOO_LARGE', 'template', text, readerTemplateBytesMax);
+  }
+  if (message.kinds.some((kind) => !readerKindBits.has(kind)))
+    reject('REQUEST_INVALID', 'kinds', 'a named reader cannot get PRESENT or CHANGED');
+  const wanted = message.kinds.length > 0 ? message.kinds : [...readerKindBits.keys()];
+  const kinds = wanted.reduce<number>((bits, kind) => bits | (readerKindBits.get(kind) ?? 0), 0);
+  const named = { space: spaceOf(message.space), name: readerNameOf(message.name) };
+  return { kind: 'create-reader', ...named, id: message.readerId, template, kinds };
+}
+
+function readerNameOf(name: string): string {
+  if (/^\w[\w.:@/-]{0,99}$/.test(name)) return name;
+  const message = `must have 1 to 100 letters, digits and characters of _.:@/-, and begin with a letter or a digit, got ${JSON.stringify(name.slice(0, 110))}`;
+  return reject('REQUEST_INVALID', 'name', message);
 }
 
 function jobChangeOf(change: contract.ChangeJobsRequest['change']): JobChange {

@@ -6,14 +6,23 @@ import { EmptyScope, EndingCause, Outcome, TupleState } from '@tuplet/proto/cont
 import { assert } from '../../base/assert.ts';
 import { partitionOf } from '../../base/ids.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { Answer, EmptyScope as Scope } from '../../node/router/request.ts';
+import type { Answer, ReaderSummary, EmptyScope as Scope } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
-import type { RouterCall } from './decode.ts';
+import { type RouterCall, readerKindBits } from './decode.ts';
 import { statusOf } from './status.ts';
 
 export type Success = Exclude<Answer, Failure>;
 type ReplyInit = Exclude<contract.ReplyResponseInit, { readonly kind: 'error' }>;
+
+function readerDescription({
+  options,
+  events,
+  overflowed,
+}: ReaderSummary): contract.ReaderDescriptionInit {
+  const kinds = [...readerKindBits].flatMap(([kind, bit]) => (options.kinds & bit ? kind : []));
+  return { name: options.name, template: options.template, kinds, events, overflowed };
+}
 
 /**
  * Copies the tuples of an answer that is kept for some time. Otherwise it would keep whole shared
@@ -75,6 +84,23 @@ function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Su
     case 'watchClaim':
       if (answer.kind !== 'cancelled') only(answer, 'claimed');
       return { kind, value: {} };
+    case 'permit': {
+      if (answer.kind === 'cancelled') return { kind, value: {} };
+      const { isGranted, isHeld } = only(answer, 'permit');
+      return { kind, value: { isGranted, isHeld } };
+    }
+    case 'setSchedule':
+      return { kind, value: { next: only(answer, 'scheduled').next } };
+    case 'deleteSchedule':
+    case 'removeReader':
+      return { kind, value: { found: only(answer, 'removed').found } };
+    case 'createReader':
+      return { kind, value: { readerId: only(answer, 'reader-created').id } };
+    case 'listReaders':
+      return {
+        kind,
+        value: { readers: only(answer, 'readers-listed').readers.map(readerDescription) },
+      };
     case 'settleMany': {
       const { lost, stopped } = only(answer, 'settled');
       return { kind, value: { lost, stopped } };

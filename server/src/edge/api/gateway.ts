@@ -11,7 +11,6 @@ import { addressOf } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { connectionsMax, grpcMessageBytesMax, keepalive } from '../../base/limits.ts';
-import { Slices } from '../../base/time-slices.ts';
 import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import type { EventSources } from '../../node/notify/event-sources.ts';
 import { ConnectionLimit } from '../../node/peer-connections/connection-limit.ts';
@@ -118,7 +117,6 @@ export interface GatewayOptions {
 const services = [
   'tuplet.v1.TupleSpaceService',
   'tuplet.v1.SessionService',
-  'tuplet.v1.ReaderService',
   'tuplet.v1.HistoryService',
   'tuplet.v1.AdminService',
 ];
@@ -342,14 +340,6 @@ export class Gateway {
         unsent: limits.unsent,
         clock,
         failed,
-        streams: this.#notifications,
-      },
-      readers: {
-        router,
-        clock,
-        failed,
-        unsent: limits.unsent,
-        slices: new Slices(clock),
         streams: this.#notifications,
       },
       history: { spaces: router.spaces, page: options.historyPage, unsent: limits.unsent, failed },

@@ -14,13 +14,11 @@ import { Exchange, type ExchangePorts } from './exchange.ts';
 import { exchangeInterceptor } from './exchange-call.ts';
 import { type HistoryPorts, historyHandler } from './history-handler.ts';
 import { type NotifyPorts, notifyHandler } from './notify-handler.ts';
-import { type ReaderPorts, readerHandler } from './readers/reader-handlers.ts';
 import { type UnaryMethod, type UnaryPorts, unaryHandler } from './unary.ts';
 
 interface ServicePorts {
   readonly unary: UnaryPorts;
   readonly notify: NotifyPorts;
-  readonly readers: ReaderPorts;
   readonly history: HistoryPorts;
   readonly admin: AdminPorts;
   readonly streams: StreamPorts;
@@ -43,9 +41,6 @@ export function addServices(server: Server, ports: ServicePorts): void {
   // `exchangeInterceptor` handles these calls, so they never reach this handler.
   add(server, exchange, notOffered);
   add(server, notify, notifyHandler(ports.notify));
-  const { methods: readers } = contract.ReaderService;
-  for (const name of Object.keys(readers) as (keyof typeof readers)[])
-    add(server, { ...readers[name], responseStream: true }, readerHandler(ports.readers, name));
   const { methods: history } = contract.HistoryService;
   for (const name of Object.keys(history) as (keyof typeof history)[])
     add(server, { ...history[name], responseStream: true }, historyHandler(ports.history, name));

@@ -106,12 +106,11 @@ export function rejectLarge(item: CoordinationItem, fullness: number): Coordinat
   return { ...item, message: { ...rejection, call, partition, epoch } };
 }
 
-/** What an answer has read. A consumer can fetch the events of a named reader again. */
+/** What an answer has read. */
 function readIn(message: FromLeader): readonly Uint8Array[] {
   if (message.kind === 'found') return message.tuples.map(({ bytes }) => bytes);
   if (message.kind !== 'readers') return [];
-  const templates = message.readers.flatMap(({ options }) => options.template ?? []);
-  return [...message.events.map(({ record }) => record), ...templates];
+  return message.readers.flatMap(({ options }) => options.template ?? []);
 }
 
 function partsOf(answer: RpcResponse): readonly Uint8Array[] {

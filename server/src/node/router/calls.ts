@@ -1,5 +1,6 @@
 /** Validates a request and builds the state machine that serves it. */
 
+import { encodeTemplate, tagsOfRule } from '@tuplet/proto';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
@@ -10,16 +11,21 @@ import { changeCall, noSuchId, notPinned, writeManyCall } from './kinds/change-c
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
+import { AskPermit } from './kinds/permit.ts';
+import { ProcedureCall } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, HomeCall } from './kinds/session-calls.ts';
 import { type OwnTakePorts, SessionlessTake } from './kinds/sessionless-take.ts';
 import { SweepCall } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
+import { createReader, listReaders, removeReader } from './procedures/readers.ts';
+import { deleteSchedule, setSchedule } from './procedures/schedules.ts';
 import type {
   AcknowledgeRequest,
   ChangeJobsRequest,
   CountRequest,
+  PermitRequest,
   ReadRequest,
   Request,
   TakeRequest,
@@ -64,11 +70,23 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       const claim = { space: space.id, tuple, revision, waits: waitMs > 0 };
       return new WatchClaimCall(ports, number, claim);
     }
-    case 'reader': {
-      const { partition, user } = request;
-      const call = { space: space.id, user, request: request.request };
-      return new ReaderCall(ports, number, partition, call);
-    }
+    case 'permit':
+      return permit(making, request);
+    case 'set-schedule':
+      return new ProcedureCall(ports, number, setSchedule(space, request));
+    case 'delete-schedule':
+      return new ProcedureCall(ports, number, deleteSchedule(space, request.name));
+    case 'create-reader':
+      return new ProcedureCall(ports, number, createReader(space, request));
+    case 'list-readers':
+      return new ProcedureCall(ports, number, listReaders(space));
+    case 'remove-reader':
+      return new ProcedureCall(ports, number, removeReader(space, request.name));
+    case 'reader':
+      return new ReaderCall(ports, number, request.partition, {
+        space: space.id,
+        request: request.request,
+      });
     case 'write-many':
       return writeManyCall(ports, number, { request, space, operation });
     default:
@@ -200,6 +218,25 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
     selection,
     change: request.change,
   });
+}
+
+/** The partition of a limit is that of the tuple `[tag]`. If tags share a limit, the first one names it. */
+function permit({ maker, number, space }: Making, request: PermitRequest): Call | Failure {
+  const { claim, action } = request;
+  if (!space.canHave(claim.tuple)) return noSuchId('claim.tuple_id', claim.tuple);
+  const { name, settings } = space.record;
+  const tag = settings.quotas?.takeLimits?.find((each) =>
+    tagsOfRule(each).includes(request.tag),
+  )?.tag;
+  if (typeof tag !== 'string') {
+    const message = `space ${name} has no limit ${request.tag}; run for example \`tuplet space set ${name} --take-limit ${request.tag}=5/1s\``;
+    return invalid('REQUEST_INVALID', 'tag', message);
+  }
+  const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: tag }] }]);
+  const target = space.target(template, 'tag', true);
+  if (isFailure(target)) return target;
+  const asked = { space: space.id, tag, claim, number: request.number, action };
+  return new AskPermit(maker.ports, number, target, asked);
 }
 
 /** Finds the target of a read or take, which can wait and can ask for several tuples. */

@@ -130,7 +130,7 @@ export class OpenCalls {
       const { space, template } = call.query;
       const { client = '', isInternal } = listener;
       if (isInternal) continue;
-      const kind = open.kind.startsWith('take') ? 'take' : 'read';
+      const kind = open.kind === 'read' ? 'read' : 'take';
       const key = `${client} ${kind} ${space}`;
       const ofClient = groups.get(key) ?? new Map<Template, WaitingGroup>();
       groups.set(key, ofClient);

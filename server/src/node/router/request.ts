@@ -4,22 +4,29 @@
  * before the answer arrives.
  */
 
+import type { Timestamp } from '@tuplet/proto';
 import type {
   LogIndex,
   PartitionId,
   Sequence,
   SessionId,
-  Term,
   TimestampMs,
   TupleId,
 } from '../../base/ids.ts';
-import type { ReaderOperation, ReadersAnswer, SearchPlan } from '../../schema/gen/coordination.ts';
+import type {
+  PermitCall,
+  ReaderOperation,
+  ReaderState,
+  ReadersAnswer,
+  SearchPlan,
+} from '../../schema/gen/coordination.ts';
 import type {
   ClaimOptions,
   ClaimTarget,
   JobChange,
   JoinedClaims,
   Original,
+  ReaderOptions,
   RequestOperation,
   SessionOperation,
   Settlement,
@@ -186,17 +193,45 @@ interface WatchClaimRequest {
   /** 0 to return at once, Infinity to wait without a limit. */
   readonly waitMs: number;
 }
+/** Gets, keeps or returns the permit of a step. */
+export interface PermitRequest extends Pick<PermitCall, 'tag' | 'claim' | 'number' | 'action'> {
+  readonly kind: 'permit';
+  readonly space: SpaceRef;
+  /** More than 0 only to acquire. */
+  readonly waitMs: number;
+}
+export interface SetScheduleRequest {
+  readonly kind: 'set-schedule';
+  readonly space: SpaceRef;
+  readonly name: string;
+  /** A cron expression, or an interval in ms. */
+  readonly when: string | number;
+  readonly timeZone: string;
+  readonly tuple: Uint8Array;
+  /** Undefined: no change. */
+  readonly isPaused: boolean | undefined;
+  readonly ifSame: boolean;
+}
+export interface CreateReaderRequest extends Omit<ReaderOptions, 'owner'> {
+  readonly kind: 'create-reader';
+  readonly space: SpaceRef;
+}
+interface ListReadersRequest {
+  readonly kind: 'list-readers';
+  readonly space: SpaceRef;
+}
+interface RemoveNamedRequest {
+  readonly kind: 'delete-schedule' | 'remove-reader';
+  readonly space: SpaceRef;
+  readonly name: string;
+}
 /** Asks one partition about named readers. */
 interface ReaderRequest {
   readonly kind: 'reader';
   readonly space: SpaceRef;
   /** Must exist. */
   readonly partition: PartitionId;
-  /** Undefined for an administrator. */
-  readonly user: string | undefined;
   readonly request: ReaderOperation;
-  /** Infinity for a request that waits, otherwise 0. */
-  readonly waitMs: number;
 }
 /** Ends or extends claims. */
 export interface SettleRequest {
@@ -281,6 +316,11 @@ export type Request =
   | ChangeJobsRequest
   | SettleRequest
   | WatchClaimRequest
+  | PermitRequest
+  | SetScheduleRequest
+  | CreateReaderRequest
+  | ListReadersRequest
+  | RemoveNamedRequest
   | ReaderRequest
   | AcknowledgeRequest
   | OpenSessionRequest
@@ -305,7 +345,10 @@ export function requestBytes(request: Request): number {
     case 'increment':
     case 'change-jobs':
       return request.template.length;
+    case 'set-schedule':
+      return request.tuple.length;
     case 'count':
+    case 'create-reader':
       return request.template?.length ?? 0;
     case 'settle':
       return request.items.reduce((sum, item) => sum + settledBytes(item), 0);
@@ -349,6 +392,9 @@ export interface PartitionSearch extends SearchPlan {
   readonly matches: number;
 }
 
+/** A named reader in all partitions. */
+export type ReaderSummary = Pick<ReaderState, 'options' | 'events' | 'overflowed'>;
+
 /** The answer to a request. The comments name the requests that can have it. */
 export type Answer =
   /** write, write-if-absent. Undefined: another tuple matched, so nothing was written. */
@@ -365,12 +411,17 @@ export type Answer =
     }
   /** read, take. */
   | { readonly kind: 'nothing'; readonly scope: EmptyScope }
-  /** read, take, watch-claim, change-jobs. */
+  /** read, take, watch-claim, change-jobs, permit. */
   | { readonly kind: 'cancelled' }
   /** watch-claim: the claim has not ended. */
   | { readonly kind: 'claimed' }
   /** reader. */
-  | (ReadersAnswer & { readonly epoch: Term })
+  | ReadersAnswer
+  | { readonly kind: 'reader-created'; readonly id: number }
+  | { readonly kind: 'readers-listed'; readonly readers: readonly ReaderSummary[] }
+  | { readonly kind: 'permit'; readonly isGranted: boolean; readonly isHeld: boolean }
+  /** set-schedule. Undefined: it is paused. */
+  | { readonly kind: 'scheduled'; readonly next: Timestamp | undefined }
   /** replace, increment. Undefined: no tuple matched. */
   | {
       readonly kind: 'replaced';
@@ -387,7 +438,7 @@ export type Answer =
       readonly found: boolean;
       readonly leaseEndMs: TimestampMs | undefined;
     }
-  /** cancel. */
+  /** cancel, delete-schedule, remove-reader. */
   | { readonly kind: 'removed'; readonly found: boolean }
   | Pick<SettledResult, 'kind' | 'lost' | 'stopped'>
   /** acknowledge: what is confirmed. */

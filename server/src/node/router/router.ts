@@ -342,6 +342,13 @@ export class Router {
     if (!isFailure(made) || !('space' in request)) return made;
     const { space } = request;
     const { spaces } = this.#maker;
+    // A newer map may define the limit.
+    if (request.kind === 'permit' && made.field === 'tag')
+      return this.#later(number, request, noMapLeader, (run) =>
+        spaces.checkMap((isSeen) =>
+          run((now) => (isSeen ? makeCall(this.#maker, number, now) : noMapLeader)),
+        ),
+      );
     if (!isFailure(spaces.resolve(space)) || !spaces.mayLag(space)) return made;
     return this.#later(number, request, noMapLeader, (run) =>
       spaces.settle(space, (failure) =>

@@ -6,12 +6,13 @@
 import {
   canonicalTuple,
   durationMsMax,
+  eventTag,
   FieldOffsets,
   isProblem,
-  isSchedule,
   type Problem,
   partitionOfSlot,
   Routing,
+  reservedTagOf,
   scheduleTag,
   type Template,
 } from '@tuplet/proto';
@@ -97,8 +98,10 @@ export class RoutedSpace {
       leaseMs === undefined && delayMs === undefined ? undefined : timesProblem(tuple);
     if (mistimed !== undefined) return mistimed;
     const offsets = this.#offsets.scan(bytes);
-    if (isSchedule(bytes, offsets)) {
-      if (tuple.isSchedule !== true) return invalid('REQUEST_INVALID', field, reservedTag);
+    const reserved = reservedTagOf(bytes, offsets);
+    if (reserved !== undefined) {
+      if (reserved !== scheduleTag || tuple.isSchedule !== true)
+        return invalid('REQUEST_INVALID', field, reservedTags[reserved]);
       const problem = scheduleProblem(bytes);
       if (problem !== undefined) return invalid('REQUEST_INVALID', problem.field, problem.message);
     }
@@ -274,8 +277,11 @@ function timesProblem({ leaseMs, delayMs }: RequestedTuple): Failure | undefined
   return invalid('VALUE_OUT_OF_RANGE', 'delay', message);
 }
 
-/** Data from others, such as the results of a worker, must not start work that never ends. */
-const reservedTag = `the tag ${scheduleTag} belongs to schedules; create one with space.schedule, or with \`tuplet schedule create\``;
+/** Data from others, such as the results of a worker, must not start endless work, or forge an event. */
+const reservedTags = {
+  [scheduleTag]: `the tag ${scheduleTag} belongs to schedules; create one with space.schedule, or with \`tuplet schedule create\``,
+  [eventTag]: `the tag ${eventTag} belongs to the events of named readers, which only the servers write; use another tag`,
+};
 
 /** Maximum number of cached spaces. Each needs a few kilobytes and is rebuilt when needed. */
 const routedSpacesMax = 4_096;

@@ -22,7 +22,7 @@ const everyMsMin = 1_000;
  */
 export const scheduleBytesMax = 16_384;
 /** Maximum length of a name, a cron expression and a time zone, in characters. */
-const textLengthMax = 200;
+export const textLengthMax = 200;
 /** The server stores only this many characters of a reason for a failure. */
 const problemLengthMax = 500;
 

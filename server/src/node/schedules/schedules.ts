@@ -8,7 +8,7 @@
  * schedule with its next run in one step. So nothing is lost or doubled if this node fails, or if two
  * nodes do this for a moment: only one of them gets the claim.
  *
- * Clients write a schedule without the next run, and the node adds it. `schedule.ts` checks its form.
+ * SetSchedule writes a schedule without the next run, and this node adds it. `schedule.ts` checks its form.
  */
 import {
   decodeTuple,

@@ -93,6 +93,7 @@ export class TestingPartition {
     partitions: 2,
     timestampMs: 1 as TimestampMs,
     quotas: new Map(),
+    spaceById: () => undefined,
     wasDropped: (space) => this.dropped.has(space),
   };
   /** Spaces that the cluster has dropped. */

@@ -3,7 +3,14 @@
  * (semantics §8). Every replica has the same events and removes the same old ones.
  */
 
-import { malformed, NumberMap, type Reader } from '@tuplet/proto';
+import {
+  eventTag,
+  FieldOffsets,
+  malformed,
+  NumberMap,
+  type Reader,
+  reservedTagOf,
+} from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { StateLimits } from '../../../base/limits.ts';
@@ -30,6 +37,8 @@ import {
   readHead,
 } from './event-codec.ts';
 import type { NamedReaders } from './named-readers.ts';
+
+const offsets = new FieldOffsets();
 
 /** What has happened to a tuple. When a space is dropped, its tuples count as cancelled. */
 export type LoggedEventKind = keyof typeof loggedEventKinds;
@@ -179,7 +188,7 @@ export class EventLog {
     last.position = isFirst ? 0 : last.position + 1;
     last.revision = appliedIndex;
     last.timestampMs = timestampMs;
-    if (state.readers.spaces.size > 0) this.#offer(kind, state, row, more);
+    if (state.readers.spaces.has(space)) this.#offer(kind, state, row, more);
     if (this.#keepsNone) {
       copyHead(last, this.#cut);
       return;
@@ -296,13 +305,15 @@ export class EventLog {
     assert(this.#log.payloadBytes <= this.#limits.eventBytesMax, 'the event log exceeds its limit');
   }
 
-  /** Gives the newest event to named readers. */
+  /** Gives the newest event to named readers, unless it is about one of their own tuples. */
   #offer(
     kind: LoggedEventKind,
     { tuples, readers }: EventSource,
     row: Row,
     more?: EventMore,
   ): void {
+    const tagged = tuples.bytesWith(row, [0]);
+    if (reservedTagOf(tagged, offsets.scan(tagged)) === eventTag) return;
     const encode = (): Uint8Array => encodeEvent(kind, this.#last, tuples, row, more);
     readers.add(tuples.rows.space(row), loggedEventKinds[kind], tuples.rows.slot(row), encode);
   }

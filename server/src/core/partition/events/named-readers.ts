@@ -1,7 +1,7 @@
 /**
- * Keeps events for named readers until they are done (semantics §12). A reader gets an event by its
- * space, kind and slot. Templates are compared later, outside the log, so replicas need no matcher.
- * Readers share the memory of an event, and the limit of their space.
+ * Keeps the events of named readers until the leader has turned them into tuples (protocol R1), which is
+ * usually the next entry. A reader gets an event by its space, kind and slot. The leader compares the
+ * template. Readers share the memory of an event, and the limit of their space.
  */
 import { malformed } from '@tuplet/proto';
 import { assert, unreachable } from '../../../base/assert.ts';
@@ -9,6 +9,7 @@ import type { Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { readersMax, restoredIdsSkipped } from '../../../base/limits.ts';
 import type { CreateReader, ReaderCommand, ReaderOptions } from '../../../schema/gen/log.ts';
 import type { ReaderItem, SavedReader } from '../../../schema/gen/snapshot.ts';
+import { featureLevels } from '../../../schema/levels.ts';
 import { labelOf, loggedEventKinds, slotOf } from './event-codec.ts';
 
 /** Approximate memory of an event without its record, in bytes. It is part of the log format. */
@@ -25,7 +26,7 @@ export interface KeptEvent {
   readers: number;
 }
 
-/** A reader in one partition, with the events that it has not finished. */
+/** A reader in one partition, with the events that are no tuples yet. */
 export class NamedReader {
   readonly options: ReaderOptions;
   /** It needs no event up to this number. */
@@ -104,9 +105,19 @@ export interface SpaceReaders {
 export class NamedReaders {
   /** Has only spaces with readers. */
   readonly spaces: Map<SpaceId, SpaceReaders> = new Map();
-  /** Grows with each change, so that the leader knows when to look at waiting calls. Not replicated. */
+  /** Grows with each change, so that the leader knows when to look for new events. Not replicated. */
   changes = 0;
+  readonly #state: { readonly level: number };
   #loading: SpaceReaders | undefined;
+
+  constructor(state: { readonly level: number }) {
+    this.#state = state;
+  }
+
+  /** Whether readers overflow as soon as they exceed the limit. Otherwise the leader decides that. */
+  get #isStrict(): boolean {
+    return this.#state.level < featureLevels.jobLife;
+  }
 
   get(space: SpaceId, name: string): NamedReader | undefined {
     return this.spaces.get(space)?.readers.get(name);
@@ -122,7 +133,7 @@ export class NamedReaders {
   /** How much `bytes` can still grow. */
   get roomBytes(): number {
     let bytes = 0;
-    for (const kept of this.spaces.values()) bytes += kept.bytesMax - kept.bytes;
+    for (const kept of this.spaces.values()) bytes += Math.max(0, kept.bytesMax - kept.bytes);
     return bytes;
   }
 
@@ -139,7 +150,7 @@ export class NamedReaders {
     if (event === undefined) return;
     kept.counter = event.number;
     keep(kept, event);
-    enforceLimit(kept);
+    if (this.#isStrict) enforceLimit(kept);
     this.changes += 1;
   }
 
@@ -160,7 +171,7 @@ export class NamedReaders {
         if (reader !== undefined && reader.options.id <= change.id) remove(kept, reader);
       } else unreachable(change);
     }
-    enforceLimit(kept);
+    if (this.#isStrict || change === undefined) enforceLimit(kept);
     if (kept.readers.size > 0) this.spaces.set(space, kept);
     else this.spaces.delete(space);
   }
@@ -219,9 +230,9 @@ export class NamedReaders {
     }
   }
 
-  /** Checks counters and limits. Expensive, for tests. */
+  /** Checks counters. Expensive, for tests. */
   verify(): void {
-    for (const { readers, events, bytes, bytesMax } of this.spaces.values()) {
+    for (const { readers, events, bytes } of this.spaces.values()) {
       let [size, needs] = [0, 0];
       for (const event of events.values()) {
         assert(event.readers > 0, 'an event that no reader needs must be removed');
@@ -230,7 +241,7 @@ export class NamedReaders {
       }
       for (const { count } of readers.values()) needs -= count;
       assert(needs === 0, 'events must count their readers');
-      assert(size === bytes && bytes <= bytesMax, 'the events of readers exceed their limit');
+      assert(size === bytes, 'wrong size of the events of readers');
     }
   }
 }

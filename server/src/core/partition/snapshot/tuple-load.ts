@@ -104,7 +104,10 @@ export function readTuple(
     throw malformed('the id of a tuple is above the highest id in the header');
   if (tuple.size > 0 !== ((tuple.address ?? tuple.record) !== undefined))
     throw malformed('a tuple has only one of a stub and a record');
-  if (tuple.size > limits.tupleBytesMax || (tuple.size > 0 && tuple.to - tuple.from > stubBytesMax))
+  if (
+    tuple.size > limits.storedBytesMax ||
+    (tuple.size > 0 && tuple.to - tuple.from > stubBytesMax)
+  )
     throw malformed('a tuple or its stub is too large');
 }
 

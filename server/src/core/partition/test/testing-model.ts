@@ -307,7 +307,8 @@ export class StateModel {
         return this.#forgetSession(command);
       case 'drop-space':
         return this.#dropSpace(command);
-      // Named readers change no tuples: see named-readers.test.ts.
+      // At the level of this model, named readers and permits change no tuples.
+      case 'permits':
       case 'reader':
       // Nor do histories: see finished-jobs.test.ts.
       case 'keep-done':

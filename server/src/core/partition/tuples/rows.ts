@@ -109,6 +109,7 @@ export const stateNumbers: Readonly<Record<TupleState, number>> = {
   queued: 5,
   dead: 6,
 };
+export const allStates = Object.keys(stateNumbers) as readonly TupleState[];
 const windowShift = 10;
 const free = 0;
 const { ready, claimed, delayed, handed, queued } = stateNumbers;

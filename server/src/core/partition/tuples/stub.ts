@@ -14,9 +14,9 @@ import {
   damagedText,
   encodeTuple,
   FieldOffsets,
-  isSchedule,
   lengthAt,
   matchValue,
+  reservedTagOf,
   StoredTag,
   type Template,
   Writer,
@@ -172,7 +172,8 @@ function matchFields(
 ): Verdict {
   if (fields.arity < matchers.length || (!rest && fields.arity > matchers.length)) return false;
   const kind = matchers[0]?.kind;
-  if (kind !== 'actual' && kind !== 'any-of' && isSchedule(stub, fields)) return false;
+  if (kind !== 'actual' && kind !== 'any-of' && reservedTagOf(stub, fields) !== undefined)
+    return false;
   let verdict: Verdict = true;
   for (let at = 0; at < matchers.length && verdict !== false; at += 1) {
     const matcher = matchers[at] as CompiledMatcher;

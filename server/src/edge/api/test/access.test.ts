@@ -98,6 +98,18 @@ const calls: readonly (readonly [Right[] | 'user', contract.CallRequestInit])[] 
     },
   ],
   [['take'], { kind: 'watchClaim', value: { space, claim } }],
+  [['take'], { kind: 'permit', value: { space, claim, tag: 'payments', action: 3 } }],
+  [
+    ['read', 'take', 'write'],
+    {
+      kind: 'setSchedule',
+      value: { space, when: { kind: 'cron', value: 'wrong' }, tuple: tuple('job', 1) },
+    },
+  ],
+  [['take'], { kind: 'deleteSchedule', value: { space, name: 'sales' } }],
+  [['notify', 'take', 'write'], { kind: 'createReader', value: { space, name: 'billing' } }],
+  [['notify'], { kind: 'listReaders', value: { space } }],
+  [['notify', 'take'], { kind: 'removeReader', value: { space, name: 'billing' } }],
   ['user', { kind: 'openSession', value: {} }],
   ['user', { kind: 'keepSession', value: session }],
   ['user', { kind: 'closeSession', value: session }],
@@ -115,13 +127,8 @@ type Needed = Right[] | 'user' | 'any' | 'observer' | 'admin';
 /** The other methods: an encoded request and the right that it needs. */
 const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
   notify: [['notify'], contract.NotifyRequest.encode({ space, from: { kind: 'now', value: {} } })],
-  openReader: [['notify'], contract.OpenReaderRequest.encode({ space, name: '' })],
-  fetchEvents: [['notify'], contract.FetchEventsRequest.encode({ reader: { space } })],
-  acknowledgeEvents: [['notify'], contract.AcknowledgeEventsRequest.encode({ reader: { space } })],
   searchHistory: [['read'], contract.SearchHistoryRequest.encode({ space })],
   removeHistory: [['read', 'take'], contract.RemoveHistoryRequest.encode({ search: { space } })],
-  listReaders: [['notify'], contract.ListReadersRequest.encode({ space })],
-  removeReader: [['notify'], contract.RemoveReaderRequest.encode({ space, name: 'billing' })],
   exchange: ['user', contract.ExchangeRequest.encode({ topology: true })],
   describeSpace: ['any', contract.DescribeSpaceRequest.encode(space)],
   createSpace: ['admin', contract.CreateSpaceRequest.encode({ name: 'other' })],
@@ -148,7 +155,6 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
 const services = [
   ...Object.entries(contract.TupleSpaceService.methods),
   ...Object.entries(contract.SessionService.methods),
-  ...Object.entries(contract.ReaderService.methods),
   ...Object.entries(contract.HistoryService.methods),
   ...Object.entries(contract.AdminService.methods),
 ];
@@ -170,6 +176,9 @@ test('each method of the contract needs its rights, as a unary call and in Excha
     ...[
       ['read', 'write'],
       ['take', 'write'],
+      ['notify', 'take'],
+      ['notify', 'take', 'write'],
+      ['read', 'take', 'write'],
     ],
   ] as (Right | 'admin')[][];
   const tested = new Set<string>();

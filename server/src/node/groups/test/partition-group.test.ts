@@ -61,7 +61,12 @@ class Fixture {
       damaged: new Set(),
       room: { ...room, fullFor: () => this.full },
       map: {
-        ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },
+        ...{
+          spaceById: () => undefined,
+          wasDropped: () => false,
+          level: levels.levelMax,
+          partitions: 1,
+        },
         ...{ quotas: new Map(), timestampMs: 0 as TimestampMs },
       },
       serving: (_partition, epoch) => this.serving.push(epoch),
@@ -250,7 +255,12 @@ function threeReplicas(sent: FromLeader[] = []): Members<PartitionGroup> {
       damaged: new Set(),
       room,
       map: {
-        ...{ wasDropped: () => false, level: levels.levelMax, partitions: 1 },
+        ...{
+          spaceById: () => undefined,
+          wasDropped: () => false,
+          level: levels.levelMax,
+          partitions: 1,
+        },
         ...{ quotas: new Map(), timestampMs: 0 as TimestampMs },
       },
       serving: () => undefined,

@@ -308,6 +308,11 @@ const epoch = (prng: Prng): Term => wide<Term>(prng);
 
 /** Messages to leaders by kind. */
 export const toLeaders: Makers<ToLeader> = {
+  permit: (prng) => ({
+    ...{ kind: 'permit', call: call(prng), space: space(prng), tag: shortWord(prng) },
+    ...{ claim: { tuple: wide(prng), revision: wide(prng) }, number: prng.below(9) },
+    action: prng.pick(['acquire', 'try', 'cancel', 'keep', 'release']),
+  }),
   sweep: (prng) => ({
     kind: 'sweep',
     call: call(prng),
@@ -449,6 +454,7 @@ export const answers: Makers<Answer> = {
     leaseMs: duration(prng),
   }),
   done: () => ({ kind: 'done' }),
+  permitted: (prng) => ({ kind: 'permitted', isHeld: flag(prng) }),
   readers: (prng) => ({
     kind: 'readers',
     readers: several(prng, 0, () => ({

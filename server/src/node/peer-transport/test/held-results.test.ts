@@ -17,16 +17,14 @@ test('a large page of events is answered as if there were no replica, a small on
 });
 
 test('large answers about named readers are rejected before they break a crowded link', (t) => {
-  const kindOf = (records: Uint8Array[], templates: Uint8Array[], fullness = 1): unknown => {
-    const events = records.map((record) => ({ number: 1, record }));
+  const kindOf = (templates: Uint8Array[], fullness = 1): unknown => {
     const readers = templates.map((template) => ({ options: { template } }));
-    const item = { kind: 'from-leader', message: { kind: 'readers', events, readers } };
+    const item = { kind: 'from-leader', message: { kind: 'readers', readers } };
     const sent = rejectLarge(item as unknown as CoordinationItem, fullness);
     return sent.kind === 'from-leader' && sent.message.kind;
   };
   const template = new Uint8Array(4_096);
-  t.is(kindOf([large], []), 'rejected');
-  t.is(kindOf([], [template, template]), 'rejected');
-  t.is(kindOf([], [template]), 'readers', 'the answer to a change is always sent');
-  t.is(kindOf([large], [], 0.1), 'readers');
+  t.is(kindOf([template, template]), 'rejected');
+  t.is(kindOf([template]), 'readers', 'the answer to a change is always sent');
+  t.is(kindOf([template, template], 0.1), 'readers');
 });

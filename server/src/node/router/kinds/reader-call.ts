@@ -4,35 +4,22 @@ import type { CallPorts } from '../call.ts';
 import type { Answer } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
-type Query = Pick<ReaderRequest, 'space' | 'user' | 'request'>;
+type Query = Pick<ReaderRequest, 'space' | 'request'>;
 
 /** Asks one partition about named readers. */
 export class ReaderCall extends RepeatableCall {
-  readonly query: Query;
-  readonly #partition: PartitionId;
+  readonly #query: Query;
 
   constructor(ports: CallPorts, number: CallId, partition: PartitionId, query: Query) {
     super(ports, number, [partition]);
-    this.query = query;
-    this.#partition = partition;
+    this.#query = query;
   }
 
   protected override messageTo(_: PartitionId, call: CallId): ToLeader {
-    return { kind: 'reader-call', call, ...this.query, cancelled: false };
+    return { kind: 'reader-call', call, ...this.#query, user: undefined, cancelled: false };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
     return message.kind === 'readers' ? message : undefined;
-  }
-
-  cancel(): void {
-    this.abandon();
-    this.end({ kind: 'cancelled' });
-  }
-
-  abandon(): void {
-    if (this.query.request.kind !== 'watch') return;
-    const message = { call: this.number, ...this.query, cancelled: true };
-    this.ports.send(this.#partition, { kind: 'reader-call', ...message });
   }
 }

@@ -2,7 +2,7 @@ import type { CallId, SpaceId, TupleId } from '../../../base/ids.ts';
 import type { Call, CallPorts } from '../call.ts';
 import type { Failure } from '../failure.ts';
 import { isFailure } from '../failure.ts';
-import type { Answer, Delivery, TakeRequest } from '../request.ts';
+import type { Answer, Delivery, Request, TakeRequest } from '../request.ts';
 import type { NodeSessions, OwnOperation } from './node-sessions.ts';
 
 /** The take as it runs in one of the node's sessions. */
@@ -19,7 +19,7 @@ interface Running {
 /** Additional functions of the router for a take without a session. */
 export interface OwnTakePorts extends CallPorts {
   /** Starts an internal call for the client of `call`. Can call `answer` before it returns. */
-  begin(call: CallId, request: TakeRequest, answer: (answer: Answer) => void): CallId;
+  begin(call: CallId, request: Request, answer: (answer: Answer) => void): CallId;
   /** Cancels a call. It answers "cancelled", or with its result if there already is one. */
   cancel(call: CallId): void;
 }

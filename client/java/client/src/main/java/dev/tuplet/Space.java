@@ -4,11 +4,13 @@ import com.google.protobuf.ByteString;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.CountRequest;
+import dev.tuplet.v1.DeleteScheduleRequest;
 import dev.tuplet.v1.OperationId;
 import dev.tuplet.v1.ReadManyRequest;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.ReplaceRequest;
 import dev.tuplet.v1.Reply;
+import dev.tuplet.v1.SetScheduleRequest;
 import dev.tuplet.v1.SpaceRef;
 import dev.tuplet.v1.StoredTuple;
 import dev.tuplet.v1.TakeRequest;
@@ -150,7 +152,14 @@ public final class Space {
    * Fails with {@code REQUEST_TOO_LARGE} if they exceed 3.5 MiB.
    */
   public <T extends Record> List<T> readMany(Template<T> template, int max, State... states) {
-    return readStored(template, max, Duration.ZERO, states).stream()
+    var request =
+        ReadManyRequest.newBuilder()
+            .setSpace(ref)
+            .setTemplate(template.encoded)
+            .setMax(max)
+            .setWait(Values.duration(Duration.ZERO))
+            .addAllStates(encode(states));
+    return call(Call.newBuilder().setReadMany(request)).getReadMany().getFoundList().stream()
         .map(found -> template.decode(found.getTuple()))
         .toList();
   }
@@ -315,7 +324,8 @@ public final class Space {
    * operator has paused the schedule.
    */
   public Optional<Instant> schedule(String name, Duration every, Record tuple) {
-    return Schedules.set(this, name, every.toMillis(), "UTC", tuple);
+    var request = SetScheduleRequest.newBuilder().setName(name).setEvery(Values.duration(every));
+    return schedule(request, tuple);
   }
 
   /**
@@ -323,35 +333,26 @@ public final class Space {
    * 1}.
    */
   public Optional<Instant> schedule(String name, String cron, ZoneId zone, Record tuple) {
-    return Schedules.set(
-        this, name, cron, zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId(), tuple);
+    var timeZone = zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId();
+    return schedule(
+        SetScheduleRequest.newBuilder().setName(name).setCron(cron).setTimeZone(timeZone), tuple);
+  }
+
+  private Optional<Instant> schedule(SetScheduleRequest.Builder request, Record tuple) {
+    request.setSpace(ref).setTuple(Values.encodeTuple(tuple));
+    var answer = call(Call.newBuilder().setSetSchedule(request)).getSetSchedule();
+    return answer.hasNext() ? Optional.of(Values.instant(answer.getNext())) : Optional.empty();
   }
 
   /** Removes a schedule. Returns false if there is none with this name. */
   public boolean unschedule(String name) {
-    return Schedules.remove(this, name);
+    var request = DeleteScheduleRequest.newBuilder().setSpace(ref).setName(name);
+    return call(Call.newBuilder().setDeleteSchedule(request)).getDeleteSchedule().getFound();
   }
 
   Reply call(Call.Builder call) {
     checkInterrupt();
     return Sender.join(sender.send(call, sender.timeout));
-  }
-
-  List<StoredTuple> readStored(Template<?> template, int max, Duration wait, State... states) {
-    checkInterrupt();
-    var request =
-        ReadManyRequest.newBuilder()
-            .setSpace(ref)
-            .setTemplate(template.encoded)
-            .setMax(max)
-            .addAllStates(encode(states));
-    return Sender.join(
-        sender.send(
-            left -> Call.newBuilder().setReadMany(request.setWait(left)),
-            wait,
-            sender.timeout,
-            reply -> reply.getReadMany().getFoundList(),
-            null));
   }
 
   <T extends Record> CompletableFuture<Optional<Claim<T>>> claiming(

@@ -1,0 +1,55 @@
+import type { TupleId } from '../../base/ids.ts';
+import type { Row } from '../partition/tuples/rows.ts';
+import type { RowObserver } from '../partition/tuples/tuple-store.ts';
+import type { LeaderContext } from './leader-context.ts';
+
+/** How long a change waits for a tuple that a worker or a transaction has, in ms (semantics 3.16, 5.29). */
+export const busyMsMax = 5_000;
+
+interface Waiting {
+  readonly endMs: number;
+  readonly resume: () => void;
+}
+
+/** Lets changes wait until the claim of a tuple has ended. */
+export class BusyTuples implements RowObserver {
+  readonly #context: LeaderContext;
+  readonly #waiting = new Map<TupleId, Waiting[]>();
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  /** Number of tuples that changes wait for. */
+  get count(): number {
+    return this.#waiting.size;
+  }
+
+  /** Calls `resume` once, when the tuple has changed, or at the latest soon after the monotonic `endMs`. */
+  wait(tuple: TupleId, waiting: Waiting): void {
+    const others = this.#waiting.get(tuple);
+    if (others === undefined) this.#waiting.set(tuple, [waiting]);
+    else others.push(waiting);
+    this.#context.state.tuples.observers.add(this);
+  }
+
+  changed(row: Row): void {
+    this.#wake(this.#context.state.tuples.idOf(row));
+  }
+
+  removed(row: Row): void {
+    this.changed(row);
+  }
+
+  tick(): void {
+    const { nowMs, state } = this.#context;
+    for (const [tuple, all] of this.#waiting)
+      if (all.some(({ endMs }) => endMs <= nowMs)) this.#wake(tuple);
+    if (this.#waiting.size === 0) state.tuples.observers.delete(this);
+  }
+
+  #wake(tuple: TupleId): void {
+    for (const { resume } of this.#waiting.get(tuple) ?? []) this.#context.awake.push(resume);
+    this.#waiting.delete(tuple);
+  }
+}

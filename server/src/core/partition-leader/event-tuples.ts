@@ -1,0 +1,111 @@
+/**
+ * Turns the events of a named reader into tuples (semantics 12.2):
+ *
+ *     ['tuplet/event', name, kind, tuple, old, details]
+ */
+import {
+  compileTemplate,
+  ELEMENT_TAG,
+  encodeTuple,
+  eventTag,
+  FieldOffsets,
+  hash64,
+  isCanonicalTuple,
+  isProblem,
+  limits,
+  matchTuple,
+  Routing,
+  StoredTag,
+  type Template,
+  Timestamp,
+  type Value,
+  Writer,
+} from '@tuplet/proto';
+import { assert } from '../../base/assert.ts';
+import type { PartitionId, Slot } from '../../base/ids.ts';
+import type { NewTuple, ReaderOptions } from '../../schema/gen/log.ts';
+import type { SpaceRecord } from '../../schema/gen/map.ts';
+import { decodeEvent, tuplesIn } from '../partition/events/event-codec.ts';
+import type { SpaceEvent } from '../partition/events/event-log.ts';
+
+const offsets = new FieldOffsets();
+const anySize = { tupleBytesMax: limits.storedBytesMax };
+const nullField = encodeTuple([null], limits);
+
+/** Makes the tuples of one reader, for the events of one partition. */
+export class EventTuples {
+  /** The slot of all these tuples. */
+  readonly slot: Slot;
+  readonly #space: SpaceRecord;
+  readonly #source: PartitionId;
+  readonly #name: string;
+  readonly #template: Template | undefined;
+
+  constructor(space: SpaceRecord, source: PartitionId, { name, template }: ReaderOptions) {
+    const compiled = template && compileTemplate(template);
+    assert(!isProblem(compiled), 'the router must check the template of a reader');
+    const routing = new Routing(space.routingName, space.rules, space.settings.together);
+    const head = encodeTuple([eventTag, name], limits);
+    this.slot = routing.slotOfTuple(head, offsets.scan(head)) as Slot;
+    this.#space = space;
+    this.#source = source;
+    this.#name = name;
+    this.#template = compiled;
+  }
+
+  /** Undefined if the encoded event does not match the reader's template. */
+  tupleOf(record: Uint8Array): NewTuple | undefined {
+    const template = this.#template;
+    if (
+      template &&
+      !tuplesIn(record).some((each) => matchTuple(template, each, offsets.scan(each)))
+    )
+      return undefined;
+    const event = decodeEvent(record);
+    const { tuple, old } = event;
+    const hasOld =
+      old !== undefined && tuple.bytes.length + old.bytes.length <= limits.tupleBytesMax;
+    const writer = new Writer(record.length + 512);
+    writer.raw(encodeTuple([eventTag, this.#name, event.kind], limits));
+    writer.raw(asField(tuple.bytes));
+    writer.raw(hasOld ? asField(old.bytes) : nullField);
+    writer.raw(encodeTuple([this.#detailsOf(event)], limits));
+    return {
+      slot: this.slot,
+      bytes: writer.view(),
+      leaseMs: undefined,
+      group: this.#groupOf(event),
+    };
+  }
+
+  #detailsOf({ place, timestampMs, tuple, reason, outcome }: SpaceEvent): Value {
+    const { id, revision, state, deliveries, failures = 0, writtenAtMs } = tuple;
+    const details: Record<string, Value> = {
+      at: Timestamp.fromMilliseconds(timestampMs),
+      place: [this.#source, place.revision, place.position],
+      ...{ id, revision, state, deliveries, failures },
+      writtenAt: Timestamp.fromMilliseconds(writtenAtMs),
+      ...(reason !== undefined && { reason }),
+      ...(outcome !== undefined && { outcome }),
+    };
+    return new Map(Object.entries(details));
+  }
+
+  /** The events of one slot form an ordered group. Like `Routing.groupOfTuple`, this is 1 to 2^52. */
+  #groupOf({ slot }: SpaceEvent): number {
+    const hash = hash64(encodeTuple([eventTag, this.#name, this.#space.id, slot], limits));
+    return Number(hash % 2n ** 52n) + 1;
+  }
+}
+
+/** Encodes a tuple as a list in a field. If that would be nested too deeply, the field has its bytes. */
+function asField(tuple: Uint8Array): Uint8Array {
+  const value = new Writer(tuple.length + 8);
+  // The content of a list has the encoding of a tuple.
+  value.byte(StoredTag.LIST);
+  value.lengthDelimited(tuple);
+  const field = new Writer(tuple.length + 16);
+  field.byte(ELEMENT_TAG);
+  field.lengthDelimited(value.view());
+  return isCanonicalTuple(field.view(), anySize) ? field.view() : encodeTuple([tuple], anySize);
+}

@@ -1,0 +1,232 @@
+/**
+ * Lets steps wait for a limit that all workers share (semantics 5.28, protocol P1).
+ *
+ * A permit usually needs no log entry: the leader counts in memory. A new leader does not know these counts,
+ * so it waits until they no longer matter. That is too long for a long period, whose permits are logged.
+ */
+import { Fifo, manyMax } from '@tuplet/proto';
+import { partitionOf, type RouterId, type SpaceId } from '../../base/ids.ts';
+import type { ClaimsEnded, PermitCall } from '../../schema/gen/coordination.ts';
+import type { ClaimKey, LimitCommand } from '../../schema/gen/log.ts';
+import type { SpaceQuotas, TakeLimit } from '../../schema/gen/map.ts';
+import type { TakesUntil } from '../../schema/gen/snapshot.ts';
+import { withTakes } from '../partition/take-limits.ts';
+import { tooManyWaiters } from './admission.ts';
+import type { LeaderContext } from './leader-context.ts';
+
+/** Permits of a limit with a longer period are logged, in ms. No failover stops steps for longer. */
+const shortPeriodMsMax = 3_000;
+/**
+ * Workers report a running step every second. A new leader waits this many ms for these reports. After such a
+ * silence, a leader asks whether the step's job is still claimed.
+ */
+const silenceMs = 3_000;
+/** How many released permits a leader remembers, so that a late message does not get one again. */
+const releasedMax = 10_000;
+
+interface Asked {
+  readonly from: RouterId;
+  readonly message: PermitCall;
+}
+
+/** What a leader knows of a limit. Its maps have a key for each permit. Times are monotonic. */
+interface Limit {
+  readonly space: SpaceId;
+  readonly tag: string;
+  /** The oldest first. */
+  readonly waiting: Map<string, Asked>;
+  /** The permits that count towards `atOnce`, and when to ask whether their claim has ended. */
+  readonly held: Map<string, { readonly claim: ClaimKey; readonly askMs: number }>;
+  /** The permits that count towards `max`. */
+  granted: readonly TakesUntil[];
+  /** Until then, permits of an earlier leader may count. */
+  readonly opensMs: number;
+}
+
+export class Permits {
+  readonly #context: LeaderContext;
+  readonly #limits = new Map<string, Limit>();
+  /** The limits under which an earlier leader may have granted permits. */
+  readonly #inherited: ReadonlyMap<SpaceId, LimitCommand | undefined>;
+  readonly #ledSinceMs: number;
+  /** Calls about a new limit that is not in the log yet. */
+  readonly #early: Asked[] = [];
+  readonly #released = new Set<string>();
+  /** The keys of `#released`, the oldest first. */
+  readonly #releasedOrder = new Fifo<string>();
+  /** When a waiting step can get its permit. Infinity if only a release can help. */
+  dueMs: number = Number.POSITIVE_INFINITY;
+
+  constructor(context: LeaderContext) {
+    const { takeLimits } = context.state;
+    this.#context = context;
+    this.#inherited = new Map(takeLimits.spaces().map((space) => [space, takeLimits.of(space)]));
+    this.#ledSinceMs = context.nowMs;
+  }
+
+  /** Number of permits that wait or are held. */
+  get count(): number {
+    let count = 0;
+    for (const { waiting, held } of this.#limits.values()) count += waiting.size + held.size;
+    return count;
+  }
+
+  receive(from: RouterId, message: PermitCall): void {
+    const { call, space, tag, claim, action } = message;
+    const { state, ports } = this.#context;
+    if (
+      !limitWith(state.takeLimits.of(space), tag) &&
+      limitWith(ports.map.quotas.get(space), tag)
+    ) {
+      this.#early.push({ from, message });
+      return;
+    }
+    const key = `${claim.tuple} ${claim.revision} ${message.number}`;
+    const limit = this.#limitOf(message);
+    const asked = limit.waiting.get(key);
+    if (action === 'cancel') {
+      if (asked?.from === from && asked.message.call === call) limit.waiting.delete(key);
+      return;
+    }
+    if (action === 'release') this.#release(limit, key);
+    const isNew = asked === undefined && !limit.held.has(key);
+    if (this.#released.has(key)) this.#context.answer(from, call, { kind: 'done' });
+    else if (limit.held.has(key) || (action === 'keep' && this.#hasRoomFor({ from, message }))) {
+      this.#hold(limit, key, claim);
+      this.#context.answer(from, call, { kind: 'permitted', isHeld: true });
+    } else if (action !== 'keep' && (!isNew || this.#hasRoomFor({ from, message })))
+      limit.waiting.set(key, { from, message });
+    this.#grant(limit);
+    if (action === 'try' && limit.waiting.delete(key))
+      this.#context.answer(from, call, { kind: 'done' });
+  }
+
+  /** Grants the permits that have become due, and asks about the jobs of silent steps. Also call it when limits have changed. */
+  tick(): void {
+    for (const { from, message } of this.#early.splice(0)) this.receive(from, message);
+    this.dueMs = Number.POSITIVE_INFINITY;
+    for (const [key, limit] of this.#limits) {
+      this.#askAboutSilent(limit);
+      this.#grant(limit);
+      if (this.#optionsOf(limit) === undefined) this.#limits.delete(key);
+    }
+  }
+
+  /** Frees the places of steps whose workers have lost their jobs, and no longer report. */
+  ended({ claims }: ClaimsEnded): void {
+    const ended = new Set(claims.map(({ tuple, revision }) => `${tuple} ${revision}`));
+    for (const limit of this.#limits.values()) {
+      for (const [key, { claim }] of limit.held)
+        if (ended.has(`${claim.tuple} ${claim.revision}`)) limit.held.delete(key);
+      this.#grant(limit);
+    }
+  }
+
+  /** Drops the waiting calls of a router that has disconnected. */
+  dropRouter(from: RouterId): void {
+    for (const { waiting } of this.#limits.values())
+      for (const [key, asked] of waiting) if (asked.from === from) waiting.delete(key);
+  }
+
+  /** Gives permits to as many waiting steps as the limit allows now. */
+  #grant(limit: Limit): void {
+    const { space, tag, waiting, held } = limit;
+    if (waiting.size === 0) return;
+    const options = this.#optionsOf(limit);
+    if (options === undefined) {
+      for (const { from, message } of waiting.values())
+        this.#context.answer(from, message.call, unknownLimit);
+      waiting.clear();
+      return;
+    }
+    const { nowMs, ports } = this.#context;
+    const { atOnce, max, perMs } = options;
+    const counting = limit.granted.filter(({ endMs }) => endMs > nowMs);
+    const rateRoom = (max || Infinity) - counting.reduce((sum, { count }) => sum + count, 0);
+    const room = nowMs < limit.opensMs ? 0 : Math.min(rateRoom, (atOnce || Infinity) - held.size);
+    const lucky: Asked[] = [];
+    for (const [key, asked] of waiting) {
+      if (lucky.length >= room) break;
+      waiting.delete(key);
+      lucky.push(asked);
+      if (atOnce > 0) this.#hold(limit, key, asked.message.claim);
+    }
+    const { length: count } = lucky;
+    if (count > 0 && max > 0) limit.granted = withTakes(counting, options, nowMs, count);
+    if (waiting.size > 0)
+      for (const ms of [limit.opensMs, ...limit.granted.map(({ endMs }) => endMs)])
+        if (ms > nowMs) this.dueMs = Math.min(this.dueMs, ms);
+    if (count === 0) return;
+    const answer = (): void => {
+      for (const { from, message } of lucky)
+        this.#context.answer(from, message.call, { kind: 'permitted', isHeld: atOnce > 0 });
+    };
+    // Both ways prove that no newer leader had begun when the permits were counted.
+    if (perMs <= shortPeriodMsMax) ports.confirm(answer);
+    else this.#context.propose({ kind: 'permits', space, tag, count }, answer);
+  }
+
+  #hold({ held }: Limit, key: string, claim: ClaimKey): void {
+    held.set(key, { claim, askMs: this.#context.nowMs + silenceMs });
+  }
+
+  #release({ waiting, held }: Limit, key: string): void {
+    waiting.delete(key);
+    held.delete(key);
+    if (this.#released.has(key)) return;
+    this.#released.add(key);
+    this.#releasedOrder.push(key);
+    if (this.#released.size > releasedMax) this.#released.delete(this.#releasedOrder.shift() ?? '');
+  }
+
+  /** A silent worker can be alive, with a step that blocks its thread. Then its claim continues. */
+  #askAboutSilent(limit: Limit): void {
+    const { nowMs, partition: from, ports } = this.#context;
+    const silent = [...limit.held].filter(([, { askMs }]) => askMs <= nowMs).slice(0, manyMax);
+    for (const [key, { claim }] of silent) {
+      this.#hold(limit, key, claim);
+      const claims = [{ claim, anchor: claim }];
+      ports.sendLeader(partitionOf(claim.tuple), { kind: 'claims-query', from, claims });
+    }
+  }
+
+  /** Rejects the call if too many permits wait or are held. */
+  #hasRoomFor({ from, message }: Asked): boolean {
+    const rejection = tooManyWaiters(this.#context, this.count, true);
+    if (rejection !== undefined) this.#context.answer(from, message.call, rejection);
+    return rejection === undefined;
+  }
+
+  #optionsOf({ space, tag }: Limit): TakeLimit | undefined {
+    return limitWith(this.#context.state.takeLimits.of(space), tag);
+  }
+
+  #limitOf({ space, tag }: PermitCall): Limit {
+    const known = this.#limits.get(`${space} ${tag}`);
+    if (known !== undefined) return known;
+    const { state, ports, nowMs } = this.#context;
+    const { atOnce = 0, perMs = 0 } = limitWith(this.#inherited.get(space), tag) ?? {};
+    const unknownMs = Math.max(atOnce > 0 ? silenceMs : 0, perMs > shortPeriodMsMax ? 0 : perMs);
+    const granted = state.takeLimits
+      .permitsOf(space, tag)
+      .map(({ endMs, count }) => ({ endMs: nowMs + endMs - ports.timestampMs(), count }));
+    const opensMs = this.#ledSinceMs + unknownMs;
+    const limit: Limit = { space, tag, waiting: new Map(), held: new Map(), granted, opensMs };
+    this.#limits.set(`${space} ${tag}`, limit);
+    return limit;
+  }
+}
+
+function limitWith(
+  all: Pick<SpaceQuotas, 'takeLimits'> | undefined,
+  tag: string,
+): TakeLimit | undefined {
+  return all?.takeLimits?.find((limit) => limit.tag === tag);
+}
+
+/** The router has found the limit in its map. When the client retries, the router checks that again. */
+const unknownLimit = {
+  kind: 'rejected',
+  reason: 'NO_LEADER',
+  message: 'the limit has just been added or removed',
+} as const;

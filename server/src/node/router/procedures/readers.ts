@@ -1,0 +1,138 @@
+/**
+ * Creates, lists and removes named readers (semantics §12). Every partition stores a reader. The first one
+ * decides whether it exists and what it wants, so it comes first when a reader is created or removed. What an
+ * interrupted call leaves in the others has a lower id, and the next reader with this name replaces it.
+ */
+import { encodeTemplate, equalBytes, eventTag } from '@tuplet/proto';
+import { assert } from '../../../base/assert.ts';
+import type { PartitionId } from '../../../base/ids.ts';
+import { readersMax } from '../../../base/limits.ts';
+import { allStates } from '../../../core/partition/tuples/rows.ts';
+import type { ReaderOperation, ReaderState } from '../../../schema/gen/coordination.ts';
+import type { ReaderOptions } from '../../../schema/gen/log.ts';
+import { type Failure, isFailure } from '../failure.ts';
+import { ask, type Procedure } from '../kinds/procedure.ts';
+import type { CreateReaderRequest, ReaderSummary } from '../request.ts';
+import type { RoutedSpace } from '../routing.ts';
+
+const firstPartition = 1 as PartitionId;
+const noBytes = new Uint8Array(0);
+
+/** Creates the reader in each partition that does not have it. With an id, only checks it. */
+export function* createReader(space: RoutedSpace, request: CreateReaderRequest): Procedure {
+  const { name, template, kinds } = request;
+  let { id } = request;
+  if (id === 0) {
+    const target = template && space.target(template, 'template');
+    if (target !== undefined && isFailure(target)) return target;
+    const slots = space.slotsOf(target?.template);
+    const creation =
+      (options: ReaderOptions) =>
+      (partition: PartitionId): ReaderOperation => {
+        const here = slots?.filter((slot) => space.partitionOf(slot) === partition);
+        return { kind: 'create', options, slots: here && { slots: here } };
+      };
+    const wanted = { name, id: 0, owner: undefined, template, kinds };
+    const [first] = yield* askEach(space, [firstPartition], creation(wanted));
+    if (first === undefined) return tooManyReaders(space);
+    const difference = differenceOf(first.options, wanted);
+    if (difference !== undefined) {
+      const message = `reader ${name} exists with ${difference}: use a new name, or remove the reader and its events with ${removal(space, name)}`;
+      return { reason: 'READER_DIFFERS', message };
+    }
+    const created = yield* askEach(space, others(space), creation(first.options));
+    if (created.length < others(space).length) return tooManyReaders(space);
+    id = first.options.id;
+  }
+  // This also shows whether the reader was removed while the other partitions created it.
+  const states = (yield* listAll(space)).filter(({ options }) => options.name === name);
+  if (states.filter(({ options }) => options.id === id).length < space.everywhere().length) {
+    const message = `reader ${name} was removed; start it again to get the events from then on`;
+    return { reason: 'READER_NOT_FOUND', message };
+  }
+  if (!states.some(({ overflowed }) => overflowed)) return { kind: 'reader-created', id };
+  const message = `reader ${name} has lost events, because its space or a node was full for too long: remove it with ${removal(space, name)}, and start it again`;
+  return { reason: 'READER_OVERFLOWED', message };
+}
+
+export function* listReaders(space: RoutedSpace): Procedure {
+  const all = yield* listAll(space);
+  const names = [...new Set(all.map(({ options }) => options.name))].sort();
+  const counts = yield names.map((name) => ({ kind: 'count', ...eventsOf(space, name) }));
+  const readers = names.map((name, at): ReaderSummary => {
+    const named = all.filter(({ options }) => options.name === name);
+    const { options } = named.reduce((a, b) => (b.options.id > a.options.id ? b : a));
+    const states = named.filter((state) => state.options.id === options.id);
+    const counted = counts[at];
+    assert(counted?.kind === 'counted', 'a count must be answered with a number');
+    const events = states.reduce((sum, state) => sum + state.events, counted.count);
+    return { options, events, overflowed: states.some(({ overflowed }) => overflowed) };
+  });
+  return { kind: 'readers-listed', readers };
+}
+
+export function* removeReader(space: RoutedSpace, name: string): Procedure {
+  const states = (yield* listAll(space)).filter(({ options }) => options.name === name);
+  if (states.length > 0) {
+    const id = Math.max(...states.map(({ options }) => options.id));
+    yield* askEach(space, [firstPartition], () => ({ kind: 'delete', name, id }));
+    yield* askEach(space, others(space), () => ({ kind: 'delete', name, id }));
+  }
+  // An interrupted call can have left events without their reader.
+  const events = eventsOf(space, name);
+  const counted = yield* ask({ kind: 'count', ...events });
+  if (counted.kind === 'counted' && counted.count > 0) {
+    const change = { kind: 'cancel', reason: `reader ${name} was removed` } as const;
+    yield* ask({ kind: 'change-jobs', ...events, change, waitMs: Number.POSITIVE_INFINITY });
+  }
+  return { kind: 'removed', found: states.length > 0 };
+}
+
+/** Returns the readers in all answers. */
+function* askEach(
+  { record }: RoutedSpace,
+  partitions: readonly PartitionId[],
+  requestTo: (partition: PartitionId) => ReaderOperation,
+): Procedure<readonly ReaderState[]> {
+  // By name, because the version of the map can change between two calls.
+  const space = { name: record.name };
+  const answers = yield partitions.map((partition) => ({
+    kind: 'reader',
+    space,
+    partition,
+    request: requestTo(partition),
+  }));
+  return answers.flatMap((answer) => (answer.kind === 'readers' ? answer.readers : []));
+}
+
+function listAll(space: RoutedSpace): Procedure<readonly ReaderState[]> {
+  return askEach(space, space.everywhere(), () => ({ kind: 'list' }));
+}
+
+/** Selects the tuples of a reader. */
+function eventsOf({ record }: RoutedSpace, name: string) {
+  const matchers = [eventTag, name].map((value) => ({ kind: 'actual', value }) as const);
+  const template = encodeTemplate([{ matchers, rest: true }]);
+  // An event that a client has taken is done.
+  const states = allStates.filter((state) => state !== 'handed');
+  return { space: { name: record.name }, template, states };
+}
+
+function differenceOf(known: ReaderOptions, wanted: ReaderOptions): string | undefined {
+  const [one = noBytes, other = noBytes] = [known.template, wanted.template];
+  if (!equalBytes(one, 0, one.length, other, 0, other.length)) return 'another template';
+  return known.kinds === wanted.kinds ? undefined : 'other kinds of events';
+}
+
+function others(space: RoutedSpace): readonly PartitionId[] {
+  return space.everywhere().filter((partition) => partition !== firstPartition);
+}
+
+function tooManyReaders({ record: { name } }: RoutedSpace): Failure {
+  const message = `space ${name} has ${readersMax} named readers, which is the limit; remove one that \`tuplet reader list --space ${name}\` shows`;
+  return { reason: 'READERS_EXHAUSTED', message, limit: readersMax };
+}
+
+function removal({ record }: RoutedSpace, name: string): string {
+  return `\`tuplet reader remove ${name} --space ${record.name}\``;
+}
