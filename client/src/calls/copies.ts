@@ -104,7 +104,7 @@ function encodeCopy({ tuple, original, replaces }: Copy): Uint8Array {
 
 function storedOf(original: Original): StoredTupleInit {
   const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
-  const { due, crashes, reasons, failedAt, begunSteps, wait } = job ?? {};
+  const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd } = job ?? {};
   const steps = job?.steps?.map(({ name, result, tuples }) => ({
     name,
     result: result === undefined ? null : encodeValue(toStored(result)),
@@ -122,7 +122,7 @@ function storedOf(original: Original): StoredTupleInit {
     failures,
     writtenAt,
     leaseEnd,
-    job: job && { due, crashes, reasons, failedAt, steps, begunSteps, ending, wait },
+    job: job && { due, crashes, reasons, failedAt, steps, begunSteps, ending, wait, canEnd },
     trace,
   };
 }

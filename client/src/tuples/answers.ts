@@ -95,6 +95,8 @@ export interface Job {
   readonly wait: Wait | undefined;
   /** The largest batch that the job can be part of, because larger ones have failed. Undefined: any. */
   readonly batchMax: number | undefined;
+  /** Set if its last worker had `onDead`. If the job is stopped, it then waits for such a worker. */
+  readonly canEnd?: boolean;
 }
 
 /** The causes of an early end, in the order of their numbers in the contract. */
@@ -245,6 +247,7 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
         ? undefined
         : { name: wait.name, template: wait.template?.slice(), count: wait.count },
     batchMax: message.batchMax || undefined,
+    ...(message.canEnd && { canEnd: true }),
   };
 }
 

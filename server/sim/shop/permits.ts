@@ -19,7 +19,7 @@ interface Grant {
   endedMs: number;
 }
 
-export class Permits {
+export class LimitedCalls {
   readonly #call: (request: Request) => Promise<Answer | undefined>;
   readonly #nowMs: () => number;
   readonly #grants: Grant[] = [];

@@ -16,7 +16,7 @@ import type { Scheduler } from '../scheduler.ts';
 import { endText, type Tap } from '../tap.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
-import { Permits } from './permits.ts';
+import { LimitedCalls } from './permits.ts';
 import { Readers } from './readers.ts';
 import {
   finalReason,
@@ -54,7 +54,7 @@ export class Shop {
   readonly #random: Prng;
   readonly #options: ShopOptions;
   readonly #books = new Books();
-  readonly #permits: Permits;
+  readonly #permits: LimitedCalls;
   readonly #readers: Readers;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
@@ -67,7 +67,7 @@ export class Shop {
     this.#random = new Prng(place.seed, 'shop');
     this.#options = shopOptionsOf(this.#random);
     const call = this.#call.bind(this);
-    this.#permits = new Permits(call, () => place.scheduler.nowMs);
+    this.#permits = new LimitedCalls(call, () => place.scheduler.nowMs);
     this.#readers = new Readers(this.#books, this.#random, call);
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;

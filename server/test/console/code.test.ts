@@ -48,7 +48,7 @@ test('copied code changes only tuples in the chosen state', async (t) => {
     return codes.find((each) => each.name === name)?.command ?? '';
   };
   t.is(await run(await code('delayed', 'Retry'), node.url), '1\n');
-  t.is(await run(await code('dead', 'Discard'), node.url), '1\n');
+  t.is(await run(await code('dead', 'Cancel'), node.url), '1\n');
   t.is(await run(await code('ready', 'Cancel'), node.url), '2\n');
   t.is(await jobs.count(), 0);
 });

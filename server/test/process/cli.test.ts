@@ -339,14 +339,14 @@ test('failures are grouped by reason, and one group is retried', async (t) => {
     await tuplet('paying', 'jobs', '--by', 'reason'),
     /\n2 +0 .* reset by #\n1 +0 .* card # declined/,
   );
-  const redrive = ['redrive', 'pay,...', '--reason', 'reset by #', '--since', '1h'];
+  const redrive = ['redrive', 'pay,...', '--failed-with', 'reset by #', '--since', '1h'];
   await space.write(['late', 1]);
   const claim = await space.claim(['late', 1]);
   done(t, await tuplet('paying', 'jobs', '--by', 'reason', '--since', 'today'), /TODAY/);
   await claim.fail('reset by 10.0.0.3', { retry: false });
   const late = await tuplet('paying', 'read', 'late,1', '--states', 'dead', '-o', 'json');
   const since = JSON.parse(late.out).job.failedAt;
-  done(t, await tuplet('paying', 'discard', '...', '--since', since), '1');
+  done(t, await tuplet('paying', 'cancel', '...', '--since', since), '1');
   done(t, await tuplet('paying', ...redrive, '--dry-run'), '2');
   done(t, await tuplet('paying', 'cancel', 'pay,...', '--dry-run'), '3');
   t.is(await space.count(undefined, { states: ['dead'] }), 3);
@@ -380,7 +380,7 @@ test('a question changes nothing after Ctrl-C, and after yes no more than it has
   t.is(await space.count(), 12);
   for (let left = 12; left > 0; left -= 1)
     await (await space.claim(['job', m.int])).fail('broken', { retry: false });
-  await answer('discard --reason broken', async () => {
+  await answer('cancel --failed-with broken', async () => {
     const oldest = await space.read(['job', m.int], { states: ['dead'] });
     return space.redrive(metaOf(oldest) as TupleMeta);
   });
@@ -417,8 +417,16 @@ test('dead tuples can be counted, redriven and discarded', async (t) => {
   done(t, await tuplet('dying', 'count', '--states', 'dead'), '1');
   done(t, await tuplet('dying', 'redrive', 'job,...'), '1');
   await die();
-  done(t, await tuplet('dying', 'discard', 'job,...', '-o', 'json'), '{"count":1}');
-  t.deepEqual(await tuplet('dying', 'discard', 'job,...'), { code: 3, out: '0\n', said: [] });
+  done(
+    t,
+    await tuplet('dying', 'cancel', 'job,...', '--states', 'dead', '-o', 'json'),
+    '{"count":1}',
+  );
+  t.deepEqual(await tuplet('dying', 'cancel', 'job,...', '--states', 'dead'), {
+    code: 3,
+    out: '0\n',
+    said: [],
+  });
   done(t, await tuplet('dying', 'write', 'job,1', 'job,3'), /^written/);
   const claim = await space.claim(['job', 1]);
   done(t, await tuplet('dying', 'cancel', 'job,...', '--reason', 'no more'), '2');
@@ -646,7 +654,6 @@ test('every command has help with examples, and the program has a version', asyn
     ['scaler'],
     ['jobs'],
     ['redrive'],
-    ['discard'],
     ['cancel'],
     ['apply'],
     ['space', 'create'],

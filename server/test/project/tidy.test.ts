@@ -263,7 +263,10 @@ test('every reference to the semantics or the protocol points to an existing rul
 test('every compiled file has a source', (t) => {
   for (const workspace of ['proto', 'client', 'tools', 'server', 'bench']) {
     const built = join(repositoryRoot, workspace, 'dist');
-    for (const path of filesIn(built).filter((file) => file.endsWith('.js'))) {
+    // The bundle for the package has its own names.
+    const isCompiled = (file: string): boolean =>
+      file.endsWith('.js') && !file.startsWith(join(built, 'bundle'));
+    for (const path of filesIn(built).filter(isCompiled)) {
       const source = join(repositoryRoot, workspace, relative(built, path).replace(/\.js$/, '.ts'));
       t.notThrows(() => statSync(source), `${path} was built from a file that is gone`);
     }

@@ -153,6 +153,28 @@ test('a step has the same key in a job, its copy, and a copy of that [3.38]', as
     t.is(await keyIn(space), `${id}-${writtenAt?.toMilliseconds()}-charge`);
 });
 
+test('the copy of a job with steps to undo still waits for a worker with onDead [3.38, 5.26]', async (t) => {
+  const { source, target } = await newClusters(t);
+  const onDead = () => [['refunded']];
+  await source.write(['job']);
+  const worker = source.worker(
+    ['job'],
+    async (_, claim) => {
+      await claim.step('charge', () => 17);
+      await claim.sleep('cool-down', 3_600_000);
+    },
+    { onDead },
+  );
+  await source.read(['job'], { states: ['delayed'], waitMs: 60_000 });
+  await worker.stop();
+  await mirror(t, { source, target });
+  await target.stop(['job'], 'too late');
+  t.is(await target.claim(['job'], { waitMs: 0 }), undefined);
+  t.is(await target.count(['job'], { states: ['dead'] }), 0);
+  await using _ending = target.worker(['job'], () => t.fail(), { onDead });
+  await target.take(['refunded']);
+});
+
 test('a mirror follows its original, whatever the quotas, and invents no history [3.38]', async (t) => {
   const spaces = await newClusters(t);
   await fill(spaces.source);
@@ -221,7 +243,7 @@ test('a mirror keeps the copy of a tuple that its source has lost, also after a 
   t.deepEqual(await target.readMany(['mail', m.rest], { states: ['dead'] }), [mails[0]]);
   t.regex(
     warnings.join(),
-    /^the first cluster has lost tuple \d+ [^,]+, and discard it in the second$/,
+    /^the first cluster has lost tuple \d+ [^,]+, and cancel it in the second$/,
   );
 });
 

@@ -21,7 +21,7 @@ import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.
 import { say } from '../terminal.ts';
 import { notCounted } from './cluster-status.ts';
 import { addJob } from './job-command.ts';
-import { addChangeCommands } from './redrive-discard-cancel-commands.ts';
+import { addChangeCommands } from './redrive-cancel-commands.ts';
 
 interface Summary {
   readonly state: TupleState;
@@ -57,7 +57,7 @@ States:
   claimed  a worker has claimed it
   delayed  becomes ready later: written with a delay, or waits for its next attempt
   queued   waits for an older tuple of its ordered group, or for a take limit (\`tuplet explain\`)
-  dead     has failed too often or for good; see \`tuplet redrive\` and \`tuplet discard\`
+  dead     has failed too often or for good; see \`tuplet redrive\` and \`tuplet cancel\`
   handed   taken, but not yet acknowledged
 
 Tuples that have failed are listed with the reason for their last failure, the dead ones first. ERRORS is how

@@ -210,7 +210,7 @@ export type Selection =
 
 /** What a user can run to do the same as the page. */
 export interface Code {
-  readonly name: 'Find' | 'Retry' | 'Cancel' | 'Discard';
+  readonly name: 'Find' | 'Retry' | 'Cancel';
   /** For a POSIX shell. */
   readonly command: string;
   /** For TypeScript and JavaScript. */

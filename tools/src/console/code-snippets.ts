@@ -39,7 +39,7 @@ export async function codeOf(
 }
 
 interface Action extends Pick<Code, 'name'> {
-  readonly command: 'read' | 'redrive' | 'cancel' | 'discard';
+  readonly command: 'read' | 'redrive' | 'cancel';
   /** Undefined: the default of the command. */
   readonly states: readonly TupleState[] | undefined;
 }
@@ -50,11 +50,10 @@ function actionsFor(state: TupleState | undefined): readonly Action[] {
   const find = { name: 'Find', command: 'read', states: only ?? tupleStates } as const;
   const cancel = { name: 'Cancel', command: 'cancel', states: only } as const;
   const retry = { name: 'Retry', command: 'redrive', states: only } as const;
-  if (state === 'dead')
-    return [find, retry, { name: 'Discard', command: 'discard', states: undefined }];
   // A client already has these tuples.
   if (state === 'handed') return [find];
-  return state === undefined || state === 'delayed' ? [find, retry, cancel] : [find, cancel];
+  const canRetry = state === undefined || state === 'delayed' || state === 'dead';
+  return canRetry ? [find, retry, cancel] : [find, cancel];
 }
 
 function commandOf(space: string, { command, states }: Action, template: string): string {

@@ -293,7 +293,7 @@ class SpaceMirror {
     // An operator can have written the text itself.
     if (tuple === undefined || isDamaged(tuple)) return { id };
     onWarning?.(
-      `the first cluster has lost tuple ${id} to a damaged file. The second one keeps its copy as the dead tuple ${copy}: write it to the first cluster again, and discard it in the second`,
+      `the first cluster has lost tuple ${id} to a damaged file. The second one keeps its copy as the dead tuple ${copy}: write it to the first cluster again, and cancel it in the second`,
     );
     const meta = metaOf(tuple) as TupleMeta;
     const job = { ...meta.job, reasons: [...(meta.job?.reasons ?? []), lostReason] } as Job;

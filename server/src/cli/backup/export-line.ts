@@ -104,6 +104,7 @@ export function withJob(line: string, job: SnapshotJob): string {
     begunSteps: begun.length > 0 ? begun : undefined,
     stopReason: stop?.reason,
     endingCause: stop?.cause,
+    canEnd: job.canEnd,
     // After an import, the handler begins the wait again.
     ...(job.wait?.template && { state: undefined, delayEnd: undefined }),
     trace: trace && traceOf(trace),
@@ -179,6 +180,7 @@ export function parseLine(text: string): ExportLine {
         tuples: tuples?.map((fields) => fields.map(valueFromJson)),
       })),
       begunSteps: others.begunSteps,
+      canEnd: others.canEnd,
       ending: stopReason && { cause: others.endingCause ?? 'stopped', reason: stopReason },
     },
     trace,

@@ -83,7 +83,11 @@ export class EventTuples {
     const details: Record<string, Value> = {
       at: Timestamp.fromMilliseconds(timestampMs),
       place: [this.#source, place.revision, place.position],
-      ...{ id, revision, state, deliveries, failures },
+      id,
+      revision,
+      state,
+      deliveries,
+      failures,
       writtenAt: Timestamp.fromMilliseconds(writtenAtMs),
       ...(reason !== undefined && { reason }),
       ...(outcome !== undefined && { outcome }),

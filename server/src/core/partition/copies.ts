@@ -51,11 +51,10 @@ export function writeCopy(
   return { id: tuples.idOf(row), revision, leaseEndMs: finite(leaseEndMs) };
 }
 
-function jobOf({ crashes, reasons, failedAtMs, steps, stop, cause }: Original): Job {
+function jobOf({ crashes, reasons, failedAtMs, steps, stop, cause, canEnd }: Original): Job {
   return {
     ...noJob,
-    // Otherwise the original would be dead.
-    rules: cause === 'failed' ? { ...noJob.rules, canEnd: true } : noJob.rules,
+    rules: canEnd ? { ...noJob.rules, canEnd: true } : noJob.rules,
     failures: { crashes, reasons, lastMs: failedAtMs, batchMax: undefined },
     // Copy the bytes, because the memory of the entry is reused.
     steps: steps.map(({ result, tuples, ...step }) => ({

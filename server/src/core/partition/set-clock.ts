@@ -1,7 +1,8 @@
 /** Sets the clock of a partition, without ending or prolonging its timers (semantics 4.33). */
 import type { TimestampMs } from '../../base/ids.ts';
 import { outageMsMax } from '../../base/limits.ts';
-import { endOf } from './jobs/job-life.ts';
+import { featureLevels } from '../../schema/levels.ts';
+import { deadlineOf, endOf } from './jobs/job-life.ts';
 import type { PartitionState } from './partition-state.ts';
 import type { Row } from './tuples/rows.ts';
 
@@ -17,12 +18,15 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
     timeMs === Number.POSITIVE_INFINITY ? timeMs : Math.max(1, endOf(timeMs as TimestampMs, byMs));
   // Such a tuple was written before the clock went ahead, so its lease and delay have the right dates.
   const isOlder = (row: Row): boolean => undoesOutage && rows.writtenAtMs(row) <= nowMs;
+  // A deadline is a date. If the wait of a job ended before it, the job would continue as after a timeout.
+  const isDeadline = (row: Row, ms: number): boolean =>
+    rows.state(row) === 'delayed' && ms === deadlineOf(state, row);
   rows.changeTimes('leases', (row, ms) => (ms > oldMs && isOlder(row) ? ms : moved(ms)));
   rows.changeTimes('dues', (row, ms) =>
-    isOlder(row) && hasFirstDelay(state, row) ? ms : moved(ms),
+    isDeadline(row, ms) || (isOlder(row) && hasFirstDelay(state, row)) ? ms : moved(ms),
   );
-  // Only `isOlder` rows keep their times. Without them, all times move alike and keep their order.
-  if (undoesOutage) tuples.deadlines.reorder();
+  // If all times move alike, they keep their order.
+  if (undoesOutage || state.level >= featureLevels.jobLife) tuples.deadlines.reorder();
   for (const row of state.jobs.rows()) {
     const job = state.jobs.of(row);
     const newer = job.newer && { ...job.newer, dueMs: moved(job.newer.dueMs) as TimestampMs };

@@ -497,6 +497,7 @@ function copyOf(
     steps,
     stop: job?.ending ? stopReasonOf(job.ending) : undefined,
     cause: causeOf.get(job?.ending?.cause),
+    canEnd: job?.canEnd || undefined,
   };
   const copy = { ...tupleOf(tuple, null, null, path, traceOf(trace, `${field}.`)), original };
   return replaces === 0 ? copy : { ...copy, replaces: replaces as TupleId };

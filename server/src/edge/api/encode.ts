@@ -226,6 +226,7 @@ function jobOf(job: JobInfo): contract.JobInit {
       ...(wait.template !== '' && { template: fromByteString(wait.template), count: wait.count }),
     },
     batchMax,
+    canEnd: job.canEnd,
     failedAt: instant(failedAtMs),
   };
 }

@@ -97,7 +97,7 @@ export function Changes(props: ChangesProps): JSX.Element {
             setAsked('cancel');
           }}
         >
-          {verbOf('cancel', state)}
+          Cancel
           {all && ` all ${number(all.count)}`}…
         </button>
       )}
@@ -108,12 +108,6 @@ export function Changes(props: ChangesProps): JSX.Element {
       )}
     </>
   );
-}
-
-/** As on the command line, where `discard` only removes dead tuples. */
-function verbOf(action: Action, state: TupleState | undefined): string {
-  if (action === 'redrive') return 'Retry';
-  return state === 'dead' ? 'Discard' : 'Cancel';
 }
 
 function Question({
@@ -129,7 +123,7 @@ function Question({
   readonly onYes: (action: Action, reason: string) => Promise<void>;
   readonly onNo: () => void;
 }): JSX.Element {
-  const deed = `${verbOf(action, state)} ${isMore ? 'at least ' : ''}${some(count, 'job')}`;
+  const deed = `${action === 'redrive' ? 'Retry' : 'Cancel'} ${isMore ? 'at least ' : ''}${some(count, 'job')}`;
   return (
     <Dialog title={`${deed}?`} onClose={onNo}>
       <form

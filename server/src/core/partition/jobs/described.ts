@@ -29,7 +29,7 @@ export function handedTuple(state: Described, row: Row): StoredTuple {
 /** A tuple with its claim, delay, failures, steps and trace. */
 export function described({ tuples, jobs }: Described, row: Row): StoredTuple {
   const stored = tuples.stored(row);
-  const { claim, failures, steps, wait, ending, origin } = jobs.get(row) ?? noJob;
+  const { claim, rules, failures, steps, wait, ending, origin } = jobs.get(row) ?? noJob;
   const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
   const dueMs = tuples.rows.isReady(row) ? undefined : finite(tuples.rows.dueMs(row));
   const { crashes, reasons, lastMs, batchMax } = failures;
@@ -51,6 +51,7 @@ export function described({ tuples, jobs }: Described, row: Row): StoredTuple {
       ...(lastMs && { failedAtMs: lastMs }),
       ...(wait && { wait }),
       ...(batchMax && { batchMax }),
+      ...(rules.canEnd && { canEnd: true }),
     },
   };
 }

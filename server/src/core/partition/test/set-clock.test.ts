@@ -1,6 +1,7 @@
 import test from 'ava';
-import type { TimestampMs } from '../../../base/ids.ts';
+import type { Sequence, SessionId, TimestampMs } from '../../../base/ids.ts';
 import type { Command } from '../../../schema/gen/log.ts';
+import { beginWait, claimJob } from '../jobs/job-life.ts';
 import { Driver, loadState } from './testing-driver.ts';
 
 test('leases end in order after some have kept their dates and others have not [4.33]', (t) => {
@@ -34,4 +35,29 @@ test('a replica that was loaded from a snapshot keeps the same events if the clo
   d.timestampMs -= 60_000;
   d.write('after');
   sameAfter({ kind: 'lead' }, d.state.limits.eventAgeMs);
+});
+
+test('a wait that lasts until the deadline of its job does not end early if the clock is set back [4.33, 5.24]', (t) => {
+  const d = new Driver();
+  const writtenMs = d.timestampMs;
+  const tuple = d.write('job');
+  const row = d.state.tuples.rowOf(tuple);
+  const operation = { session: 1 as SessionId, sequence: 1 as Sequence };
+  claimJob(d.state, row, operation, {
+    failuresMax: 0,
+    detached: true,
+    timeoutMs: undefined,
+    deadlineMs: 60_000,
+  });
+  beginWait(d.state, row, {
+    kind: 'wait',
+    name: 'pause',
+    template: '',
+    count: 0,
+    timeoutMs: undefined,
+    partitions: [],
+  });
+  d.do({ kind: 'set-clock', toMs: (writtenMs - 30_000) as TimestampMs });
+  t.deepEqual(d.state.expiredRows((writtenMs + 59_000) as TimestampMs), []);
+  t.deepEqual(d.state.expiredRows((writtenMs + 61_000) as TimestampMs), [tuple]);
 });

@@ -87,6 +87,8 @@ test('the reader with the most bytes overflows, and an older map changes no limi
   for (const text of 'bc') d.write(text);
   t.deepEqual(eventsOf(d.state, 'forgotten'), ['1 a', '2 b', '3 c']);
   for (const text of 'def') d.write(text);
+  t.is(eventsOf(d.state, 'forgotten').length, 6, 'only the leader knows whether there is room');
+  change(d, undefined, 1, 5);
   t.is(eventsOf(loadState(chunksOf(d.state.beginSnapshot())), 'forgotten'), 'overflowed');
   t.deepEqual(eventsOf(d.state, 'rare'), ['1 a']);
   t.is(d.state.readers.bytes, eventBytes);
@@ -125,7 +127,7 @@ test('snapshots and backups have the readers as they were at their start [12.4]'
   t.is(eventsOf(again.state, 'slow').length, 4);
 });
 
-test('the readers of one user cannot make a smaller backlog of another user overflow [12.6]', (t) => {
+test('among readers of 0.10.0, which have owners, those of the user with the most bytes overflow [12.6]', (t) => {
   const d = new Driver();
   const owned = (owner: string, slot: number): void => {
     const options = { name: `${owner}${slot}`, id: 1, owner, template: undefined, kinds: written };
@@ -135,6 +137,7 @@ test('the readers of one user cannot make a smaller backlog of another user over
   for (let slot = 1; slot < 9; slot += 1) owned('bob', slot);
   for (const text of 'ab') d.write(text, { slot: 0 });
   for (let slot = 1; slot < 9; slot += 1) d.write('x', { slot });
+  change(d, undefined, 8 * eventBytes);
   t.deepEqual(eventsOf(d.state, 'ann0'), ['1 a', '2 b']);
   t.is(eventsOf(d.state, 'bob1'), 'overflowed');
 });

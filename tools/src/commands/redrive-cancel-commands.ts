@@ -1,4 +1,4 @@
-/** `tuplet redrive`, `discard` and `cancel`: retry and delete jobs. */
+/** `tuplet redrive` and `cancel`: retry and delete jobs. */
 import { metaOf, type Template, type TupleState } from '@tuplet/client';
 import { type Command, Option } from 'commander';
 import {
@@ -20,6 +20,7 @@ import { statesOption } from './tuple-commands.ts';
 
 interface ChangeOptions extends ClientOptions {
   readonly reason?: string;
+  readonly failedWith?: string;
   readonly since?: Date;
   readonly states?: readonly TupleState[];
   readonly max?: number;
@@ -29,68 +30,61 @@ interface ChangeOptions extends ClientOptions {
   readonly yes?: true;
 }
 
-type Action = 'redrive' | 'discard' | 'cancel';
+type Action = 'redrive' | 'cancel';
 
 /** Tuples in the state `handed` cannot be cancelled, because a client already has them. */
 const cancelledStates = tupleStates.filter((state) => state !== 'handed');
-const defaultStates: Readonly<Record<Action, readonly TupleState[]>> = {
-  redrive: ['dead', 'delayed'],
-  discard: ['dead'],
-  cancel: cancelledStates,
-};
+const retriedStates: readonly TupleState[] = ['dead', 'delayed'];
 
 export function addChangeCommands(program: Command): void {
   const redrive = 'retry dead tuples (dead letters), and those that wait for their next attempt';
-  addForFailed(program, 'redrive', redrive)
-    .addOption(statesOption(defaultStates.redrive, 'both'))
-    .option('--delay <duration>', 'retry them after this time, such as 5m', parseDuration);
-  addForFailed(program, 'discard', 'delete dead tuples; this cannot be undone');
-  changeCommand(program, 'cancel', 'delete tuples in any state; this cannot be undone')
-    .addOption(statesOption(cancelledStates, 'all'))
-    .option('--reason <text>', 'a message for workers and the history; it does not select tuples')
-    .addOption(
-      new Option('--stop', 'stop the jobs instead, so that workers can undo their steps').conflicts(
-        ['max', 'states'],
-      ),
-    )
-    .addHelpText(
-      'after',
-      `
-Also deletes tuples that are delayed, queued or dead, and those that workers have claimed. The workers are
-told to stop, and cannot write results. To delete dead tuples by their reason, use \`tuplet discard\`.
-${examples(
-  "cancel 'thumbnail,cat.png,...'",
-  "cancel 'mail,ann@example.com,...' --dry-run",
-  "cancel 'report,42' --reason 'the customer has left'",
-  "cancel 'order,42,...' --stop    # its worker runs onDead; without one, the job is dead",
-)}`,
-    );
-}
-
-function addForFailed(program: Command, name: 'redrive' | 'discard', description: string): Command {
-  return changeCommand(program, name, description)
-    .option('--reason <text>', 'only those whose last failure has this text in its reason')
-    .option(
-      '--since <time>',
-      'only those that have failed since this time: today, 12h or 2026-03-01T09:00',
-      parseTime,
-    )
+  changeCommand(program, 'redrive', redrive)
+    .addOption(statesOption(retriedStates, 'both'))
+    .option('--delay <duration>', 'retry them after this time, such as 5m', parseDuration)
     .addHelpText(
       'after',
       `
 A tuple is dead after too many failures, or if its worker says that a retry would not help.
 \`tuplet jobs --by reason\` groups the failed tuples.
 ${examples(
-  `${name} 'thumbnail,...'`,
-  `${name} 'pay,...' --reason 'connection reset' --since today --dry-run`,
-  `${name} --max 1 'thumbnail,...'    # only one of them`,
-  `${name} --space mail '...'         # all of the space`,
+  "redrive 'thumbnail,...'",
+  "redrive 'pay,...' --failed-with 'connection reset' --since today --dry-run",
+  "redrive --max 1 'thumbnail,...'    # only one of them",
+  "redrive --space mail '...'         # all of the space",
+)}`,
+    );
+  changeCommand(program, 'cancel', 'delete tuples in any state; this cannot be undone')
+    .addOption(statesOption(cancelledStates, 'all'))
+    .option('--reason <text>', 'a message for workers and the history; it does not select tuples')
+    .addOption(
+      new Option('--stop', 'stop the jobs instead, so that workers can undo their steps').conflicts(
+        ['max', 'states', 'failedWith', 'since'],
+      ),
+    )
+    .addHelpText(
+      'after',
+      `
+Also deletes tuples that are delayed, queued or dead, and those that workers have claimed. The workers are
+told to stop, and cannot write results. --failed-with and --since select only dead tuples, unless you add --states.
+${examples(
+  "cancel 'thumbnail,cat.png,...'",
+  "cancel 'mail,ann@example.com,...' --dry-run",
+  "cancel 'thumbnail,...' --states dead",
+  "cancel 'pay,...' --failed-with 'card declined' --since today",
+  "cancel 'report,42' --reason 'the customer has left'",
+  "cancel 'order,42,...' --stop    # its worker runs onDead; without one, the job is dead",
 )}`,
     );
 }
 
 function changeCommand(program: Command, action: Action, description: string): Command {
   return clientCommand(program, `${action} <template>`, description, { hasSpace: true })
+    .option('--failed-with <text>', 'only those whose last failure has this text in its reason')
+    .option(
+      '--since <time>',
+      'only those that have failed since this time: today, 12h or 2026-03-01T09:00',
+      parseTime,
+    )
     .option('--max <count>', 'at most this many (default: all)', parseCount(1))
     .option('--dry-run', 'only print how many tuples would change')
     .option('-y, --yes', `in a terminal, do not ask before changing more than ${unaskedMax} tuples`)
@@ -102,7 +96,7 @@ function changeCommand(program: Command, action: Action, description: string): C
           !options.dryRun && !options.yes && process.stdin.isTTY && process.stderr.isTTY;
         const planned = options.dryRun || isAsked ? await plan.count() : 0;
         const what = `${options.stop ? 'stop' : action} ${planned} tuples in ${session.space.name}`;
-        const note = action === 'cancel' && options.reason ? ' (--reason does not select)' : '';
+        const note = options.reason ? ' (--reason does not select)' : '';
         const needsAnswer = isAsked && planned > unaskedMax;
         if (needsAnswer && !(await agrees(`${what}${note}?`))) {
           say('tuplet: nothing was changed');
@@ -131,12 +125,12 @@ async function planOf(
   options: ChangeOptions,
   timeoutMs: number,
 ): Promise<Plan> {
-  const { states = defaultStates[action], max = Number.POSITIVE_INFINITY, reason } = options;
   const failed = action === 'redrive';
-  // For `cancel`, the reason is a message to the workers.
-  const test = action === 'cancel' ? undefined : testOf({ reason, from: options.since?.getTime() });
+  const test = testOf({ reason: options.failedWith, from: options.since?.getTime() });
+  const usual = failed ? retriedStates : test === undefined ? cancelledStates : (['dead'] as const);
+  const { states = usual, max = Number.POSITIVE_INFINITY, reason } = options;
   const retry = defined({ retryInMs: options.delay });
-  const told = action === 'cancel' ? defined({ reason }) : {};
+  const told = defined({ reason });
   const find = async (most: number, among?: ReadonlySet<number>): Promise<Version[]> => {
     const found: Version[] = [];
     for await (const tuple of readAll(space, template, states, failed)) {
