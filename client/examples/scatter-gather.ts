@@ -23,34 +23,23 @@ else {
 }
 
 async function work(): Promise<void> {
-  const gatherer = space.worker(['count primes', t.int], async ([, below], claim) => {
-    const job = claim.id; // unique
-    // If another process has already started this job, its parts still exist.
-    for (let part = 0; part < parts; part += 1)
-      await space.writeIfAbsent(['part', job, part, 'new', below], ['part', job, part, t.rest]);
-    const counted = ['part', job, t.int, 'counted', t.int] as const;
-    const counts = await space.readMany(counted, { min: parts, waitMs: 5_000 });
-    if (counts.length === parts) {
-      await claim.complete([['primes', below, counts.reduce((sum, [, , , , n]) => sum + n, 0)]]);
-      await space.takeMany(counted);
-      return;
-    }
-    // Return the task, so that this worker is free for others, and check again later.
-    const dead = await space.count(['part', job, t.rest], { states: ['dead'] });
-    if (dead === 0) await claim.release({ retryInMs: 1_000 });
-    else await claim.fail(`${dead} parts are dead`, { retry: false });
+  const scatterer = space.worker(['count primes', t.int], ([, below], { id: task }) => [
+    ...Array.from({ length: parts }, (_, part) => ['part', task, part, below]),
+    ['gather', task, below],
+  ]);
+  const counter = space.worker(['part', t.int, t.int, t.int], async ([, task, part, below]) => {
+    console.log(`counting part ${part}`);
+    await pause(100); // the work
+    return [['counted', task, countPrimes(part, below)]];
   });
-  const counter = space.worker(
-    ['part', t.int, t.int, 'new', t.int],
-    async ([, job, part, , below]) => {
-      console.log(`counting part ${part}`);
-      await pause(100); // the work
-      return [['part', job, part, 'counted', countPrimes(part, below)]];
-    },
-  );
-  const stop = () => Promise.all([gatherer.stop(), counter.stop()]);
+  const gatherer = space.worker(['gather', t.int, t.int], async ([, task, below], claim) => {
+    const counts = await claim.waitFor('parts', ['counted', task, t.int], { count: parts });
+    return [['primes', below, counts.reduce((sum, [, , count]) => sum + count, 0)]];
+  });
+  const workers = [scatterer, counter, gatherer];
+  const stop = () => Promise.all(workers.map((worker) => worker.stop()));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, stop);
-  await Promise.all([gatherer.done, counter.done]);
+  await Promise.all(workers.map(({ done }) => done));
 }
 
 /** Counts the prime numbers among `first`, `first + parts`, `first + 2 * parts` and so on. */

@@ -73,7 +73,7 @@ public class Shop {
       do {
         space.writeReplacing(Write.of(me).lease(ofSeconds(5)), alive);
         Thread.sleep(1000);
-      } while (space.read(alive).orElse(me).equals(me) && (me.number() == 1 || space.count(inbox) > 0));
+      } while (space.read(alive).orElse(me).equals(me) && (me.number() == 1 || space.count(inbox, State.READY, State.CLAIMED) > 0));
     }
     System.out.println(PID + " stopped " + me.part() + " " + me.number());
   }
@@ -85,7 +85,7 @@ public class Shop {
     String classPath = System.getProperty("java.class.path");
     for (; ; Thread.sleep(1000))
       for (String part : List.of("balancer", "stock", "billing"))
-        for (int number = 1; number <= Math.min(4, 1 + space.count(ORDERS.where("state", part)) / 20); number++) {
+        for (int number = 1; number <= Math.min(4, 1 + space.count(ORDERS.where("state", part), State.READY, State.CLAIMED) / 20); number++) {
           String token = UUID.randomUUID().toString();
           var alive = Write.of(new Alive(part, number, token)).lease(ofSeconds(60)); // time to start
           if (space.writeIfAbsent(alive, Template.of("alive", part, number, Match.any())))

@@ -38,7 +38,7 @@ export interface PumpOptions<Tuple, Columns> extends TransferOptions {
 }
 
 const tag = 'tuplet/pump';
-/** The server writes up to 100 results in one step. One of them is the list. */
+/** Servers of all levels write 100 results in one step. One of them is the list. */
 const rowsMax = 99;
 /** Pause before the next poll of an empty table, in ms. */
 const idleMs = 50;

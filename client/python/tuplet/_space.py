@@ -278,7 +278,7 @@ class Space:
 
             await space.worker(("square", int), square)
 
-        The tuples that the handler returns, up to 100, are written when the claimed one is removed,
+        The tuples that the handler returns, up to 10,000, are written when the claimed one is removed,
         all or nothing. If the handler raises an exception, the tuple is retried later: see Failure.
         If the process dies, another worker gets the tuple. Lost connections and restarts of servers
         only pause the worker.

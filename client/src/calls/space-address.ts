@@ -117,7 +117,7 @@ export class SpaceAddress implements SpaceReference {
 }
 
 /** Resolves with the promise, or rejects with CANCELLED when the signal aborts. */
-export function orAborted(promise: Promise<void>, signal: AbortSignal): Promise<void> {
+function orAborted(promise: Promise<void>, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const abort = (): void => {
       const cause: unknown = signal.reason;

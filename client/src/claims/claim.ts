@@ -91,7 +91,7 @@ const waitForChecks: Checks<WaitForOptions> = {
   timeoutMs: checkedDuration,
 };
 
-/** What only workers say when they release a claim. */
+/** Release options that only workers use. */
 interface WorkerRelease extends RetryOptions {
   /** See Postponement. */
   readonly batchMax?: number | undefined;

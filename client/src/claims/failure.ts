@@ -9,7 +9,7 @@ import {
 
 /** Options of `Failure`. */
 export interface FailureOptions {
-  /** `false` if a retry would not help. The job is then dead at once. Default: true. */
+  /** `false` if a retry would not help. The job is then dead at once, or goes to `onDead`. Default: true. */
   readonly retry?: boolean;
   /** The pause before the next attempt, in ms. Default: see `Claim.fail`. */
   readonly retryInMs?: number;

@@ -14,6 +14,8 @@ export interface CallKind {
    * Whether the call changes tuples. It then has a session and a sequence number.
    */
   readonly mutates: boolean;
+  /** Whether the call changes anything, so that its outcome can be unknown. */
+  readonly acts: boolean;
   /**
    * Whether the call only writes new tuples. A partition remembers the whole result of such a call
    * without a session (semantics 4.16).
@@ -28,17 +30,22 @@ export interface CallKind {
 }
 
 function reading(name: string, request: number, waitField: number): CallKind {
-  const info = { mutates: false, writes: false, handsOver: false, claims: false };
+  const info = { mutates: false, acts: false, writes: false, handsOver: false, claims: false };
   return { name, request, reply: request + 1, ...info, waitField };
 }
 
+/** A change that needs no session, because it can be repeated without harm. */
+function repeatable(name: string, request: number, waitField = 0): CallKind {
+  return { ...reading(name, request, waitField), acts: true };
+}
+
 function changing(name: string, request: number, writes = false): CallKind {
-  const info = { mutates: true, writes, handsOver: false, claims: false };
+  const info = { mutates: true, acts: true, writes, handsOver: false, claims: false };
   return { name, request, reply: request + 1, ...info, waitField: 0 };
 }
 
 function taking(name: string, request: number, waitField: number, claims: boolean): CallKind {
-  const info = { mutates: true, writes: false, handsOver: true, claims };
+  const info = { mutates: true, acts: true, writes: false, handsOver: true, claims };
   return { name, request, reply: request + 1, ...info, waitField };
 }
 
@@ -60,14 +67,13 @@ export const callKinds: { readonly [Name in OperationName]: CallKind } = {
   cancel: changing('cancel', 15),
   settleMany: changing('settle_many', 21),
   watchClaim: reading('watch_claim', 22, 3),
-  // These need no session, because they can be repeated without harm.
-  changeJobs: reading('change_jobs', 23, 7),
-  permit: reading('permit', 24, 6),
-  setSchedule: reading('set_schedule', 25, 0),
-  deleteSchedule: reading('delete_schedule', 26, 0),
-  createReader: reading('create_reader', 27, 0),
+  changeJobs: repeatable('change_jobs', 23, 7),
+  permit: repeatable('permit', 24, 6),
+  setSchedule: repeatable('set_schedule', 25),
+  deleteSchedule: repeatable('delete_schedule', 26),
+  createReader: repeatable('create_reader', 27),
   listReaders: reading('list_readers', 28, 0),
-  removeReader: reading('remove_reader', 29, 0),
+  removeReader: repeatable('remove_reader', 29),
 };
 
 export type OperationName =

@@ -4,7 +4,7 @@ import type { Operation } from './operation.ts';
 
 /** Whether it may have had an effect under its sequence number, or may still have one. */
 export function mayAct(operation: Operation): boolean {
-  return operation.kind.mutates && (operation.mayHaveActed || operation.stage === 'sent');
+  return operation.kind.acts && (operation.mayHaveActed || operation.stage === 'sent');
 }
 
 /** Whether it certainly had no effect. Then an error is definite. */

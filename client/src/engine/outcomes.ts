@@ -111,7 +111,7 @@ export class Outcomes {
         cause = error;
       }
     } else cause = `the reply to ${kind.name} has the unexpected field ${reply.field}`;
-    operation.mayHaveActed = kind.mutates;
+    operation.mayHaveActed = kind.acts;
     this.#giveUp(operation, reasons.answerUnreadable(cause));
     return undefined;
   }
@@ -145,7 +145,7 @@ export class Outcomes {
 
   /** Handles the error of the operation's latest call. */
   #rejected(operation: Operation, error: TupletError, nowMs: number): void {
-    if (!error.definite) operation.mayHaveActed = operation.kind.mutates;
+    if (!error.definite) operation.mayHaveActed = operation.kind.acts;
     operation.lastError = error;
     operation.stage = 'backing-off';
     const { session } = operation;
@@ -277,7 +277,7 @@ export class Outcomes {
     operation.lastError = error;
     // Only a definite CONNECTION_LOST proves that the call was never sent.
     const wasSent = !error.definite || error.reason !== 'CONNECTION_LOST';
-    if (wasSent) operation.mayHaveActed = operation.kind.mutates;
+    if (wasSent) operation.mayHaveActed = operation.kind.acts;
     if (!error.retryable) this.#giveUp(operation, error);
     else if (operation.kind.handsOver && operation.mayHaveActed) this.#takeAgain(operation, 0);
     else this.#parts.sender.again(operation);

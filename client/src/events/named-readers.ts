@@ -84,6 +84,7 @@ type EventJob = [
   tuple: unknown,
   old: unknown,
   details: {
+    readonly reader: number;
     readonly at: Timestamp;
     readonly place: readonly [number, number, number];
     readonly id: number;
@@ -146,7 +147,9 @@ export class NamedSubscription<Tuple, Kind extends EventKind = EventKind>
     };
     const jobs = [eventTag, name, t.rest];
     this.#claim = () =>
-      claims.claim(method, jobs, { waitMs: checkMs, signal }, undefined, { isExact: true });
+      claims.claim(method, jobs, { waitMs: checkMs, maxFailures: 0, signal }, undefined, {
+        isExact: true,
+      });
     this.ready = this.#retried(this.#open);
     // If the program does not use `ready`, the loop reports the error.
     this.ready.catch(() => {});
@@ -206,7 +209,7 @@ export class NamedSubscription<Tuple, Kind extends EventKind = EventKind>
   }
 
   #eventOf([, , kind, tuple, old, details]: EventJob): TupleEvent<Tuple, Kind> {
-    const { at, place, id: tupleId, state, reason, outcome, ...meta } = details;
+    const { at, place, id: tupleId, state, reason, outcome, reader: _, ...meta } = details;
     const [partition, revision, position] = place;
     const message = EventMessage.encode({
       kind: kindNumbers[kind],

@@ -245,7 +245,12 @@ export class ClaimingWorker<
       this.#fail = reject;
       void this.#ended.then(resolve);
     });
-    this.#lostTimer = setInterval(() => this.#abandonLost(), lostPollMs).unref();
+    this.#lostTimer = setInterval(() => {
+      this.#abandonLost();
+      // Only a claim with a signal is watched, and learns that its job was cancelled.
+      for (const work of this.#running.keys())
+        for (const claim of claimsOf(work)) void claim.signal;
+    }, lostPollMs).unref();
     void host.ready().then(() => this.#next());
     host.watch?.(this.#stopping.signal);
   }
@@ -573,7 +578,7 @@ function warnOfFailure(error: unknown, { tuple, failures }: Claim<unknown, unkno
   if (lacksRoom(error))
     text = `there is no room for the results of ${job}; a worker repeats the work after ${fullRetryMs / 1_000} s`;
   if (isUseless(error))
-    text = `the results of ${job} can never be stored, so this tuple is dead: correct the worker, then call redrive`;
+    text = `the results of ${job} can never be stored, so this tuple is dead or goes to onDead: correct the worker, then call redrive`;
   process.emitWarning(text, {
     type: 'TupletWarning',
     detail,

@@ -330,8 +330,8 @@ export const readersMax = 64;
 /** Maximum size of a named reader's template, in bytes. Every partition stores it. */
 export const readerTemplateBytesMax: number = 4 * kibibyte;
 /**
- * How many bytes of events a partition keeps for the named readers of a space, unless the space has
- * another limit. Enough for about 80,000 small events.
+ * How many bytes of events a partition keeps for named readers while their space or node is full,
+ * unless the space has another limit. Enough for about 80,000 small events.
  */
 export const readerBytesDefault: number = 32 * mebibyte;
 

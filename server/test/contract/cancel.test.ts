@@ -1,4 +1,6 @@
 /** Cancelling tuples in any state, against a real node (semantics 3.14, 5.17 and 5.18). */
+import { once } from 'node:events';
+import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, t as m, TupletError } from '@tuplet/client';
 import { TupleSpaceService, type TupleVersionInit } from '@tuplet/proto/contract';
 import test from 'ava';
@@ -195,4 +197,24 @@ test('a cancel leaves nothing of a pipeline that runs in several partitions [5.2
     t.is(await space.cancel([m.string, tenant]), 40);
     t.is(await space.count([m.string, tenant]), 0);
   }
+});
+
+test('a worker notices the cancel of a job whose handler hangs without using its signal [5.18]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.write(['job', 1]);
+  const hanging = new AbortController();
+  const claim = await new Promise<Claim<unknown>>((begun) => {
+    space.worker(
+      job,
+      async (_, its) => {
+        begun(its);
+        await once(hanging.signal, 'abort');
+      },
+      { onFailure: () => {} },
+    );
+  });
+  await space.cancel(job);
+  while (!claim.isLost) await pause(20);
+  hanging.abort();
+  t.like(claim.signal.reason, { reason: 'TUPLE_CANCELLED' });
 });

@@ -1,11 +1,14 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { t as f, metaOf, type Space, type Writable } from '@tuplet/client';
+import { t as f, metaOf, type Space, Timestamp, type Writable } from '@tuplet/client';
+import { encodeTemplate } from '@tuplet/proto';
+import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
 import { repositoryRoot } from '../repository.ts';
 import { advanceUntil, startHouse } from './house.ts';
 
+const { methods } = TupleSpaceService;
 const orders = ['order', f.int] as const;
 const billing = { name: 'billing', kinds: ['written'] } as const;
 
@@ -155,7 +158,7 @@ test('a worker gets events as jobs, and one that keeps failing no longer blocks 
 });
 
 test('events are no ordinary tuples: they cause no events, and clients cannot write them or take them by mistake [12.5]', async (t) => {
-  const { space } = await startHouse(t, { partitions: 4 });
+  const { client, space } = await startHouse(t, { partitions: 4 });
   await space.createReader('billing');
   await write(space, 1);
   await space.read(events);
@@ -164,6 +167,13 @@ test('events are no ordinary tuples: they cause no events, and clients cannot wr
   t.deepEqual(kinds, ['written', 'taken']);
   t.like(await space.readers(), [{ events: 0 }]);
   await t.throwsAsync(space.write(['tuplet/event', 'billing']), { message: /only the servers/ });
+  await t.throwsAsync(space.schedule('it', '* * * * *', ['tuplet/event']), {
+    message: /write events/,
+  });
+  const rules = [{ tag: 'tuplet/event', spread: 4, fields: [2] }];
+  await t.throwsAsync(client.admin.createSpace('other', { rules }), {
+    message: /cannot have a rule/,
+  });
 });
 
 test('a loop gets the event as `notify` does, also of a tuple that is nested as deeply as possible [12.2]', async (t) => {
@@ -280,6 +290,71 @@ test('a reader gets a replacement of large tuples, without the old one if both d
   await reader.return();
   t.true(first.old[1] === texts[0] && first.tuple[1] === texts[1] && first.matches);
   t.true(second.old === undefined && second.tuple[1] === texts[2]);
+});
+
+test('a copy with a date that no tuple can store still has its event [12.2]', async (t) => {
+  const { space } = await startHouse(t);
+  await create(space);
+  const writtenAt = Timestamp.fromMilliseconds(Date.UTC(3000, 0));
+  await space.writeCopies([{ tuple: ['order', 1], original: { writtenAt } }]);
+  t.deepEqual(await readUntil(space, 1), [1]);
+});
+
+test('a loop gets its event again after any number of crashes [12.2]', async (t) => {
+  const { client, sdkClient } = await startHouse(t);
+  await client.admin.createSpace('strict', { maxFailures: 1 });
+  const space = client.space('strict');
+  await create(space);
+  await write(space, 1, 2);
+  const crashing = await sdkClient();
+  await crashing.space('strict').notify(orders, billing)[Symbol.asyncIterator]().next();
+  await crashing.close();
+  t.deepEqual(await readUntil(space, 2), [1, 2]);
+});
+
+test('a removal leaves the events of a newer reader with the same name [12.1, 12.7]', async (t) => {
+  const { space } = await startHouse(t, { partitions: 2 });
+  await create(space);
+  let isRemoved = false;
+  const busy = (async (): Promise<void> => {
+    while (!isRemoved) await write(space, ...Array(500).fill(0));
+  })();
+  await space.read(events);
+  const removal = space.removeReader('billing');
+  for (let names = ['billing']; names.length > 0; )
+    names = (await space.readers()).map(({ name }) => name);
+  isRemoved = true;
+  await create(space);
+  await write(space, 1);
+  await Promise.all([removal, busy]);
+  t.is((await readUntil(space, 1)).at(-1), 1);
+});
+
+test('a space that causes events faster than they become tuples is slowed down, and loses none [12.6]', async (t) => {
+  const { client, bare } = await startHouse(t, { partitions: 1 });
+  await client.admin.createSpace('busy', { maxReaderBytes: 2 ** 16 });
+  const space = client.space('busy');
+  for (let at = 0; at < 64; at += 1) await space.createReader(`none-${at}`, ['file', 'none']);
+  await space.writeMany([1, 2, 3].map(() => ['file', new Uint8Array(1_000_000)]));
+  const template = encodeTemplate([{ matchers: [{ kind: 'any' }], rest: true }]);
+  const claim = { timeout: { seconds: 60 } };
+  const take = { space: { name: 'busy' }, template, max: 3, wait: {}, claim };
+  let errors = '';
+  // Each small request causes events of 3 MB.
+  for (let at = 0; at < 50 && errors === ''; at += 1)
+    try {
+      const { found } = await bare.call(methods.takeMany, take);
+      const items = found.map((claim) => ({
+        claim,
+        outcome: { kind: 'release', value: {} } as const,
+      }));
+      await bare.call(methods.settleMany, { space: take.space, items });
+    } catch (error) {
+      errors = String(error);
+    }
+  t.regex(errors, /bytes of events wait for the named readers/);
+  await space.write(['file', 'none']);
+  t.like(await space.take(['tuplet/event', 'none-63', f.rest]), { 3: ['file', 'none'] });
 });
 
 test.serial('`tuplet reader` lists and removes readers [12.7]', async (t) => {

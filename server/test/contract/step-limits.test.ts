@@ -124,6 +124,8 @@ test('a message that comes after the release does not get the permit again [5.28
   await send(PermitAction.RELEASE);
   t.deepEqual([await send(PermitAction.KEEP), await send(PermitAction.ACQUIRE)], [false, false]);
   t.true(await send(PermitAction.ACQUIRE, 2));
+  const invented = [await send(PermitAction.KEEP, 3), await send(PermitAction.KEEP, 4)];
+  t.deepEqual(invented, [true, false], 'a client cannot hold any number of permits');
 });
 
 for (const [limit, quietMs] of [

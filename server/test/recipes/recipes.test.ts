@@ -321,7 +321,7 @@ recipe('the parts of a result are counted once', {
     await runs[0]?.ended;
     t.deepEqual(runs[0]?.lines, ['168']);
     await next.stop();
-    t.is(await space().count(['count primes', m.rest], { states }), 0);
+    t.is(await space().count(undefined, { states }), 0);
   },
 });
 

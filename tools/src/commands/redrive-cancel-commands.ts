@@ -168,7 +168,8 @@ async function planOf(
           );
         return space.stop(template, reason ?? '');
       }
-      const most = agreed ?? options.max;
+      // Only the call with a template also reaches the jobs that move meanwhile.
+      const most = agreed !== undefined && (await count()) > agreed ? agreed : options.max;
       if (most !== undefined) return each(await find(most));
       if (failed) return space.redrive(template, { states, ...retry });
       return space.cancel(template, { states, ...told });

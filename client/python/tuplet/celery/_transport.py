@@ -39,7 +39,7 @@ _TAKE_MAX = 64
 _DELAY_SECONDS_MAX = 99 * 365 * 86_400
 # How long a task stays in a temporary queue, such as that of a busy worker for broadcasts.
 _TEMPORARY_SECONDS = 86_400
-# What the end of a claim writes at most: 100 tuples, in a request of 3.5 MiB.
+# Servers of all levels let the end of a claim write 100 tuples, in a request of 3.5 MiB.
 _HELD_MAX = 99
 _HELD_BYTES_MAX = 3_300_000
 

@@ -107,6 +107,17 @@ export function isDropped(
   return state.dropped.has(id) || ports.map.wasDropped(id);
 }
 
+/** The events of named readers can exceed their limit by this many bytes: those of one large request. */
+const readerSlackBytes = 8_388_608;
+
+/** Semantics 12.6: slows down a space that causes events faster than they become tuples. */
+function readersBehind({ state }: LeaderContext, space: SpaceId): BusyRejection | undefined {
+  const kept = state.readers.spaces.get(space);
+  if (kept === undefined || kept.bytes <= kept.bytesMax + readerSlackBytes) return undefined;
+  const message = `${kept.bytes} bytes of events wait for the named readers of the space, limit ${kept.bytesMax}; try again`;
+  return { kind: 'rejected', reason: 'OVERLOADED', message };
+}
+
 /** Returns why a change cannot be logged now, or undefined. */
 export function rejectionOfChange(
   context: LeaderContext,
@@ -118,6 +129,8 @@ export function rejectionOfChange(
     if (isDropped(context, change.space)) return spaceDropped;
     const joined = settledOf(change).find((claimed) => hasJoined(state, claimed));
     if (joined !== undefined) return endsOnlyWithOther(joined);
+    const behind = readersBehind(context, change.space);
+    if (behind !== undefined) return behind;
   }
   // The others may find nothing to do. Then they need no room.
   const mustFit = change.kind === 'write' || change.kind === 'settle';
@@ -185,6 +198,8 @@ export function rejectionOfTake(
   if (isDropped(context, query.space)) return spaceDropped;
   const tooMuch = tooMuchJoined(state, query.claim);
   if (tooMuch !== undefined) return { kind: 'rejected', ...tooMuch };
+  const behind = readersBehind(context, query.space);
+  if (behind !== undefined) return behind;
   // Semantics 4.17.
   const claims = query.claim === undefined ? 0 : state.jobs.claimsOf(operation.session);
   if (claims < limits.sessionClaimsMax) return sessionBusy(context, operation);

@@ -30,6 +30,8 @@ import type { SpaceEvent } from '../partition/events/event-log.ts';
 
 const offsets = new FieldOffsets();
 const anySize = { tupleBytesMax: limits.storedBytesMax };
+/** A tuple cannot store a time after the year 2262, but a copy or a wrong clock can have one. */
+const timestampMsMax = 9_200_000_000_000;
 const nullField = encodeTuple([null], limits);
 
 /** Makes the tuples of one reader, for the events of one partition. */
@@ -39,9 +41,10 @@ export class EventTuples {
   readonly #space: SpaceRecord;
   readonly #source: PartitionId;
   readonly #name: string;
+  readonly #readerId: number;
   readonly #template: Template | undefined;
 
-  constructor(space: SpaceRecord, source: PartitionId, { name, template }: ReaderOptions) {
+  constructor(space: SpaceRecord, source: PartitionId, { name, id, template }: ReaderOptions) {
     const compiled = template && compileTemplate(template);
     assert(!isProblem(compiled), 'the router must check the template of a reader');
     const routing = new Routing(space.routingName, space.rules, space.settings.together);
@@ -50,6 +53,7 @@ export class EventTuples {
     this.#space = space;
     this.#source = source;
     this.#name = name;
+    this.#readerId = id;
     this.#template = compiled;
   }
 
@@ -81,14 +85,15 @@ export class EventTuples {
   #detailsOf({ place, timestampMs, tuple, reason, outcome }: SpaceEvent): Value {
     const { id, revision, state, deliveries, failures = 0, writtenAtMs } = tuple;
     const details: Record<string, Value> = {
-      at: Timestamp.fromMilliseconds(timestampMs),
+      reader: this.#readerId,
+      at: timestampOf(timestampMs),
       place: [this.#source, place.revision, place.position],
       id,
       revision,
       state,
       deliveries,
       failures,
-      writtenAt: Timestamp.fromMilliseconds(writtenAtMs),
+      writtenAt: timestampOf(writtenAtMs),
       ...(reason !== undefined && { reason }),
       ...(outcome !== undefined && { outcome }),
     };
@@ -100,6 +105,10 @@ export class EventTuples {
     const hash = hash64(encodeTuple([eventTag, this.#name, this.#space.id, slot], limits));
     return Number(hash % 2n ** 52n) + 1;
   }
+}
+
+function timestampOf(ms: number): Timestamp {
+  return Timestamp.fromMilliseconds(Math.min(ms, timestampMsMax));
 }
 
 /** Encodes a tuple as a list in a field. If that would be nested too deeply, the field has its bytes. */

@@ -143,7 +143,7 @@ export class JoinedClaims {
 }
 
 /** Sorts claims by the partition of their anchors. */
-function byPartition(claims: readonly JoinedClaim[]): Map<PartitionId, JoinedClaim[]> {
+export function byPartition(claims: readonly JoinedClaim[]): Map<PartitionId, JoinedClaim[]> {
   const sorted = new Map<PartitionId, JoinedClaim[]>();
   for (const each of claims) {
     const partition = partitionOf(each.anchor.tuple);

@@ -174,7 +174,13 @@ export class Mutations {
    * Searches in slices, because too much data must be compared for one turn. Then decides the change
    * with the matches.
    */
-  searchFirst(sent: SentChange, matcher: TupleMatcher, space: SpaceId, template: Template): void {
+  searchFirst(
+    sent: SentChange,
+    matcher: TupleMatcher,
+    space: SpaceId,
+    template: Template,
+    states: TupleMatcher['states'] = matcher.states,
+  ): void {
     const { searches, limits, state } = this.#context;
     // Searches can take long, so they leave room for changes that wait for a tuple.
     const rejection = this.#context.keep(sent.message, limits.parkedBytesMax / 2);
@@ -185,7 +191,7 @@ export class Mutations {
     const search = new Search(state, matcher, {
       space,
       template,
-      states: matcher.states,
+      states,
       max: manyMax,
     });
     searches.add(undefined, search, () => {

@@ -30,6 +30,8 @@ export class ReaderCalls {
   readonly #takes: Takes;
   readonly #outboxMessages: OutboxMessages;
   readonly #tuples = new WeakMap<NamedReader, EventTuples>();
+  /** When each reader was served last. The one that has waited longest is next. */
+  readonly #turns = new WeakMap<NamedReader, number>();
   /** The readers whose oldest events are in an entry in flight. */
   readonly #writing = new Set<NamedReader>();
   /** `NamedReaders.changes` when the leader last looked for events. */
@@ -64,12 +66,17 @@ export class ReaderCalls {
     if (state.readers.changes === this.#seenChanges) return;
     this.#seenChanges = state.readers.changes;
     if (ports.map.level < featureLevels.jobLife || state.outbox.bytes > outboxBytesMax) return;
+    const due = [...state.readers.spaces].flatMap(([space, { readers }]) =>
+      [...(this.#isFull(space) ? [] : readers.values())]
+        .filter((reader) => reader.count > 0 && !this.#writing.has(reader))
+        .map((reader) => ({ space, reader, turn: this.#turns.get(reader) ?? 0 })),
+    );
     let bytesLeft = limits.batchBytesMax;
-    for (const [space, { readers }] of state.readers.spaces)
-      for (const reader of this.#isFull(space) ? [] : readers.values()) {
-        if (bytesLeft <= 0 || !ports.hasRoom()) return;
-        if (reader.count > 0 && !this.#writing.has(reader)) bytesLeft -= this.#write(space, reader);
-      }
+    for (const { space, reader } of due.sort((one, other) => one.turn - other.turn)) {
+      if (bytesLeft <= 0 || !ports.hasRoom()) return;
+      this.#turns.set(reader, this.#context.nextSerial());
+      bytesLeft -= this.#write(space, reader);
+    }
   }
 
   /** Semantics 12.6: lets readers overflow whose events have no room, and logs limits that have changed. */
@@ -146,19 +153,17 @@ export class ReaderCalls {
 
   /** Waits for the tuples in the outbox, because the router counts or removes them next. */
   #answer(from: RouterId, { call, space, request }: ReaderRequest): void {
-    const { outbox, readers: all } = this.#context.state;
-    const { readers: known = [], bytesMax = 0 } = all.spaces.get(space) ?? {};
+    const { readers: known = [], bytesMax = 0 } =
+      this.#context.state.readers.spaces.get(space) ?? {};
     const readers = [...known.values()]
       .filter(({ options }) => request.kind !== 'create' || options.name === request.options.name)
       .map(({ options, overflowed, count: events, bytes }): ReaderState => {
         return { options, overflowed, events, bytes, oldestMs: 0, bytesMax };
       });
     const answer = { kind: 'readers', readers, events: [], holds: false, turn: 0 } as const;
-    const unsent = (request.kind === 'create' ? [] : outbox.receivers()).map((partition) => ({
-      partition,
-      number: outbox.to(partition).at(-1)?.number ?? 0,
-    }));
-    if (!this.#outboxMessages.whenDelivered(unsent, () => this.#context.answer(from, call, answer)))
+    const send = (): void => this.#context.answer(from, call, answer);
+    if (request.kind === 'create') send();
+    else if (!this.#outboxMessages.whenAllDelivered(send))
       this.#context.answer(from, call, tooManyDeliveries);
   }
 }

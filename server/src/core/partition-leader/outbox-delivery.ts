@@ -66,6 +66,15 @@ export class OutboxMessages {
     return canWait;
   }
 
+  /** Like `whenDelivered`, for all messages that are in the outbox now. */
+  whenAllDelivered(done: () => void): boolean {
+    const { outbox } = this.#context.state;
+    const last = outbox
+      .receivers()
+      .map((partition) => ({ partition, number: this.#lastTo(partition) }));
+    return this.whenDelivered(last, done);
+  }
+
   /** Sends new outbox messages. Those of an earlier leader wait for a tick: their receivers may be starting. */
   flush(): void {
     const { outbox } = this.#context.state;

@@ -5,13 +5,19 @@
  * so it waits until they no longer matter. That is too long for a long period, whose permits are logged.
  */
 import { Fifo, manyMax } from '@tuplet/proto';
-import { partitionOf, type RouterId, type SpaceId } from '../../base/ids.ts';
-import type { ClaimsEnded, PermitCall } from '../../schema/gen/coordination.ts';
+import type { RouterId, SpaceId } from '../../base/ids.ts';
+import type {
+  Answer,
+  ClaimsEnded,
+  JoinedClaim,
+  PermitCall,
+} from '../../schema/gen/coordination.ts';
 import type { ClaimKey, LimitCommand } from '../../schema/gen/log.ts';
 import type { SpaceQuotas, TakeLimit } from '../../schema/gen/map.ts';
 import type { TakesUntil } from '../../schema/gen/snapshot.ts';
 import { withTakes } from '../partition/take-limits.ts';
 import { tooManyWaiters } from './admission.ts';
+import { byPartition } from './joined-claims.ts';
 import type { LeaderContext } from './leader-context.ts';
 
 /** Permits of a limit with a longer period are logged, in ms. No failover stops steps for longer. */
@@ -24,7 +30,9 @@ const silenceMs = 3_000;
 /** How many released permits a leader remembers, so that a late message does not get one again. */
 const releasedMax = 10_000;
 
-interface Asked {
+const noPermit: Answer = { kind: 'done' };
+
+interface Request {
   readonly from: RouterId;
   readonly message: PermitCall;
 }
@@ -34,7 +42,7 @@ interface Limit {
   readonly space: SpaceId;
   readonly tag: string;
   /** The oldest first. */
-  readonly waiting: Map<string, Asked>;
+  readonly waiting: Map<string, Request>;
   /** The permits that count towards `atOnce`, and when to ask whether their claim has ended. */
   readonly held: Map<string, { readonly claim: ClaimKey; readonly askMs: number }>;
   /** The permits that count towards `max`. */
@@ -50,7 +58,7 @@ export class Permits {
   readonly #inherited: ReadonlyMap<SpaceId, LimitCommand | undefined>;
   readonly #ledSinceMs: number;
   /** Calls about a new limit that is not in the log yet. */
-  readonly #early: Asked[] = [];
+  readonly #awaitingLimit: Request[] = [];
   readonly #released = new Set<string>();
   /** The keys of `#released`, the oldest first. */
   readonly #releasedOrder = new Fifo<string>();
@@ -78,32 +86,44 @@ export class Permits {
       !limitWith(state.takeLimits.of(space), tag) &&
       limitWith(ports.map.quotas.get(space), tag)
     ) {
-      this.#early.push({ from, message });
+      this.#awaitingLimit.push({ from, message });
       return;
     }
-    const key = `${claim.tuple} ${claim.revision} ${message.number}`;
+    const key = `${space} ${tag} ${claim.tuple} ${claim.revision} ${message.number}`;
     const limit = this.#limitOf(message);
-    const asked = limit.waiting.get(key);
     if (action === 'cancel') {
-      if (asked?.from === from && asked.message.call === call) limit.waiting.delete(key);
+      const waiting = limit.waiting.get(key);
+      if (waiting?.from === from && waiting.message.call === call) limit.waiting.delete(key);
       return;
     }
     if (action === 'release') this.#release(limit, key);
-    const isNew = asked === undefined && !limit.held.has(key);
-    if (this.#released.has(key)) this.#context.answer(from, call, { kind: 'done' });
-    else if (limit.held.has(key) || (action === 'keep' && this.#hasRoomFor({ from, message }))) {
-      this.#hold(limit, key, claim);
-      this.#context.answer(from, call, { kind: 'permitted', isHeld: true });
-    } else if (action !== 'keep' && (!isNew || this.#hasRoomFor({ from, message })))
-      limit.waiting.set(key, { from, message });
+    const answer = this.#enter(limit, key, { from, message });
+    if (answer !== undefined) this.#context.answer(from, call, answer);
     this.#grant(limit);
-    if (action === 'try' && limit.waiting.delete(key))
-      this.#context.answer(from, call, { kind: 'done' });
+    if (action === 'try' && limit.waiting.delete(key)) this.#context.answer(from, call, noPermit);
   }
 
-  /** Grants the permits that have become due, and asks about the jobs of silent steps. Also call it when limits have changed. */
+  /** Renews the permit of a running step, or lets a step wait. Returns the answer, unless it waits. */
+  #enter(limit: Limit, key: string, request: Request): Answer | undefined {
+    if (this.#released.has(key)) return noPermit;
+    const isKnown = limit.held.has(key) || limit.waiting.has(key);
+    const rejection = isKnown ? undefined : tooManyWaiters(this.#context, this.count, true);
+    if (rejection !== undefined) return rejection;
+    // If a step runs with a permit that is unknown here, an earlier leader has granted it.
+    if (limit.held.has(key) || request.message.action === 'keep') {
+      const { atOnce = 0 } = this.#optionsOf(limit) ?? {};
+      // Otherwise a client could report any number of them.
+      if (!isKnown && limit.held.size >= 2 * atOnce) return noPermit;
+      this.#hold(limit, key, request.message.claim);
+      return { kind: 'permitted', isHeld: true };
+    }
+    limit.waiting.set(key, request);
+    return undefined;
+  }
+
+  /** Grants permits that are due, and asks about silent steps. Also call it when limits change. */
   tick(): void {
-    for (const { from, message } of this.#early.splice(0)) this.receive(from, message);
+    for (const { from, message } of this.#awaitingLimit.splice(0)) this.receive(from, message);
     this.dueMs = Number.POSITIVE_INFINITY;
     for (const [key, limit] of this.#limits) {
       this.#askAboutSilent(limit);
@@ -125,7 +145,7 @@ export class Permits {
   /** Drops the waiting calls of a router that has disconnected. */
   dropRouter(from: RouterId): void {
     for (const { waiting } of this.#limits.values())
-      for (const [key, asked] of waiting) if (asked.from === from) waiting.delete(key);
+      for (const [key, request] of waiting) if (request.from === from) waiting.delete(key);
   }
 
   /** Gives permits to as many waiting steps as the limit allows now. */
@@ -135,7 +155,7 @@ export class Permits {
     const options = this.#optionsOf(limit);
     if (options === undefined) {
       for (const { from, message } of waiting.values())
-        this.#context.answer(from, message.call, unknownLimit);
+        this.#context.answer(from, message.call, unknownLimit(tag));
       waiting.clear();
       return;
     }
@@ -144,21 +164,21 @@ export class Permits {
     const counting = limit.granted.filter(({ endMs }) => endMs > nowMs);
     const rateRoom = (max || Infinity) - counting.reduce((sum, { count }) => sum + count, 0);
     const room = nowMs < limit.opensMs ? 0 : Math.min(rateRoom, (atOnce || Infinity) - held.size);
-    const lucky: Asked[] = [];
-    for (const [key, asked] of waiting) {
-      if (lucky.length >= room) break;
+    const granted: Request[] = [];
+    for (const [key, request] of waiting) {
+      if (granted.length >= room) break;
       waiting.delete(key);
-      lucky.push(asked);
-      if (atOnce > 0) this.#hold(limit, key, asked.message.claim);
+      granted.push(request);
+      if (atOnce > 0) this.#hold(limit, key, request.message.claim);
     }
-    const { length: count } = lucky;
+    const { length: count } = granted;
     if (count > 0 && max > 0) limit.granted = withTakes(counting, options, nowMs, count);
     if (waiting.size > 0)
       for (const ms of [limit.opensMs, ...limit.granted.map(({ endMs }) => endMs)])
         if (ms > nowMs) this.dueMs = Math.min(this.dueMs, ms);
     if (count === 0) return;
     const answer = (): void => {
-      for (const { from, message } of lucky)
+      for (const { from, message } of granted)
         this.#context.answer(from, message.call, { kind: 'permitted', isHeld: atOnce > 0 });
     };
     // Both ways prove that no newer leader had begun when the permits were counted.
@@ -182,19 +202,14 @@ export class Permits {
   /** A silent worker can be alive, with a step that blocks its thread. Then its claim continues. */
   #askAboutSilent(limit: Limit): void {
     const { nowMs, partition: from, ports } = this.#context;
-    const silent = [...limit.held].filter(([, { askMs }]) => askMs <= nowMs).slice(0, manyMax);
-    for (const [key, { claim }] of silent) {
+    const silent: JoinedClaim[] = [];
+    for (const [key, { claim, askMs }] of limit.held) {
+      if (askMs > nowMs || silent.length === manyMax) continue;
       this.#hold(limit, key, claim);
-      const claims = [{ claim, anchor: claim }];
-      ports.sendLeader(partitionOf(claim.tuple), { kind: 'claims-query', from, claims });
+      silent.push({ claim, anchor: claim });
     }
-  }
-
-  /** Rejects the call if too many permits wait or are held. */
-  #hasRoomFor({ from, message }: Asked): boolean {
-    const rejection = tooManyWaiters(this.#context, this.count, true);
-    if (rejection !== undefined) this.#context.answer(from, message.call, rejection);
-    return rejection === undefined;
+    for (const [partition, claims] of byPartition(silent))
+      ports.sendLeader(partition, { kind: 'claims-query', from, claims });
   }
 
   #optionsOf({ space, tag }: Limit): TakeLimit | undefined {
@@ -225,8 +240,7 @@ function limitWith(
 }
 
 /** The router has found the limit in its map. When the client retries, the router checks that again. */
-const unknownLimit = {
-  kind: 'rejected',
-  reason: 'NO_LEADER',
-  message: 'the limit has just been added or removed',
-} as const;
+function unknownLimit(tag: string): Answer {
+  const message = `the limit ${tag} has just been added or removed; repeat the call`;
+  return { kind: 'rejected', reason: 'NO_LEADER', message };
+}

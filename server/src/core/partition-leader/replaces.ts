@@ -8,6 +8,8 @@ import type { LeaderContext } from './leader-context.ts';
 import type { Mutations, SentChange } from './mutations.ts';
 import type { Takes } from './takes.ts';
 
+const readyOrClaimed = ['ready', 'claimed'] as const;
+
 /**
  * Handles replace and increment: chooses the tuple, waits if all matches are busy, and logs the
  * change. The new contents are computed when the entry is applied, so several changes of one tuple
@@ -60,7 +62,8 @@ export class Replaces {
       }
       locked ??= state.tuples.idOf(row);
     }
-    if (!walk.isOver) this.#mutations.searchFirst(sent, matcher, change.space, template);
+    const states = busyEndMs === undefined ? matcher.states : readyOrClaimed;
+    if (!walk.isOver) this.#mutations.searchFirst(sent, matcher, change.space, template, states);
     else if (locked !== undefined) this.#mutations.block(sent, locked);
     else if (busyEndMs === undefined && state.tuples.counts(change.space).claimed > 0)
       this.#changeOldest({ ...sent, busyEndMs: nowMs + busyMsMax }, change, template);

@@ -78,7 +78,7 @@ export class Sweeps implements RowObserver {
     else if (isDropped(this.#context, selection.space)) answer(spaceDropped);
     else if (this.count < sweepsMax) this.#begin(from, message);
     else {
-      const text = `${this.count} calls change jobs by template in this partition, limit ${sweepsMax}`;
+      const text = `${this.count} calls change jobs by template in this partition, limit ${sweepsMax}; retry when one has finished`;
       answer({ kind: 'rejected', reason: 'WAITERS_EXHAUSTED', message: text });
     }
   }
@@ -210,7 +210,7 @@ export class Sweeps implements RowObserver {
   }
 
   #answer(sweep: Sweep): void {
-    const { state, ports } = this.#context;
+    const { ports } = this.#context;
     const { from, message } = sweep;
     sweep.answerAt = Number.POSITIVE_INFINITY;
     // An outdated leader may have found too few jobs (L2).
@@ -226,10 +226,7 @@ export class Sweeps implements RowObserver {
       return;
     }
     // The next stages of jobs that were completed here must arrive while their partitions still sweep.
-    const sent = state.outbox
-      .receivers()
-      .map((partition) => ({ partition, number: state.outbox.to(partition).at(-1)?.number ?? 0 }));
-    if (!this.#outboxMessages.whenDelivered(sent, answer)) sweep.answerAt = undefined;
+    if (!this.#outboxMessages.whenAllDelivered(answer)) sweep.answerAt = undefined;
   }
 
   #drop({ from, message, search }: Sweep): void {

@@ -40,12 +40,12 @@ import {
   confirmTake,
   endOf,
   forgetTake,
+  handleTimeout,
   handTuple,
   loseClaims,
   returnTuples,
   reviveJob,
   stopJob,
-  timeIsUp,
   unclaim,
   writeTuple,
 } from './jobs/job-life.ts';
@@ -246,7 +246,9 @@ export function applyReader(state: PartitionState, command: ReaderCommand): Outc
   if (state.dropped.has(space)) return { kind: 'done' };
   if (change?.kind === 'advance' && change.written !== undefined) {
     const { partition, tuples } = change.written;
-    if (state.readers.get(space, change.name)?.options.id !== change.id) return { kind: 'done' };
+    const reader = state.readers.get(space, change.name);
+    if (reader?.options.id !== change.id) return { kind: 'done' };
+    reader.hasWritten = true;
     if (partition !== state.partition) state.outbox.add(partition, { space, tuples });
     else for (const tuple of tuples) writeTuple(state, space, tuple);
   }
@@ -279,7 +281,7 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
         rows.state(row) === 'queued'
       )
         state.takeLimits.changed(row, 'queued', 'queued');
-    } else timeIsUp(state, row);
+    } else handleTimeout(state, row);
   }
   return { kind: 'done' };
 }

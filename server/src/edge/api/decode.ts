@@ -133,7 +133,7 @@ export function requestOf(call: RouterCall): Request {
             '',
             traceOf(call.value.trace, ''),
           ),
-          // The SDK creates schedules with this call.
+          // SDKs up to 0.10.0 create schedules with this call.
           isSchedule: true,
         },
         absent: required(call.value.absent, 'absent'),

@@ -309,7 +309,7 @@ function encoded(message: contract.NotifyResponseInit): Buffer {
 }
 
 /** Converts an event for clients. */
-export function eventOf({ event, partition, last, listed }: NotifyEvent): contract.EventInit {
+function eventOf({ event, partition, last, listed }: NotifyEvent): contract.EventInit {
   const { revision, position } = event.place;
   return {
     kind: kindTo[event.kind],
@@ -328,7 +328,7 @@ export function eventOf({ event, partition, last, listed }: NotifyEvent): contra
  * Whether both forms of the tuple fit into one message, with the events that may precede them
  * (semantics 1.20: 3.5 MiB).
  */
-export function fitsMessage({ event: { tuple, old } }: NotifyEvent): boolean {
+function fitsMessage({ event: { tuple, old } }: NotifyEvent): boolean {
   return tuple.bytes.length + (old?.bytes.length ?? 0) <= limits.tupleBytesMax;
 }
 
@@ -336,7 +336,7 @@ export function fitsMessage({ event: { tuple, old } }: NotifyEvent): boolean {
 const presentStates: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'queued', 'dead'];
 
 /** The kinds of events in the contract. */
-export const kindTo: { readonly [kind in NotifyKind]: EventKind } = {
+const kindTo: { readonly [kind in NotifyKind]: EventKind } = {
   present: EventKind.PRESENT,
   written: EventKind.WRITTEN,
   taken: EventKind.TAKEN,

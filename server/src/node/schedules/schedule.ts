@@ -5,6 +5,7 @@
 import {
   decodeTuple,
   durationMsMax,
+  eventTag,
   Float,
   limits,
   scheduleTag,
@@ -23,6 +24,8 @@ const everyMsMin = 1_000;
 export const scheduleBytesMax = 16_384;
 /** Maximum length of a name, a cron expression and a time zone, in characters. */
 export const textLengthMax = 200;
+/** Far below the numbers to which 1 can no longer be added. */
+const versionMax = 2 ** 48;
 /** The server stores only this many characters of a reason for a failure. */
 const problemLengthMax = 500;
 
@@ -57,6 +60,11 @@ export function scheduleOf(bytes: Uint8Array): StoredSchedule {
   if (!Array.isArray(tuple) || tuple.length === 0)
     throw new Error('a schedule needs a tuple with at least one field');
   if (tuple[0] === scheduleTag) throw new Error('a schedule cannot write schedules');
+  if (tuple[0] === eventTag) throw new Error('a schedule cannot write events');
+  if (!Number.isInteger(version) || Math.abs(version) > versionMax)
+    throw new Error(
+      `the version of a schedule must be a whole number up to ${versionMax}, got ${version}`,
+    );
   return { name, version, when, timeZone, tuple, planned };
 }
 

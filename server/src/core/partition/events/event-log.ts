@@ -202,7 +202,7 @@ export class EventLog {
   }
 
   /** Tells mirrors that a tuple was renewed or stopped, or has a further step. */
-  addChanged(state: EventSource & { readonly level: number }, row: Row): void {
+  addChanged(state: EventSource, row: Row): void {
     if (state.level >= featureLevels.changedEvent) this.add('changed', state, row);
   }
 
@@ -308,12 +308,13 @@ export class EventLog {
   /** Gives the newest event to named readers, unless it is about one of their own tuples. */
   #offer(
     kind: LoggedEventKind,
-    { tuples, readers }: EventSource,
+    { tuples, readers, level }: EventSource,
     row: Row,
     more?: EventMore,
   ): void {
     const tagged = tuples.bytesWith(row, [0]);
-    if (reservedTagOf(tagged, offsets.scan(tagged)) === eventTag) return;
+    const isOwn = reservedTagOf(tagged, offsets.scan(tagged)) === eventTag;
+    if (isOwn && level >= featureLevels.jobLife) return;
     const encode = (): Uint8Array => encodeEvent(kind, this.#last, tuples, row, more);
     readers.add(tuples.rows.space(row), loggedEventKinds[kind], tuples.rows.slot(row), encode);
   }
@@ -345,6 +346,7 @@ interface EventSource {
   readonly timestampMs: TimestampMs;
   readonly tuples: TupleStore;
   readonly readers: NamedReaders;
+  readonly level: number;
 }
 
 function noEvent(): EventHead {

@@ -33,19 +33,22 @@ export class NamedReader {
   position: number;
   /** Whether it has exceeded the limit. It then has no events, and gets none. */
   overflowed: boolean;
+  /** Whether an event has become a tuple. */
+  hasWritten: boolean;
   /** Size of its events, as the limit counts it. */
   bytes = 0;
   readonly #slots: ReadonlySet<Slot> | undefined;
   #events: (KeptEvent | undefined)[] = [];
   #first = 0;
 
-  constructor({ options, slots, position, overflowed }: SavedReader) {
+  constructor({ options, slots, position, overflowed, hasWritten = false }: SavedReader) {
     // Copy the template, because the memory of entries and chunks is reused. `slice` would not copy a
     // Buffer.
     this.options = { ...options, template: options.template && new Uint8Array(options.template) };
     this.#slots = slots && new Set(slots.slots);
     this.position = position;
     this.overflowed = overflowed;
+    this.hasWritten = hasWritten;
   }
 
   get count(): number {
@@ -86,7 +89,8 @@ export class NamedReader {
 
   saved(): SavedReader {
     const { options, position, overflowed } = this;
-    return { options, slots: this.#slots && { slots: [...this.#slots] }, position, overflowed };
+    const slots = this.#slots && { slots: [...this.#slots] };
+    return { options, slots, position, overflowed, ...(this.hasWritten && { hasWritten: true }) };
   }
 }
 
@@ -220,7 +224,7 @@ export class NamedReaders {
 
   /**
    * After a restore: keeps only these spaces. New events get numbers that the old cluster never had, so
-   * a client of that cluster cannot acknowledge them by mistake.
+   * that a client of 0.10.0 or older cannot acknowledge them by mistake.
    */
   restored(spaces: ReadonlySet<SpaceId>): void {
     for (const [space, kept] of this.spaces) {

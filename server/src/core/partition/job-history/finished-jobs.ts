@@ -1,5 +1,5 @@
 /** The histories of the spaces in a partition: records each job that ends (semantics §13). */
-import { FieldOffsets, malformed, reservedTagOf } from '@tuplet/proto';
+import { FieldOffsets, malformed, reservedTagOf, scheduleTag } from '@tuplet/proto';
 import type { FileAddress } from '../../../base/file-address.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { required } from '../../../base/wire-fields.ts';
@@ -111,7 +111,9 @@ export class FinishedJobs {
     const history = this.#spaces.get(tuples.rows.space(row));
     if (history === undefined) return;
     const stored = tuples.stored(row);
-    if (reservedTagOf(stored.bytes, offsets.scan(stored.bytes)) !== undefined) return;
+    const reserved = reservedTagOf(stored.bytes, offsets.scan(stored.bytes));
+    if (reserved === scheduleTag || (reserved && this.#state.level >= featureLevels.jobLife))
+      return;
     const { attempts, steps: all, origin } = jobs.of(row);
     const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
     // The tuples that a wait has taken have their own entries.

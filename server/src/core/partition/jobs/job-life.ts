@@ -165,7 +165,7 @@ function endDelay(state: PartitionState, row: Row, dueMs: number = state.timesta
 }
 
 /** The lease, the delay, the wait or the claim of a tuple has run out. */
-export function timeIsUp(state: PartitionState, row: Row): void {
+export function handleTimeout(state: PartitionState, row: Row): void {
   const { rows } = state.tuples;
   if (rows.isClaimed(row)) {
     forgetTake(state, row);
@@ -362,7 +362,7 @@ export function releaseJob(
 }
 
 /** How a job has failed. Without `retryMs`, it has no delay. */
-type Failure = Pick<FailClaim, 'reason'> &
+type FailedAttempt = Pick<FailClaim, 'reason'> &
   Partial<FailClaim> & {
     /** Whether the worker has lost the claim, instead of reporting an error. */
     readonly isCrash?: boolean;
@@ -372,7 +372,7 @@ type Failure = Pick<FailClaim, 'reason'> &
 export function failJob(
   state: PartitionState,
   row: Row,
-  { reason, retryMs = 0, isFinal = false, isCrash = false }: Failure,
+  { reason, retryMs = 0, isFinal = false, isCrash = false }: FailedAttempt,
 ): void {
   if (!returns(state, row)) return;
   const { rows } = state.tuples;
@@ -564,7 +564,14 @@ export function beginWait(state: PartitionState, row: Row, wait: Wait): void {
   const space = rows.space(row);
   const bytesMax = Math.max(0, roomBytes(rows.size(row), job.steps));
   for (const partition of partitions)
-    tell(state, partition, space, { kind: 'request', job: key, space, template, count, bytesMax });
+    sendWaitMessage(state, partition, space, {
+      kind: 'request',
+      job: key,
+      space,
+      template,
+      count,
+      bytesMax,
+    });
 }
 
 /** A3: a waiting job takes the matches that a partition has sent. None: it has no room for them. */
@@ -606,12 +613,16 @@ export function endWait(state: PartitionState, row: Row, from?: PartitionId): vo
   const { rows } = state.tuples;
   const job = { tuple: state.tuples.idOf(row), revision: rows.revision(row) };
   for (const partition of wait.partitions)
-    tell(state, partition, rows.space(row), { kind: 'end', job, hasTaken: partition === from });
+    sendWaitMessage(state, partition, rows.space(row), {
+      kind: 'end',
+      job,
+      hasTaken: partition === from,
+    });
   change(state, row, { wait: undefined });
 }
 
 /** Also uses the outbox for this partition itself, so that a wait works in only one way. */
-export function tell(
+export function sendWaitMessage(
   { outbox, dropped }: PartitionState,
   partition: PartitionId,
   space: SpaceId,

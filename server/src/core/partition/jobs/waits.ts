@@ -12,9 +12,9 @@ import {
   claimJob,
   completeJob,
   forgetTake,
+  handleTimeout,
   releaseJob,
-  tell,
-  timeIsUp,
+  sendWaitMessage,
   wakeJob,
 } from './job-life.ts';
 import { takenTupleBytes } from './steps.ts';
@@ -38,7 +38,7 @@ export function receiveWaitMessage(
       // Copy the tuples, because the memory of the entry is reused.
       const tuples = message.tuples.map((tuple) => tuple.slice());
       // The entry that ends the wait can be late. A job whose lease is over would lose the matches.
-      if (state.tuples.rows.deadlineMs(row) <= state.timestampMs) timeIsUp(state, row);
+      if (state.tuples.rows.deadlineMs(row) <= state.timestampMs) handleTimeout(state, row);
       else wakeJob(state, row, from, tuples);
       return;
     }
@@ -69,7 +69,11 @@ export function sendMatches(state: PartitionState, { job, tuples: ids }: MatchCo
   const options = { timeoutMs: undefined, failuresMax: 0, detached: true, anchor: job };
   for (const row of sent) claimJob(state, row, { session: 0, sequence: 0 }, options);
   const copies = sent.map((row) => tuples.kept(row).bytes);
-  tell(state, partitionOf(job.tuple), wait.space, { kind: 'matches', job, tuples: copies });
+  sendWaitMessage(state, partitionOf(job.tuple), wait.space, {
+    kind: 'matches',
+    job,
+    tuples: copies,
+  });
   return true;
 }
 

@@ -93,8 +93,7 @@ export class SnapshotCut {
     this.#jobs = jobItems(state);
     this.#outboxMessages = [...outboxMessageItems(state)];
     this.#waits = state.waits.all();
-    if (level < levels.levelMax)
-      checkWritable(level, jobItems(state), this.#outboxMessages, this.#waits);
+    if (level < levels.levelMax) checkWritable(level, state, this.#outboxMessages, this.#waits);
     this.#readers = state.readers.items();
     this.#histories = state.finished.items();
     this.#item((writer) => writeHeader(writer, state, level));
@@ -265,14 +264,15 @@ export function saveKnown(
 /** Throws LevelTooLow before any tuples are written, because that can be gigabytes of work. */
 function checkWritable(
   level: number,
-  jobs: Iterable<SnapshotJob>,
+  state: PartitionState,
   outboxMessages: readonly SnapshotOutboxMessage[],
   [wait]: readonly WaitRequest[],
 ): void {
   const writer = new Writer();
   writer.level = level;
   if (wait !== undefined) writeWait(writer, wait);
-  for (const job of jobs) {
+  for (const item of state.readers.items()) if (item.kind === 'readers') writeReader(writer, item);
+  for (const job of jobItems(state)) {
     writer.reset();
     writeJob(writer, job);
   }

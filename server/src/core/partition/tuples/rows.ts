@@ -109,7 +109,14 @@ export const stateNumbers: Readonly<Record<TupleState, number>> = {
   queued: 5,
   dead: 6,
 };
-export const allStates = Object.keys(stateNumbers) as readonly TupleState[];
+/** The states of a tuple that no client has taken. */
+export const untakenStates: readonly TupleState[] = [
+  'ready',
+  'claimed',
+  'delayed',
+  'queued',
+  'dead',
+];
 const windowShift = 10;
 const free = 0;
 const { ready, claimed, delayed, handed, queued } = stateNumbers;

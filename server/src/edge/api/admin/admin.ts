@@ -6,6 +6,7 @@ import {
   doneBytesDefault,
   durationOfMs,
   encodeValue,
+  eventTag,
   limits,
   noFailureLimit,
   timestampOfMs,
@@ -230,6 +231,11 @@ function identityOf(requestId: Uint8Array): { readonly requestId?: string } {
 
 function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
   const { rules = [], like = '', tupleBytesMax = 0, failuresMax = 0 } = settings ?? {};
+  const tags = rules.flatMap(({ tag, moreTags }) => (tag === null ? moreTags : [tag, ...moreTags]));
+  if (tags.some((tag) => decodeValue(tag) === eventTag)) {
+    const message = `the tag ${eventTag} cannot have a rule, because the servers order its tuples`;
+    throw new RejectedError(invalid('ROUTING_RULE', 'settings.rules', message));
+  }
   return {
     rules: rules.map((rule, position) => ({
       tag: tagOf(rule.tag, `settings.rules[${position}].tag`),

@@ -131,7 +131,7 @@ const writes = (part: Partial<NewTuple>): CoordinationItem =>
 const canonical = tuple.bytes;
 /** The same tuple with a field length of two bytes. */
 const longer = Uint8Array.of(0x0a, (canonical[1] as number) | 0x80, 0, ...canonical.slice(2));
-const tooLarge = bytesTuple(shared.tupleBytesMax + 12);
+const tooLarge = bytesTuple(shared.storedBytesMax + 12);
 bound(
   'a tuple to be written',
   [writes({}), writes({ leaseMs: 1 })],

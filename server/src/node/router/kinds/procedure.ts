@@ -1,3 +1,4 @@
+import { errorRow } from '@tuplet/proto';
 import type { CallId } from '../../../base/ids.ts';
 import type { Call } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
@@ -19,10 +20,9 @@ export function* ask(request: Request): Procedure<Success> {
   return answer as Success;
 }
 
-const unfinished: Failure = {
-  reason: 'OUTCOME_UNKNOWN',
-  message: 'the call has not finished in time; repeat it, and see `tuplet cluster status`',
-};
+function unfinished(why: string): Failure {
+  return { reason: 'OUTCOME_UNKNOWN', message: `the call has not finished; repeat it: ${why}` };
+}
 
 /** Runs a procedure. */
 export class ProcedureCall implements Call {
@@ -42,7 +42,7 @@ export class ProcedureCall implements Call {
   }
 
   giveUp(): void {
-    this.#end(unfinished);
+    this.#end(unfinished('see `tuplet cluster status`'));
   }
 
   abandon(): void {
@@ -62,7 +62,9 @@ export class ProcedureCall implements Call {
     for (const [at, request] of requests.entries())
       this.#ports.begin(this.#number, request, (answer) => {
         if (this.#isOver) return;
-        if (isFailure(answer)) this.#end(answer);
+        // Earlier steps may have had their effect, so only an error in the request is definite.
+        if (isFailure(answer))
+          this.#end(errorRow(answer.reason).retryable ? unfinished(answer.message) : answer);
         else {
           answers[at] = answer;
           left -= 1;

@@ -1,13 +1,13 @@
 /**
  * Creates, lists and removes named readers (semantics §12). Every partition stores a reader. The first one
- * decides whether it exists and what it wants, so it comes first when a reader is created or removed. What an
- * interrupted call leaves in the others has a lower id, and the next reader with this name replaces it.
+ * decides whether it exists and what it wants, so it comes first when a reader is created or removed. An
+ * interrupted call can leave a reader with a lower id in the others. The next one with this name replaces it.
  */
-import { encodeTemplate, equalBytes, eventTag } from '@tuplet/proto';
+import { encodeTemplate, equalBytes, eventTag, type MatcherSpec } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { readersMax } from '../../../base/limits.ts';
-import { allStates } from '../../../core/partition/tuples/rows.ts';
+import { untakenStates } from '../../../core/partition/tuples/rows.ts';
 import type { ReaderOperation, ReaderState } from '../../../schema/gen/coordination.ts';
 import type { ReaderOptions } from '../../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../failure.ts';
@@ -16,6 +16,7 @@ import type { CreateReaderRequest, ReaderSummary } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
 
 const firstPartition = 1 as PartitionId;
+const any: MatcherSpec = { kind: 'any' };
 const noBytes = new Uint8Array(0);
 
 /** Creates the reader in each partition that does not have it. With an id, only checks it. */
@@ -73,19 +74,24 @@ export function* listReaders(space: RoutedSpace): Procedure {
 
 export function* removeReader(space: RoutedSpace, name: string): Procedure {
   const states = (yield* listAll(space)).filter(({ options }) => options.name === name);
-  if (states.length > 0) {
-    const id = Math.max(...states.map(({ options }) => options.id));
-    yield* askEach(space, [firstPartition], () => ({ kind: 'delete', name, id }));
-    yield* askEach(space, others(space), () => ({ kind: 'delete', name, id }));
-  }
-  // An interrupted call can have left events without their reader.
-  const events = eventsOf(space, name);
+  const id = Math.max(0, ...states.map(({ options }) => options.id));
+  // This comes first, so that the reader is still listed if it fails.
+  yield* removeEvents(space, name, id || undefined);
+  if (id === 0) return { kind: 'removed', found: false };
+  yield* askEach(space, [firstPartition], () => ({ kind: 'delete', name, id }));
+  yield* askEach(space, others(space), () => ({ kind: 'delete', name, id }));
+  yield* removeEvents(space, name, id);
+  return { kind: 'removed', found: true };
+}
+
+/** With an id, leaves the events of a reader that a program has created again meanwhile. */
+function* removeEvents(space: RoutedSpace, name: string, id: number | undefined): Procedure<void> {
+  const events = eventsOf(space, name, id);
+  // Below level 18, there are none, and the next call would fail.
   const counted = yield* ask({ kind: 'count', ...events });
-  if (counted.kind === 'counted' && counted.count > 0) {
-    const change = { kind: 'cancel', reason: `reader ${name} was removed` } as const;
-    yield* ask({ kind: 'change-jobs', ...events, change, waitMs: Number.POSITIVE_INFINITY });
-  }
-  return { kind: 'removed', found: states.length > 0 };
+  if (counted.kind !== 'counted' || counted.count === 0) return;
+  const change = { kind: 'cancel', reason: `reader ${name} was removed` } as const;
+  yield* ask({ kind: 'change-jobs', ...events, change, waitMs: Number.POSITIVE_INFINITY });
 }
 
 /** Returns the readers in all answers. */
@@ -109,13 +115,15 @@ function listAll(space: RoutedSpace): Procedure<readonly ReaderState[]> {
   return askEach(space, space.everywhere(), () => ({ kind: 'list' }));
 }
 
-/** Selects the tuples of a reader. */
-function eventsOf({ record }: RoutedSpace, name: string) {
-  const matchers = [eventTag, name].map((value) => ({ kind: 'actual', value }) as const);
+/** Selects the tuples of the readers with this name, up to an id. */
+function eventsOf({ record }: RoutedSpace, name: string, idMax?: number) {
+  const matchers = [eventTag, name].map((value): MatcherSpec => ({ kind: 'actual', value }));
+  if (idMax !== undefined) {
+    const reader: MatcherSpec = { kind: 'range', upper: { value: idMax, exclusive: false } };
+    matchers.push(any, any, any, { kind: 'record', entries: new Map([['reader', reader]]) });
+  }
   const template = encodeTemplate([{ matchers, rest: true }]);
-  // An event that a client has taken is done.
-  const states = allStates.filter((state) => state !== 'handed');
-  return { space: { name: record.name }, template, states };
+  return { space: { name: record.name }, template, states: untakenStates };
 }
 
 function differenceOf(known: ReaderOptions, wanted: ReaderOptions): string | undefined {

@@ -18,7 +18,7 @@ import {
   Timestamp,
   type Value,
 } from '@tuplet/proto';
-import { allStates } from '../../../core/partition/tuples/rows.ts';
+import { untakenStates } from '../../../core/partition/tuples/rows.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import { scheduleBytesMax } from '../../schedules/schedule.ts';
 import { type Failure, invalid } from '../failure.ts';
@@ -45,7 +45,7 @@ interface Named {
 }
 
 export function* setSchedule({ record }: RoutedSpace, request: SetScheduleRequest): Procedure {
-  const { name, when, timeZone, isPaused: pauses, ifSame } = request;
+  const { name, when, timeZone, isPaused: requestedPause, ifSame } = request;
   const named = { space: { name: record.name }, name };
   const tuple = fieldsOf(request.tuple);
   if ('reason' in tuple) return tuple;
@@ -61,7 +61,7 @@ export function* setSchedule({ record }: RoutedSpace, request: SetScheduleReques
       return { reason: 'REVISION_CHANGED', message };
     }
     const wasPaused = current?.next === false;
-    const isPaused = pauses ?? wasPaused;
+    const isPaused = requestedPause ?? wasPaused;
     const isKnown = isSame && current === newest && isPaused === wasPaused;
     const number = (newest?.number ?? 0) + (isKnown ? 0 : 1);
     // If the version exists, another client has changed the schedule at the same time.
@@ -139,7 +139,7 @@ function* remove(named: Named, numbers: MatcherSpec): Procedure<boolean> {
 function* read(
   named: Named,
   numbers: MatcherSpec,
-  how: Pick<ReadRequest, 'states' | 'waitMs'> = { states: removable, waitMs: 0 },
+  how: Pick<ReadRequest, 'states' | 'waitMs'> = { states: untakenStates, waitMs: 0 },
 ): Procedure<readonly Version[]> {
   const query = { space: named.space, template: templateOf(named, numbers), min: 1, max: manyMax };
   const answer = yield* ask({ kind: 'read', ...query, ...how });
@@ -149,9 +149,6 @@ function* read(
   });
   return versions.sort((one, other) => one.number - other.number);
 }
-
-/** A client that takes a schedule removes it itself. */
-const removable = allStates.filter((state) => state !== 'handed');
 
 function templateOf({ name }: Named, numbers: MatcherSpec): Uint8Array {
   const fixed = [scheduleTag, name].map((value): MatcherSpec => ({ kind: 'actual', value }));

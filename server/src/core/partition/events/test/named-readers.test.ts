@@ -94,6 +94,17 @@ test('the reader with the most bytes overflows, and an older map changes no limi
   t.is(d.state.readers.bytes, eventBytes);
 });
 
+test('a reader whose events have become tuples keeps snapshots at level 18 [12.4]', (t) => {
+  const d = new Driver();
+  create(d, 'it', 1);
+  d.write('a');
+  d.state.beginSnapshot(17).abort();
+  const tuples = [{ slot: 0 as Slot, bytes: Uint8Array.of(1), leaseMs: undefined }];
+  const written = { partition: d.state.partition, tuples };
+  change(d, { kind: 'advance', name: 'it', id: 1, through: 1, written });
+  t.throws(() => d.state.beginSnapshot(17), { name: 'LevelTooLow' });
+});
+
 test('snapshots and backups have the readers as they were at their start [12.4]', (t) => {
   const d = new Driver();
   create(d, 'slow', 1);

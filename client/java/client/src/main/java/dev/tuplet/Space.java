@@ -109,7 +109,10 @@ public final class Space {
     call(Call.newBuilder().setWrite(writing(tuple).setReplaces(old.encoded)));
   }
 
-  /** Replaces an unclaimed match with a tuple of the same tag. Returns false if there is none. */
+  /**
+   * Replaces a match with a tuple of the same tag. Returns false if there is none. Waits up to 5 s
+   * for a claimed match, and then fails with {@code TUPLE_BUSY}.
+   */
   public boolean replace(Template<?> old, Record tuple) {
     var request =
         ReplaceRequest.newBuilder()

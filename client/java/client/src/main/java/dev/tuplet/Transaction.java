@@ -86,7 +86,7 @@ public final class Transaction {
     return guarded(() -> changes.remove(held(template), template));
   }
 
-  /** Adds a new tuple, or a {@link Write}. New and changed tuples together can be up to 100. */
+  /** Adds a new tuple, or a {@link Write}. There can be 10,000 new and changed tuples. */
   public void write(Record tuple) {
     guarded(() -> written.add(Write.of(tuple)));
   }
