@@ -1,5 +1,6 @@
 /** What the pages of the console find and change, without a browser. */
 import { t as m, metaOf, type Space } from '@tuplet/client';
+import { storyOf } from '@tuplet/tools/commands/job-command';
 import type { Search } from '@tuplet/tools/console/api';
 import { consoleCalls } from '@tuplet/tools/console/calls';
 import { Feed } from '@tuplet/tools/console/feed';
@@ -33,13 +34,26 @@ test('an action for all matches changes no more than the page has shown', async 
     }
 });
 
-test('a job that was dead on the page is not discarded after a retry', async (t) => {
+test('a job that was dead on the page is not cancelled after a retry', async (t) => {
   const { calls, jobs, list } = await start(t);
   await fail(jobs, 'broken', 'broken');
   const { found } = await list({ state: 'dead' });
   await jobs.redrive(['pay', 0]);
   t.is(await calls.change({ space, action: 'cancel', selection: { tuples: found } }), 1);
   t.deepEqual(await jobs.readMany([m.rest]), [['pay', 0]]);
+});
+
+test('the console and `tuplet job` say what a job waits for [5.32]', async (t) => {
+  const { client, jobs, list } = await start(t);
+  const { id } = await jobs.write(['pay', 7]);
+  await using _worker = jobs.worker(['pay', 7], async (_, claim) => {
+    await claim.waitFor('parts', ['part', 7, m.int], { count: 3 });
+  });
+  await jobs.read(['pay', 7], { states: ['delayed'], waitMs: 60_000 });
+  const wait = 'step parts waits for 3 tuples that match part,7,?int';
+  t.like((await list({ state: 'delayed' })).shown, [{ wait }]);
+  const story = await storyOf(client, jobs, id);
+  t.true(typeof story === 'object' && story.text.includes(wait));
 });
 
 test('`Not` also leaves out a reason, and a period can begin at a fixed time', async (t) => {

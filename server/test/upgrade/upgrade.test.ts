@@ -80,8 +80,7 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
 
   const shop = client.space('default');
   await admin.createSpace('readers', { maxReaderBytes: 2 ** 20 });
-  await using audit = shop.notify(undefined, { name: 'audit' });
-  await audit.ready;
+  await shop.createReader('audit');
   await shop.schedule('report', { every: 3_600_000 }, ['report']);
   await shop.writeMany(['dead', 'delayed', 'saved', 'done'].map((name) => ['job', name]));
   const claimed = (name: string) => shop.claim(['job', name], { maxCrashes: 3 });
@@ -117,6 +116,9 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   await shop.claim(['cancelled', f.int]);
   await shop.cancel(['cancelled', f.int], { reason: 'the customer has left' });
   for await (const _ of shop.readEach(['account', f.string, f.int]));
+  // The old version would lose its events.
+  await shop.removeReader('audit');
+  await shop.createReader('quiet', ['quiet']);
   const open = await shop.claim(['account', 'a', f.int]);
   await open.take(['account', 'b', f.int]);
   return open;
@@ -177,6 +179,49 @@ test.serial(
     t.is(await client.space('limited').count(), 4);
   },
 );
+
+test.serial('readers, schedules and ending jobs of the SDK of 0.8.0 continue', async (t) => {
+  t.timeout(300_000);
+  const folder = newFolder(t);
+  const old = await ServerProcess.start({ folder, script: commandOf('0.8.0') });
+  t.teardown(() => old.dispose());
+  const sdk = join(buildRelease('0.8.0'), 'client/dist/src/index.js');
+  const oldClient: Client = await (await import(sdk)).connect(`tuplet://${old.address}`);
+  const before = oldClient.space('default');
+  const billing = { name: 'billing', kinds: ['written'] } as const;
+  const loop = before.notify(undefined, billing);
+  await loop.ready;
+  await before.writeMany([1, 2, 3].map((id) => ['order', id]));
+  for await (const { tuple } of loop) if (tuple[1] === 2) break;
+  await before.schedule('report', { every: 3_600_000 }, ['report']);
+  await new Promise((ending) => {
+    const handler = async (_: unknown, claim: Claim): Promise<void> => {
+      await claim.step('charge', () => 17);
+      throw new Error('no stock');
+    };
+    const onDead = () => new Promise<undefined>(ending);
+    before.worker(['order', 3], handler, { maxFailures: 1, onDead, onFailure: () => {} });
+  });
+  await oldClient.close();
+  await old.stop();
+
+  const server = await ServerProcess.start({ folder });
+  t.teardown(() => server.dispose());
+  const url = `tuplet://${server.address}`;
+  t.true((await run('tuplet cluster upgrade', url)).isDone);
+  await using client = await connect(url);
+  const space = client.space('default');
+  const orders: unknown[] = [];
+  for await (const { tuple } of space.notify(undefined, billing))
+    if (tuple[0] === 'order' && orders.push(tuple[1]) === 2) break;
+  t.deepEqual(orders, [2, 3]);
+  const [{ next } = {}] = await space.schedules();
+  t.deepEqual(await space.schedule('report', { every: 3_600_000 }, ['report']), next);
+  await using _worker = space.worker(['order', 3], () => t.fail(), {
+    onDead: (_, __, { steps }) => [['undone', ...steps.keys()]],
+  });
+  t.deepEqual(await space.take(['undone', f.rest]), ['undone', 'charge']);
+});
 
 test.serial('data from before 0.8.0 is rejected unchanged, with advice that works', async (t) => {
   const folder = newFolder(t);
