@@ -68,7 +68,8 @@ async def test_steps_share_a_limit(client, space, create_space):
     # The first limit is not defined, and the second one is used up when the worker stops.
     async with space.worker(("hide", str), hide):
         await space.write(("hide", "daily"))
-        await space.take(("paid",))
+        while await space.count(("hide", "daily")):
+            await asyncio.sleep(0.01)
         await space.write(("hide", "missing"))
         await space.write(("hide", "daily"))
         await space.read(("hide", "daily"), states=["claimed"])
