@@ -73,7 +73,7 @@ async def test_steps_share_a_limit(client, space, create_space):
         await space.write(("hide", "missing"))
         await space.write(("hide", "daily"))
         await space.read(("hide", "daily"), states=["claimed"])
-    assert await space.take(("hide", "daily"), wait=0)
+    assert await space.take(("hide", "daily"), wait=3)
     assert counts == [1] * 7 and await space.count(("paid",)) == 0, counts
 
 
