@@ -224,3 +224,25 @@ test('a deadline stops a running handler, and without onDead the job is dead [5.
   await space.write(['job']);
   t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', reasons?.[0]]);
 });
+
+test('a job that misses its deadline while it is ready is late, whatever finds it next [5.24]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(['taken', 'stopped', 'replaced', 'borrowed'].map((how) => ['job', how]));
+  await space.write(['a']);
+  const [isHeld, hold] = event();
+  const release = async (_: unknown, claims: readonly Claim<unknown>[]): Promise<void> => {
+    void first.stop();
+    await Promise.all(claims.map((claim) => claim.release()));
+    hold();
+  };
+  const first = space.worker(job, release, { batch: 4, onDead, deadlineMs: 60_000 });
+  await isHeld;
+  await space.transact([['a'], ['job', 'borrowed']], (tuples) => tuples);
+  await node.advance(61_000);
+  t.is(await space.takeIfExists(['job', 'taken']), undefined);
+  await space.stop(['job', 'stopped'], 'enough');
+  await space.write(['job', 'replaced'], { replaces: ['job', 'replaced'] });
+  space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });
+  while ((await space.count(job)) > 0);
+  t.deepEqual(await space.readMany(ended), Array(4).fill(['ended', 'late']));
+});

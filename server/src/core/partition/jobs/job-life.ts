@@ -254,7 +254,9 @@ export function admitsTake(
   if (state.jobs.count === 0 && options?.deadlineMs === undefined) return true;
   let admitsAll = true;
   for (const row of rows) {
-    noticeDeadline(state, row, options ?? noJob.rules);
+    // The deadline of its last claim counts, too.
+    noticeDeadline(state, row);
+    noticeDeadline(state, row, options);
     const job = state.jobs.of(row);
     if (job.ending === undefined || (options?.canEnd ?? options?.endsStopped) === true) continue;
     admitsAll = false;
@@ -287,6 +289,7 @@ export function claimJob(
   const isLater =
     joins && partitionOf(joins.tuple) === state.partition && joins.revision >= state.appliedIndex;
   const anchor = isLater ? { ...joins, revision: noClaimsRevision } : joins;
+  const { canEnd, deadlineMs } = job.rules;
   const isDetached = detached || anchor !== undefined;
   tuples.rows.setRevision(row, state.appliedIndex);
   tuples.setState(row, 'claimed', endOf(claimedAtMs, anchor ? undefined : timeoutMs));
@@ -294,7 +297,7 @@ export function claimJob(
     ...job,
     claim: { session, sequence, claimedAtMs, isDetached, anchor },
     // A transaction or a wait only borrows a job, so the rules of its own worker stay.
-    rules: anchor && job.rules.canEnd ? { ...options, canEnd: true } : options,
+    rules: anchor ? { ...options, canEnd, deadlineMs } : options,
     ending: job.ending && { ...job.ending, hasBegun: true },
     attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
   });
@@ -485,13 +488,13 @@ export function giveBack(state: PartitionState): void {
  */
 function returns(state: PartitionState, row: Row): boolean {
   const { rows } = state.tuples;
+  noticeDeadline(state, row);
   if (rows.leaseEndMs(row) <= state.timestampMs) expire(state, row);
   else if (state.dropped.has(rows.space(row))) cancelJob(state, row, undefined);
   else if (state.jobs.of(row).newer !== undefined && !mustBeEnded(state.jobs.of(row)))
     cancelJob(state, row, replacedReason);
   else {
     if (state.jobs.of(row).newer !== undefined) beginEnding(state, row, 'stopped', replacedReason);
-    noticeDeadline(state, row);
     return true;
   }
   return false;
@@ -661,6 +664,7 @@ function beginEnding(state: PartitionState, row: Row, cause: EndingCause, reason
 export function stopJob(state: PartitionState, row: Row, reason: string): void {
   const { tuples } = state;
   if (state.jobs.of(row).ending !== undefined) return;
+  noticeDeadline(state, row);
   beginEnding(state, row, 'stopped', reason);
   endWait(state, row);
   const from = tuples.rows.state(row);
@@ -681,6 +685,7 @@ function mustBeEnded({ rules, steps, ending }: Job): boolean {
 export function replaceJob(state: PartitionState, row: Row): boolean {
   const { rows } = state.tuples;
   if (rows.isHeld(row)) return true;
+  noticeDeadline(state, row);
   if (!mustBeEnded(state.jobs.of(row))) {
     cancelJob(state, row, replacedReason);
     return false;
