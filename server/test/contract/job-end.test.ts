@@ -246,3 +246,21 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   while ((await space.count(job)) > 0);
   t.deepEqual(await space.readMany(ended), Array(4).fill(['ended', 'late']));
 });
+
+test('fair sharing keeps the place of a job that waits for a worker with onDead [5.27, 7.11]', async (t) => {
+  const { client, space } = await startHouse(t);
+  await client.admin.setSpaceQuotas('jobs', { fair: { tag: 'job', by: 1 } });
+  await space.writeMany([1, 2, 3, 4, 5].map((number) => ['job', 'ann', number]));
+  const [isHeld, hold] = event();
+  const giveUp = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
+    void first.stop();
+    await claim.fail('no', { retry: false });
+    hold();
+  };
+  const first = space.worker(job, giveUp, { onDead });
+  await isHeld;
+  t.deepEqual(await space.take(job), ['job', 'ann', 2]);
+  space.worker(job, () => never, { onDead });
+  await space.read(['job', 'ann', 3], { states: ['claimed'], waitMs: Number.POSITIVE_INFINITY });
+  t.deepEqual(await space.readMany(ended), [['ended', 'no']]);
+});

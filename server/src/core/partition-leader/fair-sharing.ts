@@ -77,7 +77,11 @@ export class FairSharing implements RowObserver {
     const end = work.comparedEnd - limits.comparedBytesMax / 2;
     const lines = new Map<FairTag | undefined, FairLine | undefined>();
     const chosen = new Set<Row>();
-    const isFree = (row: Row): boolean => !chosen.has(row) && this.#finder.isFree(row);
+    const reserved = new Set<Row>();
+    const isFree = (row: Row): boolean => {
+      if (this.#finder.isReserved(row, query)) reserved.add(row);
+      return !reserved.has(row) && !chosen.has(row) && this.#finder.isFree(row);
+    };
     const oldest = found.map((tuple) => tuples.rowOf(tuple));
     let bytes = 0;
     let spare = 0;
@@ -102,6 +106,8 @@ export class FairSharing implements RowObserver {
       }
       chosen.add(row);
     }
+    // A line forgets the tuples that it skips, but workers with `onDead` must still find these.
+    for (const row of reserved) for (const line of lines.values()) line?.changed(row);
     if (chosen.size >= Math.min(query.min, found.length))
       return [...chosen].map((row) => tuples.idOf(row)).sort((one, other) => one - other);
     // The chosen tuples are so large that too few fit into an answer.
