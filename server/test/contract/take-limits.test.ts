@@ -63,6 +63,14 @@ test('a take that prefers urgent tuples gets them first, although others of the 
   t.deepEqual(pairs.flat(), [7, 8, 1, 2, 3, 4]);
 });
 
+test('a batch prefers a queued urgent tuple that is larger than the ready ones [7.9]', async (t) => {
+  const { client, space } = await startHouse(t);
+  await client.admin.setSpaceQuotas('jobs', { takeLimits: [{ tag: 'job', atOnce: 2 }] });
+  for (const kind of ['a', 'b', 'urgent']) await space.write(['job', kind]);
+  const claims = await space.claimMany(m.prefer(['job', 'urgent'], ['job', m.string]), 2);
+  t.true(claims.some(({ tuple: [, kind] }) => kind === 'urgent'));
+});
+
 test('a limit for a period also applies after a restart [7.8]', async (t) => {
   const first = await startHouse(t);
   const takeLimits = [{ tag: 'call', max: 2, perMs: 1_000 }];

@@ -140,14 +140,18 @@ export class Finder {
   preferred(query: Query, found: readonly TupleId[]): Preferred | undefined {
     const { ranked } = query.template;
     if (ranked === undefined) return undefined;
-    const { tuples } = this.#context.state;
+    const state = this.#context.state;
+    const { tuples } = state;
+    const bytesOf = (id: TupleId): number => state.answerBytes(tuples.rowOf(id));
+    let spareBytes = shared.messageBytesMax - found.reduce((sum, id) => sum + bytesOf(id), 0);
     const requeued: TupleId[] = [];
     const chosen = new Set(found);
     for (const id of found) {
       const row = tuples.rowOf(id);
       if (tuples.rows.limitGroup(row) === 0) continue;
-      const better = this.#queued(query, ranked, row, chosen);
+      const better = this.#queued(query, ranked, row, chosen, Math.max(0, spareBytes));
       if (better === undefined) continue;
+      spareBytes -= bytesOf(better) - bytesOf(id);
       chosen.delete(id);
       chosen.add(better);
       requeued.push(id);
@@ -157,17 +161,19 @@ export class Finder {
       : { tuples: [...chosen], requeued: { tuples: requeued } };
   }
 
-  /** The oldest queued tuple that matches an earlier alternative than a ready one. */
+  /** The oldest queued tuple that matches an earlier alternative than a ready one, and fits into the answer. */
   #queued(
     query: Query,
     ranked: readonly Template[],
     ready: Row,
     chosen: ReadonlySet<TupleId>,
+    spareBytes: number,
   ): TupleId | undefined {
     const state = this.#context.state;
     const { rows } = state.tuples;
     const group = rows.limitGroup(ready);
-    const bytesMax = chosen.size === 1 ? Number.POSITIVE_INFINITY : state.answerBytes(ready);
+    const bytesMax =
+      chosen.size === 1 ? Number.POSITIVE_INFINITY : state.answerBytes(ready) + spareBytes;
     const canReplace = (row: Row): boolean =>
       rows.limitGroup(row) === group &&
       rows.state(row) === 'queued' &&
