@@ -16,6 +16,10 @@ export const suites = {
     about: 'each rule of the semantics, against a real node',
     folders: ['server/dist/test/contract'],
   },
+  pairs: {
+    about: 'random programs in which the features of jobs meet, against a plain model',
+    folders: ['server/dist/test/pairs'],
+  },
   tools: {
     about: 'the code behind commands, console, mirrors and benchmarks',
     folders: ['tools/dist/src', 'server/dist/test/tools', 'bench/dist/src'],

@@ -1,0 +1,55 @@
+/** Counts the pairs of features that have met in one job. A feature counts only where it had an effect. */
+import type { Job, Model } from './model.ts';
+import type { Operation } from './programs.ts';
+
+/** A job after an operation. `did` is the kind of the operation, if that has affected the job. */
+interface Moment {
+  readonly job: Job;
+  readonly did: Operation['kind'] | undefined;
+  readonly model: Model;
+}
+
+const features: Record<string, (moment: Moment) => boolean> = {
+  order: ({ job, model }) => model.settings.turns === 'ordered' && model.state(job) === 'queued',
+  limits: ({ job, model }) => model.settings.turns !== 'ordered' && model.state(job) === 'queued',
+  fairness: ({ job, did, model }) =>
+    did === 'claim' && model.settings.isFair && model.jobs.some((one) => one.tenant !== job.tenant),
+  priorities: ({ job }) => job.isUrgent && job.claim?.prefersUrgent === true,
+  delays: ({ job }) => job.isDelayed,
+  batches: ({ job, model }) => job.claim !== undefined && model.claimed(job.claim).length > 1,
+  steps: ({ did }) => did === 'step',
+  waits: ({ job }) => job.wait !== undefined,
+  deadlines: ({ job }) => job.ending === 'late',
+  stops: ({ did }) => did === 'stop' || did === 'cancel' || did === 'redrive',
+  debouncing: ({ job }) => job.isReplaced || job.older.length > 0,
+  'large tuples': ({ job }) => job.isLarge,
+  transactions: ({ did }) => did === 'join' || did === 'transact',
+  'killed workers': ({ did }) => did === 'killWorkers',
+  restarts: ({ did }) => did === 'restartServer',
+};
+
+export class PairCoverage {
+  readonly #jobs = new Map<Job, Set<string>>();
+
+  observe(operation: Operation, affected: readonly Job[], model: Model): void {
+    for (const job of [...model.jobs, ...affected]) {
+      const moment = { job, model, did: affected.includes(job) ? operation.kind : undefined };
+      const met = this.#jobs.get(job) ?? new Set();
+      for (const [name, applies] of Object.entries(features)) if (applies(moment)) met.add(name);
+      this.#jobs.set(job, met);
+    }
+  }
+
+  /** All pairs, each with its number of jobs. The rarest comes first. */
+  pairs(): { readonly pair: string; readonly jobs: number }[] {
+    const names = Object.keys(features);
+    const all = [...this.#jobs.values()];
+    const pairs = names.flatMap((one, at) =>
+      names.slice(at + 1).map((other) => ({
+        pair: `${one} + ${other}`,
+        jobs: all.filter((met) => met.has(one) && met.has(other)).length,
+      })),
+    );
+    return pairs.sort((one, other) => one.jobs - other.jobs);
+  }
+}

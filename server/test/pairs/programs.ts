@@ -1,0 +1,107 @@
+/** Random programs: the settings of a space, and operations that run one after the other. */
+import fc from 'fast-check';
+
+/** After each operation, the server's clock advances by this many ms. */
+export const tickMs = 10_000;
+/** Each kind of timer ends in another second of a tick, so the order of their effects is certain. */
+export const times = {
+  delayMs: 21_000,
+  retryMs: 22_000,
+  sleepMs: 23_000,
+  waitMs: 64_000,
+  deadlineMs: 85_000,
+  periodMs: 46_000,
+  claimMs: 77_000,
+  maxDelayMs: 38_000,
+} as const;
+/** A job is exhausted after this many errors, or this many crashes. */
+export const failuresMax = 2;
+/** A take limit allows this many jobs of a tenant, at once or in a period. */
+export const takesMax = 2;
+
+export interface Program {
+  readonly settings: Settings;
+  readonly operations: readonly Operation[];
+}
+
+export interface Settings {
+  /** The jobs of each tenant are an ordered group, or have one of two take limits. */
+  readonly turns: 'none' | 'ordered' | 'atOnce' | 'rate';
+  readonly isFair: boolean;
+  readonly isTogether: boolean;
+}
+
+/** Jobs with the same tenant and page are versions of each other. */
+export interface Version {
+  readonly tenant: string;
+  readonly page: number;
+  readonly isUrgent: boolean;
+  readonly isLarge: boolean;
+  readonly isDelayed: boolean;
+  readonly replaces: 'no' | 'yes' | 'withMaxDelay';
+}
+
+export interface WorkerSettings {
+  /** 1: a worker without batches. */
+  readonly batch: number;
+  readonly prefersUrgent: boolean;
+  readonly hasOnDead: boolean;
+  readonly hasDeadline: boolean;
+  readonly hasTimeout: boolean;
+}
+
+export type Wait = 'sleep' | 'waitForOne' | 'waitForTwo';
+/** How a handler ends. If an earlier attempt has finished the wait, the handler completes its job. */
+export type Outcome = 'complete' | 'retry' | 'giveUp' | Wait;
+
+/** `at` picks one of the running handlers, or one of the jobs. */
+export type Operation =
+  | { readonly kind: 'write'; readonly version: Version }
+  | { readonly kind: 'claim'; readonly worker: WorkerSettings }
+  | { readonly kind: 'step' | 'join' | 'signal' | 'transact' | 'redrive'; readonly at: number }
+  | { readonly kind: 'finish'; readonly at: number; readonly outcome: Outcome }
+  | { readonly kind: 'stop' | 'cancel'; readonly at: number; readonly byId: boolean }
+  | { readonly kind: 'killWorkers' | 'restartServer' };
+
+const { constantFrom: oneOf, record } = fc;
+const flag = fc.boolean();
+const rarely = oneOf(false, false, true);
+const at = fc.nat(11);
+const outcome = oneOf('complete', 'retry', 'retry', 'giveUp', 'sleep', 'waitForOne', 'waitForTwo');
+
+const version = record({
+  tenant: oneOf('ann', 'bob'),
+  page: oneOf(1, 2),
+  isUrgent: flag,
+  isLarge: flag,
+  isDelayed: rarely,
+  replaces: oneOf('no', 'no', 'no', 'no', 'yes', 'withMaxDelay'),
+});
+
+const worker = record({
+  batch: oneOf(1, 1, 3, 5),
+  prefersUrgent: flag,
+  hasOnDead: oneOf(false, true, true),
+  hasDeadline: rarely,
+  hasTimeout: rarely,
+});
+
+const operation: fc.Arbitrary<Operation> = fc.oneof(
+  { weight: 14, arbitrary: record({ kind: oneOf('write'), version }) },
+  { weight: 14, arbitrary: record({ kind: oneOf('claim'), worker }) },
+  { weight: 8, arbitrary: record({ kind: oneOf('step', 'step', 'join'), at }) },
+  { weight: 12, arbitrary: record({ kind: oneOf('finish'), at, outcome }) },
+  { weight: 4, arbitrary: record({ kind: oneOf('signal'), at }) },
+  { weight: 4, arbitrary: record({ kind: oneOf('transact', 'redrive'), at }) },
+  { weight: 3, arbitrary: record({ kind: oneOf('stop', 'stop', 'cancel'), at, byId: flag }) },
+  { weight: 3, arbitrary: record({ kind: oneOf('killWorkers', 'killWorkers', 'restartServer') }) },
+);
+
+export const programs: fc.Arbitrary<Program> = record({
+  settings: record({
+    turns: oneOf('none', 'ordered', 'ordered', 'atOnce', 'rate'),
+    isFair: flag,
+    isTogether: flag,
+  }),
+  operations: fc.array(operation, { maxLength: 120, size: 'max' }),
+});
