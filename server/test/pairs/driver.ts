@@ -135,6 +135,7 @@ class Driver {
   async compareTuples(): Promise<string> {
     const { model } = this;
     const tuples = await this.#read();
+    model.acceptTurns(model.jobs.filter((job) => this.#meta(job)?.state === 'ready'));
     const numbers = (tag: string) => tuples.filter(([its]) => its === tag).map((one) => one.at(-1));
     const actual = this.#stored.map((tuple) => {
       const { state, failures } = metaOf(tuple) ?? {};

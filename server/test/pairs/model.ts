@@ -20,6 +20,8 @@ export interface Job extends Version {
   dueMs?: number | undefined;
   wait?: { readonly name: string; readonly count: number } | undefined;
   deadlineMs?: number | undefined;
+  /** When its last claim has ended. */
+  returnedMs?: number;
   ending?: 'stopped' | 'late' | 'failed';
   /** Whether it is first in its ordered group, or has room in its take limit. */
   hasTurn: boolean;
@@ -220,6 +222,17 @@ export class Model {
     }
   }
 
+  /** Jobs whose claims end together return in any order. So any of them can get the last take of a period. */
+  acceptTurns(ready: readonly Job[]): void {
+    for (const job of this.settings.turns === 'rate' ? ready : []) {
+      if (job.returnedMs === undefined || this.state(job) !== 'queued') continue;
+      const rival = this.jobs
+        .filter((one) => one.tenant === job.tenant && one.returnedMs === job.returnedMs)
+        .find((one) => this.state(one) === 'ready' && !ready.includes(one));
+      if (rival !== undefined) [rival.hasTurn, job.hasTurn] = [false, true];
+    }
+  }
+
   /** Claims jobs for a worker, or one for a transaction (5.24 and 5.27). Prefers `found`, in its order. */
   #take(worker: WorkerSettings | undefined, found: readonly Job[], matches: Job[]): Claim {
     const timeoutMs = worker?.hasTimeout ? this.#nowMs + times.claimMs : Infinity;
@@ -309,6 +322,7 @@ export class Model {
   /** Ends a claim without completing its job. */
   #return(job: Job): void {
     job.claim = undefined;
+    job.returnedMs = this.#nowMs;
     if (this.settings.turns !== 'ordered') job.hasTurn = false;
     if (job.isReplaced) this.#discard(job);
   }
