@@ -224,3 +224,43 @@ test('a deadline stops a running handler, and without onDead the job is dead [5.
   await space.write(['job']);
   t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', reasons?.[0]]);
 });
+
+test('a job that misses its deadline while it is ready is late, whatever finds it next [5.24]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(['taken', 'stopped', 'replaced', 'borrowed'].map((how) => ['job', how]));
+  await space.write(['a']);
+  const [isHeld, hold] = event();
+  const release = async (_: unknown, claims: readonly Claim<unknown>[]): Promise<void> => {
+    void first.stop();
+    await Promise.all(claims.map((claim) => claim.release()));
+    hold();
+  };
+  const first = space.worker(job, release, { batch: 4, onDead, deadlineMs: 60_000 });
+  await isHeld;
+  await space.transact([['a'], ['job', 'borrowed']], (tuples) => tuples);
+  await node.advance(61_000);
+  t.is(await space.takeIfExists(['job', 'taken']), undefined);
+  await space.stop(['job', 'stopped'], 'enough');
+  await space.write(['job', 'replaced'], { replaces: ['job', 'replaced'] });
+  space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });
+  while ((await space.count(job)) > 0);
+  t.deepEqual(await space.readMany(ended), Array(4).fill(['ended', 'late']));
+});
+
+test('fair sharing keeps the place of a job that waits for a worker with onDead [5.27, 7.11]', async (t) => {
+  const { client, space } = await startHouse(t);
+  await client.admin.setSpaceQuotas('jobs', { fair: { tag: 'job', by: 1 } });
+  await space.writeMany([1, 2, 3, 4, 5].map((number) => ['job', 'ann', number]));
+  const [isHeld, hold] = event();
+  const giveUp = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
+    void first.stop();
+    await claim.fail('no', { retry: false });
+    hold();
+  };
+  const first = space.worker(job, giveUp, { onDead });
+  await isHeld;
+  t.deepEqual(await space.take(job), ['job', 'ann', 2]);
+  space.worker(job, () => never, { onDead });
+  await space.read(['job', 'ann', 3], { states: ['claimed'], waitMs: Number.POSITIVE_INFINITY });
+  t.deepEqual(await space.readMany(ended), [['ended', 'no']]);
+});
