@@ -37,7 +37,7 @@ async def test_steps_share_a_limit(client, space, create_space):
     payments = {"tag": {"string_value": "payments"}, "at_once": 1}
     daily = {"tag": {"string_value": "daily"}, "max": 1, "period": {"seconds": 86_400}}
     create_space("limits", take_limits=[payments, daily])
-    running, counts = [], []
+    running, counts, hidden = [], [], []
 
     def call(key):
         running.append(key)
@@ -54,6 +54,7 @@ async def test_steps_share_a_limit(client, space, create_space):
         return [("paid",)]
 
     async def hide(claim):
+        hidden.append(claim.tuple)
         try:
             await claim.step("call", call, limit=claim.tuple[1])
         except tuplet.TupletError:
@@ -72,8 +73,9 @@ async def test_steps_share_a_limit(client, space, create_space):
             await asyncio.sleep(0.01)
         await space.write(("hide", "missing"))
         await space.write(("hide", "daily"))
-        await space.read(("hide", "daily"), states=["claimed"])
-    assert await space.take(("hide", "daily"), wait=3)
+        while len(hidden) < 3:
+            await asyncio.sleep(0.01)
+    assert await space.take(("hide", "daily"), wait=0)
     assert counts == [1] * 7 and await space.count(("paid",)) == 0, counts
 
 
