@@ -1,0 +1,143 @@
+/**
+ * Splits documents into chunks, embeds them in batches, and announces each finished document:
+ *
+ *     PROVIDER_URL=http://… WEBHOOK_URL=http://… node client/dist/examples/documents.js
+ *     curl -T report.txt http://ADDRESS/ann/report/1    # tenant, name and version
+ *     curl -X DELETE http://ADDRESS/ann
+ *
+ * Start it several times, and kill some of the processes: the newest version of each document is
+ * still announced, and the webhooks of a tenant stay in order. Repeat a request that got no answer.
+ */
+import { once } from 'node:events';
+import { createServer, type IncomingMessage } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { text as readText } from 'node:stream/consumers';
+import { setTimeout as pause } from 'node:timers/promises';
+import { connect, Failure, t } from '@tuplet/client';
+
+const { TUPLET_SERVER = 'tuplet://localhost:7447', SESSION_LEASE_MS = '10000' } = process.env;
+const { PROVIDER_URL = 'http://localhost:8001', WEBHOOK_URL = 'http://localhost:8002' } =
+  process.env;
+const { PORT = '0' } = process.env;
+const uploadBytesMax = 2 * 1024 * 1024;
+// A job can wait for 3 MiB of tuples. That is enough for 263 chunks with vectors of 8 KiB.
+const chunkPattern = /.{1,8000}/gsu;
+
+const sessionLeaseMs = Number(SESSION_LEASE_MS);
+await using client = await connect(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
+const takeLimits = [{ tag: 'provider', max: 1, perMs: 100 }];
+await client.admin.createSpace('limits', { takeLimits, ifNotExists: true });
+// All tuples begin with [tag, tenant, name, version].
+await client.admin.createSpace('documents', {
+  rules: [
+    { tag: 'upload', fields: [1, 2], spread: 1, ordered: true },
+    { tag: 'announce', fields: [1], spread: 1, ordered: true },
+  ],
+  together: true,
+  tupleBytesMax: 3 * 1024 * 1024,
+  maxFailures: 0, // a 429 counts as an error, and must never make a job dead
+  ifNotExists: true,
+});
+const space = client.space('documents');
+
+const splitter = space.worker(
+  ['upload', t.string, t.string, t.int, t.string],
+  async ([, tenant, name, version, text], claim) => {
+    // The uploads of a document run one at a time, so no other job changes its newest version.
+    const newest = await space.read(['newest', tenant, name, t.int]);
+    if (newest !== undefined && newest[3] >= version) return [];
+    if (newest !== undefined) await claim.take(['newest', tenant, name, newest[3]]);
+    // A version that is already finished is still announced, before this one.
+    const work = t.oneOf('chunk', 'vector', 'join');
+    await space.cancel([work, tenant, name, t.lessThan(version), t.rest]);
+    const chunks = text.match(chunkPattern) ?? [];
+    return [
+      ['newest', tenant, name, version],
+      ['join', tenant, name, version, chunks.length],
+      ...chunks.map((chunk, at) => ['chunk', tenant, name, version, at, chunk]),
+    ];
+  },
+);
+
+const embedder = space.worker(
+  ['chunk', t.string, t.string, t.int, t.int, t.string],
+  async (chunks, _claims, batch) => {
+    const vectors = await batch.step('embed', (jobs) => embed(jobs.map((job) => job[5])), {
+      limit: 'provider',
+    });
+    return chunks.map(([, tenant, name, version, at], index) => [
+      ['vector', tenant, name, version, at, vectors[index] as string],
+    ]);
+  },
+  { batch: 10, waitMs: 200 },
+);
+
+const joiner = space.worker(
+  ['join', t.string, t.string, t.int, t.int],
+  async ([, tenant, name, version, count], claim) => {
+    const vector = ['vector', tenant, name, version, t.int, t.string] as const;
+    const parts = await claim.waitFor('vectors', vector, { count });
+    const vectors = parts.sort((a, b) => a[4] - b[4]).map((part) => part[5]);
+    return [['announce', tenant, name, version, vectors]];
+  },
+);
+
+const announcer = space.worker(
+  ['announce', t.string, t.string, t.int, t.listOf(t.string)],
+  async ([, tenant, name, version, vectors], claim) => {
+    // After a crash, the receiver gets the last webhook of a tenant again, with the same key.
+    await claim.step('post', async (key) => {
+      await post(WEBHOOK_URL, { key, tenant, name, version, vectors });
+    });
+  },
+  { concurrency: 10, onDead: () => [] }, // `onDead` removes the jobs that `deleteTenant` stops
+);
+
+const server = createServer((request, response) => {
+  route(request).then(
+    (status) => response.writeHead(status).end(),
+    (error) => response.writeHead(503).end(String(error)),
+  );
+}).listen(Number(PORT), '127.0.0.1');
+await once(server, 'listening');
+console.log(`listening at http://127.0.0.1:${(server.address() as AddressInfo).port}`);
+
+const workers = [splitter, embedder, joiner, announcer];
+const stop = () => Promise.all(workers.map((worker) => worker.stop()));
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, stop);
+await Promise.all(workers.map((worker) => worker.done)).finally(() => server.close());
+
+async function route(request: IncomingMessage): Promise<number> {
+  const [, tenant, name, version = ''] = (request.url ?? '').split('/');
+  if (request.method === 'DELETE' && tenant && name === undefined) {
+    await deleteTenant(tenant);
+    return 204;
+  }
+  if (request.method !== 'PUT' || !tenant || !name || !/^\d{1,15}$/.test(version)) return 404;
+  const bytes = Number(request.headers['content-length'] ?? 0);
+  if (bytes === 0 || bytes > uploadBytesMax) return bytes === 0 ? 400 : 413;
+  await space.write(['upload', tenant, name, Number(version), await readText(request)]);
+  return 202;
+}
+
+async function deleteTenant(tenant: string): Promise<void> {
+  // This also removes the results that running jobs write meanwhile.
+  await space.cancel([t.not('announce'), tenant, t.rest]);
+  // `cancel` would not wait for a webhook that is being sent. A stopped job stays until it has ended.
+  await space.stop(['announce', tenant, t.rest], 'the tenant was deleted');
+  while ((await space.count(['announce', tenant, t.rest])) > 0) await pause(100);
+}
+
+/** Returns a vector in base64 for each text. */
+async function embed(texts: string[]): Promise<string[]> {
+  return JSON.parse(await post(PROVIDER_URL, texts));
+}
+
+async function post(url: string, content: unknown): Promise<string> {
+  const body = JSON.stringify(content);
+  const response = await fetch(url, { method: 'POST', body, signal: AbortSignal.timeout(20_000) });
+  const answer = await response.text();
+  if (response.ok) return answer;
+  const retryInMs = 1_000 * (Number(response.headers.get('retry-after')) || 1);
+  throw new Failure(`${url} answered ${response.status}`, { retryInMs });
+}
