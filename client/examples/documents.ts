@@ -30,8 +30,8 @@ await client.admin.createSpace('limits', { takeLimits, ifNotExists: true });
 // All tuples begin with [tag, tenant, name, version].
 await client.admin.createSpace('documents', {
   rules: [
-    { tag: 'upload', fields: [1, 2], spread: 1, ordered: true },
-    { tag: 'announce', fields: [1], spread: 1, ordered: true },
+    { tag: 'upload', fields: [1, 2], spread: 64, ordered: true },
+    { tag: 'announce', fields: [1], spread: 64, ordered: true },
   ],
   together: true,
   tupleBytesMax: 3 * 1024 * 1024,
