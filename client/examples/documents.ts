@@ -16,23 +16,22 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { connect, Failure, t } from '@tuplet/client';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447', SESSION_LEASE_MS = '10000' } = process.env;
-const { PROVIDER_URL = 'http://localhost:8001', WEBHOOK_URL = 'http://localhost:8002' } =
-  process.env;
-const { PORT = '0' } = process.env;
+const { PROVIDER_URL = '', WEBHOOK_URL = '', PORT = '0' } = process.env;
 const uploadBytesMax = 2 * 1024 * 1024;
 // A job can wait for 3 MiB of tuples. That is enough for 263 chunks with vectors of 8 KiB.
 const chunkPattern = /.{1,8000}/gsu;
 
 const sessionLeaseMs = Number(SESSION_LEASE_MS);
 await using client = await connect(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
-const takeLimits = [{ tag: 'provider', max: 1, perMs: 100 }];
+const takeLimits = [{ tag: 'provider', max: 1, perMs: 50 }];
 await client.admin.createSpace('limits', { takeLimits, ifNotExists: true });
-// All tuples begin with [tag, tenant, name, version].
+// All tuples begin with [tag, tenant, name, version]. With `together`, `spread` has no effect.
 await client.admin.createSpace('documents', {
   rules: [
     { tag: 'upload', fields: [1, 2], spread: 64, ordered: true },
     { tag: 'announce', fields: [1], spread: 64, ordered: true },
   ],
+  fair: { tag: 'chunk', by: 1 },
   together: true,
   tupleBytesMax: 3 * 1024 * 1024,
   maxFailures: 0, // a 429 counts as an error, and must never make a job dead
@@ -69,7 +68,7 @@ const embedder = space.worker(
       ['vector', tenant, name, version, at, vectors[index] as string],
     ]);
   },
-  { batch: 10, waitMs: 200 },
+  { batch: 5, waitMs: 500 },
 );
 
 const joiner = space.worker(
@@ -138,6 +137,7 @@ async function post(url: string, content: unknown): Promise<string> {
   const response = await fetch(url, { method: 'POST', body, signal: AbortSignal.timeout(20_000) });
   const answer = await response.text();
   if (response.ok) return answer;
+  if (response.status !== 429) throw new Error(`${url} answered ${response.status}`);
   const retryInMs = 1_000 * (Number(response.headers.get('retry-after')) || 1);
-  throw new Failure(`${url} answered ${response.status}`, { retryInMs });
+  throw new Failure(`${url} is busy`, { retryInMs });
 }
