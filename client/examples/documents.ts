@@ -25,11 +25,11 @@ const sessionLeaseMs = Number(SESSION_LEASE_MS);
 await using client = await connect(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
 const takeLimits = [{ tag: 'provider', max: 1, perMs: 50 }];
 await client.admin.createSpace('limits', { takeLimits, ifNotExists: true });
-// All tuples begin with [tag, tenant, name, version]. With `together`, `spread` has no effect.
+// All tuples begin with [tag, tenant, name, version].
 await client.admin.createSpace('documents', {
   rules: [
-    { tag: 'upload', fields: [1, 2], spread: 64, ordered: true },
-    { tag: 'announce', fields: [1], spread: 64, ordered: true },
+    { tag: 'upload', fields: [1, 2], spread: 1, ordered: true },
+    { tag: 'announce', fields: [1], spread: 1, ordered: true },
   ],
   fair: { tag: 'chunk', by: 1 },
   together: true,

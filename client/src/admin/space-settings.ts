@@ -47,7 +47,7 @@ export interface RoutingRule {
    * partition, whatever their tag, and `ordered` applies to all of them together.
    */
   readonly tags?: readonly Writable[];
-  /** Number of slots, 2 to 4,096. */
+  /** Number of slots, 2 to 4,096. In a space with `together` it has no effect, and can be 1. */
   readonly spread: number;
   /** Positions of the 1 to 8 fields that determine the slot, each from 1 to 63. */
   readonly fields: readonly number[];
@@ -294,7 +294,12 @@ export function differenceOf(wanted: SpaceSettings, found: SpaceDescription): st
     return `together ${found.together} instead of ${together}`;
   if (wanted.rules === undefined) return undefined;
   const textOf = ({ spread, fields, ordered = false, ...tags }: StoredRule): string =>
-    JSON.stringify([tagsOfRule(tags).map((tag) => String(keyOf(tag))), spread, fields, ordered]);
+    JSON.stringify([
+      tagsOfRule(tags).map((tag) => String(keyOf(tag))),
+      found.together || spread,
+      fields,
+      ordered,
+    ]);
   const [ours, theirs] = [wanted.rules, found.rules].map((rules) =>
     rules.map((rule) => textOf(storedRule(rule))).sort(),
   );

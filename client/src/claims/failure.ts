@@ -63,12 +63,9 @@ export class Postponement extends Error {
   }
 }
 
-/** The worker stops while a step waits for its limit. The job returns at once, without a warning. */
+/** Something ordinary has ended the work on a job. The job returns at once, without a warning. */
 export class Interruption extends Postponement {
-  constructor() {
-    super(
-      'the worker has stopped while a step waited for its limit; the job returns to the space',
-      0,
-    );
+  constructor(why: string) {
+    super(`${why}; the job returns to the space`, 0);
   }
 }

@@ -158,7 +158,8 @@ export class LimitedSteps {
     const { stopping, openSteps } = this.#host;
     // Other steps must store their results before the job returns.
     const isStopped = stopping?.aborted && openSteps() <= this.#waiting;
-    return this.#end() ?? (isStopped ? new Interruption() : undefined);
+    const why = 'the worker has stopped while a step waited for its limit';
+    return this.#end() ?? (isStopped ? new Interruption(why) : undefined);
   }
 
   /** Keeps the time that the claim has left, because a timeout would count as a crash. */

@@ -15,7 +15,7 @@ import {
   joinBatch,
   onWait,
 } from '../claims/claim.ts';
-import { Failure, Postponement } from '../claims/failure.ts';
+import { Failure, Interruption, Postponement } from '../claims/failure.ts';
 import { type StepOptions, stepChecks } from '../claims/step-limits.ts';
 import type { StepResult, Returned as StepReturn } from '../claims/steps.ts';
 import { messageOf } from '../error.ts';
@@ -220,13 +220,31 @@ async function stepTogether(
     });
     await Promise.allSettled([results, ...each]);
     await results;
-    const isCut = claims.length > 1 && claims.some((claim) => claim.isLost || isStopped(claim));
-    if (isCut) throw new Postponement('another job of its batch was stopped or lost', 0);
+    const isCut = claims.length > 1 && claims.some(isOver);
+    if (isCut) throw new Interruption('another job of its batch was stopped or lost');
     return await Promise.all(each);
   };
-  const open = steps.find((_, at) => claims[at]?.steps.get(name)?.isDone !== true);
-  if (options?.limit === undefined || open === undefined) return await together();
-  return (await open.limited(options.limit, together)) as unknown[];
+  const open = [...claims.keys()].filter((at) => claims[at]?.steps.get(name)?.isDone !== true);
+  if (options?.limit === undefined) return await together();
+  // Claims with a signal learn of a cancel, so that the call leaves out their jobs.
+  for (const claim of claims) void claim.signal;
+  let hasBegun = false;
+  const begin = (): Promise<unknown[]> => {
+    hasBegun = true;
+    return together();
+  };
+  // One job waits for the permit. If that job ends, the next one does.
+  for (const at of open)
+    try {
+      return (await steps[at]?.limited(options.limit, begin)) as unknown[];
+    } catch (error) {
+      if (hasBegun || !isOver(claims[at])) throw error;
+    }
+  return await together();
+}
+
+function isOver(claim: Claim<unknown, unknown> | undefined): boolean {
+  return claim === undefined || claim.isLost || isStopped(claim);
 }
 
 function isPostponement(error: unknown): error is Postponement {

@@ -195,6 +195,31 @@ test('a stopped worker returns a batch that waits for its limit, without a failu
   );
 });
 
+test('jobs that are cancelled while their batch waits are left out, and the others need one call [5.25, 5.28]', async (t) => {
+  const { space, occupy, queued } = await start(t);
+  const end = await occupy();
+  await space.writeMany([0, 1, 2, 3].map((at) => ['job', at]));
+  const calls: unknown[] = [];
+  let all: readonly Claim<unknown>[] = [];
+  await using _worker = space.worker(
+    ['job', m.int],
+    async (jobs, claims, batch) => {
+      all = claims;
+      const call = (some: typeof jobs) =>
+        some.map(() => calls.push(some.map(([, at]) => at).join()));
+      await batch.step('charge', call, limited);
+      return jobs.map(() => [['done']]);
+    },
+    { batch: 4, onFailure: (error) => t.fail(String(error)) },
+  );
+  await queued();
+  await space.cancel(['job', m.oneOf(0, 2)]);
+  while (all.filter(({ isLost }) => isLost).length < 2) await pause(10);
+  end();
+  await space.takeMany(['done'], { min: 2 });
+  t.deepEqual(calls, ['1,3', '1,3']);
+});
+
 test('onDead of a stopped job waits for its limit [5.28]', async (t) => {
   const { space, occupy, queued } = await start(t);
   const end = await occupy();

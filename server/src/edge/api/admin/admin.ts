@@ -239,7 +239,8 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
   return {
     rules: rules.map((rule, position) => ({
       tag: tagOf(rule.tag, `settings.rules[${position}].tag`),
-      spread: rule.spread,
+      // It has no effect in such a space, so 1 is as good as any.
+      spread: settings?.together ? Math.max(limits.spreadMin, rule.spread) : rule.spread,
       fields: rule.fields,
       ...(rule.ordered ? { ordered: true } : {}),
       ...(rule.moreTags.length > 0
