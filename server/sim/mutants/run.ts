@@ -16,6 +16,7 @@ import { raftMutants } from './raft-table.ts';
 import { killsIn, rowStart, tableOf } from './report.ts';
 import { shopMutants } from './shop-table.ts';
 import { type Mutant, mutants } from './table.ts';
+import { workflowMutants } from './workflow-table.ts';
 
 /** What killed the mutants before. Most seeds still do, which saves the search. */
 const earlier = killsIn(readFileSync(join(root, 'docs/development/mutants.md'), 'utf8'));
@@ -227,6 +228,7 @@ async function main(): Promise<number> {
     ...mutants,
     ...claimMutants,
     ...shopMutants,
+    ...workflowMutants,
     ...raftMutants,
     ...partitionMutants,
     ...clusterMutants,

@@ -1,12 +1,12 @@
 /** Deliberate bugs in the features that the shop uses. See table.ts. */
 import type { Mutant } from './table.ts';
 
-const partition = 'server/dist/src/core/partition';
-const life = `${partition}/jobs/job-life.js`;
-const leader = 'server/dist/src/core/partition-leader';
+export const partition = 'server/dist/src/core/partition';
+export const life: string = `${partition}/jobs/job-life.js`;
+export const leader = 'server/dist/src/core/partition-leader';
 
 /** Runs in the partition world, whose leaders change and send snapshots. */
-function one(name: string, file: string, find: string, replace: string): Mutant {
+export function one(name: string, file: string, find: string, replace: string): Mutant {
   return { name, world: 'partition', profile: 'shop', edits: [{ file, find, replace }] };
 }
 

@@ -7,6 +7,7 @@ import { partitionMutants } from './partition-table.ts';
 import { raftMutants } from './raft-table.ts';
 import { shopMutants } from './shop-table.ts';
 import { mutants } from './table.ts';
+import { workflowMutants } from './workflow-table.ts';
 
 const root = fileURLToPath(new URL('../../../../', import.meta.url));
 
@@ -16,6 +17,7 @@ test('the code that each mutant replaces occurs exactly once in the build', (t) 
     ...mutants,
     ...claimMutants,
     ...shopMutants,
+    ...workflowMutants,
     ...raftMutants,
     ...partitionMutants,
     ...clusterMutants,

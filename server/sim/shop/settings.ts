@@ -1,6 +1,7 @@
 /** The space `shop` of a run: its rules and limits, as the seed chooses them. */
 import type { SpaceQuotas, SpaceSettings } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';
+import { workflowPaths } from './workflow-checkers.ts';
 
 export const shopName = 'shop';
 
@@ -79,7 +80,8 @@ export function shopSettingsOf(quotas: SpaceQuotas): SpaceSettings {
 }
 
 /** What runs with a shop must reach. */
-export const shopPaths = [
+export const shopPaths: readonly string[] = [
+  ...workflowPaths,
   'a claim ended a stopped job',
   'a claim ended an exhausted job',
   'a claim ended a replaced job',
@@ -107,4 +109,4 @@ export const shopPaths = [
   'a copy was claimed',
   'a copy replaced an earlier one',
   'a job kept its delay while the clock was set',
-] as const;
+];

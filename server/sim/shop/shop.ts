@@ -32,6 +32,7 @@ import {
   shopSettingsOf,
   stopReason,
 } from './settings.ts';
+import { Workflows } from './workflows.ts';
 
 /** A call without an answer after this time has an unknown outcome, in ms. */
 const answerMs = 3_000;
@@ -59,6 +60,7 @@ export class Shop {
   readonly #random: Prng;
   readonly #options: ShopOptions;
   readonly #books = new Books();
+  readonly #workflows: Workflows;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
   #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
@@ -69,6 +71,10 @@ export class Shop {
     this.#place = place;
     this.#random = new Prng(place.seed, 'shop');
     this.#options = shopOptionsOf(this.#random);
+    this.#workflows = new Workflows(place, {
+      call: (request) => this.#call(request),
+      pause: (msMax) => this.#pause(msMax),
+    });
     place.tap.follow(shopName, (partition, event) => {
       this.#books.committed(partition, event);
       const { kind, tuple, timestampMs: endedAtMs } = event;
@@ -96,10 +102,12 @@ export class Shop {
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
     const [books, options] = [this.#books, this.#options];
     checkShop({ books, options, record, states, space: id, hasAllEvents: !tap.isBlind });
+    this.#workflows.judge(seen, options.setsClocks);
   }
 
   async #run(): Promise<void> {
     while (this.#isOpen && !this.#create()) await this.#pause(100);
+    while (this.#isOpen && !this.#workflows.create()) await this.#pause(100);
     const repeat = async (pauseMsMax: number, step: () => unknown): Promise<void> => {
       for (await this.#pause(pauseMsMax); this.#isOpen; await this.#pause(pauseMsMax)) await step();
     };
@@ -111,6 +119,7 @@ export class Shop {
     };
     let asleep: ReaderLife | undefined;
     await Promise.all([
+      this.#workflows.run(repeat),
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
       repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),

@@ -1,0 +1,55 @@
+/** Deliberate bugs in waits, sweeps, deadlines, priorities and batches. See table.ts. */
+import { leader, life, one, partition } from './shop-table.ts';
+import type { Mutant } from './table.ts';
+
+const waits = `${partition}/jobs/waits.js`;
+const sweeps = `${leader}/sweeps.js`;
+
+export const workflowMutants: readonly Mutant[] = [
+  one('a wait returns the matches that it has taken', waits, 'if (hasTaken)', 'if (false)'),
+  one('a wait that has ended removes its matches', waits, 'if (hasTaken)', 'if (true)'),
+  one(
+    'a new wait does not search the tuples',
+    `${leader}/waiting-jobs.js`,
+    'tuples.observers.add(this);\n            this.#due.push(wait);',
+    'tuples.observers.add(this);',
+  ),
+  one(
+    'a new leader ignores the waits that it inherits',
+    `${leader}/waiting-jobs.js`,
+    'if (waits.count === 0)',
+    'if (true)',
+  ),
+  one(
+    'a wait that times out stores no step',
+    life,
+    'wait !== undefined && (ending?.hasBegun ?? true)',
+    'false',
+  ),
+  one(
+    'a sweep ignores the matches that appear while it lasts',
+    sweeps,
+    'state.tuples.observers.add(this);',
+    '',
+  ),
+  one(
+    'a sweep of several partitions has only one round',
+    'server/dist/src/node/router/kinds/sweep.js',
+    'partitions.length === 1',
+    'true',
+  ),
+  one('a sweep does not wait for its outbox', sweeps, 'whenDelivered(sent,', 'whenDelivered([],'),
+  one('a late job can be completed', life, 'deadlineOf(state, row) <= nowMs', 'false'),
+  one(
+    'a take ignores the order of its alternatives',
+    'proto/dist/src/template.js',
+    'prefersFirst && alternatives.length > 1',
+    'false',
+  ),
+  one(
+    'a release does not store the size of batches',
+    life,
+    'if (batchMax !== undefined)',
+    'if (false)',
+  ),
+];
