@@ -50,14 +50,19 @@ export class WaitingJobs implements RowObserver {
     };
     if (waits.count === 0) return;
     tuples.observers.add(this);
-    this.#inherited = waits.all();
+    let hasOlderTuples = false;
     for (const space of tuples.spaces()) {
+      if (waits.heldFor(space) === 0) continue;
       const newest: Row[] = [];
-      let row = waits.heldFor(space) > 0 ? (tuples.list(space)?.youngest ?? noRow) : noRow;
+      let row = tuples.list(space)?.youngest ?? noRow;
       for (; row !== noRow && newest.length < newestTuples; row = tuples.rows.previous(row))
         newest.push(row);
-      for (const each of newest.reverse()) this.changed(each);
+      const ready = newest.filter((each) => tuples.rows.isReady(each));
+      for (const each of ready.reverse()) this.changed(each);
+      hasOlderTuples ||= ready.length < tuples.counts(space).ready;
     }
+    // A million searches take seconds. They can find nothing if the waits see every ready tuple anyway.
+    if (hasOlderTuples) this.#inherited = waits.all();
   }
 
   changed(row: Row): void {
