@@ -68,6 +68,15 @@ export class NumberMap<Value> {
     this.#size = 0;
   }
 
+  /** Returns an independent map with the same entries. Much faster than listing them. */
+  copy(): NumberMap<Value> {
+    const copy = new NumberMap<Value>();
+    copy.#keys = this.#keys.slice();
+    copy.#values = this.#values.slice();
+    copy.#size = this.#size;
+    return copy;
+  }
+
   /** Returns the current keys in ascending order, as a new array. */
   keys(): number[] {
     const keys: number[] = [];

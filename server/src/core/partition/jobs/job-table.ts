@@ -8,7 +8,7 @@ import { bytesOfSteps } from './steps.ts';
 
 /**
  * While so many tuples of a partition have a trace, new ones get none. Unlike tuples, jobs are on the
- * JavaScript heap, and each snapshot lists them in one turn. Replicas must agree, so it can only change
+ * JavaScript heap, and each snapshot copies their table in one turn. Replicas must agree, so it can only change
  * with a new level.
  */
 const tracesMax = 50_000;
@@ -95,6 +95,11 @@ export class JobTable {
 
   rows(): readonly Row[] {
     return this.#jobs.keys() as Row[];
+  }
+
+  /** The jobs by their rows, as they are now. */
+  cut(): NumberMap<Job> {
+    return this.#jobs.copy();
   }
 
   /** The rows that are claimed, in all spaces, in no particular order. */

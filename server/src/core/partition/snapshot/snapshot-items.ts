@@ -35,7 +35,7 @@ import {
 } from '../../../schema/gen/snapshot.ts';
 import { featureLevels, levels, needLevel } from '../../../schema/levels.ts';
 import type { ByteRun } from '../events/byte-log.ts';
-import { type Job, savedJob } from '../jobs/job.ts';
+import { savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { HomeSession } from '../sessions.ts';
 import { type RowContent, stateNumbers } from '../tuples/rows.ts';
@@ -268,17 +268,9 @@ export function writeReturning(writer: Writer, tuples: readonly TupleId[]): void
   writeItem(writer, ItemField.returning, writeReturningTuples, { tuples });
 }
 
-/** The present jobs of a partition in the format of snapshots. The state can change while they are read. */
-export function jobItems({ jobs, tuples }: PartitionState): Iterable<SnapshotJob> {
-  const rows = jobs.rows();
-  return itemsOfJobs(
-    rows.map((row) => tuples.idOf(row)),
-    rows.map((row) => jobs.of(row)),
-  );
-}
-
-function* itemsOfJobs(ids: readonly TupleId[], jobs: readonly Job[]): Generator<SnapshotJob> {
-  for (const [at, job] of jobs.entries()) yield savedJob(ids[at] as TupleId, job);
+/** The present jobs of a partition in the format of snapshots. */
+export function* jobItems({ jobs, tuples }: PartitionState): Generator<SnapshotJob> {
+  for (const row of jobs.rows()) yield savedJob(tuples.idOf(row), jobs.of(row));
 }
 
 export function writeJob(writer: Writer, job: SnapshotJob): void {

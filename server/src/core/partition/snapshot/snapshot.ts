@@ -5,7 +5,7 @@
  * grow. Compaction waits until all tuples are written.
  */
 
-import { Writer } from '@tuplet/proto';
+import { type NumberMap, Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type TupleId } from '../../../base/ids.ts';
 import type { WaitRequest } from '../../../schema/gen/log.ts';
@@ -18,6 +18,7 @@ import type {
 import { levels } from '../../../schema/levels.ts';
 import { type ByteLogCut, recordsOf, runsOf } from '../events/byte-log.ts';
 import type { SavedItem } from '../job-history/finished-jobs.ts';
+import { type Job, savedJob } from '../jobs/job.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { closedOperation, type HomeSession, type KnownSession } from '../sessions.ts';
 import { type PageColumns, pageRows, RowContent, readCell } from '../tuples/rows.ts';
@@ -75,7 +76,9 @@ export class SnapshotCut {
   readonly #requests: readonly ByteLogCut[];
   readonly #eventLog: ByteLogCut;
   readonly #returning: readonly (readonly TupleId[])[];
-  readonly #jobs: Iterable<SnapshotJob>;
+  readonly #jobsByRow: NumberMap<Job>;
+  /** The jobs of the tuples that are written. Listing a million at once would stop the node for a second. */
+  readonly #jobs: { readonly id: TupleId; readonly job: Job }[] = [];
   readonly #outboxMessages: readonly SnapshotOutboxMessage[];
   readonly #readers: Iterable<ReaderItem>;
   readonly #histories: Iterable<SavedItem>;
@@ -90,7 +93,7 @@ export class SnapshotCut {
   /** Throws LevelTooLow if the state needs a higher level. */
   constructor(state: PartitionState, level: number = state.level) {
     this.#state = state;
-    this.#jobs = jobItems(state);
+    this.#jobsByRow = state.jobs.cut();
     this.#outboxMessages = [...outboxMessageItems(state)];
     this.#waits = state.waits.all();
     if (level < levels.levelMax)
@@ -159,7 +162,7 @@ export class SnapshotCut {
   *#write(): Generator<void> {
     const counts = noItems();
     for (const [index, page] of this.#pages.entries()) {
-      counts.tuples += yield* this.#writePage(page);
+      counts.tuples += yield* this.#writePage(page, index * pageRows);
       this.#state.tuples.rows.cutHasRead(index);
     }
     this.#releaseTuples();
@@ -203,9 +206,9 @@ export class SnapshotCut {
       this.#item((writer) => writeReturning(writer, ids));
       yield;
     }
-    for (const job of this.#jobs) {
+    for (const { id, job } of this.#jobs) {
       counts.jobs += 1;
-      this.#item((writer) => writeJob(writer, job));
+      this.#item((writer) => writeJob(writer, savedJob(id, job)));
       yield;
     }
     counts.outboxMessages = this.#outboxMessages.length;
@@ -232,14 +235,17 @@ export class SnapshotCut {
     this.#item((writer) => writeEnd(writer, counts));
   }
 
-  *#writePage(page: PageColumns): Generator<void, number> {
+  *#writePage(page: PageColumns, firstRow: number): Generator<void, number> {
     const { partition, tuples } = this.#state;
     const writer = this.#writer;
     const content = this.#content;
     let count = 0;
     for (let cell = 0; cell < pageRows; cell += 1) {
       if (!readCell(page, cell, content)) continue;
-      writeTuple(writer, idIn(partition, content.counter) as TupleId, content, tuples.slabs);
+      const id = idIn(partition, content.counter) as TupleId;
+      writeTuple(writer, id, content, tuples.slabs);
+      const job = this.#jobsByRow.get(firstRow + cell);
+      if (job !== undefined) this.#jobs.push({ id, job });
       count += 1;
       if (writer.position >= this.#sliceBytes) yield;
     }
