@@ -142,7 +142,8 @@ export function readPacked(
     values.push(atLeast(reader.uint64(), min, field));
   }
   leave(reader, end);
-  return values;
+  // `push` has reserved 17 places. Each waiting job keeps such a list, usually of one partition.
+  return values.slice();
 }
 
 /** Reads a packed list of enum values without duplicates. */
