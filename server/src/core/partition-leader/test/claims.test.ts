@@ -14,6 +14,7 @@ import type { ClaimKey, ClaimOptions, SettledClaim, Settlement } from '../../../
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import {
   any,
+  applyDirectly,
   deliverBetween,
   handed,
   mutate,
@@ -855,4 +856,17 @@ test('for quotas, completed work makes room only for tuples that it removes, eac
   t.is(makesRoom([{ tuple, revision, settlement, returned }]), 0);
   t.is(makesRoom([{ tuple, revision, settlement, joined }]), 2);
   t.is(makesRoom(Array(3).fill({ tuple, revision, settlement })), 1);
+});
+
+test('a take that is repeated after a stop is not told to end the job [5.26]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('job', 1));
+  claim(group, session, 1, job, { canEnd: true });
+  const first = claimed(group);
+  const stop = { operation: undefined, space: testSpace, tuple: first.id, stop: 'enough' };
+  applyDirectly(group, { kind: 'cancel', ...stop });
+  group.elect();
+  claim(group, session, 1, job, { canEnd: true });
+  t.deepEqual(claimed(group), first);
 });

@@ -4,7 +4,7 @@ import type { Step, Wait } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { Row } from '../tuples/rows.ts';
-import { noJob, savedCause } from './job.ts';
+import { type Job, noJob, savedCause } from './job.ts';
 import { bytesOfSteps } from './steps.ts';
 
 type Described = Pick<PartitionState, 'tuples' | 'jobs'>;
@@ -17,19 +17,26 @@ export function finite(timeMs: number): TimestampMs | undefined {
 /** A tuple for the client that takes it. It has its job only if earlier claims or a stop have left something. */
 export function handedTuple(state: Described, row: Row): StoredTuple {
   const { rows } = state.tuples;
-  const { steps, ending, failures, origin } = state.jobs.get(row) ?? noJob;
+  const job = state.jobs.get(row) ?? noJob;
+  const { steps, failures, origin } = job;
+  // A repeated take can find a job that was stopped since its claim. That claim must not end it.
+  const ending = job.ending?.hasBegun ? job.ending : undefined;
   // Only a tuple that has returned can have steps.
   const hasSteps = rows.deliveries(row) > 0 && steps.length > 0;
   if (hasSteps || rows.failures(row) > 0 || (ending ?? failures.batchMax) !== undefined)
-    return described(state, row);
+    return described(state, row, { ...job, ending });
   const tuple = state.tuples.stored(row);
   return origin.trace === undefined ? tuple : { ...tuple, trace: origin.trace };
 }
 
 /** A tuple with its claim, delay, failures, steps and trace. */
-export function described({ tuples, jobs }: Described, row: Row): StoredTuple {
+export function described(
+  { tuples, jobs }: Described,
+  row: Row,
+  job: Job = jobs.get(row) ?? noJob,
+): StoredTuple {
   const stored = tuples.stored(row);
-  const { claim, failures, steps, wait, ending, origin } = jobs.get(row) ?? noJob;
+  const { claim, failures, steps, wait, ending, origin } = job;
   const tuple = origin.trace === undefined ? stored : { ...stored, trace: origin.trace };
   const dueMs = tuples.rows.isReady(row) ? undefined : finite(tuples.rows.dueMs(row));
   const { crashes, reasons, lastMs, batchMax } = failures;
