@@ -3,6 +3,7 @@ import type { LogIndex, PartitionId, SpaceId } from '../../src/base/ids.ts';
 import { restoredIdsSkipped } from '../../src/base/limits.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { RestoredState } from '../../src/core/partition/snapshot/restored-state.ts';
+import { TupleReader } from '../../src/core/partition/tuples/tuple-reader.ts';
 import { withAddresses } from '../../src/node/groups/snapshots/snapshot-records.ts';
 import type { ClusterSnapshot } from '../../src/node/peer-rpc/snapshot-cluster.ts';
 import { FileDamaged, SnapshotDamaged } from '../../src/node/storage/damage.ts';
@@ -19,6 +20,9 @@ import type { MeshCluster } from './mesh-cluster.ts';
 
 /** Answers can be this late when a snapshot begins, in ms. */
 const heldMs = 600;
+
+/** For each restored partition, the number of its first outbox message to each receiver in the snapshot. */
+const firstMessages = new WeakMap<PartitionState, ReadonlyMap<PartitionId, number>>();
 
 /** See the top of the file. */
 export class Backups {
@@ -89,15 +93,27 @@ export class Backups {
     const files = await FileStore.open(new MemoryDisk(), { checksum: hostChecksum });
     const storage = { files, snapshots: { withReserve: <T>(write: () => Promise<T>) => write() } };
     const restoring = new RestoredState(spaces, {}, (address) => files.read(address));
+    // A restore drops the requests of waits, so its outboxes do not show what the snapshot has.
+    const first = new Map<PartitionId, number>();
+    const outbox = new TupleReader({
+      begun: () => undefined,
+      tuple: () => undefined,
+      outboxMessage: ({ to, outboxMessage }) =>
+        first.set(to, first.get(to) ?? outboxMessage.number),
+    });
     try {
-      for await (const chunk of withAddresses(chunks, new FileWriter(files, partition), storage))
+      for await (const chunk of withAddresses(chunks, new FileWriter(files, partition), storage)) {
         restoring.add(chunk);
+        outbox.add(chunk);
+      }
     } catch (error) {
       // ReadGroup ends the snapshot of the cluster then, and the backup begins again.
       if (error instanceof FileDamaged || error instanceof SnapshotDamaged) return undefined;
       throw error;
     }
-    return restoring.finish();
+    const state = restoring.finish();
+    firstMessages.set(state, first);
+    return state;
   }
 
   /** Returns the accounts, see `transfers.ts`. */
@@ -125,11 +141,12 @@ function checkOutboxMessages(
   spaces: ReadonlyMap<PartitionId, PartitionState>,
   say: (message: string) => void,
 ): void {
-  for (const [from, { outbox }] of spaces) {
+  for (const [from, sender] of spaces) {
+    const { outbox } = sender;
     const sent = new Map(outbox.numbers().sent.map(({ partition, number }) => [partition, number]));
     for (const [to, state] of spaces) {
       const last = (sent.get(to) ?? 0) - restoredIdsSkipped;
-      const first = outbox.to(to)[0]?.number ?? last + 1;
+      const first = firstMessages.get(sender)?.get(to) ?? last + 1;
       const received = state.outbox.receivedFrom(from);
       if (received < first - 1 || received > last)
         say(
