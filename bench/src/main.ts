@@ -35,6 +35,7 @@ import type { Protocol } from './target.ts';
 import { transactions } from './transactions/comparison.ts';
 import { turns } from './turns.ts';
 import { waiters } from './waiters.ts';
+import { waiting } from './waiting.ts';
 
 interface Options {
   readonly rounds: number;
@@ -130,6 +131,11 @@ const inspections: readonly Inspection[] = [
     run: (folder, options) => waiters(folder, options),
   },
   {
+    name: 'waiting',
+    says: '--jobs wait without a worker on three nodes: how soon a match wakes one, also after a failover',
+    run: (folder, { jobs = 1_000_000, wakes }) => waiting(folder, jobs, wakes),
+  },
+  {
     name: 'failover',
     says: 'downtime of a partition when its leader is killed, isolated or stopped',
     run: (folder, { nodes = 3, times, faults }) =>
@@ -223,6 +229,7 @@ Examples:
   $ npm run bench -- bullmq                            # and Redis, PostgreSQL; 4 minutes
   $ npm run bench -- transactions                      # and PostgreSQL, Redis; 3 minutes
   $ npm run bench -- grids                             # needs JDK 17 and Maven; 25 minutes
+  $ npm run bench -- waiting --jobs 20000
   $ npm run bench -- failover --nodes 3 --times 50
   $ npm run bench -- bullmq-kills --jobs 2000 --kills 8 --stores tuplet
   $ npm run bench -- growth                            # exit code 1 if a target is missed
@@ -284,12 +291,17 @@ const program = new Command('bench')
       .default(Object.keys(failoverKinds)),
   )
   .option('--waiters <count>', 'number of blocked takes in waiters', positive, 100_000)
-  .option('--wakes <count>', 'number of writes that each wake a take, per kind', positive, 1_000)
+  .option(
+    '--wakes <count>',
+    'number of writes that each wake a take or a job, per kind',
+    positive,
+    1_000,
+  )
   .option('--processes <count>', 'highest number of processes in processes', positive, 4)
   .option('--races <count>', 'number of races in waiters', positive, 10_000)
   .option(
     '--jobs <count>',
-    'number of jobs in bullmq-kills (default: 20000) and backlog (430000)',
+    'number of jobs in bullmq-kills (default: 20000), backlog (430000) and waiting (1000000)',
     positive,
   )
   .option('--memory-mb <count>', 'memory of each node in backlog', positive, 400)
