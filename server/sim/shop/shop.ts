@@ -31,6 +31,7 @@ import {
   stepLimits,
   stopReason,
 } from './settings.ts';
+import { Workflows } from './workflows.ts';
 
 /** A call without an answer after this time has an unknown outcome, in ms. */
 const answerMs = 3_000;
@@ -56,6 +57,7 @@ export class Shop {
   readonly #books = new Books();
   readonly #permits: LimitedCalls;
   readonly #readers: Readers;
+  readonly #workflows: Workflows;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
   #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
@@ -69,6 +71,7 @@ export class Shop {
     const call = this.#call.bind(this);
     this.#permits = new LimitedCalls(call, () => place.scheduler.nowMs);
     this.#readers = new Readers(this.#books, this.#random, call);
+    this.#workflows = new Workflows(place, { call, pause: (msMax) => this.#pause(msMax) });
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;
       if (kind !== 'changed' && fieldsOf(tuple).tag === eventTag) {
@@ -106,14 +109,17 @@ export class Shop {
     checkShop(shop);
     this.#permits.check(shop);
     this.#readers.check(shop);
+    this.#workflows.judge(seen, options.setsClocks);
   }
 
   async #run(): Promise<void> {
     while (this.#isOpen && !this.#create()) await this.#pause(100);
+    while (this.#isOpen && !this.#workflows.create()) await this.#pause(100);
     const repeat = async (pauseMsMax: number, step: () => unknown): Promise<void> => {
       for (await this.#pause(pauseMsMax); this.#isOpen; await this.#pause(pauseMsMax)) await step();
     };
     await Promise.all([
+      this.#workflows.run(repeat),
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
       repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),
