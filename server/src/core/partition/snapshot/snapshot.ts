@@ -12,7 +12,6 @@ import type { WaitRequest } from '../../../schema/gen/log.ts';
 import type {
   ReaderItem,
   OperationRecord as SavedOperation,
-  SnapshotJob,
   SnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
 import { levels } from '../../../schema/levels.ts';
