@@ -4,8 +4,9 @@
  * and then measures how fast its jobs are done.
  */
 import { mkdirSync } from 'node:fs';
-import { join } from 'node:path';
-import { connect, type Space, t, type WritableTuple } from '@tuplet/client';
+import { join, resolve } from 'node:path';
+import type { Space, WritableTuple } from '@tuplet/client';
+import * as sdk from '@tuplet/client';
 import { lossyBullmq, startBullmq } from './bullmq.ts';
 import { startRabbitmq } from './cluster/rabbitmq.ts';
 import { startTupletNodes } from './cluster/tuplet.ts';
@@ -27,6 +28,8 @@ export interface JobsOptions {
   readonly rounds: number;
   /** Number of jobs per round. */
   readonly jobs: number;
+  /** Another built checkout. Its server and its SDK are measured on one node, instead of other systems. */
+  readonly before?: string | undefined;
 }
 
 /** One round of one queue. */
@@ -42,8 +45,11 @@ const warmUpRounds = 3;
 
 /** Measures all rounds, and prints the ratio to the best other system. */
 export async function jobs(folder: string, options: JobsOptions): Promise<readonly JobsRow[]> {
-  const { nodes, rounds, jobs: count } = options;
-  const targets = await startQueues(folder, nodes);
+  const { nodes, rounds, jobs: count, before } = options;
+  const targets =
+    before === undefined
+      ? await startQueues(folder, nodes)
+      : [await startTupletQueue(folder, 1), await startTupletQueue(folder, 1, before)];
   const rows: JobsRow[] = [];
   // A Redis that syncs later would use the disk while the next system is measured.
   const lossy = targets.filter(({ name }) => name === lossyBullmq);
@@ -79,13 +85,21 @@ async function startQueues(folder: string, nodes: number): Promise<JobQueue[]> {
   ];
 }
 
-async function startTupletQueue(folder: string, nodes: number): Promise<JobQueue> {
+async function startTupletQueue(
+  folder: string,
+  nodes: number,
+  checkout?: string,
+): Promise<JobQueue> {
+  const { connect, t }: typeof sdk =
+    checkout === undefined ? sdk : await import(resolve(checkout, 'client/dist/src/index.js'));
   const servers =
-    nodes === 1 ? [await MeasuredServer.start(folder)] : await startTupletNodes(folder, { nodes });
+    nodes === 1
+      ? [await MeasuredServer.start(folder, checkout === undefined ? {} : { checkout })]
+      : await startTupletNodes(folder, { nodes });
   const client = await connect(`tuplet://${servers.map(({ address }) => address).join(',')}`);
   let space = client.space('default');
   return {
-    name: 'tuplet',
+    name: checkout === undefined ? 'tuplet' : 'before',
     fill: async (count) => {
       if (space.name !== 'default') await client.admin.dropSpace(space.name);
       const name = `jobs-${performance.now()}`;
@@ -93,7 +107,7 @@ async function startTupletQueue(folder: string, nodes: number): Promise<JobQueue
       space = client.space(name);
       await addTuples(space, count, () => ['job', filler]);
     },
-    work: (count) => workOff(space, count),
+    work: (count) => workOff(space, count, t),
     cpuUs: () => sum(servers.map(({ pid }) => processCpuUs(pid))),
     close: async () => {
       await client.close();
@@ -140,7 +154,7 @@ export async function addTuples(
 }
 
 /** Resolves when a worker has completed `count` jobs. */
-export async function workOff(space: Space, count: number): Promise<void> {
+export async function workOff(space: Space, count: number, t: typeof sdk.t = sdk.t): Promise<void> {
   let left = count;
   let finish: () => void = () => undefined;
   const done = new Promise<void>((resolve) => {
@@ -206,7 +220,7 @@ export async function groupedJobs(
   const server = await MeasuredServer.start(folder);
   const rows: JobsRow[] = [];
   try {
-    await using client = await connect(`tuplet://${server.address}`);
+    await using client = await sdk.connect(`tuplet://${server.address}`);
     for (let round = 1 - warmUpRounds; round <= rounds; round += 1) {
       for (const ordered of round % 2 === 0 ? [true, false] : [false, true]) {
         const target = ordered ? 'in groups' : 'without groups';

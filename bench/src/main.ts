@@ -149,7 +149,8 @@ const inspections: readonly Inspection[] = [
   {
     name: 'jobs',
     says: 'workers claim and complete jobs, 64 at a time, compared with RabbitMQ and BullMQ',
-    run: (folder, { nodes = 1, rounds }) => jobs(folder, { nodes, rounds, jobs: 50_000 }),
+    run: (folder, { nodes = 1, rounds, before }) =>
+      jobs(folder, { nodes, rounds, before, jobs: 50_000 }),
   },
   {
     name: 'backlog',

@@ -1,6 +1,6 @@
 /** Many jobs wait for their approval without a worker. How soon does an approved one continue, also after a failover? */
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect, type Space, t } from '@tuplet/client';
+import { connect, type Space, t, type Worker } from '@tuplet/client';
 import { FailoverNodes } from './failover-nodes.ts';
 import { addTuples } from './jobs.ts';
 import { Latency } from './latency.ts';
@@ -8,6 +8,8 @@ import { say, verdict } from './report.ts';
 import { residentBytes } from './server-process.ts';
 
 const concurrency = 8;
+/** A second worker with so many slots lets the jobs begin their waits. Eight slots would need half an hour. */
+const fillingSlots = 1_000;
 /** The time from one approval to the next, in ms. The worker is mostly idle at this pace. */
 const paceMs = 20;
 /** The target from an acknowledged approval until its job continues, in ms. */
@@ -33,17 +35,20 @@ export async function waiting(folder: string, jobs: number, samples: number): Pr
     await addTuples(space, jobs, (id) => ['order', id]);
 
     const wakes: Wakes = new Map();
-    const worker = space.worker(
-      ['order', t.int],
-      async ([, id], claim) => {
-        await claim.waitFor('approval', ['approval', id]);
-        wakes.set(id, [...(wakes.get(id) ?? []), performance.now()]);
-      },
-      { concurrency },
-    );
+    const start = (slots: number): Worker =>
+      space.worker(
+        ['order', t.int],
+        async ([, id], claim) => {
+          await claim.waitFor('approval', ['approval', id]);
+          wakes.set(id, [...(wakes.get(id) ?? []), performance.now()]);
+        },
+        { concurrency: slots },
+      );
+    const [worker, filler] = [start(concurrency), start(fillingSlots)];
     const beganMs = performance.now();
     while ((await space.count(undefined, { states: ['delayed'] })) < jobs) await delay(500);
     const seconds = (performance.now() - beganMs) / 1_000;
+    await filler.stop();
     const nodeBytes = Math.max(...memory());
     say(
       `${jobs} jobs wait after ${seconds.toFixed(0)} s; the largest node has ${(nodeBytes / 1e6).toFixed(0)} MB, ${((nodeBytes - emptyBytes) / jobs).toFixed(0)} bytes more for each job`,

@@ -297,7 +297,7 @@ export function claimJob(
     ...job,
     claim: { session, sequence, claimedAtMs, isDetached, anchor },
     // A transaction or a wait only borrows a job, so the rules of its own worker stay.
-    rules: anchor ? { ...options, canEnd, deadlineMs } : options,
+    rules: anchor && (canEnd ?? deadlineMs) ? { ...options, canEnd, deadlineMs } : options,
     ending: job.ending && { ...job.ending, hasBegun: true },
     attempts: state.finished.keeps(row) ? withAttempt(job, claimedAtMs, worker) : job.attempts,
   });
