@@ -241,7 +241,9 @@ export class StateModel {
   /** The tuple for the client that takes it. */
   #handed(id: TupleId): StoredTuple {
     const tuple = this.tuples.get(id) as ModelTuple;
-    const { claim, dueMs, failures, reasons, failedAtMs, crashes, steps, stop } = tuple;
+    const { claim, dueMs, failures, reasons, failedAtMs, crashes, steps } = tuple;
+    // A take that is repeated is not told of a stop that came after its claim.
+    const stop = tuple.stop?.isEnding ? tuple.stop : undefined;
     const hasSteps = tuple.deliveries > 0 && steps.length > 0;
     if (failures === undefined && !hasSteps && stop === undefined) return this.stored(id);
     const job = {

@@ -131,7 +131,10 @@ const writes = (part: Partial<NewTuple>): CoordinationItem =>
 const canonical = tuple.bytes;
 /** The same tuple with a field length of two bytes. */
 const longer = Uint8Array.of(0x0a, (canonical[1] as number) | 0x80, 0, ...canonical.slice(2));
-const tooLarge = bytesTuple(shared.storedBytesMax + 12);
+const tooLarge = Buffer.concat([
+  bytesTuple(shared.tupleBytesMax),
+  bytesTuple(shared.storedBytesMax - shared.tupleBytesMax + 24),
+]);
 bound(
   'a tuple to be written',
   [writes({}), writes({ leaseMs: 1 })],
