@@ -343,8 +343,8 @@ const time: readonly Mutant[] = [
   one(
     'a tuple that is given back after its lease is ready',
     jobLife,
-    'const { rows } = state.tuples;\n    if (rows.leaseEndMs(row) <= state.timestampMs)',
-    'const { rows } = state.tuples;\n    if (false)',
+    'noticeDeadline(state, row);\n    if (rows.leaseEndMs(row) <= state.timestampMs)',
+    'noticeDeadline(state, row);\n    if (false)',
     'sessions',
   ),
   one('nothing expires', housekeeping, 'nextMs > timestampMs && postponed.length === 0', 'true'),

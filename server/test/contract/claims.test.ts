@@ -8,7 +8,16 @@ import * as contract from '@tuplet/proto/contract';
 import { EventKind, Outcome, TupleState } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { any, template, tuple } from '../router/bench.ts';
-import { BareSession, countOf, fromNow, type House, ifExists, jobs, startHouse } from './house.ts';
+import {
+  advanceUntil,
+  BareSession,
+  countOf,
+  fromNow,
+  type House,
+  ifExists,
+  jobs,
+  startHouse,
+} from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
 const { READY, CLAIMED, DELAYED, QUEUED, DEAD } = TupleState;
@@ -314,11 +323,12 @@ test('an ordered group hands out one tuple at a time, and skips a dead one [7.4,
   t.is(await worker.claim(bySession, of('a')), undefined, 'also during the retry delay');
   await node.advance(2_150);
   t.is((await worker.claim(bySession, of('a')))?.tupleId, second.tupleId);
-  t.is(
-    (await bare.call(methods.replace, { space: jobs, target, tuple: tuple('job', 'b', 9) }))
-      .written,
-    null,
-  );
+  const replace = bare.failure(methods.replace, {
+    space: jobs,
+    target,
+    tuple: tuple('job', 'b', 9),
+  });
+  t.is((await advanceUntil(node, replace)).reasonText, 'TUPLE_BUSY', 'a queued job is no match');
 });
 
 test('a replace cannot move a tuple to another group [7.6]', async (t) => {

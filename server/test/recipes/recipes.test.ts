@@ -321,7 +321,8 @@ recipe('the parts of a result are counted once', {
     await runs[0]?.ended;
     t.deepEqual(runs[0]?.lines, ['168']);
     await next.stop();
-    t.is(await space().count(undefined, { states }), 0);
+    // The partition of the counts removes them a moment after the job has got them.
+    while ((await space().count()) > 0) await pause(20);
   },
 });
 
