@@ -10,8 +10,8 @@ import { residentBytes } from './server-process.ts';
 const concurrency = 8;
 /** A second worker with so many slots lets the jobs begin their waits. Eight slots would need half an hour. */
 const fillingSlots = 1_000;
-/** The time from one approval to the next, in ms. The worker is mostly idle at this pace. */
-const paceMs = 20;
+/** The time from one approval to the next, in ms. At 20 ms, three nodes would fill two CPUs. */
+const paceMs = 50;
 /** The target from an acknowledged approval until its job continues, in ms. */
 const wakeMsMax = 50;
 /** A job that has not continued after this time is lost, in ms. */

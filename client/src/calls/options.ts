@@ -380,7 +380,7 @@ export function timesOfEach(
   count: number,
 ): (at: number) => { readonly leaseMs: number | undefined; readonly delayMs: number | undefined } {
   const { leaseMs, delayMs } = options ?? {};
-  for (const [name, times] of Object.entries({ leaseMs, delayMs }))
+  for (const [name, times] of options === undefined ? [] : Object.entries({ leaseMs, delayMs }))
     if (Array.isArray(times) && times.length !== count)
       rejectOption(name, times, `one number, or a list with one for each of the ${count} tuples`);
   return (at) => ({ leaseMs: timeAt(leaseMs, at), delayMs: timeAt(delayMs, at) });

@@ -885,27 +885,32 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * Semantics 10.4: in a worker, repeats a call until there is room for its data, or until the worker
    * stops. Otherwise the handler would run again. The claim's timeout pauses meanwhile.
    */
-  async #whenRoom<Answer>(call: () => Promise<Answer>): Promise<Answer> {
+  #whenRoom<Answer>(call: () => Promise<Answer>): Promise<Answer> {
+    return call().catch((error) => this.#repeat(call, error));
+  }
+
+  async #repeat<Answer>(call: () => Promise<Answer>, first: unknown): Promise<Answer> {
     const { worker: { stopping } = {}, timeoutMs } = this.#parts;
     let isWaiting = false;
     try {
-      for (;;) {
-        try {
-          return await call();
-        } catch (error) {
-          const { reason, message } = TupletError.from(error);
-          if (!fullReasons.has(reason) || stopping?.aborted !== false || this.#isLost) throw error;
-          if (!isWaiting) {
-            isWaiting = true;
-            this.#waitingResults += 1;
-            const text = `the results of tuple ${this.id} wait for room: ${message}`;
-            process.emitWarning(text, { type: 'TupletWarning' });
-          }
+      for (let error = first; ; ) {
+        const { reason, message } = TupletError.from(error);
+        if (!fullReasons.has(reason) || stopping?.aborted !== false || this.#isLost) throw error;
+        if (!isWaiting) {
+          isWaiting = true;
+          this.#waitingResults += 1;
+          const text = `the results of tuple ${this.id} wait for room: ${message}`;
+          process.emitWarning(text, { type: 'TupletWarning' });
         }
         const leftMs = Math.max(0, Math.ceil(this.#endMs - performance.now()));
         // If this fails because the claim has ended, the next round notices.
         if (timeoutMs !== undefined) await this.extend(leftMs + retryMs).catch(() => {});
         await pause(retryMs, stopping);
+        try {
+          return await call();
+        } catch (next) {
+          error = next;
+        }
       }
     } finally {
       if (isWaiting) this.#waitingResults -= 1;

@@ -137,7 +137,13 @@ export class Batch<Tuple, Result> {
       const outcomes = (await Promise.race([running, leaving])) ?? claims.map(() => undefined);
       const all = Array.isArray(outcomes) ? Array.from(outcomes) : [];
       const returns = await Promise.all(
-        all.map((each) => returnOf(leaving, () => resultsOf<Result>(each))),
+        all.map(
+          (each) =>
+            new Promise<Return<Result>>((resolve) => {
+              void leaving.then((value) => resolve({ status: 'fulfilled', value }));
+              whenReturned(resolve, () => resultsOf<Result>(each));
+            }),
+        ),
       );
       if (returns.length !== claims.length) {
         const wanted = `a list with one outcome for each of the ${claims.length} jobs`;
@@ -161,18 +167,17 @@ export class Batch<Tuple, Result> {
   }
 }
 
-/** Runs a handler until it ends, or until its job has left to wait. Never rejects. */
-export function returnOf<Result>(
-  leaving: Promise<undefined>,
+/** Runs a handler, and tells how it has ended. */
+export function whenReturned<Result>(
+  tell: (returned: Return<Result>) => void,
   run: () => Returned<Result> | PromiseLike<Returned<Result>>,
-): Promise<Return<Result>> {
-  return new Promise<Returned<Result>>((resolve, reject) => {
-    void leaving.then(resolve);
-    Promise.resolve(run()).then(resolve, reject);
-  }).then(
-    (value) => ({ status: 'fulfilled', value }),
-    (reason: unknown) => ({ status: 'rejected', reason }),
-  );
+): void {
+  const rejected = (reason: unknown): void => tell({ status: 'rejected', reason });
+  try {
+    Promise.resolve(run()).then((value) => tell({ status: 'fulfilled', value }), rejected);
+  } catch (error) {
+    rejected(error);
+  }
 }
 
 /** See `BatchSteps.step`. Each claim runs the step, and all of them wait for one call of `run`. */

@@ -31,7 +31,7 @@ import { tagOf } from '../tracing/trace-field.ts';
 import type { Traces } from '../tracing/traces.ts';
 import { metaOf } from '../tuples/answers.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
-import { Batch, type BatchHandler, Collector, type Return, returnOf } from './batch.ts';
+import { Batch, type BatchHandler, Collector, type Return, whenReturned } from './batch.ts';
 import type { BatchOptions, Handler, Results, WorkerOptions } from './worker-options.ts';
 
 /** The handler of a worker with these BatchOptions. */
@@ -225,12 +225,14 @@ export class ClaimingWorker<
     const { onDead } = options;
     const run = (claim: Claim<Tuple, Result>): Promise<Return<Result>> => {
       const { tuple, ending } = claim;
-      const leaving = new Promise<undefined>((leave) => onWait(claim, () => leave(undefined)));
-      return returnOf(leaving, () =>
-        ending === undefined || onDead === undefined
-          ? (handler as Handler<Tuple, Result>)(tuple, claim)
-          : onDead(tuple, ending.reason, claim),
-      );
+      return new Promise((resolve) => {
+        onWait(claim, () => resolve({ status: 'fulfilled', value: undefined }));
+        whenReturned(resolve, () =>
+          ending === undefined || onDead === undefined
+            ? (handler as Handler<Tuple, Result>)(tuple, claim)
+            : onDead(tuple, ending.reason, claim),
+        );
+      });
     };
     this.#handle = async (work) =>
       work instanceof Batch

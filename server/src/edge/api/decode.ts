@@ -591,6 +591,10 @@ function settleItemOf(
     reject('REQUEST_TOO_LARGE', `${path}joined`, text, joinedMax);
   }
   const settled = outcomeOf(outcome, path);
+  const hasResults = settled.kind === 'complete' && settled.results.length > 0;
+  // The usual item needs none of the checks and copies below.
+  if (joined.length + returned.length === 0 && !hasResults)
+    return { tuple: key.tuple, revision: key.revision, outcome: settled };
   if (settled.kind !== 'complete') {
     // Unless the claim is completed, all joined tuples return to the space.
     const claims = [...joined, ...others];

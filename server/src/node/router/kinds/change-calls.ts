@@ -49,6 +49,10 @@ const { messageBytesMax } = limits;
 /** More results need the level `jobLife`. */
 const fewResultsMax = 100;
 const noPartitions: readonly PartitionId[] = [];
+const completedAlone = {
+  settlement: { kind: 'complete', tuples: [], outboxMessages: [], hasMany: undefined },
+  bytes: 0,
+} as const;
 const offsets = new FieldOffsets();
 
 type ChangeRequest =
@@ -270,7 +274,7 @@ function settle({ items, many }: SettleRequest, space: RoutedSpace): Plan | Fail
     const { tuple, revision, outcome, joined, returned } = item;
     const field = many ? `items[${position}].` : '';
     if (!space.canHave(tuple)) return noSuchId(`${field}claim.tuple_id`, tuple);
-    for (const [list, claimed] of Object.entries({ joined, returned }))
+    for (const [list, claimed] of (joined ?? returned) ? Object.entries({ joined, returned }) : [])
       for (const [at, other] of claimed?.claims.entries() ?? [])
         if (!space.canHave(other.tuple))
           return noSuchId(`${field}${list}[${at}].tuple_id`, other.tuple);
@@ -313,6 +317,7 @@ function settlementOf(
   }
   if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
+  if (outcome.results.length === 0) return completedAlone;
   const hasMany = outcome.results.length > fewResultsMax || undefined;
   const tuples: NewTuple[] = [];
   const parts = new Map([[partition, tuples]]);
