@@ -12,7 +12,7 @@ const read = (path) => readFileSync(here(path), 'utf8');
 const replaced = /^(@grpc\/.*|grpc-health-check|jose|pino|prom-client)$/;
 /** Files of the server that it stands in for, too: they need Node.js, or only make the page larger. */
 const replacedFile =
-  /\/(version|reflection|access-control|admin-tokens|json-web-tokens|tls\/[\w-]+|node-metrics|process-metrics|operator-port|admin-streams|log-cluster-changes)\.ts$/;
+  /\/(version|reflection|access-control|admin-tokens|json-web-tokens|tls\/[\w-]+|node-metrics|process-metrics|operator-port)\.ts$/;
 
 const withoutNode = {
   name: 'without-node',
@@ -25,6 +25,10 @@ const withoutNode = {
     bundler.onResolve({ filter: replacedFile }, ({ path }) => ({
       path: basename(path),
       namespace: 'replaced',
+    }));
+    // Only the documentation uses these two columns of the table of errors.
+    bundler.onLoad({ filter: /\/gen\/errors\.js$/ }, ({ path }) => ({
+      contents: readFileSync(path, 'utf8').replace(/^ +(text|action): .*\n/gm, ''),
     }));
     bundler.onLoad({ filter: /./, namespace: 'replaced' }, ({ path }) => ({
       contents: `module.exports = require('./system/modules.ts').moduleNamed('${path}');`,

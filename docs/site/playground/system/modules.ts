@@ -100,8 +100,6 @@ const modules: Readonly<Record<string, object>> = {
   },
   'version.ts': { version: 'playground' },
   'node-metrics.ts': { nodeMetrics: () => [] },
-  'admin-streams.ts': { adminStreams: () => ({}) },
-  'log-cluster-changes.ts': { NodeWatch: inert },
   'reflection.ts': { addReflection: nothing },
   'grpc-health-check': { HealthImplementation: inert },
   // Errors of a node appear in the browser's console.
