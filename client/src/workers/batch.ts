@@ -167,16 +167,21 @@ export class Batch<Tuple, Result> {
   }
 }
 
-/** Runs a handler, and tells how it has ended. */
+/** Runs a handler, and resolves a promise with how it has ended. */
 export function whenReturned<Result>(
-  tell: (returned: Return<Result>) => void,
+  resolve: (returned: Return<Result>) => void,
   run: () => Returned<Result> | PromiseLike<Returned<Result>>,
 ): void {
-  const rejected = (reason: unknown): void => tell({ status: 'rejected', reason });
   try {
-    Promise.resolve(run()).then((value) => tell({ status: 'fulfilled', value }), rejected);
-  } catch (error) {
-    rejected(error);
+    // `resolve` must get its own `then`. Otherwise the stack of the handler ends here, and `stop` needs it.
+    void Promise.resolve(run())
+      .then(
+        (value): Return<Result> => ({ status: 'fulfilled', value }),
+        (reason: unknown): Return<Result> => ({ status: 'rejected', reason }),
+      )
+      .then(resolve);
+  } catch (reason) {
+    resolve({ status: 'rejected', reason });
   }
 }
 
