@@ -20,6 +20,10 @@ export const suites = {
     about: 'random programs in which the features of jobs meet, against a plain model',
     folders: ['server/dist/test/pairs'],
   },
+  documents: {
+    about: 'the example of a document service, with 20 kills. Takes a minute',
+    folders: ['server/dist/test/documents'],
+  },
   tools: {
     about: 'the code behind commands, console, mirrors and benchmarks',
     folders: ['tools/dist/src', 'server/dist/test/tools', 'bench/dist/src'],
