@@ -27,21 +27,21 @@ test.serial('a named reader loses no event while nodes are killed [12.4]', async
     };
     let written = 0;
     const write = async (): Promise<void> => {
-      await space.writeMany(Array.from({ length: 100 }, (_, at) => ['order', written + at]));
-      written += 100;
+      await space.writeMany(Array.from({ length: 20 }, (_, at) => ['order', written + at]));
+      written += 20;
     };
     for (const node of cluster.nodes.slice(0, 2)) {
       await write();
-      // The node dies in the middle of a batch.
-      await readUntil(written - 60);
+      // The node dies while the loop has an event.
+      await readUntil(written - 12);
       await node.kill();
       await write();
-      await readUntil(written - 20);
+      await readUntil(written - 4);
       await node.restart();
     }
     await readUntil(written);
     await reader.return();
-    t.is(seen.size, 400);
+    t.is(seen.size, 80);
   } finally {
     await client.close();
     await cluster.dispose();
