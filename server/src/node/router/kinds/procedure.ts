@@ -5,7 +5,7 @@ import { type Failure, isFailure } from '../failure.ts';
 import type { Answer, Request } from '../request.ts';
 import type { OwnTakePorts } from './sessionless-take.ts';
 
-/** An answer that is no failure. */
+/** The answer of a call that has succeeded. */
 export type Success = Exclude<Answer, Failure>;
 
 /**
