@@ -99,6 +99,10 @@ const stepMsMax = sessionLeaseMsMax / 4;
 const sessionStepMs = 1_000;
 /** How long the clock waits for the handlers of new claims, in real ms. */
 const handlersMsMax = 1_000;
+/** A leader logs a receipt within this time, in ms. */
+const receiptHeldMs = 100;
+/** A client sends the receipt of a take within this time, in real ms. */
+const receiptSentMs = 20;
 /** After this many turns of the event loop without work for the node, no message is on its way. */
 const quietTurns = 8;
 /** The clock waits at most this many turns for that, because a client may call without a pause. */
@@ -118,6 +122,7 @@ async function advance(
   let deadlineMs = startMs;
   let handlersMs = handlersMsMax;
   let renewedMs = Number.NEGATIVE_INFINITY;
+  let handed = 0;
   for (let nowMs = startMs; nowMs < endMs; nowMs = clock.monotonicMs()) {
     if (nowMs - renewedMs >= stepMsMax) {
       renewedMs = nowMs;
@@ -129,17 +134,25 @@ async function advance(
     const grownMs = 3 * (nowMs - deadlineMs);
     const longestMs = nowMs < sessionsEndMs ? sessionStepMs : stepMsMax;
     const stepMs = Math.max(stepMsMin, Math.min(dueInMs, grownMs, longestMs));
+    // A taken tuple is only gone with its receipt. Until then, it holds up its group and its schedule.
+    if (stepMs > receiptHeldMs && count(node, 'handed') > handed) {
+      await pause(receiptSentMs);
+      await clock.quiet();
+      handed = count(node, 'handed');
+      continue;
+    }
+    handed = Math.min(handed, count(node, 'handed'));
     if (stepMs >= dueInMs) deadlineMs = nowMs + stepMs;
-    const claimed = countClaims(node);
+    const claimed = count(node, 'claimed');
     clock.moveTo(Math.min(endMs, nowMs + stepMs));
     await clock.quiet();
     const lateMs = performance.now() + handlersMs;
-    while (countClaims(node) > claimed && performance.now() < lateMs) {
+    while (count(node, 'claimed') > claimed && performance.now() < lateMs) {
       await pause(1);
       await clock.quiet();
     }
     // Handlers that wait for the test must not cost a second each.
-    if (countClaims(node) > claimed) handlersMs /= 2;
+    if (count(node, 'claimed') > claimed) handlersMs /= 2;
   }
 }
 
@@ -150,8 +163,8 @@ function expiringLeaseMs(node: RunningNode): number {
   return Math.max(0, ...leases.filter((leaseMs) => leaseMs < sessionLeaseMsMax));
 }
 
-function countClaims(node: RunningNode): number {
-  return node.states().reduce((sum, { tuples }) => sum + tuples.counts().claimed, 0);
+function count(node: RunningNode, state: 'claimed' | 'handed'): number {
+  return node.states().reduce((sum, { tuples }) => sum + tuples.counts()[state], 0);
 }
 
 /** A clock that only moves when the test moves it. The event loop itself runs normally. */

@@ -90,6 +90,16 @@ test('an interval can be a fraction of milliseconds, and is rounded [11.1]', asy
   t.is(String((await space.schedules())[0]?.next), '2026-01-01T00:00:42.189Z');
 });
 
+test('the test clock waits for the receipt of a take, so the next run is not skipped [11.4]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.schedule('poll', { every: 10_000 }, ['poll']);
+  await node.advance(1_000);
+  for (let run = 1; run <= 30; run += 1) {
+    await node.advance(10_000);
+    t.deepEqual(await space.takeIfExists(['poll']), ['poll'], `run ${run}`);
+  }
+});
+
 test('only the call that creates schedules can write one [11.9]', async (t) => {
   const { node, space } = await startHouse(t);
   const planted = ['tuplet/schedule', 'it', 1, 1_000, 'UTC', ['tick'], null] as const;
@@ -132,10 +142,7 @@ test('a run is skipped while the worker of the last one saves its progress [5.19
   await node.advance(15_000);
   t.is(await space.count(['import', m.int], { states: ['ready', 'delayed'] }), 1);
   await node.advance(6_000);
-  // Not a take: its receipt could still be on its way at the next run, which would then be skipped.
-  const retry = await space.claim(['import', m.int]);
-  t.deepEqual(retry.tuple, ['import', 500]);
-  await retry.complete();
+  t.deepEqual(await space.take(['import', m.int]), ['import', 500]);
   await node.advance(10_200);
   t.deepEqual(await space.take(['import', m.int]), ['import', 0]);
 });
