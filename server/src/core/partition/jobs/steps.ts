@@ -20,13 +20,15 @@ interface Size {
 }
 
 const noSize: Size = { results: 0, tuples: 0 };
-/** The size of each list of steps. Adding it up again for each new step would take long. */
+/** The size of each long list of steps. Adding it up again for each new step would take long. */
 const sizes = new WeakMap<readonly Step[], Size>();
+/** Shorter lists are added up each time. A million jobs in a weak map would prolong each garbage collection. */
+const longSteps = 8;
 
 function sizeOf(steps: readonly Step[]): Size {
   if (steps.length === 0) return noSize;
   const size = sizes.get(steps) ?? steps.reduce((sum, step) => added(sum, step, 1), noSize);
-  sizes.set(steps, size);
+  if (steps.length >= longSteps) sizes.set(steps, size);
   return size;
 }
 
@@ -45,8 +47,9 @@ export function bytesOfSteps(steps: readonly Step[]): number {
 /** Adds a step, or replaces the one with the same name. */
 export function withStep(steps: readonly Step[], step: Step): readonly Step[] {
   const old = steps.find(({ name }) => name === step.name);
-  const all = [...steps.filter((each) => each !== old), step];
-  sizes.set(all, added(old === undefined ? sizeOf(steps) : added(sizeOf(steps), old, -1), step, 1));
+  const all = steps.filter((each) => each !== old).concat(step);
+  const others = old === undefined ? sizeOf(steps) : added(sizeOf(steps), old, -1);
+  if (all.length >= longSteps) sizes.set(all, added(others, step, 1));
   return all;
 }
 

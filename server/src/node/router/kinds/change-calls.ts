@@ -339,17 +339,23 @@ function settlementOf(
 }
 
 function waitOf(
-  { template, ...wait }: RequestedWait,
+  { kind, name, timeoutMs, template, count }: RequestedWait,
   space: RoutedSpace,
   field: string,
 ): { readonly settlement: Settlement; readonly bytes: number } | Failure {
-  if (template === undefined)
-    return { settlement: { ...wait, template: '', partitions: noPartitions }, bytes: 0 };
-  const target = space.target(template, field);
-  if (isFailure(target)) return target;
-  if (wait.count > 1 && target.slot === undefined) return notPinned(wait.count, field);
-  const settlement = { ...wait, template: toByteString(template), partitions: target.partitions };
-  return { settlement, bytes: template.length };
+  const target = template && space.target(template, field);
+  if (target && isFailure(target)) return target;
+  if (target && count > 1 && target.slot === undefined) return notPinned(count, field);
+  // The job keeps this object. With a spread, V8 would give each one a hidden class of 260 bytes.
+  const settlement = {
+    kind,
+    name,
+    timeoutMs,
+    template: template ? toByteString(template) : '',
+    count,
+    partitions: target?.partitions ?? noPartitions,
+  };
+  return { settlement, bytes: settlement.template.length };
 }
 
 /** Several tuples can be counted or taken at once only in one partition. */
