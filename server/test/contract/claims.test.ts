@@ -331,6 +331,18 @@ test('an ordered group hands out one tuple at a time, and skips a dead one [7.4,
   t.is((await advanceUntil(node, replace)).reasonText, 'TUPLE_BUSY', 'a queued job is no match');
 });
 
+test('an increment waits for a claimed match, however many delayed ones are older', async (t) => {
+  const { node, space } = await startHouse(t);
+  const delayed = Array.from({ length: 1_000 }, () => ['count', 0]);
+  // More than a leader compares in one turn.
+  for (let batch = 0; batch < 70; batch += 1)
+    await space.writeMany(delayed, { delayMs: 3_600_000 });
+  await space.write(['count', 1]);
+  await space.claim(['count', m.int]);
+  const busy = t.throwsAsync(space.increment(['count', m.int], 1));
+  t.like(await advanceUntil(node, busy), { reason: 'TUPLE_BUSY' });
+});
+
 test('a replace cannot move a tuple to another group [7.6]', async (t) => {
   const house = await startHouse(t);
   const { bare, client } = house;

@@ -80,6 +80,18 @@ test('an invalid schedule is rejected, and the old one continues [11.5]', async 
   t.deepEqual(await space.take([m.string]), ['old']);
 });
 
+test('a call that is aborted while its schedule starts is not definite [11.5]', async (t) => {
+  const { space } = await startHouse(t);
+  const controller = new AbortController();
+  // This keeps the schedule from starting.
+  const claimed = space.claim(['tuplet/schedule', 'it', m.rest]);
+  await space.claim(['tuplet/schedule', 'it', m.rest], { waitMs: 0 });
+  const set = space.schedule('it', minutely, report, { signal: controller.signal });
+  await claimed;
+  controller.abort();
+  t.like(await t.throwsAsync(set), { code: 'CANCELLED', definite: false });
+});
+
 test('an interval can be a fraction of milliseconds, and is rounded [11.1]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.schedule('poll', { every: 3_600_000 / 256 }, ['poll']);
@@ -112,6 +124,11 @@ test('only the call that creates schedules can write one [11.9]', async (t) => {
   await t.throwsAsync(claim.complete([planted]), reserved);
   await t.throwsAsync(space.schedule('outer', { every: 1_000 }, planted), {
     message: /a schedule cannot write schedules/,
+  });
+  // No later version could replace this one.
+  const last = ['tuplet/schedule', 'it', Number.MAX_SAFE_INTEGER, ...planted.slice(3)];
+  await t.throwsAsync(space.writeIfAbsent(last, ['tuplet/schedule', 'it', m.rest]), {
+    message: /version of a schedule must be a whole number up to/,
   });
   await node.advance(3_000);
   t.is(await space.takeIfExists(['tick']), undefined);
