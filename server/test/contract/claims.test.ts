@@ -331,7 +331,7 @@ test('an ordered group hands out one tuple at a time, and skips a dead one [7.4,
   t.is((await advanceUntil(node, replace)).reasonText, 'TUPLE_BUSY', 'a queued job is no match');
 });
 
-test('an increment waits for a claimed match, however many delayed ones are older', async (t) => {
+test('an increment waits for a claimed match, however many delayed ones are older [3.16]', async (t) => {
   const { node, space } = await startHouse(t);
   const delayed = Array.from({ length: 1_000 }, () => ['count', 0]);
   // More than a leader compares in one turn.

@@ -228,11 +228,11 @@ test('calls wait while the server cannot check valid certificates', async (t) =>
   const cas = join(by.folder, 'cas.pem');
   by.sign('revoked');
   copyFileSync(by.file, cas);
-  // Has expired when the server runs.
   appendFileSync(cas, by.revoke('revoked', 1));
   const log = new Heard();
   const { address, pid } = await server(t, serverFlags(by, '--client-tls-ca', cas), log);
   const url = `tuplets://${address}`;
+  await log.until(/the revocation list in \S+ expired/);
   const counting = rejection(url, { tls: tlsOf(by) });
   await log.until(
     /rejected a call from .*the revocation list in this node's --client-tls-ca has expired/,

@@ -54,7 +54,6 @@ const commands: {
   job: () => [[String(2 ** 44 + 2 ** 40)], 3],
   history: () => [['none'], 3],
   redrive: () => [['none'], 3],
-  discard: () => [['none'], 3],
   cancel: () => [['none'], 3],
   'schedule create': (id) => [[`schedule-${id}`, '0 0 1 1 *', 'none']],
   'schedule list': () => [[]],
