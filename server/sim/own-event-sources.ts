@@ -4,11 +4,11 @@ import type { EventSources } from '../src/node/notify/event-sources.ts';
 import type { EventHost } from '../src/node/peer-rpc/handlers.ts';
 
 /**
- * The event logs of a host that has a replica of each partition. `readIndex` asks the leaders. By
- * default, the host leads all partitions.
+ * The event logs of a host that has or gets a replica of each partition. `readIndex` asks the leaders.
+ * By default, the host leads all partitions.
  */
 export function ownEventSources(
-  host: Pick<EventHost, 'stateOfPartition' | 'onApplied' | 'eventBytesMax'>,
+  host: EventHost,
   clusterId: string,
   clock: Clock,
   // The host answers only after it has applied an entry, so the local index is the end.
@@ -18,12 +18,7 @@ export function ownEventSources(
   const { eventBytesMax } = host;
   const sources: EventsSources = {
     clock,
-    host: {
-      eventBytesMax,
-      hasReplica: () => true,
-      stateOfPartition: (partition) => host.stateOfPartition(partition),
-      onApplied: (partition, run) => host.onApplied(partition, run),
-    },
+    host,
     invoke: () => undefined,
     isOwn: () => true,
     isOnlyVoter: () => true,

@@ -83,6 +83,7 @@ class Bench {
   #eventSources(): EventSources {
     const host = {
       eventBytesMax: this.#eventBytesMax,
+      hasReplica: () => true,
       stateOfPartition: (partition: PartitionId) => this.#state(partition),
       onApplied: (partition: PartitionId, run: () => void) => {
         this.#observers.set(partition, run);
