@@ -36,7 +36,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   write: ['write'],
   // Only administrators can write and cancel copies.
   writeMany: ['write'],
-  // This operation shows whether a tuple exists, so it needs `read`.
+  // This operation shows whether a tuple exists, so it needs `read`. A schedule also needs `take`.
   writeIfAbsent: ['read', 'write'],
   renew: ['write'],
   take: ['take'],
