@@ -1,7 +1,7 @@
 /** Cancelling tuples in any state, against a real node (semantics 3.14, 5.17 and 5.18). */
 import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Claim, t as m, TupletError } from '@tuplet/client';
+import { type Claim, t as m, metaOf, TupletError } from '@tuplet/client';
 import { TupleSpaceService, type TupleVersionInit } from '@tuplet/proto/contract';
 import test from 'ava';
 import { advanceUntil, ifExists, jobs, startHouse } from './house.ts';
@@ -179,6 +179,37 @@ test('a tuple that belongs to a transaction can only be cancelled with its first
   const account = space.take(['account', m.int]);
   await node.advance(2_500);
   t.deepEqual(await account, ['account', 5]);
+});
+
+test('cancels that wait in one space do not keep out those of another [5.29]', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.writeMany([
+    ['job', 1],
+    ['account', 5],
+  ]);
+  const claim = await space.claim(job);
+  await claim.take(['account', m.int]);
+  const cancels = Array.from({ length: 256 }, () => space.cancel([m.any, 5]));
+  await client.admin.createSpace('other');
+  t.is(await client.space('other').cancel([m.rest], { timeoutMs: 30_000 }), 0);
+  await claim.complete();
+  await Promise.all(cancels);
+});
+
+test('the reasons of stops are cut off if they exceed the budget of their space [10.13]', async (t) => {
+  const { client } = await startHouse(t);
+  await client.admin.createSpace('small', { maxBytes: 1e6 });
+  const space = client.space('small');
+  const reason = 'x'.repeat(500);
+  const jobs = Array.from({ length: 1_000 }, () => ['job', 1]);
+  for (let written = 0; written < 40_000; written += jobs.length) await space.writeMany(jobs);
+  await space.write(['job', 2]);
+  t.is(await space.stop(job, reason), 40_001);
+  await space.stop(await space.write(['job', 3]), reason);
+  const reasons = [];
+  for (const number of [1, 2, 3])
+    reasons.push(metaOf(await space.read(['job', number]))?.job?.ending?.reason);
+  t.deepEqual(reasons, [reason, `${'x'.repeat(16)}...`, `${'x'.repeat(16)}...`]);
 });
 
 test('a cancel leaves nothing of a pipeline that runs in several partitions [5.29]', async (t) => {

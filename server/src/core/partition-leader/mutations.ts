@@ -94,9 +94,7 @@ export class Mutations {
           this.logUnchanged(sent, tooMuch);
           return;
         }
-        const claims = change.claims.map((claim) =>
-          budgets.withRoom(change.space, this.#withPause(claim)),
-        );
+        const claims = change.claims.map((claim) => this.#withFailure(change.space, claim));
         const results = claims.flatMap(({ settlement }) =>
           settlement.kind === 'complete' ? settlement.tuples : [],
         );
@@ -107,7 +105,11 @@ export class Mutations {
         );
         return;
       }
-      case 'cancel':
+      case 'cancel': {
+        const stop = change.stop && budgets.fittingReason(change.space, change.stop);
+        this.log(sent, { ...change, stop, operation: sent.message.operation });
+        return;
+      }
       case 'renew':
         this.log(sent, { ...change, operation: sent.message.operation });
         return;
@@ -200,15 +202,20 @@ export class Mutations {
     });
   }
 
-  /** Semantics 5.8: if the worker sets no pause after an error, the pause doubles with each one. */
-  #withPause(claim: SettledClaim): SettledClaim {
+  /**
+   * Decides the reason and the pause of a failure. Semantics 5.8: if the worker sets no pause, it doubles with
+   * each error.
+   */
+  #withFailure(space: SpaceId, claim: SettledClaim): SettledClaim {
     const { tuple, settlement } = claim;
-    if (settlement.kind !== 'fail' || settlement.retryMs !== undefined) return claim;
-    const { state } = this.#context;
+    if (settlement.kind !== 'fail') return claim;
+    const { state, budgets } = this.#context;
+    const reason = budgets.fittingReason(space, settlement.reason);
     const row = state.tuples.rowOf(tuple);
     const errors =
       row < 0 ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;
-    return { ...claim, settlement: { ...settlement, retryMs: retryPauseMs(tuple, errors) } };
+    const retryMs = settlement.retryMs ?? retryPauseMs(tuple, errors);
+    return { ...claim, settlement: { ...settlement, reason, retryMs } };
   }
 
   /**

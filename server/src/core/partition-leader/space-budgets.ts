@@ -10,11 +10,11 @@ import { featureLevels } from '../../schema/levels.ts';
 import { writtenTupleBytes } from '../partition/sessions.ts';
 import type { LeaderContext } from './leader-context.ts';
 
-/** Steps and the reasons of failures can use this multiple of the budget, so that work can be finished. */
+/** Steps and reasons can use this multiple of the budget, so that work can be finished. */
 const workShare = 2;
 /** The oldest open operation of a session can always store a result of this size, in bytes. */
 const smallResultBytes = 1_024;
-/** How many characters of a failure's reason remain if a space has no room for it. */
+/** How many characters of a reason remain if a space has no room for it. */
 const shortReasonLength = 16;
 
 /** The budgets of the spaces that have a quota of bytes. Other spaces have no limit. */
@@ -92,13 +92,11 @@ export class Budgets {
     );
   }
 
-  /** A claim must always be able to fail. If its space has no room, the reason is cut off instead. */
-  withRoom(space: SpaceId, claim: SettledClaim): SettledClaim {
-    const { settlement } = claim;
-    if (settlement.kind !== 'fail' || settlement.reason.length <= shortReasonLength) return claim;
-    if (this.#context.ports.heldFor(space) < workShare * this.#budgetBytes(space)) return claim;
-    const reason = `${[...settlement.reason].slice(0, shortReasonLength).join('')}...`;
-    return { ...claim, settlement: { ...settlement, reason } };
+  /** A job must always be able to fail or stop. If its space has no room, the reason is cut off instead. */
+  fittingReason(space: SpaceId, reason: string): string {
+    if (reason.length <= shortReasonLength) return reason;
+    if (this.#context.ports.heldFor(space) < workShare * this.#budgetBytes(space)) return reason;
+    return `${[...reason].slice(0, shortReasonLength).join('')}...`;
   }
 
   #budgetBytes(space: SpaceId): number {

@@ -6,7 +6,7 @@
  * worker can complete them.
  */
 import { matching } from '@tuplet/proto';
-import type { RouterId, TupleId } from '../../base/ids.ts';
+import type { RouterId, SpaceId, TupleId } from '../../base/ids.ts';
 import type { Answer, Sweep as SweepMessage } from '../../schema/gen/coordination.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 import { isSelectable } from '../partition/apply.ts';
@@ -20,7 +20,7 @@ import type { LeaderContext } from './leader-context.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
 import { Search } from './search/search.ts';
 
-/** How many sweeps a leader has at a time. Each one compares every tuple of its space that changes. */
+/** How many sweeps of one space a leader has at a time. Each one compares every tuple of the space that changes. */
 const sweepsMax = 256;
 
 interface Sweep {
@@ -76,11 +76,16 @@ export class Sweeps implements RowObserver {
     if (round === 'cancelled') return;
     if (round === 'last') answer({ kind: 'nothing' });
     else if (isDropped(this.#context, selection.space)) answer(spaceDropped);
-    else if (this.count < sweepsMax) this.#begin(from, message);
+    else if (this.#countIn(selection.space) < sweepsMax) this.#begin(from, message);
     else {
-      const text = `${this.count} calls change jobs by template in this partition, limit ${sweepsMax}; retry when one has finished`;
+      const text = `${sweepsMax} calls change jobs of the space by template in this partition, which is the limit; retry when one has finished`;
       answer({ kind: 'rejected', reason: 'WAITERS_EXHAUSTED', message: text });
     }
+  }
+
+  #countIn(space: SpaceId): number {
+    const all = [...this.#sweeps.values()];
+    return all.filter(({ message }) => message.selection.space === space).length;
   }
 
   #begin(from: RouterId, message: SweepMessage): void {
@@ -167,8 +172,12 @@ export class Sweeps implements RowObserver {
 
   /** Logs one entry, for tuples that it removes from the end of the list. */
   #propose(sweep: Sweep, ids: TupleId[]): void {
-    const { state, limits } = this.#context;
-    const { selection, change } = sweep.message;
+    const { state, limits, budgets } = this.#context;
+    const { selection, change: wanted } = sweep.message;
+    const change =
+      wanted.kind === 'stop'
+        ? { ...wanted, reason: budgets.fittingReason(selection.space, wanted.reason) }
+        : wanted;
     const tuples: TupleId[] = [];
     for (let bytes = 0; bytes < limits.batchBytesMax && tuples.length < limits.batchTuplesMax; ) {
       const id = ids.pop();

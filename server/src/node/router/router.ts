@@ -24,7 +24,7 @@ import { LeaderNews } from './leader-changes.ts';
 import { noWait, type OpenCall, OpenCalls, type WaitingGroup } from './open-calls.ts';
 import { type Answer, type AnswerListener, type Request, requestBytes } from './request.ts';
 import { type MapView, SpaceDirectory } from './routing.ts';
-import type { Use } from './user-account.ts';
+import type { Priority, Use } from './user-account.ts';
 
 /**
  * Maximum number of open calls of a router, including waiting ones. Each needs 1.5 KiB, so all of
@@ -38,6 +38,17 @@ const callsMax = 262_144;
 const accountCallBytes = 4_608;
 /** What a call adds for each partition that it asks, in bytes. */
 const accountPartitionBytes = 512;
+/** Small requests that cause much work: they make further calls, or keep the ids of all their matches. */
+const heavyKinds: ReadonlySet<Request['kind']> = new Set([
+  'change-jobs',
+  'set-schedule',
+  'delete-schedule',
+  'create-reader',
+  'list-readers',
+  'remove-reader',
+]);
+/** What such a call counts instead of `accountCallBytes`. */
+const accountHeavyBytes = 524_288;
 /** How often a request is copied on its way into the log, the space and the events. */
 const requestCopies = 8;
 /**
@@ -248,16 +259,15 @@ export class Router {
     // The tuples would only be copied, and then dropped.
     const findsTuples = request.kind === 'read' || request.kind === 'take';
     const unread = findsTuples ? account.rejection('answers') : undefined;
-    return (
-      unread ?? account.rejection(useOf(request), request.kind === 'settle' ? 'high' : 'normal')
-    );
+    return unread ?? account.rejection(useOf(request), priorityOf(request));
   }
 
   /** What a call counts in the account of its user, in bytes. `bytes` is the size of its request. */
   #accountBytes(request: Request, bytes: number): number {
+    const callBytes = heavyKinds.has(request.kind) ? accountHeavyBytes : accountCallBytes;
     const partitions = this.#partitionsAsked(request);
     const copies = Math.max(requestCopies, partitions);
-    return accountCallBytes + partitions * accountPartitionBytes + copies * bytes;
+    return callBytes + partitions * accountPartitionBytes + copies * bytes;
   }
 
   /** How many partitions get the template of a request. All, if that is not known yet. */
@@ -700,7 +710,14 @@ function isUpkeep({ kind }: Request): boolean {
 /** What a call counts as in the account of its user. */
 function useOf(request: Request): Use {
   if (isUpkeep(request)) return 'upkeep';
+  // Otherwise a user with many waiting takes could never cancel jobs.
+  if (heavyKinds.has(request.kind)) return 'requests';
   return 'waitMs' in request && request.waitMs > 0 ? 'waits' : 'requests';
+}
+
+function priorityOf({ kind }: Request): Priority {
+  if (kind === 'settle') return 'high';
+  return heavyKinds.has(kind) ? 'low' : 'normal';
 }
 
 /** Receipts for an unknown session have no effect, and are no error. */

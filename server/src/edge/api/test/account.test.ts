@@ -105,8 +105,30 @@ test.serial('an account grows with the quota, and its error names the fix [10.14
     /waiting calls and streams of user patient use \d+ bytes.*limit 16777216.*--max-bytes/,
   );
   t.is((await client.call(methods.count, counter)).count, 1, 'other calls still work');
+  const change = { kind: 'cancel', value: {} } as const;
+  await t.notThrowsAsync(
+    client.call(methods.changeJobs, { space, template: template('none'), change }),
+  );
   await node.admin.admin.setSpaceQuotas(space.name, { maxBytes: 64e6 });
   await t.notThrowsAsync(client.call(methods.read, shortly));
+});
+
+test.serial('a small account has room for few calls that cause much work [10.14]', async (t) => {
+  const client = await bareClient(t, await limitedNode(t), 'busy');
+  const change = { kind: 'cancel', value: {} } as const;
+  for (const request of [
+    { kind: 'changeJobs', value: { space, template: template('none'), change } },
+    { kind: 'deleteSchedule', value: { space, name: 'none' } },
+    { kind: 'listReaders', value: { space } },
+  ] as const) {
+    const exchange = client.exchange();
+    const calls = Array.from({ length: 100 }, (_, at) => ({ callId: at + 1, request }));
+    rejected.delete('busy');
+    exchange.send(...calls);
+    const replies = await Promise.all(calls.map(({ callId }) => exchange.reply(callId)));
+    t.is(replies[0]?.kind, request.kind);
+    t.true(rejected.has('busy'), request.kind);
+  }
 });
 
 test.serial(
