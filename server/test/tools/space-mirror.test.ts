@@ -120,7 +120,7 @@ test('a copy that waits for a take limit gets new content', async (t) => {
 });
 
 /** The space with another function instead of one of its methods. */
-function withMethod(space: Space, name: 'writeCopies' | 'read', method: unknown): Space {
+function withMethod(space: Space, name: keyof Space, method: unknown): Space {
   return new Proxy(space, {
     get: (_, key) => {
       if (key === name) return method;
@@ -150,4 +150,23 @@ test('a late mirror copies a tuple whose lease was renewed meanwhile, and ends i
     mirrored(cutOff, late, () => until(target, 2, 2)),
     { message: 'cut off' },
   );
+});
+
+test('the copy of a completed job stays until the events of its results can have arrived', async (t) => {
+  const [source, target] = await Promise.all([newSpace(t), newCopy(t)]);
+  let silentMs = 60_000;
+  const cutOff = withMethod(source, 'notify', (...all: Parameters<Space['notify']>) =>
+    Object.defineProperty(source.notify(...all), 'silentMs', { get: () => silentMs }),
+  );
+  await source.write(['job', 1]);
+  await mirrored(cutOff, target, async () => {
+    await until(target, 1, 1);
+    await (await source.claim(['job', 1])).complete([['job', 2]]);
+    await until(target, 2, 1);
+    await source.write(['job', 3]);
+    await until(target, 3, 1);
+    t.is(await target.count(['job', 1]), 1);
+    silentMs = 0;
+    await until(target, 1, 0);
+  });
 });

@@ -44,6 +44,11 @@ const markMs = 5_000;
 const timeoutMs = 600_000;
 /** How often the mirror checks whether the tuples that were taken are gone, in ms. */
 const takenMs = 100;
+/**
+ * The copy of a completed job stays until the source was heard this much later, in ms. Its results can be in
+ * other partitions, whose events come later.
+ */
+const resultsMs = 1_000;
 
 /** How far a copy is. */
 export interface MirrorProgress {
@@ -135,6 +140,8 @@ class SpaceMirror {
    * to its old place. No event tells of the acknowledgement.
    */
   readonly #taken = new Map<number, Tuple>();
+  /** The copies of completed jobs, with the time when the mirror learned of their end. The oldest first. */
+  readonly #completed = new Map<number, number>();
   #isSynced = false;
 
   constructor(options: MirrorOptions, claim: Claim) {
@@ -165,12 +172,14 @@ class SpaceMirror {
     let copying: Promise<void> | undefined;
     const copy = async (): Promise<void> => {
       try {
-        while (waiting.length > 0) {
+        do {
           const batch = waiting;
           waiting = [];
           [oldest] = batch;
+          const heardMs = Date.now() - events.silentMs;
           await this.#copy(batch);
-        }
+          await this.#removeCompleted(heardMs);
+        } while (waiting.length > 0);
         copying = undefined;
       } catch (error) {
         failure = { error };
@@ -180,7 +189,8 @@ class SpaceMirror {
     const mark = async (): Promise<void> => {
       const heardMs = Date.now() - events.silentMs;
       const ms = copying === undefined ? heardMs : (oldest?.at?.toMilliseconds() ?? heardMs);
-      const completeMs = this.#isSynced ? Math.floor(ms) : undefined;
+      const [endMs = ms] = this.#completed.values();
+      const completeMs = this.#isSynced ? Math.floor(Math.min(ms, endMs)) : undefined;
       onProgress({ tuples: this.#copies.size, completeMs });
       // Until then, the time of an earlier run is right.
       if (completeMs === undefined) return;
@@ -192,7 +202,7 @@ class SpaceMirror {
       const at = Timestamp.fromMilliseconds(Date.now());
       if (copying !== undefined) return;
       for (const tuple of this.#taken.values()) waiting.push({ kind: 'taken', tuple, at });
-      if (waiting.length > 0) copying = copy();
+      if (waiting.length + this.#completed.size > 0) copying = copy();
     };
     const timers = [setInterval(mark, markMs), setInterval(checkTaken, takenMs)];
     try {
@@ -227,6 +237,8 @@ class SpaceMirror {
     const { target } = this.#options;
     const calls = { timeoutMs, signal: this.#claim.signal };
     const changes = await Promise.all(changesOf(events).map((change) => this.#current(change)));
+    const ends = events.filter(({ kind }) => kind === 'completed');
+    const completed = new Set(ends.map(({ tuple }) => metaOf(tuple)?.id));
     const gone: number[] = [];
     const copies: (Copy & { readonly id: number })[] = [];
     for (const change of changes.filter((each) => each !== undefined)) {
@@ -235,7 +247,9 @@ class SpaceMirror {
       const wasTaken = this.#taken.delete(id);
       if (tuple === undefined || original === undefined) {
         this.#copies.delete(id);
-        if (replaces !== undefined) gone.push(replaces);
+        if (replaces === undefined) continue;
+        if (completed.has(id)) this.#completed.set(replaces, Date.now());
+        else gone.push(replaces);
         continue;
       }
       if (original.state === 'handed') this.#taken.set(id, tuple);
@@ -254,12 +268,28 @@ class SpaceMirror {
     }
     const isComplete = events.some(({ kind }) => kind === 'synced');
     const unused = this.#earlier.takeUnused(isComplete);
-    const removed = gone.concat(unused.filter((id) => !this.#rescued.has(id)));
-    for (let at = 0; at < removed.length; at += waitingMax)
-      await Promise.all(
-        removed.slice(at, at + waitingMax).map((id) => target.removeCopy(id, calls)),
-      );
+    await this.#remove(gone.concat(unused.filter((id) => !this.#rescued.has(id))));
     this.#isSynced ||= isComplete;
+  }
+
+  /** Call it when the events up to `heardMs` are copied. */
+  async #removeCompleted(heardMs: number): Promise<void> {
+    const due: number[] = [];
+    for (const [copy, endMs] of this.#completed) {
+      if (endMs + resultsMs > heardMs) break;
+      due.push(copy);
+    }
+    await this.#remove(due);
+    for (const copy of due) this.#completed.delete(copy);
+  }
+
+  async #remove(copies: readonly number[]): Promise<void> {
+    const { target } = this.#options;
+    const calls = { timeoutMs, signal: this.#claim.signal };
+    for (let at = 0; at < copies.length; at += waitingMax)
+      await Promise.all(
+        copies.slice(at, at + waitingMax).map((id) => target.removeCopy(id, calls)),
+      );
   }
 
   /**
