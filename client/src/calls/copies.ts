@@ -104,7 +104,7 @@ function encodeCopy({ tuple, original, replaces }: Copy): Uint8Array {
 
 function storedOf(original: Original): StoredTupleInit {
   const { state = 'ready', deliveries, failures, writtenAt, leaseEnd, job, trace } = original;
-  const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd } = job ?? {};
+  const { due, crashes, reasons, failedAt, begunSteps, wait, canEnd, replaced } = job ?? {};
   const steps = job?.steps?.map(({ name, result, tuples }) => ({
     name,
     result: result === undefined ? null : encodeValue(toStored(result)),
@@ -114,6 +114,7 @@ function storedOf(original: Original): StoredTupleInit {
     ...job.ending,
     cause: (endingCauses.indexOf(job.ending.cause) + 1) as EndingCause,
   };
+  const progress = { steps, begunSteps, ending, wait, canEnd, replaced };
   return {
     tupleId: original.id,
     originalId: original.originalId,
@@ -122,7 +123,7 @@ function storedOf(original: Original): StoredTupleInit {
     failures,
     writtenAt,
     leaseEnd,
-    job: job && { due, crashes, reasons, failedAt, steps, begunSteps, ending, wait, canEnd },
+    job: job && { due, crashes, reasons, failedAt, ...progress },
     trace,
   };
 }

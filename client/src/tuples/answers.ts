@@ -97,6 +97,8 @@ export interface Job {
   readonly batchMax: number | undefined;
   /** Set if its last worker had `onDead`. If the job is stopped, it then waits for such a worker. */
   readonly canEnd?: boolean;
+  /** Set if a newer version has replaced it, and waits until it has ended. */
+  readonly replaced?: boolean;
 }
 
 /** The causes of an early end, in the order of their numbers in the contract. */
@@ -248,6 +250,7 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
         : { name: wait.name, template: wait.template?.slice(), count: wait.count },
     batchMax: message.batchMax || undefined,
     ...(message.canEnd && { canEnd: true }),
+    ...(message.replaced && { replaced: true }),
   };
 }
 

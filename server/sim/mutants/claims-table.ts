@@ -144,8 +144,8 @@ const times: readonly Mutant[] = [
   one(
     'the next tuple of a group is ready before its own delay is over',
     life,
-    'if (dueMs < never && dueMs > timestampMs) {',
-    'if (false) {',
+    'if (dueMs < never && dueMs > timestampMs)',
+    'if (false)',
   ),
 ];
 
@@ -159,7 +159,7 @@ const order: readonly Mutant[] = [
     'the next tuple of a group never becomes ready',
     {
       file: life,
-      find: 'state.tuples.remove(row);\n    if (next !== noRow)\n        becomeReady(state, next);',
+      find: 'state.tuples.remove(row);\n    if (next !== noRow)\n        giveTurn(state, next);',
       replace: 'state.tuples.remove(row);',
     },
     ...unchecked,

@@ -1,5 +1,5 @@
 /** Writes that replace older versions of a job (semantics 3.35). */
-import { t as m } from '@tuplet/client';
+import { Failure, t as m } from '@tuplet/client';
 import test from 'ava';
 import { advanceUntil, startHouse } from './house.ts';
 
@@ -69,6 +69,46 @@ test('a version is not stranded if another write replaces only its predecessor [
   await space.write(['index', 'a', 1], { replaces: ['index', 'a', 1] });
   await running.complete();
   t.is(await space.count(page, { states: ['ready'] }), 2);
+});
+
+test('the newest version waits for those that are too many to remove [3.35]', async (t) => {
+  const { space } = await startHouse(t);
+  for (const _ of [1, 2, 3, 4, 5, 6]) await space.write(['index', 'a', new Uint8Array(1_000_000)]);
+  await space.write(['index', 'a', 'new'], replaces);
+  const [surplus, ...others] = await space.claimMany(page, 10);
+  t.is(others.length, 0);
+  await surplus?.fail('no luck');
+  t.deepEqual(await space.readMany(page, all), [['index', 'a', 'new']]);
+});
+
+test('versions whose onDead has failed do not keep a write from replacing others [3.35]', async (t) => {
+  const { space } = await startHouse(t);
+  const fail = (): never => {
+    throw new Failure('never', { retry: false });
+  };
+  await space.writeMany(Array.from({ length: 100 }, (_, at) => ['index', 'a', at]));
+  const worker = space.worker(page, fail, { onDead: fail, onFailure: () => {}, concurrency: 100 });
+  await space.readMany(page, { states: ['dead'], min: 100, waitMs: Number.POSITIVE_INFINITY });
+  await worker.stop();
+  for (const name of ['old', 'new']) await space.write(['index', 'a', name], replaces);
+  t.deepEqual(await space.takeMany(page), [['index', 'a', 'new']]);
+});
+
+test('a version in another ordered group waits for the one that runs [3.35, 7.4]', async (t) => {
+  const { client } = await startHouse(t);
+  const rules = [{ tag: 'index', fields: [2], spread: 1, ordered: true }];
+  await client.admin.createSpace('ordered', { rules, together: true });
+  const space = client.space('ordered');
+  await space.writeMany([
+    ['index', 'a', 'blog'],
+    ['index', 'b', 'shop'],
+  ]);
+  const old = await space.claim(page);
+  await space.write(['index', 'a', 'shop'], replaces);
+  await space.take(['index', 'b', 'shop']);
+  t.is(await space.take(page, { waitMs: 0 }), undefined);
+  await old.complete();
+  t.deepEqual(await space.take(page), ['index', 'a', 'shop']);
 });
 
 test('with maxDelayMs, a job runs although new versions keep coming [3.35]', async (t) => {

@@ -133,6 +133,49 @@ test('matches that are too large stay, and their job fails [5.33]', async (t) =>
   t.is(await space.count(['part', m.bytes], { states: ['ready'] }), 4);
 });
 
+test('a wait leaves a late job to its own worker [5.24, 5.32]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.write(['order', 1]);
+  const sleeper = space.worker(order, (_, claim) => claim.sleep('pause', 1_000), {
+    deadlineMs: 60_000,
+    onDead,
+  });
+  await waiting(space, 1);
+  await sleeper.stop();
+  await advanceUntil(node, space.read(order, { waitMs: forever }));
+  await node.advance(60_000);
+  await space.write(['order', 2]);
+  await space.write(['collect']);
+  space.worker(['collect'], async (_, claim) => [['done', await claim.waitFor('any', order)]]);
+  t.deepEqual(await space.take(done), ['done', ['order', 2]]);
+});
+
+test('a transaction cannot make a job too large for its matches [5.22, 5.33]', async (t) => {
+  const { space } = await startHouse(t);
+  const job = ['order', m.any] as const;
+  await space.write(['order', 1]);
+  const worker = space.worker(job, async (_, claim) => {
+    await claim.waitFor('parts', ['part', m.bytes], { count: 3 });
+  });
+  await waiting(space, 1);
+  await worker.stop();
+  for (const _ of [1, 2, 3]) await space.write(['part', new Uint8Array(900_000)]);
+  await space.read(job, { waitMs: forever });
+  const large = ['order', new Uint8Array(600_000)];
+  await t.throwsAsync(
+    space.transact([job], () => [large]),
+    { message: /would have more than 3 MiB/ },
+  );
+  // The partition of the first tuple decides, and does not know the steps.
+  await space.write(['first']);
+  await space.transact([['first'], job], () => [null, large]);
+  const dead = await space.readMany(job, { states: ['dead'] });
+  t.deepEqual(
+    dead.map((tuple) => metaOf(tuple)?.job?.steps.length),
+    [1, 0],
+  );
+});
+
 test('a wait that could not work is an error [5.32]', async (t) => {
   const { space } = await startHouse(t);
   await space.write(['order', 0]);

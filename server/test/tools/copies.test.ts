@@ -175,6 +175,19 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
   await target.take(['refunded']);
 });
 
+test('the copy of a replaced job does not run beside its newer version [3.35, 3.38]', async (t) => {
+  const { source, target } = await newClusters(t);
+  const job = ['version', m.int] as const;
+  await source.write(['version', 1]);
+  await source.claim(job);
+  await mirror(t, { source, target }, async () => {
+    await source.write(['version', 2], { replaces: job, delayMs: hourMs });
+    await target.read(['version', 2], { states, waitMs: 60_000 });
+  });
+  t.is(await target.claim(job, { waitMs: 0 }), undefined);
+  t.deepEqual(await target.readMany(job, { states: ['delayed'] }), [['version', 2]]);
+});
+
 test('a mirror follows its original, whatever the quotas, and invents no history [3.38]', async (t) => {
   const spaces = await newClusters(t);
   await fill(spaces.source);

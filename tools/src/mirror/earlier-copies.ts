@@ -86,7 +86,8 @@ function stateHash({ state, deliveries, failures, leaseEnd, job }: TupleMeta): s
   const steps = job?.steps.map(({ name, result = null }) => contentHash([name, result])) ?? [];
   const counts = [deliveries, failures, job?.crashes ?? 0];
   const begun = job?.begunSteps ?? [];
-  return hash(JSON.stringify([state === 'dead', counts, times, steps, begun, job?.ending]));
+  const end = [state === 'dead', job?.ending, job?.replaced];
+  return hash(JSON.stringify([counts, times, steps, begun, end]));
 }
 
 function hash(data: Uint8Array | string): string {

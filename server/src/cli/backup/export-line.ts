@@ -105,6 +105,7 @@ export function withJob(line: string, job: SnapshotJob): string {
     stopReason: stop?.reason,
     endingCause: stop?.cause,
     canEnd: job.canEnd,
+    replaced: job.newer && true,
     // After an import, the handler begins the wait again.
     ...(job.wait?.template && { state: undefined, delayEnd: undefined }),
     trace: trace && traceOf(trace),
@@ -181,6 +182,7 @@ export function parseLine(text: string): ExportLine {
       })),
       begunSteps: others.begunSteps,
       canEnd: others.canEnd,
+      replaced: others.replaced,
       ending: stopReason && { cause: others.endingCause ?? 'stopped', reason: stopReason },
     },
     trace,

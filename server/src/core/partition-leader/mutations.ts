@@ -14,6 +14,7 @@ import type {
 import type { SettledResult } from '../../schema/gen/results.ts';
 import { earlierOf } from '../partition/apply.ts';
 import { isUnstarted } from '../partition/jobs/debounce.ts';
+import { isLeftToUndo } from '../partition/jobs/job-life.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
@@ -35,7 +36,7 @@ export interface SentChange {
   readonly busyEndMs?: number;
 }
 
-/** How many older versions one write replaces, besides those in flight (semantics 3.35). */
+/** How many older versions one write removes, besides those in flight (semantics 3.35). */
 const versionsMax = 100;
 
 const noChecks = { absence: undefined };
@@ -278,8 +279,9 @@ export class Mutations {
     const walk = allMatcher.walk(space, template);
     const changing = tuples.flatMap(({ slot }) => this.#changing(slot));
     const matches: TupleId[] = [];
+    const surplus: TupleId[] = [];
     let found: VersionTarget | undefined;
-    for (let bytes = 0; matches.length < versionsMax && bytes < limits.touchedBytesMax; ) {
+    for (let [count, bytes] = [0, 0]; count < manyMax; count += 1) {
       const row = walk.next();
       if (row === noRow && walk.isOver) break;
       if (row === noRow) {
@@ -290,11 +292,13 @@ export class Mutations {
       if (isUnstarted(state, row))
         found ??= { kind: 'version', tuple, revision: state.tuples.rows.revision(row) };
       // The entry compares those again that are changing.
-      if (!changing.includes(tuple)) matches.push(tuple);
+      if (changing.includes(tuple) || isLeftToUndo(state, row)) continue;
+      const hasRoom = matches.length < versionsMax && bytes < limits.touchedBytesMax;
+      (hasRoom ? matches : surplus).push(tuple);
       bytes += state.answerBytes(row);
     }
     const others = { template, since: state.tupleCounter, changing };
-    const debounce = { found, others, matches, delayMsMax };
+    const debounce = { found, others, matches, surplus, delayMsMax };
     this.#write(sent, space, tuples, { absence: undefined, debounce });
   }
 

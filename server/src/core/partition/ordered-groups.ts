@@ -1,5 +1,6 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
+import type { LogIndex } from '../../base/ids.ts';
 import { AgeQueue } from './age-queue.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import type { TupleStore } from './tuples/tuple-store.ts';
@@ -18,6 +19,8 @@ interface Group {
 export class OrderedGroups {
   readonly #tuples: TupleStore;
   readonly #groups = new NumberMap<Group>();
+  /** The last entry that has given turns, and the size of their tuples in bytes. */
+  #turns = { entry: 0 as LogIndex, bytes: 0 };
 
   constructor(tuples: TupleStore) {
     this.#tuples = tuples;
@@ -69,6 +72,13 @@ export class OrderedGroups {
     if (group?.head !== row) return 0;
     const next = group.waiting.first((counter) => this.#waitsBehind(row, counter));
     return next === undefined ? 0 : rows.size(this.#tuples.rowOfCounter(next));
+  }
+
+  /** Counts a tuple that gets its turn. Returns the size of those that got one before in this entry. */
+  countTurn(entry: LogIndex, row: Row): number {
+    const before = this.#turns.entry === entry ? this.#turns.bytes : 0;
+    this.#turns = { entry, bytes: before + this.#tuples.rows.size(row) };
+    return before;
   }
 
   #waitsBehind(leaving: Row, counter: number): boolean {

@@ -25,7 +25,8 @@ export const revisionChanged: RequestRejection = {
 /** The worker has lost its claim. */
 const claimEnded: RequestRejection = { reason: 'CLAIM_LOST', message: 'the claim has ended' };
 
-const tooLarge: RequestRejection = {
+/** A job cannot take new contents because of its steps. */
+export const outgrown: RequestRejection = {
   reason: 'TUPLE_TOO_LARGE',
   message: 'with the tuples that its waits have taken, the job would have more than 3 MiB',
 };
@@ -47,7 +48,7 @@ export function newContents(
 ): NewContents | RequestRejection | undefined {
   const contents = contentsOf(state, row, change);
   if (contents === undefined || 'reason' in contents) return contents;
-  if (outgrows(state, row, contents)) return tooLarge;
+  if (outgrows(state, row, contents)) return outgrown;
   if (!changesLimit(state, row, contents)) return contents;
   const message = 'the new tuple belongs to another take limit than the old one';
   return { reason: 'GROUP_CHANGES', message };
@@ -60,7 +61,7 @@ export function staysInPlace(state: PartitionState, row: Row, result: NewTuple):
 }
 
 /** Whether a job would no longer fit into an answer. */
-function outgrows({ jobs }: PartitionState, row: Row, { bytes }: NewContents): boolean {
+export function outgrows({ jobs }: PartitionState, row: Row, { bytes }: NewContents): boolean {
   const { steps } = jobs.of(row);
   return steps.some(({ tuples }) => tuples?.length) && roomBytes(bytes.length, steps) < 0;
 }

@@ -27,11 +27,6 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
   );
   // If all times move alike, they keep their order.
   if (undoesOutage || state.level >= featureLevels.jobLife) tuples.deadlines.reorder();
-  for (const row of state.jobs.rows()) {
-    const job = state.jobs.of(row);
-    const newer = job.newer && { ...job.newer, dueMs: moved(job.newer.dueMs) as TimestampMs };
-    if (newer !== undefined) state.jobs.set(row, { ...job, newer });
-  }
   state.takeLimits.moveTimes(moved);
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);

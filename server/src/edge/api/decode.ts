@@ -38,7 +38,7 @@ import {
   sessionLeaseMsMax,
 } from '../../base/limits.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
-import { reasonsMax, timeMsMax } from '../../core/partition/jobs/job-life.ts';
+import { reasonsMax, replacedReason, timeMsMax } from '../../core/partition/jobs/job-life.ts';
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { failuresCounted } from '../../core/partition/tuples/rows.ts';
 import { electionTicks } from '../../core/raft/options.ts';
@@ -481,6 +481,8 @@ function copyOf(
   // A copy does not wait for tuples: its handler begins the wait again.
   const due = job?.wait?.template ? null : (job?.due ?? null);
   const isHeld = state === TupleState.CLAIMED || state === TupleState.HANDED;
+  // A copy is not claimed, so it would run beside the newer version.
+  const replaced = job?.replaced ? replacedReason : undefined;
   const original: Original = {
     id: stored.originalId || stored.tupleId,
     writtenAtMs: instantMs(writtenAt, `${field}.written_at`),
@@ -495,7 +497,7 @@ function copyOf(
     reasons: job?.reasons.slice(-reasonsMax).map(shortened) ?? [],
     failedAtMs: instantMs(job?.failedAt ?? null, `${field}.job.failed_at`),
     steps,
-    stop: job?.ending ? stopReasonOf(job.ending) : undefined,
+    stop: job?.ending ? stopReasonOf(job.ending) : replaced,
     cause: causeOf.get(job?.ending?.cause),
     canEnd: job?.canEnd || undefined,
   };

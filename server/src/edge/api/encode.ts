@@ -6,13 +6,12 @@ import { EmptyScope, EndingCause, Outcome, TupleState } from '@tuplet/proto/cont
 import { assert } from '../../base/assert.ts';
 import { partitionOf } from '../../base/ids.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { Answer, ReaderSummary, EmptyScope as Scope } from '../../node/router/request.ts';
+import type { ReaderSummary, EmptyScope as Scope, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
 import { statusOf } from './status.ts';
 
-export type Success = Exclude<Answer, Failure>;
 type ReplyInit = Exclude<contract.ReplyResponseInit, { readonly kind: 'error' }>;
 
 function readerDescription({
@@ -227,6 +226,7 @@ function jobOf(job: JobInfo): contract.JobInit {
     },
     batchMax,
     canEnd: job.canEnd,
+    replaced: job.isReplaced,
     failedAt: instant(failedAtMs),
   };
 }

@@ -5,14 +5,14 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import type { CallId } from '../../base/ids.ts';
 import { holdPollMs } from '../../base/limits.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { Answer, AnswerListener, Delivery } from '../../node/router/request.ts';
+import type { Answer, AnswerListener, Delivery, Success } from '../../node/router/request.ts';
 import type { Router } from '../../node/router/router.ts';
 import type { Caller } from '../access/caller.ts';
 import { clientText, permittedRequestOf } from './authenticate.ts';
 import { type BatchCall, CallBatch } from './call-batch.ts';
 import type { CallMeters } from './call-meters.ts';
 import type { RouterCall } from './decode.ts';
-import { replyOf, type Success, withOwnMemory } from './encode.ts';
+import { replyOf, withOwnMemory } from './encode.ts';
 import { BackPressure } from './limits/back-pressure.ts';
 import type { ClientLimits } from './limits/client-limits.ts';
 import {

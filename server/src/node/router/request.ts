@@ -464,3 +464,6 @@ export interface AnswerListener {
   /** True for a call of the node itself. Operators do not see it among the waiting calls. */
   readonly isInternal?: boolean;
 }
+
+/** The answer of a call that has succeeded. */
+export type Success = Exclude<Answer, Failure>;

@@ -188,3 +188,24 @@ for (const end of ['they are completed', 'their session ends', 'their space is d
       t.is(ready[0], 3);
     }
   });
+
+test('large tuples get their turns in several entries, if a transaction completes their heads', (t) => {
+  const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
+  const group = newGroup(1, limits);
+  const groups = Array.from({ length: 10 }, (_, at) => at + 1);
+  put(group, ...groups.map((its) => ({ ...newTuple('job', 1), group: its })));
+  const more = { query: query(jobs, { max: 10, claim: { ...options, anchor } }) };
+  group.receive(1, take(group, operation(withSession(group), 1), jobs, more));
+  group.settle();
+  const heads = group.take('result').flatMap(handed);
+  const claims = [anchor, ...heads.map(({ id, revision }) => ({ tuple: id, revision }))];
+  put(group, ...groups.map((its) => ({ ...job, group: its })));
+  const ready: number[] = [];
+  group.onApplied = () => ready.push(group.state.tuples.counts().ready);
+  const outboxMessages = [{ number: 1, space: testSpace, tuples: [], completed: { claims } }];
+  group.receiveLeader({ kind: 'deliver', from: 2 as PartitionId, outboxMessages });
+  group.settle();
+  group.pass(1);
+  group.settle();
+  t.deepEqual(ready, [4, 7, 10]);
+});

@@ -1,5 +1,5 @@
 /** Applies a write that replaces older versions of its job (semantics 3.35). */
-import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
+import type { SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { Debounce, NewTuple } from '../../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
@@ -25,7 +25,13 @@ export function writeVersion(
   const leftMs = firstMs + (delayMsMax ?? Number.POSITIVE_INFINITY) - timestampMs;
   const delayMs = Math.max(0, Math.min(tuple.delayMs ?? 0, leftMs)) || undefined;
   const staying = older.filter((row) => replaceJob(state, row));
+  if (!isOldLevel) staying.push(...aliveRows(state, debounce.surplus));
   return writeTuple(state, space, { ...tuple, delayMs }, firstMs as TimestampMs, staying);
+}
+
+function aliveRows({ tuples }: PartitionState, ids: readonly TupleId[]): readonly Row[] {
+  const rows = ids.map((id) => tuples.rowOf(id));
+  return rows.filter((row) => row !== noRow && tuples.rows.state(row) !== 'dead');
 }
 
 /** Whether no client has taken, claimed or stopped a tuple yet. */

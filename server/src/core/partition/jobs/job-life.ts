@@ -61,7 +61,8 @@ export const timeMsMax: number = 2 ** 48 - 1;
 const never = Number.POSITIVE_INFINITY;
 /** No claim has this revision, because the first entry of a partition claims nothing. */
 const noClaimsRevision = 1 as LogIndex;
-const replacedReason = 'a newer tuple has replaced it';
+/** Why a job has ended that a newer version has replaced. */
+export const replacedReason = 'a newer tuple has replaced it';
 
 /** The timestamp plus a duration. Infinity without a duration. */
 export function endOf(timestampMs: TimestampMs, durationMs: number | undefined): number {
@@ -120,7 +121,6 @@ export function writeTuple(
   if (group > 0 && groups.isBusy(group)) newColumns.state = 'queued';
   else if (dueMs < never || older?.length) newColumns.state = 'delayed';
   else newColumns.state = takeLimits.admits(limitGroup, false) ? 'ready' : 'queued';
-  if (newColumns.state === 'delayed' && older?.length) newColumns.dueMs = never;
   const row = state.tuples.add(newColumns, tuple.bytes);
   if (group > 0) groups.join(row);
   if (original) state.tuples.rows.setReturns(row, original.deliveries, original.failures);
@@ -133,20 +133,33 @@ export function writeTuple(
   for (const each of older ?? []) {
     // A job wakes only one newer version. With different templates, an earlier one can still exist.
     releaseNewer(state, each);
-    change(state, each, { newer: { tuple: id, dueMs: finite(dueMs) ?? timestampMs } });
+    change(state, each, { newer: id });
+    state.eventLog.addChanged(state, each);
   }
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
 }
 
-/** Makes a delayed or queued tuple ready, unless its own delay has not ended yet. */
+/** Makes a delayed or queued tuple ready, unless it must still wait for its own delay or an older version. */
 export function becomeReady(state: PartitionState, row: Row): void {
-  const { tuples, timestampMs } = state;
+  const { tuples, jobs, timestampMs } = state;
   const dueMs = tuples.rows.dueMs(row);
-  if (dueMs < never && dueMs > timestampMs) {
-    tuples.setState(row, 'delayed', dueMs);
-    return;
-  }
-  if (makeReady(state, row)) state.eventLog.add('ready', state, row);
+  if (dueMs < never && dueMs > timestampMs) tuples.setState(row, 'delayed', dueMs);
+  else if (jobs.hasOlder(tuples.idOf(row)) && jobs.of(row).ending === undefined)
+    tuples.setState(row, 'delayed', never);
+  else if (makeReady(state, row)) state.eventLog.add('ready', state, row);
+}
+
+/**
+ * Gives a tuple its turn in its ordered group. Its event copies it, so an entry that has given too many turns
+ * leaves that to an EXPIRE entry.
+ */
+function giveTurn(state: PartitionState, row: Row): void {
+  const { tuples, groups, timestampMs, limits } = state;
+  const givenBytes = groups.countTurn(state.appliedIndex, row);
+  const isDeferred = state.level >= featureLevels.jobLife && givenBytes > limits.touchedBytesMax;
+  const dueMs = finite(tuples.rows.dueMs(row)) ?? timestampMs;
+  if (isDeferred) tuples.setState(row, 'delayed', dueMs);
+  else becomeReady(state, row);
 }
 
 /** Makes a tuple ready, or queues it if its take limit is reached. Returns whether it is ready. */
@@ -158,9 +171,9 @@ function makeReady({ tuples, takeLimits, timestampMs }: PartitionState, row: Row
   return isReady;
 }
 
-/** Ends the delay of a tuple now, or at another time. */
-function endDelay(state: PartitionState, row: Row, dueMs: number = state.timestampMs): void {
-  state.tuples.setState(row, 'delayed', dueMs);
+/** Ends the delay of a tuple now. */
+function endDelay(state: PartitionState, row: Row): void {
+  state.tuples.setState(row, 'delayed', state.timestampMs);
   becomeReady(state, row);
 }
 
@@ -689,6 +702,12 @@ function mustBeEnded({ rules, steps, ending }: Job): boolean {
   return rules.canEnd === true && (steps.length > 0 || ending !== undefined);
 }
 
+/** Whether a job is dead because its `onDead` has failed. No newer version removes it or waits for it. */
+export function isLeftToUndo({ tuples, jobs }: PartitionState, row: Row): boolean {
+  const { rules, ending } = jobs.of(row);
+  return tuples.rows.state(row) === 'dead' && rules.canEnd === true && ending !== undefined;
+}
+
 /**
  * Semantics 3.35: a newer version replaces a job. Returns whether that version must wait, because this one
  * is running, or has steps to undo.
@@ -713,7 +732,7 @@ export function makeDead(state: PartitionState, row: Row, reason?: string): void
   state.eventLog.add('dead', state, row, reason === undefined ? undefined : reasonFor(reason));
   if (reason !== undefined) state.finished.add(row, 'dead', reason);
   releaseNewer(state, row);
-  if (next !== noRow) becomeReady(state, next);
+  if (next !== noRow) giveTurn(state, next);
 }
 
 /** Whether a tuple has failed, and is dead or waits for its next attempt. */
@@ -767,17 +786,17 @@ export function removeTuple(state: PartitionState, row: Row): void {
   releaseNewer(state, row);
   state.jobs.delete(row);
   state.tuples.remove(row);
-  if (next !== noRow) becomeReady(state, next);
+  if (next !== noRow) giveTurn(state, next);
 }
 
-/** Lets the version that has replaced a job continue with its own delay, if that job was the last one. */
+/** Lets the version that has replaced a job continue, if that job was the last one. */
 function releaseNewer(state: PartitionState, row: Row): void {
   const { newer } = state.jobs.of(row);
   if (newer === undefined) return;
   change(state, row, { newer: undefined });
-  if (state.jobs.hasOlder(newer.tuple)) return;
+  if (state.jobs.hasOlder(newer)) return;
   const { rows } = state.tuples;
-  const next = state.tuples.rowOf(newer.tuple);
+  const next = state.tuples.rowOf(newer);
   const isWaiting = next !== noRow && rows.state(next) === 'delayed' && rows.deliveries(next) === 0;
-  if (isWaiting && rows.dueMs(next) === never) endDelay(state, next, newer.dueMs);
+  if (isWaiting && rows.dueMs(next) === never) endDelay(state, next);
 }

@@ -150,7 +150,7 @@ export class JobTable {
       addTo(this.#joinedTo, textOf(anchor), row);
     }
     if (schedule !== undefined) addTo(this.#scheduled, this.#keyOf(row, schedule), row);
-    if (job.newer !== undefined) addTo(this.#older, job.newer.tuple, row);
+    if (job.newer !== undefined) addTo(this.#older, job.newer, row);
     if (session !== 0) addTo(this.#claims, session, row);
   }
 
@@ -165,7 +165,7 @@ export class JobTable {
     this.#joined.delete(row);
     if (anchor !== undefined) removeFrom(this.#joinedTo, textOf(anchor), row);
     if (schedule !== undefined) removeFrom(this.#scheduled, this.#keyOf(row, schedule), row);
-    if (job.newer !== undefined) removeFrom(this.#older, job.newer.tuple, row);
+    if (job.newer !== undefined) removeFrom(this.#older, job.newer, row);
     if (session !== 0) removeFrom(this.#claims, session, row);
   }
 

@@ -2,7 +2,7 @@
 import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import type { ClaimKey, ClaimOptions, EndingCause, Step, Wait } from '../../../schema/gen/log.ts';
 import type { Attempt } from '../../../schema/gen/results.ts';
-import type { NewerVersion, SnapshotJob } from '../../../schema/gen/snapshot.ts';
+import type { SnapshotJob } from '../../../schema/gen/snapshot.ts';
 
 /** Never changed, only replaced, because snapshots share it. */
 export interface Job {
@@ -20,7 +20,7 @@ export interface Job {
   /** Set if the work must not continue. Nothing undoes that. */
   readonly ending: Ending | undefined;
   /** The version that has replaced this one. It waits until this one is gone or dead. */
-  readonly newer: NewerVersion | undefined;
+  readonly newer: TupleId | undefined;
   readonly origin: Origin;
 }
 

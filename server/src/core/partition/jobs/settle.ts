@@ -20,7 +20,7 @@ import type {
 import type { OutboxMessagePlace, SettledResult } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { staysInPlace } from '../replace.ts';
+import { outgrown, outgrows, staysInPlace } from '../replace.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import {
   beginWait,
@@ -56,15 +56,20 @@ export function tooMuchJoined(
 }
 
 /**
- * Returns why one of these steps cannot be stored, or undefined. Steps of one request can belong to the
- * same tuple.
+ * Returns why one of these steps or results does not fit into its job, or undefined. Steps of one request
+ * can belong to the same tuple.
  */
 export function stepsRejection(
-  { tuples, jobs }: Pick<PartitionState, 'tuples' | 'jobs'>,
+  state: PartitionState,
   claims: readonly SettledClaim[],
 ): RequestRejection | undefined {
+  const { tuples, jobs } = state;
   const steps = new Map<TupleId, readonly Step[]>();
+  const isTooLarge = (result: NewTuple): boolean =>
+    result.replaces !== undefined && outgrows(state, tuples.rowOf(result.replaces), result);
   for (const { tuple, settlement } of claims) {
+    if (settlement.kind === 'complete' && settlement.tuples.some(isTooLarge))
+      return { ...outgrown, reason: 'REQUEST_TOO_LARGE' };
     if (!('name' in settlement)) continue;
     const others = steps.get(tuple) ?? jobs.of(tuples.rowOf(tuple)).steps;
     const result = settlement.kind === 'step' ? settlement.result : undefined;
@@ -278,13 +283,28 @@ function completeTuples(
   for (const row of rows) {
     const id = state.tuples.idOf(row);
     const result = others.find(({ replaces }) => replaces === id);
-    if (result === undefined || !staysInPlace(state, row, result)) completeJob(state, row);
-    else {
+    if (result !== undefined && outgrows(state, row, result)) failOutgrown(state, row, result);
+    else if (result !== undefined && staysInPlace(state, row, result))
       replaceClaimed(state, row, result);
-      others = others.filter((other) => other !== result);
+    else {
+      completeJob(state, row);
+      continue;
     }
+    others = others.filter((other) => other !== result);
   }
   for (const tuple of others) writeResult(state, space, tuple);
+}
+
+/**
+ * Semantics 5.33: another partition has accepted a result that does not fit into its job. Both fail, because a
+ * new tuple would lose the matches and repeat the steps.
+ */
+function failOutgrown(state: PartitionState, row: Row, result: NewTuple): void {
+  const failure = { reason: outgrown.message, isFinal: true };
+  const { id } = writeTuple(state, state.tuples.rows.space(row), result);
+  failJob(state, state.tuples.rowOf(id), failure);
+  forgetTake(state, row);
+  failJob(state, row, failure);
 }
 
 /** Gives a claimed tuple new content, and returns it to the space. */

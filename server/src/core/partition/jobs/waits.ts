@@ -11,6 +11,7 @@ import { noRow, type Row } from '../tuples/rows.ts';
 import {
   claimJob,
   completeJob,
+  deadlineOf,
   forgetTake,
   handleTimeout,
   releaseJob,
@@ -50,9 +51,11 @@ export function receiveWaitMessage(
   }
 }
 
-/** Whether a wait can take a tuple that matches it. Only workers get jobs that are ending. */
-export function canBeTaken({ tuples, jobs, timestampMs }: PartitionState, row: Row): boolean {
-  return row !== noRow && tuples.rows.visible(row, timestampMs) && !jobs.of(row).ending;
+/** Whether a wait can take a tuple that matches it. Only workers get jobs that are ending or late. */
+export function canBeTaken(state: PartitionState, row: Row): boolean {
+  const { tuples, jobs, timestampMs } = state;
+  if (row === noRow || !tuples.rows.visible(row, timestampMs)) return false;
+  return jobs.of(row).ending === undefined && deadlineOf(state, row) > timestampMs;
 }
 
 /** A2: claims the matches of a wait, and sends them. Returns false if the leader must search again. */

@@ -208,7 +208,7 @@ function makeWrite(model: StateModel, choice: Choice): Command {
     tuples,
     absence: choice.a % 5 === 0 ? others : undefined,
     debounce: isDebounced
-      ? { found: choice.b % 2 === 0 ? found : undefined, others, matches: [] }
+      ? { found: choice.b % 2 === 0 ? found : undefined, others, matches: [], surplus: [] }
       : undefined,
     handOvers,
   };

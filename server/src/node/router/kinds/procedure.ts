@@ -2,11 +2,8 @@ import { errorRow } from '@tuplet/proto';
 import type { CallId } from '../../../base/ids.ts';
 import type { Call } from '../call.ts';
 import { type Failure, isFailure } from '../failure.ts';
-import type { Answer, Request } from '../request.ts';
+import type { Answer, Request, Success } from '../request.ts';
 import type { OwnTakePorts } from './sessionless-take.ts';
-
-/** The answer of a call that has succeeded. */
-export type Success = Exclude<Answer, Failure>;
 
 /**
  * Work that consists of several calls. It yields the requests that can run at the same time, and continues
