@@ -1,6 +1,14 @@
 import test from 'ava';
 import type { ReaderOperation } from '../../../schema/gen/coordination.ts';
-import { newGroup, noQuotas, type TestingPartition, testSpace } from './testing-bed.ts';
+import type { SpaceRecord } from '../../../schema/gen/map.ts';
+import {
+  newGroup,
+  newTuple,
+  noQuotas,
+  put,
+  type TestingPartition,
+  testSpace,
+} from './testing-bed.ts';
 
 function ask(group: TestingPartition, request: ReaderOperation): void {
   const asked = { call: 1, space: testSpace, user: undefined, cancelled: false };
@@ -60,4 +68,24 @@ test('from level 17 on, the readers of a space with a quota get a share of its b
   t.is(limit(), 32 * 2 ** 20);
   group.map.level = 17;
   t.is(limit(), 2 ** 20);
+});
+
+test('readers take turns, so that one with many events does not hold up another', (t) => {
+  const group = newGroup(1, { batchBytesMax: 1_000 });
+  const space = {
+    id: testSpace,
+    routingName: 'jobs',
+    rules: [],
+    settings: {},
+  } as unknown as SpaceRecord;
+  Object.assign(group.map, { spaceById: () => space });
+  for (const name of ['first', 'second']) create(group, name);
+  group.settle();
+  const left: string[] = [];
+  const readers = [...(group.state.readers.spaces.get(testSpace)?.readers.values() ?? [])];
+  group.inFlightMax = 1;
+  group.onApplied = () => left.push(readers.map(({ count }) => count).join());
+  put(group, ...[1, 2].map(() => newTuple('job', new Uint8Array(1_000))));
+  group.settle();
+  t.deepEqual(left, ['2,2', '1,2', '1,1', '0,1', '0,0']);
 });
