@@ -67,8 +67,8 @@ const joined: readonly Mutant[] = [
   one(
     'joined claims are completed although the first claim has ended',
     settle,
-    'if (!state.tuples.rows.isClaimed(row)) {',
-    "if (!state.tuples.rows.isClaimed(row)) {\n        if (settlement.kind === 'complete')\n            for (const each of endingRows(state, space, [claimed, ...joined]))\n                completeJob(state, each);",
+    "if (settlement.kind === 'release' && !state.isClaimed(claimed))",
+    "if (settlement.kind === 'complete')\n            completeTuples(state, space, endingRows(state, space, [claimed, ...joined]), []);\n        if (settlement.kind === 'release' && !state.isClaimed(claimed))",
   ),
 ].map((mutant) => focused('transfers', mutant));
 
