@@ -222,7 +222,8 @@ function checkDeadline(
   const say = (text: string): void => record.say('deadlines', `job ${tuple.id} ${text}`);
   if (setsClocks) return;
   for (const { kind, tuple: its, timestampMs } of books.eventsOf(tuple)) {
-    if (its.revision !== tuple.revision) continue;
+    // A sweep can cancel or stop a claimed job at any time.
+    if (its.revision !== tuple.revision || (kind !== 'claimed' && kind !== 'completed')) continue;
     const isLate = timestampMs >= tuple.writtenAtMs + deadlineMs;
     if (tuple.job?.cause === 'late') {
       if (!isLate) say('was ended before its deadline');
