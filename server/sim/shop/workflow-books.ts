@@ -45,6 +45,13 @@ export interface WorkflowClaim {
   isSettled?: boolean;
 }
 
+/** A take with priorities that got no job. */
+export interface EmptyTake {
+  readonly key: number;
+  readonly askedAt: number;
+  readonly endedAt: number;
+}
+
 export interface AskedSweep extends Selection {
   readonly kind: JobChange['kind'];
   readonly askedAt: number;
@@ -61,6 +68,7 @@ export class WorkflowBooks {
   /** By the number of their tuple. */
   readonly events: Map<number, WorkflowEvent[]> = new Map();
   readonly claims: WorkflowClaim[] = [];
+  readonly emptyTakes: EmptyTake[] = [];
   readonly sweeps: AskedSweep[] = [];
   #now = 0;
 

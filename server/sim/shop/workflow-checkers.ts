@@ -233,13 +233,21 @@ function checkDeadline(
   }
 }
 
-/** Semantics 7.7: a take gets no ordinary job if an urgent one was ready from its call until its entry. */
+/**
+ * Semantics 7.7: a take gets no ordinary job if an urgent one was ready from its call until its entry, unless
+ * another take may have locked that one (3.24). If such a take fails, no event shows its lock.
+ */
 function checkPriority({ books, record }: Run, { askedAt, tuple }: WorkflowClaim): void {
   const { tag, key } = decodeFields(tuple.bytes);
+  const claimed = books.eventsOf(tuple).find(({ place }) => place.revision === tuple.revision);
+  const rivals = books.emptyTakes.filter(
+    (take) => take.key === key && take.askedAt < (claimed?.seenAt ?? askedAt),
+  );
   for (const events of books.events.values()) {
     const last = events.findLast(({ place }) => place.revision <= tuple.revision);
     if (last?.key !== key || last.seenAt > askedAt) continue;
     if (last.tuple.state !== 'ready' || last.kind === 'cancelled') continue;
+    if (rivals.some(({ endedAt }) => endedAt > last.seenAt)) continue;
     if (tag === 'flow' && last.tag === 'rush')
       record.say('priorities', `a take got job ${tuple.id}, although ${last.tuple.id} was ready`);
     else if (tag === 'rush' && last.tag === 'flow' && last.tuple.id < tuple.id)

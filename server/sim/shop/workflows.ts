@@ -111,11 +111,13 @@ export class Workflows {
     const random = this.#random;
     const hasDeadline = random.chance(1, 8);
     const prefersRush = random.chance(2, 3);
-    const template = prefersRush
-      ? templateOf(['rush', 'flow'], { key: random.below(keysCount) }, true)
-      : templateOf(['flow'], {});
+    const key = prefersRush ? random.below(keysCount) : undefined;
+    const template = templateOf(prefersRush ? ['rush', 'flow'] : ['flow'], { key }, prefersRush);
     const options = prefersRush ? { prefersRush } : { batch: 3, waitMs: 200 };
+    const askedAt = this.#books.now();
     const claims = await this.#claim(template, { ...options, hasDeadline });
+    if (key !== undefined && claims.length === 0)
+      this.#books.emptyTakes.push({ key, askedAt, endedAt: this.#books.now() });
     await Promise.all(claims.map((claim) => this.#handle(claim)));
   }
 
