@@ -552,6 +552,8 @@ export abstract class Group<Command, Outcome = unknown> {
     for (let count = 0; count < countMax && this.hasCommitted && !slice.over(); count += 1)
       this.#apply(replica.log.entry(this.appliedIndex + 1), slice.nowMs);
     replica.applied(this.appliedIndex);
+    // Raft may now leave a joint configuration. If that removes this leader, it can propose no more.
+    this.settleRole(slice.nowMs);
   }
 
   /** Whether there are entries to apply. */

@@ -254,6 +254,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** Calls `done` with whether the command had its effect, unless the leadership ends before that is known. */
   logCommand(command: Command, nowMs: number, done: (isDone: boolean) => void): void {
+    // A message since the last turn may have ended the leadership.
+    this.settleRole(nowMs);
     const leader = this.#leaderAt(nowMs);
     if (leader === undefined) done(false);
     else leader.logCommand(command, ({ kind }) => done(kind === 'done'));
@@ -279,6 +281,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** Sets the partition's clock (semantics 4.33). Does nothing unless the group takes work. */
   setClock(byMs: number, nowMs: number): void {
+    this.settleRole(nowMs);
     if (!this.takesWork) return;
     const toMs = (this.timestampMs(nowMs) + byMs) as TimestampMs;
     this.proposeClock({ kind: 'set-clock', toMs }, byMs, nowMs);

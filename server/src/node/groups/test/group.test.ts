@@ -1,6 +1,7 @@
 import { malformed, type Writer } from '@tuplet/proto';
 import test from 'ava';
-import { Entry, EntryKind, Message, MessageKind } from '../../../core/raft/message.ts';
+import { StepKind, Transition } from '../../../core/raft/change.ts';
+import { Entry, EntryKind, Message, MessageKind, noBytes } from '../../../core/raft/message.ts';
 import { LevelTooLow } from '../../../schema/levels.ts';
 import type { GroupEntry } from '../group.ts';
 import { emptyBatch } from './testing-groups.ts';
@@ -160,6 +161,22 @@ test('during a transfer, new work is rejected, and the transfer starts when all 
   t.deepEqual(target.group.leaderships, ['serve 3']);
   t.true(group.words.includes('last'));
   t.deepEqual(group.decoded, ['lead'], 'the old leader had applied its own entry');
+});
+
+test('a leadership ends as soon as an applied entry makes Raft log the removal of the leader', (t) => {
+  const members = wordMembers(3);
+  const leader = members.lead(1);
+  const { group, replica } = leader;
+  leader.isApplyHeld = true;
+  const steps = [{ kind: StepKind.remove, replica: 1 }];
+  replica.proposeChange({ transition: Transition.implicit, steps, context: noBytes });
+  members.exchange();
+  // A new leader leaves a joint configuration only when it has applied the log that it has found.
+  replica.pendingChangeIndex = group.propose('found', 0);
+  members.exchange();
+  group.applyCommitted(leader.slice, 10);
+  t.false(replica.admitsProposals);
+  t.false(group.takesWork);
 });
 
 test('a transfer waits at most 200 ms', (t) => {

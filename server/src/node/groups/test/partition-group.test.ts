@@ -4,6 +4,7 @@ import { Prng } from '../../../../test/prng.ts';
 import type { Clock } from '../../../base/environment.ts';
 import type { LogIndex, PartitionId, SessionId, Term, TimestampMs } from '../../../base/ids.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
+import { Message, MessageKind } from '../../../core/raft/message.ts';
 import type { FromLeader, Full } from '../../../schema/gen/coordination.ts';
 import { levels } from '../../../schema/levels.ts';
 import { Payloads } from '../loop/payloads.ts';
@@ -291,6 +292,18 @@ test('a new leader continues with a clock that was set back, even if it has not 
   members.tick(1);
   t.true(next.takesWork);
   t.true(next.state.timestampMs < 60_000);
+});
+
+test('a leader that was replaced since its last turn logs no command, and does not set its clock', (t) => {
+  const replaced = (): PartitionGroup => {
+    const { group, replica } = threeReplicas().lead(1);
+    replica.step(new Message(MessageKind.heartbeat, 2, 1, replica.term + 1));
+    return group;
+  };
+  const outcomes: boolean[] = [];
+  replaced().logCommand({ kind: 'accept-loss' }, 0, (isDone) => outcomes.push(isDone));
+  t.deepEqual(outcomes, [false]);
+  t.notThrows(() => replaced().setClock(1_000, 0));
 });
 
 test('a leader does not search while other replicas may have applied more (I5)', (t) => {
