@@ -133,6 +133,8 @@ export class Sweeps implements RowObserver {
 
   /** Logs the next entries, and answers the sweeps that are complete. */
   flush(): void {
+    // These tuples count as handed over until further entries have returned them (semantics 4.20).
+    const areReturning = this.#context.state.returns.count > 0;
     this.hasSlices = false;
     for (const sweep of this.#sweeps.values()) {
       this.#changeArrived(sweep);
@@ -140,7 +142,7 @@ export class Sweeps implements RowObserver {
       if (sweep.backlog.length > 0) {
         this.#propose(sweep, sweep.backlog);
         sweep.lastOfBacklog = sweep.proposed;
-      } else if (sweep.arrived.size === 0 && !this.#isBusy(sweep)) {
+      } else if (sweep.arrived.size === 0 && !this.#isBusy(sweep) && !areReturning) {
         // Later entries are for tuples that other clients write meanwhile. That may never end.
         sweep.answerAt ??= sweep.proposed;
         if (sweep.applied >= sweep.answerAt) this.#answer(sweep);
@@ -189,9 +191,11 @@ export class Sweeps implements RowObserver {
     this.#context.propose({ kind: 'change-jobs', selection, tuples, change }, (outcome) => {
       sweep.applied += 1;
       for (const id of outcome.kind === 'changed' ? outcome.tuples : []) sweep.done.add(id);
-      // A job that was completed first may have written its next stage.
+      // A job that was completed first may have written its next stage. One that is returning, or belongs to
+      // a transaction, needs another entry.
       const hasEscaped = (id: TupleId): boolean =>
-        !sweep.done.has(id) && state.tuples.rowOf(id) === noRow;
+        !sweep.done.has(id) &&
+        (state.tuples.rowOf(id) === noRow || state.returns.count > 0 || this.#hasJoined(id));
       if (Number.isFinite(sweep.answerAt) && tuples.some(hasEscaped)) sweep.answerAt = undefined;
       if (change.kind !== 'cancel') return;
       for (const id of tuples) if (this.#hasJoined(id)) sweep.busy.add(id);
