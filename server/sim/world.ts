@@ -7,6 +7,7 @@ import { inflict, pickFault } from './faults.ts';
 import { DiskFiller } from './full-disk.ts';
 import { SimNetwork } from './network.ts';
 import { gatewayAddresses, SimNode } from './node.ts';
+import { drainOutboxes } from './outboxes.ts';
 import { type RunListeners, RunRecord, type RunReport } from './run-record.ts';
 import { type ClockSkew, Scheduler, type SimProcess } from './scheduler.ts';
 import { type Profile, type Settings, settingsOf } from './settings.ts';
@@ -443,10 +444,10 @@ export class World {
     this.#record.note('settle');
     this.#freeDisk();
     this.#disk.faults.slowSync = 0;
-    const end = this.#scheduler.nowUs + settleMs * 1000;
-    await this.#scheduler.run(end);
+    await this.#scheduler.run(this.#scheduler.nowUs + settleMs * 1000);
+    await drainOutboxes(this.#scheduler, () => this.#node.seen());
     this.#record.recorder.quiet();
-    await this.#scheduler.run(end + 1000);
+    await this.#scheduler.run(this.#scheduler.nowUs + 1000);
   }
 
   /** Time that an undisturbed call may take: some late messages and some syncs. */

@@ -11,6 +11,7 @@ import { Operators } from '../cluster/operators.ts';
 import { SideSpaces } from '../cluster/side-spaces.ts';
 import { Crowd } from '../crowd.ts';
 import { SimNetwork } from '../network.ts';
+import { drainOutboxes } from '../outboxes.ts';
 import { type RunListeners, RunRecord, type RunReport, type Seen } from '../run-record.ts';
 import { Scheduler } from '../scheduler.ts';
 import { Shop } from '../shop/shop.ts';
@@ -416,6 +417,7 @@ export class ClusterWorld {
     // The run may have stopped early, when open calls had no time to end.
     if (this.record.hasFailed) return;
     if (this.random.chance(1, 2)) await this.#tryRoom();
+    await drainOutboxes(this.#scheduler, () => this.#seen());
     if (this.record.hasFailed) return;
     this.record.recorder.quiet();
     await this.#scheduler.run(this.#scheduler.nowUs + 1_000_000);
