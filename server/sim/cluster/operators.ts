@@ -8,7 +8,7 @@ import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import { isCutOff } from '../../src/core/cluster/nodes.ts';
 import type { MapCommand } from '../../src/schema/gen/map.ts';
 import type { Prng } from '../../test/prng.ts';
-import type { Changes } from '../partition/changes.ts';
+import type { Changes, Copies } from '../partition/changes.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
 import type { RunRecord } from '../run-record.ts';
 import type { MeshCluster } from './mesh-cluster.ts';
@@ -52,6 +52,7 @@ export class Operators implements Changes {
   readonly #versions: Versions;
   /** The last requested action for each group. */
   #replicaCount: number;
+  #copies: Copies = 'untouched';
   hasShrunk = false;
 
   constructor(options: {
@@ -116,6 +117,11 @@ export class Operators implements Changes {
     }
   }
 
+  keepCopies(): boolean {
+    if (this.#copies === 'untouched') this.#copies = 'kept';
+    return this.#copies === 'kept';
+  }
+
   /** Whether it will never run again. */
   isOver(node: ClusterNode): boolean {
     return !this.#cluster.isTold(node) || this.#lost.has(node) || this.#isRemoved(node);
@@ -148,7 +154,7 @@ export class Operators implements Changes {
 
   /** Destroys a node, usually one that is the target of a new move. */
   #lose(map: ClusterMap): void {
-    if (this.#replicaCount < 3) return;
+    if (this.#replicaCount < 3 || this.#copies === 'kept') return;
     const nodes = this.#cluster.nodes.filter(
       (node) => this.#cluster.isTold(node) && !this.isOver(node) && this.#isSpare(node),
     );
@@ -162,6 +168,7 @@ export class Operators implements Changes {
     );
     const node = this.#random.pick(awaited.length > 0 ? awaited : nodes);
     this.#lost.add(node);
+    this.#copies = 'reduced';
     this.#record.fault('node lost for good', lostDisturbsMs);
     if (node.alive) node.crash(true);
   }
@@ -202,7 +209,9 @@ export class Operators implements Changes {
   #count(): void {
     const most = Math.min(3, this.#initialMembers);
     // Two replicas cannot tolerate a loss, and the lost one may be kept until that is noticed.
-    const count = this.#lost.size > 0 ? most : this.#random.between(1, most);
+    const needsAll = this.#lost.size > 0 || this.#copies === 'kept';
+    const count = needsAll ? most : this.#random.between(1, most);
+    if (count < most) this.#copies = 'reduced';
     this.#replicaCount = count;
     // The answer may be lost although the change was made.
     if (count < 2) this.hasShrunk = true;

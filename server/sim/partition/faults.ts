@@ -160,7 +160,7 @@ function failDisk({ random, record, cluster }: ClusterWorld): void {
  * Flips a bit in a file with tuples or finished jobs, or removes the file. Only the first two nodes have such
  * disks, so that a third replica is intact.
  */
-function damageFile({ random, record, cluster, settings }: ClusterWorld): void {
+function damageFile({ random, record, cluster, settings, membership }: ClusterWorld): void {
   // With the default pause, the run would end before a scrubber finds the damage.
   if (spillingOf(settings.base.seed).scrubPauseMs === undefined) return;
   const { disk, host } = random.pick(cluster.nodes.slice(0, 2));
@@ -173,6 +173,7 @@ function damageFile({ random, record, cluster, settings }: ClusterWorld): void {
   if (replica === undefined || replica.configuration.voters.length < 3) return;
   // At lower levels, replicas cannot ask each other for copies.
   if ((host?.map.cluster.level ?? 0) < featureLevels.repair) return;
+  if (!membership.keepCopies()) return;
   if (random.chance(1, 4)) disk.loseFile(name);
   else disk.flipBit(name, random.below(disk.contents(name)?.length ?? 0), 0);
   record.fault('file damaged', 8_000);

@@ -13,7 +13,7 @@ import { noBytes } from '../../src/core/raft/message.ts';
 import type { Prng } from '../../test/prng.ts';
 import type { RunRecord } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
-import type { Changes } from './changes.ts';
+import type { Changes, Copies } from './changes.ts';
 import type { Cluster } from './cluster.ts';
 import type { ClusterNode } from './cluster-node.ts';
 
@@ -41,6 +41,7 @@ export class PartitionMembership implements Changes {
   readonly #making = new Set<string>();
   readonly #buriedAt = new Set<string>();
   #burying = false;
+  #copies: Copies = 'untouched';
   /** Whether a group may ever have had only one voter. */
   hasShrunk = false;
 
@@ -94,6 +95,11 @@ export class PartitionMembership implements Changes {
       if (leader === undefined || configuration === undefined) continue;
       if (isJoint(configuration)) this.#leave(leader, partition, configuration);
     }
+  }
+
+  keepCopies(): boolean {
+    if (this.#copies === 'untouched') this.#copies = 'kept';
+    return this.#copies === 'kept';
   }
 
   #leave(leader: ClusterNode, partition: PartitionId, { autoLeave }: Configuration): void {
@@ -221,11 +227,12 @@ export class PartitionMembership implements Changes {
 
   #remove(leader: ClusterNode, partition: PartitionId, configuration: Configuration): void {
     const { voters } = configuration;
-    if (voters.length < 2) return;
+    if (voters.length < (this.#copies === 'kept' ? 4 : 2)) return;
     const own = leader.host?.replicaOf(partition)?.id;
     const going = this.#random.pick(voters);
     if (!isVoter(configuration, going)) return;
     if (!this.#propose(leader, partition, [{ kind: StepKind.remove, replica: going }])) return;
+    if (voters.length <= 3) this.#copies = 'reduced';
     if (voters.length <= 2) this.hasShrunk = true;
     this.#record.count('a voter was removed');
     this.#removed(leader, partition, { going, own });
