@@ -311,7 +311,7 @@ export class Mutations {
     const { rows } = state.tuples;
     const walk = allMatcher.walk(space, absent);
     for (let row = walk.next(); row !== noRow; row = walk.next())
-      if (!rows.isReady(row) || rows.visible(row, state.timestampMs)) return true;
+      if (!rows.isExpired(row, state.timestampMs)) return true;
     return walk.isOver ? false : undefined;
   }
 

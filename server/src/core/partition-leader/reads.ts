@@ -96,7 +96,7 @@ export class Reads implements RowObserver {
       row !== noRow &&
       rows.space(row) === query.space &&
       states.includes(rows.state(row)) &&
-      (!rows.isReady(row) || rows.leaseEndMs(row) > state.timestampMs) &&
+      !rows.isExpired(row, state.timestampMs) &&
       (query.failed !== true || rows.failures(row) > 0) &&
       state.tuples.matches(row, query.template);
     const tuples = isFound ? [this.#described(row)] : undefined;
@@ -108,7 +108,7 @@ export class Reads implements RowObserver {
     const { tuples, timestampMs } = this.#context.state;
     if (template === undefined) {
       const counts = tuples.counts(space);
-      let count = states.includes('ready') ? -tuples.expiredIn(space, timestampMs) : 0;
+      let count = -tuples.expiredIn(space, states, timestampMs);
       for (const state of states) count += counts[state];
       this.#confirmed(from, call, { kind: 'counted', count });
       return;

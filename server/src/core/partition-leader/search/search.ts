@@ -240,7 +240,7 @@ export class Search implements RowObserver {
     const { states, failed = false, filter } = this.#query;
     if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
     if (filter?.(row) === false) return false;
-    return !rows.isReady(row) || rows.leaseEndMs(row) > this.#state.timestampMs;
+    return !rows.isExpired(row, this.#state.timestampMs);
   }
 
   /** A lease can end without a change of its tuple. */
@@ -248,7 +248,7 @@ export class Search implements RowObserver {
     const { tuples, timestampMs } = this.#state;
     tuples.deadlines.visit(timestampMs, (row) => {
       matching.bytes += skippedRowBytes;
-      if (tuples.rows.isReady(row)) this.#mark(row, 0);
+      if (tuples.rows.isExpired(row, timestampMs)) this.#mark(row, 0);
       return true;
     });
   }

@@ -123,6 +123,17 @@ test('a request that was answered "nothing" never acts later, even under a new l
   t.deepEqual(decodeTuple(left), ['lock', 1]);
 });
 
+test('a delayed tuple whose lease is over is absent, even before it is removed [4.25]', (t) => {
+  const group = newGroup();
+  put(group, { ...newTuple('lock', 1), delayMs: 40, leaseMs: 50 });
+  group.nowMs += 60;
+  put(group, newTuple('other', 1));
+  t.is(group.state.tuples.counts().delayed, 1);
+  ifKeyAbsent(group, 1);
+  group.settle();
+  t.deepEqual(results(group), ['written']);
+});
+
 test('of two writes-if-absent in one turn, the second finds the tuple of the first', (t) => {
   const group = newGroup();
   const session = withSession(group);

@@ -178,6 +178,24 @@ test('a tuple whose lease is over is neither read nor counted [4.25]', (t) => {
   t.deepEqual(group.kinds(), ['nothing', 'counted']);
 });
 
+test('a tuple that is not ready is also invisible as soon as its lease is over [4.25]', (t) => {
+  const group = newGroup();
+  const [tuple] = put(group, { ...newTuple('job', 1), delayMs: 40, leaseMs: 50 });
+  group.nowMs += 60;
+  put(group, newTuple('other', 1));
+  t.is(group.state.tuples.counts().delayed, 1, 'it is not removed yet');
+  const states = ['delayed'] as const;
+  group.receive(2, read(1, job, { states, waitEnded: true }));
+  group.receive(2, read(2, job, { states, query: query(job, { tuple }) }));
+  t.deepEqual(group.kinds(), ['nothing', 'nothing']);
+  for (const template of [job, undefined])
+    group.receive(2, { kind: 'count', call: 3, space: testSpace, template, states });
+  t.deepEqual(
+    group.take('counted').map(({ count }) => count),
+    [0, 0],
+  );
+});
+
 test('a count without a template omits tuples whose lease is over [4.25]', (t) => {
   const group = newGroup();
   const session = withSession(group);

@@ -349,6 +349,11 @@ export class TupleRows {
     return this.isReady(row) && this.leaseEndMs(row) > timestampMs;
   }
 
+  /** Whether the tuple only waits for its removal (semantics 4.25). A held one expires when it returns. */
+  isExpired(row: Row, timestampMs: TimestampMs): boolean {
+    return this.leaseEndMs(row) <= timestampMs && !this.isHeld(row);
+  }
+
   /** Creates a row for a tuple with `size` bytes at `place`. */
   add(content: TupleColumns, place: Place, size: number): Row {
     const { counter, revision, writtenAtMs, leaseEndMs } = content;

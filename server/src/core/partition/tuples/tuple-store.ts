@@ -325,12 +325,13 @@ export class TupleStore {
     return this.#spaces.get(space)?.counts ?? none;
   }
 
-  /** Number of ready tuples of a space whose lease is over, but that are not removed yet. */
-  expiredIn(space: SpaceId, timestampMs: TimestampMs): number {
+  /** Number of a space's tuples in these states whose lease is over, but that are not removed yet. */
+  expiredIn(space: SpaceId, states: readonly TupleState[], timestampMs: TimestampMs): number {
     const { rows } = this;
     let count = 0;
     this.deadlines.visit(timestampMs, (row) => {
-      if (rows.isReady(row) && rows.space(row) === space) count += 1;
+      const isCounted = rows.space(row) === space && states.includes(rows.state(row));
+      if (isCounted && rows.isExpired(row, timestampMs)) count += 1;
       return true;
     });
     return count;

@@ -295,6 +295,19 @@ test('a count excludes tuples whose leases end during its search [4.25]', (t) =>
   );
 });
 
+test('a count also excludes delayed tuples whose leases end during its search [4.25]', (t) => {
+  const group = newGroup(1, { searchSliceRows: 10, tupleIndexRowsMin: 1 });
+  const times = { delayMs: 40, leaseMs: 50 };
+  put(group, ...Array.from({ length: 900 }, (_, i) => ({ ...newTuple('job', i), ...times })));
+  const states = ['delayed'] as const;
+  group.receive(3, { kind: 'count', call: 1, space: testSpace, template: upTo(99), states });
+  group.leader?.flush();
+  group.nowMs += 100;
+  put(group, newTuple('other', 1));
+  while (group.leader?.hasSlices === true) group.leader.flush();
+  t.like(group.take('counted'), [{ count: 0 }]);
+});
+
 test('a read whose wait ends during its search is answered after the search', (t) => {
   const group = newGroup(1, { searchSliceRows: 10 });
   put(group, ...Array.from({ length: 50 }, (_, value) => newTuple('job', value + 1)));
