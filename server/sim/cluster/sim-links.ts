@@ -268,11 +268,11 @@ export class SimLinks {
       const lost = (): void => this.#hear(end, 1, () => resolve('lost'));
       connection.snapshots.add(lost);
       this.#pass(connection, end, snapshotLane, (to) => {
-        connection.snapshots.delete(lost);
-        to.events.snapshot(end.node.id as NodeId, header, iterate(pieces)).then(
-          () => this.#hear(end, 1, () => resolve('arrived')),
-          () => lost(),
-        );
+        // The link can break until the receiver has stored everything: it never answers after a crash.
+        to.events
+          .snapshot(end.node.id as NodeId, header, iterate(pieces))
+          .then(() => this.#hear(end, 1, () => resolve('arrived')), lost)
+          .finally(() => connection.snapshots.delete(lost));
       });
     });
   }
