@@ -270,6 +270,8 @@ export class Shop {
       const oldMs = before.find((each) => each.id === id && each.revision === revision)?.job?.dueMs;
       if (oldMs === undefined) continue;
       const dueMs = byMs < 0 && deliveries === 0 && writtenAtMs <= toMs ? oldMs : oldMs + byMs;
+      // After its delay, a new version can still wait for an older one.
+      if (dueMs <= led.state.timestampMs && led.state.jobs.hasOlder(id)) continue;
       if (job?.dueMs === dueMs) record.count('a job kept its delay while the clock was set');
       else record.say('set clocks', `job ${id} is due at ${job?.dueMs}, not at ${dueMs}`);
     }
