@@ -8,6 +8,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -47,8 +48,12 @@ export function buildRelease(version: string): string {
     const install = 'ci --workspace=server --omit=dev --ignore-scripts --prefer-offline --no-audit';
     run(unfinished, 'npm', ...install.split(' '));
     // Versions up to 0.9.0 have their generated code in git.
-    if (!existsSync(join(unfinished, 'proto/src/gen')))
+    if (!existsSync(join(unfinished, 'proto/src/gen'))) {
+      // The generator starts the formatter by its path.
+      const formatter = 'node_modules/@biomejs';
+      symlinkSync(join(repositoryRoot, formatter), join(unfinished, formatter));
       run(unfinished, 'node', 'proto/tools/generate.mjs');
+    }
     run(unfinished, 'npx', 'tsc', '-b', 'server', '--noCheck');
     renameSync(unfinished, folder);
   } finally {
