@@ -295,11 +295,16 @@ export class SnapshotStore {
     this.#usable.set(group, all);
   }
 
-  /** Reserves disk space for the next snapshots. Cheap if the number has hardly changed. */
-  keepRoom(bytes: number): void {
-    if (bytes <= this.#neededBytes * 1.25 && bytes * 2 >= this.#neededBytes) return;
+  /**
+   * Reserves disk space for the next snapshots. Cheap if the number has hardly changed. A full disk gets space
+   * back sooner, or it would stay full until half of the data is gone.
+   */
+  keepRoom(bytes: number, isFull: boolean): void {
+    const excessMax = isFull ? 1.1 : 2;
+    if (bytes <= this.#neededBytes * 1.25 && bytes * excessMax >= this.#neededBytes) return;
     this.#neededBytes = bytes;
     this.#wantReserve();
+    if (isFull) this.#reserve.trim();
   }
 
   /** Size of all snapshots of a group, in bytes. */

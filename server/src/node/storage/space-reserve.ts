@@ -67,6 +67,11 @@ export class SpaceReserve {
     this.#then(() => this.#grow());
   }
 
+  /** Releases the space beyond the wanted size, even if that is little. */
+  trim(): void {
+    this.#then(() => this.#grow(1));
+  }
+
   /**
    * Releases a part of the space. Resolves with false if there is less than `bytes`. `want`
    * reserves the space again.
@@ -140,7 +145,8 @@ export class SpaceReserve {
     return true;
   }
 
-  async #grow(): Promise<void> {
+  /** Also shortens a file that has more than `excessMax` times the wanted size. */
+  async #grow(excessMax = 2): Promise<void> {
     if (this.#isLent) return;
     const { disk, folder } = this.#options;
     const isWanted = (): boolean => !this.#closed && !this.#isLent && this.#waiting === 0;
@@ -149,7 +155,7 @@ export class SpaceReserve {
       let size = 0;
       try {
         size = await file.size();
-        if (size > 2 * this.#wantedBytes) {
+        if (size > excessMax * this.#wantedBytes) {
           // The wanted size is smaller now.
           size = this.#wantedBytes;
           await file.truncate(size);

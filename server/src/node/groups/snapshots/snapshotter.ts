@@ -184,7 +184,7 @@ export class Snapshotter {
   /** Starts a snapshot if one is due. */
   poke(): void {
     if (this.#stopping) return;
-    this.#storage.snapshots.keepRoom(this.#neededBytes());
+    this.#storage.snapshots.keepRoom(this.#neededBytes(), this.#isFull);
     this.#freeMemory();
     if (this.#running !== undefined) return;
     const nowMs = this.#clock.monotonicMs();

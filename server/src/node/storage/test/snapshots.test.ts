@@ -342,6 +342,21 @@ test('the reserve is restored after an abandoned snapshot, without constant retr
   t.deepEqual(world.fatal, []);
 });
 
+test('on a full disk, the reserve shrinks as soon as less is needed', async (t) => {
+  const world = new DiskWorld();
+  const { snapshots } = await open(world);
+  snapshots.keepRoom(100_000, false);
+  await world.time.run(10);
+  world.disk.capacityBytes = world.disk.usedBytes();
+  snapshots.keepRoom(130_000, false);
+  await world.time.run(10);
+  t.is(snapshots.reserveState(), 'reserve');
+  snapshots.keepRoom(80_000, true);
+  await world.time.run(10);
+  t.is(snapshots.reserveState(), 'ok');
+  t.is(world.disk.contents('snapshots/reserve')?.length, 120_000);
+});
+
 test('the reserve grows and shrinks with the largest snapshot', async (t) => {
   const world = new DiskWorld();
   const { snapshots } = await open(world);
