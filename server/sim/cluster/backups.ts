@@ -123,8 +123,9 @@ export class Backups {
       this.#record.count('a snapshot of the cluster had results on their way');
     this.#record.count('a snapshot of the cluster was checked');
     const accounts: TupleJson[] = [];
-    const map = this.#cluster.nodes.find(({ host }) => host !== undefined)?.host?.map.cluster;
-    const id = map?.space(bankSpace.name)?.id;
+    // A node that has just restarted may not know the space yet.
+    const ids = this.#cluster.nodes.map(({ host }) => host?.map.cluster.space(bankSpace.name)?.id);
+    const id = ids.find((each) => each !== undefined);
     for (const state of id === undefined ? [] : restored.values())
       for (
         let row = state.tuples.oldest(id as SpaceId);
