@@ -35,6 +35,13 @@ export async function fill(client: Client): Promise<void> {
   await (await jobs.claim(['job', 'dead'])).fail('out of paper');
   await jobs.write(['job', 'done']);
   await (await jobs.claim(['job', 'done'])).complete([['result', 'done']]);
+  await jobs.createReader('audit', ['approval', t.rest], { kinds: ['written'] });
+  await jobs.write(['job', 'unapproved']);
+  await using _worker = jobs.worker(['job', 'unapproved'], async (_, claim) => {
+    await claim.step('quote', () => 17);
+    await claim.waitFor('approval', ['approval', t.string]);
+  });
+  await jobs.read(['job', 'unapproved'], { states: ['delayed'], waitMs: hourMs });
 }
 
 /** What clients see of the cluster: a line for each space, user and tuple. */

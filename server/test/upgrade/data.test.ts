@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { connect } from '@tuplet/client';
+import { connect, t as m } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { levels } from '../../src/schema/levels.ts';
 import { freeClusterPort } from '../cluster/free-ports.ts';
@@ -26,6 +26,20 @@ for (const version of Object.keys(releases)) {
     await client.space('orders').write(['written by a later version']);
   });
 }
+
+test('a job that waits in the data of version 0.11.0 wakes, and its reader continues', async (t) => {
+  const server = await ServerProcess.start({ folder: unpack(t, '0.11.0') });
+  t.teardown(() => server.dispose());
+  await using client = await connect(`tuplet://${server.address}`);
+  const jobs = client.space('jobs');
+  await using _worker = jobs.worker(['job', 'unapproved'], async (_, claim) => {
+    const quote = await claim.step('quote', () => 0);
+    return [['approved', quote, await claim.waitFor('approval', ['approval', m.string])]];
+  });
+  await jobs.write(['approval', 'ann']);
+  t.deepEqual(await jobs.take(['approved', m.rest]), ['approved', 17, ['approval', 'ann']]);
+  t.deepEqual((await jobs.take(['tuplet/event', 'audit', m.rest]))[3], ['approval', 'ann']);
+});
 
 test('an upgrade right after the start of the new version raises the level', async (t) => {
   // With a second process, the node accepts clients before the cluster map has a leader.

@@ -18,7 +18,7 @@ import { buildRelease, savedContents, unpackData } from './releases.ts';
 // All writes have a trace.
 recordSpans();
 
-/** The newest version with a lower level than this one. */
+/** The oldest version that can be upgraded, so that the way there and back passes all levels. */
 const previous = { version: '0.8.0', level: 16 };
 
 function commandOf(version: string): string {
