@@ -447,6 +447,7 @@ function pythonContract() {
   const files = [
     'tuplet/v1/space.proto',
     'tuplet/v1/admin.proto',
+    'tuplet/v1/work.proto',
     'google/rpc/error_details.proto',
   ];
   const paths = files.flatMap((file) => ['--path', `proto/${file}`]);

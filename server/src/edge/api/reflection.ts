@@ -25,7 +25,7 @@ export function addReflection(server: Pick<Server, 'addService'>): void {
  */
 function loadContract(): PackageDefinition {
   const root = fileURLToPath(new URL('.', import.meta.resolve('@tuplet/proto/package.json')));
-  const files = ['tuplet/v1/space.proto', 'tuplet/v1/admin.proto'];
+  const files = ['tuplet/v1/space.proto', 'tuplet/v1/work.proto', 'tuplet/v1/admin.proto'];
   const all = Object.entries(loadSync(files, { includeDirs: [root], keepCase: true }));
   return Object.fromEntries(all.filter(([, each]) => 'fileDescriptorProtos' in each).slice(0, 1));
 }
