@@ -584,7 +584,7 @@ function runningNode(parts: {
     gateway.leave();
     droppedSpaces.close();
     schedules.close();
-    await membership.leave();
+    await Promise.all([membership.leave(), gateway.drainWorkers()]);
     const closed = gateway.close(drainMs);
     // The SDK's waiting calls have already moved to other nodes. The rest come from clients without
     // the SDK.

@@ -8,11 +8,13 @@ import type {
   HistoryService,
   SessionService,
   TupleSpaceService,
+  WorkerService,
 } from '@tuplet/proto/contract';
 
 /** The methods of all services. */
 export type MethodName =
   | keyof typeof TupleSpaceService.methods
+  | keyof typeof WorkerService.methods
   | keyof typeof SessionService.methods
   | keyof typeof HistoryService.methods
   | keyof typeof AdminService.methods;
@@ -44,6 +46,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   cancel: ['take'],
   changeJobs: ['take'],
   // Writing results also needs `write`.
+  work: ['take'],
   settle: ['take'],
   settleMany: ['take'],
   watchClaim: ['take'],

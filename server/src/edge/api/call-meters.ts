@@ -6,7 +6,7 @@ import { Durations } from '../../base/durations.ts';
 import type { Clock } from '../../base/environment.ts';
 import { isFailure } from '../../node/router/failure.ts';
 import type { Answer } from '../../node/router/request.ts';
-import type { RouterCall } from './decode.ts';
+import type { MethodName } from '../access/method-rights.ts';
 
 /**
  * Upper bounds of the histogram's buckets, in seconds. Most calls take milliseconds, but waiting
@@ -96,8 +96,8 @@ export class CallMeters {
     return this.#byPath.values();
   }
 
-  /** Returns the meter for a kind of call on an Exchange stream. */
-  of(kind: RouterCall['kind']): CallMeter | undefined {
+  /** Returns the meter for a kind of call on an Exchange stream, or of a worker. */
+  of(kind: MethodName): CallMeter | undefined {
     return this.#byKind.get(kind);
   }
 

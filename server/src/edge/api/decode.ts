@@ -55,12 +55,11 @@ import type {
   SpaceRef,
   States,
 } from '../../node/router/request.ts';
+import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
 
-/** Maximum length of the reason for a failure, stop or cancellation. Longer ones are cut. */
-const reasonCharactersMax = 500;
 /** Maximum length of the name of a step, in characters. */
 const stepNameMax = 200;
 /** Maximum size of the template that a job waits for, in bytes. Up to every partition keeps a copy. */
@@ -315,7 +314,7 @@ function scheduleOf(message: contract.SetScheduleRequest): Request {
   };
 }
 
-function textOf(text: string, field: string): string {
+export function textOf(text: string, field: string): string {
   if (text.length <= textLengthMax) return text;
   const message = `can have at most ${textLengthMax} characters, got ${text.length}`;
   return reject('REQUEST_INVALID', field, message, textLengthMax);
@@ -390,7 +389,7 @@ function takeOf(call: Extract<RouterCall, { readonly kind: 'take' | 'takeMany' }
   return { kind: 'take', space, operation, template, waitMs, max, min, claim };
 }
 
-function claimOf(options: contract.ClaimOptions): ClaimRequest {
+export function claimOf(options: contract.ClaimOptions): ClaimRequest {
   const { timeout, failuresMax, crashesMax, joins, canEnd, deadline, batch } = options;
   if (joins !== null && timeout !== null) {
     const message = 'must not be set with `joins`: such a claim ends with the one that it joins';
@@ -574,7 +573,7 @@ function settleManyOf(message: contract.SettleManyRequest): Request {
   return { kind: 'settle', ...head(message), items: settled, many: true };
 }
 
-function settleItemOf(
+export function settleItemOf(
   item: Pick<contract.SettleItem, 'claim' | 'outcome' | 'joined' | 'returned'>,
   path: string,
 ): SettleItem {
@@ -621,7 +620,7 @@ function claimsOf(claims: readonly contract.TupleVersion[], path: string): reado
   return claims.map((each, position) => claimKeyOf(each, `${path}[${position}]`));
 }
 
-function claimKeyOf(claim: contract.TupleVersion | null, path: string): ClaimKey {
+export function claimKeyOf(claim: contract.TupleVersion | null, path: string): ClaimKey {
   if (claim === null)
     reject('REQUEST_INVALID', path, 'missing; set the id and revision of the claimed tuple');
   return {
@@ -705,12 +704,6 @@ function stepOf({ name, result }: contract.Step, path: string): Step {
   return { kind: 'step', name, result: value };
 }
 
-/** Cuts a text without splitting its last character. */
-function shortened(text: string): string {
-  if (text.length <= reasonCharactersMax) return text;
-  return text.slice(0, reasonCharactersMax).replace(/[\uD800-\uDBFF]$/, '');
-}
-
 function replaceOf(message: contract.ReplaceRequest): ReplaceRequest {
   const { target, lease } = message;
   if (target === null)
@@ -750,12 +743,17 @@ function acknowledgeOf(message: contract.AcknowledgeRequest): Request {
   };
 }
 
-function openSessionOf({ lease, name }: contract.OpenSessionRequest): Request {
+export function sessionLeaseOf(lease: contract.DurationMessage | null): number {
   const leaseMs = lease === null ? limits.sessionLeaseMsDefault : durationMs(lease, 'lease', 1);
   if (leaseMs < sessionLeaseMsMin || leaseMs > sessionLeaseMsMax) {
     const message = `must be ${sessionLeaseMsMin} to ${sessionLeaseMsMax} ms, got ${leaseMs} ms`;
     reject('LEASE_OUT_OF_RANGE', 'lease', message, sessionLeaseMsMax);
   }
+  return leaseMs;
+}
+
+function openSessionOf({ lease, name }: contract.OpenSessionRequest): Request {
+  const leaseMs = sessionLeaseOf(lease);
   if (Buffer.byteLength(name) > nameBytesMax) {
     const message = `must have at most ${nameBytesMax} bytes, got ${Buffer.byteLength(name)}`;
     reject('REQUEST_INVALID', 'name', message, nameBytesMax);
@@ -880,7 +878,7 @@ export function durationMs(
 }
 
 /** Returns an id, sequence number or revision. Throws RejectedError if it is missing. */
-function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(
+export function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(
   value: number,
   field: string,
 ): Id {
@@ -888,7 +886,7 @@ function positive<Id extends LogIndex | Sequence | SessionId | TupleId>(
   return value as Id;
 }
 
-function required(bytes: Uint8Array | null, field: string): Uint8Array {
+export function required(bytes: Uint8Array | null, field: string): Uint8Array {
   if (bytes === null) reject('REQUEST_INVALID', field, 'missing');
   return bytes;
 }

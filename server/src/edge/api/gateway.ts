@@ -35,6 +35,7 @@ import { addReflection } from './reflection.ts';
 import { addServices, interceptors } from './service.ts';
 import { TopologyFeed } from './topology.ts';
 import type { UnaryPorts } from './unary.ts';
+import type { WorkStream } from './work-stream.ts';
 
 /**
  * Maximum number of open calls of an Exchange. 16 streams are enough for 100,000 waiting takes.
@@ -116,6 +117,7 @@ export interface GatewayOptions {
 
 const services = [
   'tuplet.v1.TupleSpaceService',
+  'tuplet.v1.WorkerService',
   'tuplet.v1.SessionService',
   'tuplet.v1.HistoryService',
   'tuplet.v1.AdminService',
@@ -131,6 +133,7 @@ export class Gateway {
   readonly #sockets: Set<Socket> = new Set();
   readonly #health: HealthImplementation;
   readonly #streams = new Set<Exchange>();
+  readonly #workers = new Set<WorkStream>();
   readonly #notifications = new Set<SendAway>();
   #isServing: boolean | undefined;
   #address = '';
@@ -179,7 +182,11 @@ export class Gateway {
         // Before the others, so that it also counts rejected calls.
         ...(meters === undefined ? [] : [meters.interceptor]),
         this.#entrance(options, limit, clients),
-        ...interceptors(exchange),
+        ...interceptors({
+          ...exchange,
+          workers: this.#workers,
+          isLeaving: () => !port.server.listening,
+        }),
       ],
       // Disables the channelz counters of grpc-js, which nothing reads.
       'grpc.enable_channelz': 0,
@@ -257,7 +264,11 @@ export class Gateway {
     await gateway.#listen(options);
     const { hasLostQuorum, clock } = options;
     if (hasLostQuorum !== undefined) {
-      const streams = (): SendAway[] => [...gateway.#streams, ...gateway.#notifications];
+      const streams = (): SendAway[] => [
+        ...gateway.#streams,
+        ...gateway.#workers,
+        ...gateway.#notifications,
+      ];
       gateway.#unwatch = watchQuorum(clock, hasLostQuorum, streams, (isSo) =>
         gateway.#isHealthy(!isSo),
       );
@@ -291,6 +302,13 @@ export class Gateway {
     this.#isHealthy(false);
     this.#access?.close();
     this.#port.close();
+  }
+
+  /** Call it after `leave`. Resolves when the streams of all workers have ended. */
+  async drainWorkers(): Promise<void> {
+    await Promise.all(
+      [...this.#workers].map((worker) => new Promise<void>((done) => worker.leave(done))),
+    );
   }
 
   /**

@@ -15,6 +15,9 @@ import { exchangeInterceptor } from './exchange-call.ts';
 import { type HistoryPorts, historyHandler } from './history-handler.ts';
 import { type NotifyPorts, notifyHandler } from './notify-handler.ts';
 import { type UnaryMethod, type UnaryPorts, unaryHandler } from './unary.ts';
+import { type WorkPorts, WorkStream } from './work-stream.ts';
+
+const { work } = contract.WorkerService.methods;
 
 interface ServicePorts {
   readonly unary: UnaryPorts;
@@ -40,6 +43,7 @@ export function addServices(server: Server, ports: ServicePorts): void {
   addCalls(server, contract.SessionService.methods, ports.unary);
   // `exchangeInterceptor` handles these calls, so they never reach this handler.
   add(server, exchange, notOffered);
+  add(server, work, notOffered);
   add(server, notify, notifyHandler(ports.notify));
   const { methods: history } = contract.HistoryService;
   for (const name of Object.keys(history) as (keyof typeof history)[])
@@ -52,10 +56,13 @@ export function addServices(server: Server, ports: ServicePorts): void {
     add(server, method, handlers[name] ?? notOffered);
 }
 
-/** Returns the server's interceptors. Exchange bypasses the streams of grpc-js. */
-export function interceptors(ports: ExchangePorts): ServerInterceptor[] {
+/** Returns the server's interceptors. Exchange and Work bypass the streams of grpc-js. */
+export function interceptors(ports: ExchangePorts & WorkPorts): ServerInterceptor[] {
   const { path } = contract.TupleSpaceService.methods.exchange;
-  return [exchangeInterceptor(path, (stream) => new Exchange(stream, ports).start())];
+  return [
+    exchangeInterceptor(path, (stream) => new Exchange(stream, ports).start()),
+    exchangeInterceptor(work.path, (stream) => new WorkStream(stream, ports).start()),
+  ];
 }
 
 type CallName = Exclude<RouterCall['kind'], undefined>;

@@ -163,10 +163,10 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
     const { sessions } = maker;
     return new SessionlessTake(maker.ports, number, { sessions, request: kept, space: space.id });
   }
-  const { max, min, claim } = request;
+  const { max, min, claim, partition } = request;
   return takeCall(maker.ports, number, {
     operation,
-    partitions: target.partitions,
+    partitions: partition === undefined ? target.partitions : [partition],
     query: {
       space: space.id,
       template: target.template,

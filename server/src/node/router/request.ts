@@ -122,6 +122,8 @@ export interface TakeRequest {
   readonly waitMs: number;
   /** Set to claim the tuples instead of removing them. */
   readonly claim?: ClaimRequest | undefined;
+  /** Set to ask only this one of the partitions that can have a match. */
+  readonly partition?: PartitionId | undefined;
 }
 export interface ClaimRequest extends Omit<ClaimOptions, 'failuresMax'> {
   /** The tuple is dead after this many errors. 0: no limit. Undefined: the limit of the space. */
@@ -362,11 +364,20 @@ export function requestBytes(request: Request): number {
 /** Approximate size of a receipt, or of the name of a claim, in bytes. */
 const idBytes = 16;
 
-function settledBytes({ outcome }: SettleItem): number {
+export function settledBytes({ outcome }: SettleItem): number {
   if (outcome.kind === 'step') return idBytes + (outcome.result?.length ?? 0);
   if (outcome.kind === 'wait') return idBytes + (outcome.template?.length ?? 0);
   if (outcome.kind !== 'complete') return idBytes;
   return outcome.results.reduce((sum, { bytes }) => sum + bytes.length, idBytes);
+}
+
+/** Maximum length of the reason for a failure, stop or cancellation. Longer ones are cut. */
+const reasonCharactersMax = 500;
+
+/** Cuts a reason without splitting its last character. */
+export function shortened(text: string): string {
+  if (text.length <= reasonCharactersMax) return text;
+  return text.slice(0, reasonCharactersMax).replace(/[\uD800-\uDBFF]$/, '');
 }
 
 /** What "nothing found" guarantees (semantics 3.29). */
@@ -408,6 +419,8 @@ export type Answer =
       readonly kind: 'found';
       readonly tuples: readonly StoredTuple[];
       readonly delivery: Delivery | undefined;
+      /** For a take from several partitions: the others that have offered tuples. */
+      readonly declined?: readonly PartitionId[];
     }
   /** read, take. */
   | { readonly kind: 'nothing'; readonly scope: EmptyScope }

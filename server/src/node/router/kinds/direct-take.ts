@@ -153,7 +153,8 @@ export function queryAfter(query: Query, ms: number): Query {
 }
 
 /** Converts the stored result of a take into an answer. */
-export function takenAnswer(result: Result): Answer {
+export function takenAnswer(result: Result, declined?: readonly PartitionId[]): Answer {
   if (result.kind !== 'handed') return identityReused;
-  return { kind: 'found', tuples: result.tuples, delivery: undefined };
+  const found = { kind: 'found', tuples: result.tuples, delivery: undefined } as const;
+  return declined === undefined ? found : { ...found, declined };
 }

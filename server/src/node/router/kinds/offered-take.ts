@@ -65,9 +65,11 @@ export class OfferedTake implements Call {
     const at = this.#partitions.indexOf(message.partition);
     if (at < 0) return;
     switch (message.kind) {
-      case 'result':
-        this.#finish(takenAnswer(message.result));
+      case 'result': {
+        const others = this.#partitions.filter((_, each) => this.#is(each, declined));
+        this.#finish(takenAnswer(message.result, others));
         return;
+      }
       case 'stop':
         this.#finish(stopped(message.why));
         return;

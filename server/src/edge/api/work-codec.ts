@@ -1,0 +1,176 @@
+/** Checks the messages of a worker, and encodes those for it. */
+import { durationMsMax, durationOfMs, manyMax } from '@tuplet/proto';
+import * as contract from '@tuplet/proto/contract';
+import { unreachable } from '../../base/assert.ts';
+import type { TupleId } from '../../base/ids.ts';
+import type { PermitRequest } from '../../node/router/request.ts';
+import { claimName } from '../../node/workers/assigned-jobs.ts';
+import {
+  type Assignment,
+  type Report,
+  type ToWorker,
+  type WorkerOptions,
+  workerJobsMax,
+} from '../../node/workers/messages.ts';
+import { endsClaim, rejectedEnd } from '../../node/workers/settlements.ts';
+import type { ClaimKey } from '../../schema/gen/log.ts';
+import {
+  claimKeyOf,
+  claimOf,
+  durationMs,
+  positive,
+  RejectedError,
+  reject,
+  required,
+  sessionLeaseOf,
+  settleItemOf,
+  textOf,
+} from './decode.ts';
+import { stored } from './encode.ts';
+import { statusOf } from './status.ts';
+
+const concurrencyMax = 4_096;
+/** Maximum number of earlier streams whose jobs a worker can still have. The node renews a session for each. */
+const inheritedSessionsMax = 1_024;
+/** The longest wait for a batch, in ms: one day. */
+const batchWaitMsMax = 86_400_000;
+
+const defaultClaim = contract.ClaimOptions.decode(new Uint8Array());
+
+/** Throws RejectedError. */
+export function decodeOptions(start: contract.WorkStart, name: string): WorkerOptions {
+  const { concurrency, batchWait } = start;
+  checkCount('concurrency', concurrency, concurrencyMax);
+  const claim = claimOf(start.claim ?? defaultClaim);
+  if (claim.anchor !== undefined)
+    reject('REQUEST_INVALID', 'claim.joins', 'must not be set for a worker');
+  if (batchWait !== null && claim.batch === undefined)
+    reject('REQUEST_INVALID', 'batch_wait', 'needs `claim.batch`');
+  const batchWaitMs = batchWait === null ? 0 : durationMs(batchWait, 'batch_wait', 0);
+  checkCount('batch_wait', batchWaitMs, batchWaitMsMax, ' ms');
+  // The wait for a full batch must not shorten the time of the handler.
+  const timeoutMs = claim.timeoutMs && Math.min(claim.timeoutMs + batchWaitMs, durationMsMax);
+  return {
+    space: { name: textOf(start.space, 'space') },
+    template: required(start.template, 'template').slice(),
+    concurrency: concurrency || 1,
+    claim: { ...claim, timeoutMs },
+    batchWaitMs,
+    leaseMs: sessionLeaseOf(start.lease),
+    name,
+  };
+}
+
+/** Returns each job once. Throws RejectedError. */
+export function decodeRunning({ running }: contract.WorkStart): readonly Assignment[] {
+  checkCount('running', running.length, workerJobsMax, ' jobs');
+  const sessions = new Set(running.map(({ sessionId }) => sessionId));
+  checkCount('running', sessions.size, inheritedSessionsMax, ' sessions');
+  const jobs = new Map<string, Assignment>();
+  for (const [at, { claim, sessionId, sequence, batchSize, batchId }] of running.entries()) {
+    const { tuple, revision } = claimKeyOf(claim, `running[${at}].claim`);
+    checkCount(`running[${at}].batch_size`, batchSize, manyMax);
+    jobs.set(claimName({ tuple, revision }), {
+      tuple,
+      revision,
+      session: positive(sessionId, `running[${at}].session_id`),
+      sequence: positive(sequence, `running[${at}].sequence`),
+      batchSize,
+      batchId: (batchId as TupleId) || tuple,
+    });
+  }
+  return [...jobs.values()];
+}
+
+export function checkCount(field: string, count: number, max: number, unit = ''): void {
+  if (count > max)
+    reject('REQUEST_INVALID', field, `must be at most ${max}${unit}, got ${count}`, max);
+}
+
+/** Throws RejectedError, unless the report can still end its job. */
+export function decodeReport({ id, kind, batchFailed }: contract.Report): Report {
+  if (kind === null) reject('REQUEST_INVALID', 'kind', 'missing; set `settle` or `permit`');
+  if (kind.kind === 'permit') return { kind: 'permit', id, request: decodePermit(kind.value) };
+  try {
+    return { kind: 'settle', id, item: settleItemOf(kind.value, ''), hasBatchFailed: batchFailed };
+  } catch (error) {
+    const { claim, outcome } = kind.value;
+    if (!(error instanceof RejectedError) || outcome === null || !endsClaim(outcome)) throw error;
+    return rejectedEnd({ id, item: claimKeyOf(claim, 'claim') }, error.failure);
+  }
+}
+
+const permitActions = new Map<contract.PermitAction, PermitRequest['action']>([
+  [contract.PermitAction.ACQUIRE, 'acquire'],
+  [contract.PermitAction.KEEP, 'keep'],
+  [contract.PermitAction.RELEASE, 'release'],
+]);
+
+function decodePermit({ claim, limit, number, action: asked }: contract.StepPermit): PermitRequest {
+  const action = permitActions.get(asked);
+  if (action === undefined) reject('REQUEST_INVALID', 'action', 'must be ACQUIRE, KEEP or RELEASE');
+  const tagAt = textOf(limit, 'limit').lastIndexOf('/') + 1;
+  return {
+    kind: 'permit',
+    space: { name: `${limit.slice(0, tagAt)}limits` },
+    tag: limit.slice(tagAt),
+    claim: claimKeyOf(claim, 'claim'),
+    number,
+    action,
+    waitMs: action === 'acquire' ? Infinity : 0,
+  };
+}
+
+export function encodeResponse(messages: readonly ToWorker[]): Buffer {
+  const response = {
+    sessionId: 0,
+    jobs: [] as contract.AssignmentInit[],
+    interruptions: [] as contract.InterruptionInit[],
+    replies: [] as contract.ReportReplyInit[],
+    warnings: [] as string[],
+    ping: 0,
+  };
+  for (const message of messages)
+    switch (message.kind) {
+      case 'session':
+        response.sessionId = message.session;
+        break;
+      case 'job': {
+        const { tuple, session: sessionId, sequence, batchSize, batchId } = message.assignment;
+        response.jobs.push({
+          claim: version(message.assignment),
+          tuple: stored(message.stored),
+          batchSize,
+          sessionId,
+          sequence,
+          batchId: batchId === tuple ? 0 : batchId,
+        });
+        break;
+      }
+      case 'interruption':
+        response.interruptions.push({ claim: version(message.claim), why: statusOf(message.why) });
+        break;
+      case 'reply': {
+        const { id, error, resendMs } = message;
+        const resendIn = resendMs === undefined ? undefined : durationOfMs(resendMs);
+        if (id > 0) response.replies.push({ id, error: error && statusOf(error), resendIn });
+        else if (error)
+          response.warnings.push(`a report had no effect: ${statusOf(error).message}`);
+        break;
+      }
+      case 'warning':
+        response.warnings.push(message.text);
+        break;
+      case 'ping':
+        response.ping = message.number;
+        break;
+      default:
+        unreachable(message);
+    }
+  const { buffer, byteOffset, byteLength } = contract.WorkResponse.encode(response);
+  return Buffer.from(buffer, byteOffset, byteLength);
+}
+
+function version({ tuple, revision }: ClaimKey): contract.TupleVersionInit {
+  return { tupleId: tuple, revision };
+}

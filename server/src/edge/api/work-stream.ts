@@ -1,0 +1,285 @@
+/**
+ * Connects the stream `Work` to its worker in this node. The worker's calls pass the same checks of rights
+ * and limits as those of any client.
+ */
+import { Fifo, manyMax } from '@tuplet/proto';
+import { WorkRequest } from '@tuplet/proto/contract';
+import type { Cancel } from '../../base/environment.ts';
+import type { SessionId } from '../../base/ids.ts';
+import { contentBytes } from '../../core/partition/jobs/described.ts';
+import type { Failure } from '../../node/router/failure.ts';
+import type { Answer, Request } from '../../node/router/request.ts';
+import { interruptionIn } from '../../node/workers/assigned-jobs.ts';
+import type { ToWorker } from '../../node/workers/messages.ts';
+import { shuttingDown, Worker } from '../../node/workers/worker.ts';
+import type { MethodName } from '../access/method-rights.ts';
+import { clientText } from './authenticate.ts';
+import { RejectedError, receivedBytes, reject } from './decode.ts';
+import type { ExchangePorts, ExchangeStream } from './exchange.ts';
+import { replyOverheadBytes } from './limits/reply-budget.ts';
+import { type Receiver, receiverOf } from './limits/unsent-bytes.ts';
+import { failureOf, grpcErrorOf, isRejection } from './status.ts';
+import {
+  checkCount,
+  decodeOptions,
+  decodeReport,
+  decodeRunning,
+  encodeResponse,
+} from './work-codec.ts';
+
+/** Functions of the gateway that a worker's stream uses. */
+export interface WorkPorts extends Omit<ExchangePorts, 'topology' | 'streams'> {
+  /** All open streams of workers. */
+  readonly workers: Set<WorkStream>;
+  /** Whether the node is shutting down. */
+  isLeaving(): boolean;
+}
+
+/** Maximum number of messages that the connection has not accepted yet. */
+const writesMax = 2;
+/** The node stops reading while this many jobs and replies wait for the worker. */
+const queuedMax = 16_384;
+/** Size of an error or a warning, in bytes. */
+const textBytes = 2_048;
+/** At a shutdown, running jobs have this many ms to end. That saves those of workers that do not resume. */
+const leaveMsMax = 1_000;
+
+/** The method whose rights and metrics apply to each call of a worker. For all others, it is `work`. */
+const methods: Partial<Record<Request['kind'], MethodName>> = {
+  take: 'takeMany',
+  settle: 'settleMany',
+  read: 'readMany',
+  'open-session': 'openSession',
+  'keep-session': 'keepSession',
+  'close-session': 'closeSession',
+  acknowledge: 'acknowledge',
+};
+
+const noQuorum: Failure = {
+  reason: 'CONNECTION_LOST',
+  message: 'this node has lost quorum; try another node',
+};
+
+export class WorkStream {
+  readonly #stream: ExchangeStream;
+  readonly #ports: WorkPorts;
+  readonly #peer: string;
+  /** Undefined until the first message. */
+  #worker: Worker | undefined;
+  /** What operators see of the worker. */
+  #client = '';
+  readonly #queue = new Fifo<ToWorker>();
+  #writes = 0;
+  /** Size of the messages that the connection has not accepted yet, in bytes. */
+  #unsentBytes = 0;
+  /** What the worker counts in the account of its user, in bytes. */
+  #accountBytes = 0;
+  #isAwake = false;
+  #isGone = false;
+  #onGone: (() => void) | undefined;
+
+  constructor(stream: ExchangeStream, ports: WorkPorts) {
+    this.#stream = stream;
+    this.#ports = ports;
+    this.#peer = stream.getPeer();
+  }
+
+  start(): void {
+    this.#ports.workers.add(this);
+    this.#stream.on('data', (bytes: Buffer) => this.#guard(() => this.#receive(bytes)));
+    this.#stream.on('end', () => (this.#worker ? this.#worker.enter('closing') : this.#end()));
+    for (const event of ['cancelled', 'close', 'error'] as const)
+      this.#stream.on(event, () => this.#lose());
+  }
+
+  /** The node is shutting down. Calls `done` when the stream has ended. */
+  leave(done: () => void): void {
+    const cancel = this.#ports.clock.after(leaveMsMax, () => this.#end(shuttingDown));
+    this.#onGone = () => {
+      cancel();
+      done();
+    };
+    this.#worker?.enter('leaving');
+  }
+
+  sendAway(): boolean {
+    this.#end(noQuorum);
+    return true;
+  }
+
+  get #receiver(): Receiver {
+    return receiverOf(this.#stream.caller, this.#peer);
+  }
+
+  #guard(run: () => void): void {
+    try {
+      run();
+    } catch (error) {
+      if (!isRejection(error)) this.#ports.failed(error);
+      this.#end(failureOf(error));
+    }
+  }
+
+  #receive(bytes: Buffer): void {
+    if (this.#isGone) return;
+    const { start, reports, pong, drain } = WorkRequest.decode(receivedBytes(bytes), 'reject');
+    if (start !== null && this.#worker !== undefined)
+      reject('REQUEST_INVALID', 'start', 'only the first message can have it');
+    checkCount('reports', reports.length, manyMax);
+    const worker = this.#worker ?? this.#begin(start);
+    for (const report of reports)
+      try {
+        worker.report(decodeReport(report));
+      } catch (error) {
+        // Without a reply, the worker would not notice that its job never ends.
+        if (!isRejection(error) || report.id === 0) throw error;
+        this.#send({ kind: 'reply', id: report.id, error: failureOf(error) });
+      }
+    if (pong > 0) worker.pong(pong);
+    if (drain) worker.enter('draining');
+    if (this.#mustPause) this.#stream.pause();
+    this.#wake();
+  }
+
+  #begin(start: WorkRequest['start']): Worker {
+    if (start === null) reject('REQUEST_INVALID', 'start', 'missing in the first message');
+    const { caller, clientName = '' } = this.#stream;
+    const { clock, router, limits, unsent } = this.#ports;
+    const options = decodeOptions(start, clientName);
+    const rejection = this.#ports.isLeaving()
+      ? shuttingDown
+      : (caller?.rejectionOf('work', options.space) ?? caller?.owner?.account.rejection('waits'));
+    if (rejection !== undefined) throw new RejectedError(rejection);
+    this.#client = clientText(caller, this.#peer, clientName);
+    this.#worker = new Worker(options, {
+      clock,
+      spaces: router.spaces,
+      call: (request, answered) => this.#call(request, answered),
+      send: (message) => this.#send(message),
+      isCongested: () =>
+        this.#unsentBytes > (unsent?.isFull(this.#receiver) ? 0 : limits.replyBytesPause),
+      wake: () => this.#wake(),
+      end: (failure) => this.#end(failure),
+    });
+    this.#worker.start((start.lastSessionId as SessionId) || undefined, decodeRunning(start));
+    return this.#worker;
+  }
+
+  /** See WorkerPorts. */
+  #call(request: Request, answered: (answer: Answer) => void): Cancel {
+    const { router, clients, clock, meters } = this.#ports;
+    const { caller } = this.#stream;
+    const method = methods[request.kind] ?? 'work';
+    let hasReturned = false;
+    const listener = (answer: Answer, tag: number, tookMs: number): void => {
+      if (!hasReturned) {
+        clock.soon(() => listener(answer, tag, tookMs));
+        return;
+      }
+      meters?.of(method)?.answered(answer, tookMs);
+      this.#guard(() => answered(answer));
+      this.#wake();
+    };
+    listener.client = this.#client;
+    try {
+      const rejection = caller?.rejectionOfCall(method, request);
+      if (rejection !== undefined) throw new RejectedError(rejection);
+      const counted = clients?.counting({ caller, peer: this.#peer }, request, listener);
+      const number = router.call(request, counted ?? listener, 0, caller?.owner);
+      return () => router.cancel(number);
+    } catch (error) {
+      if (!isRejection(error)) throw error;
+      listener(failureOf(error), 0, 0);
+      return () => {};
+    } finally {
+      hasReturned = true;
+    }
+  }
+
+  #send(message: ToWorker): void {
+    if (this.#isGone || !isWanted(message)) return;
+    this.#queue.push(message);
+    this.#countUnsent(sizeOf(message));
+  }
+
+  #wake(): void {
+    if (this.#isAwake) return;
+    this.#isAwake = true;
+    this.#ports.soon(() => {
+      this.#isAwake = false;
+      this.#guard(() => this.#advance());
+    });
+  }
+
+  #advance(): void {
+    this.#worker?.advance();
+    if (this.#isGone) return;
+    while (this.#queue.size > 0 && this.#writes < writesMax) this.#write();
+    this.#account(this.#worker?.bytes ?? 0);
+    if (this.#stream.isPaused() && !this.#mustPause) this.#stream.resume();
+  }
+
+  get #mustPause(): boolean {
+    return this.#worker?.isBusy === true || this.#queue.size > queuedMax;
+  }
+
+  #write(): void {
+    const messages: ToWorker[] = [];
+    let bytes = 0;
+    for (let next = this.#queue.first(); next !== undefined; next = this.#queue.first()) {
+      if (bytes > 0 && bytes + sizeOf(next) > this.#ports.limits.replyMessageBytes) break;
+      bytes += sizeOf(next);
+      messages.push(next);
+      this.#queue.shift();
+    }
+    this.#writes += 1;
+    this.#stream.write(encodeResponse(messages), () => {
+      if (this.#isGone) return;
+      this.#writes -= 1;
+      this.#countUnsent(-bytes);
+      this.#wake();
+    });
+  }
+
+  #countUnsent(bytes: number): void {
+    this.#unsentBytes += bytes;
+    if (this.#stream.caller?.owner !== undefined) this.#ports.unsent?.add(this.#receiver, bytes);
+  }
+
+  #account(bytes: number): void {
+    this.#stream.caller?.owner?.account.add('waits', bytes - this.#accountBytes);
+    this.#accountBytes = bytes;
+  }
+
+  #end(failure?: Failure): void {
+    if (this.#isGone) return;
+    // The worker still needs the replies to its last reports.
+    const isOrderly = failure === undefined || failure === shuttingDown;
+    while (isOrderly && this.#queue.size > 0) this.#write();
+    this.#lose();
+    if (failure === undefined) this.#stream.end();
+    else this.#stream.emit('error', grpcErrorOf(failure));
+  }
+
+  #lose(): void {
+    if (this.#isGone) return;
+    this.#isGone = true;
+    this.#ports.workers.delete(this);
+    this.#countUnsent(-this.#unsentBytes);
+    this.#account(0);
+    this.#worker?.enter('disconnected');
+    this.#onGone?.();
+  }
+}
+
+/** A report without an id gets a warning if it is wrong, but not if its job has ended. */
+function isWanted(message: ToWorker): boolean {
+  if (message.kind !== 'reply' || message.id > 0) return true;
+  return message.error !== undefined && interruptionIn(message.error) === undefined;
+}
+
+/** Approximate size on the wire, in bytes. */
+function sizeOf(message: ToWorker): number {
+  if (message.kind === 'job') return 2 * replyOverheadBytes + contentBytes(message.stored);
+  return message.kind === 'reply' && message.error === undefined ? replyOverheadBytes : textBytes;
+}

@@ -1,0 +1,178 @@
+/** The jobs that a worker has: counts its free slots, and tells it when a job should end. */
+import type { Cancel } from '../../base/environment.ts';
+import type { ClaimKey } from '../../schema/gen/log.ts';
+import { type Failure, isFailure } from '../router/failure.ts';
+import type { Answer } from '../router/request.ts';
+import { type Assignment, workerJobsMax } from './messages.ts';
+import type { WorkerContext } from './worker-context.ts';
+
+/** Only a job that runs for this many ms is watched, because that needs a call. */
+const watchAfterMs = 50;
+/** A partition answers the watch of a stopped job at once. It is repeated after this many ms. */
+const watchAgainMs = 1_000;
+/** Maximum number of watches that begin in one tick. */
+const watchesPerTickMax = 1_024;
+/** So many ended jobs, beyond twice the concurrency, can wait for their partitions. */
+const unsettledSlack = 16;
+
+/** The place of one job or batch among the `concurrency` of a worker. */
+export interface Slot {
+  /** Those of its jobs whose claims the node has not ended yet. */
+  readonly jobs: Set<AssignedJob>;
+  /** How many of them are in each state. */
+  readonly counts: Record<JobState, number>;
+  /** Number of its steps that wait for a permit. */
+  waitingSteps: number;
+  /** Whether the batch has failed as a whole. */
+  hasFailed: boolean;
+}
+
+/** `reported`: the worker has reported its end. `blocked`: the partition has no room for that end. */
+type JobState = 'running' | 'reported' | 'blocked';
+
+export interface AssignedJob {
+  readonly assignment: Assignment;
+  readonly slot: Slot;
+  state: JobState;
+  /** The last reason for which the job should end. */
+  interruption: Failure | undefined;
+  /** The ping whose pong confirms that the worker has the job. Undefined once it is confirmed. */
+  ping: number | undefined;
+  /** The open watch, or when the next one begins. */
+  watch: Cancel | number;
+  /** When the claim times out. Infinity: never. */
+  timeoutAtMs: number;
+  /** The timeout pauses until then, because a report of the job waits for room. */
+  roomDueMs: number;
+  /** While the timeout pauses: when the claim was last extended. */
+  extendedMs: number | undefined;
+}
+
+export class AssignedJobs {
+  readonly #context: WorkerContext;
+  readonly #jobs = new Map<string, AssignedJob>();
+  /** How many slots have a job in each state. */
+  readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
+
+  constructor(context: WorkerContext) {
+    this.#context = context;
+  }
+
+  get count(): number {
+    return this.#jobs.size;
+  }
+
+  /** How many more jobs, or batches, the worker can get. */
+  get free(): number {
+    const { concurrency, claim } = this.#context.options;
+    const { running, reported, blocked } = this.#slots;
+    // Semantics 10.4: one further job can run, because it may make room.
+    const used = running + Math.max(0, blocked - 1);
+    const unsettled = Math.max(0, reported - 2 * concurrency - unsettledSlack);
+    const fitting = Math.floor((workerJobsMax - this.#jobs.size) / (claim.batch ?? 1));
+    return Math.max(0, Math.min(concurrency - used - unsettled, fitting));
+  }
+
+  all(): Iterable<AssignedJob> {
+    return this.#jobs.values();
+  }
+
+  get(claim: ClaimKey): AssignedJob | undefined {
+    return this.#jobs.get(claimName(claim));
+  }
+
+  /** Adds a job, or a batch. For `ping`, see AssignedJob. */
+  add(assignments: readonly Assignment[], ping: number | undefined): void {
+    const { nowMs, options } = this.#context;
+    const counts = { running: 0, reported: 0, blocked: 0 };
+    const slot: Slot = { jobs: new Set(), counts, waitingSteps: 0, hasFailed: false };
+    for (const assignment of assignments) {
+      const job: AssignedJob = {
+        assignment,
+        slot,
+        state: 'running',
+        interruption: undefined,
+        ping,
+        watch: nowMs + watchAfterMs,
+        timeoutAtMs: nowMs + (options.claim.timeoutMs ?? Infinity),
+        roomDueMs: 0,
+        extendedMs: undefined,
+      };
+      this.#jobs.set(claimName(assignment), job);
+      slot.jobs.add(job);
+      this.#count(job, 1);
+    }
+  }
+
+  setState(job: AssignedJob, state: JobState): void {
+    if (!job.slot.jobs.has(job)) return;
+    this.#count(job, -1);
+    job.state = state;
+    this.#count(job, 1);
+  }
+
+  /** Returns false if the job was already removed. */
+  remove(job: AssignedJob): boolean {
+    if (!job.slot.jobs.delete(job)) return false;
+    this.#jobs.delete(claimName(job.assignment));
+    this.#count(job, -1);
+    if (typeof job.watch !== 'number') job.watch();
+    return true;
+  }
+
+  /** Tells the worker why a job should end, unless it knows. */
+  interrupt(job: AssignedJob, why: Failure): void {
+    if (isLost(job) || job.interruption?.reason === why.reason) return;
+    job.interruption = why;
+    if (job.state === 'running')
+      this.#context.ports.send({ kind: 'interruption', claim: job.assignment, why });
+  }
+
+  /** Begins the watches that are due. */
+  tick(): void {
+    const { nowMs, options, ports } = this.#context;
+    let left = watchesPerTickMax;
+    for (const job of this.#jobs.values()) {
+      if (typeof job.watch !== 'number' || job.watch > nowMs) continue;
+      if (job.state !== 'running' || isLost(job)) continue;
+      const { tuple, revision } = job.assignment;
+      job.watch = ports.call(
+        { kind: 'watch-claim', space: options.space, tuple, revision, waitMs: Infinity },
+        (answer) => {
+          job.watch = this.#context.nowMs + watchAgainMs;
+          const why = interruptionIn(answer);
+          if (why !== undefined) this.interrupt(job, why);
+        },
+      );
+      left -= 1;
+      if (left === 0) return;
+    }
+  }
+
+  stopWatching(): void {
+    for (const { watch } of this.#jobs.values()) if (typeof watch !== 'number') watch();
+  }
+
+  #count({ slot: { counts }, state }: AssignedJob, by: 1 | -1): void {
+    this.#slots[state] -= Math.sign(counts[state]);
+    counts[state] += by;
+    this.#slots[state] += Math.sign(counts[state]);
+  }
+}
+
+export function claimName({ tuple, revision }: ClaimKey): string {
+  return `${tuple} ${revision}`;
+}
+
+function isLost({ interruption }: AssignedJob): boolean {
+  return interruption !== undefined && interruption.reason !== 'TUPLE_STOPPED';
+}
+
+/** Why a job should end, if the answer of its watch says so. */
+export function interruptionIn(answer: Answer): Failure | undefined {
+  if (!isFailure(answer)) return undefined;
+  const { reason, message } = answer;
+  if (reason === 'SPACE_NOT_FOUND') return { reason: 'CLAIM_LOST', message };
+  const isEnd = reason === 'CLAIM_LOST' || reason === 'TUPLE_CANCELLED';
+  return isEnd || reason === 'TUPLE_STOPPED' ? answer : undefined;
+}

@@ -1,0 +1,84 @@
+/**
+ * Chooses the partition that a busy worker asks next (protocol X4). A take from all partitions costs an offer
+ * of each, but shows which ones have a backlog. The next takes then ask one of these at a time.
+ */
+import type { PartitionId } from '../../base/ids.ts';
+
+/** Each partition is asked at least once in this many takes for each partition. */
+const roundsMax = 4;
+/** A slow worker looks for new backlogs sooner: after this many ms, and a take for each known one. */
+const refreshMs = 1_000;
+
+/** What the last take from a partition has shown. */
+interface Visit {
+  /** The number of that take. */
+  turn: number;
+  /** When its newest job was written. The next one is usually not older. */
+  writtenAtMs: number;
+}
+
+export class Backlogs {
+  readonly #visits = new Map<PartitionId, Visit>();
+  /** The partitions that probably have jobs. */
+  #backlogs = new Set<PartitionId>();
+  #turn = 0;
+  #refreshedTurn = 0;
+  #refreshedMs = 0;
+
+  /**
+   * Returns the partition with the oldest job, or undefined to ask all `count` partitions. `takesTurns`: the
+   * partitions do not hand out their oldest jobs first, so ages say nothing.
+   */
+  next(count: number, takesTurns: boolean, nowMs: number): PartitionId | undefined {
+    this.#turn += 1;
+    if (this.#mustRefresh(count, nowMs)) return undefined;
+    const neglected = this.#least('turn');
+    if (neglected === undefined) return undefined;
+    const isOverdue = this.#turn - this.#visit(neglected).turn > roundsMax * count;
+    const chosen = takesTurns || isOverdue ? neglected : (this.#least('writtenAtMs') ?? neglected);
+    this.#visit(chosen).turn = this.#turn;
+    return chosen;
+  }
+
+  /** A take from all partitions has shown that these have jobs. */
+  refreshed(partitions: readonly PartitionId[], nowMs: number): void {
+    this.#backlogs = new Set(partitions);
+    this.#refreshedTurn = this.#turn;
+    this.#refreshedMs = nowMs;
+  }
+
+  served(partition: PartitionId, writtenAtMs: number): void {
+    this.#visits.set(partition, { turn: this.#turn, writtenAtMs });
+  }
+
+  /** The partition has no jobs, or does not answer. */
+  drop(partition: PartitionId): void {
+    this.#backlogs.delete(partition);
+  }
+
+  #mustRefresh(count: number, nowMs: number): boolean {
+    const { size } = this.#backlogs;
+    const turns = this.#turn - this.#refreshedTurn;
+    const isStale = turns > size && nowMs - this.#refreshedMs >= refreshMs;
+    return size < count && (isStale || turns > roundsMax * count);
+  }
+
+  /** Among equal ones, returns the partition that has waited longest. */
+  #least(field: keyof Visit): PartitionId | undefined {
+    let least: PartitionId | undefined;
+    for (const partition of this.#backlogs) {
+      least ??= partition;
+      const [its, best] = [this.#visit(partition), this.#visit(least)];
+      if ((its[field] - best[field] || its.turn - best.turn) < 0) least = partition;
+    }
+    return least;
+  }
+
+  #visit(partition: PartitionId): Visit {
+    const known = this.#visits.get(partition);
+    if (known !== undefined) return known;
+    const visit = { turn: 0, writtenAtMs: 0 };
+    this.#visits.set(partition, visit);
+    return visit;
+  }
+}

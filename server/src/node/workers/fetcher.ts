@@ -1,0 +1,206 @@
+/** Claims jobs for the free slots of a worker, and collects them into batches. */
+import { errorRow, manyMax } from '@tuplet/proto';
+import type { Cancel } from '../../base/environment.ts';
+import { type PartitionId, partitionOf } from '../../base/ids.ts';
+import type { SessionOperation } from '../../schema/gen/log.ts';
+import type { StoredTuple } from '../../schema/gen/results.ts';
+import { type Failure, isFailure } from '../router/failure.ts';
+import type { Answer } from '../router/request.ts';
+import { Backlogs } from './backlogs.ts';
+import type { BatchSizes } from './batch-sizes.ts';
+import type { TakenClaim } from './messages.ts';
+import { retryPauseMs, type WorkerContext } from './worker-context.ts';
+import { sessionLost, type WorkerSessions } from './worker-sessions.ts';
+
+/** Maximum number of open takes. With more, each would return fewer jobs. */
+const takesMax = 4;
+/** If a take has no answer this many ms after its wait, other partitions can fill its slots. */
+const lateMs = 1_000;
+
+export interface ClaimedJob extends TakenClaim {
+  readonly stored: StoredTuple;
+}
+
+interface FetcherHost {
+  /** How many more jobs, or batches, the worker can run. */
+  free(): number;
+  /** Gives the worker a job, or a batch. */
+  assign(jobs: readonly ClaimedJob[]): void;
+  /** Returns jobs to the space that the worker will not get. */
+  release(jobs: readonly ClaimedJob[]): void;
+}
+
+interface Take {
+  readonly operation: SessionOperation;
+  readonly max: number;
+  /** Set if the take asks only one of several partitions. It then does not wait. */
+  readonly partition: PartitionId | undefined;
+  /** Whether no other take can begin beside it. */
+  readonly isExclusive: boolean;
+  readonly cancel: Cancel;
+}
+
+export class Fetcher {
+  readonly #context: WorkerContext;
+  readonly #sessions: WorkerSessions;
+  readonly #sizes: BatchSizes;
+  readonly #host: FetcherHost;
+  readonly #backlogs = new Backlogs();
+  /** The open takes, except late ones. */
+  readonly #takes = new Set<Take>();
+  #target: ReturnType<WorkerContext['target']>;
+  #isBackingOff = false;
+  /** The jobs of the next batch, and when they stop waiting for further ones. */
+  #batch: ClaimedJob[] = [];
+  #batchDueMs = 0;
+  /** How many jobs this batch can have. Until it has one, the size of the last batch is a good guess. */
+  #batchSize: number;
+
+  constructor(
+    context: WorkerContext,
+    sessions: WorkerSessions,
+    sizes: BatchSizes,
+    host: FetcherHost,
+  ) {
+    this.#context = context;
+    this.#sessions = sessions;
+    this.#sizes = sizes;
+    this.#host = host;
+    this.#batchSize = context.options.claim.batch ?? 1;
+  }
+
+  /** Begins takes for the free slots. */
+  fetch(): void {
+    while (!this.#isBackingOff && this.#takes.size < takesMax) {
+      let free = this.#host.free();
+      for (const { max, isExclusive } of this.#takes) free -= isExclusive ? Infinity : max;
+      if (free <= 0 || !this.#sessions.prepare()) return;
+      this.#take(free);
+    }
+  }
+
+  /** Ends the waiting takes, and returns the jobs of an incomplete batch. */
+  withdraw(): void {
+    for (const take of this.#takes) take.cancel();
+    this.#host.release(this.#batch.splice(0));
+  }
+
+  /** Call it from time to time, because the rules of the space can change. */
+  forgetRules(): void {
+    this.#target = undefined;
+  }
+
+  #take(free: number): void {
+    const { options, ports, nowMs } = this.#context;
+    const { space, template, claim } = options;
+    this.#target ??= this.#context.target();
+    const count = this.#target?.partitions.length ?? ports.spaces.partitions;
+    const takesTurns = this.#target?.isFair || this.#target?.template.ranked !== undefined;
+    const partition = count === 1 ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
+    // Several takes would share the jobs of a batch, or multiply the offers.
+    const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
+    const share = isExclusive ? free : Math.ceil(free / (takesMax - this.#takes.size));
+    const max =
+      claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.length;
+    const longestMs = this.#batch.length === 0 ? Infinity : Math.max(0, this.#batchDueMs - nowMs);
+    const waitMs = partition === undefined ? longestMs : 0;
+    const operation = this.#sessions.beginTake();
+    const cancelTimer =
+      waitMs < Infinity
+        ? this.#context.after(waitMs + lateMs, () => this.#missed(take))
+        : undefined;
+    const cancel = ports.call(
+      { kind: 'take', space, operation, template, waitMs, max, min: 1, claim, partition },
+      (answer) => {
+        cancelTimer?.();
+        this.#answered(take, answer);
+      },
+    );
+    const take = { operation, max, partition, isExclusive, cancel };
+    this.#takes.add(take);
+  }
+
+  #answered(take: Take, answer: Answer): void {
+    if (answer.kind === 'found') {
+      this.#found(take, answer);
+      return;
+    }
+    if (isFailure(answer)) this.#failed(take, answer);
+    else this.#sessions.taken(take.operation, []);
+    this.#missed(take);
+  }
+
+  #found(take: Take, { tuples, declined }: Answer & { readonly kind: 'found' }): void {
+    const { session, sequence } = take.operation;
+    this.#takes.delete(take);
+    this.#sessions.taken(
+      take.operation,
+      tuples.map(({ id }) => id),
+    );
+    const { id, writtenAtMs } = tuples.at(-1) as StoredTuple;
+    this.#backlogs.served(partitionOf(id), writtenAtMs);
+    if (declined !== undefined) {
+      const backlogs = tuples.length < take.max ? declined : [...declined, partitionOf(id)];
+      this.#backlogs.refreshed(backlogs, this.#context.nowMs);
+    }
+    const jobs = tuples.map((found): ClaimedJob => {
+      // The job can wait for its batch or for the connection, and must not keep a shared buffer.
+      const stored = { ...found, bytes: found.bytes.slice() };
+      return { tuple: found.id, revision: found.revision, session, sequence, stored };
+    });
+    if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
+    else {
+      this.#host.release(jobs.splice(this.#host.free()));
+      for (const job of jobs) this.#host.assign([job]);
+    }
+  }
+
+  #failed({ operation, partition }: Take, failure: Failure): void {
+    const { reason } = failure;
+    const isSessionLost = reason === 'SESSION_EXPIRED' || reason === 'CLOSED_OPERATION';
+    if (isSessionLost || errorRow(reason).definite) this.#sessions.taken(operation, []);
+    else this.#sessions.returnTake(operation, failure.partition ?? partition ?? 0);
+    const pauseMs = retryPauseMs(failure);
+    if (pauseMs === undefined) this.#context.ports.end(isSessionLost ? sessionLost : failure);
+    else if (partition === undefined) {
+      this.#isBackingOff = true;
+      this.#context.after(pauseMs, () => {
+        this.#isBackingOff = false;
+      });
+    }
+  }
+
+  /** A take has brought no jobs in time. */
+  #missed(take: Take): void {
+    if (!this.#takes.delete(take)) return;
+    if (take.partition === undefined) this.#assignBatch();
+    else this.#backlogs.drop(take.partition);
+  }
+
+  #collect(jobs: ClaimedJob[]): void {
+    const batch = this.#batch;
+    if (batch.length === 0) {
+      this.#batchDueMs = this.#context.nowMs + this.#context.options.batchWaitMs;
+      this.#batchSize = manyMax;
+    }
+    let count = 0;
+    for (const { stored } of jobs) {
+      this.#batchSize = Math.min(this.#batchSize, this.#sizes.allowedFor(stored));
+      if (batch.length + count >= this.#batchSize) break;
+      count += 1;
+    }
+    this.#host.release(jobs.splice(count));
+    batch.push(...jobs);
+    const isEnding = jobs.some(({ stored }) => stored.job?.stopReason !== undefined);
+    // If a take is still open, these jobs come from a late one, and nothing would end their wait.
+    const canGrow = this.#takes.size === 0 && this.#host.free() > 0;
+    if (batch.length >= this.#batchSize || isEnding || !canGrow) this.#assignBatch();
+  }
+
+  #assignBatch(): void {
+    const batch = this.#batch;
+    this.#batch = [];
+    if (this.#host.free() === 0) this.#host.release(batch);
+    else if (batch.length > 0) this.#host.assign(batch);
+  }
+}

@@ -1,0 +1,62 @@
+/** What a worker and its node say to each other. `work.proto` describes the fields. */
+import type { Sequence, SessionId, TupleId } from '../../base/ids.ts';
+import type { ClaimKey } from '../../schema/gen/log.ts';
+import type { StoredTuple } from '../../schema/gen/results.ts';
+import type { Failure } from '../router/failure.ts';
+import type { ClaimRequest, PermitRequest, SettleItem } from '../router/request.ts';
+
+/** Maximum number of jobs of a worker, and of its permits. All jobs must fit into one `start`. */
+export const workerJobsMax = 65_536;
+
+export interface WorkerOptions {
+  readonly space: { readonly name: string };
+  readonly template: Uint8Array;
+  readonly concurrency: number;
+  readonly claim: ClaimRequest;
+  readonly batchWaitMs: number;
+  readonly leaseMs: number;
+  /** The name of the client, for operators. */
+  readonly name: string;
+}
+
+/** A claim, and the take that has made it. */
+export interface TakenClaim extends ClaimKey {
+  readonly session: SessionId;
+  readonly sequence: Sequence;
+}
+
+/** All that another node needs to continue a job. */
+export interface Assignment extends TakenClaim {
+  readonly batchSize: number;
+  readonly batchId: TupleId;
+}
+
+export interface SettleReport {
+  readonly kind: 'settle';
+  readonly id: number;
+  readonly item: SettleItem;
+  readonly hasBatchFailed?: boolean;
+  /** Why the worker's own end of the job was rejected. `item` then ends the job instead. */
+  readonly rejection?: Failure;
+}
+
+export interface PermitReport {
+  readonly kind: 'permit';
+  readonly id: number;
+  readonly request: PermitRequest;
+}
+
+export type Report = SettleReport | PermitReport;
+
+export type ToWorker =
+  | { readonly kind: 'session'; readonly session: SessionId }
+  | { readonly kind: 'job'; readonly assignment: Assignment; readonly stored: StoredTuple }
+  | { readonly kind: 'interruption'; readonly claim: ClaimKey; readonly why: Failure }
+  | {
+      readonly kind: 'reply';
+      readonly id: number;
+      readonly error: Failure | undefined;
+      readonly resendMs?: number | undefined;
+    }
+  | { readonly kind: 'warning'; readonly text: string }
+  | { readonly kind: 'ping'; readonly number: number };

@@ -1,0 +1,247 @@
+/** Sends what a worker reports about its jobs to their partitions, and replies (protocol X5). */
+import { errorRow, manyMax } from '@tuplet/proto';
+import { groupBy } from '../../base/group-by.ts';
+import { partitionOf } from '../../base/ids.ts';
+import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
+import type { ClaimKey } from '../../schema/gen/log.ts';
+import { type Failure, isFailure } from '../router/failure.ts';
+import { type Answer, type SettleItem, settledBytes, shortened } from '../router/request.ts';
+import { type AssignedJob, type AssignedJobs, interruptionIn } from './assigned-jobs.ts';
+import type { BatchSizes } from './batch-sizes.ts';
+import type { SettleReport, TakenClaim } from './messages.ts';
+import { retryPauseMs, type WorkerContext } from './worker-context.ts';
+import type { WorkerSessions } from './worker-sessions.ts';
+
+/** With these reasons, a partition rejects results until there is room. */
+const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
+/** Pause before such results are sent again, in ms. */
+const fullPauseMs = 1_000;
+/** How long a job is delayed if its worker ends before there is room for its results, in ms. */
+const fullDelayMs = 5_000;
+/** Approximate memory of an open report, and of each of its results, beside their bytes. */
+const itemBytes = 256;
+/** How often a claim is extended while its timeout pauses, in ms. */
+const extendEveryMs = 1_000;
+
+const claimLost: Failure = {
+  reason: 'CLAIM_LOST',
+  message:
+    'the claim has ended: it was already settled, its tuple was cancelled, it timed out, or its session ended',
+};
+const jobStopped: Failure = { reason: 'TUPLE_STOPPED', message: 'the job was stopped' };
+
+/** A report on its way to a partition. */
+interface Settlement {
+  readonly report: SettleReport;
+  /** Undefined if this stream has not assigned the job, or has already ended it. */
+  readonly job: AssignedJob | undefined;
+  /** Set for a job that the worker has never got. */
+  readonly unassigned?: TakenClaim;
+}
+
+export class Settlements {
+  /** Approximate memory of the open reports, in bytes. */
+  bytes = 0;
+  /** False once the worker is ending. */
+  waitsForRoom = true;
+  readonly #context: WorkerContext;
+  readonly #sessions: WorkerSessions;
+  readonly #jobs: AssignedJobs;
+  readonly #sizes: BatchSizes;
+  #unsent: Settlement[] = [];
+
+  constructor(
+    context: WorkerContext,
+    sessions: WorkerSessions,
+    jobs: AssignedJobs,
+    sizes: BatchSizes,
+  ) {
+    this.#context = context;
+    this.#sessions = sessions;
+    this.#jobs = jobs;
+    this.#sizes = sizes;
+  }
+
+  receive(reported: SettleReport): void {
+    const job = this.#jobs.get(reported.item);
+    const report = job === undefined ? reported : withoutBlame(reported, job);
+    const { outcome } = report.item;
+    if (job !== undefined && outcome.kind === 'extend')
+      job.timeoutAtMs = this.#context.nowMs + outcome.timeoutMs;
+    if (job?.state === 'running' && endsClaim(outcome)) {
+      const { slot } = job;
+      this.#jobs.setState(job, 'reported');
+      slot.hasFailed ||= report.hasBatchFailed || outcome.kind === 'release';
+      if (slot.counts.running === 0) this.#sizes.ended(slot.hasFailed);
+    }
+    this.#add({ report, job });
+  }
+
+  /** Returns jobs to the space that the worker has never got. */
+  release(claims: readonly TakenClaim[]): void {
+    for (const unassigned of claims) {
+      const report = ownReport(unassigned, { kind: 'release', retryMs: 0, isUnstarted: true });
+      this.#add({ report, job: undefined, unassigned });
+    }
+  }
+
+  /** Extends the claims of jobs that have waited for a permit or for room. A timeout would count as a crash. */
+  pauseTimeouts(passedMs: number): void {
+    const { nowMs } = this.#context;
+    for (const job of this.#jobs.all()) {
+      const isPaused = job.slot.waitingSteps > 0 || job.roomDueMs > nowMs;
+      if (job.timeoutAtMs === Infinity || (!isPaused && job.extendedMs === undefined)) continue;
+      job.timeoutAtMs += passedMs;
+      if (isPaused && nowMs - (job.extendedMs ?? -Infinity) < extendEveryMs) continue;
+      job.extendedMs = isPaused ? nowMs : undefined;
+      const leftMs = Math.max(1, Math.ceil(job.timeoutAtMs - nowMs));
+      const timeoutMs = isPaused ? leftMs + 2 * extendEveryMs : leftMs;
+      this.#add({ report: ownReport(job.assignment, { kind: 'extend', timeoutMs }), job });
+    }
+  }
+
+  /** Sends the new reports. Those of a partition share a request, which costs little more than a single one. */
+  flush(): void {
+    if (this.#unsent.length === 0) return;
+    const byPartition = groupBy(this.#unsent, ({ report }) => partitionOf(report.item.tuple));
+    this.#unsent = [];
+    for (const settlements of byPartition.values()) this.#send(settlements);
+  }
+
+  #add(settlement: Settlement): void {
+    this.bytes += memoryBytes(settlement.report.item);
+    this.#unsent.push(settlement);
+  }
+
+  #send(settlements: readonly Settlement[]): void {
+    const { options, ports } = this.#context;
+    const items = settlements.map(({ report }) => report.item);
+    if (items.length > 1 && items.reduce((sum, item) => sum + tupleCount(item), 0) > manyMax)
+      this.#sendHalves(settlements);
+    else
+      ports.call(
+        { kind: 'settle', space: options.space, operation: undefined, items, many: true },
+        (answer) => this.#answered(settlements, answer),
+      );
+  }
+
+  #sendHalves(settlements: readonly Settlement[]): void {
+    const half = Math.ceil(settlements.length / 2);
+    this.#send(settlements.slice(0, half));
+    this.#send(settlements.slice(half));
+  }
+
+  #answered(settlements: readonly Settlement[], answer: Answer): void {
+    if (answer.kind === 'settled') {
+      const [lost, stopped] = [new Set(answer.lost), new Set(answer.stopped)];
+      for (const [at, settlement] of settlements.entries()) {
+        if (lost.has(at) || stopped.has(at))
+          this.#explain(settlement, lost.has(at), stopped.has(at));
+        else this.#finish(settlement, undefined);
+      }
+    } else if (settlements.length > 1 && retryPauseMs(answer) === undefined)
+      // One item that is invalid, or has no room, makes the partition reject them all.
+      this.#sendHalves(settlements);
+    else if (isFailure(answer)) for (const each of settlements) this.#rejected(each, answer);
+  }
+
+  /** Finds out why a claim has ended, or why its job was stopped. */
+  #explain(settlement: Settlement, isLost: boolean, isStopped: boolean): void {
+    const { report, job } = settlement;
+    const { tuple, revision, outcome } = report.item;
+    const fits = (why: Failure | undefined): why is Failure =>
+      why?.reason === (isStopped ? 'TUPLE_STOPPED' : 'TUPLE_CANCELLED');
+    const explained = (known: Failure | undefined): void => {
+      const fallback = isStopped ? jobStopped : claimLost;
+      const why = fits(known) ? known : fallback;
+      if (job !== undefined) this.#jobs.interrupt(job, why);
+      this.#finish(settlement, isLost || outcome.kind === 'begin' ? why : undefined);
+    };
+    const { options, ports } = this.#context;
+    if (job === undefined || fits(job.interruption)) explained(job?.interruption);
+    else
+      ports.call(
+        { kind: 'watch-claim', space: options.space, tuple, revision, waitMs: 0 },
+        (answer) => explained(interruptionIn(answer)),
+      );
+  }
+
+  #rejected(settlement: Settlement, failure: Failure): void {
+    const { report, job } = settlement;
+    const isFull = fullReasons.has(failure.reason);
+    const pauseMs = isFull && this.waitsForRoom ? fullPauseMs : retryPauseMs(failure);
+    const isEnd = endsClaim(report.item.outcome);
+    if (pauseMs === undefined && (!isEnd || report.rejection !== undefined)) {
+      this.#finish(settlement, failure);
+      return;
+    }
+    if (job !== undefined && errorRow(failure.reason).code === 'RESOURCE_EXHAUSTED') {
+      job.roomDueMs = this.#context.nowMs + 2 * fullPauseMs;
+      if (isEnd) this.#jobs.setState(job, 'blocked');
+    }
+    if (pauseMs !== undefined && report.id === 0) {
+      this.#context.after(pauseMs, () => this.#unsent.push(settlement));
+      return;
+    }
+    this.bytes -= memoryBytes(report.item);
+    if (pauseMs === undefined) this.#add({ ...settlement, report: rejectedEnd(report, failure) });
+    else
+      this.#context.ports.send({ kind: 'reply', id: report.id, error: failure, resendMs: pauseMs });
+  }
+
+  #finish({ report, job, unassigned }: Settlement, failure: Failure | undefined): void {
+    const { id, item, rejection } = report;
+    this.bytes -= memoryBytes(item);
+    if (unassigned !== undefined) this.#sessions.ended(unassigned);
+    else if (job !== undefined && endsClaim(item.outcome) && this.#jobs.remove(job))
+      this.#sessions.ended(job.assignment);
+    this.#context.ports.send({ kind: 'reply', id, error: rejection ?? failure });
+  }
+}
+
+export function endsClaim({ kind }: { readonly kind: string }): boolean {
+  return kind === 'complete' || kind === 'fail' || kind === 'release' || kind === 'wait';
+}
+
+/** Ends a job whose own end was rejected. Otherwise it would stay claimed for as long as its worker lives. */
+export function rejectedEnd(
+  { id, item }: { readonly id: number; readonly item: Omit<SettleItem, 'outcome'> },
+  rejection: Failure,
+): SettleReport {
+  const { reason, message, field } = rejection;
+  // A retry would only repeat the work, and get the same results.
+  const isFinal = errorRow(reason).code === 'INVALID_ARGUMENT';
+  const text = isFinal && field ? `${field}: ${message}` : message;
+  const outcome: SettleItem['outcome'] = fullReasons.has(reason)
+    ? { kind: 'release', retryMs: fullDelayMs }
+    : { kind: 'fail', reason: shortened(text), retryMs: undefined, isFinal };
+  // Joined claims may be the invalid part. They return by themselves (J2).
+  return { ...ownReport(item, outcome), id, rejection };
+}
+
+/** Turns a failure into a release if it is not the fault of the job. */
+function withoutBlame(report: SettleReport, job: AssignedJob): SettleReport {
+  if (report.item.outcome.kind !== 'fail') return report;
+  const { batchSize } = job.assignment;
+  const isShared = report.hasBatchFailed === true && batchSize > 1;
+  if (!isShared && job.interruption === undefined) return report;
+  const batchMax = isShared ? Math.ceil(batchSize / batchShrinking) : undefined;
+  return {
+    ...report,
+    item: { ...report.item, outcome: { kind: 'release', retryMs: 0, batchMax } },
+  };
+}
+
+function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']): SettleReport {
+  return { kind: 'settle', id: 0, item: { tuple, revision, outcome } };
+}
+
+/** How many tuples an item names or writes. */
+function tupleCount({ outcome, joined, returned }: SettleItem): number {
+  const results = outcome.kind === 'complete' ? outcome.results.length : 0;
+  return 1 + results + (joined?.claims.length ?? 0) + (returned?.claims.length ?? 0);
+}
+
+function memoryBytes(item: SettleItem): number {
+  return settledBytes(item) + tupleCount(item) * itemBytes;
+}

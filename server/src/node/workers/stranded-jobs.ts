@@ -1,0 +1,188 @@
+/**
+ * Warns of stranded jobs: ready tuples that a worker misses only because of their number of fields or
+ * their types, and that no other worker takes.
+ *
+ * Such a job becomes the oldest of its tag, so a check only reads the oldest few. Its template has the
+ * same plain values as the worker's, so the partitions use the same index and search no backlog.
+ */
+import {
+  type CompiledMatcher,
+  type CompiledPattern,
+  decodeTuple,
+  decodeValue,
+  encodeTemplate,
+  encodeValue,
+  FieldOffsets,
+  Kind,
+  type MatcherSpec,
+  matchTuple,
+  matchValue,
+  type PatternSpec,
+  type Template,
+  type Value,
+} from '@tuplet/proto';
+import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
+import type { WorkerContext } from './worker-context.ts';
+
+const firstCheckMs = 10_000;
+/** With `confirmMs`, a warning comes within a minute. */
+const checkEveryMs = 45_000;
+/** How long a job must stay ready. A waiting worker would take it at once. */
+const confirmMs = 3_000;
+/** Three tuples of the usual maximum size fit into an answer. */
+const readMax = 3;
+
+/** A longer first field may be personal data, which a log must not have. */
+const tagBytesMax = 66;
+
+const advice =
+  'Let a worker match it, for example with a union of templates, or replace or cancel it. If it is not a job, give it another tag. See the guide "Change a job".';
+const any: MatcherSpec = { kind: 'any' };
+
+/** How the shape of a tuple differs from a pattern. */
+interface Difference {
+  /** Contains no values, which can be personal data. */
+  readonly text: string;
+  /** Matches the tuples that have this shape. */
+  readonly alike: PatternSpec;
+}
+
+/** Checks until the stream ends. Finds nothing if the worker's user must not read. */
+export function watchForStrandedJobs(context: WorkerContext): void {
+  const warned = new Set<string>();
+  const checkAgain = (): void => {
+    const template = context.target()?.template;
+    if (template !== undefined) check(context, template, warned);
+    context.after(checkEveryMs, checkAgain);
+  };
+  context.after(firstCheckMs, checkAgain);
+}
+
+function check(context: WorkerContext, template: Template, warned: Set<string>): void {
+  const tagged = template.alternatives.filter(hasTag);
+  if (tagged.length === 0) return;
+  const { space } = context.options;
+  const anyShape = tagged.map((pattern) => ({ matchers: plainValues(pattern), rest: true }));
+  /** Reads the oldest tuples, and leaves out those that the worker matches. */
+  const readMissed = (
+    patterns: readonly PatternSpec[],
+    state: TupleState,
+    found: (tuples: readonly StoredTuple[]) => void,
+  ): void => {
+    const search = { space, template: encodeTemplate(patterns), states: [state] };
+    context.ports.call({ kind: 'read', ...search, max: readMax, min: 1, waitMs: 0 }, (answer) => {
+      if (answer.kind === 'nothing') found([]);
+      if (answer.kind === 'found') found(answer.tuples.filter((each) => !matches(template, each)));
+    });
+  };
+  const warn = ({ id, bytes }: StoredTuple): void => {
+    const tuple = decodeTuple(bytes);
+    const [difference] = tagged.flatMap((pattern) => shapeDifference(pattern, tuple) ?? []);
+    if (difference === undefined) return;
+    const cause = `(${tuple[0]}) in space ${space.name}: ${difference.text}`;
+    // Another worker may be busy with such jobs.
+    readMissed([difference.alike], 'claimed', (claimed) => {
+      if (claimed.length > 0 || warned.has(cause)) return;
+      warned.add(cause);
+      context.ports.send({
+        kind: 'warning',
+        text: `no worker takes tuple ${id} ${cause}\n${advice}`,
+      });
+    });
+  };
+  readMissed(anyShape, 'ready', (first) => {
+    const suspects = new Map(first.map(({ id, revision }) => [id, revision]));
+    if (suspects.size === 0) return;
+    context.after(confirmMs, () =>
+      readMissed(anyShape, 'ready', (still) => {
+        for (const tuple of still) if (suspects.get(tuple.id) === tuple.revision) warn(tuple);
+      }),
+    );
+  });
+}
+
+function matches(template: Template, { bytes }: StoredTuple): boolean {
+  return matchTuple(template, bytes, new FieldOffsets().scan(bytes));
+}
+
+/** Whether the first field is a text that a warning can show. */
+function hasTag({ matchers: [first] }: CompiledPattern): boolean {
+  if (first?.kind !== 'actual' || first.end - first.start > tagBytesMax) return false;
+  return matchValue({ kind: 'formal', formal: Kind.STRING }, first.bytes, first.start, first.end);
+}
+
+/** The fields of a pattern up to its last plain value, with `any` for all other matchers. */
+function plainValues({ matchers }: CompiledPattern): MatcherSpec[] {
+  return matchers
+    .slice(0, matchers.findLastIndex(({ kind }) => kind === 'actual') + 1)
+    .map((matcher) =>
+      matcher.kind === 'actual'
+        ? { kind: 'actual', value: decodeValue(matcher.bytes.subarray(matcher.start, matcher.end)) }
+        : any,
+    );
+}
+
+/** Undefined if a value differs, such as the stage: then the tuple is meant for another reader. */
+function shapeDifference(
+  pattern: CompiledPattern,
+  tuple: readonly Value[],
+): Difference | undefined {
+  const { matchers, rest } = pattern;
+  const misses = [...matchers.entries()].filter(([at, matcher]) => !accepts(matcher, tuple[at]));
+  if (!misses.every(([, matcher]) => asksForType(matcher))) return undefined;
+  const values = plainValues(pattern);
+  const alike = tuple.map((_, at) => values[at] ?? any);
+  const [miss] = misses;
+  const hasLength = rest ? tuple.length >= matchers.length : tuple.length === matchers.length;
+  if (miss === undefined || !hasLength) {
+    const wanted = `${matchers.length}${rest ? ' or more' : ''}`;
+    const text = `it has ${tuple.length} fields, but this worker asks for ${wanted}`;
+    return { alike: { matchers: alike }, text };
+  }
+  const [at, matcher] = miss;
+  const [its, formal = Kind.NULL] =
+    kinds.find(([, formal]) => accepts({ kind: 'formal', formal }, tuple[at])) ?? [];
+  const asked = its === typeIn(matcher) ? 'other contents' : typeIn(matcher);
+  return {
+    alike: { matchers: alike.with(at, { kind: 'formal', formal }) },
+    text: `field ${at} has the type ${its}, but this worker asks for ${asked}`,
+  };
+}
+
+function accepts(matcher: CompiledMatcher, value: Value | undefined): boolean {
+  if (value === undefined) return false;
+  const bytes = encodeValue(value);
+  return matchValue(matcher, bytes, 0, bytes.length);
+}
+
+/** Whether a matcher selects no values. Null does: it often stands for "no result yet". */
+function asksForType(matcher: CompiledMatcher): boolean {
+  switch (matcher.kind) {
+    case 'list':
+      return matcher.pattern.matchers.every(asksForType);
+    case 'list-of':
+      return asksForType(matcher.matcher);
+    case 'record':
+      return matcher.entries.every((entry) => asksForType(entry.matcher));
+    case 'formal':
+      return matcher.formal !== Kind.NULL;
+    case 'number-range':
+      // The ints of JavaScript and Java are ranges.
+      return (
+        matcher.family === Kind.INT && matcher.lower <= -(2 ** 31) && matcher.upper >= 2 ** 31 - 1
+      );
+    default:
+      return matcher.kind === 'any';
+  }
+}
+
+/** The type that a matcher asks for. See `asksForType`. */
+function typeIn(matcher: CompiledMatcher): string | undefined {
+  if (matcher.kind === 'formal') return kinds.find(([, kind]) => kind === matcher.formal)?.[0];
+  if (matcher.kind === 'number-range') return 'int';
+  return matcher.kind === 'list-of' ? 'list' : matcher.kind;
+}
+
+const kinds = Object.entries(Kind)
+  .filter(([name]) => name !== 'UNSPECIFIED')
+  .map(([name, kind]) => [name.toLowerCase(), kind] as const);

@@ -1,0 +1,90 @@
+/** What the parts of a worker share: its options, its calls to the router, and its stream. */
+import { errorRow } from '@tuplet/proto';
+import type { Cancel, Clock } from '../../base/environment.ts';
+import { type Failure, isFailure } from '../router/failure.ts';
+import type { Answer, Request } from '../router/request.ts';
+import type { SpaceDirectory, Target } from '../router/routing.ts';
+import type { ToWorker, WorkerOptions } from './messages.ts';
+
+/** Pause before a call is repeated, unless its error names one, in ms. */
+const retryMsDefault = 100;
+
+/** Functions of the gateway that a worker uses. */
+export interface WorkerPorts {
+  readonly clock: Clock;
+  readonly spaces: SpaceDirectory;
+  /**
+   * Starts a call with the rights and limits of the worker's user. Calls `answered` once, and never before
+   * it returns. A call that is cancelled still gets an answer.
+   */
+  call(request: Request, answered: (answer: Answer) => void): Cancel;
+  /** Queues a message. Does nothing after the end of the stream. */
+  send(message: ToWorker): void;
+  /** Whether the worker must read before it gets more jobs. */
+  isCongested(): boolean;
+  /** Calls `Worker.advance` at the end of the turn. Each answer of a call does that too. */
+  wake(): void;
+  /** Ends the stream, with OK if there is no failure. The worker is then `disconnected`. */
+  end(failure?: Failure): void;
+}
+
+/** The pause before a call is repeated, in ms. Undefined if the call has succeeded, or cannot succeed. */
+export function retryPauseMs(answer: Answer): number | undefined {
+  if (!isFailure(answer) || !errorRow(answer.reason).retryable) return undefined;
+  return answer.retryMs ?? retryMsDefault;
+}
+
+export class WorkerContext {
+  readonly options: WorkerOptions;
+  readonly ports: WorkerPorts;
+  /** Undefined after the end of the stream. */
+  #timers: Set<Cancel> | undefined = new Set();
+
+  constructor(options: WorkerOptions, ports: WorkerPorts) {
+    this.options = options;
+    this.ports = ports;
+  }
+
+  get nowMs(): number {
+    return this.ports.clock.monotonicMs();
+  }
+
+  /** Where the jobs can be. Undefined if this node does not know the space, or the template is invalid. */
+  target(): (Target & { readonly isFair: boolean }) | undefined {
+    const space = this.ports.spaces.resolve(this.options.space);
+    if (isFailure(space)) return undefined;
+    const target = space.target(this.options.template, 'template', true);
+    const isFair = (space.record.settings.quotas?.fair?.length ?? 0) > 0;
+    return isFailure(target) ? undefined : { ...target, isFair };
+  }
+
+  /** Calls `run` later, unless the stream has ended by then. */
+  after(ms: number, run: () => void): Cancel {
+    const timers = this.#timers;
+    if (timers === undefined) return () => {};
+    const cancel = this.ports.clock.after(ms, () => {
+      timers.delete(cancel);
+      run();
+      this.ports.wake();
+    });
+    timers.add(cancel);
+    return () => {
+      timers.delete(cancel);
+      cancel();
+    };
+  }
+
+  /** Repeats a call until its answer is final, or the stream has ended. */
+  retry(request: Request, answered: (answer: Answer) => void = () => {}): void {
+    this.ports.call(request, (answer) => {
+      const pauseMs = retryPauseMs(answer);
+      if (pauseMs === undefined) answered(answer);
+      else this.after(pauseMs, () => this.retry(request, answered));
+    });
+  }
+
+  close(): void {
+    for (const cancel of this.#timers ?? []) cancel();
+    this.#timers = undefined;
+  }
+}

@@ -1,0 +1,229 @@
+/**
+ * The sessions of a worker's claims (protocol X1 to X3). New claims use the newest session. An older one
+ * stays open until its last job has ended.
+ */
+import { manyMax } from '@tuplet/proto';
+import { present } from '../../base/assert.ts';
+import { groupBy } from '../../base/group-by.ts';
+import {
+  type PartitionId,
+  partitionOf,
+  type Sequence,
+  type SessionId,
+  type TupleId,
+} from '../../base/ids.ts';
+import { limits } from '../../base/limits.ts';
+import { partitionIds } from '../../core/cluster/partition-ids.ts';
+import type { SessionOperation } from '../../schema/gen/log.ts';
+import { type Failure, isFailure } from '../router/failure.ts';
+import type { AcknowledgeRequest } from '../router/request.ts';
+import type { TakenClaim } from './messages.ts';
+import type { WorkerContext } from './worker-context.ts';
+
+const firstSequence = 1 as Sequence;
+/** No take has this number, so as a low watermark it closes them all. */
+const lastSequence = (2 ** 48) as Sequence;
+
+export const sessionLost: Failure = {
+  reason: 'CONNECTION_LOST',
+  message: 'the session of this stream has ended; open another stream, and answer each ping',
+};
+
+interface Session {
+  readonly id: SessionId;
+  /** The open takes, the oldest first, each with those of its tuples that still need a receipt. */
+  readonly takes: Map<Sequence, Set<TupleId>>;
+  nextSequence: Sequence;
+  /** Number of takes, jobs and acknowledgements that need the session. */
+  uses: number;
+  state: 'open' | 'renewing' | 'closing';
+}
+
+export class WorkerSessions {
+  readonly #context: WorkerContext;
+  readonly #sessions = new Map<SessionId, Session>();
+  /** The session for new takes. */
+  #current: Session | 'opening' | 'none' | 'retired' = 'none';
+
+  constructor(context: WorkerContext) {
+    this.#context = context;
+  }
+
+  get count(): number {
+    return this.#sessions.size;
+  }
+
+  /** Whether a take can begin. If not, opens a session for it. */
+  prepare(): boolean {
+    const session = this.#current;
+    if (session === 'none') this.#open();
+    if (typeof session === 'string') return false;
+    if (session.nextSequence - lowWatermark(session) < limits.sessionOperationsMax) return true;
+    // A partition that does not answer keeps a take open.
+    this.#open();
+    return false;
+  }
+
+  /** Begins a take after `prepare`. End it with `taken` or `returnTake`. */
+  beginTake(): SessionOperation {
+    const session = this.#current as Session;
+    const sequence = session.nextSequence;
+    session.nextSequence = (sequence + 1) as Sequence;
+    session.takes.set(sequence, new Set());
+    session.uses += 1;
+    return { kind: 'session', session: session.id, sequence, lowWatermark: lowWatermark(session) };
+  }
+
+  /** A take has claimed these tuples. Call `ended` for each of them later. */
+  taken({ session: id, sequence }: SessionOperation, tuples: readonly TupleId[]): void {
+    const session = this.#get(id);
+    if (tuples.length === 0) session.takes.delete(sequence);
+    else session.takes.set(sequence, new Set(tuples));
+    session.uses += tuples.length;
+    this.#release(session);
+  }
+
+  /** K3: a take may have claimed tuples in this partition. 0: in any. */
+  returnTake(operation: SessionOperation, partition: PartitionId | 0): void {
+    const { session, sequence } = operation;
+    this.#acknowledge(this.#get(session), { returned: [{ sequence, partition }] });
+    this.taken(operation, []);
+  }
+
+  /** The claim has ended, so it needs neither a receipt nor its session. */
+  ended(claim: TakenClaim): void {
+    const session = this.#get(claim.session);
+    received(session, claim);
+    this.#release(session);
+  }
+
+  /** X2: the worker has confirmed that it has these jobs. */
+  confirm(claims: readonly TakenClaim[]): void {
+    for (const [id, ofSession] of groupBy(claims, ({ session }) => session))
+      for (const its of groupBy(ofSession, ({ tuple }) => partitionOf(tuple)).values())
+        this.#sendReceipts(this.#get(id), its);
+  }
+
+  /** X3: keeps the jobs that a worker still has, and returns those that have never reached it. */
+  inherit(lastSession: SessionId | undefined, running: readonly TakenClaim[]): void {
+    const bySession = groupBy(running, ({ session }) => session);
+    if (lastSession !== undefined && !bySession.has(lastSession)) bySession.set(lastSession, []);
+    const partitions =
+      this.#context.target()?.partitions ?? partitionIds(this.#context.ports.spaces.partitions);
+    for (const [id, claims] of bySession) {
+      const session = this.#add(id, claims.length);
+      // For an older session, an earlier node has done this.
+      if (id !== lastSession) continue;
+      const byPartition = groupBy(claims, ({ tuple }) => partitionOf(tuple));
+      for (const partition of partitions)
+        this.#sendReceipts(session, byPartition.get(partition) ?? [], () => {
+          const returned = [{ sequence: firstSequence, partition }];
+          this.#acknowledge(session, { lowWatermark: lastSequence, returned });
+        });
+    }
+    this.renew();
+  }
+
+  /** X1: call it when the worker has shown that it is alive. */
+  renew(): void {
+    const { ports } = this.#context;
+    for (const session of this.#sessions.values()) {
+      if (session.state !== 'open') continue;
+      session.state = 'renewing';
+      ports.call({ kind: 'keep-session', session: session.id }, (answer) => {
+        if (session.state === 'renewing') session.state = 'open';
+        const isLost = isFailure(answer) && answer.reason === 'SESSION_EXPIRED';
+        if (isLost && session === this.#current) ports.end(sessionLost);
+      });
+    }
+  }
+
+  /** No further take will begin, so each session closes when it is unused. */
+  retire(): void {
+    const session = this.#current;
+    this.#current = 'retired';
+    if (typeof session !== 'string') this.#release(session);
+  }
+
+  #open(): void {
+    const { options, ports } = this.#context;
+    this.retire();
+    this.#current = 'opening';
+    ports.call({ kind: 'open-session', leaseMs: options.leaseMs, name: options.name }, (answer) => {
+      if (answer.kind !== 'session-opened') return this.#notOpened(answer as Failure);
+      const session = this.#add(answer.session, 1);
+      if (this.#current === 'retired') return this.#release(session);
+      this.#current = session;
+      ports.send({ kind: 'session', session: session.id });
+    });
+  }
+
+  /** The stream continues, because running jobs may need it. */
+  #notOpened({ reason, message, retryMs = 1_000 }: Failure): void {
+    if (reason === 'SESSIONS_EXHAUSTED')
+      this.#context.ports.send({ kind: 'warning', text: `this worker gets no jobs: ${message}` });
+    this.#context.after(retryMs, () => {
+      if (this.#current === 'opening') this.#current = 'none';
+    });
+  }
+
+  #add(id: SessionId, uses: number): Session {
+    const takes = new Map<Sequence, Set<TupleId>>();
+    const session: Session = { id, takes, nextSequence: firstSequence, uses, state: 'open' };
+    this.#sessions.set(id, session);
+    return session;
+  }
+
+  #get(id: SessionId): Session {
+    return present(this.#sessions.get(id), 'a session must stay while it is used');
+  }
+
+  #release(session: Session): void {
+    session.uses -= 1;
+    if (session.uses > 0) return;
+    session.state = 'closing';
+    // If this fails, the session expires.
+    this.#context.ports.call({ kind: 'close-session', session: session.id }, () =>
+      this.#sessions.delete(session.id),
+    );
+  }
+
+  /** The claims must be in one partition, so that an answer confirms all receipts of its request. */
+  #sendReceipts(session: Session, claims: readonly TakenClaim[], done?: () => void): void {
+    if (claims.length === 0) {
+      done?.();
+      return;
+    }
+    const receipts = claims.slice(0, manyMax).map(({ sequence, tuple }) => ({ sequence, tuple }));
+    this.#acknowledge(session, { receipts }, () => {
+      for (const receipt of receipts) received(session, receipt);
+      this.#sendReceipts(session, claims.slice(manyMax), done);
+    });
+  }
+
+  #acknowledge(session: Session, parts: Partial<AcknowledgeRequest>, done?: () => void): void {
+    const request: AcknowledgeRequest = {
+      kind: 'acknowledge',
+      session: session.id,
+      lowWatermark: lowWatermark(session),
+      receipts: [],
+      returned: [],
+      ...parts,
+    };
+    session.uses += 1;
+    this.#context.retry(request, (answer) => {
+      if (answer.kind === 'received') done?.();
+      this.#release(session);
+    });
+  }
+}
+
+function lowWatermark({ takes, nextSequence }: Session): Sequence {
+  const [oldest = nextSequence] = takes.keys();
+  return oldest;
+}
+
+function received({ takes }: Session, claim: Pick<TakenClaim, 'sequence' | 'tuple'>): void {
+  const tuples = takes.get(claim.sequence);
+  if (tuples?.delete(claim.tuple) && tuples.size === 0) takes.delete(claim.sequence);
+}

@@ -1,0 +1,199 @@
+/** The node's side of a worker's stream: checks that the worker is alive, gives it jobs, and ends the stream. */
+import { groupBy } from '../../base/group-by.ts';
+import type { SessionId } from '../../base/ids.ts';
+import type { Failure } from '../router/failure.ts';
+import { AssignedJobs } from './assigned-jobs.ts';
+import { BatchSizes } from './batch-sizes.ts';
+import { type ClaimedJob, Fetcher } from './fetcher.ts';
+import type { Assignment, Report, WorkerOptions } from './messages.ts';
+import { Settlements } from './settlements.ts';
+import { StepPermits } from './step-permits.ts';
+import { watchForStrandedJobs } from './stranded-jobs.ts';
+import { WorkerContext, type WorkerPorts } from './worker-context.ts';
+import { WorkerSessions } from './worker-sessions.ts';
+
+/** A worker that misses two pings still has half of its lease to reach another node. */
+const pingsPerLease = 4;
+const pingMsMax = 2_500;
+/**
+ * Jobs of this size are followed by a ping, in bytes, because their receipts wait for the pong. With
+ * `jobBytes`, a session stays far below its limits for takes and bytes without a receipt (semantics 4.17).
+ */
+const unconfirmedBytesMax = 4_194_304;
+const jobBytes = 4_096;
+/** The node reads no further reports while the open ones have this many bytes. */
+const reportBytesMax = 8_388_608;
+/** Approximate memory of a job, a permit or a session, in bytes. */
+const entryBytes = 1_024;
+/** Interval of the checks of running jobs, in ms. */
+const tickMs = 100;
+
+const silent: Failure = {
+  reason: 'CONNECTION_LOST',
+  message: 'the worker has answered no ping for a whole lease; send each `ping` back as `pong`',
+};
+
+export const shuttingDown: Failure = {
+  reason: 'SHUTTING_DOWN',
+  message: 'the node is shutting down; continue at another one',
+};
+
+/**
+ * `leaving`: the node shuts down. `draining`: the worker finishes its jobs. `closing`: it has given them up.
+ * A stream only moves forward in this list, and gets jobs only in the first state.
+ */
+const states = ['working', 'leaving', 'draining', 'closing', 'disconnected'] as const;
+type State = (typeof states)[number];
+
+export class Worker {
+  readonly #context: WorkerContext;
+  readonly #sessions: WorkerSessions;
+  readonly #jobs: AssignedJobs;
+  readonly #fetcher: Fetcher;
+  readonly #settlements: Settlements;
+  readonly #permits: StepPermits;
+  #state: State = 'working';
+  #ping = 0;
+  #pong = 0;
+  /** Regular pings since the last pong. Unlike a time, this does not count a pause of the node. */
+  #unanswered = 0;
+  #unconfirmedBytes = 0;
+  #isTicking = false;
+
+  constructor(options: WorkerOptions, ports: WorkerPorts) {
+    const context = new WorkerContext(options, ports);
+    const sizes = new BatchSizes(options.claim.batch ?? 1);
+    this.#context = context;
+    this.#sessions = new WorkerSessions(context);
+    this.#jobs = new AssignedJobs(context);
+    this.#settlements = new Settlements(context, this.#sessions, this.#jobs, sizes);
+    this.#permits = new StepPermits(context, this.#jobs);
+    this.#fetcher = new Fetcher(context, this.#sessions, sizes, {
+      free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
+      assign: (jobs) => this.#assign(jobs),
+      release: (jobs) => this.#settlements.release(jobs),
+    });
+  }
+
+  /** Approximate memory of the worker in this node, in bytes. */
+  get bytes(): number {
+    const entries = this.#jobs.count + this.#permits.count + this.#sessions.count;
+    return this.#context.options.template.length + entries * entryBytes + this.#settlements.bytes;
+  }
+
+  /** Whether further messages of the worker must wait. */
+  get isBusy(): boolean {
+    return this.#settlements.bytes > reportBytesMax;
+  }
+
+  /** `running`: the jobs from earlier streams, each of them once. */
+  start(lastSession: SessionId | undefined, running: readonly Assignment[]): void {
+    this.#sessions.inherit(lastSession, running);
+    for (const batch of groupBy(running, ({ batchId }) => batchId).values())
+      this.#jobs.add(batch, undefined);
+    this.#checkAlive();
+    watchForStrandedJobs(this.#context);
+  }
+
+  report(report: Report): void {
+    if (report.kind === 'settle') this.#settlements.receive(report);
+    else this.#permits.receive(report);
+  }
+
+  /** X1, X2: the worker is alive, and has all jobs that were sent before this ping. */
+  pong(number: number): void {
+    const ping = Math.min(number, this.#ping);
+    this.#unanswered = 0;
+    this.#sessions.renew();
+    const confirmed: Assignment[] = [];
+    for (const job of ping > this.#pong ? this.#jobs.all() : []) {
+      if (job.ping === undefined || job.ping > ping) continue;
+      job.ping = undefined;
+      confirmed.push(job.assignment);
+    }
+    this.#pong = Math.max(this.#pong, ping);
+    this.#sessions.confirm(confirmed);
+  }
+
+  /** The worker gets no further jobs. */
+  enter(state: Exclude<State, 'working'>): void {
+    if (states.indexOf(state) <= states.indexOf(this.#state)) return;
+    this.#state = state;
+    this.#fetcher.withdraw();
+    this.#sessions.retire();
+    if (state === 'draining' || state === 'closing') this.#settlements.waitsForRoom = false;
+    if (state === 'disconnected') {
+      this.#context.close();
+      this.#jobs.stopWatching();
+      this.#permits.disconnect();
+    }
+    this.#context.ports.wake();
+  }
+
+  /** Does what the events of this turn have made possible. */
+  advance(): void {
+    const { ports } = this.#context;
+    // The ends come first, so that a job's results and the next claim share a write to the disk.
+    this.#settlements.flush();
+    if (!ports.isCongested()) this.#fetcher.fetch();
+    this.#tickLater();
+    if (this.#state === 'working' || this.#settlements.bytes > 0) return;
+    if (this.#state === 'closing') this.#giveUpJobs();
+    if (this.#sessions.count === 0) ports.end(this.#state === 'leaving' ? shuttingDown : undefined);
+  }
+
+  #assign(jobs: readonly ClaimedJob[]): void {
+    const batchId = (jobs[0] as ClaimedJob).tuple;
+    const assignments = jobs.map(({ tuple, revision, session, sequence, stored }) => {
+      const assignment = { tuple, revision, session, sequence, batchSize: jobs.length, batchId };
+      this.#context.ports.send({ kind: 'job', assignment, stored });
+      this.#unconfirmedBytes += jobBytes + stored.bytes.length;
+      return assignment;
+    });
+    this.#jobs.add(assignments, this.#ping + 1);
+    if (this.#unconfirmedBytes >= unconfirmedBytesMax) this.#sendPing();
+  }
+
+  /** The sessions then close, which returns the jobs. */
+  #giveUpJobs(): void {
+    for (const job of this.#jobs.all()) {
+      this.#jobs.remove(job);
+      this.#sessions.ended(job.assignment);
+    }
+  }
+
+  #checkAlive(): void {
+    const { options, ports } = this.#context;
+    const pingMs = Math.min(options.leaseMs / pingsPerLease, pingMsMax);
+    // The pongs are behind the reports that the node does not read.
+    if (this.isBusy) this.pong(0);
+    if (this.#unanswered * pingMs >= options.leaseMs) {
+      ports.end(silent);
+      return;
+    }
+    this.#unanswered += 1;
+    // Other workers should get the next jobs.
+    if (this.#unanswered === 2) this.#fetcher.withdraw();
+    this.#fetcher.forgetRules();
+    this.#sendPing();
+    this.#context.after(pingMs, () => this.#checkAlive());
+  }
+
+  #sendPing(): void {
+    this.#ping += 1;
+    this.#unconfirmedBytes = 0;
+    this.#context.ports.send({ kind: 'ping', number: this.#ping });
+  }
+
+  #tickLater(): void {
+    if (this.#isTicking || this.#jobs.count + this.#permits.count === 0) return;
+    this.#isTicking = true;
+    const sinceMs = this.#context.nowMs;
+    this.#context.after(tickMs, () => {
+      this.#isTicking = false;
+      this.#jobs.tick();
+      this.#permits.tick(this.#state === 'draining');
+      this.#settlements.pauseTimeouts(this.#context.nowMs - sinceMs);
+    });
+  }
+}
