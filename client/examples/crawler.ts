@@ -33,7 +33,7 @@ const worker = web.worker(
     }
     return [['visited', url]];
   },
-  { concurrency: 100, timeoutMs: 30_000 },
+  { concurrency: 100, claimTimeoutMs: 30_000 },
 );
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.stop());
 await worker.done;

@@ -68,7 +68,7 @@ const embedder = space.worker(
       ['vector', tenant, name, version, at, vectors[index] as string],
     ]);
   },
-  { batch: 5, waitMs: 500 },
+  { batch: 5, batchWaitMs: 500 },
 );
 
 const joiner = space.worker(

@@ -36,7 +36,7 @@ const worker = space.worker(
   {
     concurrency: 10,
     deadlineMs: 3_600_000,
-    timeoutMs: 60_000,
+    claimTimeoutMs: 60_000,
     onDead: async ([, item], reason, claim) => {
       // A step that has begun returns its stored result, or runs again with the same key.
       if (claim.steps.has('ship') && (await ship(item, claim))) return [['ended', item, 'shipped']];

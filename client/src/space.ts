@@ -112,7 +112,7 @@ import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
 const bodies = new BodyWriter();
 /** After these events, a template may match nothing. */
 const removalKinds = ['taken', 'replaced', 'expired', 'cancelled', 'completed'] as const;
-/** How long a batch waits for an answer of the servers after its `waitMs`, in ms. */
+/** How long a batch waits for an answer of the servers after its `batchWaitMs`, in ms. */
 const lateMsMax = 5_000;
 /** The states of the tuples that reads find by default. */
 const visible = ['ready', 'claimed'] as const;
@@ -440,7 +440,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    * ```ts
    * space.worker(['square', t.int], (jobs) => jobs.map(([, n]) => [['squared', n, n * n]]), {
    *   batch: 100,
-   *   waitMs: 500,
+   *   batchWaitMs: 500,
    * });
    * ```
    */
@@ -453,9 +453,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       // The first handler may block the event loop at once.
       ready: () => this.#host.heartbeatThread.start(),
       claim: (max, signal, waitMs = Number.POSITIVE_INFINITY) => {
-        const { timeoutMs, stallTimeoutMs, maxFailures, maxCrashes, deadlineMs, batch } = options;
+        const { stallTimeoutMs, maxFailures, maxCrashes, deadlineMs, batch } = options;
         // The wait for a full batch must not shorten the time of the handler.
-        const claimTimeoutMs = timeoutMs && timeoutMs + (options.waitMs ?? 0);
+        const claimTimeoutMs =
+          options.claimTimeoutMs && options.claimTimeoutMs + (options.batchWaitMs ?? 0);
         // A partition that does not answer must not hold up a batch that has jobs.
         const times = { waitMs, timeoutMs: waitMs + lateMsMax, claimTimeoutMs, stallTimeoutMs };
         const claimed = { signal, ...times, maxFailures, maxCrashes };

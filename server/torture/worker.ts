@@ -61,7 +61,7 @@ export class TortureWorker {
         await claims.handed(claim);
         return this.#work(claim);
       };
-      const options = { concurrency, ...limit };
+      const options = { concurrency, ...(kind === 'chore' && { claimTimeoutMs: timeoutMs }) };
       const worker = this.#client
         .space(jobSpace.name)
         .worker(templateOf(template), handler, options);

@@ -377,7 +377,7 @@ test('every call rejects an unknown option and names the right one, and nothing 
   const told: readonly (readonly [() => unknown, RegExp])[] = [
     [() => space.write({ lease: 5 } as never), /did you mean leaseMs\?/],
     [() => space.worker({ concurency: 5 } as never), /did you mean concurrency\?/],
-    [() => space.worker({ timeoutMs: -1 } as never), /timeoutMs must be .* got -1/],
+    [() => space.worker({ claimTimeoutMs: -1 } as never), /claimTimeoutMs must be .* got -1/],
     [
       () => space.takeIfExists({ waitMs: 5 } as never),
       /unknown option waitMs: use timeoutMs, signal/,

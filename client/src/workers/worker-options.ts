@@ -31,7 +31,7 @@ export type EndHandler<Tuple, Result = WritableTuple> = (
 export interface WorkerOptions<Tuple, Result = WritableTuple> {
   /**
    * How many handlers can run at the same time, 1 to 4,096. Default: 1. Handlers that block the
-   * event loop run one after the other. If you set `timeoutMs` for such handlers, keep
+   * event loop run one after the other. If you set `claimTimeoutMs` for such handlers, keep
    * `concurrency: 1`: otherwise the other claimed tuples time out while they wait.
    */
   readonly concurrency?: number;
@@ -41,7 +41,7 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
    * worker reports this to `onFailure` and no longer waits for it. If more than `concurrency`
    * handlers hang like this for a minute, `done` rejects.
    */
-  readonly timeoutMs?: number;
+  readonly claimTimeoutMs?: number;
   /** See ClaimOptions. */
   readonly stallTimeoutMs?: number;
   /** See ClaimOptions. */
@@ -78,9 +78,9 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
 export interface BatchOptions<Size extends number | undefined = number> {
   /**
    * The handler gets up to this many jobs at a time, 1 to 1,000: see BatchHandler. `concurrency` and
-   * `timeoutMs` then apply to whole batches. Default: it gets a single job.
+   * `claimTimeoutMs` then apply to whole batches. Default: it gets a single job.
    */
   readonly batch?: Size;
   /** How long the first job of a batch waits for further ones, in ms. Default: 0. */
-  readonly waitMs?: number;
+  readonly batchWaitMs?: number;
 }

@@ -74,7 +74,7 @@ const concurrencyMax = 4_096;
 const claimsMax = 1_000;
 const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefined>> = {
   concurrency: (name, count) => checkedCount(name, count, [1, concurrencyMax]),
-  timeoutMs: (name, ms) => checkedDuration(name, ms, 1),
+  claimTimeoutMs: (name, ms) => checkedDuration(name, ms, 1),
   stallTimeoutMs: claimChecks.stallTimeoutMs,
   maxFailures: claimChecks.maxFailures,
   maxCrashes: claimChecks.maxCrashes,
@@ -82,7 +82,7 @@ const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefine
   onDead: checkedFunction,
   deadlineMs: (name, ms) => checkedDuration(name, ms, 1),
   batch: (name, count) => checkedCount(name, count, [1, claimsMax]),
-  waitMs: checkedDuration,
+  batchWaitMs: checkedDuration,
 };
 /**
  * Maximum number of open requests for tuples. With more requests, each would return fewer tuples.
@@ -213,12 +213,12 @@ export class ClaimingWorker<
     this.#host = host;
     this.#concurrency = options.concurrency ?? 1;
     if (typeof handler !== 'function') rejectOption('handler', handler, 'a function');
-    const { batch, waitMs } = options;
-    if (batch === undefined && waitMs !== undefined)
-      rejectOption('batch', batch, 'the size of a batch if waitMs is set');
+    const { batch, batchWaitMs } = options;
+    if (batch === undefined && batchWaitMs !== undefined)
+      rejectOption('batch', batch, 'the size of a batch if batchWaitMs is set');
     const collecting = { claim: host.claim, release: this.#release.bind(this) };
     this.#collector =
-      batch === undefined ? undefined : new Collector(collecting, batch, waitMs ?? 0);
+      batch === undefined ? undefined : new Collector(collecting, batch, batchWaitMs ?? 0);
     // Several requests would share the jobs, so that no batch is full.
     this.#requestsMax = batch === undefined ? requestsMax : 1;
     started += 1;

@@ -33,7 +33,7 @@ test('a batch begins when it is full or has waited, and each job has its own out
     sizes.push(jobs.length);
     return jobs.map(([, n]) => outcomes[n]?.());
   };
-  const options = { batch: 6, waitMs: 1_000, concurrency: 3, maxFailures: 1, onFailure };
+  const options = { batch: 6, batchWaitMs: 1_000, concurrency: 3, maxFailures: 1, onFailure };
   const worker = space.worker(job, handler, options);
   await space.readMany(done, { min: 2 });
   await advanceUntil(node, space.read(['done', 6], { waitMs: 3_600_000 }));
@@ -48,7 +48,7 @@ test('a batch begins when it is full or has waited, and each job has its own out
 test('a batch waits for further jobs, and a worker that stops returns them [5.25]', async (t) => {
   const { space } = await startHouse(t);
   const handler: BatchHandler<Job> = (jobs) => jobs.map(() => [['done', jobs.length]]);
-  const worker = space.worker(job, handler, { batch: 3, waitMs: 3_600_000, concurrency: 2 });
+  const worker = space.worker(job, handler, { batch: 3, batchWaitMs: 3_600_000, concurrency: 2 });
   for (const n of [1, 2, 3]) await space.write(['job', n]);
   t.deepEqual(await space.take(done), ['done', 3]);
   await space.write(['job', 4]);
@@ -117,7 +117,7 @@ test('jobs of a batch can end with onDead, and its handler can stop the worker [
   );
   await worker.done;
   t.deepEqual((await space.readMany(done)).map(([, n]) => n).sort(), [-1, 0, 2]);
-  t.throws(() => space.worker(job, () => {}, { waitMs: 5 }), { message: /batch must be/ });
+  t.throws(() => space.worker(job, () => {}, { batchWaitMs: 5 }), { message: /batch must be/ });
 });
 
 test('batches stay full after a pause that the provider has asked for, and after a redrive [5.25]', async (t) => {
@@ -130,7 +130,7 @@ test('batches stay full after a pause that the provider has asked for, and after
       sizes.length === 3 ? new Failure('no', { retry: false }) : finish(each),
     );
   };
-  space.worker(job, handler, { batch: 40, waitMs: 3_600_000, onFailure });
+  space.worker(job, handler, { batch: 40, batchWaitMs: 3_600_000, onFailure });
   await space.readMany(job, { ...dead, min: 40 });
   t.is(await space.redrive(job), 40);
   await space.readMany(done, { min: 40 });

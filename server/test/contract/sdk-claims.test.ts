@@ -295,7 +295,7 @@ test('a handler that takes too long is aborted, and its late result is rejected 
       return [['result', 'late']];
     },
     {
-      timeoutMs: 200,
+      claimTimeoutMs: 200,
       onFailure: (error) => {
         failures.push(error);
         // The tuple is ready again, and this worker must not claim it a second time.

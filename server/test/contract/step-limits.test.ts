@@ -184,7 +184,7 @@ test('a stopped worker returns a batch that waits for its limit, without a failu
     async (_, __, batch) => {
       await batch.step('charge', (): never => t.fail(), limited);
     },
-    { batch: 2, waitMs: 60_000, onFailure: (error) => t.fail(String(error)) },
+    { batch: 2, batchWaitMs: 60_000, onFailure: (error) => t.fail(String(error)) },
   );
   await queued();
   await worker.stop();

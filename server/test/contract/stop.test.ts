@@ -117,7 +117,7 @@ test('a job that is stopped while it waits for its batch goes to onDead [5.25, 5
   await space.write(['job', 1]);
   space.worker(job, (jobs) => jobs.map(([, number]) => [['ended', number as number]]), {
     batch: 2,
-    waitMs: hourMs,
+    batchWaitMs: hourMs,
     onDead,
   });
   await space.read(job, { ...dead, states: ['claimed'] });

@@ -141,7 +141,7 @@ test('a batch has links to its jobs, and each result continues the trace of its 
   const writes = spans();
   await using _ = space.worker(['job', m.int], (all) => all.map(([, n]) => [['done', n]]), {
     batch: 2,
-    waitMs: 60_000,
+    batchWaitMs: 60_000,
   });
   for (const [at, { trace: id }] of writes.entries())
     t.is(traceIdOf(await space.take(['done', at + 1])), id);

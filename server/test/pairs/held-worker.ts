@@ -27,7 +27,7 @@ export class HeldWorker {
       maxFailures: failuresMax,
       maxCrashes: failuresMax,
       onFailure: () => {},
-      ...(settings.hasTimeout && { timeoutMs: times.claimMs }),
+      ...(settings.hasTimeout && { claimTimeoutMs: times.claimMs }),
       ...(settings.hasDeadline && { deadlineMs: times.deadlineMs }),
       ...(settings.hasOnDead && {
         onDead: (job: unknown, _: string, claim: Claim<JobTuple>) => handle(job, claim),
