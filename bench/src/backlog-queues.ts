@@ -83,7 +83,7 @@ export async function tupletQueue(
               ),
             { concurrency: inFlight },
           );
-          return () => worker.stop();
+          return () => worker.close();
         },
         [Symbol.asyncDispose]: () => client.close(),
       };

@@ -81,7 +81,7 @@ async function newTenants(space: Space): Promise<unknown> {
     await Promise.all([space.write(['job', `new-${each}`, filler]), start]);
     waits.record(performance.now() - sentMs);
   }
-  await worker.stop();
+  await worker.close();
   const busyPercent = (100 * busyMs) / (slow.concurrency * (performance.now() - beganMs));
   const [medianMs, maxMs] = [waits.percentile(50), waits.maxMs];
   say(

@@ -170,7 +170,8 @@ export async function workOff(space: Space, count: number, t: typeof sdk.t = sdk
     { concurrency: inFlight },
   );
   await done;
-  await worker.stop();
+  // The SDK of `--before` may have no `close`.
+  await worker[Symbol.asyncDispose]();
 }
 
 async function measure(

@@ -179,7 +179,7 @@ async function run(
     }
   };
   await Promise.all(Array.from({ length: calls }, lane));
-  await worker?.stop();
+  await worker?.close();
   const perSecond = (1_000 * done) / (performance.now() - beganMs);
   return { cpuUs: (cpuUs() - beforeUs) / done, perSecond };
 }

@@ -48,7 +48,7 @@ export async function waiting(folder: string, jobs: number, samples: number): Pr
     const beganMs = performance.now();
     while ((await space.count(undefined, { states: ['delayed'] })) < jobs) await delay(500);
     const seconds = (performance.now() - beganMs) / 1_000;
-    await filler.stop();
+    await filler.close();
     const nodeBytes = Math.max(...memory());
     say(
       `${jobs} jobs wait after ${seconds.toFixed(0)} s; the largest node has ${(nodeBytes / 1e6).toFixed(0)} MB, ${((nodeBytes - emptyBytes) / jobs).toFixed(0)} bytes more for each job`,
@@ -70,7 +70,7 @@ export async function waiting(folder: string, jobs: number, samples: number): Pr
     const firstMs = Math.min(...sample(1).flatMap((id) => wakes.get(id) ?? [])) - killedMs;
     say(`the first job continued ${firstMs.toFixed(0)} ms after the kill`);
 
-    await worker.stop();
+    await worker.close();
     const continued = [...wakes.values()].flat().length;
     const left = await space.count();
     if (continued !== 2 * samples || left !== jobs - continued)

@@ -28,5 +28,5 @@ const worker = accounts.worker(
   },
   { concurrency: 10 },
 );
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.stop());
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.close());
 await worker.done;

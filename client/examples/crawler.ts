@@ -35,7 +35,7 @@ const worker = web.worker(
   },
   { concurrency: 100, claimTimeoutMs: 30_000 },
 );
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.stop());
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.close());
 await worker.done;
 
 async function addPage({ host, href }: URL): Promise<void> {

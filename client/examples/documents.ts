@@ -102,7 +102,7 @@ await once(server, 'listening');
 console.log(`listening at http://127.0.0.1:${(server.address() as AddressInfo).port}`);
 
 const workers = [splitter, embedder, joiner, announcer];
-const stop = () => Promise.all(workers.map((worker) => worker.stop()));
+const stop = () => Promise.all(workers.map((worker) => worker.close()));
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, stop);
 await Promise.all(workers.map((worker) => worker.done)).finally(() => server.close());
 

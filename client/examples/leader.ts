@@ -38,6 +38,6 @@ const worker = locks.worker(['leader', 'clock'], async (tuple, { token, signal }
 for (const signal of ['SIGINT', 'SIGTERM'])
   process.once(signal, () => {
     isStopping = true;
-    return worker.stop();
+    return worker.close();
   });
 await worker.done;

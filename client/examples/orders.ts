@@ -51,6 +51,6 @@ const shipper = shop.worker(['parcel', t.string, t.int, t.int], ([, item, paid, 
 });
 
 const workers = [picker, packer, shipper];
-const stop = () => Promise.all(workers.map((worker) => worker.stop()));
+const stop = () => Promise.all(workers.map((worker) => worker.close()));
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, stop);
 await Promise.all(workers.map((worker) => worker.done));

@@ -34,6 +34,6 @@ async function serve(): Promise<void> {
     // The lease removes the reply if the process that asked no longer exists.
     await claim.complete([['reply', id, question.toUpperCase()]], { leaseMs: patienceMs });
   });
-  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.stop());
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.close());
   await worker.done;
 }

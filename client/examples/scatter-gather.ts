@@ -37,7 +37,7 @@ async function work(): Promise<void> {
     return [['primes', below, counts.reduce((sum, [, , count]) => sum + count, 0)]];
   });
   const workers = [scatterer, counter, gatherer];
-  const stop = () => Promise.all(workers.map((worker) => worker.stop()));
+  const stop = () => Promise.all(workers.map((worker) => worker.close()));
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, stop);
   await Promise.all(workers.map(({ done }) => done));
 }

@@ -27,5 +27,5 @@ const worker = space.worker(['ordered', t.string], async ([, item], claim) => {
   console.log(`${item}: there were ${left}`);
   return [[left > 0 ? 'accepted' : 'rejected', item]];
 });
-process.once('SIGINT', () => worker.stop());
+process.once('SIGINT', () => worker.close());
 await worker.done;

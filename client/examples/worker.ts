@@ -20,5 +20,5 @@ const worker = client.space('default').worker(
   },
   { concurrency: 4 },
 );
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.stop());
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.close());
 await worker.done;

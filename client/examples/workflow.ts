@@ -46,7 +46,7 @@ const worker = space.worker(
     },
   },
 );
-for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.stop());
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => worker.close());
 await worker.done;
 
 /**

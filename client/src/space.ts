@@ -432,7 +432,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    *
    * ```ts
    * const worker = space.worker(['square', t.int], ([, n]) => [['squared', n, n * n]]);
-   * await worker.stop(); // waits for running handlers
+   * await worker.close(); // waits for running handlers
    * ```
    *
    * With `batch`, the handler gets several jobs, and returns an outcome for each:

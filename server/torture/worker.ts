@@ -83,7 +83,7 @@ export class TortureWorker {
   }
 
   async finish(): Promise<void> {
-    await Promise.all(this.#workers.map((worker) => worker.stop()));
+    await Promise.all(this.#workers.map((worker) => worker.close()));
     await this.#client.close();
   }
 

@@ -84,6 +84,6 @@ async function work(space: Space, { lanes, seconds }: Lanes): Promise<Measured> 
     { concurrency: lanes },
   );
   await new Promise((resolve) => setTimeout(resolve, seconds * 1_000));
-  await worker.stop();
+  await worker.close();
   return { operations, seconds: (performance.now() - began) / 1_000, latency };
 }

@@ -322,7 +322,7 @@ test('a worker of the SDK can do the jobs of a flow, and BullMQ retries those th
       const report = states.length === 1 ? { error: 'busy' } : { result: Number(job[4]) ** 2 };
       return [[tag, name, 'ended', ...job, report] as never];
     });
-  t.teardown(() => foreign.stop());
+  t.teardown(() => foreign.close());
   const collector = collectResults('squares', { connection: node.url });
   t.teardown(() => collector.close());
   const parents = newWorker(t, 'totals', async (job) =>

@@ -46,7 +46,7 @@ const copying = mirror(space, ['ship', t.int], {
 });
 
 const all = [moving, shipper, copying];
-const stop = () => Promise.all(all.map((each) => each.stop()));
+const stop = () => Promise.all(all.map((each) => each.close()));
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, stop);
 await Promise.all(all.map((each) => each.done));
 await database.end();

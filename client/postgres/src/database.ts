@@ -49,7 +49,7 @@ export interface Transfer extends AsyncDisposable {
    */
   readonly done: Promise<void>;
   /** Ends the transfer after the current batch. Call it before you close the client and the pool. */
-  stop(): Promise<void>;
+  close(): Promise<void>;
 }
 
 /**
@@ -170,14 +170,14 @@ export function start(options: TransferOptions, transfer: (run: Run) => Promise<
   };
   const run = { signal, retry, completeMs: Date.now(), database: patientDatabase };
   const done = transfer(run);
-  const stop = async (): Promise<void> => {
+  const close = async (): Promise<void> => {
     stopping.abort();
     await done.catch(() => {});
   };
   return {
     done,
-    stop,
-    [Symbol.asyncDispose]: stop,
+    close,
+    [Symbol.asyncDispose]: close,
     get lagMs() {
       return Date.now() - run.completeMs;
     },

@@ -103,7 +103,7 @@ class Pump {
       maxFailures: 0, // keep trying
       ...(onFailure && { onFailure }),
     });
-    signal.addEventListener('abort', () => worker.stop());
+    signal.addEventListener('abort', () => worker.close());
     await worker.done;
   }
 

@@ -64,7 +64,7 @@ test('a mirror begins with the tuples that are there, and follows each change', 
   await space.write(['price', 'plum', 6], { leaseMs: 200 });
   await space.write(['price', 'fig', 7]);
   await until(t, rows, 'fig7');
-  await copying.stop();
+  await copying.close();
   await copying.done;
 });
 
@@ -86,15 +86,15 @@ test('a mirror continues after the last stored change, and begins again for anot
   const first = start(one, 'a');
   const standby = start(one, 'a');
   await until(t, rows, '1x1 2x1');
-  await first.stop();
+  await first.close();
   await one.take(['a', 2]);
   await one.write(['a', 4]);
   await until(t, rows, '1x1 4x1');
-  await standby.stop();
+  await standby.close();
   await other.write(['a', 5]);
   await using copying = start(other, 'a');
   await until(t, rows, '5x1');
-  await copying.stop();
+  await copying.close();
   await using last = start(one, 'b');
   await until(t, rows, '3x1');
   t.true(last.lagMs < 60_000);
@@ -121,7 +121,7 @@ test('a change is copied again if its transaction is lost', async (t) => {
   });
   await until(t, 'select n::text from torn', '1');
   t.is(failures.length, 1);
-  await copying.stop();
+  await copying.close();
 });
 
 test('a mirror that was away for too long compares all tuples', async (t) => {
@@ -139,13 +139,13 @@ test('a mirror that was away for too long compares all tuples', async (t) => {
   ]);
   const first = start();
   await until(t, rows, '1 2');
-  await first.stop();
+  await first.close();
   await space.take(['n', 1]);
   await pause(500);
   await space.write(['n', 3]);
   await using copying = start();
   await until(t, rows, '2 3');
-  await copying.stop();
+  await copying.close();
 });
 
 test('values become the types of the columns', async (t) => {
@@ -172,7 +172,7 @@ test('values become the types of the columns', async (t) => {
     all,
     '9223372036854775807|NaN|\\x00ff|1.500000|{1,2}|{"a": [true, null], "b": "ä"}|delayed',
   );
-  await copying.stop();
+  await copying.close();
 });
 
 test('rows that the database or the program rejects are listed with the reason, until they change', async (t) => {
@@ -200,7 +200,7 @@ test('rows that the database or the program rejects are listed with the reason, 
   // This row was there, and its new content is rejected.
   await space.replace(['n', 1], ['n', 100]);
   await until(t, rows, '99');
-  await copying.stop();
+  await copying.close();
 });
 
 test('a mirror needs a single connection', async (t) => {
@@ -213,7 +213,7 @@ test('a mirror needs a single connection', async (t) => {
     row: ([, text]) => ({ text }),
   });
   await until(t, 'select text from single', 'one');
-  await copying.stop();
+  await copying.close();
   await small.end();
 });
 
@@ -233,7 +233,7 @@ test('a row that is too large for an index, or no JSON, does not stop the others
   await until(t, 'select text from indexed', 'short');
   const reason = "select reason from tuplet_rejected where name = 'indexed' order by id::bigint";
   t.regex(postgres.sql(reason), /^index row requires.*\nConverting circular structure/);
-  await copying.stop();
+  await copying.close();
 });
 
 test('the error for a missing table contains the statement that creates it', async (t) => {
@@ -253,7 +253,7 @@ test('the error for a missing table contains the statement that creates it', asy
     `select concat_ws('|', name, n, "isNew", "order") from "Missing"`,
     'text|1|t|{"a": 1}',
   );
-  await second.stop();
+  await second.close();
   const unknown = mirror(space, ['m', m.rest], { ...options, row: () => ({ colour: 1 }) });
   await space.write(['m', 'more']);
   await t.throwsAsync(unknown.done, { message: /column "colour" .* add this column to the table/ });
@@ -312,7 +312,7 @@ test('a pump waits until its space has room, and until the pool has a free conne
   t.deepEqual(await space.take(['waited']), ['waited']);
   const again = await small.connect();
   // While the pump waits for a connection, it can still be stopped.
-  await moving.stop();
+  await moving.close();
   again.release(false);
 });
 
@@ -329,7 +329,7 @@ test('equal tables of several databases and schemas, or of one after the other, 
   for (const pool of pools)
     await pool.query('create table jobs (id serial primary key, tuple jsonb not null)');
   // Creates the tables of the package in the schema `public`.
-  await pump(space, { database, table: 'jobs' }).stop();
+  await pump(space, { database, table: 'jobs' }).close();
   const lists = { states: ['ready', 'claimed'] } as const;
   for (const round of [1, 2]) {
     for (const [at, pool] of pools.entries())
@@ -338,7 +338,7 @@ test('equal tables of several databases and schemas, or of one after the other, 
     for (const pool of pools)
       while ((await pool.query('select 1 from jobs')).rows.length > 0) await pause(20);
     while ((await space.count(['tuplet/pump', m.any, m.any, []], lists)) < 3) await pause(20);
-    await Promise.all(moving.map((each) => each.stop()));
+    await Promise.all(moving.map((each) => each.close()));
     const counts = pools.map((_, at) => space.count([String(at), m.int]));
     t.deepEqual(await Promise.all(counts), [2 * round, 2 * round, 2 * round]);
     for (const pool of pools) await pool.query('truncate jobs restart identity');

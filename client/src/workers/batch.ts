@@ -173,7 +173,7 @@ export function whenReturned<Result>(
   run: () => Returned<Result> | PromiseLike<Returned<Result>>,
 ): void {
   try {
-    // `resolve` must get its own `then`. Otherwise the stack of the handler ends here, and `stop` needs it.
+    // `resolve` must get its own `then`. Otherwise the stack of the handler ends here, and `close` needs it.
     void Promise.resolve(run())
       .then(
         (value): Return<Result> => ({ status: 'fulfilled', value }),

@@ -54,16 +54,16 @@ export interface Worker extends AsyncDisposable {
    */
   readonly done: Promise<void>;
   /**
-   * Stops the worker: it claims no more tuples, and the promise resolves when all running handlers
+   * Closes the worker: it claims no more tuples, and the promise resolves when all running handlers
    * have finished and their results are written. Call it before you close the client. Never rejects.
    *
-   * In a handler, `stop` does not wait, because the handler would wait for itself. Do not await
+   * In a handler, `close` does not wait, because the handler would wait for itself. Do not await
    * `done` there.
    *
-   * If a partition is not available, `stop` does not wait for the results there. They are written
+   * If a partition is not available, `close` does not wait for the results there. They are written
    * later if the client stays open.
    */
-  stop(): Promise<void>;
+  close(): Promise<void>;
 }
 
 /** Number of workers that were started. */
@@ -162,7 +162,7 @@ export class ClaimingWorker<
 {
   readonly done: Promise<void>;
   readonly #host: WorkerHost<Tuple, Result>;
-  /** Runs the handler. `stop` searches the stack for its name to detect a call from a handler. */
+  /** Runs the handler. `close` searches the stack for its name to detect a call from a handler. */
   readonly #handle: (work: Work<Tuple, Result>) => Promise<Endings<Tuple, Result>>;
   /** Undefined without batches. */
   readonly #collector: Collector<Tuple, Result> | undefined;
@@ -194,7 +194,7 @@ export class ClaimingWorker<
   readonly #lostTimer: NodeJS.Timeout;
   /** Number of handlers that still run although the worker no longer waits for them. */
   #abandoned = 0;
-  /** Claims whose handler has finished. `stop` waits for them. */
+  /** Claims whose handler has finished. `close` waits for them. */
   readonly #settling = new Set<Claim<Tuple, Result>>();
   /** Number of slots that wait until the results of their last handler are written. */
   #occupied = 0;
@@ -257,15 +257,15 @@ export class ClaimingWorker<
     host.watch?.(this.#stopping.signal);
   }
 
-  async stop(): Promise<void> {
-    const isInHandler = callersOf(this.stop).includes(this.#handle.name);
+  async close(): Promise<void> {
+    const isInHandler = callersOf(this.close).includes(this.#handle.name);
     this.#stopping.abort();
     this.#next();
     if (!isInHandler) await this.#ended;
   }
 
   [Symbol.asyncDispose](): Promise<void> {
-    return this.stop();
+    return this.close();
   }
 
   /** Starts waiting handlers, and requests tuples for the free slots. */
@@ -429,7 +429,7 @@ export class ClaimingWorker<
       }
     }
     this.#settling.delete(claim);
-    // `stop` does not wait for the other claims of a batch if their partition is not available.
+    // `close` does not wait for the other claims of a batch if their partition is not available.
     if (this.#stopping.signal.aborted) this.#next();
   }
 
@@ -502,7 +502,7 @@ export class ClaimingWorker<
 
   /**
    * Settles a claim, and retries while that can succeed. Otherwise the tuple would stay claimed
-   * until this client closes. Retrying is safe, because a claim can only be settled once. `stop`
+   * until this client closes. Retrying is safe, because a claim can only be settled once. `close`
    * waits for one attempt. Further ones follow in the background.
    */
   async #retry(claim: Claim<Tuple, Result>, settle: () => Promise<void>): Promise<void> {

@@ -133,7 +133,7 @@ test.serial('alerts fire for workers, tuples and clients that cause trouble', as
     onFailure: () => undefined,
   });
   await watch.fire(['TupletWorkersFail'], { again: () => space.write(['job']) });
-  await failing.stop();
+  await failing.close();
 
   await watch.fire(['TupletDeadTuples'], {
     once: async () => {

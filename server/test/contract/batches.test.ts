@@ -37,7 +37,7 @@ test('a batch begins when it is full or has waited, and each job has its own out
   const worker = space.worker(job, handler, options);
   await space.readMany(done, { min: 2 });
   await advanceUntil(node, space.read(['done', 6], { waitMs: 3_600_000 }));
-  await worker.stop();
+  await worker.close();
   t.deepEqual(sizes, [6, 1]);
   const left = await space.readMany(job, { states });
   const failures = left.map((each) => `${each[1]} ${metaOf(each)?.job?.reasons}`);
@@ -53,7 +53,7 @@ test('a batch waits for further jobs, and a worker that stops returns them [5.25
   t.deepEqual(await space.take(done), ['done', 3]);
   await space.write(['job', 4]);
   await space.read(['job', 4], { ...dead, states: ['claimed'] });
-  await worker.stop();
+  await worker.close();
   t.is(metaOf(await space.take(job))?.failures, 0);
 });
 
@@ -73,7 +73,7 @@ for (const [mistake, handler] of Object.entries(mistakes))
     const worker = space.worker(job, handler, options);
     const results = await space.readMany(done, { min: 19 });
     t.deepEqual(await space.read(job, dead), ['job', 7]);
-    await worker.stop();
+    await worker.close();
     t.is(new Set(results.map(([, n]) => n)).size, 19);
     t.is(await space.count(undefined, { states }), 20);
     t.is(errors.filter((error) => /a batch of 20 jobs has failed/.test(String(error))).length, 1);
@@ -110,7 +110,7 @@ test('jobs of a batch can end with onDead, and its handler can stop the worker [
     async (jobs) => {
       t.throws(() => (jobs as Job[]).reverse(), { instanceOf: TypeError });
       await space.count();
-      await worker.stop();
+      await worker.close();
       return jobs.map(finish);
     },
     { batch: 3, maxFailures: 1, onDead: ([, n]) => [['done', -n]] },

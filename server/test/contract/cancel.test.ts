@@ -72,7 +72,7 @@ test('a worker stops at once if its tuple is cancelled, and reports no failure [
   await space.write(['job', 2]);
   await space.take(['started']);
   await space.cancel(job);
-  await worker.stop();
+  await worker.close();
   t.like(reasons, [
     { reason: 'TUPLE_CANCELLED', message: 'the order was withdrawn' },
     { reason: 'TUPLE_CANCELLED', message: 'the tuple was cancelled' },
@@ -94,7 +94,7 @@ test('a handler that ignores the cancellation writes nothing, and has not failed
     { onFailure: (error) => t.fail(String(error)) },
   );
   while ((await space.count(undefined, all)) > 0) await new Promise(setImmediate);
-  await worker.stop();
+  await worker.close();
   t.is(await space.count(undefined, all), 0);
 });
 

@@ -89,7 +89,7 @@ test('versions whose onDead has failed do not keep a write from replacing others
   await space.writeMany(Array.from({ length: 100 }, (_, at) => ['index', 'a', at]));
   const worker = space.worker(page, fail, { onDead: fail, onFailure: () => {}, concurrency: 100 });
   await space.readMany(page, { states: ['dead'], min: 100, waitMs: Number.POSITIVE_INFINITY });
-  await worker.stop();
+  await worker.close();
   for (const name of ['old', 'new']) await space.write(['index', 'a', name], replaces);
   t.deepEqual(await space.takeMany(page), [['index', 'a', 'new']]);
 });
@@ -140,7 +140,7 @@ test('of writes at the same time, one stays, and a worker gets the last one [3.3
   t.is(await space.count(page, all), 1);
   const worker = space.worker(page, (_, { id }) => [['done', id]]);
   for (let round = 0; round < 5; round += 1) await space.take(['done', await burst()]);
-  await worker.stop();
+  await worker.close();
   t.is(await space.count(page, all), 0);
 });
 

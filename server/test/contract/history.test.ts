@@ -148,7 +148,7 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
     onDead: () => [['undone']],
   });
   while ((await found(shop)).length < 8) await node.advance(200);
-  await worker.stop();
+  await worker.close();
   const texts = (await found(shop)).map(
     ({ tuple, outcome, reason = '-', attempts }) =>
       `${tuple[1]} ${outcome} ${reason.split('\n')[0]} ${attempts.length}`,

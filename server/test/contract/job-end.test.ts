@@ -66,7 +66,7 @@ test('onDead runs instead of the death of a job, however it has failed [5.23]', 
   }
   t.regex(String(reasons.pop()), /Map/);
   t.deepEqual(reasons, ['error 2', 'final', 'failed', 'not awaited']);
-  await worker.stop();
+  await worker.close();
   t.is(await space.count(undefined, { states }), 0);
 });
 
@@ -122,7 +122,7 @@ test('once a job has ended, no handler gets it again, whatever happens to onDead
     },
   });
   t.is(metaOf(await space.read(job, dead))?.failures, 8);
-  await failing.stop();
+  await failing.close();
   await space.redrive(job);
 
   // Other takes leave the job to a worker with `onDead`, even if they have waited longer.
@@ -218,7 +218,7 @@ test('a deadline stops a running handler, and without onDead the job is dead [5.
   const worker = space.worker(job, handler, { deadlineMs: 200, onFailure });
   const reasons = metaOf(await advanceUntil(node, space.read(job, dead)))?.job?.reasons;
   t.deepEqual(reasons, ['the job has missed its deadline of 200 ms']);
-  await worker.stop();
+  await worker.close();
   // The deadline is no error, which this limit would not allow.
   space.worker(job, handler, { deadlineMs: 200, maxFailures: 1, onDead });
   await space.write(['job']);
@@ -231,7 +231,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   await space.write(['a']);
   const [isHeld, hold] = event();
   const release = async (_: unknown, claims: readonly Claim<unknown>[]): Promise<void> => {
-    void first.stop();
+    void first.close();
     await Promise.all(claims.map((claim) => claim.release()));
     hold();
   };
@@ -253,7 +253,7 @@ test('fair sharing keeps the place of a job that waits for a worker with onDead 
   await space.writeMany([1, 2, 3, 4, 5].map((number) => ['job', 'ann', number]));
   const [isHeld, hold] = event();
   const giveUp = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
-    void first.stop();
+    void first.close();
     await claim.fail('no', { retry: false });
     hold();
   };

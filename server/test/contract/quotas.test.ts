@@ -113,7 +113,7 @@ test('a worker keeps results that have no room, begins only one further job, and
     },
     { onFailure: (error) => void failures.push(error) },
   );
-  t.teardown(() => worker.stop());
+  t.teardown(() => worker.close());
   const count = (state: 'ready' | 'claimed'): Promise<number> =>
     space.count(['job', m.int], { states: [state] });
   // The third job has to wait. The fourth one might have made room.
@@ -139,9 +139,9 @@ for (const [first, second] of [
       },
       { concurrency: 4 },
     );
-    t.teardown(() => worker.stop());
+    t.teardown(() => worker.close());
     while (runs < 220) await node.advance(10);
-    await worker.stop();
+    await worker.close();
     t.deepEqual([runs, await space.count(undefined)], [220, 0]);
   });
 
@@ -178,7 +178,7 @@ test('more tuples than the whole quota are not worth a retry, also for a worker 
     };
     const results = [1, 2, 3, 4].map((each) => ['result', each]);
     const worker = space.worker(['job', m.int], () => results, { onFailure });
-    t.teardown(() => worker.stop());
+    t.teardown(() => worker.close());
   });
   await isDone;
   t.deepEqual(failures, ['REQUEST_TOO_LARGE']);

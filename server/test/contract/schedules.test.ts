@@ -191,7 +191,7 @@ test('a schedule runs, however many others clients have claimed [11.1]', async (
   await node.advance(10_200);
   t.deepEqual(await space.takeIfExists(report), [...report]);
   release();
-  await worker.stop();
+  await worker.close();
 });
 
 test('a paused schedule does not run until it is resumed [11.6]', async (t) => {

@@ -203,7 +203,7 @@ test('a worker handles each tuple once, up to its limit at a time [5.3, 5.6]', a
   const worker = space.worker(job, handler, { concurrency: 4 });
   for (let n = 0; n < 40; n += 1)
     t.deepEqual(await space.take(['squared', n, m.int]), ['squared', n, n * n]);
-  await worker.stop();
+  await worker.close();
   await worker.done;
   t.is(most, 4);
   t.is(await space.count(undefined, { states: ['ready', 'claimed', 'delayed'] }), 0);
@@ -236,7 +236,7 @@ test('a handler that throws fails its claim with the message, and the tuple is r
   t.deepEqual(metaOf(dead ?? [])?.job?.reasons, [`no luck \ufffd${'x'.repeat(491)}`]);
   await node.advance(1_400);
   await done.opened;
-  await worker.stop();
+  await worker.close();
   t.is(failures.length, 2);
   t.is(failures[0], error);
   t.deepEqual((failures[1] as Claim).tuple, ['job', 1]);
@@ -261,7 +261,7 @@ test('results that can never be stored make the tuple dead at once, with the rea
     });
     reasons.push(metaOf(dead)?.job?.reasons.join());
   }
-  await worker.stop();
+  await worker.close();
   t.regex(String(reasons[0]), /cannot store an instance of Map/);
   t.regex(String(reasons[1]), /cannot store a Promise; await it first/);
   t.regex(String(reasons[2]), /must be a list of tuples.* got \[ Promise/);
@@ -277,7 +277,7 @@ test('a handler can settle its claim itself [5.3]', async (t) => {
     return [['result', 'returned']];
   });
   t.deepEqual(await space.take(['result', m.any]), ['result', 'own']);
-  await worker.stop();
+  await worker.close();
   t.is(await space.count(), 0);
 });
 
@@ -299,13 +299,13 @@ test('a handler that takes too long is aborted, and its late result is rejected 
       onFailure: (error) => {
         failures.push(error);
         // The tuple is ready again, and this worker must not claim it a second time.
-        void slow.stop();
+        void slow.close();
         reported.open();
       },
     },
   );
   await reported.opened;
-  await slow.stop();
+  await slow.close();
   t.like(failures, [{ reason: 'CLAIM_LOST' }]);
   t.is(await space.count(['result', m.any]), 0);
   t.is((await space.claim(job)).failures, 1);
@@ -368,12 +368,12 @@ for (const [what, downMs, sessionLeaseMs] of [
     });
     await space.write(['job', 2]);
     for (const n of [1, 2]) t.deepEqual(await space.take(['done', n]), ['done', n]);
-    await worker.stop();
+    await worker.close();
     t.is(await space.count(undefined, { states: ['ready', 'claimed', 'delayed'] }), 0);
   });
 }
 
-test('`stop` waits for the running handlers and takes nothing new [5.3]', async (t) => {
+test('`close` waits for the running handlers and takes nothing new [5.3]', async (t) => {
   const { space } = await startHouse(t);
   const [begun, end] = [gate(), gate()];
   const worker = space.worker(
@@ -388,7 +388,7 @@ test('`stop` waits for the running handlers and takes nothing new [5.3]', async 
   await space.write(['job', 1]);
   await begun.opened;
   let isStopped = false;
-  const stopped = worker.stop().then(() => {
+  const stopped = worker.close().then(() => {
     isStopped = true;
   });
   await space.write(['job', 2]);
@@ -409,7 +409,7 @@ test('a worker ends when its space is dropped or its client closes [5.4]', async
   await space.write(['job', 1]);
   await client.admin.dropSpace('jobs');
   t.like(await t.throwsAsync(dropped.done), { reason: 'SPACE_NOT_FOUND' });
-  await dropped.stop();
+  await dropped.close();
 });
 
 test('dead tuples can be read, revived and discarded, however large they are [5.10, 5.11]', async (t) => {
@@ -450,7 +450,7 @@ test('`redrive` reaches each dead tuple, even if the first ones fail again at on
     },
     { concurrency: 100 },
   );
-  t.teardown(() => worker.stop());
+  t.teardown(() => worker.close());
   const dead = () => space.count(undefined, { states: ['dead'] });
   while ((await dead()) < count) await node.advance(100);
   tried.clear();
@@ -471,7 +471,7 @@ test('`redrive` does not delay tuples with a lease, which could expire meanwhile
   });
   while ((await space.count(job, { states: ['dead'] })) < count)
     await new Promise((resolve) => setTimeout(resolve, 20));
-  await worker.stop();
+  await worker.close();
   t.is(await space.redrive(job), count);
   t.is(await space.count(job, { states: ['ready'] }), count);
 });

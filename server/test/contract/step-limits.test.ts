@@ -66,7 +66,7 @@ test('the steps of all workers share a limit, also if their space is full [5.28]
   const spaces = [space, (await sdkClient()).space('jobs')];
   const workers = spaces.map((each) => each.worker([m.any, m.rest], handler, { concurrency: 4 }));
   while ((await space.count()) > 0) await pause(10);
-  for (const worker of workers) await worker.stop();
+  for (const worker of workers) await worker.close();
   t.deepEqual([most, seen], [3, Array(12).fill('job')]);
 });
 
@@ -165,7 +165,7 @@ test('a stopped worker returns a waiting job without a failure, after its runnin
     { onFailure: (error) => t.fail(String(error)) },
   );
   await queued();
-  const stopped = worker.stop();
+  const stopped = worker.close();
   // Longer than a step waits if no other one runs.
   await pause(1_200);
   endShipping();
@@ -187,7 +187,7 @@ test('a stopped worker returns a batch that waits for its limit, without a failu
     { batch: 2, batchWaitMs: 60_000, onFailure: (error) => t.fail(String(error)) },
   );
   await queued();
-  await worker.stop();
+  await worker.close();
   const returned = [await space.claim(['job']), await space.claim(['job'])];
   t.deepEqual(
     returned.map(({ failures, steps }) => failures + steps.size),

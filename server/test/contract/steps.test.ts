@@ -234,7 +234,7 @@ test('a step that cannot be stored makes the tuple dead, and the error says how 
     const dead = await space.read(['job', n], { states: ['dead'], waitMs: 60_000 });
     reasons.push(metaOf(dead)?.job?.reasons.join() ?? '');
   }
-  await worker.stop();
+  await worker.close();
   t.regex(reasons[0] ?? '', /step: cannot store an instance of Map; use a plain object/);
   t.regex(reasons[1] ?? '', /step "file", .* limit 262144; return less/);
   t.regex(reasons[2] ?? '', /has already run step "mail": give each step its own name/);

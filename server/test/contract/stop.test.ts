@@ -94,7 +94,7 @@ test('a handler learns of a stop, and its job ends whatever it returns [5.18, 5.
         t.deepEqual(await space.take(ended), ['ended', way, 'enough', true, []]);
       else t.deepEqual(metaOf(await space.read(['job', way], dead))?.job?.reasons, ['enough']);
     }
-    await worker.stop();
+    await worker.close();
     await space.cancel(job);
     t.is(await space.count(), 0);
   }
@@ -151,7 +151,7 @@ test('a handler that is stopped and then cancelled has not failed [5.17, 5.26]',
   };
   const worker = space.worker(job, handler, { onFailure: (why) => errors.push(why) });
   await space.take(ended);
-  await worker.stop();
+  await worker.close();
   t.deepEqual(errors, []);
 });
 
@@ -218,7 +218,7 @@ test('a job still waits for onDead after a transaction has borrowed it [5.27]', 
   const { space } = await startHouse(t);
   await space.writeMany([['job', 1], ['other']]);
   const handler = async (_: unknown, claim: Claim<unknown>): Promise<void> => {
-    void worker.stop();
+    void worker.close();
     await claim.release();
   };
   const worker = space.worker(job, handler, { onDead });

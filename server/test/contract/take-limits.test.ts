@@ -57,7 +57,7 @@ test('a take that prefers urgent tuples gets them first, although others of the 
   await first.complete();
   await second.complete();
   while ((await space.count(undefined, { states: ['ready', 'claimed', 'queued'] })) > 0);
-  await worker.stop();
+  await worker.close();
   // Two handlers run at the same time, in any order.
   const pairs = [0, 2, 4].map((at) => handled.slice(at, at + 2).sort());
   t.deepEqual(pairs.flat(), [7, 8, 1, 2, 3, 4]);

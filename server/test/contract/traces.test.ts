@@ -117,7 +117,7 @@ test('a job with a retry is one tree, which shows no field but the tag [5.31]', 
   );
   await space.write(['job', 'secret']);
   const done = await space.take(['done', m.any]);
-  await worker.stop();
+  await worker.close();
   t.deepEqual(treeOf(spans()), [
     'write job',
     '  claim job',

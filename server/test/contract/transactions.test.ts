@@ -142,7 +142,7 @@ test('two jobs that wait for each other are both done, without a failure [5.13]'
     await house.node.advance(100);
   }
   t.deepEqual(failed, []);
-  await worker.stop();
+  await worker.close();
 });
 
 /** Claims an account with a bare gRPC call, without a session. */
@@ -252,7 +252,7 @@ test('an error that a worker catches leaves the tuples that it has updated as th
   t.deepEqual(await space.read(['account', 'account-1', m.int]), ['account', 'account-1', 60]);
   // It is still a float, although the SDK returns floats as numbers.
   t.is(await space.count(['price', 'tea', m.not(m.bigint)], { states: ['ready'] }), 1);
-  await worker.stop();
+  await worker.close();
 });
 
 test('an updated tuple keeps its id, age and lease, and can be updated again in the same work [5.22]', async (t) => {

@@ -141,7 +141,7 @@ test('a wait leaves a late job to its own worker [5.24, 5.32]', async (t) => {
     onDead,
   });
   await waiting(space, 1);
-  await sleeper.stop();
+  await sleeper.close();
   await advanceUntil(node, space.read(order, { waitMs: forever }));
   await node.advance(60_000);
   await space.write(['order', 2]);
@@ -158,7 +158,7 @@ test('a transaction cannot make a job too large for its matches [5.22, 5.33]', a
     await claim.waitFor('parts', ['part', m.bytes], { count: 3 });
   });
   await waiting(space, 1);
-  await worker.stop();
+  await worker.close();
   for (const _ of [1, 2, 3]) await space.write(['part', new Uint8Array(900_000)]);
   await space.read(job, { waitMs: forever });
   const large = ['order', new Uint8Array(600_000)];

@@ -170,7 +170,7 @@ function transferring(client: Client): Load {
     done: () => transfers,
     stop: () => {
       stop.abort();
-      worker.stop();
+      worker.close();
       return Promise.all([running, worker.done]);
     },
   };

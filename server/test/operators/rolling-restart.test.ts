@@ -37,7 +37,7 @@ test('a rolling restart that only waits for /readyz fails no call and loses no t
   }
   t.log(`the slowest write took ${await writer.end()} ms`);
   while (done.length < writer.written.count) await pause(50);
-  await worker.stop();
+  await worker.close();
   await client.close();
   t.deepEqual(
     done.toSorted((a, b) => a - b),

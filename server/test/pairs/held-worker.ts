@@ -71,7 +71,7 @@ export class HeldWorker {
 
   /** Lets the handler end, and resolves when the server knows its outcome. */
   async finish(outcome: Outcome): Promise<void> {
-    const stopped = this.#worker.stop();
+    const stopped = this.#worker.close();
     this.#decide(outcome);
     await stopped;
   }

@@ -18,5 +18,5 @@ const worker = client.space('default').worker(
 );
 await client.space('default').read(['done', t.int], { waitMs: 60_000 });
 process.stdout.write('completed\n');
-await worker.stop();
+await worker.close();
 await client.close();

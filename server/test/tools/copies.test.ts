@@ -166,7 +166,7 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
     { onDead },
   );
   await source.read(['job'], { states: ['delayed'], waitMs: 60_000 });
-  await worker.stop();
+  await worker.close();
   await mirror(t, { source, target });
   await target.stop(['job'], 'too late');
   t.is(await target.claim(['job'], { waitMs: 0 }), undefined);

@@ -182,7 +182,7 @@ export async function work(
         reason === 'PERMISSION_DENIED' ? 0 : 1,
       );
     if (running > 0) return;
-    if (left === 0) void worker.stop();
+    if (left === 0) void worker.close();
     else becomeIdle();
   };
   let startError: SpawnError | undefined;
@@ -196,7 +196,7 @@ export async function work(
       if (error instanceof SpawnError) {
         // The command itself is broken. Stop the worker, so that not every tuple fails.
         startError = error;
-        void worker.stop();
+        void worker.close();
       } else if (!killed.aborted)
         throw late.aborted ? new Error(`timed out after ${timeoutMs / 1_000} s`) : error;
       await claim.release();
@@ -213,16 +213,16 @@ export async function work(
   });
   becomeIdle();
   signal.addEventListener('abort', () => {
-    void worker.stop();
+    void worker.close();
     if (running > 0)
       say(`tuplet: waiting for running commands (${running}); interrupt again to end them`);
   });
-  killed.addEventListener('abort', () => void worker.stop());
+  killed.addEventListener('abort', () => void worker.close());
   try {
     await worker.done;
   } finally {
     clearTimeout(idleTimer);
-    await worker.stop();
+    await worker.close();
   }
   if (startError !== undefined) throw startError;
   return killed.aborted ? exitCodes.failed : exitCodes.ok;

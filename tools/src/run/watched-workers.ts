@@ -81,7 +81,7 @@ export class WatchedWorkers {
         done: 0,
       };
       workers.#all.push(watched);
-      if (workers.#isStopped) void started.stop();
+      if (workers.#isStopped) void started.close();
       onStarted(started);
       return started;
     };
@@ -111,8 +111,8 @@ export class WatchedWorkers {
   /** Takes no more jobs. Resolves when the handlers have finished and the client can be closed. */
   async finish(): Promise<void> {
     this.#isStopped = true;
-    await Promise.all(this.#all.map(({ worker }) => worker.stop()));
-    // `stop` does not outlast an outage. Closing the client then would count as a crash.
+    await Promise.all(this.#all.map(({ worker }) => worker.close()));
+    // `close` does not outlast an outage. Closing the client then would count as a crash.
     this.#forgetEnded();
     for (let checks = 0; this.#claims.size > 0 && checks < settleChecksMax; this.#forgetEnded()) {
       await pause(settleCheckMs);
@@ -124,7 +124,7 @@ export class WatchedWorkers {
   async abandon(): Promise<void> {
     this.#isStopped = true;
     this.#isAbandoned = true;
-    for (const { worker } of this.#all) void worker.stop();
+    for (const { worker } of this.#all) void worker.close();
     const open = [...this.#claims].filter((claim) => !claim.isSettled);
     await Promise.allSettled(open.map((claim) => claim.release()));
   }

@@ -53,7 +53,7 @@ test('an unanswered completion is repeated, so that the tuple does not stay clai
   const { calls, claim } = claimThatFails(timedOut(false, 5, undefined));
   const worker = workerFor(claim, { onFailure: () => t.fail() });
   while (!claim.isSettled) await new Promise(setImmediate);
-  await worker.stop();
+  await worker.close();
   t.deepEqual(calls, ['complete', 'complete']);
 });
 
@@ -77,7 +77,7 @@ test('if the results have no room, the tuple returns later and does not count as
   const failures: unknown[] = [];
   const worker = workerFor(claim, { onFailure: (error) => void failures.push(error) });
   while (!claim.isSettled) await new Promise(setImmediate);
-  await worker.stop();
+  await worker.close();
   t.deepEqual(calls, ['complete', 'release']);
   t.is((failures[0] as TupletError).reason, 'SPACE_FULL');
 });
@@ -117,7 +117,7 @@ test('a claim fails and the worker continues, whatever the handler throws', asyn
     // Without `onFailure`, the worker prints a warning with the thrown value.
     const worker = new ClaimingWorker(hostOf(next), handler, {});
     while (second.calls.length === 0) await new Promise(setImmediate);
-    await worker.stop();
+    await worker.close();
     t.deepEqual([first.calls, second.calls], [['fail'], ['fail']]);
   }
 });
@@ -141,7 +141,7 @@ test('the warning for results without room says that the work is repeated', asyn
   const text =
     /^there is no room for the results of tuple \w+ \(parcel\); a worker repeats the work after 5 s$/;
   t.regex((await warned).message, text);
-  await worker.stop();
+  await worker.close();
 });
 
 test('the warning for a failed tuple names it, and shows none of its data', async (t) => {
@@ -152,7 +152,7 @@ test('the warning for a failed tuple names it, and shows none of its data', asyn
     throw new Error('out of stock');
   });
   t.regex((await warned).message, /^a worker failed to process tuple \w+ \(order\) \(attempt 1\)$/);
-  await worker.stop();
+  await worker.close();
 });
 
 test('a handler that hangs after its claim was lost does not occupy its slot for good', async (t) => {
@@ -172,7 +172,7 @@ test('a handler that hangs after its claim was lost does not occupy its slot for
     { onFailure: (error, { tuple }) => failures.push(tuple, (error as TupletError).reason) },
   );
   while (!claim.isSettled) await new Promise((resolve) => setTimeout(resolve, 100));
-  await worker.stop();
+  await worker.close();
   t.deepEqual(calls, ['complete']);
   t.deepEqual(failures, [['hangs'], 'CLAIM_LOST']);
 });
@@ -199,7 +199,7 @@ test('a worker ends when more handlers hang for a minute than may run', async (t
   const error = await t.throwsAsync(worker.done, { instanceOf: TupletError });
   t.regex(error.message, /^2 handlers still run .* restart the process$/);
   t.true(looks >= 60, `${looks} checks`);
-  await worker.stop();
+  await worker.close();
 });
 
 test('`done` resolves when the last results are written', async (t) => {
@@ -211,7 +211,7 @@ test('`done` resolves when the last results are written', async (t) => {
   const slow = { ...claim, complete: () => written.then(() => claim.complete()) };
   const worker = workerFor(slow as unknown as Claim);
   for (let turn = 0; turn < 5; turn += 1) await new Promise(setImmediate);
-  const stopped = worker.stop();
+  const stopped = worker.close();
   const done = worker.done.then(() => calls.length);
   await new Promise(setImmediate);
   write();
@@ -219,7 +219,7 @@ test('`done` resolves when the last results are written', async (t) => {
   await stopped;
 });
 
-test('a tuple that arrives after `stop` is given back', async (t) => {
+test('a tuple that arrives after `close` is given back', async (t) => {
   const { calls, claim } = claimThatFails();
   const worker = await new Promise<ClaimingWorker<unknown[]>>((requested) => {
     const claimLate = (_max: number, signal: AbortSignal): Promise<Claim[]> => {
@@ -228,19 +228,19 @@ test('a tuple that arrives after `stop` is given back', async (t) => {
     };
     const its = new ClaimingWorker(hostOf(claimLate), () => undefined, {});
   });
-  await worker.stop();
+  await worker.close();
   await worker.done;
   t.deepEqual(calls, ['release']);
 });
 
-test('`stop` does not wait for an unavailable partition, but its tuples are settled later', async (t) => {
+test('`close` does not wait for an unavailable partition, but its tuples are settled later', async (t) => {
   const down = (): Error => timedOut(false, 5, undefined);
   const { calls, claim } = claimThatFails(down(), down());
   const late = claimThatFails(down());
   const claims = [claim, late.claim];
   const worker = new ClaimingWorker(
     hostOf(async (_max, signal) => (claims.length > 0 ? claims.splice(0) : untilStopped(signal))),
-    () => void worker.stop(),
+    () => void worker.close(),
     {},
   );
   await worker.done;
@@ -265,7 +265,7 @@ test('a claim that was lost while it waited for a free slot gets no handler', as
     {},
   );
   while (handled.length < 2) await new Promise(setImmediate);
-  await worker.stop();
+  await worker.close();
   t.deepEqual(handled, ['job', 'job']);
 });
 
@@ -295,7 +295,7 @@ test('free slots share a few requests, and never get more tuples than there are 
     running.clear();
     open = 0;
   }
-  await worker.stop();
+  await worker.close();
   t.is(most, 10);
   t.deepEqual(requests.slice(0, 8), [3, 3, 2, 2, 3, 3, 2, 2]);
 });
@@ -311,14 +311,14 @@ test('a slot continues after a while if the partition of its last tuple is unava
   while (!next.claim.isSettled) await new Promise((resolve) => setTimeout(resolve, 20));
   t.deepEqual(next.calls, ['complete']);
   t.true(performance.now() - begun >= 900, 'otherwise results of a slot are written in order');
-  t.is(await Promise.race([worker.stop(), 'still settling']), 'still settling');
+  t.is(await Promise.race([worker.close(), 'still settling']), 'still settling');
 });
 
-test('a handler can await `stop` of its own worker, and its results are still written', async (t) => {
+test('a handler can await `close` of its own worker, and its results are still written', async (t) => {
   const { calls, claim } = claimThatFails();
   const worker = workerFor(claim, {}, async () => {
     await new Promise(setImmediate);
-    await Promise.all([worker.stop()]);
+    await Promise.all([worker.close()]);
   });
   await worker.done;
   t.deepEqual(calls, ['complete']);
@@ -335,11 +335,11 @@ test('a handler that stops another worker waits for its handlers', async (t) => 
   });
   const worker = workerFor(claimThatFails().claim, {}, async () => {
     setImmediate(release);
-    await other.stop();
+    await other.close();
     order.push('mine');
   });
   while (order.length < 2) await new Promise(setImmediate);
-  await worker.stop();
+  await worker.close();
   t.deepEqual(order, ['other', 'mine']);
 });
 
@@ -367,7 +367,7 @@ test('results are sent between handlers that block the event loop', async (t) =>
     { concurrency: 4 },
   );
   while (events.length < 8) await new Promise(setImmediate);
-  await worker.stop();
+  await worker.close();
   const expected = [1, 2, 3, 4].flatMap((n) => [`handler ${n}`, `result ${n}`]);
   t.deepEqual(events, expected);
 });

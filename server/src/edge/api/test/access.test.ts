@@ -501,7 +501,7 @@ test('a worker keeps trying while the identity provider is unreachable', async (
   const its = await client(token);
   const done = new Promise((resolve) => {
     const worker = its.space('default').worker(['job', m.int], async (tuple) => resolve(tuple));
-    t.teardown(() => worker.stop());
+    t.teardown(() => worker.close());
     worker.done.catch(resolve);
   });
   await asked;

@@ -163,7 +163,7 @@ test.serial(
     );
     await own.writeMany(Array.from({ length: 30 }, (_, id) => ['job', id]));
     for (let id = 0; id < 30; id += 1) await own.take(['result', field.any]);
-    await Promise.all(workers.map((worker) => worker.stop()));
+    await Promise.all(workers.map((worker) => worker.close()));
     t.is(runs, 30);
   },
 );
