@@ -34,7 +34,7 @@ await client.admin.createSpace('documents', {
   fair: { tag: 'chunk', by: 1 },
   together: true,
   tupleBytesMax: 3 * 1024 * 1024,
-  maxFailures: 0, // a 429 counts as an error, and must never make a job dead
+  maxErrors: 0, // a 429 counts as an error, and must never make a job dead
   ifNotExists: true,
 });
 const space = client.space('documents');

@@ -12,7 +12,7 @@ const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
 await using client = await connect(TUPLET_SERVER, { name: 'leader' });
 // Each crash of a leader counts as a failure. 0 means that the tuple survives any number of them.
-await client.admin.createSpace('locks', { maxFailures: 0, ifNotExists: true });
+await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');
 await locks.writeIfAbsent(['leader', 'clock'], ['leader', 'clock']);
 await locks.writeIfAbsent(['time', 0, new Date()], ['time', t.rest]);

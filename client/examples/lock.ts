@@ -14,7 +14,7 @@ const [, , file = 'counter.txt'] = process.argv;
 
 await using client = await connect(TUPLET_SERVER, { name: 'lock' });
 // Each crash of a holder counts as a failure. 0 means that a lock survives any number of them.
-await client.admin.createSpace('locks', { maxFailures: 0, ifNotExists: true });
+await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');
 
 await withLock(file, async () => {

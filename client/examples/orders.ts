@@ -19,7 +19,7 @@ const stock = new Map([
 
 await using client = await connect(TUPLET_SERVER, { name: 'orders' });
 // An order is dead after three errors in the same stage. Crashes are no errors.
-await client.admin.createSpace('shop', { maxFailures: 3, ifNotExists: true });
+await client.admin.createSpace('shop', { maxErrors: 3, ifNotExists: true });
 const shop = client.space('shop');
 for (const item of process.argv.slice(2)) await shop.write(['order', item, price]);
 

@@ -12,7 +12,7 @@ const downloadsMax = 3;
 
 await using client = await connect(TUPLET_SERVER, { name: 'semaphore' });
 // Each crash of a holder counts as a failure. 0 means that a permit survives any number of them.
-await client.admin.createSpace('locks', { maxFailures: 0, ifNotExists: true });
+await client.admin.createSpace('locks', { maxErrors: 0, ifNotExists: true });
 const locks = client.space('locks');
 for (let n = 1; n <= downloadsMax; n += 1)
   await locks.writeIfAbsent(['permit', 'download', n], ['permit', 'download', n]);

@@ -453,13 +453,13 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       // The first handler may block the event loop at once.
       ready: () => this.#host.heartbeatThread.start(),
       claim: (max, signal, waitMs = Number.POSITIVE_INFINITY) => {
-        const { stallTimeoutMs, maxFailures, maxCrashes, deadlineMs, batch } = options;
+        const { stallTimeoutMs, maxErrors, maxCrashes, deadlineMs, batch } = options;
         // The wait for a full batch must not shorten the time of the handler.
         const claimTimeoutMs =
           options.claimTimeoutMs && options.claimTimeoutMs + (options.batchWaitMs ?? 0);
         // A partition that does not answer must not hold up a batch that has jobs.
         const times = { waitMs, timeoutMs: waitMs + lateMsMax, claimTimeoutMs, stallTimeoutMs };
-        const claimed = { signal, ...times, maxFailures, maxCrashes };
+        const claimed = { signal, ...times, maxErrors, maxCrashes };
         const worker = {
           canEnd: options.onDead !== undefined,
           deadlineMs,

@@ -159,8 +159,8 @@ class Round {
     this.#disk.start();
     const client = await connect(this.#servers.url(), { name: 'judge' });
     this.#client = client;
-    for (const { name, rule, like, failuresMax: maxFailures } of spaces) {
-      const limit = maxFailures === undefined ? {} : { maxFailures };
+    for (const { name, rule, like, failuresMax: maxErrors } of spaces) {
+      const limit = maxErrors === undefined ? {} : { maxErrors };
       const rules = rule === undefined ? {} : { rules: [rule] };
       await client.admin.createSpace(name, like === undefined ? { ...rules, ...limit } : { like });
     }

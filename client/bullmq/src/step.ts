@@ -16,7 +16,7 @@ const existsMs = 500;
 const writtenMax = 1_000;
 const writtenBytesMax = 3_145_728;
 /** A claim of this adapter must never make a tuple dead: BullMQ counts failures itself. */
-export const endless = { maxFailures: 0, maxCrashes: 0 } as const;
+export const endless = { maxErrors: 0, maxCrashes: 0 } as const;
 /** The options of a step's claim. */
 export const briefly: ClaimOptions = { ...endless, waitMs: 0, claimTimeoutMs };
 

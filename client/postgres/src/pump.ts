@@ -100,7 +100,7 @@ class Pump {
     if (signal.aborted) return;
     const list = [...this.#head, t.any] as const;
     const worker = this.#space.worker(list, ([, , , ids], claim) => this.#move(ids, claim), {
-      maxFailures: 0, // keep trying
+      maxErrors: 0, // keep trying
       ...(onFailure && { onFailure }),
     });
     signal.addEventListener('abort', () => worker.close());

@@ -233,7 +233,7 @@ export class Admin {
   ): Promise<SpaceDescription> {
     const request = (): Uint8Array => {
       checkOptions(settings, settingsChecks, 'settings');
-      const { like, together, tupleBytesMax, maxFailures } = settings;
+      const { like, together, tupleBytesMax, maxErrors } = settings;
       const quotas = quotasMessage(settings);
       const rules = settings.rules?.map(storedRule).map(({ tag, moreTags = [], ...rule }) => ({
         ...rule,
@@ -248,7 +248,7 @@ export class Admin {
           like,
           together,
           tupleBytesMax,
-          failuresMax: failureLimit(maxFailures),
+          errorsMax: failureLimit(maxErrors),
           quotas,
         },
         requestId,

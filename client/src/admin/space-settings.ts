@@ -215,10 +215,10 @@ export interface SpaceSettings extends SpaceQuotas {
    * Number of errors after which a tuple is dead, 1 to 250. 0 means no limit. Default: 10. Crashes
    * have their own limit: see ClaimOptions.
    */
-  readonly maxFailures?: number;
+  readonly maxErrors?: number;
   /**
    * Returns the space if it already exists. The call still rejects with SPACE_EXISTS if its `rules`,
-   * `together`, `maxFailures` or `tupleBytesMax` differ from those that you pass. Quotas and take limits
+   * `together`, `maxErrors` or `tupleBytesMax` differ from those that you pass. Quotas and take limits
    * stay as they are, because administrators can change them. If they differ, the call prints a process
    * warning. Default: false.
    */
@@ -237,7 +237,7 @@ export const settingsChecks: Checks<SpaceSettings> = {
   like: (_, name) => checkedName(name),
   together: checkFlag,
   tupleBytesMax: checkSize,
-  maxFailures: checkFailures,
+  maxErrors: checkFailures,
   ifNotExists: checkFlag,
 };
 
@@ -269,7 +269,7 @@ export interface SpaceDescription extends Required<Omit<SpaceQuotas, 'keepDone' 
   /** Size limit of an encoded tuple in bytes. 0 means the default of 1 MiB. */
   readonly tupleBytesMax: number;
   /** Number of errors after which a tuple is dead. 0 means no limit. */
-  readonly maxFailures: number;
+  readonly maxErrors: number;
   readonly createdAt: Timestamp | undefined;
 }
 
@@ -285,9 +285,9 @@ export function storedRule({ tag, tags = [tag as Writable], ...rule }: RoutingRu
  */
 export function differenceOf(wanted: SpaceSettings, found: SpaceDescription): string | undefined {
   // For the size, 0 means the default.
-  const { maxFailures, together, tupleBytesMax = 0 } = wanted;
-  if (maxFailures !== undefined && maxFailures !== found.maxFailures)
-    return `maxFailures ${found.maxFailures} instead of ${maxFailures}`;
+  const { maxErrors, together, tupleBytesMax = 0 } = wanted;
+  if (maxErrors !== undefined && maxErrors !== found.maxErrors)
+    return `maxErrors ${found.maxErrors} instead of ${maxErrors}`;
   if (tupleBytesMax !== 0 && tupleBytesMax !== found.tupleBytesMax)
     return `tupleBytesMax ${found.tupleBytesMax} instead of ${tupleBytesMax}`;
   if (together !== undefined && together !== found.together)
@@ -415,7 +415,7 @@ export function descriptionOf(message: SpaceMessage, mapEpoch: number): SpaceDes
     })),
     together: settings?.together ?? false,
     tupleBytesMax: settings?.tupleBytesMax ?? 0,
-    maxFailures: settings?.failuresMax === noFailureLimit ? 0 : (settings?.failuresMax ?? 0),
+    maxErrors: settings?.errorsMax === noFailureLimit ? 0 : (settings?.errorsMax ?? 0),
     maxTuples: settings?.quotas?.tuplesMax ?? 0,
     maxBytes: settings?.quotas?.bytesMax ?? 0,
     maxWriteRate: settings?.quotas?.writeRateMax ?? 0,

@@ -156,7 +156,7 @@ export interface ClaimOptions extends WaitOptions {
    * The tuple is dead after this many errors, 1 to 250. 0 means no limit. Default: the limit of the
    * space.
    */
-  readonly maxFailures?: number | undefined;
+  readonly maxErrors?: number | undefined;
   /**
    * The tuple is dead after this many crashes, 1 to 250. 0 means no limit. A crash is a claim that
    * ended because its worker died, was cut off or took too long. Default: 30, or the limit for errors
@@ -168,7 +168,7 @@ export const claimChecks: Checks<ClaimOptions> = {
   ...waitChecks,
   claimTimeoutMs: (name, ms) => checkedDuration(name, ms, 1),
   stallTimeoutMs: checkedMs,
-  maxFailures: checkFailures,
+  maxErrors: checkFailures,
   maxCrashes: checkFailures,
 };
 
@@ -215,7 +215,7 @@ export interface FailOptions extends RetryOptions {
 }
 export const failChecks: Checks<FailOptions> = { ...retryChecks, retry: checkFlag };
 
-/** Encodes `maxFailures` or `maxCrashes`. Undefined means the default. */
+/** Encodes `maxErrors` or `maxCrashes`. Undefined means the default. */
 export function failureLimit(count: number | undefined): number | undefined {
   return count === 0 ? noFailureLimit : count;
 }

@@ -62,7 +62,7 @@ export class ClaimCalls {
       checkOptions(options, claimChecks);
       const { waitMs = Number.POSITIVE_INFINITY, claimTimeoutMs, stallTimeoutMs } = options ?? {};
       const prepared = new PreparedTemplate(template as Template);
-      const failuresMax = failureLimit(options?.maxFailures);
+      const errorsMax = failureLimit(options?.maxErrors);
       const crashesMax = failureLimit(options?.maxCrashes);
       const body = bodies
         .begin()
@@ -71,7 +71,7 @@ export class ClaimCalls {
         .message(max === undefined ? 5 : 7, (claim) =>
           claim
             .duration(1, claimTimeoutMs)
-            .number(2, failuresMax)
+            .number(2, errorsMax)
             .messages(3, anchor === undefined ? [] : [anchor], writeVersion)
             .number(4, crashesMax)
             .number(6, worker?.canEnd)

@@ -63,7 +63,7 @@ export async function transact<Result>(
   const left = timeLeft(callOptions);
   const endMs = performance.now() + waitMs;
   const [first = 0, ...others] = lockingOrder(templates);
-  const claim = await calls.claim(templates[first], { ...left(), waitMs, maxFailures: 0 });
+  const claim = await calls.claim(templates[first], { ...left(), waitMs, maxErrors: 0 });
   if (claim === undefined)
     throw noneJoined(shown(templates[first]), await calls.exists(templates[first], left()), waitMs);
   ignoreTraceOf(claim);

@@ -147,7 +147,7 @@ export class NamedSubscription<Tuple, Kind extends EventKind = EventKind>
     };
     const jobs = [eventTag, name, t.rest];
     this.#claim = () =>
-      claims.claim(method, jobs, { waitMs: checkMs, maxFailures: 0, signal }, undefined, {
+      claims.claim(method, jobs, { waitMs: checkMs, maxErrors: 0, signal }, undefined, {
         isExact: true,
       });
     this.ready = this.#retried(this.#open);

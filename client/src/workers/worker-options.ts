@@ -45,7 +45,7 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
   /** See ClaimOptions. */
   readonly stallTimeoutMs?: number;
   /** See ClaimOptions. */
-  readonly maxFailures?: number;
+  readonly maxErrors?: number;
   /** See ClaimOptions. */
   readonly maxCrashes?: number;
   /**

@@ -76,7 +76,7 @@ const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefine
   concurrency: (name, count) => checkedCount(name, count, [1, concurrencyMax]),
   claimTimeoutMs: (name, ms) => checkedDuration(name, ms, 1),
   stallTimeoutMs: claimChecks.stallTimeoutMs,
-  maxFailures: claimChecks.maxFailures,
+  maxErrors: claimChecks.maxErrors,
   maxCrashes: claimChecks.maxCrashes,
   onFailure: checkedFunction,
   onDead: checkedFunction,

@@ -33,7 +33,7 @@ test('a batch begins when it is full or has waited, and each job has its own out
     sizes.push(jobs.length);
     return jobs.map(([, n]) => outcomes[n]?.());
   };
-  const options = { batch: 6, batchWaitMs: 1_000, concurrency: 3, maxFailures: 1, onFailure };
+  const options = { batch: 6, batchWaitMs: 1_000, concurrency: 3, maxErrors: 1, onFailure };
   const worker = space.worker(job, handler, options);
   await space.readMany(done, { min: 2 });
   await advanceUntil(node, space.read(['done', 6], { waitMs: 3_600_000 }));
@@ -69,7 +69,7 @@ for (const [mistake, handler] of Object.entries(mistakes))
     const { space } = await startHouse(t);
     await writeJobs(space, 20);
     const errors: unknown[] = [];
-    const options = { batch: 20, maxFailures: 1, onFailure: errors.push.bind(errors) };
+    const options = { batch: 20, maxErrors: 1, onFailure: errors.push.bind(errors) };
     const worker = space.worker(job, handler, options);
     const results = await space.readMany(done, { min: 19 });
     t.deepEqual(await space.read(job, dead), ['job', 7]);
@@ -82,7 +82,7 @@ for (const [mistake, handler] of Object.entries(mistakes))
 test('a job that crashes its process costs the others of its batch one crash [5.25]', async (t) => {
   const { client: first, sdkClient } = await startHouse(t);
   // With this limit, the first crash of a single job is its last.
-  await first.admin.createSpace('once', { maxFailures: 1 });
+  await first.admin.createSpace('once', { maxErrors: 1 });
   const space = first.space('once');
   await writeJobs(space, 5);
   for (let crashes = 0; crashes < 2; crashes += 1) {
@@ -113,7 +113,7 @@ test('jobs of a batch can end with onDead, and its handler can stop the worker [
       await worker.close();
       return jobs.map(finish);
     },
-    { batch: 3, maxFailures: 1, onDead: ([, n]) => [['done', -n]] },
+    { batch: 3, maxErrors: 1, onDead: ([, n]) => [['done', -n]] },
   );
   await worker.done;
   t.deepEqual((await space.readMany(done)).map(([, n]) => n).sort(), [-1, 0, 2]);

@@ -212,7 +212,7 @@ test('a tuple that fails waits longer each time, and finally is dead with its re
   const house = await startHouse(t);
   const { node, bare, client } = house;
   await client.admin.dropSpace('jobs');
-  const settings = { failuresMax: 2 };
+  const settings = { errorsMax: 2 };
   await bare.call(contract.AdminService.methods.createSpace, { name: 'jobs', settings });
   const space = client.space('jobs');
   const worker = await Worker.start(house);
@@ -235,7 +235,7 @@ test('a tuple that fails waits longer each time, and finally is dead with its re
 test('work that cannot succeed is dead after one failure, and its group continues [5.8, 5.10]', async (t) => {
   const { client } = await startHouse(t);
   const rules = [{ tag: 'mail', fields: [1], spread: 4, ordered: true }];
-  await client.admin.createSpace('mail', { rules, maxFailures: 0 });
+  await client.admin.createSpace('mail', { rules, maxErrors: 0 });
   const mail = client.space('mail');
   await mail.writeMany([
     ['mail', 'ann', 1],
@@ -303,7 +303,7 @@ test('an ordered group hands out one tuple at a time, and skips a dead one [7.4,
   const { node, bare, client } = house;
   await client.admin.dropSpace('jobs');
   const rule = { tag: encodeValue('job'), spread: 16, fields: [1], ordered: true };
-  const settings = { rules: [rule], failuresMax: 1 };
+  const settings = { rules: [rule], errorsMax: 1 };
   await bare.call(contract.AdminService.methods.createSpace, { name: 'jobs', settings });
   const space = client.space('jobs');
   const worker = await Worker.start(house);

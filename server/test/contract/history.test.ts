@@ -144,7 +144,7 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
     throw new Error('declined');
   };
   const worker = shop.worker(['job', f.oneOf('failed', 'stopped')], fail, {
-    maxFailures: 1,
+    maxErrors: 1,
     onDead: () => [['undone']],
   });
   while ((await found(shop)).length < 8) await node.advance(200);

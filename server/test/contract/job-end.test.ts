@@ -47,7 +47,7 @@ test('a Failure says when its job is retried, or that it is dead [5.8, 5.10]', a
 
 test('onDead runs instead of the death of a job, however it has failed [5.23]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('two', { maxFailures: 2 });
+  await client.admin.createSpace('two', { maxErrors: 2 });
   const space = client.space('two');
   const ways: Record<string, (claim: Claim<unknown>) => unknown> = {
     limit: ({ errors }) => Promise.reject(new Failure(`error ${errors + 1}`, { retryInMs: 0 })),
@@ -115,7 +115,7 @@ test('once a job has ended, no handler gets it again, whatever happens to onDead
     throw new Failure('rejected', { retry: false });
   };
   const failing = space.worker(job, handler, {
-    maxFailures: 2,
+    maxErrors: 2,
     onFailure,
     onDead: (_tuple, _reason, { errors }) => {
       throw new Failure('no refund', { retry: errors < 7, retryInMs: 0 });
@@ -220,7 +220,7 @@ test('a deadline stops a running handler, and without onDead the job is dead [5.
   t.deepEqual(reasons, ['the job has missed its deadline of 200 ms']);
   await worker.close();
   // The deadline is no error, which this limit would not allow.
-  space.worker(job, handler, { deadlineMs: 200, maxFailures: 1, onDead });
+  space.worker(job, handler, { deadlineMs: 200, maxErrors: 1, onDead });
   await space.write(['job']);
   t.deepEqual(await advanceUntil(node, space.take(ended)), ['ended', reasons?.[0]]);
 });

@@ -150,7 +150,7 @@ test('a worker gets events as jobs, and one that keeps failing no longer blocks 
       if (number === 2) throw new Error('no such customer');
       return [['billed', kind, number]];
     },
-    { maxFailures: 1, onFailure: () => {} },
+    { maxErrors: 1, onFailure: () => {} },
   );
   t.deepEqual(await space.take(['billed', f.string, 3]), ['billed', 'written', 3]);
   t.like(await space.readMany(events, { states: ['dead'] }), [{ 3: ['order', 2] }]);
@@ -302,7 +302,7 @@ test('a copy with a date that no tuple can store still has its event [12.2]', as
 
 test('a loop gets its event again after any number of crashes [12.2]', async (t) => {
   const { client, sdkClient } = await startHouse(t);
-  await client.admin.createSpace('strict', { maxFailures: 1 });
+  await client.admin.createSpace('strict', { maxErrors: 1 });
   const space = client.space('strict');
   await create(space);
   await write(space, 1, 2);

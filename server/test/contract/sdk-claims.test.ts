@@ -414,8 +414,8 @@ test('a worker ends when its space is dropped or its client closes [5.4]', async
 
 test('dead tuples can be read, revived and discarded, however large they are [5.10, 5.11]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('mortal', { maxFailures: 1 });
-  t.is((await client.admin.describeSpace('mortal')).maxFailures, 1);
+  await client.admin.createSpace('mortal', { maxErrors: 1 });
+  t.is((await client.admin.describeSpace('mortal')).maxErrors, 1);
   const space = client.space('mortal');
   // Together they exceed the limit of an answer.
   const large = 'x'.repeat(900_000);
@@ -436,7 +436,7 @@ test('dead tuples can be read, revived and discarded, however large they are [5.
 
 test('`redrive` reaches each dead tuple, even if the first ones fail again at once [5.10]', async (t) => {
   const { client, node } = await startHouse(t);
-  await client.admin.createSpace('strict', { maxFailures: 1 });
+  await client.admin.createSpace('strict', { maxErrors: 1 });
   const space = client.space('strict');
   const count = 2_100;
   for (let at = 0; at < count; at += 700)
@@ -494,15 +494,15 @@ test('a claim can have its own failure limit [5.10]', async (t) => {
   const { client, space } = await startHouse(t);
   const dead = () => space.count(undefined, { states: ['dead'] });
   await space.write(['job', 1]);
-  await (await space.claim(job, { maxFailures: 1 })).fail('broken');
+  await (await space.claim(job, { maxErrors: 1 })).fail('broken');
   t.is(await dead(), 1);
-  await client.admin.createSpace('strict', { maxFailures: 1 });
+  await client.admin.createSpace('strict', { maxErrors: 1 });
   const strict = client.space('strict');
   await strict.write(['job', 2]);
-  await (await strict.claim(job, { maxFailures: 0 })).fail('broken', { retryInMs: 0 });
+  await (await strict.claim(job, { maxErrors: 0 })).fail('broken', { retryInMs: 0 });
   await (await strict.claim(job)).fail('broken');
   t.is(await strict.count(undefined, { states: ['dead'] }), 1);
-  t.like(await t.throwsAsync(space.claim(job, { maxFailures: 251 })), {
+  t.like(await t.throwsAsync(space.claim(job, { maxErrors: 251 })), {
     reason: 'VALUE_OUT_OF_RANGE',
   });
 });
@@ -510,7 +510,7 @@ test('a claim can have its own failure limit [5.10]', async (t) => {
 /** A worker gets the tuple, and then its claim times out. */
 async function crash(
   { node, space }: Pick<House, 'node' | 'space'>,
-  options: Pick<ClaimOptions, 'maxCrashes' | 'maxFailures'> = {},
+  options: Pick<ClaimOptions, 'maxCrashes' | 'maxErrors'> = {},
 ): Promise<Claim<unknown[]>> {
   const claim = await space.claim(job, { claimTimeoutMs: 1_000, ...options });
   await node.advance(1_100);
@@ -519,7 +519,7 @@ async function crash(
 
 test('crashes do not count as errors, but after 30 of them a tuple is dead [5.4, 5.10, 5.11]', async (t) => {
   const { node, client } = await startHouse(t);
-  await client.admin.createSpace('orders', { maxFailures: 2 });
+  await client.admin.createSpace('orders', { maxErrors: 2 });
   const house = { node, space: client.space('orders') };
   await house.space.write(['job', 1]);
   await (await house.space.claim(job)).fail('no luck', { retryInMs: 0 });
@@ -547,7 +547,7 @@ test('errors do not count as crashes, and a claim can have its own limit for cra
   t.is(await dead(), 1);
   await space.redrive(job);
   // Such work must not be repeated, whatever has happened.
-  await crash(house, { maxFailures: 1 });
+  await crash(house, { maxErrors: 1 });
   t.is(await dead(), 1);
   t.like(await t.throwsAsync(space.claim(job, { maxCrashes: 251 })), {
     reason: 'VALUE_OUT_OF_RANGE',
@@ -613,9 +613,9 @@ test('the events of failed and dead tuples contain the reason [8.1]', async (t) 
 
 test('a space can have no failure limit [5.10]', async (t) => {
   const { client } = await startHouse(t);
-  const { maxFailures } = await client.admin.createSpace('immortal', { maxFailures: 0 });
-  t.is(maxFailures, 0);
-  t.is((await client.admin.describeSpace('jobs')).maxFailures, 10);
+  const { maxErrors } = await client.admin.createSpace('immortal', { maxErrors: 0 });
+  t.is(maxErrors, 0);
+  t.is((await client.admin.describeSpace('jobs')).maxErrors, 10);
 });
 
 test('tuples and results with a delay appear later [5.6, 7.1]', async (t) => {
@@ -657,7 +657,7 @@ test('an ordered rule hands out one tuple of each group at a time [7.4]', async 
 
 test('`notify` reports what happens to a claimed tuple [8.1]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('mortal', { maxFailures: 2 });
+  await client.admin.createSpace('mortal', { maxErrors: 2 });
   const space = client.space('mortal');
   const events = space.notify(job);
   await events.ready;

@@ -225,7 +225,7 @@ test('§6 spaces can be created with rules, listed and described [6.1]', async (
 test('§6 a space that exists with other settings is not returned as if it had the wanted ones [6.1]', async (t) => {
   const { client } = await start(t);
   const rules = [{ tag: 'job', spread: 8, fields: [1], ordered: true }];
-  const settings = { rules, maxFailures: 3, maxTuples: 10, ifNotExists: true };
+  const settings = { rules, maxErrors: 3, maxTuples: 10, ifNotExists: true };
   const { id } = await client.admin.createSpace('orders', settings);
   // Administrators can change quotas.
   await client.admin.setSpaceQuotas('orders', { maxTuples: 20 });
@@ -236,7 +236,7 @@ test('§6 a space that exists with other settings is not returned as if it had t
     await client.admin.createSpace('floats', { ...float1, ifNotExists: true });
   const messageFor = async (other: object): Promise<string> =>
     (await t.throwsAsync(client.admin.createSpace('orders', { ...settings, ...other }))).message;
-  t.regex(await messageFor({ maxFailures: 4 }), /exists with maxFailures 3 instead of 4/);
+  t.regex(await messageFor({ maxErrors: 4 }), /exists with maxErrors 3 instead of 4/);
   t.regex(await messageFor({ rules: [{ ...rules[0], ordered: false }] }), /with other rules/);
   t.regex(await messageFor({ together: true }), /exists with together false instead of true/);
   const { tag, ...rule } = { ...rules[0] };

@@ -19,7 +19,7 @@ async function traced(t: ExecutionContext): Promise<House & { spans(): Exported[
   const house = await startHouse(t);
   spaces += 1;
   const name = `traced-${spaces}`;
-  await house.client.admin.createSpace(name, { maxFailures: 0 });
+  await house.client.admin.createSpace(name, { maxErrors: 0 });
   const spans = () => allSpans().filter(({ attributes }) => attributes['tuplet.space'] === name);
   return { ...house, space: house.client.space(name), spans };
 }

@@ -188,7 +188,7 @@ test('a wait that could not work is an error [5.32]', async (t) => {
   ];
   const handler = async ([, at]: readonly [string, number], claim: Claim<unknown>) =>
     void (await ways[at - 1]?.[1](claim));
-  space.worker(order, handler, { onDead, onFailure, maxFailures: 1 });
+  space.worker(order, handler, { onDead, onFailure, maxErrors: 1 });
   for (const [at, [message]] of ways.entries()) {
     await space.write(['order', at + 1]);
     t.regex(String(await space.take(done)), message);

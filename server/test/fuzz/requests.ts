@@ -100,7 +100,7 @@ function settingsOf(random: Prng): contract.SpaceSettingsInit {
       ...{ tag: tagBytes(random), spread: number(random), fields: [1 + random.below(3)] },
       ...{ ordered: random.chance(1, 3), moreTags: random.chance(1, 3) ? [tagBytes(random)] : [] },
     })),
-    ...{ tupleBytesMax: random.chance(1, 3) ? number(random) : 0, failuresMax: random.below(3) },
+    ...{ tupleBytesMax: random.chance(1, 3) ? number(random) : 0, errorsMax: random.below(3) },
     ...{ quotas: quotasOf(random), together: random.chance(1, 4) },
   };
 }
@@ -113,7 +113,7 @@ const claimed: Send = async (caller) => {
   const timeout = duration(random) ?? { seconds: 10, nanos: 0 };
   const claim = {
     timeout,
-    failuresMax: number(random),
+    errorsMax: number(random),
     crashesMax: number(random),
     canEnd: random.chance(1, 2),
     deadline: duration(random),

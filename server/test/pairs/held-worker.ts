@@ -24,7 +24,7 @@ export class HeldWorker {
     const template = settings.prefersUrgent ? urgentFirst : anyJob;
     const handle = (_: unknown, claim: Claim<JobTuple>) => this.#handle(claim);
     const options = {
-      maxFailures: failuresMax,
+      maxErrors: failuresMax,
       maxCrashes: failuresMax,
       onFailure: () => {},
       ...(settings.hasTimeout && { claimTimeoutMs: times.claimMs }),

@@ -195,16 +195,16 @@ test('spaces can be created, listed, described and dropped', async (t) => {
 });
 
 test('a space can have ordered rules and a failure limit', async (t) => {
-  const rules = ['--rule', 'log/64/1', '--ordered', 'job/1,2', '--max-failures', '1'];
+  const rules = ['--rule', 'log/64/1', '--ordered', 'job/1,2', '--max-errors', '1'];
   done(t, await tuplet('default', 'space', 'create', 'ordered', ...rules), /^created/);
   const described = await tuplet('default', 'space', 'describe', 'ordered');
-  t.regex(described.out, /^max failures +1$/m);
+  t.regex(described.out, /^max errors +1$/m);
   t.regex(described.out, /^rule +log over 64 slots by field 1$/m);
   t.regex(described.out, /^rule +job over 256 slots by field 1, 2, in order$/m);
   const json = JSON.parse(
     (await tuplet('default', 'space', 'describe', 'ordered', '-o', 'json')).out,
   );
-  t.is(json.maxFailures, 1);
+  t.is(json.maxErrors, 1);
   t.deepEqual(json.rules[1], { tag: 'job', spread: 256, fields: [1, 2], ordered: true });
 });
 
@@ -407,7 +407,7 @@ test('`schedule run` says how the job has ended, or what it waits for', async (t
 });
 
 test('dead tuples can be counted, redriven and discarded', async (t) => {
-  const create = ['space', 'create', 'dying', '--max-failures', '1'];
+  const create = ['space', 'create', 'dying', '--max-errors', '1'];
   done(t, await tuplet('default', ...create), /^created/);
   await using client = await connect(`tuplet://${server.address}`);
   const space = client.space('dying');

@@ -29,7 +29,7 @@ test('the diagnostics have the facts about each node, and neither tuples nor sec
   const url = `tuplet://${server.address}`;
   await using client = await connect(url, { token });
   const rules = [{ tag: planted, spread: 2, fields: [1] }];
-  await client.admin.createSpace('jobs', { rules, maxFailures: 1 });
+  await client.admin.createSpace('jobs', { rules, maxErrors: 1 });
   const jobs = client.space('jobs');
   await jobs.write([planted, 7, { [planted]: planted }]);
   await (await jobs.claim([planted, 7, m.any])).fail(planted);

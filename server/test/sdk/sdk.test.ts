@@ -88,10 +88,10 @@ test('`writeIfAbsent` can wait until a lock is free', async (t) => {
 
 test('`ifNotExists` returns an existing space', async (t) => {
   const { client } = await start(t);
-  const created = await client.admin.createSpace('jobs', { maxFailures: 3, ifNotExists: true });
+  const created = await client.admin.createSpace('jobs', { maxErrors: 3, ifNotExists: true });
   const found = await client.admin.createSpace('jobs', { ifNotExists: true });
   t.is(found.id, created.id);
-  t.is(found.maxFailures, 3);
+  t.is(found.maxErrors, 3);
   await t.throwsAsync(client.admin.createSpace('jobs'), { message: /^createSpace: / });
 });
 

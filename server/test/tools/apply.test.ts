@@ -100,7 +100,7 @@ test('the printed file creates the same spaces, roles and users in another clust
   const shared = [{ tags: ['mail', new Uint8Array([2])], atOnce: 1 }];
   await admin.createSpace('shop', { together: true, takeLimits: shared });
   const takeLimits = [{ tag: 'job', fields: [1, 2], atOnce: 2, max: 5, perMs: 250 }];
-  const sizes = { maxFailures: 0, tupleBytesMax: 2_000 };
+  const sizes = { maxErrors: 0, tupleBytesMax: 2_000 };
   const fair = [{ tag: 'job', by: 2 }];
   await admin.createSpace('ruled', { rules, takeLimits, fair, ...sizes });
   await admin.createSpace('7', { like: 'ruled', maxBytes: 5 });
@@ -137,7 +137,7 @@ spaces:
   new: {}
   jobs:
     maxTuples: 5
-    maxFailures: 3
+    maxErrors: 3
     rules: [{ tag: a, spread: 4, fields: [1] }]
   a b: {}
   copy: { like: none }
@@ -157,7 +157,7 @@ users:
     'f:10: space twice: a tag occurs twice',
     'f:12: role idle has a grant without a right for jobs',
     'f:14: user ann has the role none, which does not exist',
-    'f:6: space jobs exists, and its maxFailures cannot be changed from 10 to 3',
+    'f:6: space jobs exists, and its maxErrors cannot be changed from 10 to 3',
     'f:7: space jobs exists, and its rules cannot be changed from none to {tag: a, spread: 4, fields: [1]}',
   ]);
   t.is(await shown(client), before);
@@ -198,6 +198,11 @@ test('a mistake in a file is reported with its line and the fix', (t) => {
   ];
   for (const [text, message] of cases)
     t.true(t.throws(() => itemsIn('f', text)).message.startsWith(`f:${message}`), text);
+});
+
+test('a file of 0.11.0 sets maxErrors with maxFailures', (t) => {
+  const [space] = itemsIn('f', 'spaces: { locks: { maxFailures: 0 } }');
+  t.deepEqual(space?.settings, { maxErrors: 0 });
 });
 
 test('a mistake in a file is reported without a server', async (t) => {

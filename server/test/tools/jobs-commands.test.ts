@@ -51,7 +51,7 @@ test('`jobs` lists why tuples have failed, the dead ones first', async (t) => {
 
 test('`jobs` does not list a lock as failed because its holder has crashed, but a job', async (t) => {
   const { node, client, sdkClient } = await startHouse(t);
-  await client.admin.createSpace('locks', { maxFailures: 0 });
+  await client.admin.createSpace('locks', { maxErrors: 0 });
   await client.admin.createSpace('orders');
   const crashing = await sdkClient({ sessionLeaseMs: 1_000 });
   for (const name of ['locks', 'orders']) {

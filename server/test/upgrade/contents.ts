@@ -16,7 +16,7 @@ const everyKind = [
 /** Fills a new cluster: spaces, users, and tuples in all states. */
 export async function fill(client: Client): Promise<void> {
   await client.admin.createSpace('orders', { rules: [{ tag: 'order', spread: 8, fields: [1] }] });
-  await client.admin.createSpace('jobs', { maxFailures: 1 });
+  await client.admin.createSpace('jobs', { maxErrors: 1 });
   await client.admin.changeAccess(() => ({
     roles: [{ name: 'reader', admin: false, grants: [{ spaces: 'orders', rights: ['read'] }] }],
     users: [{ name: 'ann', roles: ['reader'], tokens: [] }],
@@ -52,8 +52,9 @@ export async function contentsOf(client: Client): Promise<string[]> {
     ...access.users.map(({ name, roles, tokens }) => text({ name, roles, tokens })),
   ];
   const states: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
-  for (const { name, id, rules, maxFailures, createdAt } of await client.admin.listSpaces()) {
-    lines.push(text({ name, id, rules, maxFailures, createdAt }));
+  for (const { name, id, rules, maxErrors, createdAt } of await client.admin.listSpaces()) {
+    // The saved lines have the name that this setting had until 0.11.0.
+    lines.push(text({ name, id, rules, maxFailures: maxErrors, createdAt }));
     const found = await client.space(name).readMany([t.rest], { max: 2 * tupleCount, states });
     const tuples = found.map((tuple) => {
       const meta = metaOf(tuple);

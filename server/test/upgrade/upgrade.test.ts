@@ -200,7 +200,8 @@ test.serial('readers, schedules and ending jobs of the SDK of 0.8.0 continue', a
       throw new Error('no stock');
     };
     const onDead = () => new Promise<undefined>(ending);
-    before.worker(['order', 3], handler, { maxFailures: 1, onDead, onFailure: () => {} });
+    const oldOptions = { maxFailures: 1, onDead, onFailure: () => {} };
+    before.worker(['order', 3], handler, oldOptions);
   });
   await oldClient.close();
   await old.stop();

@@ -70,7 +70,7 @@ async function make(
       const all = { ...settings, ...defined({ ...lists, rules: rules?.map(ruleFromJson) }) };
       await admin.createSpace(item.name, all, { signal });
     } else {
-      const { like, together, maxFailures, tupleBytesMax, ...quotas } = settings;
+      const { like, together, maxErrors, tupleBytesMax, ...quotas } = settings;
       const change = { ...quotas, ...defined(lists), replaceLists: true };
       await admin.setSpaceQuotas(item.name, change, { signal });
     }

@@ -20,7 +20,7 @@ export interface SpaceEntry extends Omit<SpaceQuotas, 'takeLimits' | 'fair'> {
   readonly rules?: readonly RuleJson[];
   readonly together?: boolean;
   readonly tupleBytesMax?: number;
-  readonly maxFailures?: number;
+  readonly maxErrors?: number;
 }
 
 export interface RoleEntry {
@@ -93,10 +93,12 @@ function settingsOf<T>(
   readers: {
     readonly [Name in keyof T]-?: Reader<Exclude<T[Name], undefined>>;
   },
+  renamed?: ReadonlyMap<string, string>,
 ): Reader<T> {
   const known = new Map<string, Reader<unknown>>(Object.entries(readers));
   return (value, place) => {
-    const settings = entriesOf(value, place).map(([name, each, at]) => {
+    const settings = entriesOf(value, place).map(([written, each, at]) => {
+      const name = renamed?.get(written) ?? written;
       const read = known.get(name) ?? at.fail(`unknown, expected ${[...known.keys()].join(', ')}`);
       return [name, read(each, at)];
     });
@@ -194,21 +196,25 @@ const fileSettings = settingsOf<{
   readonly users?: Readonly<Record<string, UserEntry>>;
 }>({
   spaces: mapOf(
-    settingsOf({
-      maxTuples: parsed(parseCount(0)),
-      maxBytes: parsed(parseSize(0)),
-      maxWriteRate: parsed(parseCount(0)),
-      maxReaderBytes: parsed(parseSize(0)),
-      keepDone: parsed((text) => formatDuration(parseDuration(text))),
-      maxDoneBytes: parsed(parseSize(1)),
-      takeLimits: listOf(takeLimit),
-      fair: listOf(fairRule),
-      maxFailures: parsed(parseCount(0, failureLimitMax)),
-      tupleBytesMax: parsed(parseSize(1, limits.tupleBytesMax)),
-      like: string,
-      rules: listOf(rule),
-      together: flag,
-    }),
+    settingsOf(
+      {
+        maxTuples: parsed(parseCount(0)),
+        maxBytes: parsed(parseSize(0)),
+        maxWriteRate: parsed(parseCount(0)),
+        maxReaderBytes: parsed(parseSize(0)),
+        keepDone: parsed((text) => formatDuration(parseDuration(text))),
+        maxDoneBytes: parsed(parseSize(1)),
+        takeLimits: listOf(takeLimit),
+        fair: listOf(fairRule),
+        maxErrors: parsed(parseCount(0, failureLimitMax)),
+        tupleBytesMax: parsed(parseSize(1, limits.tupleBytesMax)),
+        like: string,
+        rules: listOf(rule),
+        together: flag,
+      },
+      // The name until 0.11.0.
+      new Map([['maxFailures', 'maxErrors']]),
+    ),
   ),
   roles: mapOf(settingsOf({ admin: flag, grants: mapOf(rights) })),
   users: mapOf(settingsOf({ roles: listOf(string) })),

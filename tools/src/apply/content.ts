@@ -19,7 +19,7 @@ export function contentOf(spaces: readonly SpaceDescription[], { roles, users }:
   return {
     space: new Map(
       byAge.map(({ name, routingName: like, rules, ...space }) => {
-        const { maxTuples, maxBytes, maxWriteRate, maxFailures, tupleBytesMax, together } = space;
+        const { maxTuples, maxBytes, maxWriteRate, maxErrors, tupleBytesMax, together } = space;
         const takeLimits = space.takeLimits.map(limitToJson);
         const fair = space.fair.map(limitToJson);
         const { maxReaderBytes } = space;
@@ -27,7 +27,7 @@ export function contentOf(spaces: readonly SpaceDescription[], { roles, users }:
         const { keepDone = 0, maxDoneBytes = doneBytesDefault } = space;
         const history = { keepDone: formatDuration(keepDone), maxDoneBytes };
         const routing = { like, rules: rules.map(ruleToJson), together };
-        return [name, { ...quotas, ...history, maxFailures, tupleBytesMax, ...routing }];
+        return [name, { ...quotas, ...history, maxErrors, tupleBytesMax, ...routing }];
       }),
     ),
     role: new Map(
@@ -57,7 +57,7 @@ const defaults: Readonly<Record<string, unknown>> = {
   fair: [],
   rules: [],
   together: false,
-  maxFailures: failuresMaxDefault,
+  maxErrors: failuresMaxDefault,
   tupleBytesMax: limits.tupleBytesDefault,
   admin: false,
   grants: {},

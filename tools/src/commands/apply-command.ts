@@ -25,7 +25,7 @@ The file is YAML or JSON:
     resizer: { roles: [worker] }
 
 The settings of a space are the options of \`tuplet space create\`: maxTuples, maxBytes, maxWriteRate,
-maxReaderBytes, keepDone, maxDoneBytes, takeLimits, fair, maxFailures, tupleBytesMax, like, together
+maxReaderBytes, keepDone, maxDoneBytes, takeLimits, fair, maxErrors, tupleBytesMax, like, together
 and rules. What the file does not name stays as it is, and no space, role or user is deleted. Only quotas,
 take limits, fair rules and the history of a space can be changed. If another of its settings differs, the
 command names the line and changes nothing.

@@ -62,7 +62,7 @@ States:
 
 Tuples that have failed are listed with the reason for their last failure, the dead ones first. ERRORS is how
 often a worker has reported an error, and CRASHES how often one has died, was cut off or took too long. In a
-space without a limit for failures (\`--max-failures 0\`), such as one for locks, a tuple whose worker
+space without a limit for errors (\`--max-errors 0\`), such as one for locks, a tuple whose worker
 has crashed is ready again and not listed.
 
 CLIENT is the worker's name: by default, its host name and process id. With access control, users without
@@ -136,14 +136,14 @@ export async function jobs(
   );
   const since = (tuple: Tuple): number => metaOf(tuple)?.job?.claimedAt?.toMilliseconds() ?? 0;
   const claimed = summaries.find(({ state }) => state === 'claimed')?.tuples ?? [];
-  const [names, { maxFailures }] = await Promise.all([
+  const [names, { maxErrors }] = await Promise.all([
     clientsOf(client, claimed),
     client.admin.describeSpace(space.name),
   ]);
   const claims = claimed
     .toSorted((one, other) => since(one) - since(other))
     .map((tuple) => ({ tuple, client: names.get(metaOf(tuple)?.job?.session ?? 0) }));
-  const failed = failedOf(summaries, maxFailures > 0);
+  const failed = failedOf(summaries, maxErrors > 0);
   const states = summaries.map(({ state, count, oldestMs }) => {
     const oldest = Number.isFinite(oldestMs) ? new Date(oldestMs).toISOString() : null;
     return [state, { count, oldest }] as const;

@@ -43,7 +43,7 @@ interface CreateOptions extends ClientOptions, QuotaOptions {
   readonly rule?: readonly RoutingRule[];
   readonly ordered?: readonly RoutingRule[];
   readonly together?: boolean;
-  readonly maxFailures?: number;
+  readonly maxErrors?: number;
   readonly tupleBytesMax?: number;
 }
 
@@ -153,7 +153,7 @@ function addCreate(space: Command): void {
     )
     .option('--together', 'keep all tuples in one partition')
     .option(
-      '--max-failures <count>',
+      '--max-errors <count>',
       `number of errors after which a tuple is dead, 1 to ${failureLimitMax}; 0: no limit (default: 10)`,
       parseCount(0, failureLimitMax),
     )
@@ -168,7 +168,7 @@ function addCreate(space: Command): void {
       examples(
         'space create orders',
         "space create jobs --rule job/64/1     # ['job', customer, …] spread by customer",
-        'space create mail --ordered mail/1 --max-failures 5    # one mail at a time for each address',
+        'space create mail --ordered mail/1 --max-errors 5    # one mail at a time for each address',
         'space create bank --rule order,account/64/1    # keep the orders and accounts of a customer together',
         'space create shop --together    # the results of a worker appear in one step',
         'space create done --like jobs',
@@ -181,11 +181,11 @@ function addCreate(space: Command): void {
     )
     .action(
       withClient(async ({ client, show }, name: string, options: CreateOptions) => {
-        const { like, rule = [], ordered = [], together, maxFailures, tupleBytesMax } = options;
+        const { like, rule = [], ordered = [], together, maxErrors, tupleBytesMax } = options;
         const all = [...rule, ...ordered];
         const takeLimits = options.takeLimit?.filter(isSet);
         const created = await client.admin.createSpace(name, {
-          ...defined({ like, together, maxFailures, tupleBytesMax }),
+          ...defined({ like, together, maxErrors, tupleBytesMax }),
           ...(all.length > 0 ? { rules: all } : {}),
           ...quotasIn(options),
           ...defined({ takeLimits, fair: options.fair?.filter(isSet) }),
@@ -316,7 +316,7 @@ function textOf(space: SpaceDescription): string {
     `name             ${space.name}`,
     `id               ${space.id}`,
     `routing name     ${space.routingName}`,
-    `max failures     ${space.maxFailures === 0 ? 'no limit' : space.maxFailures}`,
+    `max errors       ${space.maxErrors === 0 ? 'no limit' : space.maxErrors}`,
     `largest tuple    ${space.tupleBytesMax === 0 ? '1 MiB' : `${space.tupleBytesMax} bytes`}`,
     `quotas           ${quotasText(space)}`,
     ...(space.maxReaderBytes === 0
@@ -342,7 +342,7 @@ function textOf(space: SpaceDescription): string {
 }
 
 function jsonOf(space: SpaceDescription): object {
-  const { name, id, routingName, together, tupleBytesMax, maxFailures, createdAt } = space;
+  const { name, id, routingName, together, tupleBytesMax, maxErrors, createdAt } = space;
   const [rules, takeLimits] = [space.rules.map(ruleToJson), space.takeLimits.map(limitToJson)];
   return {
     name,
@@ -351,7 +351,7 @@ function jsonOf(space: SpaceDescription): object {
     rules,
     together,
     tupleBytesMax,
-    maxFailures,
+    maxErrors,
     ...quotasIn(space),
     takeLimits,
     fair: space.fair.map(limitToJson),

@@ -27,7 +27,7 @@ interface WorkOptions extends ClientOptions {
   readonly timeout?: number;
   readonly results?: true;
   readonly prefer?: true;
-  readonly maxFailures?: number;
+  readonly maxErrors?: number;
   readonly maxCrashes?: number;
   /** In ms. */
   readonly exitWhenIdle?: number;
@@ -107,7 +107,7 @@ export function addWork(program: Command): void {
       parseLimit,
     )
     .option(
-      '--max-failures <count>',
+      '--max-errors <count>',
       'a tuple is dead after this many errors; 0: never (default: the limit of the space)',
       parseCount(0, failureLimitMax),
     )
@@ -132,7 +132,7 @@ export function addWork(program: Command): void {
           concurrency: options.concurrency,
           timeoutMs: timeout && Math.min(timeout, timerMsMax),
           idleMs: options.exitWhenIdle && Math.min(options.exitWhenIdle, timerMsMax),
-          maxFailures: options.maxFailures,
+          maxErrors: options.maxErrors,
           maxCrashes: options.maxCrashes,
           hasResults: options.results === true,
           killed: killed.signal,
@@ -150,7 +150,7 @@ export interface Work {
   /** Stop after this time without work. Undefined: never. */
   readonly idleMs?: number | undefined;
   /** See ClaimOptions. */
-  readonly maxFailures?: number | undefined;
+  readonly maxErrors?: number | undefined;
   /** See ClaimOptions. */
   readonly maxCrashes?: number | undefined;
   /** Whether the command prints results. */
@@ -208,7 +208,7 @@ export async function work(
   };
   const worker = space.worker(template, (_, claim) => handle(claim as Claim), {
     concurrency,
-    ...defined({ maxFailures: options.maxFailures, maxCrashes: options.maxCrashes }),
+    ...defined({ maxErrors: options.maxErrors, maxCrashes: options.maxCrashes }),
     onFailure: sayFailure,
   });
   becomeIdle();

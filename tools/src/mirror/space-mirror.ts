@@ -111,7 +111,7 @@ export async function mirrorSpace(options: MirrorOptions): Promise<void> {
         ? `the space ${target.name} of the second cluster is not a copy. To make it one, run \`tuplet write tuplet/mirror,null\` for it. The mirror then removes its other tuples`
         : `the space ${target.name} of the second cluster has ${count} tuples with the tag tuplet/mirror: remove all but one`,
     );
-  const claim = await target.claim(marks, { maxFailures: 0, signal });
+  const claim = await target.claim(marks, { maxErrors: 0, signal });
   try {
     // If both are one space, or copies of each other, each tuple would be copied again and again.
     if ((await source.count(marks, { states })) > 0)

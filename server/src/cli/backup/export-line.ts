@@ -37,7 +37,7 @@ export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
         ? { rules: rules.map(ruleOf), together: settings.together }
         : { like }),
       tupleBytesMax: settings.tupleBytesMax,
-      maxFailures: settings.failuresMax,
+      maxErrors: settings.failuresMax,
       maxTuples: settings.quotas?.tuplesMax,
       maxBytes: settings.quotas?.bytesMax,
       maxWriteRate: settings.quotas?.writeRateMax,
@@ -150,15 +150,18 @@ export function parseLine(text: string): ExportLine {
   const { space, tuple, ...others } = Object(JSON.parse(text));
   if (typeof space !== 'string') throw new TypeError('space is missing');
   if (tuple === undefined) {
-    const { rules, takeLimits, fair } = others;
+    // Until 0.11.0, `maxErrors` was called `maxFailures`.
+    const { maxFailures, ...settings } = others;
+    const { rules, takeLimits, fair } = settings;
     const read = {
+      ...(maxFailures !== undefined && { maxErrors: maxFailures }),
       ...(Array.isArray(rules) && { rules: rules.map((rule) => ruleFromJson(Object(rule))) }),
       ...(Array.isArray(takeLimits) && {
         takeLimits: takeLimits.map((limit) => limitFromJson(Object(limit))),
       }),
       ...(Array.isArray(fair) && { fair: fair.map((rule) => limitFromJson(Object(rule))) }),
     };
-    return { kind: 'space', space, settings: { ...others, ...read } };
+    return { kind: 'space', space, settings: { ...settings, ...read } };
   }
   if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
   const { state, dead, deliveries, failures, crashes, reasons, steps, stopReason, trace } = others;

@@ -70,7 +70,7 @@ export function spaceSettingsProblem(settings: SpaceSettings): MapProblem | unde
   const failuresMax = failuresMaxOf(settings);
   if (failuresMax > failureLimitMax) {
     const message = `must be 1 to ${failureLimitMax}, or no limit, got ${failuresMax}`;
-    const field = 'settings.failures_max';
+    const field = 'settings.errors_max';
     return { reason: 'VALUE_OUT_OF_RANGE', field, message, limit: failureLimitMax };
   }
   if (settings.together && settings.rules.some(({ ordered }) => ordered !== true)) {

@@ -390,7 +390,7 @@ function takeOf(call: Extract<RouterCall, { readonly kind: 'take' | 'takeMany' }
 }
 
 export function claimOf(options: contract.ClaimOptions): ClaimRequest {
-  const { timeout, failuresMax, crashesMax, joins, canEnd, deadline, batch } = options;
+  const { timeout, errorsMax, crashesMax, joins, canEnd, deadline, batch } = options;
   if (joins !== null && timeout !== null) {
     const message = 'must not be set with `joins`: such a claim ends with the one that it joins';
     reject('REQUEST_INVALID', 'claim.timeout', message);
@@ -399,7 +399,7 @@ export function claimOf(options: contract.ClaimOptions): ClaimRequest {
     anchor: joins === null ? undefined : claimKeyOf(joins, 'claim.joins'),
     detached: false,
     timeoutMs: timeout === null ? undefined : durationMs(timeout, 'claim.timeout', 1),
-    failuresMax: failureLimitOf(failuresMax, 'claim.failures_max'),
+    failuresMax: failureLimitOf(errorsMax, 'claim.errors_max'),
     crashesMax: failureLimitOf(crashesMax, 'claim.crashes_max'),
     canEnd: canEnd || undefined,
     deadlineMs: deadline === null ? undefined : durationMs(deadline, 'claim.deadline', 1),

@@ -124,12 +124,17 @@ test('a line contains no character that any tool treats as a line end', (t) => {
 
 test('a space keeps its ordered rules and its failure limit', (t) => {
   const rules = [{ tag: 'job', spread: 8, fields: [1], ordered: true }];
-  for (const maxFailures of [0, 3]) {
-    const settings = { rules, like: undefined, tupleBytesMax: 9, failuresMax: maxFailures };
+  for (const maxErrors of [0, 3]) {
+    const settings = { rules, like: undefined, tupleBytesMax: 9, failuresMax: maxErrors };
     const space = { id: 1, name: 'one', routingName: 'one', createdAtMs: 0, rules, settings };
     const [line = ''] = spaceLines([space as never]);
-    t.like(parseLine(line), { settings: { rules, tupleBytesMax: 9, maxFailures } });
+    t.like(parseLine(line), { settings: { rules, tupleBytesMax: 9, maxErrors } });
   }
+});
+
+test('an export of 0.11.0 sets maxErrors with maxFailures', (t) => {
+  const line = parseLine('{"space":"locks","maxFailures":0}');
+  t.deepEqual(line, { kind: 'space', space: 'locks', settings: { maxErrors: 0 } });
 });
 
 test('a space keeps what is together', (t) => {

@@ -230,7 +230,7 @@ function identityOf(requestId: Uint8Array): { readonly requestId?: string } {
 }
 
 function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
-  const { rules = [], like = '', tupleBytesMax = 0, failuresMax = 0 } = settings ?? {};
+  const { rules = [], like = '', tupleBytesMax = 0, errorsMax = 0 } = settings ?? {};
   const tags = rules.flatMap(({ tag, moreTags }) => (tag === null ? moreTags : [tag, ...moreTags]));
   if (tags.some((tag) => decodeValue(tag) === eventTag)) {
     const message = `the tag ${eventTag} cannot have a rule, because the servers order its tuples`;
@@ -249,7 +249,7 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
     })),
     like: like === '' ? undefined : like,
     tupleBytesMax: tupleBytesMax === 0 ? limits.tupleBytesDefault : tupleBytesMax,
-    ...(failuresMax === 0 ? {} : { failuresMax: failuresMax === noFailureLimit ? 0 : failuresMax }),
+    ...(errorsMax === 0 ? {} : { failuresMax: errorsMax === noFailureLimit ? 0 : errorsMax }),
     ...(settings?.quotas
       ? { quotas: withHistoryOf(undefined, quotasOf(settings.quotas, 'settings.quotas')) }
       : {}),
@@ -295,7 +295,7 @@ function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
       rules: settings.rules.map(ruleOf),
       like: settings.like ?? '',
       tupleBytesMax: settings.tupleBytesMax,
-      failuresMax: failuresMaxOf(settings) || noFailureLimit,
+      errorsMax: failuresMaxOf(settings) || noFailureLimit,
       quotas: settings.quotas === undefined ? null : quotasMessage(settings.quotas),
       together: settings.together,
     },

@@ -60,7 +60,7 @@ public record WorkerOptions(
 
   ClaimOptions encode() {
     var options = ClaimOptions.newBuilder().setTimeout(Values.duration(claimTimeout));
-    if (maxFailures != null) options.setFailuresMax(maxFailures == 0 ? NO_LIMIT : maxFailures);
+    if (maxFailures != null) options.setErrorsMax(maxFailures == 0 ? NO_LIMIT : maxFailures);
     return options.build();
   }
 }
