@@ -75,11 +75,12 @@ async function searches(server: MeasuredServer, count: number): Promise<object> 
   await using client = await connect(`tuplet://${server.address}`);
   const space = client.space('kept');
   const ways: Record<string, (at: number) => HistorySearch<unknown>> = {
-    'a field': (at) => space.history(['job', at, t.any]),
+    'a field': (at) => space.jobs.history(['job', at, t.any]),
     'inside a record': (at) =>
-      space.history(['job', t.int, t.record({ customer: `c${at}@example.com` })]),
-    anywhere: (at) => space.history(undefined, { containing: [`c${at}@example.com`] }),
-    'a prefix': (at) => space.history(['job', t.int, t.record({ customer: t.prefix(`c${at}@`) })]),
+      space.jobs.history(['job', t.int, t.record({ customer: `c${at}@example.com` })]),
+    anywhere: (at) => space.jobs.history(undefined, { containing: [`c${at}@example.com`] }),
+    'a prefix': (at) =>
+      space.jobs.history(['job', t.int, t.record({ customer: t.prefix(`c${at}@`) })]),
   };
   const results: Record<string, object> = {};
   for (const [name, search] of Object.entries(ways)) {

@@ -123,7 +123,7 @@ async function deleteTenant(tenant: string): Promise<void> {
   // This also removes the results that running jobs write meanwhile.
   await space.cancel([t.not('announce'), tenant, t.rest]);
   // `cancel` would not wait for a webhook that is being sent. A stopped job stays until it has ended.
-  await space.stop(['announce', tenant, t.rest], 'the tenant was deleted');
+  await space.jobs.stop(['announce', tenant, t.rest], 'the tenant was deleted');
   while ((await space.count(['announce', tenant, t.rest])) > 0) await pause(100);
 }
 

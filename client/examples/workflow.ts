@@ -17,7 +17,7 @@ const takeLimits = [{ tag: 'order', max: 5, perMs: 1_000 }];
 await client.admin.createSpace('checkout', { takeLimits, together: true, ifNotExists: true });
 const space = client.space('checkout');
 for (const item of process.argv.slice(2)) {
-  if (item.startsWith('cancel:')) await space.stop(['order', item.slice(7)], 'cancelled');
+  if (item.startsWith('cancel:')) await space.jobs.stop(['order', item.slice(7)], 'cancelled');
   // Writes only new orders, so that you can start the program again with the same arguments.
   else await space.writeIfAbsent(['order', item], [t.oneOf('order', 'ended'), item, t.rest]);
 }

@@ -41,7 +41,7 @@ export type {
   SpaceSettings,
   TakeLimit,
 } from './admin/space-settings.ts';
-export type { Copy, Original } from './calls/copies.ts';
+export type { Copies, Copy, Original } from './calls/copies.ts';
 export type {
   CallOptions,
   CancelManyOptions,
@@ -80,6 +80,7 @@ export type {
   NamedSubscription,
   ReaderDescription,
   ReaderOptions,
+  Readers,
 } from './events/named-readers.ts';
 export type {
   EventKind,
@@ -93,6 +94,7 @@ export type {
 } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
+export type { Jobs } from './jobs/change-jobs.ts';
 export {
   type Attempt,
   type FinishedJob,
@@ -103,7 +105,7 @@ export {
   type JobOutcome,
   jobOutcomes,
 } from './jobs/history.ts';
-export type { Schedule, ScheduleOptions, When } from './jobs/schedules.ts';
+export type { Schedule, ScheduleOptions, Schedules, When } from './jobs/schedules.ts';
 export type { Space } from './space.ts';
 export {
   type Ending,

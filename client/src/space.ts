@@ -1,8 +1,8 @@
 /** The methods of a space: `write`, `read`, `take`, `claim`, `worker`, `notify` and all others. */
-import { encodeValue, type Float, manyMax, type Timestamp } from '@tuplet/proto';
+import { encodeValue, type Float, manyMax } from '@tuplet/proto';
 import { type ReadAnswer, WriteManyCall } from './calls/call.ts';
 import { callerOf, failed, type Method, rejected, thrown } from './calls/caller.ts';
-import { type Copy, removeCopy, writeCopies } from './calls/copies.ts';
+import { Copies } from './calls/copies.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -17,9 +17,7 @@ import {
   type ManyOptions,
   type ReadOneOptions,
   type ReadOptions,
-  type RedriveOptions,
   type ReplaceOptions,
-  type RetryOptions,
   replaceChecks,
   timeoutOf,
   timesOfEach,
@@ -43,17 +41,8 @@ import { type Change, transact } from './claims/transact.ts';
 import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
 import { clientClosed } from './engine/reasons.ts';
-import type { WriteOutcome } from './error.ts';
 import { TupletError } from './error.ts';
-import {
-  createReader,
-  listReaders,
-  type NamedNotifyOptions,
-  NamedSubscription,
-  type ReaderDescription,
-  type ReaderOptions,
-  removeReader,
-} from './events/named-readers.ts';
+import { type NamedNotifyOptions, NamedSubscription, Readers } from './events/named-readers.ts';
 import {
   type EventKind,
   type KindFrom,
@@ -63,16 +52,8 @@ import {
   type SyncKind,
 } from './events/notify.ts';
 import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
-import { cancel, redrive, stop } from './jobs/change-jobs.ts';
-import { type HistoryOptions, HistorySearch } from './jobs/history.ts';
-import {
-  type Schedule,
-  type ScheduleOptions,
-  schedule,
-  schedules,
-  unschedule,
-  type When,
-} from './jobs/schedules.ts';
+import { cancel, Jobs } from './jobs/change-jobs.ts';
+import { Schedules } from './jobs/schedules.ts';
 import {
   idOf,
   isVersion,
@@ -84,7 +65,6 @@ import {
   readReplaced,
   readSureWrite,
   readWriteAnswer,
-  type TupleMeta,
   type TupleReference,
 } from './tuples/answers.ts';
 import { type IncrementedTuple, PreparedTemplate, type Template } from './tuples/template.ts';
@@ -131,6 +111,14 @@ const visible = ['ready', 'claimed'] as const;
  */
 export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   readonly name: string;
+  /** Stops and retries jobs, and searches those that have ended. */
+  readonly jobs: Jobs<Tuple>;
+  /** Writes tuples at regular times. */
+  readonly schedules: Schedules<Tuple>;
+  /** Named readers, which turn events into jobs. */
+  readonly readers: Readers<Tuple>;
+  /** For tools that copy spaces. */
+  readonly copies: Copies;
   readonly #host: SpaceHost;
   readonly #calls: SpaceCalls;
   readonly #claims: ClaimCalls;
@@ -141,6 +129,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     this.#host = host;
     this.#calls = new SpaceCalls(host, address, isTraced);
     this.#claims = new ClaimCalls(this.#calls);
+    this.jobs = new Jobs(this.#calls);
+    this.schedules = new Schedules(this.#calls);
+    this.readers = new Readers(this.#calls);
+    this.copies = new Copies(this.#calls);
   }
 
   /**
@@ -658,99 +650,6 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Ends all matching jobs early, and resolves with their number. Unlike `cancel`, it lets their
-   * workers undo what they have done. A stop is final: even after `redrive`, no handler gets the job.
-   *
-   * ```ts
-   * await space.stop(['order', 4711, t.rest], 'the customer has left');
-   * ```
-   *
-   * When the promise resolves, these jobs can write no results, so their pipelines do not go on. In a running
-   * handler, `claim.signal` aborts. Each job then goes to `onDead` with this reason, or is dead if its worker
-   * has no `onDead`.
-   *
-   * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
-   * resolves with a boolean. For timeouts, see `cancel`.
-   */
-  stop<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    reason: string,
-    options?: CallOptions,
-  ): Promise<Cancelled<From>>;
-  stop<Reference extends TupleReference>(
-    tuple: Reference & Single<Reference>,
-    reason: string,
-    options?: CallOptions,
-  ): Promise<boolean>;
-  stop(target: unknown, reason: string, options?: CallOptions): Promise<unknown> {
-    return stop(this.#calls, methods.stop, target, reason, options);
-  }
-
-  /**
-   * Gives matching tuples that have failed new attempts, and resolves with their number. It reaches
-   * dead tuples (dead letters), and those that wait for their next attempt. To see them, call
-   * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
-   *
-   * By default, they can be taken again at once. Each is retried once, even if it fails again during the
-   * call. For timeouts, see `cancel`.
-   *
-   * Instead of a template, you can pass `metaOf(tuple)` of a tuple that you have read. The call then
-   * resolves with whether this tuple is retried. It is false if the tuple has changed since, or if it
-   * is neither dead nor delayed.
-   */
-  redrive<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    options?: RedriveOptions,
-  ): Promise<number>;
-  redrive(
-    tuple: Pick<TupleMeta, 'id' | 'revision' | 'state'>,
-    options?: RetryOptions,
-  ): Promise<boolean>;
-  redrive(target: unknown, options?: RedriveOptions): Promise<number | boolean> {
-    return redrive(this.#calls, methods.redrive, target, options);
-  }
-
-  /**
-   * Writes a tuple at the times of a cron expression, or every so many ms. The servers do this, also
-   * when no client is connected. Resolves with the time of the next run, or undefined if the schedule
-   * is paused.
-   *
-   * Call it at each start of your program: if the space already has this schedule, nothing changes. A
-   * schedule with the same name but other arguments is replaced.
-   *
-   * Missed runs are not made up for: after an outage, the tuple is written once. It is not written
-   * while the tuple of the last run is still in the space, because that run is not finished.
-   *
-   * ```ts
-   * const monday = '0 9 * * 1'; // minute, hour, day, month, weekday
-   * await space.schedule('sales', monday, ['report', 'sales'], { timeZone: 'Europe/Berlin' });
-   * await space.schedule('poll', { every: 60_000 }, ['poll', 'mail']);
-   * ```
-   */
-  schedule<const Fields extends readonly unknown[]>(
-    name: string,
-    when: When,
-    tuple: TupleFor<Tuple, Fields>,
-    options?: ScheduleOptions,
-  ): Promise<Timestamp | undefined> {
-    return schedule(this.#calls, methods.schedule, name, when, tuple as WritableTuple, options);
-  }
-
-  /** Returns the schedules of the space, up to 1,000. */
-  schedules(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
-    const { schedules: method } = methods;
-    const found = schedules(this.#calls, method, options) as Promise<
-      Schedule<ReturnedFor<Tuple>>[]
-    >;
-    return found.catch((error) => rejected(error, method));
-  }
-
-  /** Removes a schedule. Resolves with false if there is none with this name. */
-  unschedule(name: string, options?: CallOptions): Promise<boolean> {
-    return unschedule(this.#calls, methods.unschedule, name, options);
-  }
-
-  /**
    * Streams events of matching tuples, or of all tuples without a template. The events of each
    * partition arrive in order, without gaps or duplicates.
    *
@@ -800,79 +699,6 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     } catch (error) {
       throw thrown(error, notify);
     }
-  }
-
-  /**
-   * Searches the jobs that have ended, the newest first. The space must keep them: see `keepDone` of
-   * `createSpace`. Otherwise the loop rejects with NO_HISTORY. It continues after a lost connection.
-   *
-   * ```ts
-   * for await (const job of space.history(['order', 17, t.rest], { since: '7d' }))
-   *   console.log(job.endedAt, job.outcome, job.worker, job.reason);
-   * ```
-   */
-  history<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    options?: HistoryOptions,
-  ): HistorySearch<Found<Tuple, From>>;
-  history(template?: undefined, options?: HistoryOptions): HistorySearch<ReturnedFor<Tuple>>;
-  history(template?: unknown, options?: HistoryOptions): unknown {
-    const { history } = methods;
-    try {
-      const prepared =
-        template === undefined ? undefined : new PreparedTemplate(template as Template);
-      const { notifyHost } = this.#host;
-      return new HistorySearch(notifyHost, this.name, prepared, options, callerOf(history));
-    } catch (error) {
-      throw thrown(error, history);
-    }
-  }
-
-  /**
-   * For tools that copy spaces. Writes tuples with the age, lease, delay, failures, steps, stop and trace
-   * of their originals, in this order. Only administrators can do this, and quotas do not apply.
-   * Resolves with an outcome for each copy. If one has failed, so have the later ones of its partition.
-   */
-  writeCopies(copies: readonly Copy[], options?: CallOptions): Promise<readonly WriteOutcome[]> {
-    return writeCopies(this.#calls, methods.writeCopies, copies, options);
-  }
-
-  /** Removes a copy whose original has ended. Unlike `cancel`, this adds nothing to the history. */
-  removeCopy(id: number, options?: CallOptions): Promise<boolean> {
-    return removeCopy(this.#calls, methods.removeCopy, id, options);
-  }
-
-  /**
-   * Creates a named reader, unless it exists. From then on, the servers write a job for each matching event:
-   *
-   * ```ts
-   * await space.createReader('billing', ['order', t.int], { kinds: ['completed'] });
-   * space.worker(['tuplet/event', 'billing', t.rest], ([, , kind, order]) => bill(order));
-   * ```
-   *
-   * Without a template, all tuples match. Rejects with READER_DIFFERS if the reader has another template or
-   * other kinds, and with READER_OVERFLOWED if it has lost events.
-   */
-  async createReader<const From extends TemplateFor<Tuple>>(
-    name: string,
-    template?: Fitting<Tuple, From>,
-    options?: ReaderOptions,
-  ): Promise<void> {
-    const prepare = () => template && new PreparedTemplate(template as Template);
-    await createReader(this.#calls, methods.createReader, name, prepare, options);
-  }
-
-  /** Returns the named readers of the space, and how far behind they are. */
-  readers(options?: CallOptions): Promise<ReaderDescription[]> {
-    return listReaders(this.#calls, methods.readers, options);
-  }
-
-  /**
-   * Removes a named reader and the events that it has not handled. Its loops reject with
-   * READER_NOT_FOUND. Resolves with false if there is no reader with this name.
-   */
-  removeReader(name: string, options?: CallOptions): Promise<boolean> {
-    return removeReader(this.#calls, methods.removeReader, name, options);
   }
 
   #follow(

@@ -140,7 +140,7 @@ async function checkJobs(space: Space, written: number): Promise<readonly string
     const isRight = contents instanceof Uint8Array && contentsOf(job as number).equals(contents);
     seen[job as number] = (seen[job as number] ?? 0) + (isRight ? 1 : 2);
   };
-  for await (const { tuple } of space.history()) see(tuple);
+  for await (const { tuple } of space.jobs.history()) see(tuple);
   for await (const tuple of space.readEach([t.string, t.int, t.any])) see(tuple);
   return seen.flatMap((count, job) =>
     count === 1 ? [] : [`job ${job} is lost, doubled or changed`],

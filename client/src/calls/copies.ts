@@ -13,7 +13,7 @@ import { TupletError } from '../error.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
 import { WriteManyCall } from './call.ts';
-import { type Method, rejected } from './caller.ts';
+import { rejected } from './caller.ts';
 import { type CallOptions, callChecks, checkOptions, stateNumbers } from './options.ts';
 import { BodyWriter } from './request-body.ts';
 import type { SpaceCalls } from './space-calls.ts';
@@ -30,7 +30,7 @@ export interface Original extends Optional<Omit<TupleMeta, 'job'>> {
   readonly job?: Optional<Job> | undefined;
 }
 
-/** An argument of `Space.writeCopies`. */
+/** An argument of `Space.copies.write`. */
 export interface Copy {
   readonly tuple: readonly Writable[];
   readonly original: Original;
@@ -38,50 +38,59 @@ export interface Copy {
   readonly replaces?: number | undefined;
 }
 
-/** See `Space.writeCopies`. One call follows the other, because a retry would change the order. */
-export async function writeCopies(
-  calls: SpaceCalls,
-  method: Method,
-  copies: readonly Copy[],
-  options: CallOptions | undefined,
-): Promise<readonly WriteOutcome[]> {
-  let encoded: readonly Uint8Array[];
-  try {
-    checkOptions(options, callChecks);
-    encoded = copies.map(encodeCopy);
-  } catch (error) {
-    return rejected(error, method);
+/** For tools that copy spaces. */
+export class Copies {
+  readonly #calls: SpaceCalls;
+
+  /** Use `Space.copies`. */
+  constructor(calls: SpaceCalls) {
+    this.#calls = calls;
   }
-  const outcomes: WriteOutcome[] = [];
-  for (const items of batchesOf(encoded)) {
-    const writer = bodies.begin();
-    for (const item of items) writer.bytes(3, item);
-    const input = calls.input(callKinds.writeMany, method, writer.body(false), options);
+
+  /**
+   * Writes tuples with the age, lease, delay, failures, steps, stop and trace
+   * of their originals, in this order. Only administrators can do this, and quotas do not apply.
+   * Resolves with an outcome for each copy. If one has failed, so have the later ones of its partition.
+   */
+  async write(copies: readonly Copy[], options?: CallOptions): Promise<readonly WriteOutcome[]> {
+    const method = methods.write;
+    let encoded: readonly Uint8Array[];
     try {
-      const all = await calls.start(new WriteManyCall(input), options?.signal);
-      outcomes.push(...all.map((written) => ({ kind: 'written', written }) as const));
-    } catch (cause) {
-      const error = TupletError.from(cause);
-      outcomes.push(...(error.outcomes ?? []));
-      const failed = { kind: 'failed', error } as const;
-      return copies.map((_, at) => outcomes[at] ?? failed);
+      checkOptions(options, callChecks);
+      encoded = copies.map(encodeCopy);
+    } catch (error) {
+      return rejected(error, method);
     }
+    const outcomes: WriteOutcome[] = [];
+    // One call follows the other, because a retry would change the order.
+    for (const items of batchesOf(encoded)) {
+      const writer = bodies.begin();
+      for (const item of items) writer.bytes(3, item);
+      const input = this.#calls.input(callKinds.writeMany, method, writer.body(false), options);
+      try {
+        const all = await this.#calls.start(new WriteManyCall(input), options?.signal);
+        outcomes.push(...all.map((written) => ({ kind: 'written', written }) as const));
+      } catch (cause) {
+        const error = TupletError.from(cause);
+        outcomes.push(...(error.outcomes ?? []));
+        const failed = { kind: 'failed', error } as const;
+        return copies.map((_, at) => outcomes[at] ?? failed);
+      }
+    }
+    return outcomes;
   }
-  return outcomes;
+
+  /** Removes a copy whose original has ended. Unlike `cancel`, this adds nothing to the history. */
+  delete(id: number, options?: CallOptions): Promise<boolean> {
+    const encode = (): Body => bodies.begin().number(3, id).number(6, true).body(false);
+    const read = (bytes: Uint8Array, start: number, end: number): boolean =>
+      CancelResponse.decodeRun(bytes, start, end).cancelled;
+    return this.#calls.plain('cancel', methods.delete, encode, read, options, callChecks);
+  }
 }
 
-/** See `Space.removeCopy`. */
-export function removeCopy(
-  calls: SpaceCalls,
-  method: Method,
-  id: number,
-  options: CallOptions | undefined,
-): Promise<boolean> {
-  const encode = (): Body => bodies.begin().number(3, id).number(6, true).body(false);
-  const read = (bytes: Uint8Array, start: number, end: number): boolean =>
-    CancelResponse.decodeRun(bytes, start, end).cancelled;
-  return calls.plain('cancel', method, encode, read, options, callChecks);
-}
+/** The public methods. Errors contain their names. */
+const methods: Copies = Copies.prototype;
 
 function* batchesOf(items: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
   let batch: Uint8Array[] = [];

@@ -93,6 +93,10 @@ export class SpaceCalls {
     }, host);
   }
 
+  get spaceName(): string {
+    return this.#address.name;
+  }
+
   /** Checks the options, and sends a call that never waits. */
   plain<Result, Options extends CallOptions>(
     name: keyof typeof callKinds,

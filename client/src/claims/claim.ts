@@ -291,7 +291,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * `signal.reason` is a TupletError with the reason TUPLE_CANCELLED, and its message is what the
    * caller of `Space.cancel` has given as the reason.
    *
-   * Also aborts when the job is stopped (`Space.stop`), or misses the `deadlineMs` of its worker.
+   * Also aborts when the job is stopped (`Space.jobs.stop`), or misses the `deadlineMs` of its worker.
    * `signal.reason` is then a Failure. Steps that run can still store their results.
    */
   get signal(): AbortSignal {
@@ -730,7 +730,7 @@ export class Claim<Tuple = unknown[], Result = WritableTuple> {
    * Operators can see the reason.
    *
    * By default the tuple is delayed by 1 s after the first failure, and twice as long after each
-   * further one, up to 5 minutes. After too many failures it is dead: see `Space.redrive`. If a
+   * further one, up to 5 minutes. After too many failures it is dead: see `Space.jobs.redrive`. If a
    * retry would not help, pass `{ retry: false }`: the tuple is then dead at once. If the worker has
    * `onDead`, that function runs instead.
    */

@@ -27,7 +27,8 @@ import { encoded } from '../claims/joined-tuples.ts';
 import type { Body } from '../engine/operation.ts';
 import { isRetryable, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
-import { type PreparedTemplate, t } from '../tuples/template.ts';
+import { PreparedTemplate, type Template, t } from '../tuples/template.ts';
+import type { AnyTuple, Fitting, TemplateFor } from '../tuples/typed.ts';
 import { EventDecoder, type EventKind, kindNumbers, type TupleEvent } from './notify.ts';
 
 const bodies = new BodyWriter();
@@ -36,7 +37,7 @@ const checkMs = 5_000;
 /** Pause before a failed call is repeated, in ms. */
 const retryMs = 1_000;
 
-/** Options of `createReader`. */
+/** Options of `readers.create`. */
 export interface ReaderOptions extends CallOptions {
   /** Kinds of events to receive. Default: all. */
   readonly kinds?: readonly EventKind[];
@@ -76,6 +77,76 @@ const namedChecks: Checks<NamedNotifyOptions> = {
   signal: callChecks.signal,
 };
 
+/** The named readers of a space. */
+export class Readers<Tuple extends readonly unknown[] = AnyTuple> {
+  readonly #calls: SpaceCalls;
+
+  /** Use `Space.readers`. */
+  constructor(calls: SpaceCalls) {
+    this.#calls = calls;
+  }
+
+  /**
+   * Creates a named reader, unless it exists. From then on, the servers write a job for each matching event:
+   *
+   * ```ts
+   * await space.readers.create('billing', ['order', t.int], { kinds: ['completed'] });
+   * space.worker(['tuplet/event', 'billing', t.rest], ([, , kind, order]) => bill(order));
+   * ```
+   *
+   * Without a template, all tuples match. Rejects with READER_DIFFERS if the reader has another template or
+   * other kinds, and with READER_OVERFLOWED if it has lost events.
+   */
+  async create<const From extends TemplateFor<Tuple>>(
+    name: string,
+    template?: Fitting<Tuple, From>,
+    options?: ReaderOptions,
+  ): Promise<void> {
+    const prepare = () => template && new PreparedTemplate(template as Template);
+    await createReader(this.#calls, methods.create, name, prepare, options);
+  }
+
+  /** Returns the named readers of the space, and how far behind they are. */
+  list(options?: CallOptions): Promise<ReaderDescription[]> {
+    const names = Object.keys(kindNumbers) as EventKind[];
+    const read: ReadAnswer<ReaderDescription[]> = (...answer) =>
+      ListReadersResponse.decodeRun(...answer).readers.map(
+        ({ name, template, kinds, events, overflowed }) => ({
+          name,
+          template: template?.slice(),
+          kinds: names.filter((kind) => kinds.includes(kindNumbers[kind])),
+          events,
+          isOverflowed: overflowed,
+        }),
+      );
+    return this.#calls.plain(
+      'listReaders',
+      methods.list,
+      () => bodies.begin().body(false),
+      read,
+      options,
+      callChecks,
+    );
+  }
+
+  /**
+   * Removes a named reader and the events that it has not handled. Its loops reject with
+   * READER_NOT_FOUND. Resolves with false if there is no reader with this name.
+   */
+  delete(name: string, options?: CallOptions): Promise<boolean> {
+    const encode = (): Body => {
+      checkName('name', name);
+      return bodies.begin().string(2, name).body(false);
+    };
+    const read: ReadAnswer<boolean> = (...answer) =>
+      RemoveReaderResponse.decodeRun(...answer).found;
+    return this.#calls.plain('removeReader', methods.delete, encode, read, options, callChecks);
+  }
+}
+
+/** The public methods. Errors contain their names. */
+const methods: Readers = Readers.prototype;
+
 /** The job of an event (semantics 12.2). */
 type EventJob = [
   tag: string,
@@ -103,7 +174,7 @@ type EventJob = [
  *
  * An event is done when the loop asks for the next one. If the loop's body throws, leaves with `break`
  * or is killed, the event comes again. For retries with a pause, dead events and concurrency, use a
- * worker instead: see `Space.createReader`.
+ * worker instead: see `Space.readers.create`.
  *
  * The loop rejects with READER_OVERFLOWED if the reader has lost events.
  */
@@ -245,8 +316,8 @@ function checkName(option: string, name: unknown): void {
   if (typeof name !== 'string') rejectOption(option, name, 'a string such as "billing"');
 }
 
-/** See `Space.createReader`. Resolves with the reader's id. With that, it only checks the reader. */
-export function createReader(
+/** See `Space.readers.create`. Resolves with the reader's id. With that, it only checks the reader. */
+function createReader(
   calls: SpaceCalls,
   method: Method,
   name: string,
@@ -265,46 +336,4 @@ export function createReader(
   const read: ReadAnswer<number> = (...answer) =>
     CreateReaderResponse.decodeRun(...answer).readerId;
   return calls.plain('createReader', method, encode, read, options, readerChecks);
-}
-
-/** See `Space.readers`. */
-export function listReaders(
-  calls: SpaceCalls,
-  method: Method,
-  options: CallOptions | undefined,
-): Promise<ReaderDescription[]> {
-  const names = Object.keys(kindNumbers) as EventKind[];
-  const read: ReadAnswer<ReaderDescription[]> = (...answer) =>
-    ListReadersResponse.decodeRun(...answer).readers.map(
-      ({ name, template, kinds, events, overflowed }) => ({
-        name,
-        template: template?.slice(),
-        kinds: names.filter((kind) => kinds.includes(kindNumbers[kind])),
-        events,
-        isOverflowed: overflowed,
-      }),
-    );
-  return calls.plain(
-    'listReaders',
-    method,
-    () => bodies.begin().body(false),
-    read,
-    options,
-    callChecks,
-  );
-}
-
-/** See `Space.removeReader`. */
-export function removeReader(
-  calls: SpaceCalls,
-  method: Method,
-  name: string,
-  options: CallOptions | undefined,
-): Promise<boolean> {
-  const encode = (): Body => {
-    checkName('name', name);
-    return bodies.begin().string(2, name).body(false);
-  };
-  const read: ReadAnswer<boolean> = (...answer) => RemoveReaderResponse.decodeRun(...answer).found;
-  return calls.plain('removeReader', method, encode, read, options, callChecks);
 }

@@ -1,7 +1,7 @@
 /** Cancels, stops and redrives jobs of other clients, one by one or all that match a template. */
 import { CancelResponse, ChangeJobsResponse } from '@tuplet/proto/contract';
 import { PlainCall } from '../calls/call.ts';
-import { failed, type Method } from '../calls/caller.ts';
+import { callerOf, failed, type Method, thrown } from '../calls/caller.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -14,6 +14,7 @@ import {
   checkText,
   numbersOf,
   type RedriveOptions,
+  type RetryOptions,
   redriveChecks,
   type SelectOptions,
   stateNumbers,
@@ -26,6 +27,16 @@ import type { Body } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
 import { PreparedTemplate, type Template, Union } from '../tuples/template.ts';
+import type {
+  AnyTuple,
+  Cancelled,
+  Fitting,
+  Found,
+  ReturnedFor,
+  Single,
+  TemplateFor,
+} from '../tuples/typed.ts';
+import { type HistoryOptions, HistorySearch } from './history.ts';
 
 const bodies = new BodyWriter();
 /** Default timeout of a call with a template, in ms. It can change millions of jobs. */
@@ -37,6 +48,129 @@ const rejectedCodes: ReadonlySet<string> = new Set([
   'PERMISSION_DENIED',
   'UNAUTHENTICATED',
 ]);
+
+/** Stops and retries the jobs of a space, and searches those that have ended. */
+export class Jobs<Tuple extends readonly unknown[] = AnyTuple> {
+  readonly #calls: SpaceCalls;
+
+  /** Use `Space.jobs`. */
+  constructor(calls: SpaceCalls) {
+    this.#calls = calls;
+  }
+
+  /**
+   * Ends all matching jobs early, and resolves with their number. Unlike `Space.cancel`, it lets their
+   * workers undo what they have done. A stop is final: even after `redrive`, no handler gets the job.
+   *
+   * ```ts
+   * await space.jobs.stop(['order', 4711, t.rest], 'the customer has left');
+   * ```
+   *
+   * When the promise resolves, these jobs can write no results, so their pipelines do not go on. In a running
+   * handler, `claim.signal` aborts. Each job then goes to `onDead` with this reason, or is dead if its worker
+   * has no `onDead`.
+   *
+   * Instead of a template, you can pass a tuple that the SDK has returned, or its id. The call then
+   * resolves with a boolean. For timeouts, see `Space.cancel`.
+   */
+  stop<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    reason: string,
+    options?: CallOptions,
+  ): Promise<Cancelled<From>>;
+  stop<Reference extends TupleReference>(
+    tuple: Reference & Single<Reference>,
+    reason: string,
+    options?: CallOptions,
+  ): Promise<boolean>;
+  stop(target: unknown, reason: string, options?: CallOptions): Promise<unknown> {
+    const method = methods.stop;
+    const write = (body: BodyWriter): BodyWriter => withReason(body, 5, reason);
+    if (isTemplate(target))
+      return changeAll(this.#calls, method, target, write, options, callChecks);
+    return changeOne(this.#calls, method, target, write, options, callChecks);
+  }
+
+  /**
+   * Gives matching tuples that have failed new attempts, and resolves with their number. It reaches
+   * dead tuples (dead letters), and those that wait for their next attempt. To see them, call
+   * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
+   *
+   * By default, they can be taken again at once. Each is retried once, even if it fails again during the
+   * call. For timeouts, see `Space.cancel`.
+   *
+   * Instead of a template, you can pass `metaOf(tuple)` of a tuple that you have read. The call then
+   * resolves with whether this tuple is retried. It is false if the tuple has changed since, or if it
+   * is neither dead nor delayed.
+   */
+  redrive<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: RedriveOptions,
+  ): Promise<number>;
+  redrive(
+    tuple: Pick<TupleMeta, 'id' | 'revision' | 'state'>,
+    options?: RetryOptions,
+  ): Promise<boolean>;
+  async redrive(target: unknown, options?: RedriveOptions): Promise<number | boolean> {
+    const method = methods.redrive;
+    if (!isVersion<TupleMeta>(target)) {
+      const write = (body: BodyWriter): BodyWriter =>
+        body.message(6, (retry) => retry.duration(1, options?.retryInMs));
+      return await changeAll(this.#calls, method, target, write, options, redriveChecks);
+    }
+    try {
+      checkOptions(options, redriveChecks);
+      // A redrive is sent as a release, which would end a worker's claim of the tuple.
+      if (target.state !== 'dead' && target.state !== 'delayed') return false;
+      const item = releaseOf(target.id, target.revision, options);
+      const { timeoutMs, signal } = options ?? {};
+      await this.#calls.settler.settle({ id: target.id, item, results: 0 }, {
+        timeoutMs,
+        signal,
+      } as CallOptions);
+      return true;
+    } catch (error) {
+      const failure = TupletError.from(error);
+      // Another client has changed the tuple, or it has not failed.
+      return failure.reason === 'CLAIM_LOST' ? false : failed(failure, method);
+    }
+  }
+
+  /**
+   * Searches the jobs that have ended, the newest first. The space must keep them: see `keepDone` of
+   * `createSpace`. Otherwise the loop rejects with NO_HISTORY. It continues after a lost connection.
+   *
+   * ```ts
+   * for await (const job of space.jobs.history(['order', 17, t.rest], { since: '7d' }))
+   *   console.log(job.endedAt, job.outcome, job.worker, job.reason);
+   * ```
+   */
+  history<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: HistoryOptions,
+  ): HistorySearch<Found<Tuple, From>>;
+  history(template?: undefined, options?: HistoryOptions): HistorySearch<ReturnedFor<Tuple>>;
+  history(template?: unknown, options?: HistoryOptions): unknown {
+    const { history } = methods;
+    try {
+      const prepared =
+        template === undefined ? undefined : new PreparedTemplate(template as Template);
+      const { notifyHost } = this.#calls.host;
+      return new HistorySearch(
+        notifyHost,
+        this.#calls.spaceName,
+        prepared,
+        options,
+        callerOf(history),
+      );
+    } catch (error) {
+      throw thrown(error, history);
+    }
+  }
+}
+
+/** The public methods. Errors contain their names. */
+const methods: Jobs = Jobs.prototype;
 
 /** See `Space.cancel`. Resolves with a number for a template, and with a boolean for one tuple. */
 export async function cancel(
@@ -53,49 +187,6 @@ export async function cancel(
   if (reason === '' && (await changeOne(calls, method, target, (body) => body, options)))
     return true;
   return await changeOne(calls, method, target, write, options);
-}
-
-/** See `Space.stop`. Resolves with a number for a template, and with a boolean for one tuple. */
-export function stop(
-  calls: SpaceCalls,
-  method: Method,
-  target: unknown,
-  reason: string,
-  options: CallOptions | undefined,
-): Promise<number | boolean> {
-  const write = (body: BodyWriter): BodyWriter => withReason(body, 5, reason);
-  if (isTemplate(target)) return changeAll(calls, method, target, write, options, callChecks);
-  return changeOne(calls, method, target, write, options, callChecks);
-}
-
-/** See `Space.redrive`. Resolves with a number for a template, and with a boolean for one tuple. */
-export async function redrive(
-  calls: SpaceCalls,
-  method: Method,
-  target: unknown,
-  options: RedriveOptions | undefined,
-): Promise<number | boolean> {
-  if (!isVersion<TupleMeta>(target)) {
-    const write = (body: BodyWriter): BodyWriter =>
-      body.message(6, (retry) => retry.duration(1, options?.retryInMs));
-    return await changeAll(calls, method, target, write, options, redriveChecks);
-  }
-  try {
-    checkOptions(options, redriveChecks);
-    // A redrive is sent as a release, which would end a worker's claim of the tuple.
-    if (target.state !== 'dead' && target.state !== 'delayed') return false;
-    const item = releaseOf(target.id, target.revision, options);
-    const { timeoutMs, signal } = options ?? {};
-    await calls.settler.settle({ id: target.id, item, results: 0 }, {
-      timeoutMs,
-      signal,
-    } as CallOptions);
-    return true;
-  } catch (error) {
-    const failure = TupletError.from(error);
-    // Another client has changed the tuple, or it has not failed.
-    return failure.reason === 'CLAIM_LOST' ? false : failed(failure, method);
-  }
 }
 
 function isTemplate(target: unknown): target is Template {

@@ -1,4 +1,4 @@
-/** `Space.history`: searches and removes the jobs of a space that have ended (semantics §13). */
+/** `Space.jobs.history`: searches and removes the jobs of a space that have ended (semantics §13). */
 import {
   decodeValue,
   encodeTemplate,
@@ -150,7 +150,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
   readonly #converter: Converter | undefined;
   readonly #caller: Caller;
 
-  /** Use `Space.history`. */
+  /** Use `Space.jobs.history`. */
   constructor(
     host: NotifyHost,
     space: string,

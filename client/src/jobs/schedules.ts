@@ -2,7 +2,7 @@
 import { manyMax, scheduleTag, type Timestamp } from '@tuplet/proto';
 import { DeleteScheduleResponse, SetScheduleResponse } from '@tuplet/proto/contract';
 import type { ReadAnswer } from '../calls/call.ts';
-import type { Method } from '../calls/caller.ts';
+import { rejected } from '../calls/caller.ts';
 import {
   type CallOptions,
   type Checks,
@@ -18,7 +18,7 @@ import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { Body } from '../engine/operation.ts';
 import { timestampOf } from '../tuples/answers.ts';
 import { t } from '../tuples/template.ts';
-import type { WritableTuple } from '../tuples/typed.ts';
+import type { AnyTuple, ReturnedFor, TupleFor, WritableTuple } from '../tuples/typed.ts';
 import { toStoredFields, type Value } from '../tuples/value.ts';
 
 const bodies = new BodyWriter();
@@ -26,7 +26,7 @@ const bodies = new BodyWriter();
 /** When a schedule runs: a cron expression, or an interval in ms. */
 export type When = string | { readonly every: number };
 
-/** Options of `schedule`. */
+/** Options of `schedules.set`. */
 export interface ScheduleOptions extends CallOptions {
   /** The time zone of the cron expression, such as `Europe/Berlin`. Default: UTC. */
   readonly timeZone?: string;
@@ -61,56 +61,84 @@ const scheduleChecks: Checks<ScheduleOptions> = {
   ifSame: checkFlag,
 };
 
-/** See `Space.schedule`. */
-export function schedule(
-  calls: SpaceCalls,
-  method: Method,
-  name: string,
-  when: When,
-  tuple: WritableTuple,
-  options: ScheduleOptions | undefined,
-): Promise<Timestamp | undefined> {
-  const encode = (): Body => {
-    const every = typeof when === 'object' ? when?.every : undefined;
-    if (typeof when !== 'string' && typeof every !== 'number')
-      rejectOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
-    checkedDuration('every', every);
-    checkTuples('tuple', [tuple]);
-    const fields = toStoredFields(tuple);
-    const { timeZone = '', paused, ifSame } = options ?? {};
-    const writer = named(name);
-    if (typeof when === 'string') writer.string(3, when);
-    else writer.duration(4, Math.round(when.every));
-    return writer
-      .string(5, timeZone)
-      .tuple(6, fields)
-      .flag(7, paused)
-      .number(8, ifSame)
-      .body(false);
-  };
-  const read: ReadAnswer<Timestamp | undefined> = (...answer) =>
-    timestampOf(SetScheduleResponse.decodeRun(...answer).next);
-  return calls.plain('setSchedule', method, encode, read, options, scheduleChecks);
+/** The schedules of a space. */
+export class Schedules<Tuple extends readonly unknown[] = AnyTuple> {
+  readonly #calls: SpaceCalls;
+
+  /** Use `Space.schedules`. */
+  constructor(calls: SpaceCalls) {
+    this.#calls = calls;
+  }
+
+  /**
+   * Writes a tuple at the times of a cron expression, or every so many ms. The servers do this, also
+   * when no client is connected. Resolves with the time of the next run, or undefined if the schedule
+   * is paused.
+   *
+   * Call it at each start of your program: if the space already has this schedule, nothing changes. A
+   * schedule with the same name but other arguments is replaced.
+   *
+   * Missed runs are not made up for: after an outage, the tuple is written once. It is not written
+   * while the tuple of the last run is still in the space, because that run is not finished.
+   *
+   * ```ts
+   * const monday = '0 9 * * 1'; // minute, hour, day, month, weekday
+   * await space.schedules.set('sales', monday, ['report', 'sales'], { timeZone: 'Europe/Berlin' });
+   * await space.schedules.set('poll', { every: 60_000 }, ['poll', 'mail']);
+   * ```
+   */
+  set<const Fields extends readonly unknown[]>(
+    name: string,
+    when: When,
+    tuple: TupleFor<Tuple, Fields>,
+    options?: ScheduleOptions,
+  ): Promise<Timestamp | undefined> {
+    const encode = (): Body => {
+      const every = typeof when === 'object' ? when?.every : undefined;
+      if (typeof when !== 'string' && typeof every !== 'number')
+        rejectOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
+      checkedDuration('every', every);
+      checkTuples('tuple', [tuple]);
+      const fields = toStoredFields(tuple as WritableTuple);
+      const { timeZone = '', paused, ifSame } = options ?? {};
+      const writer = named(name);
+      if (typeof when === 'string') writer.string(3, when);
+      else writer.duration(4, Math.round(when.every));
+      return writer
+        .string(5, timeZone)
+        .tuple(6, fields)
+        .flag(7, paused)
+        .number(8, ifSame)
+        .body(false);
+    };
+    const read: ReadAnswer<Timestamp | undefined> = (...answer) =>
+      timestampOf(SetScheduleResponse.decodeRun(...answer).next);
+    return this.#calls.plain('setSchedule', methods.set, encode, read, options, scheduleChecks);
+  }
+
+  /** Returns the schedules of the space, up to 1,000. */
+  list(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
+    const found = readSchedules(this.#calls, options) as Promise<Schedule<ReturnedFor<Tuple>>[]>;
+    return found.catch((error) => rejected(error, methods.list));
+  }
+
+  /** Removes a schedule. Resolves with false if there is none with this name. */
+  delete(name: string, options?: CallOptions): Promise<boolean> {
+    const read: ReadAnswer<boolean> = (...answer) =>
+      DeleteScheduleResponse.decodeRun(...answer).found;
+    return this.#calls.plain(
+      'deleteSchedule',
+      methods.delete,
+      () => named(name).body(false),
+      read,
+      options,
+      callChecks,
+    );
+  }
 }
 
-/** See `Space.unschedule`. */
-export function unschedule(
-  calls: SpaceCalls,
-  method: Method,
-  name: string,
-  options: CallOptions | undefined,
-): Promise<boolean> {
-  const read: ReadAnswer<boolean> = (...answer) =>
-    DeleteScheduleResponse.decodeRun(...answer).found;
-  return calls.plain(
-    'deleteSchedule',
-    method,
-    () => named(name).body(false),
-    read,
-    options,
-    callChecks,
-  );
-}
+/** The public methods. Errors contain their names. */
+const methods: Schedules = Schedules.prototype;
 
 function named(name: string): BodyWriter {
   if (typeof name !== 'string') rejectOption('name', name, 'a string such as "sales"');
@@ -128,12 +156,7 @@ type Row = [
   next: unknown,
 ];
 
-/** See `Space.schedules`. */
-export async function schedules(
-  calls: SpaceCalls,
-  method: Method,
-  options?: CallOptions,
-): Promise<Schedule[]> {
+async function readSchedules(calls: SpaceCalls, options?: CallOptions): Promise<Schedule[]> {
   checkOptions(options, callChecks);
   const template = [
     scheduleTag,
@@ -145,7 +168,7 @@ export async function schedules(
     t.not(null),
   ] as const;
   const states = ['ready', 'handed', 'claimed', 'delayed', 'queued'] as const;
-  const rows = await calls.find<Row[]>('readMany', method, template, {
+  const rows = await calls.find<Row[]>('readMany', methods.list, template, {
     ...options,
     states,
     max: manyMax,

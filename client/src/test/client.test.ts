@@ -304,7 +304,9 @@ test('arguments of the wrong type are rejected with INVALID_ARGUMENT, and nothin
 
 /** Calls each method with the given options. The compiler reports missing methods. */
 type Calls<Type> = { readonly [Name in Exclude<keyof Type, 'name'>]: (wrong: never) => unknown };
-const ofSpace = (space: Space): Calls<Space> => ({
+const ofSpace = (
+  space: Space,
+): Calls<Omit<Space, 'jobs' | 'schedules' | 'readers' | 'copies'>> => ({
   write: (wrong) => space.write(['a'], wrong),
   writeMany: (wrong) => space.writeMany([['a']], wrong),
   writeIfAbsent: (wrong) => space.writeIfAbsent(['a'], ['a'], wrong),
@@ -325,19 +327,29 @@ const ofSpace = (space: Space): Calls<Space> => ({
   count: (wrong) => space.count(['a'], wrong),
   renew: (wrong) => space.renew(1, 5, wrong),
   cancel: (wrong) => space.cancel(1, wrong),
-  redrive: (wrong) => space.redrive(['a'], wrong),
-  stop: (wrong) => space.stop(['a'], 'b', wrong),
-  schedule: (wrong) => space.schedule('a', '* * * * *', ['a'], wrong),
-  schedules: (wrong) => space.schedules(wrong),
-  unschedule: (wrong) => space.unschedule('a', wrong),
   notify: (wrong) => space.notify(['a'], wrong),
-  createReader: (wrong) => space.createReader('a', ['a'], wrong),
-  readers: (wrong) => space.readers(wrong),
-  history: (wrong) => space.history(['a'], wrong),
-  removeReader: (wrong) => space.removeReader('a', wrong),
-  writeCopies: (wrong) => space.writeCopies([], wrong),
-  removeCopy: (wrong) => space.removeCopy(1, wrong),
 });
+const ofGroups = (space: Space) => [
+  {
+    redrive: (wrong) => space.jobs.redrive(['a'], wrong),
+    stop: (wrong) => space.jobs.stop(['a'], 'b', wrong),
+    history: (wrong) => space.jobs.history(['a'], wrong),
+  } satisfies Calls<Space['jobs']>,
+  {
+    set: (wrong) => space.schedules.set('a', '* * * * *', ['a'], wrong),
+    list: (wrong) => space.schedules.list(wrong),
+    delete: (wrong) => space.schedules.delete('a', wrong),
+  } satisfies Calls<Space['schedules']>,
+  {
+    create: (wrong) => space.readers.create('a', ['a'], wrong),
+    list: (wrong) => space.readers.list(wrong),
+    delete: (wrong) => space.readers.delete('a', wrong),
+  } satisfies Calls<Space['readers']>,
+  {
+    write: (wrong) => space.copies.write([], wrong),
+    delete: (wrong) => space.copies.delete(1, wrong),
+  } satisfies Calls<Space['copies']>,
+];
 const ofAdmin = (admin: Admin): Calls<Admin> => ({
   createSpace: (wrong) => admin.createSpace('a', {}, wrong),
   listSpaces: (wrong) => admin.listSpaces(wrong),
@@ -367,7 +379,8 @@ test('every call rejects an unknown option and names the right one, and nothing 
     const error = await t.throwsAsync(async () => await call(), { message }, String(call));
     t.like(error, { code: 'INVALID_ARGUMENT', definite: true }, String(call));
   };
-  for (const call of Object.values({ ...space, ...ofAdmin(admin) })) {
+  const all = [space, ...ofGroups(client.space('jobs')), ofAdmin(admin)];
+  for (const call of all.flatMap(Object.values)) {
     await rejects(
       () => call({ sgnal: undefined } as never),
       /: unknown option sgnal: did you mean signal\?|: unknown option sgnal: use concurrency, /,
@@ -382,7 +395,10 @@ test('every call rejects an unknown option and names the right one, and nothing 
       () => space.takeIfExists({ waitMs: 5 } as never),
       /unknown option waitMs: use timeoutMs, signal/,
     ],
-    [() => space.redrive({ retryInMs: Number.NaN } as never), /retryInMs must be .* got NaN/],
+    [
+      () => client.space('jobs').jobs.redrive(['a'], { retryInMs: Number.NaN }),
+      /retryInMs must be .* got NaN/,
+    ],
     [
       () => admin.setSpaceQuotas('a', { tuples: 5 } as never),
       /unknown option tuples: use maxTuples/,

@@ -106,7 +106,7 @@ export const endingCauses = ['stopped', 'failed', 'late'] as const;
 
 /** Why a job ends early. */
 export interface Ending {
-  /** `stopped`: by `Space.stop` or a newer version. `failed`: too often, or for good. `late`: by its deadline. */
+  /** `stopped`: by `Space.jobs.stop` or a newer version. `failed`: too often, or for good. `late`: by its deadline. */
   readonly cause: (typeof endingCauses)[number];
   readonly reason: string;
 }

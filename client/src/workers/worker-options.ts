@@ -55,7 +55,7 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
    */
   readonly onFailure?: (error: unknown, claim: Claim<Tuple, Result>) => void;
   /**
-   * Runs instead of the handler when a job would be dead, because of errors, crashes, `Space.stop`, its
+   * Runs instead of the handler when a job would be dead, because of errors, crashes, `Space.jobs.stop`, its
    * deadline, or a Failure with `retry: false`. `claim.steps` has the steps to undo. The results are written
    * exactly once, together with the removal of the job.
    *
@@ -68,7 +68,7 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
   readonly onDead?: EndHandler<Tuple, Result>;
   /**
    * A job must be done this many ms after it was written, including its delay and all attempts. After
-   * that, it is stopped as by `Space.stop`: it can write no results, and goes to `onDead` or is dead.
+   * that, it is stopped as by `Space.jobs.stop`: it can write no results, and goes to `onDead` or is dead.
    * Default: no limit.
    */
   readonly deadlineMs?: number;

@@ -23,7 +23,7 @@ async function finish(client: Client, from: number, to: number): Promise<void> {
 
 async function numbersIn(client: Client): Promise<number[]> {
   const numbers: number[] = [];
-  const search = client.space('shop').history(['order', f.int, f.any], { timeoutMs: 120_000 });
+  const search = client.space('shop').jobs.history(['order', f.int, f.any], { timeoutMs: 120_000 });
   for await (const { tuple } of search) numbers.push(tuple[1]);
   return numbers.sort((one, other) => one - other);
 }

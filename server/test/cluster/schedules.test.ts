@@ -9,7 +9,7 @@ test.serial('a schedule continues while each node in turn is killed [11.1, 11.2]
   try {
     const space = client.space('default');
     const begunMs = Date.now();
-    await space.schedule('it', { every: 1_000 }, ['tick']);
+    await space.schedules.set('it', { every: 1_000 }, ['tick']);
     const times: number[] = [];
     const takeTwo = async (): Promise<void> => {
       for (let each = 0; each < 2; each += 1)

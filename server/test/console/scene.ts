@@ -64,8 +64,8 @@ export async function startScene(): Promise<Scene> {
     worker.space('mail').take(['fax', t.string, t.rest], { signal }),
     shipping.space('shop').take(['ship', t.string, t.string, t.string], { signal }),
   ].map((take) => take.catch(() => undefined));
-  await client.space('reports').schedule('sales', '0 9 * * 1', ['report', 'sales']);
-  await client.space('reports').schedule('stock', { every: 3_600_000 }, ['report', 'stock']);
+  await client.space('reports').schedules.set('sales', '0 9 * * 1', ['report', 'sales']);
+  await client.space('reports').schedules.set('stock', { every: 3_600_000 }, ['report', 'stock']);
   await client.admin.createSpace('archive', { keepDone: '30d' });
   await finishJobs(worker.space('archive'));
   slowDisk.syncMs = 60;

@@ -104,7 +104,7 @@ test('a job that crashes its process costs the others of its batch one crash [5.
 test('jobs of a batch can end with onDead, and its handler can stop the worker [5.23, 5.25]', async (t) => {
   const { space } = await startHouse(t);
   await writeJobs(space, 3);
-  await space.stop(['job', 1], 'rejected');
+  await space.jobs.stop(['job', 1], 'rejected');
   const worker = space.worker(
     job,
     async (jobs) => {
@@ -132,7 +132,7 @@ test('batches stay full after a pause that the provider has asked for, and after
   };
   space.worker(job, handler, { batch: 40, batchWaitMs: 3_600_000, onFailure });
   await space.readMany(job, { ...dead, min: 40 });
-  t.is(await space.redrive(job), 40);
+  t.is(await space.jobs.redrive(job), 40);
   await space.readMany(done, { min: 40 });
   t.deepEqual(sizes, [40, 40, 40, 40]);
 });

@@ -204,8 +204,8 @@ test('the reasons of stops are cut off if they exceed the budget of their space 
   const jobs = Array.from({ length: 1_000 }, () => ['job', 1]);
   for (let written = 0; written < 40_000; written += jobs.length) await space.writeMany(jobs);
   await space.write(['job', 2]);
-  t.is(await space.stop(job, reason), 40_001);
-  await space.stop(await space.write(['job', 3]), reason);
+  t.is(await space.jobs.stop(job, reason), 40_001);
+  await space.jobs.stop(await space.write(['job', 3]), reason);
   const reasons = [];
   for (const number of [1, 2, 3])
     reasons.push(metaOf(await space.read(['job', number]))?.job?.ending?.reason);

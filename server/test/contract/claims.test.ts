@@ -250,7 +250,7 @@ test('work that cannot succeed is dead after one failure, and its group continue
   await t.throwsAsync(mail.replace({ id, revision }, ['mail', 'ann', 3]), {
     message: /the tuple is dead, and only ready tuples can be replaced/,
   });
-  t.is(await mail.redrive(['mail', 'ann', m.int]), 1);
+  t.is(await mail.jobs.redrive(['mail', 'ann', m.int]), 1);
 });
 
 test('each of several tuples can have its own delay and lease [5.6, 7.2]', async (t) => {

@@ -25,7 +25,7 @@ async function startShop(t: ExecutionContext, more: object = {}): Promise<House 
 
 async function found(space: Space, options?: HistoryOptions): Promise<FinishedJob[]> {
   const jobs: FinishedJob[] = [];
-  for await (const job of space.history(undefined, options)) jobs.push(job);
+  for await (const job of space.jobs.history(undefined, options)) jobs.push(job);
   return jobs;
 }
 
@@ -103,8 +103,8 @@ test('jobs can be removed from a history, wherever their blocks are [13.9]', asy
   const numbers = await numbersIn(shop);
   // In a file, the whole of a block, and in the open block.
   const gone = (number: unknown): boolean => number === 3 || (Number(number) > 9 && number !== 38);
-  t.is(await shop.history(undefined, { containing: ['c3'] }).remove(), 1);
-  t.is(await shop.history(['order', f.between(10, 37), f.rest]).remove(), 28);
+  t.is(await shop.jobs.history(undefined, { containing: ['c3'] }).remove(), 1);
+  t.is(await shop.jobs.history(['order', f.between(10, 37), f.rest]).remove(), 28);
   const run = (...args: string[]) =>
     runCommand(['history', '-s', node.url, '--space=shop', '--remove', ...args]);
   const [one, all, dry] = await Promise.all([
@@ -132,14 +132,14 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
   await shop.write(['job', 'expired'], { leaseMs: 1_000 });
   for (const at of [1, 2]) await shop.write(['page', at], { replaces: ['page', f.int] });
   await shop.transact([['page', 2]], () => [['page', 3]]);
-  await shop.schedule('never', '0 0 1 6 *', ['report']);
-  await shop.unschedule('never');
+  await shop.schedules.set('never', '0 0 1 6 *', ['report']);
+  await shop.schedules.delete('never');
   await shop.take(['job', 'taken']);
   await (await shop.claim(['job', 'dead'])).fail('no stock', { retry: false });
-  await shop.redrive(['job', 'dead']);
+  await shop.jobs.redrive(['job', 'dead']);
   await (await shop.claim(['job', 'dead'])).complete();
   await shop.cancel(['job', 'cancelled'], { reason: 'not needed' });
-  await shop.stop(['job', 'stopped'], 'the customer has left');
+  await shop.jobs.stop(['job', 'stopped'], 'the customer has left');
   const fail = (): never => {
     throw new Error('declined');
   };
@@ -178,7 +178,9 @@ test('pages have each match of all partitions once, the newest first, from memor
   const jobs: FinishedJob[] = [];
   let from: string | undefined;
   do {
-    for await (const page of shop.history(orders, { max: 97, ...(from && { from }) }).pages()) {
+    for await (const page of shop.jobs
+      .history(orders, { max: 97, ...(from && { from }) })
+      .pages()) {
       jobs.push(...page.jobs);
       from = page.cursor;
     }
@@ -195,7 +197,7 @@ test('pages have each match of all partitions once, the newest first, from memor
   const oldest = jobs.at(-1) as FinishedJob;
   t.deepEqual(await numbersIn(shop, { containing: ['c17', 1_499] }), [1_499, 17]);
   t.deepEqual(await numbersIn(shop, { id: oldest.id }), [oldest.tuple[1]]);
-  const inside = shop.history(['order', f.int, f.record({ customer: 'c18' }), f.any]);
+  const inside = shop.jobs.history(['order', f.int, f.record({ customer: 'c18' }), f.any]);
   t.like((await inside[Symbol.asyncIterator]().next()).value, { tuple: ['order', 18] });
   const [since, until] = [20, 60].map((ms) => new Date(oldest.endedAt.toMilliseconds() + ms));
   const between = (await numbersIn(shop, { since, until } as HistoryOptions)) as number[];
@@ -253,7 +255,7 @@ test('a history at its size limit says so, and an idle one becomes empty in time
     await finish(shop, from, from + 500, 900);
     await node.advance(20);
   }
-  const { value: page } = await shop.history().pages().next();
+  const { value: page } = await shop.jobs.history().pages().next();
   const jobs = await found(shop);
   t.true(page?.isCut === true && jobs.length > 900 && jobs.length < 1_200);
   t.true(
@@ -275,7 +277,7 @@ async function damage(disk: MemoryDisk, name: string, offset: number): Promise<v
 async function searched(space: Space): Promise<{ count: number; error?: TupletError }> {
   let count = 0;
   try {
-    for await (const _ of space.history()) count += 1;
+    for await (const _ of space.jobs.history()) count += 1;
     return { count };
   } catch (error) {
     return { count, error: error as TupletError };
@@ -309,7 +311,7 @@ test('a node starts without a file of its history, and a search says so [13.6, 1
   const after = await searched(later);
   t.true(after.count > 1 && after.count < 500, 'the newer jobs are found');
   t.is(after.error?.reason, 'HISTORY_DAMAGED');
-  t.is(await later.history().remove(), after.count, 'lost jobs do not stop a removal');
+  t.is(await later.jobs.history().remove(), after.count, 'lost jobs do not stop a removal');
 });
 
 test('workers are named only to users that can observe [13.4]', async (t) => {

@@ -123,7 +123,7 @@ test('once a job has ended, no handler gets it again, whatever happens to onDead
   });
   t.is(metaOf(await space.read(job, dead))?.failures, 8);
   await failing.close();
-  await space.redrive(job);
+  await space.jobs.redrive(job);
 
   // Other takes leave the job to a worker with `onDead`, even if they have waited longer.
   t.is(await space.takeIfExists(job), undefined);
@@ -240,7 +240,7 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
   await space.transact([['a'], ['job', 'borrowed']], (tuples) => tuples);
   await node.advance(61_000);
   t.is(await space.takeIfExists(['job', 'taken']), undefined);
-  await space.stop(['job', 'stopped'], 'enough');
+  await space.jobs.stop(['job', 'stopped'], 'enough');
   await space.write(['job', 'replaced'], { replaces: ['job', 'replaced'] });
   space.worker(job, () => {}, { onDead: (_, __, { ending }) => [['ended', ending?.cause ?? '']] });
   while ((await space.count(job)) > 0);

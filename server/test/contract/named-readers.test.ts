@@ -15,7 +15,7 @@ const billing = { name: 'billing', kinds: ['written'] } as const;
 const events = ['tuplet/event', 'billing', f.rest] as const;
 
 function create(space: Space, name = 'billing'): Promise<void> {
-  return space.createReader(name, orders, { kinds: billing.kinds });
+  return space.readers.create(name, orders, { kinds: billing.kinds });
 }
 
 function write(space: Space, ...numbers: readonly number[]): Promise<unknown> {
@@ -47,10 +47,10 @@ test('a reader continues after the recent events are gone, and after a restart o
   await client.close();
   await node.close();
   const { space: later } = await startHouse(t, { disk: node.disk, partitions: 2 });
-  const [listed] = await later.readers();
+  const [listed] = await later.readers.list();
   t.like(listed, { ...billing, events: 3, isOverflowed: false });
   t.deepEqual(await readUntil(later, 3), [1, 2, 3]);
-  t.like(await later.readers(), [{ events: 1 }]);
+  t.like(await later.readers.list(), [{ events: 1 }]);
 });
 
 test('an event comes again unless the loop has asked for the next one [12.2]', async (t) => {
@@ -109,7 +109,7 @@ test('processes share a name: each event comes once, in the order of its slot [1
   await client.admin.createSpace('shop', { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
   const space = client.space('shop');
   const numbered = ['order', f.int, f.int] as const;
-  await space.createReader('billing', numbered, { kinds: ['written'] });
+  await space.readers.create('billing', numbered, { kinds: ['written'] });
   const orderOf = new Map<number, number[]>();
   const seen: number[] = [];
   const stop = new AbortController();
@@ -137,7 +137,7 @@ test('processes share a name: each event comes once, in the order of its slot [1
   const sorted = (numbers: number[]): number[] => numbers.toSorted((a, b) => a - b);
   t.deepEqual(sorted(seen), all);
   for (const each of orderOf.values()) t.deepEqual(each, sorted(each));
-  t.like(await space.readers(), [{ events: 0 }]);
+  t.like(await space.readers.list(), [{ events: 0 }]);
 });
 
 test('a worker gets events as jobs, and one that keeps failing no longer blocks the others [12.2]', async (t) => {
@@ -159,15 +159,15 @@ test('a worker gets events as jobs, and one that keeps failing no longer blocks 
 
 test('events are no ordinary tuples: they cause no events, and clients cannot write them or take them by mistake [12.5]', async (t) => {
   const { client, space } = await startHouse(t, { partitions: 4 });
-  await space.createReader('billing');
+  await space.readers.create('billing');
   await write(space, 1);
   await space.read(events);
   t.deepEqual(await space.takeMany([f.any, f.rest]), [['order', 1]]);
   const kinds = [(await space.take(events))[2], (await space.take(events))[2]];
   t.deepEqual(kinds, ['written', 'taken']);
-  t.like(await space.readers(), [{ events: 0 }]);
+  t.like(await space.readers.list(), [{ events: 0 }]);
   await t.throwsAsync(space.write(['tuplet/event', 'billing']), { message: /only the servers/ });
-  await t.throwsAsync(space.schedule('it', '* * * * *', ['tuplet/event']), {
+  await t.throwsAsync(space.schedules.set('it', '* * * * *', ['tuplet/event']), {
     message: /write events/,
   });
   const rules = [{ tag: 'tuplet/event', spread: 4, fields: [2] }];
@@ -203,7 +203,7 @@ test('neither large events nor those of other tags make a reader overflow [12.6]
   const { client } = await startHouse(t, { partitions: 2 });
   await client.admin.createSpace('shop', { together: true, maxReaderBytes: 2 ** 16 });
   const space = client.space('shop');
-  await space.createReader('billing', ['order', f.rest]);
+  await space.readers.create('billing', ['order', f.rest]);
   const photo = new Uint8Array(100_000);
   await space.writeMany(
     [1, 2, 3].flatMap((at) => [
@@ -212,16 +212,16 @@ test('neither large events nor those of other tags make a reader overflow [12.6]
     ]),
   );
   await space.readMany(events, { min: 3, states: ['ready', 'queued'] });
-  t.like(await space.readers(), [{ events: 3, isOverflowed: false }]);
+  t.like(await space.readers.list(), [{ events: 3, isOverflowed: false }]);
 });
 
 test('while its space is full, the events of a reader wait, and beyond a limit it overflows [12.6]', async (t) => {
   const { node, client, space } = await startHouse(t, { partitions: 2 });
   await create(space);
-  await space.createReader('rare', ['rare']);
+  await space.readers.create('rare', ['rare']);
   await space.write(['rare']);
   await space.read(['tuplet/event', 'rare', f.rest]);
-  await space.createReader('claims', ['job', f.bytes], { kinds: ['claimed'] });
+  await space.readers.create('claims', ['job', f.bytes], { kinds: ['claimed'] });
   await space.write(['job', new Uint8Array(30_000)]);
   await client.admin.setSpaceQuotas('jobs', { maxReaderBytes: 2 ** 16, maxTuples: 1 });
   await node.advance(2_000);
@@ -231,10 +231,14 @@ test('while its space is full, the events of a reader wait, and beyond a limit i
   };
   await claimOnce();
   await claimOnce();
-  t.like(await space.readers(), [{ events: 0 }, { events: 2, isOverflowed: false }, { events: 1 }]);
+  t.like(await space.readers.list(), [
+    { events: 0 },
+    { events: 2, isOverflowed: false },
+    { events: 1 },
+  ]);
   t.is(await space.count(['tuplet/event', 'claims', f.rest]), 0);
   await claimOnce();
-  t.like(await space.readers(), [
+  t.like(await space.readers.list(), [
     { events: 0 },
     { events: 0, isOverflowed: true },
     { isOverflowed: false },
@@ -245,7 +249,7 @@ test('while its space is full, the events of a reader wait, and beyond a limit i
   await client.admin.setSpaceQuotas('jobs', { maxTuples: 100 });
   await node.advance(2_000);
   await write(space, 499);
-  t.true(await space.removeReader('billing'));
+  t.true(await space.readers.delete('billing'));
   t.is(await space.count(events), 0);
   await create(space);
   await write(space, 500);
@@ -263,9 +267,9 @@ test('a loop ends if its reader or its space is removed, or its client closed [1
     return { end: next.catch(({ reason }) => reason) };
   };
   const removed = await waiting(space);
-  t.true(await space.removeReader('billing'));
+  t.true(await space.readers.delete('billing'));
   t.is(await advanceUntil(node, removed.end), 'READER_NOT_FOUND');
-  t.false(await space.removeReader('billing'));
+  t.false(await space.readers.delete('billing'));
   const other = await sdkClient();
   const closed = await waiting(other.space('jobs'));
   await other.close();
@@ -296,7 +300,7 @@ test('a copy with a date that no tuple can store still has its event [12.2]', as
   const { space } = await startHouse(t);
   await create(space);
   const writtenAt = Timestamp.fromMilliseconds(Date.UTC(3000, 0));
-  await space.writeCopies([{ tuple: ['order', 1], original: { writtenAt } }]);
+  await space.copies.write([{ tuple: ['order', 1], original: { writtenAt } }]);
   t.deepEqual(await readUntil(space, 1), [1]);
 });
 
@@ -320,9 +324,9 @@ test('a removal leaves the events of a newer reader with the same name [12.1, 12
     while (!isRemoved) await write(space, ...Array(500).fill(0));
   })();
   await space.read(events);
-  const removal = space.removeReader('billing');
+  const removal = space.readers.delete('billing');
   for (let names = ['billing']; names.length > 0; )
-    names = (await space.readers()).map(({ name }) => name);
+    names = (await space.readers.list()).map(({ name }) => name);
   isRemoved = true;
   await create(space);
   await write(space, 1);
@@ -334,7 +338,7 @@ test('a space that causes events faster than they become tuples is slowed down, 
   const { client, bare } = await startHouse(t, { partitions: 1 });
   await client.admin.createSpace('busy', { maxReaderBytes: 2 ** 16 });
   const space = client.space('busy');
-  for (let at = 0; at < 64; at += 1) await space.createReader(`none-${at}`, ['file', 'none']);
+  for (let at = 0; at < 64; at += 1) await space.readers.create(`none-${at}`, ['file', 'none']);
   await space.writeMany([1, 2, 3].map(() => ['file', new Uint8Array(1_000_000)]));
   const template = encodeTemplate([{ matchers: [{ kind: 'any' }], rest: true }]);
   const claim = { timeout: { seconds: 60 } };

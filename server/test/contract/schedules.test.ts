@@ -12,7 +12,7 @@ const report = ['report', 'sales'] as const;
 test('a schedule runs on time, also when the client that has created it is gone [11.1, 11.2]', async (t) => {
   const { node, space, sdkClient } = await startHouse(t);
   const creator = await sdkClient();
-  const next = await creator.space('jobs').schedule('sales', minutely, report);
+  const next = await creator.space('jobs').schedules.set('sales', minutely, report);
   await creator.close();
   t.is(String(next), '2026-01-01T00:01:00Z');
   await node.advance(59_000);
@@ -30,7 +30,7 @@ test('any number of processes can create a schedule, and it runs once [11.2, 11.
   const spaces = [space, (await sdkClient()).space('jobs'), (await sdkClient()).space('jobs')];
   const create = () =>
     Promise.all(
-      spaces.map((each) => each.schedule('poll', { every: 10_000 }, ['poll', { a: 1.5 }])),
+      spaces.map((each) => each.schedules.set('poll', { every: 10_000 }, ['poll', { a: 1.5 }])),
     );
   const [first, ...others] = await create();
   for (const other of others) t.deepEqual(other, first);
@@ -40,18 +40,18 @@ test('any number of processes can create a schedule, and it runs once [11.2, 11.
   await node.advance(5_200);
   t.deepEqual(await space.take(['poll', m.any]), ['poll', { a: 1.5 }]);
   t.is(await space.takeIfExists(['poll', m.any]), undefined);
-  t.is((await space.schedules()).length, 1);
+  t.is((await space.schedules.list()).length, 1);
   t.is(await space.count(['tuplet/schedule', m.rest], { states: ['ready', 'delayed', 'dead'] }), 1);
 });
 
 test('another schedule of the same name replaces the old one [11.5]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.schedule('it', { every: 10_000 }, ['old']);
-  await space.schedule('it', { every: 20_000 }, ['new']);
+  await space.schedules.set('it', { every: 10_000 }, ['old']);
+  await space.schedules.set('it', { every: 20_000 }, ['new']);
   await node.advance(21_000);
   t.deepEqual(await space.take([m.string]), ['new']);
   t.is(await space.takeIfExists([m.string]), undefined);
-  t.like(await space.schedules(), [{ name: 'it', when: { every: 20_000 }, tuple: ['new'] }]);
+  t.like(await space.schedules.list(), [{ name: 'it', when: { every: 20_000 }, tuple: ['new'] }]);
   // An old version that its client could not remove does not run.
   const old = ['tuplet/schedule', 'it', 1, 1_000, 'UTC', ['old'], new Date()];
   await space.writeIfAbsent(old, ['tuplet/schedule', 'it', 1, m.rest], { delayMs: 1_000 });
@@ -65,17 +65,20 @@ test('another schedule of the same name replaces the old one [11.5]', async (t) 
 
 test('an invalid schedule is rejected, and the old one continues [11.5]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.schedule('it', { every: 10_000 }, ['old']);
-  const invalid = { code: 'INVALID_ARGUMENT', definite: true, operation: 'schedule' };
+  await space.schedules.set('it', { every: 10_000 }, ['old']);
+  const invalid = { code: 'INVALID_ARGUMENT', definite: true, operation: 'set' };
   for (const [when, options, message] of [
-    ['0 9 * *', {}, /schedule: when: invalid cron expression "0 9 \* \*"/],
+    ['0 9 * *', {}, /set: when: invalid cron expression "0 9 \* \*"/],
     ['0 9 * * 1', { timeZone: 'Berlin' }, /unknown time zone "Berlin"/],
     [{ every: 5 }, {}, /at least 1000 ms .*, got 5/],
     [`0${',0'.repeat(300_000)} * * * *`, {}, /when: can have at most 200 characters, got 6000/],
     ['0 0 30 2 *', {}, /"0 0 30 2 \*" matches no date/],
     [{ ms: 5 } as never, {}, /when must be a cron expression .*got \{ ms: 5 \}/],
   ] as const)
-    t.like(await t.throwsAsync(space.schedule('it', when, ['new'], options), { message }), invalid);
+    t.like(
+      await t.throwsAsync(space.schedules.set('it', when, ['new'], options), { message }),
+      invalid,
+    );
   await node.advance(10_200);
   t.deepEqual(await space.take([m.string]), ['old']);
 });
@@ -86,7 +89,7 @@ test('a call that is aborted while its schedule starts is not definite [11.5]', 
   // This keeps the schedule from starting.
   const claimed = space.claim(['tuplet/schedule', 'it', m.rest]);
   await space.claim(['tuplet/schedule', 'it', m.rest], { waitMs: 0 });
-  const set = space.schedule('it', minutely, report, { signal: controller.signal });
+  const set = space.schedules.set('it', minutely, report, { signal: controller.signal });
   await claimed;
   controller.abort();
   t.like(await t.throwsAsync(set), { code: 'CANCELLED', definite: false });
@@ -94,17 +97,17 @@ test('a call that is aborted while its schedule starts is not definite [11.5]', 
 
 test('an interval can be a fraction of milliseconds, and is rounded [11.1]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.schedule('poll', { every: 3_600_000 / 256 }, ['poll']);
+  await space.schedules.set('poll', { every: 3_600_000 / 256 }, ['poll']);
   for (let run = 1; run <= 2; run += 1) {
     await node.advance(14_200);
     t.deepEqual(await space.take(['poll']), ['poll']);
   }
-  t.is(String((await space.schedules())[0]?.next), '2026-01-01T00:00:42.189Z');
+  t.is(String((await space.schedules.list())[0]?.next), '2026-01-01T00:00:42.189Z');
 });
 
 test('the test clock waits for the receipt of a take, so the next run is not skipped [11.4]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.schedule('poll', { every: 10_000 }, ['poll']);
+  await space.schedules.set('poll', { every: 10_000 }, ['poll']);
   await node.advance(1_000);
   for (let run = 1; run <= 30; run += 1) {
     await node.advance(10_000);
@@ -122,7 +125,7 @@ test('only the call that creates schedules can write one [11.9]', async (t) => {
   // The results of a worker can contain data from others.
   const claim = await space.claim(['job']);
   await t.throwsAsync(claim.complete([planted]), reserved);
-  await t.throwsAsync(space.schedule('outer', { every: 1_000 }, planted), {
+  await t.throwsAsync(space.schedules.set('outer', { every: 1_000 }, planted), {
     message: /a schedule cannot write schedules/,
   });
   // No later version could replace this one.
@@ -136,7 +139,7 @@ test('only the call that creates schedules can write one [11.9]', async (t) => {
 
 test('a run is skipped while the last one is unfinished, and dead tuples do not count [11.4]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.schedule('it', { every: 10_000 }, report);
+  await space.schedules.set('it', { every: 10_000 }, report);
   await node.advance(35_000);
   const claim = await space.claim(report);
   await node.advance(20_000);
@@ -148,7 +151,7 @@ test('a run is skipped while the last one is unfinished, and dead tuples do not 
 
 test('a run is skipped while the worker of the last one saves its progress [5.19, 11.4]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.schedule('it', { every: 10_000 }, ['import', 0]);
+  await space.schedules.set('it', { every: 10_000 }, ['import', 0]);
   await node.advance(10_200);
   const claim = await space.claim(['import', m.int]);
   await claim.save(['import', 500]);
@@ -187,7 +190,7 @@ test('a schedule runs, however many others clients have claimed [11.1]', async (
     await space.writeIfAbsent(held, same, { delayMs: 10_000 * Math.ceil(version / 50) });
   }
   while (claimed < count) await node.advance(60_000);
-  await space.schedule('it', { every: 10_000 }, report);
+  await space.schedules.set('it', { every: 10_000 }, report);
   await node.advance(10_200);
   t.deepEqual(await space.takeIfExists(report), [...report]);
   release();
@@ -196,18 +199,18 @@ test('a schedule runs, however many others clients have claimed [11.1]', async (
 
 test('a paused schedule does not run until it is resumed [11.6]', async (t) => {
   const { node, space } = await startHouse(t);
-  await space.schedule('it', { every: 10_000 }, report);
-  t.is(await space.schedule('it', { every: 10_000 }, report, { paused: true }), undefined);
+  await space.schedules.set('it', { every: 10_000 }, report);
+  t.is(await space.schedules.set('it', { every: 10_000 }, report, { paused: true }), undefined);
   // Programs do this at each start.
-  t.is(await space.schedule('it', { every: 10_000 }, report), undefined);
-  t.like(await space.schedules(), [{ next: undefined }]);
+  t.is(await space.schedules.set('it', { every: 10_000 }, report), undefined);
+  t.like(await space.schedules.list(), [{ next: undefined }]);
   await node.advance(30_000);
   t.is(await space.takeIfExists(report), undefined);
-  t.truthy(await space.schedule('it', { every: 10_000 }, report, { paused: false }));
+  t.truthy(await space.schedules.set('it', { every: 10_000 }, report, { paused: false }));
   await node.advance(10_200);
   await space.take(report);
-  t.true(await space.unschedule('it'));
-  t.false(await space.unschedule('it'));
+  t.true(await space.schedules.delete('it'));
+  t.false(await space.schedules.delete('it'));
   await node.advance(20_000);
   t.is(await space.takeIfExists(report), undefined);
 });
@@ -234,11 +237,11 @@ test('after an outage, a schedule runs once and is then on time again [11.3]', a
     }
   };
   const every = 3_600_000;
-  const next = await during(0, (space) => space.schedule('it', { every }, report));
+  const next = await during(0, (space) => space.schedules.set('it', { every }, report));
   await during(5.5 * every, async (space) => {
     await space.take(report);
     t.is(await space.takeIfExists(report), undefined);
-    const [schedule] = await space.schedules();
+    const [schedule] = await space.schedules.list();
     const laterMs = (schedule?.next?.toMilliseconds() ?? 0) - (next?.toMilliseconds() ?? 0);
     t.is(laterMs, 5 * every);
   });
@@ -254,7 +257,7 @@ test('a schedule continues while the wall clock jumps and returns [4.24, 11.1]',
   const client = await connect(`tuplet://${node.address}`);
   t.teardown(() => client.close());
   const space = client.space('default');
-  await space.schedule('it', { every: 1_000 }, ['tick']);
+  await space.schedules.set('it', { every: 1_000 }, ['tick']);
   for (const jumpMs of [86_400_000, 0, -3_600_000, 0]) {
     offMs = jumpMs;
     // The second one was planned after the jump.
@@ -265,9 +268,9 @@ test('a schedule continues while the wall clock jumps and returns [4.24, 11.1]',
 test('a take of any tuple does not get a schedule [11.8]', async (t) => {
   const { node, space } = await startHouse(t);
   const taken = [space.take([m.rest]), space.take([m.any, m.rest]), space.take([m.any, m.rest])];
-  await space.schedule('it', { every: 10_000 }, ['one']);
+  await space.schedules.set('it', { every: 10_000 }, ['one']);
   await node.advance(10_200);
   await space.writeMany([['two'], ['three']]);
   t.deepEqual((await Promise.all(taken)).flat().sort(), ['one', 'three', 'two']);
-  t.is((await space.schedules()).length, 1);
+  t.is((await space.schedules.list()).length, 1);
 });

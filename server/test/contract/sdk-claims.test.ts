@@ -427,10 +427,10 @@ test('dead tuples can be read, revived and discarded, however large they are [5.
   await (await space.claim(['other', 1])).fail('no luck');
   const [dead] = await space.readMany(['job', 3, m.any], { states: ['dead'] });
   t.like(metaOf(dead ?? []), { state: 'dead', failures: 1, job: { reasons: ['no luck'] } });
-  t.is(await space.redrive(['job', m.lessThan(2), m.any]), 2);
+  t.is(await space.jobs.redrive(['job', m.lessThan(2), m.any]), 2);
   t.deepEqual((await space.claim(['job', m.int, m.any])).failures, 0);
   t.is(await space.cancel(['job', m.rest], { states: ['dead'] }), 3);
-  t.is(await space.redrive(['job', m.rest]), 0);
+  t.is(await space.jobs.redrive(['job', m.rest]), 0);
   t.is(await space.count(undefined, { states: ['dead'] }), 1);
 });
 
@@ -454,7 +454,7 @@ test('`redrive` reaches each dead tuple, even if the first ones fail again at on
   const dead = () => space.count(undefined, { states: ['dead'] });
   while ((await dead()) < count) await node.advance(100);
   tried.clear();
-  t.is(await space.redrive(['job', m.int]), count);
+  t.is(await space.jobs.redrive(['job', m.int]), count);
   while (tried.size < count) await node.advance(100);
   t.pass();
 });
@@ -472,7 +472,7 @@ test('`redrive` does not delay tuples with a lease, which could expire meanwhile
   while ((await space.count(job, { states: ['dead'] })) < count)
     await new Promise((resolve) => setTimeout(resolve, 20));
   await worker.close();
-  t.is(await space.redrive(job), count);
+  t.is(await space.jobs.redrive(job), count);
   t.is(await space.count(job, { states: ['ready'] }), count);
 });
 
@@ -482,7 +482,7 @@ test('`redrive` can retry tuples later [5.10]', async (t) => {
     await space.write(['job', number]);
     await (await space.claim(job)).fail('broken', { retry: false });
   }
-  t.is(await space.redrive(['job', 1], { retryInMs: 5_000 }), 1);
+  t.is(await space.jobs.redrive(['job', 1], { retryInMs: 5_000 }), 1);
   t.is(await space.cancel(['job', 2], { states: ['dead'] }), 1);
   t.deepEqual(await space.readMany(job, { states: ['dead'] }), [['job', 3]]);
   t.is(await space.count(job, { states: ['ready'] }), 0);
@@ -545,7 +545,7 @@ test('errors do not count as crashes, and a claim can have its own limit for cra
   t.is(await dead(), 0);
   await crash(house, { maxCrashes: 2 });
   t.is(await dead(), 1);
-  await space.redrive(job);
+  await space.jobs.redrive(job);
   // Such work must not be repeated, whatever has happened.
   await crash(house, { maxErrors: 1 });
   t.is(await dead(), 1);
@@ -568,11 +568,11 @@ test('`redrive` also retries tuples at once that wait for their next attempt [5.
     ['job', 2],
   ]);
   await isLost(t, claim.release());
-  t.is(await space.redrive(job), 2);
+  t.is(await space.jobs.redrive(job), 2);
   t.is(await space.count(job, failed), 0);
   t.is((await space.claim(job)).failures, 0);
   t.deepEqual(await space.take(job), ['job', 2]);
-  t.is(await space.redrive(job), 0, 'a tuple that has never failed keeps its delay');
+  t.is(await space.jobs.redrive(job), 0, 'a tuple that has never failed keeps its delay');
   t.like(await t.throwsAsync(space.count(job, { failed: true })), { field: 'failed' });
 });
 
@@ -583,13 +583,13 @@ test('`redrive` can retry one version of a tuple, or only tuples in one state [5
     await (await space.claim(job)).fail('broken', retry ? { retryInMs: 60_000 } : { retry });
   const [first] = await space.readMany(job, { states: ['dead'] });
   const dead = metaOf(first) as TupleMeta;
-  t.is(await space.redrive(dead), true);
-  t.is(await space.redrive(dead), false, 'it has changed');
+  t.is(await space.jobs.redrive(dead), true);
+  t.is(await space.jobs.redrive(dead), false, 'it has changed');
   const claim = await space.claim(job);
   const [claimed] = await space.readMany(job, { states: ['claimed'] });
-  t.is(await space.redrive(metaOf(claimed) as TupleMeta), false, 'a worker has it');
+  t.is(await space.jobs.redrive(metaOf(claimed) as TupleMeta), false, 'a worker has it');
   await claim.complete();
-  t.is(await space.redrive(job, { states: ['delayed'] }), 1);
+  t.is(await space.jobs.redrive(job, { states: ['delayed'] }), 1);
   t.deepEqual(await space.takeMany(job), [['job', 3]]);
   t.is(await space.cancel(job, { states: ['ready', 'delayed'] }), 0);
   t.is(await space.cancel(job, { states: ['dead'] }), 1);
@@ -664,7 +664,7 @@ test('`notify` reports what happens to a claimed tuple [8.1]', async (t) => {
   await space.write(['job', 1]);
   await (await space.claim(job)).fail('no luck', { retryInMs: 0 });
   await (await space.claim(job)).fail('no luck');
-  await space.redrive(job);
+  await space.jobs.redrive(job);
   await (await space.claim(job)).complete();
   const kinds: string[] = [];
   for await (const { kind } of events) {

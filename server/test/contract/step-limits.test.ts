@@ -224,7 +224,7 @@ test('onDead of a stopped job waits for its limit [5.28]', async (t) => {
   const { space, occupy, queued } = await start(t);
   const end = await occupy();
   await space.write(['job']);
-  await space.stop(['job'], 'too late');
+  await space.jobs.stop(['job'], 'too late');
   await using _worker = space.worker(['job'], () => t.fail(), {
     onDead: async (_, __, claim) => [['ended', await claim.step('refund', () => 17, limited)]],
   });
@@ -260,7 +260,7 @@ test('the wait ends with the claim, or when the job is stopped [5.28]', async (t
   await space.cancel(claim.id);
   t.like(await charge, { reason: 'CLAIM_LOST' });
   const stopped = t.throwsAsync((await claimed()).step('charge', () => t.fail(), limited));
-  await space.stop(['other'], 'too late');
+  await space.jobs.stop(['other'], 'too late');
   t.like(await stopped, { name: 'Failure', message: 'too late' });
 });
 

@@ -28,7 +28,7 @@ test('each tag is counted by state, with what was done and what stays [3.37]', a
     { tag: 'stock', ready: 1, done: 0, kept: 1 },
   ]);
   t.is(tags.length, 2);
-  await space.redrive(['pay', m.int]);
+  await space.jobs.redrive(['pay', m.int]);
   t.like(await tagsOf(client), [{ ready: 4, delayed: 1, retrying: 0, dead: 0 }]);
 });
 

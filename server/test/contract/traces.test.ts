@@ -37,7 +37,7 @@ test('a tuple keeps its trace in all states, and does not look like a job [5.30]
   t.like(metaOf(first.tuple), { trace: given, job: undefined });
   await first.save(['job', 2]);
   await first.fail('no luck', { retry: false });
-  t.is(await space.redrive(job), 1);
+  t.is(await space.jobs.redrive(job), 1);
   await (await space.claim(job)).release();
   t.deepEqual(metaOf(await space.take(job))?.trace, given);
   await space.write(['job', 3]);
@@ -175,7 +175,7 @@ for (const [what, again] of Object.entries({
 
 test('schedules and their jobs have no trace [5.31]', async (t) => {
   const { node, space, spans } = await traced(t);
-  await space.schedule('tick', { every: 1_000 }, ['job']);
+  await space.schedules.set('tick', { every: 1_000 }, ['job']);
   await node.advance(2_000);
   t.is(metaOf(await space.take(job))?.trace, undefined);
   t.deepEqual(spans(), []);

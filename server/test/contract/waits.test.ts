@@ -111,8 +111,8 @@ test('a stop, a deadline and a cancel end a wait, and its matches stay [5.26, 5.
   space.worker(order, handler, { onDead, deadlineMs: 60_000 });
   await space.writeMany([1, 2, 3].map((id) => ['order', id]));
   for (const id of [1, 2, 3]) await waiting(space, id);
-  t.is(await space.redrive(order), 0);
-  await space.stop(['order', 1], 'enough');
+  t.is(await space.jobs.redrive(order), 0);
+  await space.jobs.stop(['order', 1], 'enough');
   t.deepEqual(await space.take(done), ['done', 'enough']);
   await space.cancel(['order', 2]);
   await node.advance(60_000);

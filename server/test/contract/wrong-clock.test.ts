@@ -100,7 +100,7 @@ class Server {
     // Each entry moves the partition's clock, and the second one follows what has become due.
     for (const _ of [1, 2]) await this.aheadMs();
     let done = 0;
-    for await (const _ of this.shop.history(['done'])) done += 1;
+    for await (const _ of this.shop.jobs.history(['done'])) done += 1;
     const leased = await this.shop.count(['leased']);
     const ready = await this.shop.count(['delayed'], { states: ['ready'] });
     return { leased, ready, done };
@@ -145,14 +145,14 @@ for (const [name, wrongMs] of [
     await server.start(wrongMs);
     const filledMs = server.nowMs;
     await server.fill();
-    await server.shop.schedule('daily', '0 9 * * *', ['report']);
+    await server.shop.schedules.set('daily', '0 9 * * *', ['report']);
     await server.start(0);
     if (wrongMs > 0) {
       const alarm = /^the system clock shows 2026-01-01T08:00:\d\dZ, but the clock of/;
       t.regex(await server.alarm(), alarm);
       await server.follow();
     } else await server.shows(0);
-    while (String((await server.shop.schedules())[0]?.next) !== '2026-01-01T09:00:00Z');
+    while (String((await server.shop.schedules.list())[0]?.next) !== '2026-01-01T09:00:00Z');
     await server.endsOnTime(t, filledMs);
     await server.shop.take(['report']);
   });

@@ -214,7 +214,7 @@ test('the newest version of each document is announced in order, despite 20 kill
   const client = await connect(env.TUPLET_SERVER);
   t.teardown(() => client.close());
   const space = client.space('documents');
-  await space.createReader('finished', ['announce', m.rest], { kinds: ['written'] });
+  await space.readers.create('finished', ['announce', m.rest], { kinds: ['written'] });
   await upload('t2/largest', 2 * 1024 * 1024);
 
   let played = Promise.resolve();

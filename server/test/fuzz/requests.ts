@@ -163,7 +163,7 @@ const scheduled: Send = async ({ random, client }) => {
   const time = when(random);
   return client
     .space(random.pick(spaces))
-    .schedule(
+    .schedules.set(
       `sdk${random.below(20)}`,
       typeof time === 'string' ? time : { every: time as number },
       [random.pick(['tick', 'tock']), random.below(5)] as never,

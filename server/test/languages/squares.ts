@@ -80,7 +80,7 @@ export async function checkCopy(
   const url = await startServer(t);
   await using client = await connect(url);
   const original = { id: 77, writtenAt: Timestamp.fromMilliseconds(5_000) };
-  await client.space('default').writeCopies([{ tuple: ['square', 0], original }]);
+  await client.space('default').copies.write([{ tuple: ['square', 0], original }]);
   const worker = await Example.run(t, commandFor(url));
   await worker.printed(/-print$/);
   t.is(worker.lines.at(-1), '77-5000-print');

@@ -156,7 +156,7 @@ class Driver {
 
   async compareHistory(): Promise<void> {
     const history: string[] = [];
-    for await (const { tuple, outcome } of this.#space.history(['job', t.rest]))
+    for await (const { tuple, outcome } of this.#space.jobs.history(['job', t.rest]))
       history.push(`${tuple[4]} ${outcome}`);
     deepEqual(history.sort(), this.model.history.toSorted());
   }
@@ -282,7 +282,8 @@ class Driver {
   async #end(how: 'stop' | 'cancel', job: Job, byId: boolean): Promise<Affected> {
     const jobs = byId ? [job] : this.model.matches(job);
     const target = (byId ? this.#meta(job)?.id : versionsOf(job)) as number;
-    const answer = how === 'stop' ? this.#space.stop(target, 'enough') : this.#space.cancel(target);
+    const answer =
+      how === 'stop' ? this.#space.jobs.stop(target, 'enough') : this.#space.cancel(target);
     equal(await answer, byId || jobs.length);
     this.model[how](jobs);
     return jobs;
@@ -290,7 +291,7 @@ class Driver {
 
   async #redrive(job: Job): Promise<Affected> {
     const jobs = this.model.redrive(this.model.matches(job));
-    equal(await this.#space.redrive(versionsOf(job)), jobs.length);
+    equal(await this.#space.jobs.redrive(versionsOf(job)), jobs.length);
     return jobs;
   }
 

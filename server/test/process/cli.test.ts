@@ -382,7 +382,7 @@ test('a question changes nothing after Ctrl-C, and after yes no more than it has
     await (await space.claim(['job', m.int])).fail('broken', { retry: false });
   await answer('cancel --failed-with broken', async () => {
     const oldest = await space.read(['job', m.int], { states: ['dead'] });
-    return space.redrive(metaOf(oldest) as TupleMeta);
+    return space.jobs.redrive(metaOf(oldest) as TupleMeta);
   });
   t.is(await space.count(), 1);
 });
@@ -391,7 +391,7 @@ test('`schedule run` says how the job has ended, or what it waits for', async (t
   await using client = await connect(`tuplet://${server.address}`);
   await client.admin.createSpace('reporting');
   const space = client.space('reporting');
-  await space.schedule('sales', '0 0 1 1 *', ['report']);
+  await space.schedules.set('sales', '0 0 1 1 *', ['report']);
   const run = (wait: string) => tuplet('reporting', 'schedule', 'run', 'sales', '--wait', wait);
   t.regex((await run('1ms')).out, /^written \d+\nready.*\nNo worker waits for report/);
   await space.take(['report']);
@@ -497,7 +497,7 @@ test('notify with a name prints what has happened while it did not run', async (
   t.regex((await lines(1))[0] ?? '', /written +job,1$/);
   child.kill('SIGINT');
   t.like(await ended, { code: 0, said: [] });
-  t.like(await client.space(space).readers(), [{ name: 'audit', events: 0 }]);
+  t.like(await client.space(space).readers.list(), [{ name: 'audit', events: 0 }]);
 });
 
 test('a command ends silently when the reader of its output is gone', async (t) => {

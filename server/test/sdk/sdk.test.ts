@@ -105,7 +105,7 @@ test('`advance` jumps through a day in order, waits for handlers, and keeps its 
     await promisify(pbkdf2)(name, 'salt', 10_000, 32, 'sha256');
     log.push(name);
   });
-  await space.schedule('hourly', '0 * * * *', ['run', 'hour']);
+  await space.schedules.set('hourly', '0 * * * *', ['run', 'hour']);
   await space.write(['run', 'delay'], { delayMs: 90 * 60_000 });
   await space.write(['lease'], { leaseMs: 150 * 60_000 });
   // A second later, because an expiry needs a log entry, and the end of a wait does not.

@@ -165,21 +165,21 @@ test('the worker of a claimed tuple is named', async (t) => {
 
 test('pausing and resuming a schedule do not undo a change of another client [11.6]', async (t) => {
   const { space: jobs } = await startHouse(t);
-  await jobs.schedule('sales', '0 9 * * 1', ['report', 'old']);
-  const [outdated] = (await jobs.schedules()) as [Schedule];
-  await jobs.schedule('sales', '0 8 * * 1', ['report', 'new']);
+  await jobs.schedules.set('sales', '0 9 * * 1', ['report', 'old']);
+  const [outdated] = (await jobs.schedules.list()) as [Schedule];
+  await jobs.schedules.set('sales', '0 8 * * 1', ['report', 'new']);
   const changed = { when: '0 8 * * 1', tuple: ['report', 'new'] };
   await scheduleChanges.pause(jobs, outdated);
-  t.like(await jobs.schedules(), [{ ...changed, next: undefined }]);
+  t.like(await jobs.schedules.list(), [{ ...changed, next: undefined }]);
   t.regex(await scheduleChanges.resume(jobs, outdated), /runs next at .*T08:00/);
-  await jobs.unschedule('sales');
+  await jobs.schedules.delete('sales');
   await t.throwsAsync(scheduleChanges.resume(jobs, outdated), { message: /changed or removed/ });
-  t.deepEqual(await jobs.schedules(), []);
+  t.deepEqual(await jobs.schedules.list(), []);
 });
 
 test('schedules can be run, paused and resumed', async (t) => {
   const { client, space: jobs } = await startHouse(t);
-  await jobs.schedule('sales', '0 9 * * 1', ['report', 'sales']);
+  await jobs.schedules.set('sales', '0 9 * * 1', ['report', 'sales']);
   const calls = consoleCalls(client, new Feed(client, false));
   const sales = { space, name: 'sales' };
   const written = await calls.changeSchedule({ ...sales, action: 'run' });

@@ -118,7 +118,7 @@ test('`tuplet job` tells the story of a job that waits, has failed, or is done',
     await story(),
     /\ndead: no receipt\n.*charge +ch_1.*written.*claimed.*dead +no receipt$/s,
   );
-  await jobs.redrive(['pay', m.int]);
+  await jobs.jobs.redrive(['pay', m.int]);
   await (await jobs.claim(['pay', m.int])).complete();
   t.regex(await story(), /^pay,17\ncompleted \d+ \w+ ago/);
   t.is(await storyOf(client, jobs, id + 1), undefined);
@@ -126,7 +126,7 @@ test('`tuplet job` tells the story of a job that waits, has failed, or is done',
 
 test('schedules do not count as delayed jobs', async (t) => {
   const { client, space: jobs } = await startHouse(t);
-  await jobs.schedule('sales', '0 9 * * 1', ['report', 'sales']);
+  await jobs.schedules.set('sales', '0 9 * * 1', ['report', 'sales']);
   await jobs.write(['mail', 1], { delayMs: 3_600_000 });
   const now = await inspect(client);
   const load = now.cluster.spaces.find(({ name }) => name === 'jobs');

@@ -38,7 +38,7 @@ test('a job that was dead on the page is not cancelled after a retry', async (t)
   const { calls, jobs, list } = await start(t);
   await fail(jobs, 'broken', 'broken');
   const { found } = await list({ state: 'dead' });
-  await jobs.redrive(['pay', 0]);
+  await jobs.jobs.redrive(['pay', 0]);
   t.is(await calls.change({ space, action: 'cancel', selection: { tuples: found } }), 1);
   t.deepEqual(await jobs.readMany([m.rest]), [['pay', 0]]);
 });

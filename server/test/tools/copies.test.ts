@@ -48,7 +48,7 @@ async function fill(space: Space): Promise<void> {
   await space.write(['pay', 'ann', 60], { delayMs: hourMs });
   await space.writeMany([0, 1, 2].map((n) => ['limited', n]));
   await space.write(['job', 'delayed'], { delayMs: hourMs, leaseMs: 2 * hourMs });
-  await space.writeCopies([{ tuple: ['job', 'traced'], original: { trace } }]);
+  await space.copies.write([{ tuple: ['job', 'traced'], original: { trace } }]);
   const names = ['renewed', 'stopped', 'failed', 'dead', 'redriven', 'released', 'running'];
   await space.writeMany(names.map((name) => ['job', name]));
 }
@@ -56,11 +56,11 @@ async function fill(space: Space): Promise<void> {
 /** Changes the tuples of `fill`. Some of these changes have none of the usual events. */
 async function work(space: Space): Promise<void> {
   await space.renew(await space.read(['job', 'renewed']).then((job) => job ?? 0), hourMs);
-  await space.stop(['job', 'stopped'], 'the customer has cancelled');
+  await space.jobs.stop(['job', 'stopped'], 'the customer has cancelled');
   await (await space.claim(['job', 'failed'])).fail('no disk', { retryInMs: hourMs });
   for (const name of ['dead', 'redriven'])
     await (await space.claim(['job', name])).fail('never', { retry: false });
-  await space.redrive(['job', 'redriven']);
+  await space.jobs.redrive(['job', 'redriven']);
   await (await space.claim(['job', 'released'])).release();
   await (await space.claim(['job', 'running'])).step('charge', () => ({ paid: float(1) }));
   await (await space.claim(['pay', 'ann', 0])).complete();
@@ -70,7 +70,7 @@ async function work(space: Space): Promise<void> {
   await head.save(['pay', 'ann', 3, 'half']);
   await head.fail('no bank', { retryInMs: hourMs });
   // It is older, but must wait for the job that has begun.
-  await space.redrive(['pay', 'ann', 2]);
+  await space.jobs.redrive(['pay', 'ann', 2]);
 }
 
 /** What workers can see, the oldest tuple of each tag first. A claim counts as returned. */
@@ -147,7 +147,9 @@ test('a step has the same key in a job, its copy, and a copy of that [3.38]', as
   await mirror(t, { source, target });
   await source.cancel(first ?? 0);
   await mirror(t, { source, target });
-  await third.writeCopies([{ tuple: ['job'], original: metaOf(await target.read(['job'])) ?? {} }]);
+  await third.copies.write([
+    { tuple: ['job'], original: metaOf(await target.read(['job'])) ?? {} },
+  ]);
   const { id, writtenAt } = metaOf(await source.read(['job'])) ?? {};
   for (const space of [source, target, third])
     t.is(await keyIn(space), `${id}-${writtenAt?.toMilliseconds()}-charge`);
@@ -168,7 +170,7 @@ test('the copy of a job with steps to undo still waits for a worker with onDead 
   await source.read(['job'], { states: ['delayed'], waitMs: 60_000 });
   await worker.close();
   await mirror(t, { source, target });
-  await target.stop(['job'], 'too late');
+  await target.jobs.stop(['job'], 'too late');
   t.is(await target.claim(['job'], { waitMs: 0 }), undefined);
   t.is(await target.count(['job'], { states: ['dead'] }), 0);
   await using _ending = target.worker(['job'], () => t.fail(), { onDead });
@@ -192,20 +194,20 @@ test('a mirror follows its original, whatever the quotas, and invents no history
   const spaces = await newClusters(t);
   await fill(spaces.source);
   await mirror(t, spaces, () => work(spaces.source));
-  for await (const { tuple, outcome } of spaces.target.history())
+  for await (const { tuple, outcome } of spaces.target.jobs.history())
     t.fail(`the history calls ${tuple} ${outcome}`);
 });
 
 test('a mirror leaves the schedules of both clusters alone', async (t) => {
   const spaces = await newClusters(t);
   const { source, target } = spaces;
-  await source.schedule('before', '0 3 1 1 *', ['report']);
-  await target.schedule('own', '0 3 1 1 *', ['report']);
+  await source.schedules.set('before', '0 3 1 1 *', ['report']);
+  await target.schedules.set('own', '0 3 1 1 *', ['report']);
   await mirror(t, spaces, async () => {
-    await source.schedule('meanwhile', '0 3 1 1 *', ['report']);
+    await source.schedules.set('meanwhile', '0 3 1 1 *', ['report']);
     await source.write(['job', 1]);
   });
-  t.like(await target.schedules(), { length: 1, 0: { name: 'own' } });
+  t.like(await target.schedules.list(), { length: 1, 0: { name: 'own' } });
 });
 
 test('a mirror that was down keeps the order, and the copies that are still right', async (t) => {
@@ -265,7 +267,7 @@ test('only an administrator can write or remove a copy [3.38]', async (t) => {
   await admin.admin.createSpace('shop');
   const space = (await client(await user('ann', ['read', 'write', 'take']))).space('shop');
   const denied = { reason: 'PERMISSION_DENIED' };
-  t.like((await space.writeCopies([{ tuple: ['job'], original: {} }]))[0], { error: denied });
+  t.like((await space.copies.write([{ tuple: ['job'], original: {} }]))[0], { error: denied });
   const { id } = await space.write(['job']);
-  t.like(await t.throwsAsync(space.removeCopy(id)), denied);
+  t.like(await t.throwsAsync(space.copies.delete(id)), denied);
 });

@@ -18,19 +18,19 @@ test('`schedule` creates, pauses, resumes, runs and removes a schedule', async (
     timeZone: 'Europe/Berlin',
     tuple: ['report', 1],
   };
-  const [created] = await space.schedules();
+  const [created] = await space.schedules.list();
   t.like(created, sales);
   t.is(String(created?.next), '2026-01-05T08:00:00Z');
   t.is(await run('pause', 'sales'), 0);
-  t.like(await space.schedules(), [{ ...sales, next: undefined }]);
+  t.like(await space.schedules.list(), [{ ...sales, next: undefined }]);
   t.is(await run('resume', 'sales'), 0);
-  t.deepEqual(await space.schedules(), [created]);
+  t.deepEqual(await space.schedules.list(), [created]);
   t.is(await run('run', 'sales'), 0);
   t.deepEqual(await space.takeIfExists(['report', 1]), ['report', 1]);
   t.is(await run('create', 'poll', '5m', 'poll'), 0);
   t.is(await run('list'), 0);
   t.is(await run('remove', 'sales'), 0);
-  t.like(await space.schedules(), [{ name: 'poll', when: { every: 300_000 } }]);
+  t.like(await space.schedules.list(), [{ name: 'poll', when: { every: 300_000 } }]);
   t.is(await run('remove', 'sales'), 3, 'there is none');
   t.is(await run('create', 'sales', '0 9 * *', 'report'), 2, 'invalid');
   process.exitCode = before;

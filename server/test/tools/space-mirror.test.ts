@@ -119,13 +119,13 @@ test('a copy that waits for a take limit gets new content', async (t) => {
   t.is(await target.count(['job', 1], { states: ['dead'] }), 1);
 });
 
-/** The space with another function instead of one of its methods. */
-function withMethod(space: Space, name: keyof Space, method: unknown): Space {
-  return new Proxy(space, {
+/** The object with a replacement for one of its methods, or for a group of them. */
+function withMethod<Owner extends object>(owner: Owner, name: keyof Owner, method: unknown): Owner {
+  return new Proxy(owner, {
     get: (_, key) => {
       if (key === name) return method;
-      const value = Reflect.get(space, key, space);
-      return typeof value === 'function' ? value.bind(space) : value;
+      const value = Reflect.get(owner, key, owner);
+      return typeof value === 'function' ? value.bind(owner) : value;
     },
   });
 }
@@ -134,14 +134,15 @@ test('a late mirror copies a tuple whose lease was renewed meanwhile, and ends i
   const [source, target] = await Promise.all([newSpace(t), newCopy(t)]);
   const leaseMs = 1_000;
   // Copying another tuple takes longer than this lease.
-  const late = withMethod(target, 'writeCopies', async (copies: readonly Copy[]) => {
+  const write = async (copies: readonly Copy[]) => {
     if (copies.some(({ tuple }) => tuple[1] !== 2)) {
       const { id } = await source.write(['job', 2], { leaseMs });
       t.truthy(await source.renew(id));
       await pause(2 * leaseMs);
     }
-    return target.writeCopies(copies);
-  });
+    return target.copies.write(copies);
+  };
+  const late = withMethod(target, 'copies', withMethod(target.copies, 'write', write));
   await source.write(['job', 1]);
   await mirrored(source, late, () => until(target, 2, 1));
   await source.write(['job', 3]);

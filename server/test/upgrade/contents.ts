@@ -35,7 +35,7 @@ export async function fill(client: Client): Promise<void> {
   await (await jobs.claim(['job', 'dead'])).fail('out of paper');
   await jobs.write(['job', 'done']);
   await (await jobs.claim(['job', 'done'])).complete([['result', 'done']]);
-  await jobs.createReader('audit', ['approval', t.rest], { kinds: ['written'] });
+  await jobs.readers.create('audit', ['approval', t.rest], { kinds: ['written'] });
   await jobs.write(['job', 'unapproved']);
   await using _worker = jobs.worker(['job', 'unapproved'], async (_, claim) => {
     await claim.step('quote', () => 17);

@@ -80,8 +80,8 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
 
   const shop = client.space('default');
   await admin.createSpace('readers', { maxReaderBytes: 2 ** 20 });
-  await shop.createReader('audit');
-  await shop.schedule('report', { every: 3_600_000 }, ['report']);
+  await shop.readers.create('audit');
+  await shop.schedules.set('report', { every: 3_600_000 }, ['report']);
   await shop.writeMany(['dead', 'delayed', 'saved', 'done'].map((name) => ['job', name]));
   const claimed = (name: string) => shop.claim(['job', name], { maxCrashes: 3 });
   for (const name of ['dead', 'delayed', 'done']) {
@@ -93,7 +93,7 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   }
   for (const version of [1, 2])
     await shop.write(['index', version], { replaces: ['index', f.int], delayMs: 3_600_000 });
-  await shop.stop(['index', f.int], 'the page is gone');
+  await shop.jobs.stop(['index', f.int], 'the page is gone');
   const saved = await claimed('saved');
   await saved.save(['job', 'saved', { progress: 50 }]);
   await saved.release();
@@ -117,8 +117,8 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   await shop.cancel(['cancelled', f.int], { reason: 'the customer has left' });
   for await (const _ of shop.readEach(['account', f.string, f.int]));
   // The old version would lose its events.
-  await shop.removeReader('audit');
-  await shop.createReader('quiet', ['quiet']);
+  await shop.readers.delete('audit');
+  await shop.readers.create('quiet', ['quiet']);
   const open = await shop.claim(['account', 'a', f.int]);
   await open.take(['account', 'b', f.int]);
   return open;
@@ -193,6 +193,7 @@ test.serial('readers, schedules and ending jobs of the SDK of 0.8.0 continue', a
   await loop.ready;
   await before.writeMany([1, 2, 3].map((id) => ['order', id]));
   for await (const { tuple } of loop) if (tuple[1] === 2) break;
+  // @ts-expect-error The old SDK has this method.
   await before.schedule('report', { every: 3_600_000 }, ['report']);
   await new Promise((ending) => {
     const handler = async (_: unknown, claim: Claim): Promise<void> => {
@@ -216,8 +217,8 @@ test.serial('readers, schedules and ending jobs of the SDK of 0.8.0 continue', a
   for await (const { tuple } of space.notify(undefined, billing))
     if (tuple[0] === 'order' && orders.push(tuple[1]) === 2) break;
   t.deepEqual(orders, [2, 3]);
-  const [{ next } = {}] = await space.schedules();
-  t.deepEqual(await space.schedule('report', { every: 3_600_000 }, ['report']), next);
+  const [{ next } = {}] = await space.schedules.list();
+  t.deepEqual(await space.schedules.set('report', { every: 3_600_000 }, ['report']), next);
   await using _worker = space.worker(['order', 3], () => t.fail(), {
     onDead: (_, __, { steps }) => [['undone', ...steps.keys()]],
   });

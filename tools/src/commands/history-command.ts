@@ -83,8 +83,8 @@ ${examples(
         const wanted = defined({ since, until, outcomes, containing, reason, id, max, signal });
         const search: HistorySearch =
           text === undefined
-            ? space.history(undefined, wanted)
-            : (space.history(parseTemplate(text), wanted) as HistorySearch);
+            ? space.jobs.history(undefined, wanted)
+            : (space.jobs.history(parseTemplate(text), wanted) as HistorySearch);
         if (remove) {
           if ((text ?? since ?? until ?? outcomes ?? containing ?? reason ?? id) === undefined)
             throw new UsageError(

@@ -23,7 +23,7 @@ ${examples('reader list', 'reader list --space shop -o json', "read 'tuplet/even
     .action(
       withClient(async ({ space, showRows }) => {
         const heads = ['NAME', 'EVENTS', 'OVERFLOWED', 'TEMPLATE'];
-        showRows(await space.readers(), jsonOf, heads, (one) => [
+        showRows(await space.readers.list(), jsonOf, heads, (one) => [
           one.name,
           String(one.events),
           one.isOverflowed ? 'yes' : 'no',
@@ -36,7 +36,7 @@ ${examples('reader list', 'reader list --space shop -o json', "read 'tuplet/even
     .addHelpText('after', examples('reader remove billing --space shop'))
     .action(
       withClient(async ({ space, print }, name: string) => {
-        if (!(await space.removeReader(name))) {
+        if (!(await space.readers.delete(name))) {
           say(`tuplet: there is no reader with the name ${name}; see \`tuplet reader list\``);
           return exitCodes.nothing;
         }

@@ -166,12 +166,12 @@ async function planOf(
           throw new UsageError(
             `${now} tuples match now, so nothing was stopped; repeat the command, or add --yes`,
           );
-        return space.stop(template, reason ?? '');
+        return space.jobs.stop(template, reason ?? '');
       }
       // Only the call with a template also reaches the jobs that move meanwhile.
       const most = agreed !== undefined && (await count()) > agreed ? agreed : options.max;
       if (most !== undefined) return each(await find(most));
-      if (failed) return space.redrive(template, { states, ...retry });
+      if (failed) return space.jobs.redrive(template, { states, ...retry });
       return space.cancel(template, { states, ...told });
     },
   };

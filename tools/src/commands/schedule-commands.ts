@@ -45,7 +45,7 @@ export function addScheduleCommands(program: Command): void {
     .action(
       withClient(async ({ space, showRows }) => {
         const heads = ['NAME', 'WHEN', 'TIME ZONE', 'NEXT RUN', 'TUPLE'];
-        showRows(await space.schedules(), jsonOf, heads, (one) => [
+        showRows(await space.schedules.list(), jsonOf, heads, (one) => [
           ...[one.name, whenText(one.when), typeof one.when === 'string' ? one.timeZone : ''],
           ...[instant(one.next) ?? 'paused', shortened(formatTuple(one.tuple as Writable[]))],
         ]);
@@ -119,7 +119,7 @@ async function runNow(
 
 /** Says so if there is none. */
 async function scheduleCalled(space: Space, name: string): Promise<Schedule | undefined> {
-  const known = (await space.schedules()).find((each) => each.name === name);
+  const known = (await space.schedules.list()).find((each) => each.name === name);
   if (known === undefined)
     say(`tuplet: no schedule has the name ${name}; see \`tuplet schedule list\``);
   return known;
@@ -149,7 +149,7 @@ ${examples(
           tuple: string,
           { timeZone }: { readonly timeZone?: string },
         ) => {
-          const next = await space.schedule(
+          const next = await space.schedules.set(
             name,
             parseWhen(when),
             parseTuple(tuple),
@@ -176,7 +176,7 @@ export const scheduleChanges: Readonly<
     return `${schedule.name} runs next at ${instant(next)}`;
   },
   remove: async (space, { name }) => {
-    await space.unschedule(name);
+    await space.schedules.delete(name);
     return `removed ${name}`;
   },
 };
@@ -189,10 +189,10 @@ async function setPaused(
   triesLeft = pauseTriesMax,
 ): Promise<Timestamp | undefined> {
   try {
-    return await space.schedule(name, when, tuple, { timeZone, paused, ifSame: true });
+    return await space.schedules.set(name, when, tuple, { timeZone, paused, ifSame: true });
   } catch (error) {
     if (TupletError.from(error).reason !== 'REVISION_CHANGED' || triesLeft === 0) throw error;
-    const current = (await space.schedules()).find((each) => each.name === name);
+    const current = (await space.schedules.list()).find((each) => each.name === name);
     if (current === undefined) throw error;
     return await setPaused(space, current, paused, triesLeft - 1);
   }

@@ -110,7 +110,7 @@ async function jobOf(
 function scheduleCalls(client: Client): Pick<ConsoleCalls, 'schedules' | 'changeSchedule'> {
   return {
     async schedules({ space }) {
-      const found = await client.space(space).schedules();
+      const found = await client.space(space).schedules.list();
       return found.map(({ name, when, timeZone, tuple, next }) => ({
         name,
         when: typeof when === 'string' ? `${when} (${timeZone})` : whenText(when),
@@ -120,7 +120,7 @@ function scheduleCalls(client: Client): Pick<ConsoleCalls, 'schedules' | 'change
     },
     async changeSchedule({ space: name, name: wanted, action }) {
       const space = client.space(name);
-      const schedule = (await space.schedules()).find((each) => each.name === wanted);
+      const schedule = (await space.schedules.list()).find((each) => each.name === wanted);
       if (schedule === undefined) throw new UsageError(`no schedule has the name ${wanted}`);
       if (action !== 'run') return scheduleChanges[action](space, schedule);
       const { id } = await space.write(schedule.tuple as readonly Writable[]);
@@ -151,7 +151,7 @@ async function changeAll(
   if (wanted.length === 0 || max === 0) return 0;
   if (test === undefined && max === undefined)
     return action === 'redrive'
-      ? space.redrive(template, { states: wanted })
+      ? space.jobs.redrive(template, { states: wanted })
       : space.cancel(template, { states: wanted, ...options });
   const found: Version[] = [];
   for await (const tuple of readAll(space, template, wanted, action === 'redrive'))

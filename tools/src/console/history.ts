@@ -65,7 +65,7 @@ export async function finished(
     id,
     max: pageLength,
   });
-  const search = space.history(templateIn(containing ? '' : text), options) as HistorySearch;
+  const search = space.jobs.history(templateIn(containing ? '' : text), options) as HistorySearch;
   const endMs = performance.now() + searchMs;
   const jobs: ShownJob[] = [];
   let shown: ShownJobs | null = null;

@@ -99,7 +99,7 @@ export async function changeEach(
   let changed = 0;
   for (let at = 0; at < tuples.length; at += manyMax) {
     const changes = tuples.slice(at, at + manyMax).map(async (one) => {
-      if (action === 'redrive') return space.redrive(one, defined({ retryInMs }));
+      if (action === 'redrive') return space.jobs.redrive(one, defined({ retryInMs }));
       return space.cancel(one.id, defined({ reason }));
     });
     changed += (await Promise.all(changes)).filter((isDone) => isDone).length;

@@ -260,7 +260,7 @@ class SpaceMirror {
       if (earlier?.isEqual === true) this.#copies.set(id, earlier.id);
       else copies.push({ id, tuple, original, replaces });
     }
-    for (const [at, outcome] of (await target.writeCopies(copies, calls)).entries()) {
+    for (const [at, outcome] of (await target.copies.write(copies, calls)).entries()) {
       if (outcome.kind === 'failed') throw outcome.error;
       const { id, replaces } = copies[at] as (typeof copies)[number];
       this.#copies.set(id, outcome.written.id);
@@ -288,7 +288,7 @@ class SpaceMirror {
     const calls = { timeoutMs, signal: this.#claim.signal };
     for (let at = 0; at < copies.length; at += waitingMax)
       await Promise.all(
-        copies.slice(at, at + waitingMax).map((id) => target.removeCopy(id, calls)),
+        copies.slice(at, at + waitingMax).map((id) => target.copies.delete(id, calls)),
       );
   }
 

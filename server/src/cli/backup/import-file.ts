@@ -159,7 +159,7 @@ async function importBatch(
   for (const [space, copies] of spaces) {
     const places = [...copies.keys()];
     try {
-      const outcomes = await client.space(space).writeCopies([...copies.values()], { timeoutMs });
+      const outcomes = await client.space(space).copies.write([...copies.values()], { timeoutMs });
       for (const [at, outcome] of outcomes.entries())
         fates[places[at] as number] = outcome.kind === 'failed' ? outcome.error : 'written';
     } catch (error) {
@@ -177,7 +177,7 @@ async function importSchedule(target: Space, { tuple: fields }: Copy): Promise<F
   const [, name, , when, timeZone, tuple, next] = fields;
   const times = typeof when === 'string' ? when : { every: Number(when) };
   const options = { timeoutMs, timeZone: String(timeZone), paused: next === false };
-  await target.schedule(String(name), times, tuple as unknown[], options);
+  await target.schedules.set(String(name), times, tuple as unknown[], options);
   return 'written';
 }
 

@@ -279,7 +279,7 @@ function timesProblem({ leaseMs, delayMs }: RequestedTuple): Failure | undefined
 
 /** Data from others, such as the results of a worker, must not start endless work, or forge an event. */
 const reservedTags = {
-  [scheduleTag]: `the tag ${scheduleTag} belongs to schedules; create one with space.schedule, or with \`tuplet schedule create\``,
+  [scheduleTag]: `the tag ${scheduleTag} belongs to schedules; create one with space.schedules.set, or with \`tuplet schedule create\``,
   [eventTag]: `the tag ${eventTag} belongs to the events of named readers, which only the servers write; use another tag`,
 };
 

@@ -26,7 +26,7 @@ function clientOf(
     );
   const writeCopies = (copies: readonly Copy[], options: WriteOptions): Promise<object[]> =>
     Promise.all(copies.map((copy) => outcomeOf(copy, options)));
-  return { space: () => ({ writeCopies }) } as unknown as Client;
+  return { space: () => ({ copies: { write: writeCopies } }) } as unknown as Client;
 }
 
 function optionsOf(file: string, more: Partial<ImportOptions> = {}): ImportOptions {
