@@ -16,7 +16,6 @@ import {
 import { checked } from './calls/request-body.ts';
 import { SpaceAddress } from './calls/space-address.ts';
 import type { SpaceHost } from './calls/space-calls.ts';
-import { SpaceCalls } from './calls/space-calls.ts';
 import type { Engine } from './engine/engine.ts';
 import type { EngineRandom } from './engine/environment.ts';
 import type { Operation } from './engine/operation.ts';
@@ -184,8 +183,7 @@ class GrpcTuplet implements Client, SpaceHost {
   readonly admin: Admin;
   readonly notifyHost: NotifyHost;
   readonly heartbeatThread: HeartbeatThread;
-  readonly callsOf = (space: string): SpaceCalls =>
-    new SpaceCalls(this, this.#address(checkedName(space)), false);
+  readonly workerHost: Pool;
   readonly onUnconfirmed: ConnectOptions['onUnconfirmed'];
   readonly exactValues: boolean;
   readonly unsent = new Set<() => void>();
@@ -205,6 +203,7 @@ class GrpcTuplet implements Client, SpaceHost {
   ) {
     this.#lastState = lastState;
     this.#pool = pool;
+    this.workerHost = pool;
     this.#onStatus = onStatus;
     this.heartbeatThread = pool.heartbeatThread;
     this.soon = pool.soon;

@@ -63,8 +63,7 @@ export type {
 } from './calls/options.ts';
 export type { Claim, Waited, WaitForOptions } from './claims/claim.ts';
 export { Failure, type FailureOptions } from './claims/failure.ts';
-export type { StepOptions } from './claims/step-limits.ts';
-export type { BegunStep } from './claims/steps.ts';
+export type { BegunStep, StepOptions } from './claims/steps.ts';
 // For `tuplet/testing` only.
 export {
   type Client,

@@ -30,11 +30,11 @@ import {
   writeIfAbsentChecks,
   writeManyChecks,
 } from './calls/options.ts';
-import { watchRaces } from './calls/race-warning.ts';
 import { BodyWriter } from './calls/request-body.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
 import { writeOnceAbsent } from './calls/write-if-absent.ts';
+import type { ActiveClaim } from './claims/active-claim.ts';
 import type { Claim } from './claims/claim.ts';
 import { ClaimCalls } from './claims/claim-calls.ts';
 import { type Change, transact } from './claims/transact.ts';
@@ -85,15 +85,12 @@ import type {
 } from './tuples/typed.ts';
 import { toStoredFields } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
-import { type ReadExact, watchForStrandedJobs } from './workers/stranded-jobs.ts';
-import { ClaimingWorker, type HandlerFor, type Worker, type WorkerHost } from './workers/worker.ts';
+import { type HandlerFor, StreamWorker, type Worker } from './workers/worker.ts';
 import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
 
 const bodies = new BodyWriter();
 /** After these events, a template may match nothing. */
 const removalKinds = ['taken', 'replaced', 'expired', 'cancelled', 'completed'] as const;
-/** How long a batch waits for an answer of the servers after its `batchWaitMs`, in ms. */
-const lateMsMax = 5_000;
 /** The states of the tuples that reads find by default. */
 const visible = ['ready', 'claimed'] as const;
 
@@ -297,7 +294,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     options: WaitOptions,
   ): Promise<Found<Tuple, From> | undefined>;
   take(template: unknown, options?: WaitOptions): Promise<unknown> {
-    return watchRaces(this.#calls.find('take', methods.take, template, options), options);
+    return this.#calls.find('take', methods.take, template, options);
   }
 
   /**
@@ -357,7 +354,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     options: ClaimOptions,
   ): Promise<Claim<Found<Tuple, From>, ResultFor<Tuple>> | undefined>;
   claim(template: unknown, options?: ClaimOptions): Promise<unknown> {
-    return watchRaces(this.#claims.claim(methods.claim, template, options), options);
+    return this.#claims.claim(methods.claim, template, options);
   }
 
   /**
@@ -406,7 +403,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     try {
       checkOptions(options, waitChecks);
       const calls = {
-        claim: (template: unknown, its: ClaimOptions): Promise<Claim | undefined> =>
+        claim: (template: unknown, its: ClaimOptions): Promise<ActiveClaim | undefined> =>
           this.#claims.claim(methods.claim, template, its),
         exists: this.#claims.exists,
       };
@@ -441,36 +438,16 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     handler: HandlerFor<Size, Found<Tuple, From>, ResultFor<Tuple>>,
     options: WorkerOptions<Found<Tuple, From>, ResultFor<Tuple>> & BatchOptions<Size> = {},
   ): Worker {
-    const host: WorkerHost<Found<Tuple, From>, ResultFor<Tuple>> = {
-      // The first handler may block the event loop at once.
-      ready: () => this.#host.heartbeatThread.start(),
-      claim: (max, signal, waitMs = Number.POSITIVE_INFINITY) => {
-        const { stallTimeoutMs, maxErrors, maxCrashes, deadlineMs, batch } = options;
-        // The wait for a full batch must not shorten the time of the handler.
-        const claimTimeoutMs =
-          options.claimTimeoutMs && options.claimTimeoutMs + (options.batchWaitMs ?? 0);
-        // A partition that does not answer must not hold up a batch that has jobs.
-        const times = { waitMs, timeoutMs: waitMs + lateMsMax, claimTimeoutMs, stallTimeoutMs };
-        const claimed = { signal, ...times, maxErrors, maxCrashes };
-        const worker = {
-          canEnd: options.onDead !== undefined,
-          deadlineMs,
-          batch,
-          stopping: signal,
-        };
-        return this.#claims.claim(methods.worker, template, claimed, max, { worker });
-      },
-      watch: (signal) => {
-        const read: ReadExact = (pattern, options) =>
-          this.#calls.find('readMany', methods.worker, pattern, { ...options, signal }, true);
-        void watchForStrandedJobs(this.name, template as Template, read, signal);
-      },
-      soon: this.#host.soon,
-      traces: this.#calls.traces,
-      caller: callerOf(methods.worker),
-    };
     try {
-      return new ClaimingWorker(host, handler, options);
+      const prepared = new PreparedTemplate(template as Template);
+      const source = {
+        name: this.name,
+        space: this.#claims,
+        template: prepared,
+        converter: this.#calls.converter(prepared),
+        caller: callerOf(methods.worker),
+      };
+      return new StreamWorker(this.#host.workerHost, source, handler, options);
     } catch (error) {
       throw thrown(error, methods.worker);
     }

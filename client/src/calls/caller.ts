@@ -24,23 +24,6 @@ export function callerOf(method: Method): Caller {
 }
 
 /**
- * Returns the names of the functions that have called `callee`, and of those that await them, the
- * nearest first. Takes many microseconds.
- */
-export function callersOf(callee: Method): readonly string[] {
-  const { prepareStackTrace, stackTraceLimit } = Error;
-  const caller: { stack?: readonly NodeJS.CallSite[] } = {};
-  try {
-    Error.prepareStackTrace = (_, sites) => sites;
-    Error.stackTraceLimit = Number.POSITIVE_INFINITY;
-    Error.captureStackTrace(caller, callee);
-    return (caller.stack ?? []).map((site) => site.getFunctionName() ?? '');
-  } finally {
-    Object.assign(Error, { prepareStackTrace, stackTraceLimit });
-  }
-}
-
-/**
  * Rejects with a copy of the error that contains the name of the method and the stack of the
  * program. If the caller is not known, the stack shows the functions that await the returned
  * promise. So successful calls do not pay for stacks.

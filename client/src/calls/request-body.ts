@@ -1,7 +1,9 @@
 /** Encodes requests, and decides which of them share a buffer in memory. */
 import {
   copyBytes,
+  durationOfMs,
   limits,
+  type SecondsAndNanos,
   type Value as StoredValue,
   Writer,
   writeTemplate,
@@ -191,4 +193,8 @@ export function checked<Result>(encode: () => Result): Result {
   } catch (error) {
     throw invalidArgument(error);
   }
+}
+
+export function toDuration(ms: number | undefined): SecondsAndNanos | undefined {
+  return ms === undefined ? undefined : durationOfMs(ms);
 }

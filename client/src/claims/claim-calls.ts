@@ -1,5 +1,10 @@
-/** Sends the requests that claim tuples, for `Space.claim`, workers and transactions. */
+/** Sends the requests that claim tuples, for `Space.claim` and transactions. */
 
+import {
+  type ClaimOptionsInit,
+  ClaimOptions as ClaimOptionsMessage,
+  TupleVersion,
+} from '@tuplet/proto/contract';
 import { Call, type CallInput, FindCall, type Pick } from '../calls/call.ts';
 import { type Method, rejected } from '../calls/caller.ts';
 import {
@@ -11,40 +16,41 @@ import {
   failureLimit,
   type WaitOptions,
 } from '../calls/options.ts';
-import { BodyWriter } from '../calls/request-body.ts';
+import { BodyWriter, toDuration } from '../calls/request-body.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { callKinds } from '../engine/calls.ts';
 import { type Body, type Decoded, nothingHanded } from '../engine/operation.ts';
+import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
+import type { Traces } from '../tracing/traces.ts';
 import { asStored } from '../tuples/answers.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
+import type { WritableTuple } from '../tuples/typed.ts';
 import { toStoredFields } from '../tuples/value.ts';
-import {
-  type Anchor,
-  Claim,
-  type ClaimParts,
-  type ClaimWorker,
-  type WatchClaim,
-  writeVersion,
-} from './claim.ts';
+import { ActiveClaim } from './active-claim.ts';
+import { type ClaimKey, toVersion } from './claim-link.ts';
+import { SessionLink, type SessionSpace } from './session-link.ts';
+import type { Settler } from './settler.ts';
 
 const bodies = new BodyWriter();
 
 /** What only the SDK itself passes with a claim. */
 interface ClaimContext {
   /** The claim that the new one joins. */
-  readonly anchor?: Anchor;
-  /** The worker that claims. */
-  readonly worker?: ClaimWorker;
+  readonly anchor?: ClaimKey;
   /** True to get the values as they are stored. */
   readonly isExact?: boolean;
 }
 
 /** Claims the tuples of one space. */
-export class ClaimCalls {
+export class ClaimCalls implements SessionSpace {
+  readonly settler: Settler;
+  readonly traces: Traces;
   readonly #calls: SpaceCalls;
 
   constructor(calls: SpaceCalls) {
+    this.settler = calls.settler;
+    this.traces = calls.traces;
     this.#calls = calls;
   }
 
@@ -56,86 +62,78 @@ export class ClaimCalls {
     template: unknown,
     options: ClaimOptions | undefined,
     max?: number,
-    { anchor, worker, isExact }: ClaimContext = {},
+    { anchor, isExact }: ClaimContext = {},
   ): Promise<Result> {
     try {
       checkOptions(options, claimChecks);
       const { waitMs = Number.POSITIVE_INFINITY, claimTimeoutMs, stallTimeoutMs } = options ?? {};
       const prepared = new PreparedTemplate(template as Template);
-      const errorsMax = failureLimit(options?.maxErrors);
-      const crashesMax = failureLimit(options?.maxCrashes);
+      const claimed = { ...toClaimOptions(options), joins: anchor && toVersion(anchor) };
       const body = bodies
         .begin()
         .template(3, prepared)
         .number(4, max)
-        .message(max === undefined ? 5 : 7, (claim) =>
-          claim
-            .duration(1, claimTimeoutMs)
-            .number(2, errorsMax)
-            .messages(3, anchor === undefined ? [] : [anchor], writeVersion)
-            .number(4, crashesMax)
-            .number(6, worker?.canEnd)
-            .duration(7, worker?.deadlineMs)
-            .number(8, worker?.batch),
-        )
+        .bytes(max === undefined ? 5 : 7, ClaimOptionsMessage.encode(claimed))
         .body(waitMs > 0);
       const kind = max === undefined ? callKinds.claim : callKinds.claimMany;
       const input = this.#calls.input(kind, method, body, options, waitMs);
       const one = waitMs === Number.POSITIVE_INFINITY ? 'one' : 'maybe';
-      const { settler, host, traces } = this.#calls;
-      const parts = {
-        timeoutMs: claimTimeoutMs,
-        settler,
-        traces,
-        heartbeatThread: host.heartbeatThread,
-        callsOf: host.callsOf,
-        worker,
-        stallTimeoutMs,
-        join: this.#join,
-        exists: this.exists,
-        replace: this.#replace,
-        watch: this.#watch,
+      const toClaim: ToClaim = (tuple, session, sequence) => {
+        const { claim } = new SessionLink(tuple, this, { session, sequence, claimTimeoutMs });
+        this.#calls.host.heartbeatThread.claimed(session.id, stallTimeoutMs);
+        return claim;
       };
       const pick = max === undefined ? one : 'many';
       const converter = isExact ? asStored : this.#calls.converter(prepared);
-      const call = new ClaimCall(input, converter, pick, parts);
+      const call = new ClaimCall(input, converter, pick, toClaim);
       return this.#calls.start(call as Call<Result>, options?.signal);
     } catch (error) {
       return rejected(error, method);
     }
   }
 
-  readonly #join = (
+  join(
     template: unknown,
-    anchor: Anchor,
+    anchor: ClaimKey,
     options: WaitOptions,
-  ): Promise<Claim<unknown[]> | undefined> =>
-    this.claim(Claim.prototype.take, template, options, undefined, { anchor });
+  ): Promise<ActiveClaim | undefined> {
+    return this.claim(ActiveClaim.prototype.take, template, options, undefined, { anchor });
+  }
 
   /** Whether any tuple matches. Includes ready ones, because a claim may just have ended. */
   readonly exists = async (template: unknown, options: CallOptions): Promise<boolean> => {
     const states = ['ready', 'claimed', 'delayed', 'queued'] as const;
-    return (await this.#calls.count(Claim.prototype.take, template, { ...options, states })) > 0;
+    return (
+      (await this.#calls.count(ActiveClaim.prototype.take, template, { ...options, states })) > 0
+    );
   };
 
-  readonly #replace: ClaimParts['replace'] = (claim, tuple, options) => {
+  replace(claim: ClaimKey, tuple: unknown, options?: CallOptions): Promise<unknown> {
     const encode = (): Body => {
-      const fields = toStoredFields(tuple);
-      const writer = bodies.begin().message(7, (body) => writeVersion(body, claim));
+      const fields = toStoredFields(tuple as WritableTuple);
+      const writer = bodies.begin().bytes(7, TupleVersion.encode(toVersion(claim)));
       return writer.tuple(5, fields).body(false);
     };
-    const { save } = Claim.prototype;
+    const { save } = ActiveClaim.prototype;
     return this.#calls.plain('replace', save, encode, () => undefined, options, callChecks);
-  };
+  }
 
-  readonly #watch: WatchClaim = ({ id, token }, waitMs, signal) => {
+  watch(claim: ClaimKey, waitMs: number, signal?: AbortSignal): Promise<TupletError | undefined> {
     const body = bodies
       .begin()
-      .message(2, (claim) => claim.number(1, id).number(2, token))
+      .bytes(2, TupleVersion.encode(toVersion(claim)))
       .body(waitMs > 0);
-    const { take } = Claim.prototype;
+    const { take } = ActiveClaim.prototype;
     const input = this.#calls.input(callKinds.watchClaim, take, body, undefined, waitMs);
     return this.#calls.start(new WatchCall(input), signal);
+  }
+}
+
+export function toClaimOptions(options: ClaimOptions | undefined): ClaimOptionsInit {
+  return {
+    timeout: toDuration(options?.claimTimeoutMs),
+    errorsMax: failureLimit(options?.maxErrors),
+    crashesMax: failureLimit(options?.maxCrashes),
   };
 }
 
@@ -157,27 +155,23 @@ class WatchCall extends Call<TupletError | undefined> {
   }
 }
 
+type ToClaim = (tuple: unknown[], session: Session, sequence: number) => ActiveClaim;
+
 /** A take that claims tuples. */
 class ClaimCall extends FindCall<unknown> {
-  readonly #parts: Omit<ClaimParts, 'session' | 'sequence'>;
+  readonly #toClaim: ToClaim;
 
-  constructor(
-    input: CallInput,
-    template: Converter,
-    pick: Pick,
-    parts: Omit<ClaimParts, 'session' | 'sequence'>,
-  ) {
+  constructor(input: CallInput, template: Converter, pick: Pick, toClaim: ToClaim) {
     // No listener for unconfirmed tuples is needed: the signal of the claim reports its loss.
     super(input, template, pick, undefined);
-    this.#parts = parts;
+    this.#toClaim = toClaim;
   }
 
   protected override result(): unknown {
     const found = super.result() as unknown[] | undefined;
     const { session, sequence } = this;
     if (found === undefined || session === undefined) return found;
-    const parts = { ...this.#parts, session, sequence };
-    if (this.kind !== callKinds.claimMany) return new Claim(found, parts);
-    return (found as unknown[][]).map((tuple) => new Claim(tuple, parts));
+    if (this.kind !== callKinds.claimMany) return this.#toClaim(found, session, sequence);
+    return (found as unknown[][]).map((tuple) => this.#toClaim(tuple, session, sequence));
   }
 }

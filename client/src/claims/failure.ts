@@ -56,11 +56,16 @@ export class Postponement extends Error {
   /** The largest batch that the job can be part of from now on. Undefined: no change. */
   readonly batchMax: number | undefined;
 
-  constructor(message: string, retryInMs: number, cause?: unknown, batchMax?: number) {
-    super(message, cause === undefined ? undefined : { cause });
+  constructor(message: string, retryInMs: number, batchMax?: number) {
+    super(message);
     this.retryInMs = retryInMs;
     this.batchMax = batchMax;
   }
+}
+
+/** A handler has failed for several jobs, so any of them can be the cause. */
+export class BatchFailure extends Error {
+  override readonly name = 'BatchFailure';
 }
 
 /** Something ordinary has ended the work on a job. The job returns at once, without a warning. */

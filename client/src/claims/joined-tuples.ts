@@ -58,9 +58,12 @@ interface Changes<Joined> {
   readonly changed: readonly (readonly [id: number, bytes: Uint8Array])[];
 }
 
-interface Owner<Joined> extends Claimed {
+interface Owner extends Claimed {
   readonly isSettled: boolean;
   readonly isLost: boolean;
+}
+
+interface JoinCalls<Joined> {
   /** Claims a joined tuple. Resolves with undefined if there is none in time. */
   join(template: unknown, options: WaitOptions): Promise<Joined | undefined>;
   /** Whether there is a matching tuple, which other claims may have. */
@@ -70,7 +73,8 @@ interface Owner<Joined> extends Claimed {
 export class JoinedTuples<Joined extends Claimed> {
   /** The claims of these tuples. */
   readonly joined: Joined[] = [];
-  readonly #owner: Owner<Joined>;
+  readonly #owner: Owner;
+  readonly #calls: JoinCalls<Joined>;
   /** By id: the tuples that stay in the space when the work is completed. */
   readonly #kept = new Map<number, Kept>();
   /** Calls without a result yet. */
@@ -80,7 +84,8 @@ export class JoinedTuples<Joined extends Claimed> {
   /** Why a call has failed. Undefined if none has, or after `undo`. */
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(owner: Owner<Joined>) {
+  constructor(owner: Owner, calls: JoinCalls<Joined>) {
+    this.#calls = calls;
     this.#owner = owner;
   }
 
@@ -238,7 +243,7 @@ export class JoinedTuples<Joined extends Claimed> {
   }
 
   async #join(template: unknown, options: WaitOptions): Promise<Found | undefined> {
-    const joined = await this.#owner.join(template, options);
+    const joined = await this.#calls.join(template, options);
     if (joined === undefined) return undefined;
     const { id, tuple } = joined;
     const old = encoded(tuple);
@@ -253,7 +258,7 @@ export class JoinedTuples<Joined extends Claimed> {
   async busy(template: unknown, waitMs: number, options: CallOptions): Promise<TupletError> {
     const own = [this.#owner, ...this.joined];
     if (own.some(({ tuple }) => isMatch(template, encoded(tuple)))) return hasAlready();
-    return noneJoined(shown(template), await this.#owner.exists(template, options), waitMs);
+    return noneJoined(shown(template), await this.#calls.exists(template, options), waitMs);
   }
 }
 

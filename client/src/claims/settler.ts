@@ -1,5 +1,5 @@
 import { partitionOfId } from '@tuplet/proto';
-import { SettleManyResponse } from '@tuplet/proto/contract';
+import { SettleItem, type SettleItemInit, SettleManyResponse } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import { claimLost, jobStopped } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
@@ -9,16 +9,6 @@ type Settled = Pick<SettleManyResponse, 'lost' | 'stopped'>;
 
 /** Sends a SettleMany with encoded items. */
 type SendSettleMany = (items: readonly Uint8Array[], options?: CallOptions) => Promise<Settled>;
-
-/** The end or extension of a claim. */
-interface Settlement {
-  /** The id of the claimed tuple. */
-  readonly id: number;
-  /** An encoded SettleItem. */
-  readonly item: Uint8Array;
-  /** Number of results that it writes. */
-  readonly results: number;
-}
 
 /** Functions of the client that a settler uses. */
 interface SettlerHost {
@@ -67,11 +57,15 @@ export class Settler {
    * Resolves with whether the job has become ending. Rejects with CLAIM_LOST if the claim has ended, and with
    * TUPLE_STOPPED if the server has released it instead.
    */
-  settle({ id, item, results }: Settlement, options: CallOptions | undefined): Promise<boolean> {
+  settle(settlement: SettleItemInit, options: CallOptions | undefined): Promise<boolean> {
+    const { claim, outcome, joined = [], returned = [] } = settlement;
+    const item = SettleItem.encode(settlement);
+    const written = outcome?.kind === 'complete' ? (outcome.value.results?.length ?? 0) : 0;
+    const results = written + joined.length + returned.length;
     const isAlone = options?.signal !== undefined || options?.timeoutMs !== undefined;
     if (isAlone || item.length > batchedItemBytesMax) return this.#settleOne(item, options);
     return new Promise((resolve, reject) => {
-      const partition = partitionOfId(id);
+      const partition = partitionOfId(claim?.tupleId ?? 0);
       const batch = this.#batchOf(results > 0 ? -partition : partition, results);
       batch.items.push({ item, resolve, reject });
       batch.results += results;

@@ -3,9 +3,10 @@
  * 5.20 and 5.21).
  */
 import { decodeValue, encodeValue } from '@tuplet/proto';
+import type { StepInit } from '@tuplet/proto/contract';
 import { failed, type Method } from '../calls/caller.ts';
-import type { BodyWriter } from '../calls/request-body.ts';
-import { stepBlocked, stepRepeated } from '../engine/reasons.ts';
+import { type Checks, rejectOption } from '../calls/options.ts';
+import { cannotWait, stepBlocked, stepRepeated } from '../engine/reasons.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
 import type { ReadBack } from '../tuples/template.ts';
 import {
@@ -15,6 +16,26 @@ import {
   type Value,
   type Writable,
 } from '../tuples/value.ts';
+
+/** The server accepts names of steps with up to so many characters. */
+const stepNameMax = 200;
+
+/** Options of `Claim.step`. */
+export interface StepOptions {
+  /**
+   * The step waits until this limit allows another call, for all workers together. `payments` is the
+   * take limit of this tag in the space `limits`, and `shop/payments` the one in `shop/limits`.
+   * Default: no limit.
+   */
+  readonly limit?: string;
+}
+
+export const stepChecks: Checks<StepOptions> = {
+  limit: (name, limit) => {
+    if (typeof limit !== 'string' || !/^(?:[a-z\d][\w./-]{0,99}\/)?[a-z][\w.-]{0,99}$/i.test(limit))
+      rejectOption(name, limit, "the name of a limit, such as 'payments'");
+  },
+};
 
 // biome-ignore lint/suspicious/noConfusingVoidType: `() => {}` returns void.
 export type Returned = Writable | undefined | void;
@@ -50,12 +71,18 @@ export function begunStepsOf(job: TupleMeta | undefined): ReadonlyMap<string, Be
 }
 
 /** Stores a step. Resolves when it is on disk. Rejects if the claim has ended. */
-type StoreStep = (write: (step: BodyWriter) => void) => Promise<void>;
+type StoreStep = (step: StepInit) => Promise<void>;
 
 /** The steps of a claimed tuple. */
 export class Steps {
+  /** True during the synchronous part of a step's function. */
+  isCalling = false;
   /** Number of steps that have begun, and have neither stored their result nor failed. */
-  open = 0;
+  #open = 0;
+  /** Called when that number is 0 again. */
+  #onEnded: (() => void) | undefined;
+  /** Number of waits that have begun in this turn. */
+  #waits = 0;
   /** The finished steps of earlier attempts, by name. */
   readonly #stored: ReadonlyMap<string, Step>;
   /** The steps that this claim has begun, except those that have failed. */
@@ -71,6 +98,8 @@ export class Steps {
 
   /** Begins a step. Returns it if an earlier attempt has finished it. Throws if it cannot begin. */
   begin(name: string): Step | undefined {
+    if (typeof name !== 'string' || name.length < 1 || name.length > stepNameMax)
+      rejectOption('name', name, `a text of 1 to ${stepNameMax} characters`);
     if (this.#begun.has(name)) throw stepRepeated(name);
     const stored = this.#stored.get(name);
     const [before] = this.#failed;
@@ -81,9 +110,43 @@ export class Steps {
     return stored;
   }
 
+  /** Like `begin`, for a step that ends the claim. Rejects if anything else runs. */
+  async beginWait(name: string): Promise<Step | undefined> {
+    const stored = this.begin(name);
+    if (stored !== undefined) return stored;
+    this.#waits += 1;
+    // In a `Promise.race` of two waits, the job would wait only for the first.
+    await Promise.resolve();
+    queueMicrotask(() => {
+      this.#waits -= 1;
+    });
+    if (this.#waits === 1 && this.#open === 0) return undefined;
+    throw cannotWait(
+      'a step or another wait runs; await one after the other, or use `timeoutMs`, `count` or `t.oneOf`',
+    );
+  }
+
+  /** Calls the function of a step. */
+  call(run: (key: string) => unknown, key: string): unknown {
+    this.isCalling = true;
+    try {
+      return run(key);
+    } finally {
+      this.isCalling = false;
+    }
+  }
+
+  /** Resolves when no step runs or stores its result. */
+  ended(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onEnded = resolve;
+      if (this.#open === 0) resolve();
+    });
+  }
+
   /** Runs a step that has begun, and stores its result. `method`: for errors. */
   async run(method: Method, name: string, body: () => unknown): Promise<Value | undefined> {
-    this.open += 1;
+    this.#open += 1;
     try {
       const result = await this.#finish(method, name, await body());
       this.#failed.delete(name);
@@ -93,17 +156,18 @@ export class Steps {
       this.#failed.set(name, error);
       throw error;
     } finally {
-      this.open -= 1;
+      this.#open -= 1;
+      if (this.#open === 0) this.#onEnded?.();
     }
   }
 
   async #finish(method: Method, name: string, returned: unknown): Promise<Value | undefined> {
     if (returned === undefined) {
-      await this.#store((step) => step.string(1, name));
+      await this.#store({ name });
       return undefined;
     }
     const result = await encoded(method, returned as Writable);
-    await this.#store((step) => step.string(1, name).bytes(2, result));
+    await this.#store({ name, result });
     // Return the decoded value, so that the first attempt sees the same result as a retry.
     return fromStored(decodeValue(result));
   }

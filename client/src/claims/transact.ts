@@ -11,20 +11,18 @@ import {
   shown,
   type WaitOptions,
 } from '../calls/options.ts';
-import { BodyWriter } from '../calls/request-body.ts';
 import { timeLeft } from '../calls/time-left.ts';
 import { noneJoined } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { ignoreTraceOf } from '../tracing/traces.ts';
 import { metaOf } from '../tuples/answers.ts';
-import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import { type Template, templateBytes } from '../tuples/template.ts';
 import type { Found, ResultFor, TemplateFor } from '../tuples/typed.ts';
-import { type Claim, joinedTuplesOf } from './claim.ts';
+import type { ActiveClaim } from './active-claim.ts';
 import { encoded } from './joined-tuples.ts';
 
 /** The server accepts so many tuples that join a claim, and the claim itself has one. */
 const templatesMax = 101;
-const bodies = new BodyWriter();
 
 /**
  * Gets the tuples of a transaction. Returns what each of them becomes, in the same order: a tuple,
@@ -50,7 +48,7 @@ type Changed<Tuple, Templates extends readonly unknown[]> = readonly [
  */
 export async function transact<Result>(
   calls: {
-    readonly claim: (template: unknown, options: ClaimOptions) => Promise<Claim | undefined>;
+    readonly claim: (template: unknown, options: ClaimOptions) => Promise<ActiveClaim | undefined>;
     readonly exists: (template: unknown, options: CallOptions) => Promise<boolean>;
   },
   templates: readonly unknown[],
@@ -67,7 +65,7 @@ export async function transact<Result>(
   if (claim === undefined)
     throw noneJoined(shown(templates[first]), await calls.exists(templates[first], left()), waitMs);
   ignoreTraceOf(claim);
-  const joinedTuples = joinedTuplesOf(claim);
+  const { joinedTuples } = claim;
   try {
     const tuples: unknown[][] = [];
     const ids: number[] = [];
@@ -75,7 +73,7 @@ export async function transact<Result>(
     ids[first] = claim.id;
     for (const at of others) {
       const waiting = { ...left(), waitMs: Math.max(0, endMs - performance.now()) };
-      const tuple = (await claim.take(templates[at] as never, waiting)) as unknown[] | undefined;
+      const tuple = (await claim.take(templates[at], waiting)) as unknown[] | undefined;
       if (tuple === undefined) throw await joinedTuples.busy(templates[at], waitMs, left());
       tuples[at] = tuple;
       ids[at] = metaOf(tuple)?.id ?? 0;
@@ -92,7 +90,7 @@ export async function transact<Result>(
       joinedTuples.keep(ids[at] as number, bytes, tuples[at] as unknown[], result, expected);
     }
     const added = results.slice(tuples.length);
-    await claim.complete(added as never, left());
+    await claim.complete(added, left());
     return results;
   } catch (error) {
     // Fails if the claim is lost. Then the tuples return in any case.
@@ -105,13 +103,8 @@ export async function transact<Result>(
 }
 
 function lockingOrder(templates: readonly unknown[]): number[] {
-  const keys = templates.map((template) =>
-    Buffer.from(
-      bodies
-        .begin()
-        .template(1, new PreparedTemplate(template as Template))
-        .finish(),
-    ),
+  const keys = templates.map((template) => templateBytes(template as Template));
+  return [...keys.keys()].sort((a, b) =>
+    Buffer.compare(keys[a] as Uint8Array, keys[b] as Uint8Array),
   );
-  return [...keys.keys()].sort((a, b) => Buffer.compare(keys[a] as Buffer, keys[b] as Buffer));
 }

@@ -1,4 +1,5 @@
 /** The errors that the client itself creates. */
+import { limits } from '@tuplet/proto';
 import { type Code, messageOf, type Reason, TupletError } from '../error.ts';
 
 function make(
@@ -213,4 +214,17 @@ export function cannotWait(why: string): TupletError {
     retryable: false,
     message: `the job cannot wait, because ${why}`,
   });
+}
+
+export function reportTooLarge(bytes: number): TupletError {
+  const message = `a request can have at most ${limits.messageBytesMax} bytes, got ${bytes}`;
+  return make('REQUEST_TOO_LARGE', 'INVALID_ARGUMENT', message, {
+    definite: true,
+    retryable: false,
+  });
+}
+
+export function endUnknown(): TupletError {
+  const message = 'the claim has ended, probably by this call, whose first answer was lost';
+  return make('OUTCOME_UNKNOWN', 'UNAVAILABLE', message, { definite: false, retryable: false });
 }

@@ -15,7 +15,14 @@ import type { ServerStream } from '../events/notify.ts';
 import type { DialedClient } from './dialed-client.ts';
 import type { Dialer } from './dialer.ts';
 import { errorOfCall } from './errors.ts';
-import { asBuffer, openExchange, plainBytes } from './exchange.ts';
+import {
+  asBuffer,
+  openExchange,
+  openWork,
+  plainBytes,
+  type WorkChannel,
+  type WorkEvents,
+} from './exchange.ts';
 import { pause } from './pause.ts';
 import { StreamClients } from './stream-clients.ts';
 
@@ -329,6 +336,29 @@ export class Connection {
         stream.close();
         if (!this.#isLeaving) this.#next(client);
         this.#gone(client);
+      },
+    };
+  }
+
+  /** Opens the stream of a worker, to any server. */
+  openWork(events: WorkEvents): WorkChannel {
+    const home = this.#client;
+    const from = this.#streamClients.acquire(home, () => this.#dialer.dial(this.address));
+    const stream = openWork(from.client.getChannel(), this.#dialer.metadata(), {
+      message: events.message,
+      closed: (error) => {
+        this.#streamClients.release(from);
+        if (error?.retryable || error?.reason === 'NEEDS_UPGRADE') this.#lost(home);
+        events.closed(error);
+      },
+    });
+    return {
+      send: (bytes) => stream.send(bytes),
+      end: () => stream.end(),
+      close: (isSilent) => {
+        stream.close(isSilent);
+        this.#streamClients.release(from);
+        if (isSilent) this.#next(home);
       },
     };
   }

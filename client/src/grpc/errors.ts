@@ -18,7 +18,7 @@ const brokenCodes: ReadonlySet<number> = new Set([
  * lacks the old ones is not Tuplet.
  */
 const unknownMethod =
-  /does not implement the method \/tuplet\.v1\.(AdminService\/SnapshotCluster|HistoryService)/;
+  /does not implement the method \/tuplet\.v1\.(AdminService\/SnapshotCluster|HistoryService|WorkerService)/;
 
 function isServiceError(error: unknown): error is ServiceError {
   if (typeof error !== 'object' || error === null) return false;

@@ -1,8 +1,9 @@
-/** The SDK's side of the stream `Exchange`, on the low-level calls of grpc-js. */
+/** The SDK's side of the streams `Exchange` and `Work`, on the low-level calls of grpc-js. */
 import { Buffer } from 'node:buffer';
 import { type ChannelInterface, type Metadata, status } from '@grpc/grpc-js';
 import { Fifo } from '@tuplet/proto';
 import type { Channel, ChannelEvents } from '../engine/environment.ts';
+import type { TupletError } from '../error.ts';
 import { errorOfStatus, streamEnded } from './errors.ts';
 
 /**
@@ -12,6 +13,24 @@ import { errorOfStatus, streamEnded } from './errors.ts';
 const messagesWaitingMax = 16;
 
 const exchangePath = '/tuplet.v1.TupleSpaceService/Exchange';
+const workPath = '/tuplet.v1.WorkerService/Work';
+
+/** The stream of a worker. */
+export interface WorkChannel {
+  send(bytes: Uint8Array): void;
+  /** Closes the worker's half, after the queued messages. */
+  end(): void;
+  /** Cancels the stream. `closed` is not called. `isSilent`: the next stream should use another server. */
+  close(isSilent: boolean): void;
+}
+
+export interface WorkEvents {
+  message(bytes: Uint8Array): void;
+  /** No other event follows. Without an error, the server has ended the stream with OK. */
+  closed(error?: TupletError): void;
+}
+
+type DuplexEvents = WorkEvents & Partial<Pick<ChannelEvents, 'drained'>>;
 
 /** A low-level call of grpc-js, without interceptors and Node.js streams. */
 type GrpcCall = ReturnType<ChannelInterface['createCall']>;
@@ -32,21 +51,22 @@ export function plainBytes(bytes: Buffer): Uint8Array {
 }
 
 /**
- * The Exchange stream. It uses the low-level call of grpc-js, because the Duplex stream around it
+ * A stream in both directions. It uses the low-level call of grpc-js, because the Duplex stream around it
  * would cost more per batch than the whole engine.
  */
-class ExchangeStream implements Channel {
+class DuplexCall implements Channel, WorkChannel {
   readonly #call: GrpcCall;
-  readonly #events: ChannelEvents;
+  readonly #events: DuplexEvents;
   /** Messages that wait until gRPC has accepted the previous one. */
   readonly #waiting: Fifo<Uint8Array> = new Fifo();
   #isSending = false;
   #isFull = false;
+  #isEnding = false;
   #isOver = false;
 
-  constructor(channel: CallMaker, metadata: Metadata, events: ChannelEvents) {
+  constructor(path: string, channel: CallMaker, metadata: Metadata, events: DuplexEvents) {
     this.#events = events;
-    this.#call = channel.createCall(exchangePath, Number.POSITIVE_INFINITY, null, null, null);
+    this.#call = channel.createCall(path, Number.POSITIVE_INFINITY, null, null, null);
     this.#call.start(metadata, {
       onReceiveMetadata: () => {},
       onReceiveMessage: (bytes: Buffer) => {
@@ -57,7 +77,7 @@ class ExchangeStream implements Channel {
       onReceiveStatus: (ended) => {
         if (this.#isOver) return;
         this.#isOver = true;
-        this.#events.closed(ended.code === status.OK ? streamEnded() : errorOfStatus(ended));
+        this.#events.closed(ended.code === status.OK ? undefined : errorOfStatus(ended));
       },
     });
     this.#call.startRead();
@@ -71,6 +91,11 @@ class ExchangeStream implements Channel {
     return !this.#isFull;
   }
 
+  end(): void {
+    this.#isEnding = true;
+    if (!this.#isSending) this.#sendNext();
+  }
+
   close(): void {
     this.#isOver = true;
     this.#call.cancelWithStatus(status.CANCELLED, 'closed by the client');
@@ -80,9 +105,10 @@ class ExchangeStream implements Channel {
     const bytes = this.#waiting.shift();
     this.#isSending = bytes !== undefined;
     if (bytes !== undefined) this.#call.sendMessageWithContext(this.#context, asBuffer(bytes));
+    else if (this.#isEnding) this.#call.halfClose();
     else if (this.#isFull) {
       this.#isFull = false;
-      this.#events.drained();
+      this.#events.drained?.();
     }
   }
 
@@ -99,5 +125,10 @@ export function openExchange(
   metadata: Metadata,
   events: ChannelEvents,
 ): Channel {
-  return new ExchangeStream(channel, metadata, events);
+  const closed = (error = streamEnded()): void => events.closed(error);
+  return new DuplexCall(exchangePath, channel, metadata, { ...events, closed });
+}
+
+export function openWork(channel: CallMaker, metadata: Metadata, events: WorkEvents): WorkChannel {
+  return new DuplexCall(workPath, channel, metadata, events);
 }

@@ -3,9 +3,12 @@ import { limits } from '@tuplet/proto';
 import { Engine, type EngineOptions } from '../engine/engine.ts';
 import type { EngineRandom } from '../engine/environment.ts';
 import type { Operation } from '../engine/operation.ts';
+import { clientClosed } from '../engine/reasons.ts';
 import { HeartbeatThread } from '../heartbeat/heartbeat.ts';
+import type { StreamWorker, WorkerHost } from '../workers/worker.ts';
 import { nodeClock, patientClock } from './clock.ts';
 import type { Connection } from './connection.ts';
+import type { WorkChannel, WorkEvents } from './exchange.ts';
 import type { Security } from './security.ts';
 
 /**
@@ -32,7 +35,10 @@ interface PoolOptions {
  * A server limits the waiting calls on a connection. Further ones get a new connection. They must
  * not be queued: the waiting calls may need a tuple that is only written after a queued call.
  */
-export class Pool {
+export class Pool implements WorkerHost {
+  readonly workers: Set<StreamWorker> = new Set();
+  readonly leaseMs: number;
+  readonly random: EngineRandom;
   /** Keeps the claims of all connections while the event loop is blocked. */
   readonly heartbeatThread: HeartbeatThread;
   readonly #options: PoolOptions;
@@ -42,14 +48,17 @@ export class Pool {
   /** Addresses of the nodes, as last reported by a server. */
   #nodes: readonly string[] = [];
   #next = 0;
+  #isClosed = false;
 
   constructor(options: PoolOptions) {
     this.#options = options;
+    this.leaseMs = options.engine.leaseMs ?? limits.sessionLeaseMsDefault;
+    this.random = options.random;
     this.heartbeatThread = new HeartbeatThread({
-      leaseMs: options.engine.leaseMs ?? limits.sessionLeaseMsDefault,
+      leaseMs: this.leaseMs,
       security: options.security,
       addresses: () => [...new Set([...options.addresses, ...this.#nodes])],
-      leases: () => this.#engines.flatMap((engine) => engine.leases()),
+      leases: () => [...this.#engines, ...this.workers].flatMap((each) => each.leases()),
     });
     this.#clock = options.count === 1 ? nodeClock() : patientClock(nodeClock());
     for (let index = 0; index < options.count; index += 1) this.#add();
@@ -73,6 +82,7 @@ export class Pool {
   /** Renews all sessions now. */
   renew(): void {
     for (const engine of this.#engines) engine.renew();
+    for (const { stream } of this.workers) stream.pong();
   }
 
   /** Address of the server on the first connection. */
@@ -93,6 +103,11 @@ export class Pool {
   readonly soon = (run: () => void): void => {
     this.#clock.soon(run, () => this.#engines.some(({ isHeard }) => isHeard));
   };
+
+  openWork(events: WorkEvents): WorkChannel {
+    if (this.#isClosed) throw clientClosed(true);
+    return this.first().openWork(events);
+  }
 
   engineFor(call: Operation): Engine {
     this.#next = (this.#next + 1) % this.#options.count;
@@ -121,13 +136,15 @@ export class Pool {
     return engine;
   }
 
-  /** Closes all engines, then their connections. */
+  /** Closes all workers and engines, then their connections. */
   async close(): Promise<void> {
+    this.#isClosed = true;
     this.heartbeatThread.close();
     for (const connection of this.#connections) connection.leave();
-    await Promise.all(
-      this.#engines.map((engine) => new Promise<void>((done) => engine.close(done))),
-    );
+    await Promise.all([
+      ...[...this.workers].map((worker) => worker.disconnect()),
+      ...this.#engines.map((engine) => new Promise<void>((done) => engine.close(done))),
+    ]);
     for (const connection of this.#connections) connection.close();
   }
 }

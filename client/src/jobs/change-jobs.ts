@@ -19,9 +19,9 @@ import {
   type SelectOptions,
   stateNumbers,
 } from '../calls/options.ts';
-import { BodyWriter } from '../calls/request-body.ts';
+import { BodyWriter, toDuration } from '../calls/request-body.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { releaseOf, shortReason } from '../claims/claim.ts';
+import { shortReason } from '../claims/claim-link.ts';
 import { callKinds } from '../engine/calls.ts';
 import type { Body } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
@@ -122,12 +122,9 @@ export class Jobs<Tuple extends readonly unknown[] = AnyTuple> {
       checkOptions(options, redriveChecks);
       // A redrive is sent as a release, which would end a worker's claim of the tuple.
       if (target.state !== 'dead' && target.state !== 'delayed') return false;
-      const item = releaseOf(target.id, target.revision, options);
-      const { timeoutMs, signal } = options ?? {};
-      await this.#calls.settler.settle({ id: target.id, item, results: 0 }, {
-        timeoutMs,
-        signal,
-      } as CallOptions);
+      const claim = { tupleId: target.id, revision: target.revision };
+      const value = { retryIn: toDuration(options?.retryInMs) };
+      await this.#calls.settler.settle({ claim, outcome: { kind: 'release', value } }, options);
       return true;
     } catch (error) {
       const failure = TupletError.from(error);

@@ -1,6 +1,5 @@
 /** Adds the trace to an encoded request, and finds the tags of its tuples (semantics 5.30). */
 import { decodeValue, isTracestate, Reader, Writer } from '@tuplet/proto';
-import { TraceContext } from '@tuplet/proto/contract';
 import { type CallKind, callKinds } from '../engine/calls.ts';
 import type { Body } from '../engine/operation.ts';
 import type { Trace } from '../tuples/answers.ts';
@@ -11,14 +10,14 @@ const lengthDelimited = 2;
 /** A larger first field is data rather than a tag. In bytes. */
 const tagBytesMax = 128;
 
-/** Encodes a TraceContext. Leaves out the members of the tracestate that servers would reject. */
-export function encodedTrace({ traceparent, tracestate }: Trace): Uint8Array {
+/** Leaves out the members of the tracestate that servers would reject. */
+export function storableTrace({ traceparent, tracestate }: Trace): Trace {
   let kept = '';
   for (const member of tracestate.split(',')) {
     const longer = kept === '' ? member : `${kept},${member}`;
     if (isTracestate(longer)) kept = longer;
   }
-  return TraceContext.encode({ traceparent, tracestate: kept });
+  return { traceparent, tracestate: kept };
 }
 
 /** Returns a copy of a request that writes, with an encoded TraceContext. */

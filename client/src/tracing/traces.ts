@@ -23,11 +23,12 @@ import {
   trace,
 } from '@opentelemetry/api';
 import { isTraceparent, scheduleTag } from '@tuplet/proto';
+import { TraceContext } from '@tuplet/proto/contract';
 import type { Call } from '../calls/call.ts';
 import type { SpaceAddress } from '../calls/space-address.ts';
 import { TupletError } from '../error.ts';
-import { metaOf } from '../tuples/answers.ts';
-import { encodedTrace, tagOf, tagsOf, withTrace } from './trace-field.ts';
+import { metaOf, type Trace } from '../tuples/answers.ts';
+import { storableTrace, tagOf, tagsOf, withTrace } from './trace-field.ts';
 
 /**
  * After so many jobs in a chain, or claims of one job, a new trace begins. Otherwise work that never
@@ -83,12 +84,12 @@ export class Traces {
     const parent = attempt === undefined ? context.active() : contextOf(attempt);
     const span = startSpan(attributes, { kind: SpanKind.PRODUCER }, parent);
     const carried = this.#carried(attempt ?? span.spanContext());
-    if (carried !== undefined) call.body = withTrace(call.body, carried);
+    if (carried !== undefined) call.body = withTrace(call.body, TraceContext.encode(carried));
     return within(span, context.active(), start);
   }
 
   /** The encoded TraceContext for the results of a job. Undefined if there is none. */
-  ofResults(job: Job): Uint8Array | undefined {
+  ofResults(job: Job): Trace | undefined {
     return this.#carried(parentIn(job));
   }
 
@@ -106,11 +107,11 @@ export class Traces {
    * Runs a handler in a span. The span of a batch begins a trace of its own, with links to the traces
    * of its jobs.
    */
-  process<Endings extends readonly (readonly [Job, PromiseSettledResult<unknown>])[]>(
+  process(
     jobs: readonly Job[],
     isBatch: boolean,
-    run: () => Promise<Endings>,
-  ): Promise<Endings> {
+    run: () => Promise<PromiseSettledResult<unknown>[]>,
+  ): Promise<PromiseSettledResult<unknown>[]> {
     const attributes = this.#attributes('process', 'process', jobs.map(tagOfJob));
     const options = { kind: SpanKind.CONSUMER, links: jobs.flatMap(linksTo) };
     const [job] = jobs;
@@ -123,7 +124,7 @@ export class Traces {
     // The context of the code that has started the worker has nothing to do with this job.
     return within(span, ROOT_CONTEXT.setValue(attemptKey, attempt), async () => {
       const endings = await run();
-      for (const [, ending] of endings) if (ending.status === 'rejected') fail(span, ending.reason);
+      for (const ending of endings) if (ending.status === 'rejected') fail(span, ending.reason);
       return endings;
     });
   }
@@ -159,12 +160,12 @@ export class Traces {
     };
   }
 
-  #carried(span: SpanContext | undefined): Uint8Array | undefined {
+  #carried(span: SpanContext | undefined): Trace | undefined {
     if (span === undefined) return undefined;
     const flags = (span.traceFlags & 0xff).toString(16).padStart(2, '0');
     const traceparent = `00-${span.traceId}-${span.spanId}-${flags}`.toLowerCase();
     if (!isTraceparent(traceparent)) return undefined;
-    return encodedTrace({ traceparent, tracestate: span.traceState?.serialize() ?? '' });
+    return storableTrace({ traceparent, tracestate: span.traceState?.serialize() ?? '' });
   }
 }
 

@@ -42,6 +42,11 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
    * handlers hang like this for a minute, `done` rejects.
    */
   readonly claimTimeoutMs?: number;
+  /**
+   * How long handlers continue after the worker has lost all servers, in ms. Then `claim.signal` aborts.
+   * Default: 60,000. If only this worker is cut off, other workers get its jobs after `sessionLeaseMs`.
+   */
+  readonly offlineTimeoutMs?: number;
   /** See ClaimOptions. */
   readonly stallTimeoutMs?: number;
   /** See ClaimOptions. */

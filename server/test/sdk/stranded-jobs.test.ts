@@ -1,20 +1,17 @@
 /** A worker warns of jobs that it misses because of their shape. The tests end its pauses by hand. */
-import { EventEmitter, once } from 'node:events';
-import { syncBuiltinESMExports } from 'node:module';
-import timers from 'node:timers';
 import { float, t as m, type Space, type Template } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { hostClock } from '../../src/node/system/clock.ts';
 import { startHouse } from '../contract/house.ts';
 
-const pauses = new EventEmitter();
-const { setTimeout } = timers;
-timers.setTimeout = ((end: () => void, ms: number, ...rest: []) => {
-  if (!new Error().stack?.includes('workers/stranded-jobs')) return setTimeout(end, ms, ...rest);
-  const timer = setTimeout(() => {}, 3_600_000);
-  pauses.emit('pause', { end, ms, timer });
-  return timer;
-}) as typeof setTimeout;
-syncBuiltinESMExports();
+/** The pauses of the node's checks, the newest first. */
+const pauses: (() => void)[] = [];
+const { after } = hostClock;
+hostClock.after = (ms, run) => {
+  if (!new Error().stack?.includes('workers/stranded-jobs')) return after(ms, run);
+  pauses.unshift(run);
+  return () => {};
+};
 
 let warnings: string[] = [];
 process.emitWarning = (text) => void warnings.push(String(text));
@@ -27,16 +24,23 @@ async function warningsOf(
   meanwhile?: () => Promise<unknown>,
 ): Promise<string[]> {
   warnings = [];
-  let next = once(pauses, 'pause');
-  await using _ = space.worker(template, () => {});
-  for (let checks = 0; ; ) {
-    const [{ end, ms, timer }] = await next;
-    t.false(timer.hasRef());
-    if (ms < 10_000) await meanwhile?.();
-    else if (checks++ === 2) return warnings;
-    next = once(pauses, 'pause');
-    end();
+  pauses.length = 0;
+  const worker = space.worker(template, () => {});
+  t.teardown(() => worker.close());
+  while (pauses.length === 0) await space.count();
+  const endPause = async (): Promise<void> => {
+    pauses.shift()?.();
+    // Each of these calls is answered after one read of the check.
+    for (const _ of [1, 2, 3]) await space.count();
+  };
+  for (const _ of [1, 2]) {
+    await endPause();
+    if (pauses.length === 1) continue;
+    await meanwhile?.();
+    await endPause();
   }
+  await worker.close();
+  return warnings;
 }
 
 test.serial('a worker warns once of a job with fewer fields that blocks its group', async (t) => {

@@ -1,19 +1,17 @@
 import test from 'ava';
 import { claimLost } from '../../engine/reasons.ts';
-import { Claim } from '../claim.ts';
-
-type Parts = ConstructorParameters<typeof Claim>[1];
+import type { Session } from '../../engine/session.ts';
+import { SessionLink, type SessionSpace } from '../session-link.ts';
 
 test('a session needs no claim that has joined a lost one', async (t) => {
   const claims = new Set<() => void>();
-  const parts = {
-    session: { claims, id: 1 },
-    heartbeatThread: { claimed: () => undefined },
+  const take = { session: { claims } as Session, sequence: 1, claimTimeoutMs: undefined };
+  const space = {
     settler: { settle: () => Promise.reject(claimLost()) },
     watch: () => Promise.resolve(undefined),
-    join: () => Promise.resolve(new Claim([2], parts)),
-  } as unknown as Parts;
-  const claim = new Claim([1], parts);
+    join: () => Promise.resolve(new SessionLink([2], space, take).claim),
+  } as unknown as SessionSpace;
+  const { claim } = new SessionLink([1], space, take);
   await claim.take([2]);
   t.is(claims.size, 2);
   await t.throwsAsync(claim.complete(), { message: /claim has ended/ });

@@ -1,3 +1,4 @@
+import { SettleItem } from '@tuplet/proto/contract';
 import test from 'ava';
 import { timedOut } from '../../engine/reasons.ts';
 import { TupletError } from '../../error.ts';
@@ -7,7 +8,7 @@ import { Settler } from '../settler.ts';
 /** The id of a tuple in partition 1 or 2. */
 const idIn = (partition: number, counter: number): number => partition * 2 ** 44 + counter;
 
-/** A settler whose requests are recorded. An item is one byte, and `answer` gets all of them. */
+/** A settler whose requests are recorded. An item is named by its revision, and `answer` gets all of them. */
 function settlerWith(answer: (items: number[]) => number[]): {
   readonly requests: number[][];
   readonly unsent: Set<() => void>;
@@ -17,7 +18,7 @@ function settlerWith(answer: (items: number[]) => number[]): {
   const unsent = new Set<() => void>();
   const settler = new Settler(
     async (items) => {
-      const numbers = items.map(([first = 0]) => first);
+      const numbers = items.map((item) => SettleItem.decode(item).claim?.revision ?? 0);
       requests.push(numbers);
       return { lost: answer(numbers), stopped: [] };
     },
@@ -27,10 +28,18 @@ function settlerWith(answer: (items: number[]) => number[]): {
     requests,
     unsent,
     settle: (id, item, results = 0) =>
-      settler.settle({ id, item: Uint8Array.of(item), results }, undefined).then(
-        () => 'settled',
-        (error: unknown) => TupletError.from(error).reason,
-      ),
+      settler
+        .settle(
+          {
+            claim: { tupleId: id, revision: item },
+            outcome: { kind: 'complete', value: { results: Array(results).fill({}) } },
+          },
+          undefined,
+        )
+        .then(
+          () => 'settled',
+          (error: unknown) => TupletError.from(error).reason,
+        ),
   };
 }
 

@@ -1,85 +1,135 @@
-import test from 'ava';
-import type { Claim } from '../../claims/claim.ts';
-import { cancelled, claimLost, timedOut } from '../../engine/reasons.ts';
-import { TupletError } from '../../error.ts';
-import { ClaimingWorker, type WorkerHost } from '../worker.ts';
+/** The worker of the SDK, with a node that the tests play. */
+import { mock } from 'node:test';
+import { setImmediate as turn } from 'node:timers/promises';
+import { type ErrorReason, encodeTuple, statusOf } from '@tuplet/proto';
+import {
+  type Report,
+  type SettleItem,
+  WorkRequest,
+  WorkResponse,
+  type WorkResponseInit,
+} from '@tuplet/proto/contract';
+import test, { type ExecutionContext } from 'ava';
+import { callerOf } from '../../calls/caller.ts';
+import { streamEnded } from '../../grpc/errors.ts';
+import type { WorkEvents } from '../../grpc/exchange.ts';
+import { t as m, PreparedTemplate } from '../../tuples/template.ts';
+import { StreamWorker, type WorkerHost } from '../worker.ts';
 import type { Handler, WorkerOptions } from '../worker-options.ts';
 
-/** A claim whose calls fail with these errors, one after the other, and then succeed. */
-function claimThatFails(...errors: Error[]): { readonly calls: string[]; readonly claim: Claim } {
-  const calls: string[] = [];
-  const call = (name: string) => async (): Promise<void> => {
-    calls.push(name);
-    const error = errors.shift();
-    claim.isSettled = error === undefined || error.message === claimLost().message;
-    if (error !== undefined) throw error;
-  };
-  const claim = {
-    tuple: ['job'],
-    isSettled: false,
-    complete: call('complete'),
-    fail: call('fail'),
-    release: call('release'),
-  };
-  return { calls, claim: claim as unknown as Claim };
+async function until(isSo: () => unknown): Promise<void> {
+  while (!isSo()) await turn();
 }
 
-/** Waits until the worker is stopped. */
-function untilStopped(signal: AbortSignal): Promise<never> {
-  return new Promise((_resolve, reject) => {
-    const stop = (): void => reject(cancelled(true, undefined));
-    if (signal.aborted) stop();
-    else signal.addEventListener('abort', stop);
-  });
+const never = (): Promise<never> => new Promise(() => {});
+const claimOf = (id: number) => ({ tupleId: id, revision: 7 });
+const status = (reason: ErrorReason) => statusOf({ reason, message: 'why' });
+
+class FakeNode {
+  readonly worker: StreamWorker;
+  readonly requests: WorkRequest[] = [];
+  /** The reports that `next` has not returned yet. */
+  readonly reports: Report[] = [];
+  readonly failures: unknown[] = [];
+  events: WorkEvents | undefined;
+
+  constructor(t: ExecutionContext, handler: Handler<unknown[]>, options: object = {}) {
+    const send = (bytes: Uint8Array): void => {
+      const request = WorkRequest.decode(bytes);
+      this.requests.push(request);
+      this.reports.push(...request.reports);
+    };
+    const host: WorkerHost = {
+      leaseMs: 60_000,
+      random: { uint32: () => 0 },
+      workers: new Set(),
+      heartbeatThread: { start: async () => {}, claimed: () => {} } as never,
+      openWork: (events) => {
+        this.events = events;
+        return { send, end: () => setImmediate(events.closed), close: () => {} };
+      },
+    };
+    const template = new PreparedTemplate([m.rest]);
+    const space = { traces: { isOn: false } } as never;
+    const source = {
+      name: 'default',
+      space,
+      template,
+      converter: template,
+      caller: callerOf(send),
+    };
+    const onFailure: WorkerOptions<unknown>['onFailure'] = (error) => this.failures.push(error);
+    this.worker = new StreamWorker(host, source, handler, { onFailure, ...options });
+    t.teardown(() => this.worker.disconnect());
+  }
+
+  async send(response: WorkResponseInit): Promise<void> {
+    await until(() => this.events);
+    this.events?.message(WorkResponse.encode({ ping: 1, sessionId: 5, ...response }));
+    await turn();
+  }
+
+  assign(...ids: readonly number[]): Promise<void> {
+    const jobs = ids.map((id) => {
+      const tuple = { ...claimOf(id), tuple: encodeTuple(['order', id, 'Ann']) };
+      return { claim: claimOf(id), tuple, batchSize: 1, sessionId: 5, sequence: id };
+    });
+    return this.send({ jobs });
+  }
+
+  interrupt(id: number): Promise<void> {
+    return this.send({ interruptions: [{ claim: claimOf(id), why: status('CLAIM_LOST') }] });
+  }
+
+  /** Waits for the next report, and replies to it, unless `reply` is `lost`. */
+  async next(reply?: ErrorReason | 'lost'): Promise<SettleItem> {
+    await until(() => this.reports.length > 0);
+    const { id, kind } = this.reports.shift() as Report;
+    if (reply !== 'lost') await this.send({ replies: [{ id, error: reply && status(reply) }] });
+    return kind?.value as SettleItem;
+  }
+
+  cut(): void {
+    this.events?.closed(streamEnded());
+    this.events = undefined;
+  }
+
+  /** Ends the stream of a worker that drains. */
+  async drained(): Promise<void> {
+    await until(() => this.requests.some(({ drain }) => drain));
+    this.events?.closed();
+  }
 }
 
-function hostOf(claim: WorkerHost<unknown[]>['claim']): WorkerHost<unknown[]> {
-  return { ready: async () => {}, claim, soon: setImmediate };
-}
-
-/** A worker for one claim. After that it waits until it is stopped. */
-function workerFor(
-  claim: Claim,
-  options: WorkerOptions<unknown[]> = {},
-  handler: Handler<unknown[]> = () => undefined,
-): ClaimingWorker<unknown[]> {
-  const claims = [claim];
-  const next = async (_max: number, signal: AbortSignal): Promise<Claim[]> =>
-    claims.length > 0 ? claims.splice(0) : untilStopped(signal);
-  return new ClaimingWorker(hostOf(next), handler, options);
-}
-
-test('an unanswered completion is repeated, so that the tuple does not stay claimed', async (t) => {
-  const { calls, claim } = claimThatFails(timedOut(false, 5, undefined));
-  const worker = workerFor(claim, { onFailure: () => t.fail() });
-  while (!claim.isSettled) await new Promise(setImmediate);
-  await worker.close();
-  t.deepEqual(calls, ['complete', 'complete']);
+test('a new stream names the jobs whose end has no reply, and repeats these ends', async (t) => {
+  const node = new FakeNode(t, ([, id]) => (id === 3 ? never() : []), { concurrency: 3 });
+  await node.assign(1, 2, 3);
+  await node.next();
+  await node.next('lost');
+  node.cut();
+  await node.send({});
+  const { start } = node.requests.findLast(({ start }) => start) ?? {};
+  t.like(start, { lastSessionId: 5, running: [{ sequence: 2, tuple: null }, { sequence: 3 }] });
+  t.like(await node.next('CLAIM_LOST'), { claim: { tupleId: 2 }, outcome: { kind: 'complete' } });
+  t.deepEqual(node.failures, [], 'the first sending may have completed the job');
 });
 
-test('if a repeated completion finds no claim, the error says that the first may have succeeded', async (t) => {
-  const unknown = timedOut(false, 5, undefined);
-  const { calls, claim } = claimThatFails(unknown, claimLost());
-  const error = await new Promise((resolve) => {
-    workerFor(claim, { onFailure: resolve });
-  });
-  t.is(error, unknown);
-  t.deepEqual(calls, ['complete', 'complete']);
+test('a completion that finds no claim at its first sending is a failure', async (t) => {
+  const node = new FakeNode(t, () => []);
+  await node.assign(1);
+  await node.next('CLAIM_LOST');
+  t.like(node.failures, [{ reason: 'CLAIM_LOST' }]);
 });
 
-const noRoom = new TupletError({
-  ...{ code: 'RESOURCE_EXHAUSTED', definite: true, retryable: false, operation: 'complete' },
-  ...{ reason: 'SPACE_FULL', message: 'space jobs is full' },
-});
-
-test('if the results have no room, the tuple returns later and does not count as failed', async (t) => {
-  const { calls, claim } = claimThatFails(noRoom);
-  const failures: unknown[] = [];
-  const worker = workerFor(claim, { onFailure: (error) => void failures.push(error) });
-  while (!claim.isSettled) await new Promise(setImmediate);
-  await worker.close();
-  t.deepEqual(calls, ['complete', 'release']);
-  t.is((failures[0] as TupletError).reason, 'SPACE_FULL');
+test('a handler is interrupted if no node answers for `offlineTimeoutMs`', async (t) => {
+  const handler: Handler<unknown[]> = (_, { signal }) =>
+    new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)));
+  const node = new FakeNode(t, handler, { offlineTimeoutMs: 1 });
+  await node.assign(1);
+  node.cut();
+  await until(() => node.failures.length > 0);
+  await node.send({});
+  t.like(await node.next(), { outcome: { kind: 'release' } });
 });
 
 test('a claim fails and the worker continues, whatever the handler throws', async (t) => {
@@ -110,15 +160,10 @@ test('a claim fails and the worker continues, whatever the handler throws', asyn
   });
   handlers.push(() => rejects as never);
   for (const handler of handlers) {
-    const [first, second] = [claimThatFails(), claimThatFails()];
-    const claims = [first.claim, second.claim];
-    const next = async (_max: number, signal: AbortSignal): Promise<Claim[]> =>
-      claims.length > 0 ? claims.splice(0, 1) : untilStopped(signal);
     // Without `onFailure`, the worker prints a warning with the thrown value.
-    const worker = new ClaimingWorker(hostOf(next), handler, {});
-    while (second.calls.length === 0) await new Promise(setImmediate);
-    await worker.close();
-    t.deepEqual([first.calls, second.calls], [['fail'], ['fail']]);
+    const node = new FakeNode(t, handler, { onFailure: undefined });
+    await node.assign(1, 2);
+    for (const _ of [1, 2]) t.like(await node.next(), { outcome: { kind: 'fail' } });
   }
 });
 
@@ -135,263 +180,142 @@ function warningWith(text: string): Promise<Error> {
 }
 
 test('the warning for results without room says that the work is repeated', async (t) => {
-  const { claim } = claimThatFails(noRoom);
-  const warned = warningWith('parcel');
-  const worker = workerFor({ ...claim, tuple: ['parcel'], failures: 0 } as Claim, {});
+  const warned = warningWith('tuple 16');
+  const node = new FakeNode(t, () => [['parcel']], { onFailure: undefined });
+  await node.assign(16);
+  await node.next('SPACE_FULL');
   const text =
-    /^there is no room for the results of tuple \w+ \(parcel\); a worker repeats the work after 5 s$/;
-  t.regex((await warned).message, text);
-  await worker.close();
+    'there is no room for the results of tuple 16 (order); a worker repeats the work after 5 s';
+  t.is((await warned).message, text);
 });
 
 test('the warning for a failed tuple names it, and shows none of its data', async (t) => {
-  const { claim } = claimThatFails();
-  const order = { id: 17, customer: { name: 'Ann' }, items: [{ article: 'desk' }] };
-  const warned = warningWith('order');
-  const worker = workerFor({ ...claim, tuple: ['order', order], failures: 0 } as Claim, {}, () => {
-    throw new Error('out of stock');
+  const warned = warningWith('tuple 17');
+  const node = new FakeNode(t, () => Promise.reject(new Error('sold out')), {
+    onFailure: undefined,
   });
-  t.regex((await warned).message, /^a worker failed to process tuple \w+ \(order\) \(attempt 1\)$/);
-  await worker.close();
+  await node.assign(17);
+  t.is((await warned).message, 'a worker failed to process tuple 17 (order) (attempt 1)');
 });
 
-test('a handler that hangs after its claim was lost does not occupy its slot for good', async (t) => {
-  const hanging = { ...claimThatFails().claim, isLost: false, tuple: ['hangs'] };
-  const { calls, claim } = claimThatFails();
-  const claims = [hanging as unknown as Claim, claim];
-  const failures: unknown[] = [];
-  const worker = new ClaimingWorker(
-    hostOf(async (max, signal) =>
-      claims.length > 0 ? claims.splice(0, max) : untilStopped(signal),
-    ),
-    ([kind]) => {
-      if (kind !== 'hangs') return undefined;
-      hanging.isLost = true;
-      return new Promise(() => {});
-    },
-    { onFailure: (error, { tuple }) => failures.push(tuple, (error as TupletError).reason) },
-  );
-  while (!claim.isSettled) await new Promise((resolve) => setTimeout(resolve, 100));
-  await worker.close();
-  t.deepEqual(calls, ['complete']);
-  t.deepEqual(failures, [['hangs'], 'CLAIM_LOST']);
-});
-
-test('a worker ends when more handlers hang for a minute than may run', async (t) => {
-  const hangs = (): Claim => ({ ...claimThatFails().claim, isLost: false }) as unknown as Claim;
-  const { setInterval: startTimer } = globalThis;
-  let looks = 0;
-  // Checks every 10 ms instead of every second.
-  globalThis.setInterval = ((poll: () => void) =>
-    startTimer(() => {
-      looks += 1;
-      poll();
-    }, 10)) as typeof setInterval;
-  const worker = new ClaimingWorker(
-    hostOf(async () => [hangs()]),
-    (_, claim) => {
-      Object.assign(claim, { isLost: true });
-      return new Promise(() => {});
-    },
-    { onFailure: () => {} },
-  );
-  globalThis.setInterval = startTimer;
-  const error = await t.throwsAsync(worker.done, { instanceOf: TupletError });
-  t.regex(error.message, /^2 handlers still run .* restart the process$/);
-  t.true(looks >= 60, `${looks} checks`);
-  await worker.close();
-});
-
-test('`done` resolves when the last results are written', async (t) => {
-  const { calls, claim } = claimThatFails();
-  let write = (): void => {};
-  const written = new Promise<void>((resolve) => {
-    write = resolve;
-  });
-  const slow = { ...claim, complete: () => written.then(() => claim.complete()) };
-  const worker = workerFor(slow as unknown as Claim);
-  for (let turn = 0; turn < 5; turn += 1) await new Promise(setImmediate);
-  const stopped = worker.close();
-  const done = worker.done.then(() => calls.length);
-  await new Promise(setImmediate);
-  write();
-  t.is(await done, 1);
-  await stopped;
-});
-
-test('a tuple that arrives after `close` is given back', async (t) => {
-  const { calls, claim } = claimThatFails();
-  const worker = await new Promise<ClaimingWorker<unknown[]>>((requested) => {
-    const claimLate = (_max: number, signal: AbortSignal): Promise<Claim[]> => {
-      requested(its);
-      return new Promise((resolve) => signal.addEventListener('abort', () => resolve([claim])));
-    };
-    const its = new ClaimingWorker(hostOf(claimLate), () => undefined, {});
-  });
-  await worker.close();
-  await worker.done;
-  t.deepEqual(calls, ['release']);
-});
-
-test('`close` does not wait for an unavailable partition, but its tuples are settled later', async (t) => {
-  const down = (): Error => timedOut(false, 5, undefined);
-  const { calls, claim } = claimThatFails(down(), down());
-  const late = claimThatFails(down());
-  const claims = [claim, late.claim];
-  const worker = new ClaimingWorker(
-    hostOf(async (_max, signal) => (claims.length > 0 ? claims.splice(0) : untilStopped(signal))),
-    () => void worker.close(),
-    {},
-  );
-  await worker.done;
-  t.deepEqual([calls, late.calls], [['complete'], ['release']]);
-  while (!claim.isSettled || !late.claim.isSettled) await new Promise(setImmediate);
-  t.deepEqual(calls, ['complete', 'complete', 'complete']);
-  t.deepEqual(late.calls, ['release', 'release']);
-});
-
-test('a claim that was lost while it waited for a free slot gets no handler', async (t) => {
-  const handled: unknown[] = [];
-  const first = claimThatFails().claim;
-  const lost = { ...claimThatFails().claim, tuple: ['lost'], isLost: false };
-  const claims = [first, lost as unknown as Claim, claimThatFails().claim];
-  const worker: ClaimingWorker<unknown[]> = new ClaimingWorker(
-    // The server returns more tuples than there are slots, so that the others wait.
-    hostOf(async (_max, signal) => (claims.length > 0 ? claims.splice(0) : untilStopped(signal))),
-    async ([tag]) => {
-      handled.push(tag);
-      lost.isLost = true;
-    },
-    {},
-  );
-  while (handled.length < 2) await new Promise(setImmediate);
-  await worker.close();
-  t.deepEqual(handled, ['job', 'job']);
-});
-
-test('free slots share a few requests, and never get more tuples than there are slots', async (t) => {
-  const requests: number[] = [];
-  const running = new Set<() => void>();
-  let [open, most] = [0, 0];
-  const claimMany = async (max: number, signal: AbortSignal): Promise<Claim[]> => {
-    requests.push(max);
-    if (requests.length > 8) await untilStopped(signal);
-    open += max;
-    most = Math.max(most, open);
-    return Array.from({ length: max }, () => claimThatFails().claim);
+/** Lets the test move the worker's timers, one second at a time. */
+function handTimers(t: ExecutionContext): (seconds: number) => void {
+  mock.timers.enable({ apis: ['setTimeout'] });
+  t.teardown(() => mock.timers.reset());
+  return (seconds) => {
+    for (let second = 0; second < seconds; second += 1) mock.timers.tick(1_000);
   };
-  const worker = new ClaimingWorker(
-    hostOf(claimMany),
-    async () => {
-      await new Promise<void>((resolve) => running.add(resolve));
-      return undefined;
-    },
-    { concurrency: 10 },
-  );
-  for (let round = 0; round < 2; round += 1) {
-    while (running.size < 10) await new Promise(setImmediate);
-    // All handlers finish at the same time.
-    for (const finish of running) finish();
-    running.clear();
-    open = 0;
-  }
-  await worker.close();
-  t.is(most, 10);
-  t.deepEqual(requests.slice(0, 8), [3, 3, 2, 2, 3, 3, 2, 2]);
+}
+
+test.serial(
+  'a handler that hangs loses its slot, and too many of them end the worker',
+  async (t) => {
+    const pass = handTimers(t);
+    const node = new FakeNode(t, never);
+    await node.assign(1);
+    await node.interrupt(1);
+    pass(5);
+    t.like(await node.next(), { claim: { tupleId: 1 }, outcome: { kind: 'release' } });
+    t.regex(String(node.failures), /its handler still runs/);
+    await node.assign(2);
+    await node.interrupt(2);
+    pass(59);
+    await turn();
+    t.is(node.failures.length, 1);
+    pass(1);
+    await t.throwsAsync(node.worker.done, { message: /2 handlers still run/ });
+  },
+);
+
+test.serial(
+  '`close` waits for the last results, but not for an unavailable partition',
+  async (t) => {
+    const pass = handTimers(t);
+    const node = new FakeNode(t, () => []);
+    await node.assign(1);
+    await node.next('lost');
+    const closed = node.worker.close();
+    pass(9);
+    t.is(await Promise.race([closed, node.worker.done, turn('open')]), 'open');
+    pass(1);
+    await closed;
+    node.cut();
+    await node.send({});
+    t.like(await node.next(), { outcome: { kind: 'complete' } });
+  },
+);
+
+test('a job that arrives after `close` is given back', async (t) => {
+  const node = new FakeNode(t, () => t.fail());
+  await node.send({});
+  const closed = node.worker.close();
+  await node.assign(1);
+  t.like(await node.next(), { outcome: { kind: 'release', value: { unstarted: true } } });
+  await node.drained();
+  await closed;
 });
 
-test('a slot continues after a while if the partition of its last tuple is unavailable', async (t) => {
-  const stuck = { ...claimThatFails().claim, complete: () => new Promise(() => {}) };
-  const next = claimThatFails();
-  const claims = [stuck as unknown as Claim, next.claim];
-  const claimOne = async (_max: number, signal: AbortSignal): Promise<Claim[]> =>
-    claims.length > 0 ? claims.splice(0, 1) : untilStopped(signal);
-  const worker = new ClaimingWorker(hostOf(claimOne), () => undefined, {});
-  const begun = performance.now();
-  while (!next.claim.isSettled) await new Promise((resolve) => setTimeout(resolve, 20));
-  t.deepEqual(next.calls, ['complete']);
-  t.true(performance.now() - begun >= 900, 'otherwise results of a slot are written in order');
-  t.is(await Promise.race([worker.close(), 'still settling']), 'still settling');
+test('a job waits for a handler that has ended its claim, and gets none if it is lost', async (t) => {
+  const ids: unknown[] = [];
+  let canEnd = false;
+  const node = new FakeNode(t, async ([, id], claim) => {
+    ids.push(id);
+    await claim.complete();
+    await until(() => canEnd);
+  });
+  await node.assign(1);
+  await node.next();
+  await node.assign(2);
+  await node.interrupt(2);
+  canEnd = true;
+  t.like(await node.next(), { claim: { tupleId: 2 }, outcome: { kind: 'release' } });
+  t.deepEqual(ids, [1]);
 });
 
-test('a handler can await `close` of its own worker, and its results are still written', async (t) => {
-  const { calls, claim } = claimThatFails();
-  const worker = workerFor(claim, {}, async () => {
-    await new Promise(setImmediate);
-    await Promise.all([worker.close()]);
-  });
-  await worker.done;
-  t.deepEqual(calls, ['complete']);
-});
+const waysToCall: Record<string, (close: () => Promise<void>) => Promise<void>> = {
+  directly: (close) => turn().then(close),
+  'in a race': (close) => Promise.race([turn().then(close), never()]),
+  'in a callback': (close) => new Promise((resolve) => setImmediate(() => resolve(close()))),
+};
 
-test('a handler that stops another worker waits for its handlers', async (t) => {
-  const order: string[] = [];
-  let release = (): void => {};
-  const other = workerFor(claimThatFails().claim, {}, async () => {
-    await new Promise<void>((resolve) => {
-      release = resolve;
-    });
-    order.push('other');
+for (const [name, call] of Object.entries(waysToCall))
+  test(`a handler can await \`close\` of its own worker ${name}`, async (t) => {
+    const node: FakeNode = new FakeNode(t, () => call(() => node.worker.close()));
+    await node.assign(1);
+    t.like(await node.next(), { outcome: { kind: 'complete' } });
+    await node.drained();
+    await node.worker.done;
   });
-  const worker = workerFor(claimThatFails().claim, {}, async () => {
-    setImmediate(release);
-    await other.close();
-    order.push('mine');
-  });
-  while (order.length < 2) await new Promise(setImmediate);
-  await worker.close();
-  t.deepEqual(order, ['other', 'mine']);
+
+test('a handler that closes another worker waits for it', async (t) => {
+  const other = new FakeNode(t, () => []);
+  await other.send({});
+  const node = new FakeNode(t, () => other.worker.close());
+  await node.assign(1);
+  await turn();
+  t.deepEqual(node.reports, []);
+  await other.drained();
+  await node.next();
 });
 
 test('results are sent between handlers that block the event loop', async (t) => {
-  const events: string[] = [];
-  const claims = [1, 2, 3, 4].map((n) => {
-    const { claim } = claimThatFails();
-    const complete = async (): Promise<void> => {
-      // Sending takes more than one turn of the event loop.
-      await new Promise(setImmediate);
-      await new Promise(setImmediate);
-      events.push(`result ${n}`);
-      await claim.complete();
-    };
-    return { ...claim, tuple: [n], complete } as unknown as Claim;
-  });
-  const worker = new ClaimingWorker(
-    hostOf(async (max, signal) =>
-      claims.length > 0 ? claims.splice(0, max) : untilStopped(signal),
-    ),
-    ([n]) => {
-      events.push(`handler ${n}`);
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
-    },
-    { concurrency: 4 },
-  );
-  while (events.length < 8) await new Promise(setImmediate);
-  await worker.close();
-  const expected = [1, 2, 3, 4].flatMap((n) => [`handler ${n}`, `result ${n}`]);
-  t.deepEqual(events, expected);
+  const sent: number[] = [];
+  const block = (): void => {
+    sent.push(node.reports.length);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 15);
+  };
+  const node: FakeNode = new FakeNode(t, block, { concurrency: 3 });
+  await node.assign(1, 2, 3);
+  await until(() => sent.length === 3);
+  t.deepEqual(sent, [0, 1, 2]);
 });
 
 test('an invalid option or handler is rejected at once', (t) => {
-  const { claim } = claimThatFails();
-  const code = 'INVALID_ARGUMENT';
-  t.like(
-    t.throws(() => workerFor(claim, { concurrency: 0 })),
-    { code, field: 'concurrency' },
-  );
-  t.like(
-    t.throws(() => workerFor(claim, { onFailure: 5 as never })),
-    { code, field: 'onFailure' },
-  );
-  t.like(
-    t.throws(
-      () =>
-        new ClaimingWorker(
-          hostOf(async () => [claim]),
-          undefined as never,
-          {},
-        ),
-    ),
-    { code, field: 'handler' },
-  );
+  const starts = {
+    concurrency: () => new FakeNode(t, never, { concurrency: 0 }),
+    onFailure: () => new FakeNode(t, never, { onFailure: 5 }),
+    handler: () => new FakeNode(t, undefined as never),
+  };
+  for (const [field, start] of Object.entries(starts))
+    t.like(t.throws(start), { code: 'INVALID_ARGUMENT', field });
 });

@@ -1,0 +1,429 @@
+/** Implements `Claim`. Programs see only that interface: the other members are for the SDK. */
+import { durationOfMs, encodeTemplate } from '@tuplet/proto';
+import type {
+  ClaimReleaseInit,
+  SettleItemInit,
+  WaitInit,
+  WriteItemInit,
+} from '@tuplet/proto/contract';
+import { failed, type Method, rejected } from '../calls/caller.ts';
+import {
+  type CallOptions,
+  type Checks,
+  callChecks,
+  checkedCount,
+  checkedDuration,
+  checkOptions,
+  checkTuples,
+  type FailOptions,
+  failChecks,
+  type RetryOptions,
+  rejectOption,
+  retryChecks,
+  timesOfEach,
+  type WaitOptions,
+  type WriteManyOptions,
+  writeManyChecks,
+} from '../calls/options.ts';
+import { toDuration } from '../calls/request-body.ts';
+import { cannotWait, claimLost, inStep } from '../engine/reasons.ts';
+import { TupletError } from '../error.ts';
+import { pause } from '../grpc/pause.ts';
+import type { Traces } from '../tracing/traces.ts';
+import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import type { Claim, WaitForOptions } from './claim.ts';
+import { type ClaimKey, type ClaimLink, shortReason, toVersion } from './claim-link.ts';
+import { Failure, Postponement } from './failure.ts';
+import { encoded, JoinedTuples } from './joined-tuples.ts';
+import {
+  type BegunStep,
+  begunStepsOf,
+  type StepOptions,
+  Steps,
+  stepChecks,
+  stepKeyOf,
+} from './steps.ts';
+
+/** Pause before the result of a step is sent again, in ms. */
+const retryMs = 1_000;
+/** A job can wait for up to this many tuples. */
+const waitCountMax = 10_000;
+const noReasons: readonly string[] = [];
+
+const waitForChecks: Checks<WaitForOptions> = {
+  count: (name, count) => checkedCount(name, count, [0, waitCountMax]),
+  timeoutMs: checkedDuration,
+};
+
+const movedMessage =
+  'the new content belongs to another partition, ordered group or take limit than the claimed tuple: keep the first field and those of its routing rule and take limit, or complete the claim with the new tuple as its result';
+
+type Outcome = NonNullable<SettleItemInit['outcome']>;
+
+/** What a claim needs from its space. */
+export interface ClaimSpace {
+  readonly traces: Traces;
+  /** Claims a tuple that joins this claim. Resolves with undefined if there is none in time. */
+  join(template: unknown, anchor: ClaimKey, options: WaitOptions): Promise<ActiveClaim | undefined>;
+  /** Whether there is a matching tuple, which other claims may have. */
+  exists(template: unknown, options: CallOptions): Promise<boolean>;
+  /** Replaces the content of the claimed tuple. */
+  replace(claim: ClaimKey, tuple: unknown, options?: CallOptions): Promise<unknown>;
+}
+
+export class ActiveClaim implements Record<keyof Claim, unknown> {
+  readonly tuple: unknown[];
+  readonly id: number;
+  readonly token: number;
+  readonly failures: number;
+  readonly errors: number;
+  readonly crashes: number;
+  readonly reasons: readonly string[];
+  readonly ending: Ending | undefined;
+  readonly #space: ClaimSpace;
+  readonly #link: ClaimLink;
+  #isSettled = false;
+  #interruption: Failure | TupletError | undefined;
+  // Most claims need none of these, so they are created when they are first used.
+  #controller: AbortController | undefined;
+  #joined: JoinedTuples<ActiveClaim> | undefined;
+  #steps: Steps | undefined;
+
+  constructor(tuple: unknown[], space: ClaimSpace, link: ClaimLink) {
+    const { id = 0, revision = 0, failures = 0, job } = metaOf(tuple) ?? {};
+    this.tuple = tuple;
+    this.id = id;
+    this.token = revision;
+    this.failures = failures;
+    this.errors = job?.errors ?? failures;
+    this.crashes = job?.crashes ?? 0;
+    this.reasons = job?.reasons ?? noReasons;
+    this.ending = job?.ending;
+    this.#space = space;
+    this.#link = link;
+  }
+
+  // State
+
+  get isSettled(): boolean {
+    return this.#isSettled;
+  }
+
+  /** Why the work should end: a Failure if the job is stopped, and a TupletError if the claim is lost. */
+  get interruption(): Failure | TupletError | undefined {
+    return this.#interruption;
+  }
+
+  get isLost(): boolean {
+    return this.#interruption instanceof TupletError;
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#interruption !== undefined) this.#controller.abort(this.#interruption);
+    this.#link.watch?.();
+    return this.#controller.signal;
+  }
+
+  /** The job is stopped (TUPLE_STOPPED), or the claim has ended for this reason. */
+  interrupt(why: TupletError): void {
+    if (this.isLost) return;
+    if (why.reason === 'TUPLE_STOPPED')
+      this.#interruption ??= new Failure(why.message, { retry: false });
+    else {
+      this.#interruption = why.reason === 'SPACE_NOT_FOUND' ? claimLost(why.message) : why;
+      this.#ended(false);
+    }
+    const reason = this.#interruption;
+    // Abort later, because listeners of the signal must not run inside the SDK.
+    if (this.#controller !== undefined) queueMicrotask(() => this.#controller?.abort(reason));
+  }
+
+  #ended(isSettled: boolean): void {
+    this.#link.ended?.(isSettled);
+    for (const joined of this.#joined?.joined ?? []) joined.#ended(isSettled);
+  }
+
+  #checkOpen(): void {
+    if (this.#isSettled || this.isLost) throw claimLost();
+  }
+
+  /** Notes what the error of a call says about the claim, and returns the error for the program. */
+  #learn(error: unknown): TupletError {
+    const failure = TupletError.from(error);
+    if (hasEnded(failure) || failure.reason === 'TUPLE_STOPPED') this.interrupt(failure);
+    const cause = this.#interruption;
+    const isCancelled = cause instanceof TupletError && cause.reason === 'TUPLE_CANCELLED';
+    return isCancelled && hasEnded(failure)
+      ? claimLost(`the tuple was cancelled: ${cause.message}`, cause)
+      : failure;
+  }
+
+  // Joined tuples
+
+  get joinedTuples(): JoinedTuples<ActiveClaim> {
+    this.#joined ??= new JoinedTuples<ActiveClaim>(this, {
+      exists: (template, options) => this.#space.exists(template, options),
+      join: async (template, options) => {
+        const joined = await this.#space.join(template, this, options);
+        // The claim may have ended meanwhile.
+        if (this.isLost || this.#isSettled) joined?.interrupt(claimLost());
+        return joined;
+      },
+    });
+    return this.#joined;
+  }
+
+  update(
+    template: unknown,
+    change: (tuple: never) => unknown,
+    options?: WaitOptions,
+  ): Promise<unknown> {
+    if (this.#steps?.isCalling) return failed(inStep(), methods.update);
+    return this.joinedTuples.update(methods.update, template, change, options);
+  }
+
+  take(template: unknown, options?: WaitOptions): Promise<unknown> {
+    if (this.#steps?.isCalling) return failed(inStep(), methods.take);
+    return this.joinedTuples.take(methods.take, template, options);
+  }
+
+  undo(): void {
+    this.#joined?.undo();
+  }
+
+  // Steps
+
+  get steps(): ReadonlyMap<string, BegunStep> {
+    return begunStepsOf(metaOf(this.tuple));
+  }
+
+  /** Resolves when no step runs or stores its result. */
+  async stepsEnded(): Promise<void> {
+    await this.#steps?.ended();
+  }
+
+  async step(name: string, run: (key: string) => unknown, options?: StepOptions): Promise<unknown> {
+    try {
+      if (typeof run !== 'function') rejectOption('run', run, 'a function');
+      checkOptions(options, stepChecks);
+      if (options?.limit !== undefined && this.#link.worker === undefined)
+        rejectOption('limit', options.limit, 'undefined outside a handler of `space.worker`');
+    } catch (error) {
+      return rejected(error, methods.step);
+    }
+    this.#checkAlone();
+    return await this.runStep(name, run, options?.limit);
+  }
+
+  /** Like `step`, but also for a job of a batch. */
+  async runStep(name: string, run: (key: string) => unknown, limit?: string): Promise<unknown> {
+    const steps = this.#ownSteps;
+    try {
+      this.#checkOpen();
+      const stored = steps.begin(name);
+      if (stored !== undefined) return stored.result;
+    } catch (error) {
+      return rejected(error, methods.step);
+    }
+    this.#link.watch?.();
+    const { worker } = this.#link;
+    const { traces } = this.#space;
+    const call = (): unknown => steps.call(run, stepKeyOf(metaOf(this.tuple), name));
+    const body = async (): Promise<unknown> => {
+      if (worker?.recordsSteps && this.#interruption === undefined)
+        await this.#store({ kind: 'begin', value: name });
+      if (this.#interruption instanceof Failure) throw this.#interruption;
+      // A parallel step may have ended the claim meanwhile.
+      if (this.#isSettled || this.isLost) return failed(claimLost(), methods.step);
+      return await (traces.isOn ? traces.step(this, name, call) : call());
+    };
+    // The limit comes first, or `onDead` would believe that a waiting step has begun.
+    const limited = limit === undefined ? body : () => worker?.limited(limit, body);
+    return await steps.run(methods.step, name, limited);
+  }
+
+  get #ownSteps(): Steps {
+    const stored = metaOf(this.tuple)?.job?.steps ?? [];
+    this.#steps ??= new Steps(stored, (value) => this.#store({ kind: 'step', value }));
+    return this.#steps;
+  }
+
+  /** A step's function can cover the whole batch, and a later batch must not get its result. */
+  #checkAlone(): void {
+    if (!this.#link.worker?.isInBatch) return;
+    const message =
+      'a job that has steps or waits of its own runs alone; for one call with all jobs of a batch, use `batch.step`';
+    throw new Postponement(message, 0, 1);
+  }
+
+  /** Stores a step or its begin. Retries while that can succeed, because otherwise the step would run again. */
+  async #store(outcome: Outcome): Promise<void> {
+    for (;;) {
+      try {
+        this.#checkOpen();
+        return await this.#link.settle({ claim: toVersion(this), outcome });
+      } catch (error) {
+        const failure = this.#isSettled ? claimLost() : this.#learn(error);
+        if (failure.reason === 'TUPLE_STOPPED') throw this.#interruption;
+        if (!failure.retryable) return failed(failure, methods.step);
+      }
+      await pause(retryMs);
+    }
+  }
+
+  async sleep(name: string, ms: number): Promise<void> {
+    await this.#wait(methods.sleep, name, () => ({ timeout: durationOfMs(requiredMs(ms, 0)) }));
+  }
+
+  async waitFor(name: string, template: unknown, options?: WaitForOptions): Promise<unknown> {
+    let prepared: PreparedTemplate;
+    try {
+      checkOptions(options, waitForChecks);
+      prepared = new PreparedTemplate(template as Template);
+    } catch (error) {
+      return rejected(error, methods.waitFor);
+    }
+    const { count, timeoutMs } = options ?? {};
+    if (count === 0) return [];
+    const { tuples } = await this.#wait(methods.waitFor, name, () => ({
+      template: encodeTemplate(prepared.specs, prepared.prefersFirst),
+      count,
+      timeout: toDuration(timeoutMs),
+    }));
+    const found = tuples?.map((tuple) => valuesOf(encoded(tuple), prepared));
+    return count === undefined ? found?.[0] : found;
+  }
+
+  /** Resolves only if an earlier attempt has finished the wait. */
+  async #wait(method: Method, name: string, encode: () => WaitInit): Promise<Step> {
+    this.#checkAlone();
+    const { worker } = this.#link;
+    try {
+      this.#checkOpen();
+      const stored = await this.#ownSteps.beginWait(name);
+      if (stored !== undefined) return stored;
+      if (worker === undefined) throw cannotWait('it has no worker; use `space.worker`');
+    } catch (error) {
+      return rejected(error, method);
+    }
+    const item = () => this.#returning({ kind: 'wait', value: { ...encode(), name } });
+    await this.#end(method, item).catch((error: TupletError) => {
+      if (error.reason !== 'TUPLE_STOPPED' && error.reason !== 'OUTCOME_UNKNOWN') throw error;
+    });
+    worker.leave();
+    // An error could be caught, and the handler would continue as if the wait had failed.
+    return new Promise(() => {});
+  }
+
+  // Progress
+
+  async save(tuple: unknown, options?: CallOptions): Promise<void> {
+    if (this.#isSettled || this.isLost) return failed(claimLost(), methods.save);
+    const replace = (): Promise<unknown> => this.#space.replace(this, tuple, options);
+    try {
+      await (this.#link.worker?.whenRoom(replace) ?? replace());
+    } catch (error) {
+      const failure = this.#learn(error);
+      const isMoved = failure.reason === 'ROUTE_CHANGES' || failure.reason === 'GROUP_CHANGES';
+      return failed(isMoved ? failure.saying(movedMessage) : failure, methods.save);
+    }
+  }
+
+  async extend(ms: number, options?: CallOptions): Promise<void> {
+    try {
+      checkOptions(options, callChecks);
+      const outcome: Outcome = { kind: 'extend', value: durationOfMs(requiredMs(ms, 1)) };
+      if (!this.#link.hasTimeout) this.#checkOpen();
+      else await this.#link.settle({ claim: toVersion(this), outcome }, options);
+    } catch (error) {
+      return rejected(this.#isSettled ? error : this.#learn(error), methods.extend);
+    }
+  }
+
+  // The end
+
+  complete(results: readonly unknown[] = [], options?: WriteManyOptions): Promise<void> {
+    return this.#end(methods.complete, () => this.#completion(results, options), options);
+  }
+
+  fail(reason: string, options?: FailOptions): Promise<void> {
+    const item = (): SettleItemInit => {
+      checkOptions(options, failChecks);
+      if (typeof reason !== 'string') rejectOption('reason', reason, 'a string');
+      const retryIn = toDuration(options?.retryInMs);
+      const value = { reason: shortReason(reason), retryIn, final: options?.retry === false };
+      return this.#returning({ kind: 'fail', value });
+    };
+    return this.#end(methods.fail, item, options);
+  }
+
+  /** Only workers pass `details`. */
+  release(options?: RetryOptions, details?: ClaimReleaseInit): Promise<void> {
+    const item = (): SettleItemInit => {
+      checkOptions(options, retryChecks);
+      const value = { ...details, retryIn: toDuration(options?.retryInMs) };
+      return this.#returning({ kind: 'release', value });
+    };
+    return this.#end(methods.release, item, options);
+  }
+
+  #completion(tuples: readonly unknown[], options: WriteManyOptions | undefined): SettleItemInit {
+    checkOptions(options, writeManyChecks);
+    checkTuples('results', tuples);
+    const times = timesOfEach(options, tuples.length);
+    const results = tuples.map((tuple, at): WriteItemInit => {
+      const { leaseMs, delayMs } = times(at);
+      return { tuple: encoded(tuple), lease: toDuration(leaseMs), delay: toDuration(delayMs) };
+    });
+    const { traces } = this.#space;
+    const trace = results.length > 0 && traces.isOn ? traces.ofResults(this) : undefined;
+    const changes = this.#joined?.changes(tuples);
+    for (const [replaces, tuple] of changes?.changed ?? []) results.push({ tuple, replaces });
+    return {
+      claim: toVersion(this),
+      outcome: { kind: 'complete', value: { results, trace } },
+      joined: changes?.joined.map(toVersion),
+      returned: changes?.returned.map(toVersion),
+    };
+  }
+
+  /** An end after which the joined tuples return unchanged. */
+  #returning(outcome: Outcome): SettleItemInit {
+    return { claim: toVersion(this), outcome, joined: this.#joined?.joined.map(toVersion) };
+  }
+
+  #end(method: Method, item: () => SettleItemInit, options?: CallOptions): Promise<void> {
+    let answer: Promise<void>;
+    try {
+      answer = this.#link.settle(item(), options);
+    } catch (error) {
+      return error instanceof Postponement ? Promise.reject(error) : rejected(error, method);
+    }
+    this.#isSettled = true;
+    return answer.then(
+      () => this.#ended(true),
+      (error) => {
+        const failure = this.#learn(error);
+        const isOver = hasEnded(failure) || failure.reason === 'TUPLE_STOPPED';
+        // If the end of a worker's job is rejected, its node fails the job.
+        if (isOver || this.#link.worker !== undefined) this.#ended(false);
+        else this.#isSettled = false;
+        return failed(failure, method);
+      },
+    );
+  }
+}
+
+/** The public methods. Errors contain their names. */
+const methods: ActiveClaim = ActiveClaim.prototype;
+
+/** Whether a call failed because the claim has ended. Dropping a space ends all its claims. */
+export function hasEnded({ reason }: TupletError): boolean {
+  return reason === 'CLAIM_LOST' || reason === 'TUPLE_CANCELLED' || reason === 'SPACE_NOT_FOUND';
+}
+
+function requiredMs(ms: number, leastMs: number): number {
+  return checkedDuration('ms', ms, leastMs) ?? rejectOption('ms', ms, 'a number of milliseconds');
+}

@@ -1,0 +1,51 @@
+/** How a claim reaches the servers: over the stream of its worker, or in the session of its client. */
+import type { SettleItemInit, TupleVersionInit } from '@tuplet/proto/contract';
+import type { CallOptions } from '../calls/options.ts';
+
+/** The server stores only this many characters of a reason. */
+const reasonCharactersMax = 500;
+
+/** Names a claim. */
+export interface ClaimKey {
+  readonly id: number;
+  readonly token: number;
+}
+
+export interface ClaimLink {
+  /** Whether the claim can time out. */
+  readonly hasTimeout: boolean;
+  /** Undefined without a worker. */
+  readonly worker: ClaimWorker | undefined;
+  /**
+   * Ends or continues the claim. Throws if the item cannot be sent. Rejects with CLAIM_LOST or
+   * TUPLE_CANCELLED if the claim has ended, and with TUPLE_STOPPED if the work must not go on.
+   */
+  settle(item: SettleItemInit, options?: CallOptions): Promise<void>;
+  /** The program must learn soon if the job is stopped or cancelled. */
+  watch?(): void;
+  /** The claim has ended. `isSettled`: by a call of this client. */
+  ended?(isSettled: boolean): void;
+}
+
+/** What only the claim of a worker can do. */
+export interface ClaimWorker {
+  /** Whether the servers must know of a step before it begins. */
+  readonly recordsSteps: boolean;
+  /** Whether the handler has other jobs, too. */
+  readonly isInBatch: boolean;
+  /** The job now waits without its worker, so its handler never continues. */
+  leave(): void;
+  /** Waits for a permit of this limit, and keeps it while `run` lasts. */
+  limited<Result>(limit: string, run: () => Result): Promise<Awaited<Result>>;
+  /** Repeats a call until there is room for its data (semantics 10.4). */
+  whenRoom(call: () => Promise<unknown>): Promise<unknown>;
+}
+
+export function toVersion({ id, token }: ClaimKey): TupleVersionInit {
+  return { tupleId: id, revision: token };
+}
+
+/** Cuts a long text, and lets Buffer replace invalid characters, so that no error message is rejected. */
+export function shortReason(reason: string): string {
+  return Buffer.from(reason.slice(0, reasonCharactersMax)).toString();
+}

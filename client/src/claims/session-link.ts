@@ -1,0 +1,124 @@
+/** The link of a claim without a worker. It ends with the session of its take, or with its timeout. */
+import { clearTimeout, setTimeout } from 'node:timers';
+import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
+import type { SettleItemInit } from '@tuplet/proto/contract';
+import type { CallOptions } from '../calls/options.ts';
+import { claimLost, jobStopped } from '../engine/reasons.ts';
+import type { Session } from '../engine/session.ts';
+import { TupletError } from '../error.ts';
+import { ActiveClaim, type ClaimSpace, hasEnded } from './active-claim.ts';
+import type { ClaimKey, ClaimLink } from './claim-link.ts';
+import type { Settler } from './settler.ts';
+
+/** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
+const watchAfterMs = 100;
+/** The server answers a watch of a stopped job at once. It is repeated after this many ms. */
+const stoppedWatchMs = 1_000;
+
+/** What such a claim needs from its space. */
+export interface SessionSpace extends ClaimSpace {
+  readonly settler: Settler;
+  /** Waits up to `waitMs` until a claim has ended. Resolves with the reason, and never rejects. */
+  watch(claim: ClaimKey, waitMs: number, signal?: AbortSignal): Promise<TupletError | undefined>;
+}
+
+/** The take that has claimed a tuple. */
+interface Take {
+  readonly session: Session;
+  readonly sequence: number;
+  readonly claimTimeoutMs: number | undefined;
+}
+
+export class SessionLink implements ClaimLink {
+  readonly claim: ActiveClaim;
+  readonly hasTimeout: boolean;
+  readonly worker = undefined;
+  readonly #space: SessionSpace;
+  readonly #take: Take;
+  readonly #lose = (): void => this.claim.interrupt(claimLost());
+  /** Undefined until the claim is watched. */
+  #unwatch: (() => void) | undefined;
+  /** When the claim will have timed out, by the clock of `performance`. */
+  #endMs = Number.POSITIVE_INFINITY;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(tuple: unknown[], space: SessionSpace, take: Take) {
+    this.claim = new ActiveClaim(tuple, space, this);
+    this.hasTimeout = take.claimTimeoutMs !== undefined;
+    this.#space = space;
+    this.#take = take;
+    take.session.claims.add(this.#lose);
+    if (take.claimTimeoutMs !== undefined) this.#endAt(performance.now() + take.claimTimeoutMs);
+  }
+
+  settle(item: SettleItemInit, options?: CallOptions): Promise<void> {
+    const { outcome } = item;
+    const answer = this.#explained(this.#space.settler.settle(item, options), item);
+    if (outcome?.kind !== 'extend') return answer;
+    return this.#extended(answer, msOfDuration(outcome.value as SecondsAndNanos));
+  }
+
+  watch(afterMs: number = watchAfterMs): void {
+    if (this.#unwatch !== undefined || this.#hasEnded) return;
+    const watching = new AbortController();
+    const timer = setTimeout(async () => {
+      const why = await this.#space.watch(this.claim, Number.POSITIVE_INFINITY, watching.signal);
+      // The claim may have ended because the program has settled it.
+      if (why !== undefined && hasEnded(why) && !this.claim.isSettled) this.claim.interrupt(why);
+      if (why?.reason !== 'TUPLE_STOPPED') return;
+      this.claim.interrupt(why);
+      // If the stop does not help, a client can still cancel the tuple.
+      this.#unwatch = undefined;
+      this.watch(stoppedWatchMs);
+    }, afterMs).unref();
+    this.#unwatch = () => {
+      clearTimeout(timer);
+      watching.abort();
+    };
+  }
+
+  ended(isSettled: boolean): void {
+    const { session, sequence } = this.#take;
+    clearTimeout(this.#timer);
+    this.#unwatch?.();
+    session.claims.delete(this.#lose);
+    if (isSettled) session.received(sequence, this.claim.id);
+  }
+
+  get #hasEnded(): boolean {
+    return !this.#take.session.claims.has(this.#lose);
+  }
+
+  /** The answer only says that the claim has ended or its job is stopped. A watch knows why. */
+  async #explained(isStopped: Promise<boolean>, { outcome }: SettleItemInit): Promise<void> {
+    try {
+      if ((await isStopped) && outcome?.kind === 'step' && this.claim.interruption === undefined) {
+        const why = await this.#space.watch(this.claim, 0);
+        this.claim.interrupt(why?.reason === 'TUPLE_STOPPED' ? why : jobStopped());
+      }
+    } catch (error) {
+      if (TupletError.from(error).reason !== 'CLAIM_LOST' || this.claim.isLost) throw error;
+      const why = await this.#space.watch(this.claim, 0);
+      throw why?.reason === 'TUPLE_CANCELLED' ? why : error;
+    }
+  }
+
+  async #extended(answer: Promise<void>, ms: number): Promise<void> {
+    let leastEndMs = this.#endMs;
+    // Until the answer arrives, the old or the new timeout can apply.
+    this.#endAt(Number.POSITIVE_INFINITY);
+    try {
+      await answer;
+      leastEndMs = 0;
+    } finally {
+      this.#endAt(Math.max(leastEndMs, performance.now() + ms));
+    }
+  }
+
+  #endAt(endMs: number): void {
+    this.#endMs = endMs;
+    clearTimeout(this.#timer);
+    const ms = endMs - performance.now();
+    if (ms <= timerMsMax && !this.#hasEnded) this.#timer = setTimeout(this.#lose, ms).unref();
+  }
+}

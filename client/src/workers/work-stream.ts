@@ -1,0 +1,297 @@
+/** The stream `Work` of a worker: answers pings, sends reports, and continues at another node if it is lost. */
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
+import { limits, manyMax, msOfDuration, readStatus, timerMsMax } from '@tuplet/proto';
+import {
+  type Assignment,
+  type Interruption,
+  PermitAction,
+  type ReportInit,
+  type ReportReply,
+  type StepPermitInit,
+  WorkRequest,
+  WorkResponse,
+  type WorkStartInit,
+} from '@tuplet/proto/contract';
+import { backOffMs } from '../engine/back-off.ts';
+import type { EngineRandom } from '../engine/environment.ts';
+import { clientClosed, endUnknown, reportTooLarge } from '../engine/reasons.ts';
+import { errorOf } from '../engine/status.ts';
+import { TupletError } from '../error.ts';
+import type { WorkChannel, WorkEvents } from '../grpc/exchange.ts';
+
+/** A node that has missed two pings is silent. These are the bounds of that time, in ms. */
+const silenceMsMin = 2_000;
+const silenceMsMax = 5_000;
+/** The line may only be slow, so each silence doubles that time, up to this factor. */
+const patienceMax = 8;
+/** After this many pings, a stream counts as healthy. */
+const healthyPings = 4;
+/** Time to read the messages that have arrived while the event loop was blocked, in ms. */
+const catchUpMs = 250;
+
+/** Functions of the client that a stream uses. */
+export interface StreamHost {
+  readonly leaseMs: number;
+  readonly random: EngineRandom;
+  openWork(events: WorkEvents): WorkChannel;
+}
+
+/** The worker of a stream. */
+interface StreamOwner {
+  readonly start: WorkStartInit;
+  readonly offlineTimeoutMs: number;
+  /** The jobs whose end has no reply yet. */
+  running(): readonly Assignment[];
+  /** Gets a job, or a whole batch. */
+  assigned(batch: readonly Assignment[]): void;
+  interrupted(interruption: Interruption): void;
+  warn(text: string): void;
+  /** No node has answered for `offlineTimeoutMs`. */
+  offline(): void;
+  /** The stream has ended for good. */
+  ended(error?: TupletError): void;
+}
+
+/** A report without a final reply. */
+interface OpenReport {
+  /** A WorkRequest with only this report. Protobuf merges messages that follow each other. */
+  readonly bytes: Uint8Array;
+  readonly endsJob: boolean;
+  readonly resolve: () => void;
+  readonly reject: (error: TupletError) => void;
+  readonly onDelayed: ((error: TupletError) => void) | undefined;
+  /** Number of sendings that may have had their effect. */
+  sendings: number;
+  resend: NodeJS.Timeout | undefined;
+}
+
+export class WorkStream {
+  /** The permits of running steps. A new node must learn of them. */
+  readonly permits: Set<StepPermitInit> = new Set();
+  /** The session of the next jobs. 0: none yet. */
+  session = 0;
+  /** When the worker has last renewed its lease, by the clock of `performance`. */
+  renewedMs = 0;
+  readonly #host: StreamHost;
+  readonly #owner: StreamOwner;
+  readonly #reports = new Map<number, OpenReport>();
+  #unsent: OpenReport[] = [];
+  #nextId = 1;
+  /** `closing`: the client is closed. An error: the stream has ended for good. */
+  #state: 'working' | 'draining' | 'closing' | TupletError = 'working';
+  /** Undefined between two attempts. */
+  #channel: WorkChannel | undefined;
+  /** The last ping of this channel. 0: its node has not answered yet. */
+  #ping = 0;
+  #heardMs = 0;
+  /** The first jobs of a batch that continues in the next message. */
+  #batch: Assignment[] = [];
+  #failures = 0;
+  #patience = 1;
+  /** Notices a silent node, or begins the next attempt. */
+  #timer: NodeJS.Timeout | undefined;
+  #offlineTimer: NodeJS.Timeout | undefined;
+
+  constructor(host: StreamHost, owner: StreamOwner) {
+    this.#host = host;
+    this.#owner = owner;
+  }
+
+  open(): void {
+    if (typeof this.#state !== 'string') return;
+    try {
+      this.#channel = this.#host.openWork({
+        message: (bytes) => this.#receive(bytes),
+        closed: (error) => this.#closed(error),
+      });
+    } catch (error) {
+      this.#end(TupletError.from(error));
+      return;
+    }
+    this.#heardMs = performance.now();
+    this.#watchSilence();
+    const start = {
+      ...this.#owner.start,
+      lastSessionId: this.session,
+      running: this.#owner.running(),
+    };
+    this.#channel.send(WorkRequest.encode({ start }));
+  }
+
+  /**
+   * Sends a report until its reply is final. Throws if it is too large. `onDelayed` gets the errors after
+   * which it is sent again.
+   */
+  report(report: ReportInit, endsJob = false, onDelayed?: OpenReport['onDelayed']): Promise<void> {
+    const id = this.#nextId++;
+    const { kind, batchFailed } = report;
+    const bytes = WorkRequest.encode({ reports: [{ id, kind, batchFailed }] });
+    if (bytes.length > limits.messageBytesMax) throw reportTooLarge(bytes.length);
+    if (typeof this.#state !== 'string') return Promise.reject(this.#state);
+    return new Promise((resolve, reject) => {
+      const open = { bytes, endsJob, resolve, reject, onDelayed, sendings: 0, resend: undefined };
+      this.#reports.set(id, open);
+      this.#queue(open);
+    });
+  }
+
+  /** Renews the lease. */
+  pong(): void {
+    if (this.#ping === 0 || this.#state === 'closing') return;
+    this.renewedMs = performance.now();
+    this.#channel?.send(WorkRequest.encode({ pong: this.#ping }));
+  }
+
+  /** Asks for no further jobs. The stream ends with the last one. */
+  drain(): void {
+    if (this.#state !== 'working') return;
+    this.#state = 'draining';
+    if (this.#ping > 0) this.#channel?.send(WorkRequest.encode({ drain: true }));
+    else if (this.#channel === undefined && this.#owner.running().length === 0) this.#end();
+  }
+
+  /** Sends the open reports, and gives up all other jobs. */
+  close(): void {
+    if (typeof this.#state !== 'string') return;
+    this.#flush();
+    this.#state = 'closing';
+    clearTimeout(this.#timer);
+    this.#channel?.end();
+    if (this.#channel === undefined) this.#end();
+    else this.#timer = setTimeout(() => this.#end(), silenceMsMin);
+  }
+
+  #queue(report: OpenReport): void {
+    // Handlers that end in the same turn of the event loop share a message.
+    if (this.#unsent.push(report) === 1) setImmediate(() => this.#flush());
+  }
+
+  #flush(): void {
+    const unsent = this.#unsent;
+    this.#unsent = [];
+    if (this.#ping === 0 || this.#state === 'closing' || this.#leaveIfStale()) return;
+    let parts: Uint8Array[] = [];
+    let size = 0;
+    for (const report of unsent) {
+      if (parts.length === manyMax || size + report.bytes.length > limits.messageBytesMax) {
+        this.#channel?.send(Buffer.concat(parts));
+        parts = [];
+        size = 0;
+      }
+      report.sendings += 1;
+      parts.push(report.bytes);
+      size += report.bytes.length;
+    }
+    if (size > 0) this.#channel?.send(Buffer.concat(parts));
+  }
+
+  #receive(bytes: Uint8Array): void {
+    if (this.#leaveIfStale()) return;
+    const { sessionId, jobs, interruptions, replies, warnings, ping } = WorkResponse.decode(bytes);
+    this.#heardMs = performance.now();
+    if (sessionId > 0) this.session = sessionId;
+    for (const job of jobs)
+      if (this.#batch.push(job) >= job.batchSize) this.#owner.assigned(this.#batch.splice(0));
+    for (const interruption of interruptions) this.#owner.interrupted(interruption);
+    for (const reply of replies) this.#replied(reply);
+    for (const warning of warnings) this.#owner.warn(warning);
+    if (ping > 0) this.#pinged(ping);
+  }
+
+  #pinged(ping: number): void {
+    const isFirst = this.#ping === 0;
+    this.#ping = ping;
+    this.pong();
+    if (ping >= healthyPings) this.#patience = 1;
+    if (ping > 1) this.#failures = 0;
+    if (!isFirst || this.#state === 'closing') return;
+    clearTimeout(this.#offlineTimer);
+    this.#offlineTimer = undefined;
+    this.#unsent = [...this.#reports.values()];
+    for (const permit of this.permits) {
+      const value = { ...permit, action: PermitAction.KEEP };
+      this.#channel?.send(WorkRequest.encode({ reports: [{ kind: { kind: 'permit', value } }] }));
+    }
+    this.#flush();
+    if (this.#state === 'draining') this.#channel?.send(WorkRequest.encode({ drain: true }));
+  }
+
+  #replied({ id, error: status, resendIn }: ReportReply): void {
+    const report = this.#reports.get(id);
+    if (report === undefined) return;
+    const error = status && errorOf(readStatus(status));
+    if (error !== null && resendIn !== null) {
+      if (error.definite) report.sendings -= 1;
+      report.resend = setTimeout(() => this.#queue(report), msOfDuration(resendIn));
+      report.onDelayed?.(error);
+      return;
+    }
+    this.#reports.delete(id);
+    const isInDoubt = report.endsJob && report.sendings > 1 && error?.reason === 'CLAIM_LOST';
+    if (error === null) report.resolve();
+    else report.reject(isInDoubt ? endUnknown() : error);
+  }
+
+  #watchSilence(hasCaughtUp = false): void {
+    const silenceMs = Math.min(silenceMsMax, Math.max(silenceMsMin, this.#host.leaseMs / 2));
+    const leftMs = this.#heardMs + this.#patience * silenceMs - performance.now();
+    if (leftMs > 0) this.#timer = setTimeout(() => this.#watchSilence(), leftMs);
+    else if (!hasCaughtUp) this.#timer = setTimeout(() => this.#watchSilence(true), catchUpMs);
+    else {
+      this.#patience = Math.min(2 * this.#patience, patienceMax);
+      this.#channel?.close(true);
+      this.#reopen();
+    }
+  }
+
+  /** After this process was suspended for a lease, other workers may have the jobs in unread messages. */
+  #leaveIfStale(): boolean {
+    if (this.#ping === 0 || performance.now() - this.#heardMs < this.#host.leaseMs) return false;
+    this.#channel?.close(false);
+    this.#reopen();
+    return true;
+  }
+
+  #closed(error: TupletError | undefined): void {
+    this.#channel = undefined;
+    // During an upgrade, the next node may be newer.
+    const isOlder = error?.reason === 'NEEDS_UPGRADE' && this.#ping === 0;
+    const isRejected = isOlder || (error?.retryable && error.code === 'RESOURCE_EXHAUSTED');
+    if (isRejected) this.#owner.warn(`a worker cannot connect: ${error.message}`);
+    if (error === undefined || error.retryable || isOlder) this.#reopen(error === undefined);
+    else this.#end(error);
+  }
+
+  /** `isDrained`: the node has ended the stream with OK. */
+  #reopen(isDrained = false): void {
+    this.#disconnect();
+    const isDone = this.#state === 'draining' && (isDrained || this.#owner.running().length === 0);
+    if (isDone || this.#state === 'closing') {
+      this.#end();
+      return;
+    }
+    this.#failures += 1;
+    this.#timer = setTimeout(() => this.open(), backOffMs(this.#failures, this.#host.random));
+    const offlineMs = Math.min(this.#owner.offlineTimeoutMs, timerMsMax);
+    this.#offlineTimer ??= setTimeout(() => this.#owner.offline(), offlineMs);
+  }
+
+  #disconnect(): void {
+    clearTimeout(this.#timer);
+    for (const { resend } of this.#reports.values()) clearTimeout(resend);
+    this.#channel = undefined;
+    this.#ping = 0;
+    this.#batch = [];
+  }
+
+  #end(error?: TupletError): void {
+    const why = error ?? clientClosed(false);
+    this.#state = why;
+    this.#channel?.close(false);
+    this.#disconnect();
+    clearTimeout(this.#offlineTimer);
+    for (const { reject } of this.#reports.values()) reject(why);
+    this.#reports.clear();
+    this.#owner.ended(error);
+  }
+}

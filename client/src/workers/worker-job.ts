@@ -1,0 +1,260 @@
+/** A job of a worker: links its claim to the stream, and turns the end of its handler into a report. */
+import { type Assignment, PermitAction, type SettleItemInit } from '@tuplet/proto/contract';
+import type { CallOptions } from '../calls/options.ts';
+import { timeLeft, waitFor } from '../calls/time-left.ts';
+import { ActiveClaim, type ClaimSpace, hasEnded } from '../claims/active-claim.ts';
+import type { Claim } from '../claims/claim.ts';
+import type { ClaimLink, ClaimWorker } from '../claims/claim-link.ts';
+import { BatchFailure, Failure, Interruption, Postponement } from '../claims/failure.ts';
+import { messageOf, TupletError } from '../error.ts';
+import { pause } from '../grpc/pause.ts';
+import { tagOf } from '../tracing/trace-field.ts';
+import type { WorkStream } from './work-stream.ts';
+import type { WorkerOptions } from './worker-options.ts';
+
+/** With these reasons, the server rejects the results of a handler until there is room. */
+const fullReasons: ReadonlySet<string> = new Set(['SPACE_FULL', 'DISK_FULL', 'MEMORY_FULL']);
+/** Pause before a `save` without room is repeated, in ms. */
+const roomPollMs = 1_000;
+/** Pause of a job that has had no room until its worker was closed, or cannot use its limit, in ms. */
+const postponeMs = 5_000;
+/** Longest pause before a job is tried again that could not take its tuples, in ms. */
+const busyRetryMs = 1_000;
+const endings: ReadonlySet<string | undefined> = new Set(['complete', 'fail', 'release', 'wait']);
+/** The methods that store what a handler has done. */
+const storing: ReadonlySet<string | undefined> = new Set([
+  'complete',
+  'step',
+  'save',
+  'sleep',
+  'waitFor',
+] satisfies (keyof Claim)[]);
+
+/** How a handler has ended for one job. */
+export type Return = PromiseSettledResult<unknown>;
+
+/** What a job needs from its worker. */
+export interface JobOwner {
+  readonly stream: WorkStream;
+  readonly space: ClaimSpace;
+  readonly options: Pick<WorkerOptions<never>, 'claimTimeoutMs' | 'deadlineMs' | 'onDead'>;
+  /** Aborts when the worker is closed. */
+  readonly closing: AbortSignal;
+  /** Tells the program of a failure. `isOwn`: the handler has not thrown it. */
+  failed(error: unknown, claim: ActiveClaim, isOwn: boolean): void;
+  /** The end of the job has its reply. */
+  ended(job: WorkerJob): void;
+}
+
+export class WorkerJob implements ClaimLink, ClaimWorker {
+  readonly assignment: Assignment;
+  readonly claim: ActiveClaim;
+  readonly worker: ClaimWorker = this;
+  isInBatch = false;
+  leave: () => void = ignore;
+  /** Set if the job must return to the space, even if its handler catches this error. */
+  postponement: Postponement | undefined;
+  readonly #owner: JobOwner;
+  #permits = 0;
+  #hasBatchFailed = false;
+  #hasWarned = false;
+
+  constructor(assignment: Assignment, tuple: unknown[], owner: JobOwner) {
+    this.assignment = { ...assignment, tuple: null };
+    this.claim = new ActiveClaim(tuple, owner.space, this);
+    this.#owner = owner;
+  }
+
+  get hasTimeout(): boolean {
+    return this.#owner.options.claimTimeoutMs !== undefined;
+  }
+
+  get recordsSteps(): boolean {
+    const { onDead, deadlineMs } = this.#owner.options;
+    return this.claim.ending === undefined && (onDead ?? deadlineMs) !== undefined;
+  }
+
+  settle(value: SettleItemInit, options?: CallOptions): Promise<void> {
+    const isEnd = endings.has(value.outcome?.kind);
+    if (this.postponement && isEnd && value.outcome?.kind !== 'release') throw this.postponement;
+    if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
+    const report = { kind: { kind: 'settle', value }, batchFailed: this.#hasBatchFailed } as const;
+    const reply = this.#owner.stream.report(report, isEnd, (error) => this.#warnIfFull(error));
+    const replied = isEnd ? () => this.#owner.ended(this) : ignore;
+    const over = reply.then(replied, replied);
+    if ((options?.timeoutMs ?? options?.signal) === undefined) return reply;
+    // The report continues, although the program no longer waits for it.
+    return waitFor(over, timeLeft(options)).then(
+      () => reply,
+      (error: TupletError) => Promise.reject(error.asIndefinite()),
+    );
+  }
+
+  async limited<Result>(limit: string, run: () => Result): Promise<Awaited<Result>> {
+    const { stream } = this.#owner;
+    this.#permits += 1;
+    const permit = { claim: this.assignment.claim, limit, number: this.#permits };
+    const send = (action: PermitAction): Promise<void> =>
+      stream.report({ kind: { kind: 'permit', value: { ...permit, action } } });
+    await send(PermitAction.ACQUIRE).catch((error: TupletError) => {
+      if (hasEnded(error) || error.reason === 'TUPLE_STOPPED')
+        throw this.claim.interruption ?? error;
+      // Postpone instead of failing: a misconfigured limit would otherwise make every job dead.
+      this.postponement ??=
+        error.reason === 'CANCELLED'
+          ? new Interruption(error.message)
+          : new Postponement(`cannot use the limit ${limit}: ${error.message}`, postponeMs);
+      throw this.postponement;
+    });
+    stream.permits.add(permit);
+    try {
+      return await run();
+    } finally {
+      stream.permits.delete(permit);
+      send(PermitAction.RELEASE).catch(ignore);
+    }
+  }
+
+  async whenRoom(call: () => Promise<unknown>): Promise<unknown> {
+    const { closing, options } = this.#owner;
+    for (;;) {
+      try {
+        return await call();
+      } catch (error) {
+        if (closing.aborted || !this.#warnIfFull(TupletError.from(error))) throw error;
+      }
+      await this.claim.extend((options.claimTimeoutMs ?? 0) + roomPollMs);
+      await pause(roomPollMs, closing);
+    }
+  }
+
+  /** Whether the job returns to the space although it has not failed. */
+  isReturning(returned: Return): boolean {
+    if (this.postponement !== undefined || this.claim.interruption instanceof Failure) return true;
+    return returned.status === 'rejected' && readable(returned.reason) instanceof Postponement;
+  }
+
+  /** Reports how the handler has ended, unless it has ended the claim itself. Never rejects. */
+  finish(returned: Return): Promise<void> | undefined {
+    if (this.postponement !== undefined) return this.#fail(this.postponement, false);
+    if (returned.status === 'rejected') return this.#fail(readable(returned.reason), false);
+    if (this.claim.isSettled) return undefined;
+    const results = (returned.value ?? undefined) as unknown[] | undefined;
+    return this.claim.complete(results).catch((error) => this.#fail(error, true));
+  }
+
+  async #fail(error: unknown, isOwn: boolean): Promise<void> {
+    const { claim } = this;
+    if (!isExpected(error, claim)) this.#owner.failed(error, claim, isOwn);
+    // This fails if the claim is lost. Then there is nothing left to do.
+    if (!claim.isSettled) await this.#return(error).catch(ignore);
+  }
+
+  #return(error: unknown): Promise<void> {
+    const { claim } = this;
+    if (claim.interruption !== undefined) return claim.release();
+    if (error instanceof Postponement)
+      return claim.release({ retryInMs: error.retryInMs }, { batchMax: error.batchMax });
+    if (error instanceof Failure) {
+      const { retry, retryInMs } = error;
+      return claim.fail(messageOf(error), { retry, ...(retryInMs !== undefined && { retryInMs }) });
+    }
+    // The pause is random, so that two jobs do not wait for each other again.
+    if (error instanceof TupletError && error.reason === 'TUPLE_BUSY')
+      return claim.release({ retryInMs: Math.ceil(Math.random() * busyRetryMs) });
+    if (lacksRoom(error)) return claim.release({ retryInMs: postponeMs });
+    this.#hasBatchFailed = error instanceof BatchFailure;
+    return claim.fail(messageOf(error), { retry: !isUseless(error) });
+  }
+
+  /** Returns whether the error says that there is no room. */
+  #warnIfFull({ reason, message }: TupletError): boolean {
+    if (!fullReasons.has(reason)) return false;
+    const text = `the results of tuple ${this.claim.id} wait for room: ${message}`;
+    if (!this.#hasWarned) process.emitWarning(text, { type: 'TupletWarning' });
+    this.#hasWarned = true;
+    return true;
+  }
+}
+
+function ignore(): void {}
+
+/** Whether an error is an ordinary end of the work, of which the program need not learn. */
+function isExpected(error: unknown, claim: ActiveClaim): boolean {
+  const { interruption } = claim;
+  if (interruption instanceof TupletError && interruption.reason === 'TUPLE_CANCELLED') return true;
+  if (error instanceof Interruption) return true;
+  try {
+    if (error instanceof TupletError) {
+      if (error.reason === 'TUPLE_BUSY' || error.reason === 'TUPLE_STOPPED') return true;
+      if (error.reason === 'OUTCOME_UNKNOWN' && endings.has(error.operation))
+        return claim.isSettled;
+    }
+    // A handler that was told to stop usually throws.
+    const cause = error instanceof Error ? error.cause : undefined;
+    return interruption instanceof Failure && (error === interruption || cause === interruption);
+  } catch {
+    // The program has defined a getter that throws.
+    return false;
+  }
+}
+
+/**
+ * Whether the results of a handler did not fit. This must not make the tuple dead, so it does not
+ * count as a failure.
+ */
+function lacksRoom(error: unknown): boolean {
+  return hasRejectedResults(error) && fullReasons.has(error.reason);
+}
+
+/**
+ * Whether the results of a handler can never be stored, for example because they are too large or
+ * contain a Promise. Then a retry would only repeat the work.
+ */
+function isUseless(error: unknown): boolean {
+  return hasRejectedResults(error) && error.code === 'INVALID_ARGUMENT';
+}
+
+function hasRejectedResults(error: unknown): error is TupletError {
+  return error instanceof TupletError && storing.has(error.operation);
+}
+
+/** Replaces a thrown value for which even `instanceof` throws, such as a revoked Proxy. */
+export function readable(error: unknown): unknown {
+  try {
+    void (error instanceof Error);
+    return error;
+  } catch {
+    return new Error(messageOf(error));
+  }
+}
+
+function stackOf(error: unknown): string {
+  try {
+    if (error instanceof Error && typeof error.stack === 'string') return error.stack;
+  } catch {
+    // The program has defined a getter that throws.
+  }
+  return messageOf(error);
+}
+
+/** Prints a warning if the program has no listener for failures. */
+export function warnOfFailure(error: unknown, { id, tuple, failures }: ActiveClaim): void {
+  // Logs must not contain the other fields, which can be personal data.
+  const job = `tuple ${id} (${tagOf(tuple[0]) ?? 'no tag'})`;
+  const isPostponed = error instanceof Postponement || error instanceof BatchFailure;
+  // The program has expected a Failure, so its stack does not help.
+  const isExpected = error instanceof Failure || isPostponed;
+  const cause = isExpected && error.cause !== undefined ? `\n${stackOf(error.cause)}` : '';
+  const detail = isExpected ? `${error.message}${cause}` : stackOf(error);
+  let text = `a worker failed to process ${job} (attempt ${failures + 1})`;
+  if (isPostponed) text = `a worker has postponed ${job}`;
+  if (lacksRoom(error))
+    text = `there is no room for the results of ${job}; a worker repeats the work after ${postponeMs / 1_000} s`;
+  if (isUseless(error))
+    text = `the results of ${job} can never be stored, so this tuple is dead or goes to onDead: correct the worker, then call redrive`;
+  process.emitWarning(text, {
+    type: 'TupletWarning',
+    detail,
+  });
+}
