@@ -41,7 +41,7 @@ export type {
   SpaceSettings,
   TakeLimit,
 } from './admin/space-settings.ts';
-export type { Copies, Copy, Original } from './calls/copies.ts';
+export type { Copy, Original, SpaceCopies } from './calls/copies.ts';
 export type {
   CallOptions,
   CancelManyOptions,
@@ -79,7 +79,7 @@ export type {
   NamedSubscription,
   ReaderDescription,
   ReaderOptions,
-  Readers,
+  SpaceReaders,
 } from './events/named-readers.ts';
 export type {
   EventKind,
@@ -93,7 +93,7 @@ export type {
 } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
-export type { Jobs } from './jobs/change-jobs.ts';
+export type { SpaceJobs } from './jobs/change-jobs.ts';
 export {
   type Attempt,
   type FinishedJob,
@@ -104,7 +104,7 @@ export {
   type JobOutcome,
   jobOutcomes,
 } from './jobs/history.ts';
-export type { Schedule, ScheduleOptions, Schedules, When } from './jobs/schedules.ts';
+export type { Schedule, ScheduleOptions, SpaceSchedules, When } from './jobs/schedules.ts';
 export type { Space } from './space.ts';
 export {
   type Ending,

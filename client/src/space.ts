@@ -2,7 +2,7 @@
 import { encodeValue, type Float, manyMax } from '@tuplet/proto';
 import { type ReadAnswer, WriteManyCall } from './calls/call.ts';
 import { callerOf, failed, type Method, rejected, thrown } from './calls/caller.ts';
-import { Copies } from './calls/copies.ts';
+import { SpaceCopies } from './calls/copies.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -42,7 +42,11 @@ import { callKinds } from './engine/calls.ts';
 import type { Body } from './engine/operation.ts';
 import { clientClosed } from './engine/reasons.ts';
 import { TupletError } from './error.ts';
-import { type NamedNotifyOptions, NamedSubscription, Readers } from './events/named-readers.ts';
+import {
+  type NamedNotifyOptions,
+  NamedSubscription,
+  SpaceReaders,
+} from './events/named-readers.ts';
 import {
   type EventKind,
   type KindFrom,
@@ -52,8 +56,8 @@ import {
   type SyncKind,
 } from './events/notify.ts';
 import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
-import { cancel, Jobs } from './jobs/change-jobs.ts';
-import { Schedules } from './jobs/schedules.ts';
+import { cancel, SpaceJobs } from './jobs/change-jobs.ts';
+import { SpaceSchedules } from './jobs/schedules.ts';
 import {
   idOf,
   isVersion,
@@ -109,13 +113,13 @@ const visible = ['ready', 'claimed'] as const;
 export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   readonly name: string;
   /** Stops and retries jobs, and searches those that have ended. */
-  readonly jobs: Jobs<Tuple>;
+  readonly jobs: SpaceJobs<Tuple>;
   /** Writes tuples at regular times. */
-  readonly schedules: Schedules<Tuple>;
+  readonly schedules: SpaceSchedules<Tuple>;
   /** Named readers, which turn events into jobs. */
-  readonly readers: Readers<Tuple>;
+  readonly readers: SpaceReaders<Tuple>;
   /** For tools that copy spaces. */
-  readonly copies: Copies;
+  readonly copies: SpaceCopies;
   readonly #host: SpaceHost;
   readonly #calls: SpaceCalls;
   readonly #claims: ClaimCalls;
@@ -126,10 +130,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     this.#host = host;
     this.#calls = new SpaceCalls(host, address, isTraced);
     this.#claims = new ClaimCalls(this.#calls);
-    this.jobs = new Jobs(this.#calls);
-    this.schedules = new Schedules(this.#calls);
-    this.readers = new Readers(this.#calls);
-    this.copies = new Copies(this.#calls);
+    this.jobs = new SpaceJobs(this.#calls);
+    this.schedules = new SpaceSchedules(this.#calls);
+    this.readers = new SpaceReaders(this.#calls);
+    this.copies = new SpaceCopies(this.#calls);
   }
 
   /**

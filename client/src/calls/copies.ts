@@ -39,7 +39,7 @@ export interface Copy {
 }
 
 /** For tools that copy spaces. */
-export class Copies {
+export class SpaceCopies {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.copies`. */
@@ -90,7 +90,7 @@ export class Copies {
 }
 
 /** The public methods. Errors contain their names. */
-const methods: Copies = Copies.prototype;
+const methods: SpaceCopies = SpaceCopies.prototype;
 
 function* batchesOf(items: readonly Uint8Array[]): Generator<readonly Uint8Array[]> {
   let batch: Uint8Array[] = [];

@@ -78,7 +78,7 @@ const namedChecks: Checks<NamedNotifyOptions> = {
 };
 
 /** The named readers of a space. */
-export class Readers<Tuple extends readonly unknown[] = AnyTuple> {
+export class SpaceReaders<Tuple extends readonly unknown[] = AnyTuple> {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.readers`. */
@@ -145,7 +145,7 @@ export class Readers<Tuple extends readonly unknown[] = AnyTuple> {
 }
 
 /** The public methods. Errors contain their names. */
-const methods: Readers = Readers.prototype;
+const methods: SpaceReaders = SpaceReaders.prototype;
 
 /** The job of an event (semantics 12.2). */
 type EventJob = [

@@ -50,7 +50,7 @@ const rejectedCodes: ReadonlySet<string> = new Set([
 ]);
 
 /** Stops and retries the jobs of a space, and searches those that have ended. */
-export class Jobs<Tuple extends readonly unknown[] = AnyTuple> {
+export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.jobs`. */
@@ -167,7 +167,7 @@ export class Jobs<Tuple extends readonly unknown[] = AnyTuple> {
 }
 
 /** The public methods. Errors contain their names. */
-const methods: Jobs = Jobs.prototype;
+const methods: SpaceJobs = SpaceJobs.prototype;
 
 /** See `Space.cancel`. Resolves with a number for a template, and with a boolean for one tuple. */
 export async function cancel(

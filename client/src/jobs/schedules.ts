@@ -62,7 +62,7 @@ const scheduleChecks: Checks<ScheduleOptions> = {
 };
 
 /** The schedules of a space. */
-export class Schedules<Tuple extends readonly unknown[] = AnyTuple> {
+export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
   readonly #calls: SpaceCalls;
 
   /** Use `Space.schedules`. */
@@ -138,7 +138,7 @@ export class Schedules<Tuple extends readonly unknown[] = AnyTuple> {
 }
 
 /** The public methods. Errors contain their names. */
-const methods: Schedules = Schedules.prototype;
+const methods: SpaceSchedules = SpaceSchedules.prototype;
 
 function named(name: string): BodyWriter {
   if (typeof name !== 'string') rejectOption('name', name, 'a string such as "sales"');

@@ -403,7 +403,7 @@ test('every call rejects an unknown option and names the right one, and nothing 
       () => admin.setSpaceQuotas('a', { tuples: 5 } as never),
       /unknown option tuples: use maxTuples/,
     ],
-    [() => admin.createSpace('a', { maxFailure: 5 } as never), /did you mean maxErrors\?/],
+    [() => admin.createSpace('a', { maxError: 5 } as never), /did you mean maxErrors\?/],
     [
       () => admin.createSpace('a', { rules: [{ orderd: true }] } as never),
       /did you mean ordered\?/,
