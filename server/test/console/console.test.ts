@@ -477,6 +477,24 @@ test.serial('events are shown as they happen, and a pause misses none', async (t
   await page.getByRole('row', { name: 'taken' }).waitFor();
 });
 
+test.serial('a new template shows neither the events nor the status of the old one', async (t) => {
+  await open(addresses.live);
+  await page.locator('tbody tr').first().waitFor();
+  // The new stream never answers.
+  const stream = /api\/feed.*postcard/;
+  await page.route(stream, () => undefined);
+  t.teardown(() => page.unroute(stream));
+  const shown = await page.evaluate(async () => {
+    // This timer fires after the page has rendered, and before any `useEffect`.
+    const rendered = new Promise((resolve) => setTimeout(resolve));
+    history.pushState(null, '', '/live/mail?template=postcard');
+    dispatchEvent(new PopStateEvent('popstate'));
+    await rendered;
+    return document.querySelector('tbody tr, .empty')?.textContent;
+  });
+  t.is(shown, 'Connecting…');
+});
+
 test.serial('six windows with Live show each event, and leave room for calls', async (t) => {
   await open('/live/mail');
   const windows = await Promise.all(Array.from({ length: 6 }, () => context.newPage()));

@@ -1,7 +1,7 @@
 /** The list of events, which follows the cluster until it is paused. */
 import type { EventKind } from '@tuplet/client';
 import type { JSX } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { ShownEvent } from '../api.ts';
 import { Fields, number } from './parts.tsx';
 import { linkTo } from './place.ts';
@@ -45,11 +45,12 @@ export function useEvents(
 ): Followed {
   const [followed, setFollowed] = useState<Followed>(nothing);
   const position = useRef('');
-  useEffect(() => {
+  // `useEffect` would paint the old events and `isOpen` under the new address, before its stream exists.
+  useLayoutEffect(() => {
     setFollowed(nothing);
     position.current = isPast ? 'oldest' : '';
   }, [space, template, id, isPast]);
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (isPaused) return;
     const query = { space, template, ...(id !== undefined && { id: String(id) }) };
     const stop = followEvents({
