@@ -137,6 +137,21 @@ test.serial('the charts show the jobs of all spaces, or of one, without records'
   await chart.getByText('32', { exact: true }).waitFor();
 });
 
+test.serial('a chart appears together with its caption', async (t) => {
+  await open(addresses.cluster);
+  const canvases = await page.evaluate(
+    () =>
+      new Promise((resolve) => {
+        new MutationObserver(() => {
+          const figure = document.querySelector('figure');
+          if (figure !== null) resolve(figure.querySelectorAll('canvas').length);
+        }).observe(document.body, { childList: true, subtree: true });
+        document.querySelector<HTMLElement>('nav [href="/"]')?.click();
+      }),
+  );
+  t.is(canvases, 1);
+});
+
 test.serial('the search keeps its text, and finds jobs that wait or are done', async (t) => {
   await open(addresses.cluster);
   await page.keyboard.press('/');

@@ -1,6 +1,6 @@
 /** The charts of the page *Overview*. */
 import type { JSX } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
 import type { Series } from '../api.ts';
 import { duration, number } from './parts.tsx';
@@ -77,7 +77,8 @@ function Chart({ title, times, lines, format }: ChartProps): JSX.Element {
   const figure = useRef<HTMLElement>(null);
   const plot = useRef<uPlot>(null);
   const [pointed, setPointed] = useState<number | null>();
-  useEffect(() => {
+  // `useEffect` would paint the caption alone first, and the page below it would jump.
+  useLayoutEffect(() => {
     const parent = figure.current;
     if (parent === null) return;
     const made = new uPlot(optionsOf(parent, lines.length, { format, onPoint: setPointed }));
@@ -94,7 +95,7 @@ function Chart({ title, times, lines, format }: ChartProps): JSX.Element {
       made.destroy();
     };
   }, []);
-  useEffect(() => {
+  useLayoutEffect(() => {
     const values = lines.map((line) => [...line.values]);
     plot.current?.setData([[...times], ...values] as uPlot.AlignedData);
   }, [times]);
