@@ -377,6 +377,20 @@ test.serial('everything works with a keyboard only', async (t) => {
   await page.getByRole('heading', { name: /^sms 1/ }).waitFor();
 });
 
+test.serial('a key right after the one that opens a dialog is not a shortcut', async (t) => {
+  await open(addresses.cluster);
+  const path = await page.evaluate(async () => {
+    for (const key of ['?', '1']) {
+      const rendered = new Promise((resolve) => setTimeout(resolve));
+      dispatchEvent(new KeyboardEvent('keydown', { key }));
+      await rendered;
+    }
+    return location.pathname;
+  });
+  t.is(path, addresses.cluster);
+  await page.getByRole('dialog', { name: 'Keys' }).waitFor();
+});
+
 test.serial('templates are completed, and what is selected is copied as a command', async (t) => {
   await scene.mail.writeMany(["it's", 'b'].map((text) => ['note', text]));
   await open(addresses.tuples);

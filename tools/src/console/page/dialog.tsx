@@ -1,5 +1,5 @@
 import type { ComponentChildren, JSX } from 'preact';
-import { useEffect, useId, useRef } from 'preact/hooks';
+import { useId, useLayoutEffect, useRef } from 'preact/hooks';
 
 /** A dialog over the page, which Escape closes. */
 export function Dialog({
@@ -13,7 +13,8 @@ export function Dialog({
 }): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   const heading = useId();
-  useEffect(() => {
+  // Keys are shortcuts until the dialog is open, so it cannot wait for the next paint.
+  useLayoutEffect(() => {
     dialog.current?.showModal();
   }, []);
   return (
