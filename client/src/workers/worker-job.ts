@@ -6,6 +6,7 @@ import { ActiveClaim, type ClaimSpace, hasEnded } from '../claims/active-claim.t
 import type { Claim } from '../claims/claim.ts';
 import type { ClaimLink, ClaimWorker } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Interruption, Postponement } from '../claims/failure.ts';
+import { claimLost } from '../engine/reasons.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/trace-field.ts';
@@ -97,8 +98,8 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     const send = (action: PermitAction): Promise<void> =>
       stream.report({ kind: { kind: 'permit', value: { ...permit, action } } });
     await send(PermitAction.ACQUIRE).catch((error: TupletError) => {
-      if (hasEnded(error) || error.reason === 'TUPLE_STOPPED')
-        throw this.claim.interruption ?? error;
+      if (hasEnded(error)) throw claimLost(undefined, error);
+      if (error.reason === 'TUPLE_STOPPED') throw this.claim.interruption ?? error;
       // Postpone instead of failing: a misconfigured limit would otherwise make every job dead.
       this.postponement ??=
         error.reason === 'CANCELLED'

@@ -289,9 +289,8 @@ test('a handler that takes too long is aborted, and its late result is rejected 
   const slow = space.worker(
     job,
     async (_, claim) => {
-      await lost(claim);
       // The clock of the server has to be moved by hand.
-      await node.advance(300);
+      await Promise.all([lost(claim), node.advance(300)]);
       return [['result', 'late']];
     },
     {

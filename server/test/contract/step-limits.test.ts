@@ -8,25 +8,36 @@ import {
   type Space,
   type TakeLimit,
 } from '@tuplet/client';
-import { PermitAction, TupleSpaceService } from '@tuplet/proto/contract';
+import { PermitAction } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import { BareWorker } from './bare-worker.ts';
 import { advanceUntil, startHouse } from './house.ts';
 
 const limited = { limit: 'payments' };
 const states = ['ready', 'claimed', 'queued', 'delayed', 'dead'] as const;
-const { methods } = TupleSpaceService;
 
 function isWaiting({ waiting }: ClusterDescription): boolean {
   return waiting.some(({ space }) => space === 'limits');
+}
+
+/** The claim of a handler that never returns. Only such claims can use limits. */
+function claimInWorker(space: Space, template: [string], options = {}): Promise<Claim> {
+  return new Promise((resolve) => {
+    const handler = (_: unknown, claim: Claim): Promise<never> => new Promise(() => resolve(claim));
+    space.worker(template, handler, { onFailure: () => {}, ...options });
+  });
 }
 
 async function start(t: ExecutionContext, limit: TakeLimit = { atOnce: 1 }) {
   const house = await startHouse(t);
   const { client, space } = house;
   await client.admin.createSpace('limits', { takeLimits: [{ tag: 'payments', ...limit }] });
-  const claimed = async (its: Space = space): Promise<Claim> => {
-    await its.write(['other']);
-    return its.claim(['other']);
+  let others = 0;
+  const claimed = async (options = {}): Promise<Claim> => {
+    others += 1;
+    const tuple: [string] = [`other ${others}`];
+    await space.write(tuple);
+    return claimInWorker(space, tuple, options);
   };
   return {
     ...house,
@@ -36,8 +47,8 @@ async function start(t: ExecutionContext, limit: TakeLimit = { atOnce: 1 }) {
       while (!isWaiting(await client.admin.describeCluster({ withWaiting: true }))) await pause(10);
     },
     /** Begins a step that runs until the returned function is called. */
-    occupy: async (its?: Space): Promise<() => void> => {
-      const claim = await claimed(its);
+    occupy: async (): Promise<() => void> => {
+      const claim = await claimed();
       return new Promise((begun) => {
         const run = () => new Promise<void>((end) => begun(end));
         claim.step('hold', run, limited).catch(() => undefined);
@@ -71,12 +82,18 @@ test('the steps of all workers share a limit, also if their space is full [5.28]
 });
 
 test('a retry counts again, and a stored step does not [5.28]', async (t) => {
-  const { node, space, claimed, queued } = await start(t, { max: 2, perMs: 600_000 });
-  const first = await claimed();
-  await t.throwsAsync(first.step('charge', () => Promise.reject(new Error('no answer')), limited));
-  t.is(await first.step('charge', () => 17, limited), 17);
-  await first.release();
-  const second = await space.claim(['other']);
+  const { node, space, queued } = await start(t, { max: 2, perMs: 600_000 });
+  await space.write(['job']);
+  const first = space.worker(['job'], async (_, claim) => {
+    await t.throwsAsync(
+      claim.step('charge', () => Promise.reject(new Error('no answer')), limited),
+    );
+    t.is(await claim.step('charge', () => 17, limited), 17);
+    await first.close();
+    await claim.release();
+  });
+  await first.done;
+  const second = await claimInWorker(space, ['job']);
   t.is(await second.step('charge', (): number => 18, limited), 17);
   let hasRun = false;
   const refund = second.step('refund', () => (hasRun = true), limited);
@@ -87,45 +104,38 @@ test('a retry counts again, and a stored step does not [5.28]', async (t) => {
 });
 
 test('a process that dies frees its place, and one that is only silent does not [5.28]', async (t) => {
-  const { node, space, bare, claimed, queued } = await start(t);
-  const silent = await claimed();
-  const claim = { tupleId: silent.id, revision: silent.token };
-  const request = {
-    space: { name: 'limits' },
-    tag: 'payments',
-    claim,
-    action: PermitAction.ACQUIRE,
-  };
-  t.deepEqual(await bare.call(methods.permit, request), { isGranted: true, isHeld: true });
+  const { node, space, claimed, queued } = await start(t);
+  await space.write(['job', 1]);
+  const silent = new BareWorker(t, node.address);
+  const { claim } = await silent.job();
+  t.is(await silent.permit({ claim, limit: 'payments', action: PermitAction.ACQUIRE }), undefined);
+  silent.cut();
   let hasRun = false;
   const charge = (await claimed()).step('charge', () => (hasRun = true), limited);
   await queued();
   await node.advance(8_000);
   t.false(hasRun);
-  await space.cancel(silent.id);
+  await space.cancel(['job', 1]);
   t.true(await advanceUntil(node, charge));
 });
 
 test('a message that comes after the release does not get the permit again [5.28]', async (t) => {
-  const { bare, claimed } = await start(t);
-  const { id: tupleId, token: revision } = await claimed();
-  const send = async (action: PermitAction, number = 1): Promise<boolean> => {
-    const permit = {
-      space: { name: 'limits' },
-      tag: 'payments',
-      claim: { tupleId, revision },
-      number,
-    };
-    return (await bare.call(methods.permit, { ...permit, action, wait: {} })).isGranted;
-  };
-  t.true(await send(PermitAction.ACQUIRE));
-  t.true(await send(PermitAction.ACQUIRE), 'a retry');
-  t.false(await send(PermitAction.ACQUIRE, 2));
+  const { node, space } = await start(t);
+  await space.write(['job', 1]);
+  const worker = new BareWorker(t, node.address);
+  const { claim } = await worker.job();
+  const send = (action: PermitAction, number = 1) =>
+    worker.permit({ claim, limit: 'payments', number, action });
+  t.is(await send(PermitAction.ACQUIRE), undefined);
+  t.is(await send(PermitAction.ACQUIRE), undefined, 'a retry');
   await send(PermitAction.RELEASE);
-  t.deepEqual([await send(PermitAction.KEEP), await send(PermitAction.ACQUIRE)], [false, false]);
-  t.true(await send(PermitAction.ACQUIRE, 2));
-  const invented = [await send(PermitAction.KEEP, 3), await send(PermitAction.KEEP, 4)];
-  t.deepEqual(invented, [true, false], 'a client cannot hold any number of permits');
+  await send(PermitAction.KEEP);
+  t.is(await send(PermitAction.ACQUIRE), 'CLAIM_LOST');
+  t.is(await send(PermitAction.ACQUIRE, 2), undefined);
+  // A client cannot hold any number of permits, so number 4 does not count.
+  for (const invented of [3, 4]) await send(PermitAction.KEEP, invented);
+  for (const held of [2, 3]) await send(PermitAction.RELEASE, held);
+  t.is(await send(PermitAction.ACQUIRE, 5), undefined);
 });
 
 for (const [limit, quietMs] of [
@@ -140,7 +150,11 @@ for (const [limit, quietMs] of [
     const { node, space } = await startHouse(t, { disk: first.node.disk });
     await space.write(['job']);
     let hasRun = false;
-    const charge = (await space.claim(['job'])).step('charge', () => (hasRun = true), limited);
+    const charge = (await claimInWorker(space, ['job'])).step(
+      'charge',
+      () => (hasRun = true),
+      limited,
+    );
     await node.advance(quietMs);
     t.false(hasRun);
     await node.advance(quietMs);
@@ -260,23 +274,20 @@ test('the wait ends with the claim, or when the job is stopped [5.28]', async (t
   await space.cancel(claim.id);
   t.like(await charge, { reason: 'CLAIM_LOST' });
   const stopped = t.throwsAsync((await claimed()).step('charge', () => t.fail(), limited));
-  await space.jobs.stop(['other'], 'too late');
+  await space.jobs.stop(['other 3'], 'too late');
   t.like(await stopped, { name: 'Failure', message: 'too late' });
 });
 
 test('the wait does not use up the timeout of the claim [5.28]', async (t) => {
-  const { space, occupy } = await start(t);
+  const { node, space, occupy, claimed } = await start(t);
   const end = await occupy();
-  await space.write(['job']);
-  const claim = await space.claim(['job'], { claimTimeoutMs: 8_000 });
-  // Waiting for the timeout itself would be slow, or fail on a busy machine.
-  const extend = claim.extend.bind(claim);
-  const extended = new Promise<number>((resolve) => {
-    claim.extend = (ms) => extend(ms).then(() => resolve(ms));
-  });
+  const claim = await claimed({ claimTimeoutMs: 8_000 });
+  const dueMs = async () => metaOf(await space.read(['other 2']))?.job?.due?.toMilliseconds() ?? 0;
+  const firstMs = await dueMs();
   const charge = claim.step('charge', () => 17, limited);
-  const ms = await extended;
-  t.true(ms > 4_000 && ms <= 8_000, `${ms}`);
+  await node.advance(6_000);
+  while ((await dueMs()) < firstMs + 4_000) await pause(10);
+  await node.advance(3_000);
   end();
   t.is(await charge, 17);
 });
@@ -291,6 +302,9 @@ test('a limit that is not defined lets no step run, and no job fail [5.28]', asy
   await t.throwsAsync(step('shop/mail'), {
     message: /space create shop\/limits --take-limit mail=/,
   });
+  await space.write(['alone']);
+  const alone = (await space.claim(['alone'])).step('charge', () => t.fail(), limited);
+  await t.throwsAsync(alone, { message: /outside a handler/ });
   await t.throwsAsync(step(''), { message: /the name of a limit/ });
   await space.write(['job']);
   const reported = new Promise((onFailure) => {

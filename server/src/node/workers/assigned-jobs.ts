@@ -53,6 +53,8 @@ export class AssignedJobs {
   readonly #jobs = new Map<string, AssignedJob>();
   /** How many slots have a job in each state. */
   readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
+  /** The last slot that was beyond the concurrency. */
+  #spare: Slot | undefined;
 
   constructor(context: WorkerContext) {
     this.#context = context;
@@ -65,12 +67,24 @@ export class AssignedJobs {
   /** How many more jobs, or batches, the worker can get. */
   get free(): number {
     const { concurrency, claim } = this.#context.options;
-    const { running, reported, blocked } = this.#slots;
-    // Semantics 10.4: one further job can run, because it may make room.
-    const used = running + Math.max(0, blocked - 1);
-    const unsettled = Math.max(0, reported - 2 * concurrency - unsettledSlack);
     const fitting = Math.floor((workerJobsMax - this.#jobs.size) / (claim.batch ?? 1));
-    return Math.max(0, Math.min(concurrency - used - unsettled, fitting));
+    const free = concurrency - this.#used;
+    // Semantics 10.4: one further job can run, because it may make room.
+    const isSpareFree = free === 0 || !this.#spare?.jobs.size;
+    const hasSpare = this.lacksRoom && isSpareFree && this.#slots.running < concurrency;
+    return Math.min(Math.max(free, Number(hasSpare)), fitting);
+  }
+
+  /** Whether the results of a job wait for room. */
+  get lacksRoom(): boolean {
+    return this.#slots.blocked > 0;
+  }
+
+  /** While there is room, the next job is claimed together with the end of the last one. */
+  get #used(): number {
+    const { running, reported, blocked } = this.#slots;
+    const ahead = this.lacksRoom ? 0 : 2 * this.#context.options.concurrency + unsettledSlack;
+    return running + blocked + Math.max(0, reported - ahead);
   }
 
   all(): Iterable<AssignedJob> {
@@ -86,6 +100,7 @@ export class AssignedJobs {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
     const slot: Slot = { jobs: new Set(), counts, waitingSteps: 0, hasFailed: false };
+    if (this.lacksRoom && this.#used >= options.concurrency) this.#spare = slot;
     for (const assignment of assignments) {
       const job: AssignedJob = {
         assignment,

@@ -24,6 +24,8 @@ export interface ClaimedJob extends TakenClaim {
 interface FetcherHost {
   /** How many more jobs, or batches, the worker can run. */
   free(): number;
+  /** Whether the results of a job wait for room. */
+  lacksRoom(): boolean;
   /** Gives the worker a job, or a batch. */
   assign(jobs: readonly ClaimedJob[]): void;
   /** Returns jobs to the space that the worker will not get. */
@@ -37,6 +39,8 @@ interface Take {
   readonly partition: PartitionId | undefined;
   /** Whether no other take can begin beside it. */
   readonly isExclusive: boolean;
+  /** Whether results waited for room when it began. */
+  readonly lackedRoom: boolean;
   readonly cancel: Cancel;
 }
 
@@ -96,7 +100,10 @@ export class Fetcher {
     this.#target ??= this.#context.target();
     const count = this.#target?.partitions.length ?? ports.spaces.partitions;
     const takesTurns = this.#target?.isFair || this.#target?.template.ranked !== undefined;
-    const partition = count === 1 ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
+    // The jobs that make room can be in any partition.
+    const lackedRoom = this.#host.lacksRoom();
+    const partition =
+      count === 1 || lackedRoom ? undefined : this.#backlogs.next(count, takesTurns, nowMs);
     // Several takes would share the jobs of a batch, or multiply the offers.
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
     const share = isExclusive ? free : Math.ceil(free / (takesMax - this.#takes.size));
@@ -116,7 +123,7 @@ export class Fetcher {
         this.#answered(take, answer);
       },
     );
-    const take = { operation, max, partition, isExclusive, cancel };
+    const take = { operation, max, partition, isExclusive, lackedRoom, cancel };
     this.#takes.add(take);
   }
 
@@ -148,7 +155,9 @@ export class Fetcher {
       const stored = { ...found, bytes: found.bytes.slice() };
       return { tuple: found.id, revision: found.revision, session, sequence, stored };
     });
-    if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
+    // Semantics 10.4: the next take prefers jobs that make room.
+    if (this.#host.lacksRoom() && !take.lackedRoom) this.#host.release(jobs);
+    else if (this.#context.options.claim.batch !== undefined) this.#collect(jobs);
     else {
       this.#host.release(jobs.splice(this.#host.free()));
       for (const job of jobs) this.#host.assign([job]);

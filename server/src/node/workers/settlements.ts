@@ -139,10 +139,20 @@ export class Settlements {
           this.#explain(settlement, lost.has(at), stopped.has(at));
         else this.#finish(settlement, undefined);
       }
-    } else if (settlements.length > 1 && retryPauseMs(answer) === undefined)
+    } else if (isFailure(answer)) {
+      if (errorRow(answer.reason).code === 'RESOURCE_EXHAUSTED')
+        for (const each of settlements) this.#block(each);
       // One item that is invalid, or has no room, makes the partition reject them all.
-      this.#sendHalves(settlements);
-    else if (isFailure(answer)) for (const each of settlements) this.#rejected(each, answer);
+      if (settlements.length > 1 && retryPauseMs(answer) === undefined)
+        this.#sendHalves(settlements);
+      else for (const each of settlements) this.#rejected(each, answer);
+    }
+  }
+
+  #block({ report, job }: Settlement): void {
+    if (job === undefined) return;
+    job.roomDueMs = this.#context.nowMs + 2 * fullPauseMs;
+    if (endsClaim(report.item.outcome)) this.#jobs.setState(job, 'blocked');
   }
 
   /** Finds out why a claim has ended, or why its job was stopped. */
@@ -167,17 +177,13 @@ export class Settlements {
   }
 
   #rejected(settlement: Settlement, failure: Failure): void {
-    const { report, job } = settlement;
+    const { report } = settlement;
     const isFull = fullReasons.has(failure.reason);
     const pauseMs = isFull && this.waitsForRoom ? fullPauseMs : retryPauseMs(failure);
     const isEnd = endsClaim(report.item.outcome);
     if (pauseMs === undefined && (!isEnd || report.rejection !== undefined)) {
       this.#finish(settlement, failure);
       return;
-    }
-    if (job !== undefined && errorRow(failure.reason).code === 'RESOURCE_EXHAUSTED') {
-      job.roomDueMs = this.#context.nowMs + 2 * fullPauseMs;
-      if (isEnd) this.#jobs.setState(job, 'blocked');
     }
     if (pauseMs !== undefined && report.id === 0) {
       this.#context.after(pauseMs, () => this.#unsent.push(settlement));

@@ -70,6 +70,7 @@ export class Worker {
     this.#permits = new StepPermits(context, this.#jobs);
     this.#fetcher = new Fetcher(context, this.#sessions, sizes, {
       free: () => (this.#state === 'working' && this.#unanswered < 2 ? this.#jobs.free : 0),
+      lacksRoom: () => this.#jobs.lacksRoom,
       assign: (jobs) => this.#assign(jobs),
       release: (jobs) => this.#settlements.release(jobs),
     });

@@ -1,0 +1,180 @@
+/** The stream `Work`, without an SDK (semantics §14). */
+import { status } from '@grpc/grpc-js';
+import { t as m, metaOf, type Space, type TupleState } from '@tuplet/client';
+import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
+import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contract';
+import test from 'ava';
+import { BareWorker } from './bare-worker.ts';
+import { advanceUntil, startHouse } from './house.ts';
+
+const job = ['job', m.rest] as const;
+const jobs = (count: number, from = 0) =>
+  Array.from({ length: count }, (_, at) => ['job', from + at]);
+const numberOf = ({ tuple }: Assignment) => decodeTuple(tuple?.tuple as Uint8Array)[1];
+const count = (space: Space, state: TupleState) => space.count(job, { states: [state] });
+
+/** A report without an id. */
+function completion({ claim }: Assignment, tuple?: Uint8Array): ReportInit {
+  const outcome = { kind: 'complete', value: { results: tuple ? [{ tuple }] : [] } } as const;
+  return { kind: { kind: 'settle', value: { claim, outcome } } };
+}
+
+test('a job keeps its slot until the worker reports its end, also after a cancel [14.1, 14.5]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(4));
+  const worker = new BareWorker(t, node.address, { concurrency: 2 });
+  const first = await worker.job();
+  await space.cancel(['job', 0], { reason: 'not needed' });
+  const why = await worker.first(({ interruptions }) => interruptions[0]?.why ?? undefined);
+  t.like(readStatus(why), { reason: 'TUPLE_CANCELLED', message: 'not needed' });
+  t.is(await count(space, 'ready'), 2);
+  t.is(await worker.settle(first), 'TUPLE_CANCELLED');
+  t.deepEqual([await worker.job(), await worker.job()].map(numberOf), [1, 2]);
+  t.is(await count(space, 'ready'), 1);
+});
+
+test('one slow job does not stop thousands of others [14.1]', async (t) => {
+  const { node, space } = await startHouse(t);
+  for (let from = 0; from < 5_000; from += 1_000) await space.writeMany(jobs(1_000, from));
+  const worker = new BareWorker(t, node.address, { concurrency: 2 });
+  const slow = await worker.job();
+  // Without pongs, the slow job gets no receipt, so its session runs out of sequence numbers.
+  worker.answersPings = false;
+  for (let done = 1; done < 5_000; done += 1)
+    worker.send({ reports: [completion(await worker.job())], pong: 1 });
+  t.is(await worker.settle(slow), undefined);
+  t.is(await space.count(), 0);
+});
+
+test('a worker that answers no pings loses its stream, and its jobs after its lease [14.2]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(1));
+  const worker = new BareWorker(t, node.address, { lease: { seconds: 2 } });
+  await worker.job();
+  worker.answersPings = false;
+  t.regex((await worker.ended).details, /send each `ping` back/);
+  t.is(await count(space, 'claimed'), 1, 'the clock of the partition has not moved');
+  t.like(await advanceUntil(node, space.claim(job)), { crashes: 1 });
+});
+
+test('a new stream keeps the named jobs, and the others return without a failure [14.3]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(2));
+  // The old node never learns that its stream is lost.
+  const old = new BareWorker(t, node.address, { concurrency: 2 });
+  old.answersPings = false;
+  const [kept] = [await old.job(), await old.job()];
+  const start = { concurrency: 2, lastSessionId: kept.sessionId, running: [kept] };
+  const next = new BareWorker(t, node.address, start);
+  const again = await next.job();
+  t.deepEqual([numberOf(again), again.tuple?.failures], [1, 0]);
+  await space.write(['job', 2]);
+  t.is(await count(space, 'ready'), 1, 'the kept job has a slot');
+  t.is(await next.settle(kept), undefined);
+});
+
+test('a job that a worker forgets to name returns with the last job of its session [14.3]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(2));
+  const old = new BareWorker(t, node.address, { concurrency: 2 });
+  const [kept] = [await old.job(), await old.job()];
+  const seen = old.responses.length;
+  await old.first((response) => old.responses.indexOf(response) >= seen && response.ping);
+  await old.settle(kept, { kind: 'step', value: { name: 'after the pong' } });
+  old.cut();
+  const next = new BareWorker(t, node.address, { lastSessionId: kept.sessionId, running: [kept] });
+  t.is(await next.settle(kept), undefined);
+  t.like(await advanceUntil(node, next.job()), { tuple: { failures: 1 } });
+});
+
+test('an invalid result fails only its own job, and the worker gets a warning [14.4]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(2));
+  const worker = new BareWorker(t, node.address, { concurrency: 2 });
+  const results = [new Uint8Array(), encodeTuple(['done'])];
+  const both = [await worker.job(), await worker.job()];
+  worker.send({ reports: both.map((each, at) => completion(each, results[at])) });
+  t.regex(await worker.first(({ warnings }) => warnings[0]), /results\[0\]/);
+  await space.take(['done']);
+  t.regex(
+    String(metaOf(await space.read(job, { states: ['dead'] }))?.job?.reasons),
+    /results\[0\]/,
+  );
+});
+
+test('the node repeats a report without an id until there is room [14.4]', async (t) => {
+  const { node, client, space } = await startHouse(t);
+  await space.writeMany([...jobs(1), ['filler', 'x'.repeat(5_000)]]);
+  await client.admin.setSpaceQuotas('jobs', { maxBytes: 1_000 });
+  const worker = new BareWorker(t, node.address);
+  const first = await worker.job();
+  const tuple = encodeTuple(['done', 'x'.repeat(500)]);
+  const complete = { kind: 'complete', value: { results: [{ tuple }] } } as const;
+  worker.send({ reports: [completion(first, tuple)] });
+  t.is(await worker.settle(first, complete), 'SPACE_FULL');
+  await space.take(['filler', m.any]);
+  await space.take(['done', m.any]);
+});
+
+test('a worker that drains finishes its jobs, and one that closes gives them up [14.6]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(2));
+  const draining = new BareWorker(t, node.address);
+  draining.send({ reports: [completion(await draining.job())], drain: true });
+  t.is((await draining.ended).code, status.OK);
+  const closing = new BareWorker(t, node.address);
+  t.like(await closing.job(), { tuple: { deliveries: 0 } });
+  closing.halfClose();
+  t.is((await closing.ended).code, status.OK);
+  t.like(await space.claim(job), { tuple: ['job', 1], crashes: 1 });
+});
+
+test('a node that shuts down still accepts the end of a running job [14.6]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(1));
+  const worker = new BareWorker(t, node.address);
+  const running = await worker.job();
+  const closed = node.close();
+  t.is(await worker.settle(running), undefined);
+  t.is((await worker.ended).code, status.UNAVAILABLE);
+  await closed;
+});
+
+test('an invalid start ends the stream, and names its field [14.1]', async (t) => {
+  const { node } = await startHouse(t);
+  const starts: readonly (readonly [WorkStartInit, RegExp])[] = [
+    [{ concurrency: 4_097 }, /concurrency: must be at most 4096, got 4097/],
+    [{ batchWait: { seconds: 1 } }, /batch_wait: needs/],
+    [{ template: new Uint8Array() }, /template/],
+    [{ running: [{}] }, /running\[0\].claim/],
+    [{ space: 'jbos' }, /jbos/],
+  ];
+  for (const [start, message] of starts)
+    t.regex((await new BareWorker(t, node.address, start).ended).details, message);
+});
+
+for (const isFair of [false, true])
+  test(`a spread queue ${isFair ? 'stays fair' : 'runs its oldest jobs first'} [14.7]`, async (t) => {
+    const { node, client } = await startHouse(t, { partitions: 16 });
+    const rules = [{ tag: 'job', fields: [1], spread: 64 }];
+    await client.admin.createSpace('spread', {
+      rules,
+      ...(isFair && { fair: { tag: 'job', by: 1 } }),
+    });
+    const space = client.space('spread');
+    for (let tenant = 0; tenant < 40; tenant += 1) {
+      await space.writeMany(Array(50).fill(['job', tenant]));
+      await node.advance(20);
+    }
+    const order: number[] = [];
+    const worker = space.worker(['job', m.int], ([, tenant]) => void order.push(tenant), {
+      concurrency: 8,
+    });
+    while (order.length < 2_000) await space.count();
+    await worker.close();
+    // If the partitions only took turns, the oldest tenants would end near job 800.
+    const seen = isFair
+      ? new Set(order.slice(0, 120)).size
+      : order.findLastIndex((tenant) => tenant < 3);
+    t.true(isFair ? seen === 40 : seen < 300, `${seen}`);
+  });
