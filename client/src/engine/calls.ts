@@ -68,7 +68,6 @@ export const callKinds: { readonly [Name in OperationName]: CallKind } = {
   settleMany: changing('settle_many', 21),
   watchClaim: reading('watch_claim', 22, 3),
   changeJobs: repeatable('change_jobs', 23, 7),
-  permit: repeatable('permit', 24, 6),
   setSchedule: repeatable('set_schedule', 25),
   deleteSchedule: repeatable('delete_schedule', 26),
   createReader: repeatable('create_reader', 27),
@@ -94,7 +93,6 @@ export type OperationName =
   | 'settleMany'
   | 'watchClaim'
   | 'changeJobs'
-  | 'permit'
   | 'setSchedule'
   | 'deleteSchedule'
   | 'createReader'

@@ -354,7 +354,6 @@ export class Connection {
     });
     return {
       send: (bytes) => stream.send(bytes),
-      end: () => stream.end(),
       close: (isSilent) => {
         stream.close(isSilent);
         this.#streamClients.release(from);

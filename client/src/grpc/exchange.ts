@@ -18,8 +18,6 @@ const workPath = '/tuplet.v1.WorkerService/Work';
 /** The stream of a worker. */
 export interface WorkChannel {
   send(bytes: Uint8Array): void;
-  /** Closes the worker's half, after the queued messages. */
-  end(): void;
   /** Cancels the stream. `closed` is not called. `isSilent`: the next stream should use another server. */
   close(isSilent: boolean): void;
 }
@@ -61,7 +59,6 @@ class DuplexCall implements Channel, WorkChannel {
   readonly #waiting: Fifo<Uint8Array> = new Fifo();
   #isSending = false;
   #isFull = false;
-  #isEnding = false;
   #isOver = false;
 
   constructor(path: string, channel: CallMaker, metadata: Metadata, events: DuplexEvents) {
@@ -91,11 +88,6 @@ class DuplexCall implements Channel, WorkChannel {
     return !this.#isFull;
   }
 
-  end(): void {
-    this.#isEnding = true;
-    if (!this.#isSending) this.#sendNext();
-  }
-
   close(): void {
     this.#isOver = true;
     this.#call.cancelWithStatus(status.CANCELLED, 'closed by the client');
@@ -105,7 +97,6 @@ class DuplexCall implements Channel, WorkChannel {
     const bytes = this.#waiting.shift();
     this.#isSending = bytes !== undefined;
     if (bytes !== undefined) this.#call.sendMessageWithContext(this.#context, asBuffer(bytes));
-    else if (this.#isEnding) this.#call.halfClose();
     else if (this.#isFull) {
       this.#isFull = false;
       this.#events.drained?.();

@@ -77,8 +77,8 @@ export class WorkStream {
   readonly #reports = new Map<number, OpenReport>();
   #unsent: OpenReport[] = [];
   #nextId = 1;
-  /** `closing`: the client is closed. An error: the stream has ended for good. */
-  #state: 'working' | 'draining' | 'closing' | TupletError = 'working';
+  /** `quitting`: the client is closed. An error: the stream has ended for good. */
+  #state: 'working' | 'draining' | 'quitting' | TupletError = 'working';
   /** Undefined between two attempts. */
   #channel: WorkChannel | undefined;
   /** The last ping of this channel. 0: its node has not answered yet. */
@@ -137,7 +137,7 @@ export class WorkStream {
 
   /** Renews the lease. */
   pong(): void {
-    if (this.#ping === 0 || this.#state === 'closing') return;
+    if (this.#ping === 0 || this.#state === 'quitting') return;
     this.renewedMs = performance.now();
     this.#channel?.send(WorkRequest.encode({ pong: this.#ping }));
   }
@@ -154,9 +154,9 @@ export class WorkStream {
   close(): void {
     if (typeof this.#state !== 'string') return;
     this.#flush();
-    this.#state = 'closing';
+    this.#state = 'quitting';
     clearTimeout(this.#timer);
-    this.#channel?.end();
+    this.#channel?.send(WorkRequest.encode({ quit: true }));
     if (this.#channel === undefined) this.#end();
     else this.#timer = setTimeout(() => this.#end(), silenceMsMin);
   }
@@ -169,7 +169,7 @@ export class WorkStream {
   #flush(): void {
     const unsent = this.#unsent;
     this.#unsent = [];
-    if (this.#ping === 0 || this.#state === 'closing' || this.#leaveIfStale()) return;
+    if (this.#ping === 0 || this.#state === 'quitting' || this.#leaveIfStale()) return;
     let parts: Uint8Array[] = [];
     let size = 0;
     for (const report of unsent) {
@@ -204,7 +204,7 @@ export class WorkStream {
     this.pong();
     if (ping >= healthyPings) this.#patience = 1;
     if (ping > 1) this.#failures = 0;
-    if (!isFirst || this.#state === 'closing') return;
+    if (!isFirst || this.#state === 'quitting') return;
     clearTimeout(this.#offlineTimer);
     this.#offlineTimer = undefined;
     this.#unsent = [...this.#reports.values()];
@@ -266,7 +266,7 @@ export class WorkStream {
   #reopen(isDrained = false): void {
     this.#disconnect();
     const isDone = this.#state === 'draining' && (isDrained || this.#owner.running().length === 0);
-    if (isDone || this.#state === 'closing') {
+    if (isDone || this.#state === 'quitting') {
       this.#end();
       return;
     }

@@ -80,10 +80,6 @@ export class BareWorker {
     return this.#report({ kind: 'permit', value });
   }
 
-  halfClose(): void {
-    this.#stream.end();
-  }
-
   cut(): void {
     this.#stream.cancel();
   }

@@ -291,14 +291,14 @@ test('a handler that takes too long is aborted, and its late result is rejected 
     async (_, claim) => {
       // The clock of the server has to be moved by hand.
       await Promise.all([lost(claim), node.advance(300)]);
+      // The tuple is ready again, and this worker must not claim it a second time.
+      await slow.close();
       return [['result', 'late']];
     },
     {
       claimTimeoutMs: 200,
       onFailure: (error) => {
         failures.push(error);
-        // The tuple is ready again, and this worker must not claim it a second time.
-        void slow.close();
         reported.open();
       },
     },

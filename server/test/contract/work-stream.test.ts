@@ -116,16 +116,16 @@ test('the node repeats a report without an id until there is room [14.4]', async
   await space.take(['done', m.any]);
 });
 
-test('a worker that drains finishes its jobs, and one that closes gives them up [14.6]', async (t) => {
+test('a worker that drains finishes its jobs, and one that quits gives them up [14.6]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.writeMany(jobs(2));
   const draining = new BareWorker(t, node.address);
   draining.send({ reports: [completion(await draining.job())], drain: true });
   t.is((await draining.ended).code, status.OK);
-  const closing = new BareWorker(t, node.address);
-  t.like(await closing.job(), { tuple: { deliveries: 0 } });
-  closing.halfClose();
-  t.is((await closing.ended).code, status.OK);
+  const quitting = new BareWorker(t, node.address);
+  t.like(await quitting.job(), { tuple: { deliveries: 0 } });
+  quitting.send({ quit: true });
+  t.is((await quitting.ended).code, status.OK);
   t.like(await space.claim(job), { tuple: ['job', 1], crashes: 1 });
 });
 

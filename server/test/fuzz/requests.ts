@@ -251,14 +251,6 @@ export const sends: Readonly<Record<string, Send>> = {
     ...{ space: spaceOf(random), template: templateBytes(random), field: random.below(5) },
     delta: encodeValue(when(random)),
   })),
-  permit: call(methods.permit, (random) => ({
-    ...{ space: spaceOf(random), tag: String(value(random)), number: random.below(3) },
-    claim: {
-      tupleId: (1 + random.below(4)) * 2 ** 44 + random.below(99),
-      revision: number(random),
-    },
-    ...{ action: random.below(4) as contract.PermitAction, wait: duration(random) },
-  })),
   setSchedule: call(methods.setSchedule, (random) => ({
     ...{ space: spaceOf(random), name: readerNameOf(random), tuple: tupleBytes(random) },
     when: random.chance(1, 2)

@@ -38,6 +38,7 @@ class FakeNode {
       const request = WorkRequest.decode(bytes);
       this.requests.push(request);
       this.reports.push(...request.reports);
+      if (request.quit) setImmediate(() => this.events?.closed());
     };
     const host: WorkerHost = {
       leaseMs: 60_000,
@@ -46,7 +47,7 @@ class FakeNode {
       heartbeatThread: { start: async () => {}, claimed: () => {} } as never,
       openWork: (events) => {
         this.events = events;
-        return { send, end: () => setImmediate(events.closed), close: () => {} };
+        return { send, close: () => {} };
       },
     };
     const template = new PreparedTemplate([m.rest]);

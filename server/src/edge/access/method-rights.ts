@@ -46,12 +46,11 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   cancel: ['take'],
   changeJobs: ['take'],
   // Writing results also needs `write`.
-  work: ['take'],
   settle: ['take'],
   settleMany: ['take'],
   watchClaim: ['take'],
-  // In the space that defines the limit.
-  permit: ['take'],
+  // Results also need `write`, and a step with a limit needs `take` in the space that defines it.
+  work: ['take'],
   setSchedule: ['read', 'take', 'write'],
   deleteSchedule: ['take'],
   // These return the old tuple.

@@ -18,7 +18,7 @@ import {
   tracestateMax,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { EndingCause, EventKind, PermitAction, TupleState } from '@tuplet/proto/contract';
+import { EndingCause, EventKind, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
 import type {
   LogIndex,
@@ -46,7 +46,6 @@ import { type Failure, invalid } from '../../node/router/failure.ts';
 import type {
   ClaimRequest,
   Identity,
-  PermitRequest,
   ReplaceRequest,
   Request,
   RequestedTuple,
@@ -201,8 +200,6 @@ function shortRequestOf(
         ...claimKeyOf(call.value.claim, 'claim'),
         waitMs: call.value.wait === null ? Infinity : durationMs(call.value.wait, 'wait', 0),
       };
-    case 'permit':
-      return permitOf(call.value);
     case 'setSchedule':
       return scheduleOf(call.value);
     case 'deleteSchedule':
@@ -268,34 +265,6 @@ function changeJobsOf(message: contract.ChangeJobsRequest): Request {
     states: states.length === 0 ? namesTupleState : statesOf(states),
     change: jobChangeOf(message.change),
     waitMs: wait === null ? Infinity : durationMs(wait, 'wait', 1),
-  };
-}
-
-const permitActions = new Map<contract.PermitAction, PermitRequest['action']>([
-  [PermitAction.ACQUIRE, 'acquire'],
-  [PermitAction.KEEP, 'keep'],
-  [PermitAction.RELEASE, 'release'],
-]);
-
-function permitOf({
-  space,
-  tag,
-  claim,
-  number,
-  action: asked,
-  wait,
-}: contract.PermitRequest): Request {
-  const action = permitActions.get(asked);
-  if (action === undefined) reject('REQUEST_INVALID', 'action', 'must be ACQUIRE, KEEP or RELEASE');
-  const waitMs = wait === null ? Infinity : durationMs(wait, 'wait', 0);
-  return {
-    kind: 'permit',
-    space: spaceOf(space),
-    tag: textOf(tag, 'tag'),
-    claim: claimKeyOf(claim, 'claim'),
-    number,
-    action: action === 'acquire' && waitMs === 0 ? 'try' : action,
-    waitMs: action === 'acquire' ? waitMs : 0,
   };
 }
 

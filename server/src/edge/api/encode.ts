@@ -83,11 +83,6 @@ function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Su
     case 'watchClaim':
       if (answer.kind !== 'cancelled') only(answer, 'claimed');
       return { kind, value: {} };
-    case 'permit': {
-      if (answer.kind === 'cancelled') return { kind, value: {} };
-      const { isGranted, isHeld } = only(answer, 'permit');
-      return { kind, value: { isGranted, isHeld } };
-    }
     case 'setSchedule':
       return { kind, value: { next: only(answer, 'scheduled').next } };
     case 'deleteSchedule':

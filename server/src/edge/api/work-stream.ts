@@ -87,7 +87,8 @@ export class WorkStream {
   start(): void {
     this.#ports.workers.add(this);
     this.#stream.on('data', (bytes: Buffer) => this.#guard(() => this.#receive(bytes)));
-    this.#stream.on('end', () => (this.#worker ? this.#worker.enter('closing') : this.#end()));
+    // This must not give up the jobs: a stream that breaks or is cancelled can look the same.
+    this.#stream.on('end', () => this.#end());
     for (const event of ['cancelled', 'close', 'error'] as const)
       this.#stream.on(event, () => this.#lose());
   }
@@ -122,7 +123,10 @@ export class WorkStream {
 
   #receive(bytes: Buffer): void {
     if (this.#isGone) return;
-    const { start, reports, pong, drain } = WorkRequest.decode(receivedBytes(bytes), 'reject');
+    const { start, reports, pong, drain, quit } = WorkRequest.decode(
+      receivedBytes(bytes),
+      'reject',
+    );
     if (start !== null && this.#worker !== undefined)
       reject('REQUEST_INVALID', 'start', 'only the first message can have it');
     checkCount('reports', reports.length, manyMax);
@@ -137,6 +141,7 @@ export class WorkStream {
       }
     if (pong > 0) worker.pong(pong);
     if (drain) worker.enter('draining');
+    if (quit) worker.enter('quitting');
     if (this.#mustPause) this.#stream.pause();
     this.#wake();
   }

@@ -39,10 +39,10 @@ export const shuttingDown: Failure = {
 };
 
 /**
- * `leaving`: the node shuts down. `draining`: the worker finishes its jobs. `closing`: it has given them up.
+ * `leaving`: the node shuts down. `draining`: the worker finishes its jobs. `quitting`: it has given them up.
  * A stream only moves forward in this list, and gets jobs only in the first state.
  */
-const states = ['working', 'leaving', 'draining', 'closing', 'disconnected'] as const;
+const states = ['working', 'leaving', 'draining', 'quitting', 'disconnected'] as const;
 type State = (typeof states)[number];
 
 export class Worker {
@@ -122,7 +122,7 @@ export class Worker {
     this.#state = state;
     this.#fetcher.withdraw();
     this.#sessions.retire();
-    if (state === 'draining' || state === 'closing') this.#settlements.waitsForRoom = false;
+    if (state === 'draining' || state === 'quitting') this.#settlements.waitsForRoom = false;
     if (state === 'disconnected') {
       this.#context.close();
       this.#jobs.stopWatching();
@@ -139,7 +139,7 @@ export class Worker {
     if (!ports.isCongested()) this.#fetcher.fetch();
     this.#tickLater();
     if (this.#state === 'working' || this.#settlements.bytes > 0) return;
-    if (this.#state === 'closing') this.#giveUpJobs();
+    if (this.#state === 'quitting') this.#giveUpJobs();
     if (this.#sessions.count === 0) ports.end(this.#state === 'leaving' ? shuttingDown : undefined);
   }
 

@@ -102,7 +102,7 @@ const calls: readonly (readonly [Right[] | 'user', contract.CallRequestInit])[] 
     },
   ],
   [['take'], { kind: 'watchClaim', value: { space, claim } }],
-  [['take'], { kind: 'permit', value: { space, claim, tag: 'payments', action: 3 } }],
+
   [
     ['read', 'take', 'write'],
     {
