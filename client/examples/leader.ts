@@ -6,7 +6,7 @@
  * One process is the leader and publishes. If you stop or kill it, another one becomes the leader.
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { connect, t } from '@tuplet/client';
+import { type Claim, connect, t } from '@tuplet/client';
 
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
@@ -17,27 +17,28 @@ const locks = client.space('locks');
 await locks.writeIfAbsent(['leader', 'clock'], ['leader', 'clock']);
 await locks.writeIfAbsent(['time', 0, new Date()], ['time', t.rest]);
 
-let isStopping = false;
-const worker = locks.worker(['leader', 'clock'], async (tuple, { token, signal }) => {
-  console.log(`leading with token ${token}`);
-  // An error must not leave this function: the tuple would wait for its retry, without a leader.
-  try {
-    while (!isStopping && !signal.aborted) {
-      // Later leaders have higher tokens. Once one has published, this template no longer matches.
-      const latest = ['time', t.atMost(token), t.timestamp] as const;
-      if ((await locks.replace(latest, ['time', token, new Date()])) === undefined) break;
-      await pause(200);
-    }
-  } catch (error) {
-    console.error(error);
-  }
-  console.log('no longer the leader');
-  return [tuple]; // for the next leader
-});
+const stopping = new AbortController();
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => stopping.abort());
 
-for (const signal of ['SIGINT', 'SIGTERM'])
-  process.once(signal, () => {
-    isStopping = true;
-    return worker.close();
-  });
-await worker.done;
+async function lead({ token, signal }: Claim): Promise<void> {
+  console.log(`leading with token ${token}`);
+  while (!stopping.signal.aborted && !signal.aborted) {
+    // Later leaders have higher tokens. Once one has published, this template no longer matches.
+    const latest = ['time', t.atMost(token), t.timestamp] as const;
+    if ((await locks.replace(latest, ['time', token, new Date()])) === undefined) break;
+    await pause(200);
+  }
+}
+
+try {
+  while (!stopping.signal.aborted) {
+    const claim = await locks.claim(['leader', 'clock'], { signal: stopping.signal });
+    await lead(claim).catch(console.error);
+    console.log('no longer the leader');
+    await claim.release().catch((error) => {
+      if (!claim.isLost) throw error;
+    });
+  }
+} catch (error) {
+  if (!stopping.signal.aborted) throw error;
+}

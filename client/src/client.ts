@@ -127,7 +127,7 @@ export interface Client extends AsyncDisposable {
   /** Returns whether the client is connected, for health checks. Sends no request. */
   status(): ClientStatus;
   /**
-   * Closes the client. Stop workers first: the claims of running handlers end, and other workers get
+   * Closes the client. Close workers first: the claims of running handlers end, and other workers get
    * their tuples at once. Workers and `for await` loops over `takeEach` and `notify` end normally.
    * Other calls that wait for a tuple reject with CLIENT_CLOSED. Calls that do not wait are completed
    * first, for up to 30 s, or until no server has answered for 2 s. If a server has not yet confirmed
@@ -183,7 +183,6 @@ class GrpcTuplet implements Client, SpaceHost {
   readonly admin: Admin;
   readonly notifyHost: NotifyHost;
   readonly heartbeatThread: HeartbeatThread;
-  readonly workerHost: Pool;
   readonly onUnconfirmed: ConnectOptions['onUnconfirmed'];
   readonly exactValues: boolean;
   readonly unsent = new Set<() => void>();
@@ -203,7 +202,6 @@ class GrpcTuplet implements Client, SpaceHost {
   ) {
     this.#lastState = lastState;
     this.#pool = pool;
-    this.workerHost = pool;
     this.#onStatus = onStatus;
     this.heartbeatThread = pool.heartbeatThread;
     this.soon = pool.soon;
@@ -237,7 +235,7 @@ class GrpcTuplet implements Client, SpaceHost {
 
   space<Tuple extends readonly unknown[]>(name: string): Space<Tuple> {
     try {
-      return new Space(this, this.#address(checkedName(name)), this.#isTraced);
+      return new Space(this, this.#pool, this.#address(checkedName(name)), this.#isTraced);
     } catch (error) {
       throw thrown(error, this.space);
     }

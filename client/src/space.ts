@@ -89,7 +89,7 @@ import type {
 } from './tuples/typed.ts';
 import { toStoredFields } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
-import { type HandlerFor, StreamWorker, type Worker } from './workers/worker.ts';
+import { type HandlerFor, StreamWorker, type Worker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
 
 const bodies = new BodyWriter();
@@ -121,13 +121,15 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   /** For tools that copy spaces. */
   readonly copies: SpaceCopies;
   readonly #host: SpaceHost;
+  readonly #workerHost: WorkerHost;
   readonly #calls: SpaceCalls;
   readonly #claims: ClaimCalls;
 
   /** Use `Client.space` to create one. */
-  constructor(host: SpaceHost, address: SpaceAddress, isTraced: boolean) {
+  constructor(host: SpaceHost, workerHost: WorkerHost, address: SpaceAddress, isTraced: boolean) {
     this.name = address.name;
     this.#host = host;
+    this.#workerHost = workerHost;
     this.#calls = new SpaceCalls(host, address, isTraced);
     this.#claims = new ClaimCalls(this.#calls);
     this.jobs = new SpaceJobs(this.#calls);
@@ -451,7 +453,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
         converter: this.#calls.converter(prepared),
         caller: callerOf(methods.worker),
       };
-      return new StreamWorker(this.#host.workerHost, source, handler, options);
+      return new StreamWorker(this.#workerHost, source, handler, options);
     } catch (error) {
       throw thrown(error, methods.worker);
     }

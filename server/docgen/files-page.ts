@@ -67,6 +67,7 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/edge/api/admin': 'Calls for administrators.',
   'server/src/lifecycle':
     'Starts one server process: bootstraps or joins a cluster, connects its parts, and writes its log lines.',
+  'server/src/node/workers': 'Claims jobs for workers, and keeps their sessions.',
   'server/src/node/schedules': 'Runs schedules.',
   'server/src/node/job-history': 'Searches the history of finished jobs.',
   'server/src/node/system': 'The real clock, randomness, disk and network.',

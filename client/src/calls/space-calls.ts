@@ -10,7 +10,6 @@ import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { Traces } from '../tracing/traces.ts';
 import { asStored } from '../tuples/answers.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
-import type { WorkerHost } from '../workers/worker.ts';
 import {
   type Call,
   type CallInput,
@@ -61,7 +60,6 @@ export interface SpaceHost {
   readonly notifyHost: NotifyHost;
   /** Keeps claims while a handler blocks the event loop. */
   readonly heartbeatThread: HeartbeatThread;
-  readonly workerHost: WorkerHost;
   readonly onUnconfirmed: UnconfirmedListener | undefined;
   /** See Settler. */
   readonly unsent: Set<() => void>;

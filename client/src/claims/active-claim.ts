@@ -1,4 +1,4 @@
-/** Implements `Claim`. Programs see only that interface: the other members are for the SDK. */
+/** Keeps the state of a claim, and sends its calls. Programs see only the members of `Claim`. */
 import { durationOfMs, encodeTemplate } from '@tuplet/proto';
 import type {
   ClaimReleaseInit,

@@ -5,7 +5,7 @@ import type { Body } from '../engine/operation.ts';
 import type { Trace } from '../tuples/answers.ts';
 
 /** The number of the field `trace` in all requests that write, and in Completion. */
-export const traceField = 15;
+const traceField = 15;
 const lengthDelimited = 2;
 /** A larger first field is data rather than a tag. In bytes. */
 const tagBytesMax = 128;

@@ -10,7 +10,7 @@ import { claimLost } from '../engine/reasons.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { tagOf } from '../tracing/trace-field.ts';
-import type { WorkStream } from './work-stream.ts';
+import type { ResumingStream } from './resuming-stream.ts';
 import type { WorkerOptions } from './worker-options.ts';
 
 /** With these reasons, the server rejects the results of a handler until there is room. */
@@ -36,7 +36,7 @@ export type Return = PromiseSettledResult<unknown>;
 
 /** What a job needs from its worker. */
 export interface JobOwner {
-  readonly stream: WorkStream;
+  readonly stream: ResumingStream;
   readonly space: ClaimSpace;
   readonly options: Pick<WorkerOptions<never>, 'claimTimeoutMs' | 'deadlineMs' | 'onDead'>;
   /** Aborts when the worker is closed. */

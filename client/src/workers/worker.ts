@@ -25,7 +25,7 @@ import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
-import { type StreamHost, WorkStream } from './work-stream.ts';
+import { ResumingStream, type StreamHost } from './resuming-stream.ts';
 import { type JobOwner, type Return, WorkerJob, warnOfFailure } from './worker-job.ts';
 import type { BatchOptions, Handler, WorkerOptions } from './worker-options.ts';
 
@@ -117,7 +117,7 @@ const currentRun = new AsyncLocalStorage<Run>();
 
 export class StreamWorker implements Worker {
   readonly done: Promise<void>;
-  readonly stream: WorkStream;
+  readonly stream: ResumingStream;
   readonly #host: WorkerHost;
   readonly #source: JobSource;
   readonly #handler: AnyHandler;
@@ -151,7 +151,7 @@ export class StreamWorker implements Worker {
     this.#source = source;
     this.#handler = handler as AnyHandler;
     this.#options = options;
-    this.stream = new WorkStream(host, {
+    this.stream = new ResumingStream(host, {
       start: toStart(source, options, host.leaseMs),
       offlineTimeoutMs: options.offlineTimeoutMs ?? offlineTimeoutMsDefault,
       running: () => Array.from(this.#jobs.values(), ([job]) => job.assignment),

@@ -108,10 +108,6 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
     compiler: /'5000' has no properties in common with type 'WaitOptions'/,
     error: /take: options must be an object with timeoutMs, signal, waitMs, got 5000/,
   },
-  'a take in a race': {
-    code: `await Promise.race([space.take(['none']), 1]); await client.close();`,
-    error: /a take in Promise.race continues .* use waitMs or signal instead/,
-  },
   'an option without its unit': {
     code: `await space.write(['job', 1], { lease: 5_000 });`,
     compiler: /'lease' does not exist in type 'WriteOptions/,

@@ -65,7 +65,7 @@ interface OpenReport {
   resend: NodeJS.Timeout | undefined;
 }
 
-export class WorkStream {
+export class ResumingStream {
   /** The permits of running steps. A new node must learn of them. */
   readonly permits: Set<StepPermitInit> = new Set();
   /** The session of the next jobs. 0: none yet. */
