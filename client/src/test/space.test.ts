@@ -11,7 +11,12 @@ test('a getter in a tuple can call the space without damage to earlier tuples', 
       if (body !== undefined) sent.push(body.bytes.slice(body.start, body.end));
     },
   };
-  const space = new Space({ engineFor: () => engine } as never, { name: 's' } as never, false);
+  const space = new Space(
+    { engineFor: () => engine } as never,
+    {} as never,
+    { name: 's' } as never,
+    false,
+  );
   const record = {
     get x(): number {
       void space.write(['inner']);

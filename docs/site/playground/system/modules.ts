@@ -53,7 +53,22 @@ const types = {
   isNativeError: (value: unknown) => value instanceof Error,
 };
 
+/** Browsers cannot follow a handler. So `worker.close()` assumes that the newest one calls it. */
+class AsyncLocalStorage {
+  #last: unknown;
+
+  run(store: unknown, run: () => unknown): unknown {
+    this.#last = store;
+    return run();
+  }
+
+  getStore(): unknown {
+    return this.#last;
+  }
+}
+
 const modules: Readonly<Record<string, object>> = {
+  async_hooks: { AsyncLocalStorage },
   crypto: {
     randomBytes: (size: number) => crypto.getRandomValues(Buffer.alloc(size)),
     randomFillSync: (array: Uint8Array<ArrayBuffer>) => crypto.getRandomValues(array),
