@@ -26,7 +26,7 @@ import {
   writeManyChecks,
 } from '../calls/options.ts';
 import { toDuration } from '../calls/request-body.ts';
-import { cannotWait, claimLost, inStep } from '../engine/reasons.ts';
+import { cannotWait, claimLost, inStep, tooLarge } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import type { Traces } from '../tracing/traces.ts';
@@ -47,12 +47,12 @@ import {
 
 /** Pause before the result of a step is sent again, in ms. */
 const retryMs = 1_000;
-/** A job can wait for up to this many tuples. */
-const waitCountMax = 10_000;
+/** A job can write up to this many tuples, and wait for as many. */
+const tuplesMax = 10_000;
 const noReasons: readonly string[] = [];
 
 const waitForChecks: Checks<WaitForOptions> = {
-  count: (name, count) => checkedCount(name, count, [0, waitCountMax]),
+  count: (name, count) => checkedCount(name, count, [0, tuplesMax]),
   timeoutMs: checkedDuration,
 };
 
@@ -372,6 +372,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   #completion(tuples: readonly unknown[], options: WriteManyOptions | undefined): SettleItemInit {
     checkOptions(options, writeManyChecks);
     checkTuples('results', tuples);
+    if (tuples.length > tuplesMax) throw tooLarge(tuples.length, tuplesMax, 'results');
     const times = timesOfEach(options, tuples.length);
     const results = tuples.map((tuple, at): WriteItemInit => {
       const { leaseMs, delayMs } = times(at);

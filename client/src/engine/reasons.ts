@@ -1,5 +1,4 @@
 /** The errors that the client itself creates. */
-import { limits } from '@tuplet/proto';
 import { type Code, messageOf, type Reason, TupletError } from '../error.ts';
 
 function make(
@@ -216,8 +215,8 @@ export function cannotWait(why: string): TupletError {
   });
 }
 
-export function reportTooLarge(bytes: number): TupletError {
-  const message = `a request can have at most ${limits.messageBytesMax} bytes, got ${bytes}`;
+export function tooLarge(count: number, max: number, unit: string): TupletError {
+  const message = `a request can have at most ${max} ${unit}, got ${count}`;
   return make('REQUEST_TOO_LARGE', 'INVALID_ARGUMENT', message, {
     definite: true,
     retryable: false,

@@ -14,7 +14,7 @@ import {
 } from '@tuplet/proto/contract';
 import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
-import { clientClosed, endUnknown, reportTooLarge } from '../engine/reasons.ts';
+import { clientClosed, endUnknown, tooLarge } from '../engine/reasons.ts';
 import { errorOf } from '../engine/status.ts';
 import { TupletError } from '../error.ts';
 import type { WorkChannel, WorkEvents } from '../grpc/exchange.ts';
@@ -28,6 +28,8 @@ const patienceMax = 8;
 const healthyPings = 4;
 /** Time to read the messages that have arrived while the event loop was blocked, in ms. */
 const catchUpMs = 250;
+/** Reports share a message of up to this many bytes. A larger one could have more fields than a node decodes. */
+const sharedBytesMax = 262_144;
 
 /** Functions of the client that a stream uses. */
 export interface StreamHost {
@@ -126,7 +128,8 @@ export class ResumingStream {
     const id = this.#nextId++;
     const { kind, batchFailed } = report;
     const bytes = WorkRequest.encode({ reports: [{ id, kind, batchFailed }] });
-    if (bytes.length > limits.messageBytesMax) throw reportTooLarge(bytes.length);
+    if (bytes.length > limits.messageBytesMax)
+      throw tooLarge(bytes.length, limits.messageBytesMax, 'bytes');
     if (typeof this.#state !== 'string') return Promise.reject(this.#state);
     return new Promise((resolve, reject) => {
       const open = { bytes, endsJob, resolve, reject, onDelayed, sendings: 0, resend: undefined };
@@ -173,7 +176,7 @@ export class ResumingStream {
     let parts: Uint8Array[] = [];
     let size = 0;
     for (const report of unsent) {
-      if (parts.length === manyMax || size + report.bytes.length > limits.messageBytesMax) {
+      if (parts.length === manyMax || (size > 0 && size + report.bytes.length > sharedBytesMax)) {
         this.#channel?.send(Buffer.concat(parts));
         parts = [];
         size = 0;

@@ -178,3 +178,13 @@ for (const isFair of [false, true])
       : order.findLastIndex((tenant) => tenant < 3);
     t.true(isFair ? seen === 40 : seen < 300, `${seen}`);
   });
+
+test('very many small results end neither the stream nor the other jobs [14.4]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany(jobs(9));
+  const results = ([, at]: readonly unknown[]) => Array(at === 0 ? 70_000 : 9_000).fill([true]);
+  const worker = space.worker(job, results, { concurrency: 36, onFailure: () => {} });
+  await Promise.race([worker.done, space.read(job, { states: ['dead'], waitMs: 60_000 })]);
+  await Promise.all([worker.close(), worker.done]);
+  t.deepEqual([await count(space, 'dead'), await space.count([true])], [1, 72_000]);
+});
