@@ -1,4 +1,5 @@
 /** `connect`: checks the options, creates the client, and reports the state of its connection. */
+
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
 import { Admin } from './admin/admin.ts';
@@ -29,6 +30,7 @@ import { type SecurityOptions, securityChecks, securityOf } from './grpc/securit
 import type { HeartbeatThread } from './heartbeat/heartbeat.ts';
 import { Space } from './space.ts';
 import type { AnyTuple } from './tuples/typed.ts';
+import type { Worker } from './workers/worker-options.ts';
 
 /** Options of `connect`. */
 export interface ConnectOptions extends SecurityOptions {
@@ -88,6 +90,11 @@ export interface ConnectOptions extends SecurityOptions {
    * waits for more than a second. Must not throw.
    */
   readonly onStatus?: (status: ClientStatus) => void;
+  /**
+   * Called with each new worker of this client, for programs that supervise workers. If it returns a
+   * promise, the worker takes no job until that resolves. Must not throw or reject.
+   */
+  readonly onWorker?: (worker: Worker) => unknown;
 }
 
 /** The state of a client's connection. */
@@ -177,6 +184,7 @@ const connectChecks: Checks<ConnectOptions> = {
   traces: checkFlag,
   onUnconfirmed: checkedFunction,
   onStatus: checkedFunction,
+  onWorker: checkedFunction,
 };
 
 class GrpcTuplet implements Client, SpaceHost {
@@ -327,7 +335,7 @@ async function open(url: string, options: ConnectOptions): Promise<Client> {
   const { addresses } = servers;
   const security = securityOf(options, servers);
   const { connections: count = 1, connectTimeoutMs = 10_000 } = options;
-  const { sessionLeaseMs: leaseMs, name = defaultName(), queuedMax } = options;
+  const { sessionLeaseMs: leaseMs, name = defaultName(), queuedMax, onWorker } = options;
   // Load grpc-js only here, because that takes longer than running most commands that need no
   // server.
   const { Connection, Dialer } = await import('./grpc/connection.ts');
@@ -346,7 +354,7 @@ async function open(url: string, options: ConnectOptions): Promise<Client> {
     name,
     ...(queuedMax === undefined ? {} : { queuedMax }),
   };
-  const pool = new Pool({ count, dial, addresses, security, engine, random });
+  const pool = new Pool({ count, dial, addresses, security, engine, random, onWorker });
   let state: ClientStatus['state'] = 'connected';
   const tell = (): void => {
     state = 'connecting';

@@ -153,11 +153,13 @@ export type {
 export { float, type Value, type Writable } from './tuples/value.ts';
 export type { Written } from './tuples/written.ts';
 export type { BatchHandler, BatchSteps, Outcome } from './workers/batch.ts';
-export type { HandlerFor, Worker } from './workers/worker.ts';
+export type { HandlerFor } from './workers/worker.ts';
 export type {
   BatchOptions,
   EndHandler,
   Handler,
   Results,
+  Worker,
   WorkerOptions,
+  WorkerStatus,
 } from './workers/worker-options.ts';

@@ -89,8 +89,8 @@ import type {
 } from './tuples/typed.ts';
 import { toStoredFields } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
-import { type HandlerFor, StreamWorker, type Worker, type WorkerHost } from './workers/worker.ts';
-import type { BatchOptions, WorkerOptions } from './workers/worker-options.ts';
+import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
+import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-options.ts';
 
 const bodies = new BodyWriter();
 /** After these events, a template may match nothing. */

@@ -26,6 +26,7 @@ interface PoolOptions {
   readonly security: Security;
   readonly engine: EngineOptions;
   readonly random: EngineRandom;
+  readonly onWorker: WorkerHost['onWorker'];
 }
 
 /**
@@ -39,6 +40,7 @@ export class Pool implements WorkerHost {
   readonly workers: Set<StreamWorker> = new Set();
   readonly leaseMs: number;
   readonly random: EngineRandom;
+  readonly onWorker: WorkerHost['onWorker'];
   /** Keeps the claims of all connections while the event loop is blocked. */
   readonly heartbeatThread: HeartbeatThread;
   readonly #options: PoolOptions;
@@ -54,6 +56,7 @@ export class Pool implements WorkerHost {
     this.#options = options;
     this.leaseMs = options.engine.leaseMs ?? limits.sessionLeaseMsDefault;
     this.random = options.random;
+    this.onWorker = options.onWorker;
     this.heartbeatThread = new HeartbeatThread({
       leaseMs: this.leaseMs,
       security: options.security,

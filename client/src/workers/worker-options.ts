@@ -1,4 +1,4 @@
-/** What a program gives to a worker: its handler and its options. */
+/** What a program sees of a worker: its handler, its options and its methods. */
 import type { Claim } from '../claims/claim.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 
@@ -88,4 +88,47 @@ export interface BatchOptions<Size extends number | undefined = number> {
   readonly batch?: Size;
   /** How long the first job of a batch waits for further ones, in ms. Default: 0. */
   readonly batchWaitMs?: number;
+}
+
+/** A running worker. */
+export interface Worker extends AsyncDisposable {
+  /**
+   * Resolves when the worker has stopped or its client was closed. Rejects if the worker cannot
+   * continue, for example because its space was dropped or too many handlers hang. If your program
+   * does not handle the rejection, Node.js ends the process.
+   */
+  readonly done: Promise<void>;
+  /**
+   * Closes the worker: it claims no more tuples, and the promise resolves when all running handlers
+   * have finished and their results are written. Call it before you close the client. Never rejects.
+   *
+   * In a handler, `close` does not wait, because the handler would wait for itself. Do not await
+   * `done` there.
+   *
+   * If a partition is not available, `close` waits only 10 s for the results there. They are written
+   * later if the client stays open.
+   */
+  close(): Promise<void>;
+  /**
+   * Like `close`, but does not wait for the handlers. Their jobs return to the space without a failure,
+   * `claim.signal` aborts, and their results and errors are ignored.
+   */
+  abandon(): Promise<void>;
+  /** Returns what the worker does, and its counters. Sends no request. */
+  status(): WorkerStatus;
+}
+
+/** The result of `Worker.status`. */
+export interface WorkerStatus {
+  readonly space: string;
+  /** The encoded Template message. */
+  readonly template: Uint8Array;
+  /** As the program has passed them. */
+  readonly options: WorkerOptions<never> & BatchOptions<number | undefined>;
+  /** How many jobs it has now. A job counts until a server has confirmed its end. */
+  readonly jobs: number;
+  /** For how many jobs a handler has ended, with any outcome. */
+  readonly handled: number;
+  /** How long all handlers together have run, including the running ones, in ms. */
+  readonly busyMs: number;
 }

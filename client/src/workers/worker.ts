@@ -27,33 +27,18 @@ import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { type BatchHandler, runBatch } from './batch.ts';
 import { ResumingStream, type StreamHost } from './resuming-stream.ts';
 import { type JobOwner, type Return, WorkerJob, warnOfFailure } from './worker-job.ts';
-import type { BatchOptions, Handler, WorkerOptions } from './worker-options.ts';
+import type {
+  BatchOptions,
+  Handler,
+  Worker,
+  WorkerOptions,
+  WorkerStatus,
+} from './worker-options.ts';
 
 /** The handler of a worker with these BatchOptions. */
 export type HandlerFor<Size, Tuple, Result> = [Size] extends [undefined]
   ? Handler<Tuple, Result>
   : BatchHandler<Tuple, Result>;
-
-/** A running worker. */
-export interface Worker extends AsyncDisposable {
-  /**
-   * Resolves when the worker has stopped or its client was closed. Rejects if the worker cannot
-   * continue, for example because its space was dropped or too many handlers hang. If your program
-   * does not handle the rejection, Node.js ends the process.
-   */
-  readonly done: Promise<void>;
-  /**
-   * Closes the worker: it claims no more tuples, and the promise resolves when all running handlers
-   * have finished and their results are written. Call it before you close the client. Never rejects.
-   *
-   * In a handler, `close` does not wait, because the handler would wait for itself. Do not await
-   * `done` there.
-   *
-   * If a partition is not available, `close` waits only 10 s for the results there. They are written
-   * later if the client stays open.
-   */
-  close(): Promise<void>;
-}
 
 const concurrencyMax = 4_096;
 const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefined>> = {
@@ -90,6 +75,8 @@ export interface WorkerHost extends StreamHost {
   /** The workers whose streams have not ended. */
   readonly workers: Set<StreamWorker>;
   readonly heartbeatThread: HeartbeatThread;
+  /** See ConnectOptions. */
+  readonly onWorker?: ((worker: Worker) => unknown) | undefined;
 }
 
 /** The jobs that a worker gets. */
@@ -132,7 +119,10 @@ export class StreamWorker implements Worker {
   readonly #jobs = new Map<string, readonly [WorkerJob, Run]>();
   /** Jobs wait if a handler blocks the event loop, or continues after it has ended its claim. */
   readonly #waiting = new Fifo<Run>();
-  readonly #running = new Set<Run>();
+  /** With the time of their start, by the clock of `performance`. */
+  readonly #running = new Map<Run, number>();
+  /** Totals of the runs that have ended. See WorkerStatus. */
+  readonly #totals = { handled: 0, busyMs: 0 };
   /** Number of handlers that still run although the worker no longer waits for them. */
   #abandoned = 0;
   /** How long handlers have blocked the event loop since the last pause for sending results, in ms. */
@@ -173,8 +163,9 @@ export class StreamWorker implements Worker {
     this.done = this.#done.promise;
     void this.#ended.promise.then(this.#done.resolve);
     host.workers.add(this);
+    const allowed = host.onWorker?.(this);
     // The first handler may block the event loop at once.
-    void host.heartbeatThread.start().then(() => this.stream.open());
+    void Promise.all([host.heartbeatThread.start(), allowed]).then(() => this.stream.open());
   }
 
   async close(): Promise<void> {
@@ -183,6 +174,25 @@ export class StreamWorker implements Worker {
     this.#next();
     const run = currentRun.getStore();
     if (run === undefined || !this.#running.has(run)) await this.#ended.promise;
+  }
+
+  abandon(): Promise<void> {
+    for (const run of this.#running.keys()) this.#abandon(run);
+    return this.close();
+  }
+
+  status(): WorkerStatus {
+    const { name, template } = this.#source;
+    let { handled, busyMs } = this.#totals;
+    for (const begunMs of this.#running.values()) busyMs += performance.now() - begunMs;
+    return {
+      space: name,
+      template: encodeTemplate(template.specs),
+      options: this.#options as WorkerStatus['options'],
+      jobs: this.#jobs.size,
+      handled,
+      busyMs,
+    };
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -245,7 +255,7 @@ export class StreamWorker implements Worker {
   /** Starts a handler. If it blocks the event loop, the next one starts later. */
   #start(run: Run): void {
     const begunMs = performance.now();
-    this.#running.add(run);
+    this.#running.set(run, begunMs);
     void this.#work(run);
     this.#blockedMs += performance.now() - begunMs;
     if (this.#blockedMs >= blockedMsMax) this.#sendFirst(turnsToSend);
@@ -277,8 +287,7 @@ export class StreamWorker implements Worker {
     // These jobs return at once, so their running steps would run again.
     for (const [at, job] of jobs.entries())
       if (job.isReturning(returns[at] as Return)) await job.claim.stepsEnded();
-    clearTimeout(run.hangTimer);
-    if (!this.#running.delete(run)) this.#abandoned -= 1;
+    if (!this.#remove(run)) this.#abandoned -= 1;
     else for (const [at, job] of jobs.entries()) void job.finish(returns[at] as Return);
     this.#next();
   }
@@ -314,7 +323,7 @@ export class StreamWorker implements Worker {
     if (job === undefined || run === undefined) return;
     if (!job.claim.isSettled) job.claim.interrupt(why);
     if (this.#running.has(run) && run.jobs.every(({ claim }) => claim.isLost || claim.isSettled))
-      run.hangTimer ??= setTimeout(() => this.#abandon(run, hangMs), hangMs).unref();
+      run.hangTimer ??= setTimeout(() => this.#freeSlot(run, hangMs), hangMs).unref();
   }
 
   #loseJobs(why: TupletError): void {
@@ -326,21 +335,40 @@ export class StreamWorker implements Worker {
    * cannot end its handlers, so if too many hang for good, the worker ends instead. Until then, they may
    * wait for calls to a cluster that does not respond.
    */
-  #abandon(run: Run, hungMs: number): void {
+  #freeSlot(run: Run, hungMs: number): void {
     const isTooMany = this.#abandoned >= (this.#options.concurrency ?? 1);
     if (isTooMany && hungMs < hangMsMax) {
-      run.hangTimer = setTimeout(() => this.#abandon(run, hungMs + hangMs), hangMs).unref();
+      run.hangTimer = setTimeout(() => this.#freeSlot(run, hungMs + hangMs), hangMs).unref();
       return;
     }
-    this.#running.delete(run);
-    this.#abandoned += 1;
+    this.#abandon(run);
     this.#failed(this.#blamed(handlerHangs()), (run.jobs[0] as WorkerJob).claim);
     if (isTooMany) {
       this.#done.reject(this.#blamed(tooManyHang(this.#abandoned)));
       void this.close();
     }
-    for (const { claim } of run.jobs) if (!claim.isSettled) claim.release().catch(() => {});
     this.#next();
+  }
+
+  /** Returns the jobs of a running handler to the space, and no longer waits for it. */
+  #abandon(run: Run): void {
+    this.#remove(run);
+    this.#abandoned += 1;
+    for (const { claim } of run.jobs) {
+      if (claim.isSettled) continue;
+      claim.release().catch(() => {});
+      claim.interrupt(claimLost('its worker has abandoned it'));
+    }
+  }
+
+  /** Returns false if the run was abandoned before. */
+  #remove(run: Run): boolean {
+    const begunMs = this.#running.get(run);
+    if (begunMs === undefined) return false;
+    clearTimeout(run.hangTimer);
+    this.#totals.handled += run.jobs.length;
+    this.#totals.busyMs += performance.now() - begunMs;
+    return this.#running.delete(run);
   }
 
   #disconnected(error: TupletError | undefined): void {

@@ -1,7 +1,16 @@
 /** Features that the SDK adds to the contract, against a real node in this process. */
 import { pbkdf2 } from 'node:crypto';
 import { promisify } from 'node:util';
-import { type Client, connect, t as m, type Space, Timestamp } from '@tuplet/client';
+import {
+  type Claim,
+  type Client,
+  connect,
+  t as m,
+  metaOf,
+  type Space,
+  Timestamp,
+  type Worker,
+} from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { startTestNode, type TestNode, type TestNodeOptions } from '../../src/testing.ts';
 
@@ -44,6 +53,35 @@ test('closing the client ends loops and workers normally, and other waits with o
   for (const end of await ends)
     t.like(end, { status: 'rejected', reason: { reason: 'CLIENT_CLOSED' } });
   await t.throwsAsync(space.takeEach(['n', m.int]).next(), { message: /takeEach: .* was closed/ });
+});
+
+test('`onWorker` can hold a worker back, `status` counts, and `abandon` returns a job without a failure', async (t) => {
+  const { node, space } = await start(t);
+  const told: Worker[] = [];
+  const onWorker = (worker: Worker) =>
+    told.push(worker) === 1 ? new Promise(() => {}) : undefined;
+  const client = await connect(node.url, { onWorker });
+  t.teardown(() => client.close());
+  await space.writeMany([
+    ['job', 1],
+    ['job', 2],
+  ]);
+  const jobs = client.space('default');
+  const held = jobs.worker(['job', m.int], () => t.fail());
+  const claim = await new Promise<Claim<unknown>>((begun) =>
+    jobs.worker(['job', m.int], ([, n], its) => (n === 1 ? [] : new Promise(() => begun(its)))),
+  );
+  const [first, worker] = told as [Worker, Worker];
+  t.is(first, held);
+  const before = worker.status();
+  t.like(before, { space: 'default', handled: 1 });
+  t.true(before.jobs > 0);
+  await space.count();
+  t.true(worker.status().busyMs > before.busyMs, 'a running handler counts');
+  await worker.abandon();
+  t.true(claim.signal.aborted);
+  t.is(worker.status().jobs, 0);
+  t.like(metaOf(await space.read(['job', 2])), { state: 'ready', failures: 0 });
 });
 
 test('a write that is not awaited takes effect, even if the client closes at once', async (t) => {

@@ -77,17 +77,19 @@ class UnitHost {
     const { task, file, units: names, exposeToken } = this.#assignment;
     const isCheck = task === 'check';
     const { units, sdk } = await inTime(file, loadUnits(file, names));
+    const workers = new WatchedWorkers();
     const client = await sdk.connect(undefined, {
       exposeToken,
       connectTimeoutMs: Number.POSITIVE_INFINITY,
       onStatus: ({ reason }) => {
         if (isCheck && reason !== undefined) say(`tuplet: still connecting: ${reason}`);
       },
-    });
-    const workers = new WatchedWorkers(client, sdk.templateBytes, isCheck, (worker) => {
-      if (!isCheck) return void this.#follow(worker);
-      // In a process that works, `done` would not resolve either.
-      Object.defineProperty(worker, 'done', { value: new Promise(() => undefined) });
+      onWorker: (worker) => {
+        workers.add(worker);
+        // Such a worker must never take a job.
+        if (isCheck || this.#isEnding) return new Promise(() => undefined);
+        return void this.#follow(worker);
+      },
     });
     this.#running = { client, workers };
     const space = client.space(process.env['TUPLET_SPACE'] ?? 'default');
@@ -142,7 +144,7 @@ class UnitHost {
   async #finish(): Promise<void> {
     if (this.#isEnding) return;
     this.#isEnding = true;
-    await this.#running?.workers.finish();
+    await this.#running?.workers.finish(this.#running.client);
     await this.#running?.client.close();
     await this.#exit();
   }
