@@ -14,7 +14,7 @@ import {
   checkOptions,
   rejectOption,
 } from './calls/options.ts';
-import { checked } from './calls/request-body.ts';
+import { checked } from './calls/request-fields.ts';
 import { SpaceAddress } from './calls/space-address.ts';
 import type { SpaceHost } from './calls/space-calls.ts';
 import type { Engine } from './engine/engine.ts';
@@ -231,8 +231,8 @@ class GrpcTuplet implements Client, SpaceHost {
       pause,
       spaceRef: async (name, isStale, signal) => {
         const address = this.#address(name);
-        if (isStale || address.reference === undefined) await address.resolve(signal);
-        return address.reference ?? { name };
+        if (isStale || !address.isKnown) await address.resolve(signal);
+        return address.reference;
       },
     };
   }

@@ -1,5 +1,7 @@
 /** The methods of a space: `write`, `read`, `take`, `claim`, `worker`, `notify` and all others. */
+
 import { encodeValue, type Float, manyMax } from '@tuplet/proto';
+import type { ReplaceRequestInit } from '@tuplet/proto/contract';
 import { type ReadAnswer, WriteManyCall } from './calls/call.ts';
 import { callerOf, failed, type Method, rejected, thrown } from './calls/caller.ts';
 import { SpaceCopies } from './calls/copies.ts';
@@ -20,7 +22,6 @@ import {
   type ReplaceOptions,
   replaceChecks,
   timeoutOf,
-  timesOfEach,
   type WaitOptions,
   type WriteIfAbsentOptions,
   type WriteManyOptions,
@@ -30,7 +31,7 @@ import {
   writeIfAbsentChecks,
   writeManyChecks,
 } from './calls/options.ts';
-import { BodyWriter } from './calls/request-body.ts';
+import { toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
 import { writeOnceAbsent } from './calls/write-if-absent.ts';
@@ -38,8 +39,6 @@ import type { ActiveClaim } from './claims/active-claim.ts';
 import type { Claim } from './claims/claim.ts';
 import { ClaimCalls } from './claims/claim-calls.ts';
 import { type Change, transact } from './claims/transact.ts';
-import { callKinds } from './engine/calls.ts';
-import type { Body } from './engine/operation.ts';
 import { clientClosed } from './engine/reasons.ts';
 import { TupletError } from './error.ts';
 import {
@@ -85,14 +84,11 @@ import type {
   TupleFor,
   TuplesFor,
   TupleVersion,
-  WritableTuple,
 } from './tuples/typed.ts';
-import { toStoredFields } from './tuples/value.ts';
 import type { Written } from './tuples/written.ts';
 import { type HandlerFor, StreamWorker, type WorkerHost } from './workers/worker.ts';
 import type { BatchOptions, Worker, WorkerOptions } from './workers/worker-options.ts';
 
-const bodies = new BodyWriter();
 /** After these events, a template may match nothing. */
 const removalKinds = ['taken', 'replaced', 'expired', 'cancelled', 'completed'] as const;
 /** The states of the tuples that reads find by default. */
@@ -157,15 +153,16 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   >(tuple: TupleFor<Tuple, Fields>, options?: WriteOptions<From>): Promise<Written> {
     try {
       checkOptions(options, writeChecks);
-      // Encode the arguments first, because a getter in them could call this space again.
-      const fields = toStoredFields(tuple as WritableTuple);
       const { leaseMs, delayMs, replaces, maxDelayMs } = options ?? {};
       const old = replaces === undefined ? undefined : new PreparedTemplate(replaces as Template);
-      const writer = bodies.begin().tuple(3, fields).duration(4, leaseMs).duration(5, delayMs);
-      const body = (old === undefined ? writer : writer.template(7, old))
-        .duration(8, maxDelayMs)
-        .body(false);
-      return this.#calls.send('write', methods.write, body, readSureWrite, options);
+      const request = {
+        tuple: tupleBytes(tuple),
+        lease: toDuration(leaseMs),
+        delay: toDuration(delayMs),
+        replaces: old?.encode(),
+        delayMax: toDuration(maxDelayMs),
+      };
+      return this.#calls.send('write', methods.write, request, readSureWrite, options);
     } catch (error) {
       return rejected(error, methods.write);
     }
@@ -189,21 +186,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     try {
       checkOptions(options, writeManyChecks);
       checkTuples('tuples', tuples);
-      const all = (tuples as readonly WritableTuple[]).map(toStoredFields);
-      const times = timesOfEach(options, all.length);
-      const writer = bodies.begin();
-      for (const [at, fields] of all.entries()) {
-        const { leaseMs, delayMs } = times(at);
-        writer.message(3, (item) =>
-          item.tuple(1, fields).duration(2, leaseMs).duration(3, delayMs),
-        );
-      }
-      const input = this.#calls.input(
-        callKinds.writeMany,
-        methods.writeMany,
-        writer.body(false),
-        options,
-      );
+      const items = toWriteItems(tuples as readonly unknown[], options);
+      const input = this.#calls.input('writeMany', methods.writeMany, { items }, options);
       return this.#calls.start(new WriteManyCall(input), options?.signal);
     } catch (error) {
       return rejected(error, methods.writeMany);
@@ -236,16 +220,14 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
       checkOptions(options, writeIfAbsentChecks);
       const waitMs = options?.waitMs ?? 0;
       const template = new PreparedTemplate(absent as Template);
-      const fields = toStoredFields(tuple as WritableTuple);
-      const body = bodies
-        .begin()
-        .tuple(3, fields)
-        .duration(4, options?.leaseMs)
-        .template(5, template)
-        .duration(6, options?.delayMs)
-        .body(waitMs > 0);
+      const request = {
+        tuple: tupleBytes(tuple),
+        lease: toDuration(options?.leaseMs),
+        absent: template.encode(),
+        delay: toDuration(options?.delayMs),
+      };
       const attempt = (left: CallOptions | undefined): Promise<Written | undefined> =>
-        this.#calls.send('writeIfAbsent', method, body, readWriteAnswer, left);
+        this.#calls.send('writeIfAbsent', method, { ...request }, readWriteAnswer, left);
       if (waitMs === 0) return attempt(options);
       const signal = options?.signal;
       const kinds = { kinds: removalKinds, ...(signal === undefined ? {} : { signal }) };
@@ -534,17 +516,17 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
   ): Promise<Replaced<ReplacedBy<Tuple, From>> | undefined> {
     type Result = Replaced<ReplacedBy<Tuple, From>> | undefined;
     let template: PreparedTemplate | undefined;
-    const encode = (): Body => {
-      const fields = toStoredFields(tuple as WritableTuple);
+    const encode = (): ReplaceRequestInit => {
       const version = isVersion(target) ? target : metaOf(target as readonly unknown[]);
       // Of a tuple that was read, the template only says which types the old fields have.
       if (!isVersion(target)) template = new PreparedTemplate(target as Template);
-      const writer = bodies.begin();
-      if (version !== undefined)
-        writer.message(4, (to) => to.number(1, version.id).number(2, version.revision));
-      else if (template !== undefined) writer.template(3, template);
-      writer.tuple(5, fields);
-      return writer.duration(6, options?.leaseMs).body(false);
+      return {
+        target: version
+          ? { kind: 'version', value: { tupleId: version.id, revision: version.revision } }
+          : template && { kind: 'template', value: template.encode() },
+        tuple: tupleBytes(tuple),
+        lease: toDuration(options?.leaseMs),
+      };
     };
     const read: ReadAnswer<Result> = (bytes, start, end) =>
       readReplaced(bytes, start, end, this.#calls.converter(template)) as Result;
@@ -566,13 +548,12 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     try {
       checkOptions(options, callChecks);
       const prepared = new PreparedTemplate(template as Template);
-      const writer = bodies.begin().template(3, prepared).number(4, field);
-      const body = writer.bytes(5, encodeValue(delta)).body(false);
+      const request = { template: prepared.encode(), field, delta: encodeValue(delta) };
       const converter = this.#calls.converter(prepared.incremented(field));
       type Result = IncrementedTuple<From> | undefined;
       const read = (bytes: Uint8Array, start: number, end: number): Result =>
         readIncremented(bytes, start, end, converter) as Result;
-      return this.#calls.send('increment', methods.increment, body, read, options);
+      return this.#calls.send('increment', methods.increment, request, read, options);
     } catch (error) {
       return rejected(error, methods.increment);
     }
@@ -598,10 +579,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     leaseMs?: number,
     options?: CallOptions,
   ): Promise<Renewed | undefined> {
-    const encode = (): Body => {
-      const writer = bodies.begin().number(3, idOf(tuple));
-      return writer.duration(4, checkedLease('leaseMs', leaseMs)).body(false);
-    };
+    const encode = () => ({
+      tupleId: idOf(tuple),
+      lease: toDuration(checkedLease('leaseMs', leaseMs)),
+    });
     return this.#calls.plain('renew', methods.renew, encode, readRenewed, options, callChecks);
   }
 

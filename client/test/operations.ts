@@ -1,4 +1,4 @@
-import { encodeTemplate, encodeTuple, type MatcherSpec, type Value, Writer } from '@tuplet/proto';
+import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
 import type { OperationName } from '../src/engine/calls.ts';
 import {
   callKinds,
@@ -8,11 +8,11 @@ import {
   type TupletError,
 } from '../src/engine/index.ts';
 import { nothingHanded } from '../src/engine/operation.ts';
-import { fieldsOf, message, numberIn } from './exchange-codec.ts';
+import { fieldsOf, numberIn } from './exchange-codec.ts';
 
 /** A space that never changes. */
 export const testSpace: SpaceReference = {
-  encoded: message([[1, message([[1, 'test']])]]),
+  reference: { name: 'test' },
   refresh: (done) => done(undefined),
   partitionOf: () => 0,
 };
@@ -39,7 +39,7 @@ export class TestOperation extends Operation {
     const content = bytes.slice(start, end);
     this.decodes(content);
     const fields = fieldsOf(content);
-    if (this.kind.waitField === 0) return nothingHanded;
+    if (!this.kind.canWait) return nothingHanded;
     if (numberIn(fields, 1) === 3) return 'cancelled';
     this.#ids = (fields.get(2) ?? []).map((each) =>
       numberIn(fieldsOf(typeof each === 'number' ? new Uint8Array() : each), 2),
@@ -48,7 +48,7 @@ export class TestOperation extends Operation {
   }
 
   override succeed(): void {
-    if (this.kind.waitField === 0) this.#tell({ kind: 'written' });
+    if (!this.kind.canWait) this.#tell({ kind: 'written' });
     else if (this.#ids.length === 0) this.#tell({ kind: 'nothing' });
     else this.#tell({ kind: 'found', ids: this.#ids });
   }
@@ -73,28 +73,12 @@ export class TestOperation extends Operation {
   }
 }
 
-function bodyOf(
-  field: number,
-  content: Uint8Array,
-): {
-  bytes: Uint8Array;
-  start: number;
-  end: number;
-  templateEnd: number;
-} {
-  const writer = new Writer();
-  writer.tag(field, 2);
-  writer.lengthDelimited(content);
-  const bytes = writer.finish();
-  return { bytes, start: 0, end: bytes.length, templateEnd: bytes.length };
-}
-
 /** A write of a tuple. */
 export function writing(fields: readonly Value[], timeoutMs: number = 30_000): TestOperation {
   return new TestOperation({
     kind: callKinds.write,
     space: testSpace,
-    body: bodyOf(3, encodeTuple(fields)),
+    request: { kind: 'write', value: { tuple: encodeTuple(fields) } },
     waitMs: 0,
     timeoutMs,
   });
@@ -111,7 +95,10 @@ export function asking(
   return new TestOperation({
     kind: callKinds[name],
     space,
-    body: bodyOf(name === 'read' ? 2 : 3, encodeTemplate([{ matchers }])),
+    request: {
+      kind: name === 'read' ? name : 'take',
+      value: { template: encodeTemplate([{ matchers }]) },
+    },
     waitMs: times.waitMs ?? Number.POSITIVE_INFINITY,
     timeoutMs: times.timeoutMs ?? Number.POSITIVE_INFINITY,
   });

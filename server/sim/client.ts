@@ -16,6 +16,7 @@ import {
   WriteOutcomes,
 } from '@tuplet/client/engine';
 import { DecodeError, Routing } from '@tuplet/proto';
+import { type CallRequestInit, TupleSpaceService } from '@tuplet/proto/contract';
 import { unreachable } from '../src/base/assert.ts';
 import type { Random } from '../src/base/environment.ts';
 import {
@@ -28,7 +29,7 @@ import {
 import type { Recorder } from './check/recorder.ts';
 import type { Net } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
-import { type AnswerJson, answerOf, manyWritten, Request, spaceReference } from './wire.ts';
+import { type AnswerJson, answerOf, manyWritten, Request } from './wire.ts';
 import { allSpaces } from './workload.ts';
 
 /** The operations that a client can start. */
@@ -327,12 +328,13 @@ export class SimClient {
   start(name: AnyAsked, asked: ArgumentsJson, timeoutMs: number, told: Told): void {
     const id = this.#recorder.invoke(this.process.name, name, asked);
     const body = isSettling(name) ? settleManyBody(name, asked) : bodyOf(name, asked);
-    const bytes = body.finish();
+    const kind = kindOf[name];
+    const value = TupleSpaceService.methods[kind.name].request.decode(body.finish(), 'reject');
     const waitMs = asked.waitMs === null ? Number.POSITIVE_INFINITY : (asked.waitMs ?? 0);
     const input = {
-      kind: kindOf[name],
+      kind,
       space: this.#space(asked.space ?? ''),
-      body: { bytes, start: 0, end: bytes.length, templateEnd: body.templateEnd },
+      request: { kind: kind.name, value } as CallRequestInit,
       waitMs,
       timeoutMs,
     };
@@ -389,8 +391,8 @@ export class SimClient {
     if (known !== undefined) return known;
     const placement = this.#placementOf(name);
     const space: SpaceReference = {
-      encoded: spaceReference({ name }),
-      partitionOf: (kind, body) => placement?.partitionOf(kind, body) ?? 0,
+      reference: { name },
+      partitionOf: (request) => placement?.partitionOf(request) ?? 0,
       refresh: (done) => done(undefined),
     };
     this.#spaces.set(name, space);

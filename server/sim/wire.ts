@@ -114,13 +114,10 @@ function duration(writer: Writer, field: number, ms: number | undefined): void {
 /** Builds the body of a request in a buffer of its own. */
 export class Request {
   readonly #writer = new Writer(128);
-  /** The end of the template. 0: the request has none. */
-  templateEnd = 0;
 
   template(field: number, template: TemplateJson | null): this {
     if (template === null) return this;
     nested(this.#writer, field, () => writeTemplate(this.#writer, specOf(template)));
-    this.templateEnd = this.#writer.position;
     return this;
   }
 

@@ -1,27 +1,23 @@
 /** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
-import { encodeTuple, encodeValue, limits, manyMax } from '@tuplet/proto';
+import { encodeValue, manyMax } from '@tuplet/proto';
 import {
   CancelResponse,
   type EndingCause,
   type StoredTupleInit,
   WriteItem,
 } from '@tuplet/proto/contract';
-import { callKinds } from '../engine/calls.ts';
-import type { Body } from '../engine/operation.ts';
 import type { WriteOutcome } from '../error.ts';
 import { TupletError } from '../error.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
-import { toStored, toStoredFields, type Writable } from '../tuples/value.ts';
+import { toStored, type Writable } from '../tuples/value.ts';
 import { WriteManyCall } from './call.ts';
 import { rejected } from './caller.ts';
 import { type CallOptions, callChecks, checkOptions, stateNumbers } from './options.ts';
-import { BodyWriter } from './request-body.ts';
+import { tupleBytes } from './request-fields.ts';
 import type { SpaceCalls } from './space-calls.ts';
 
 /** Bytes of copies per call, so that it cannot have too many fields. A larger copy goes alone. */
 const callBytes = 250_000;
-const bounds = { tupleBytesMax: limits.tupleBytesMax };
-const bodies = new BodyWriter();
 
 type Optional<Fields> = { readonly [Name in keyof Fields]?: Fields[Name] | undefined };
 
@@ -63,10 +59,10 @@ export class SpaceCopies {
     }
     const outcomes: WriteOutcome[] = [];
     // One call follows the other, because a retry would change the order.
-    for (const items of batchesOf(encoded)) {
-      const writer = bodies.begin();
-      for (const item of items) writer.bytes(3, item);
-      const input = this.#calls.input(callKinds.writeMany, method, writer.body(false), options);
+    for (const batch of batchesOf(encoded)) {
+      // Unlike the arguments, the encoded copies cannot have changed in the meantime.
+      const items = batch.map((item) => WriteItem.decode(item));
+      const input = this.#calls.input('writeMany', method, { items }, options);
       try {
         const all = await this.#calls.start(new WriteManyCall(input), options?.signal);
         outcomes.push(...all.map((written) => ({ kind: 'written', written }) as const));
@@ -82,7 +78,7 @@ export class SpaceCopies {
 
   /** Removes a copy whose original has ended. Unlike `cancel`, this adds nothing to the history. */
   delete(id: number, options?: CallOptions): Promise<boolean> {
-    const encode = (): Body => bodies.begin().number(3, id).number(6, true).body(false);
+    const encode = () => ({ tupleId: id, isCopy: true });
     const read = (bytes: Uint8Array, start: number, end: number): boolean =>
       CancelResponse.decodeRun(bytes, start, end).cancelled;
     return this.#calls.plain('cancel', methods.delete, encode, read, options, callChecks);
@@ -107,7 +103,7 @@ function* batchesOf(items: readonly Uint8Array[]): Generator<readonly Uint8Array
 }
 
 function encodeCopy({ tuple, original, replaces }: Copy): Uint8Array {
-  const fields = encodeTuple(toStoredFields(tuple), bounds);
+  const fields = tupleBytes(tuple);
   return WriteItem.encode({ tuple: fields, replaces, original: storedOf(original) });
 }
 
@@ -117,7 +113,7 @@ function storedOf(original: Original): StoredTupleInit {
   const steps = job?.steps?.map(({ name, result, tuples }) => ({
     name,
     result: result === undefined ? null : encodeValue(toStored(result)),
-    tuples: tuples?.map((tuple) => encodeTuple(toStoredFields(tuple), bounds)),
+    tuples: tuples?.map(tupleBytes),
   }));
   const ending = job?.ending && {
     ...job.ending,

@@ -1,16 +1,13 @@
 import {
   compileTemplate,
-  DecodeError,
   FieldOffsets,
   isProblem,
   partitionOfId,
   partitionOfSlot,
-  Reader,
   type Routing,
   type TupleBytes,
 } from '@tuplet/proto';
-import type { CallKind } from '../engine/calls.ts';
-import type { Body } from '../engine/operation.ts';
+import type { CallRequestInit } from '@tuplet/proto/contract';
 
 const offsets = new FieldOffsets();
 
@@ -30,58 +27,40 @@ export class Placement {
 
   /**
    * Returns the partition of a request, or 0 if it can involve several. For a list of tuples, uses
-   * the first one. Reads only the first field of the request, which contains everything that is
-   * needed.
+   * the first one.
    */
-  partitionOf(kind: CallKind, body: Body): number {
-    const reader = new Reader(body.bytes, body.start, body.end);
-    try {
-      switch (kind.name) {
-        case 'renew':
-        case 'cancel':
-          return this.#ofId(reader);
-        case 'watch_claim':
-          return this.#ofVersion(reader);
-        case 'settle_many':
-          enter(reader);
-          return this.#ofVersion(reader);
-        case 'write':
-        case 'write_if_absent':
-          return this.#ofTuple(reader);
-        case 'write_many':
-          enter(reader);
-          return this.#ofTuple(reader);
-        case 'replace':
-          return body.templateEnd > body.start ? this.#ofTemplate(reader) : this.#ofVersion(reader);
-        default:
-          return body.templateEnd > body.start ? this.#ofTemplate(reader) : 0;
-      }
-    } catch (error) {
-      // Send the request anyway. The server explains what is wrong.
-      if (error instanceof DecodeError) return 0;
-      throw error;
+  partitionOf({ kind, value }: CallRequestInit): number {
+    switch (kind) {
+      case 'renew':
+      case 'cancel':
+        return partitionOfId(value.tupleId ?? 0);
+      case 'watchClaim':
+        return partitionOfId(value.claim?.tupleId ?? 0);
+      case 'settleMany':
+        return partitionOfId(value.items?.[0]?.claim?.tupleId ?? 0);
+      case 'write':
+      case 'writeIfAbsent':
+        return this.#ofTuple(value.tuple);
+      case 'writeMany':
+        return this.#ofTuple(value.items?.[0]?.tuple);
+      case 'replace':
+        return value.target?.kind === 'template'
+          ? this.#ofTemplate(value.target.value)
+          : partitionOfId(value.target?.value.tupleId ?? 0);
+      default:
+        return 'template' in value && value.template ? this.#ofTemplate(value.template) : 0;
     }
   }
 
-  #ofId(reader: Reader): number {
-    reader.tag();
-    return partitionOfId(reader.uint64());
-  }
-
-  #ofVersion(reader: Reader): number {
-    enter(reader);
-    return this.#ofId(reader);
-  }
-
-  #ofTuple(reader: Reader): number {
-    const end = enter(reader);
-    const tuple = reader.bytes.subarray(reader.position, end) as TupleBytes;
+  #ofTuple(bytes: Uint8Array | null | undefined): number {
+    if (!bytes) return 0;
+    const tuple = bytes as TupleBytes;
     return this.#ofSlot(this.#routing.slotOfTuple(tuple, offsets.scan(tuple)));
   }
 
-  #ofTemplate(reader: Reader): number {
-    const end = enter(reader);
-    const template = compileTemplate(reader.bytes, reader.position, end);
+  #ofTemplate(bytes: Uint8Array): number {
+    const template = compileTemplate(bytes);
+    // Send the request anyway. The server explains what is wrong.
     if (isProblem(template)) return 0;
     const where = this.#routing.slotsOfTemplate(template);
     return where.kind === 'pinned' ? this.#ofSlot(where.slot) : 0;
@@ -90,10 +69,4 @@ export class Placement {
   #ofSlot(slot: number): number {
     return partitionOfSlot(slot, this.#partitions);
   }
-}
-
-/** Moves to the next field, and returns the offset of its end. */
-function enter(reader: Reader): number {
-  reader.tag();
-  return reader.length() + reader.position;
 }

@@ -2,17 +2,15 @@
  * Looks up the id of a space before its first call, and again when a server reports that it is out
  * of date.
  */
+
 import { Routing } from '@tuplet/proto';
+import type { CallRequestInit, SpaceRefInit } from '@tuplet/proto/contract';
 import type { Admin } from '../admin/admin.ts';
 import { storedRule } from '../admin/space-settings.ts';
-import type { CallKind } from '../engine/calls.ts';
-import type { Body, SpaceReference } from '../engine/operation.ts';
+import type { SpaceReference } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
 import { onAbort } from './on-abort.ts';
 import { Placement } from './placement.ts';
-import { BodyWriter } from './request-body.ts';
-
-const bodies = new BodyWriter();
 
 /**
  * Timeout of the first lookup, in ms. The caller repeats it until the timeout of the call is over.
@@ -33,13 +31,9 @@ const pollDoublingsMax = 3;
 export class SpaceAddress implements SpaceReference {
   readonly name: string;
   /** See SpaceReference. Contains the space's name until its id is known. */
-  encoded: Uint8Array;
-  /** Id and map version. Undefined until they are known. */
-  reference: { readonly id: number; readonly mapEpoch: number } | undefined;
+  reference: SpaceRefInit;
   /** Whether id and map version are known. */
   isKnown = false;
-  /** The reference by name. */
-  readonly #named: Uint8Array;
   #placement: Placement | undefined;
   readonly #admin: Admin;
   /** The running lookup. All calls that need it share it. */
@@ -50,11 +44,7 @@ export class SpaceAddress implements SpaceReference {
   constructor(name: string, admin: Admin) {
     this.name = name;
     this.#admin = admin;
-    this.#named = bodies
-      .begin()
-      .message(1, (space) => space.string(1, name))
-      .finish();
-    this.encoded = this.#named;
+    this.reference = { name };
   }
 
   /** Looks up id and map version. Rejects with NOT_FOUND if the space does not exist. */
@@ -66,8 +56,8 @@ export class SpaceAddress implements SpaceReference {
     return orAborted(this.#looking, signal);
   }
 
-  partitionOf(kind: CallKind, body: Body): number {
-    return this.#placement?.partitionOf(kind, body) ?? 0;
+  partitionOf(request: CallRequestInit): number {
+    return this.#placement?.partitionOf(request) ?? 0;
   }
 
   refresh(done: (error: TupletError | undefined) => void): void {
@@ -80,10 +70,6 @@ export class SpaceAddress implements SpaceReference {
   async #poll(): Promise<void> {
     const described = await this.#describe();
     const { id, mapEpoch, routingName, rules, together, partitions } = described;
-    this.encoded = bodies
-      .begin()
-      .message(1, (space) => space.number(2, id).number(3, mapEpoch))
-      .finish();
     const routing = new Routing(routingName, rules.map(storedRule), together);
     this.#placement = new Placement(routing, partitions);
     this.reference = { id, mapEpoch };
@@ -110,8 +96,7 @@ export class SpaceAddress implements SpaceReference {
   }
 
   #forget(): void {
-    this.encoded = this.#named;
-    this.reference = undefined;
+    this.reference = { name: this.name };
     this.isKnown = false;
   }
 }

@@ -1,10 +1,10 @@
 /** Checks the options of reads, takes, writes and counts, then encodes and sends the calls. */
 import { manyMax } from '@tuplet/proto';
-import { CountResponse } from '@tuplet/proto/contract';
+import { type CallRequestInit, CountResponse } from '@tuplet/proto/contract';
 import { readSettled, Settler } from '../claims/settler.ts';
-import { type CallKind, callKinds } from '../engine/calls.ts';
+import { callKinds, type OperationName, type OperationRequests } from '../engine/calls.ts';
 import type { Engine } from '../engine/engine.ts';
-import type { Body, Operation } from '../engine/operation.ts';
+import type { Operation } from '../engine/operation.ts';
 import type { NotifyHost } from '../events/notify.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { Traces } from '../tracing/traces.ts';
@@ -37,20 +37,19 @@ import {
   timeoutOf,
   waitChecks,
 } from './options.ts';
-import { BodyWriter } from './request-body.ts';
 import type { SpaceAddress } from './space-address.ts';
-
-const bodies = new BodyWriter();
 
 /** How `find` reads or takes tuples. */
 type Find = 'read' | 'readMany' | 'take' | 'takeIfExists' | 'takeMany';
 /** The call and option checks of each method. `waits`: whether it waits by default. */
-const finds: Readonly<Record<Find, { kind: CallKind; checks: object; waits: boolean }>> = {
-  read: { kind: callKinds.read, checks: readOneChecks, waits: false },
-  readMany: { kind: callKinds.readMany, checks: { ...readChecks, ...manyChecks }, waits: false },
-  take: { kind: callKinds.take, checks: waitChecks, waits: true },
-  takeIfExists: { kind: callKinds.take, checks: callChecks, waits: false },
-  takeMany: { kind: callKinds.takeMany, checks: { ...waitChecks, ...manyChecks }, waits: false },
+const finds: Readonly<
+  Record<Find, { kind: Find & OperationName; checks: object; waits: boolean }>
+> = {
+  read: { kind: 'read', checks: readOneChecks, waits: false },
+  readMany: { kind: 'readMany', checks: { ...readChecks, ...manyChecks }, waits: false },
+  take: { kind: 'take', checks: waitChecks, waits: true },
+  takeIfExists: { kind: 'take', checks: callChecks, waits: false },
+  takeMany: { kind: 'takeMany', checks: { ...waitChecks, ...manyChecks }, waits: false },
 };
 
 /** Functions of the client that a space uses. */
@@ -84,10 +83,8 @@ export class SpaceCalls {
     this.#address = address;
     this.traces = new Traces(address, isTraced);
     this.settler = new Settler((items, options) => {
-      const writer = bodies.begin();
-      for (const item of items) writer.bytes(3, item);
       const { settle } = Settler.prototype;
-      return this.send('settleMany', settle, writer.body(false), readSettled, options);
+      return this.send('settleMany', settle, { items }, readSettled, options);
     }, host);
   }
 
@@ -96,10 +93,10 @@ export class SpaceCalls {
   }
 
   /** Checks the options, and sends a call that never waits. */
-  plain<Result, Options extends CallOptions>(
-    name: keyof typeof callKinds,
+  plain<Name extends OperationName, Result, Options extends CallOptions>(
+    name: Name,
     method: Method,
-    encode: () => Body,
+    encode: () => OperationRequests[Name],
     read: ReadAnswer<Result>,
     options: Options | undefined,
     checks: Checks<Options>,
@@ -113,27 +110,29 @@ export class SpaceCalls {
   }
 
   /** Sends a call that never waits. */
-  send<Result>(
-    name: keyof typeof callKinds,
+  send<Name extends OperationName, Result>(
+    name: Name,
     method: Method,
-    body: Body,
+    value: OperationRequests[Name],
     read: ReadAnswer<Result>,
     options: CallOptions | undefined,
   ): Promise<Result> {
-    const call = new PlainCall(this.input(callKinds[name], method, body, options), read);
+    const call = new PlainCall(this.input(name, method, value, options), read);
     return this.start(call, options?.signal);
   }
 
   /** The arguments of a call, which waits for up to `waitMs`. */
-  input(
-    kind: CallKind,
+  input<Name extends OperationName>(
+    name: Name,
     method: Method,
-    body: Body,
+    value: OperationRequests[Name],
     options: CallOptions | undefined,
     waitMs = 0,
   ): CallInput {
     const timeoutMs = timeoutOf(options, waitMs);
-    return { kind, method, space: this.#address, body, waitMs, timeoutMs };
+    const kind = callKinds[name];
+    const request = { kind: kind.name, value } as CallRequestInit;
+    return { kind, method, space: this.#address, request, waitMs, timeoutMs };
   }
 
   /** Reads or takes tuples. With `isExact`, it returns values as they are stored. */
@@ -151,18 +150,12 @@ export class SpaceCalls {
       const waitMs = options?.waitMs ?? (isWaiting ? Number.POSITIVE_INFINITY : 0);
       const prepared = new PreparedTemplate(template as Template);
       const converter = isExact ? asStored : this.converter(prepared);
-      const field = kind.handsOver ? 3 : 2;
-      const writer = bodies.begin().template(field, prepared);
       const isMany = 'max' in checks;
-      if (isMany) {
-        const { max = manyMax, min } = options ?? {};
-        checkedCount('min', min, [1, max]);
-        writer.number(field + 1, max).number(field + 2, min);
-      }
-      if (!kind.handsOver) writeStates(writer, isMany ? 6 : 4, options);
-      if (options?.id !== undefined) writer.number(6, options.id);
-      const body = writer.body(waitMs > 0);
-      const input = this.input(kind, method, body, options, waitMs);
+      const { max = manyMax, min, failed, id: tupleId } = options ?? {};
+      if (isMany) checkedCount('min', min, [1, max]);
+      const states = numbersOf('states', options?.states, stateNumbers);
+      const request = { template: prepared.encode(), max, min, states, failed, tupleId };
+      const input = this.input(kind, method, request, options, waitMs);
       const pick = isMany ? 'many' : waitMs === Number.POSITIVE_INFINITY ? 'one' : 'maybe';
       const call = new FindCall<Result>(input, converter, pick, this.host.onUnconfirmed);
       return this.start(call, options?.signal);
@@ -177,14 +170,11 @@ export class SpaceCalls {
     template: unknown,
     options: (CallOptions & Omit<ReadOptions, 'waitMs'>) | undefined,
   ): Promise<number> {
-    const encode = (): Body => {
-      const prepared =
-        template === undefined ? undefined : new PreparedTemplate(template as Template);
-      const writer = bodies.begin();
-      if (prepared !== undefined) writer.template(2, prepared);
-      writeStates(writer, 3, options);
-      return writer.body(false);
-    };
+    const encode = () => ({
+      template: template === undefined ? null : new PreparedTemplate(template as Template).encode(),
+      states: numbersOf('states', options?.states, stateNumbers),
+      failed: options?.failed,
+    });
     return this.plain('count', method, encode, readCount, options, countChecks);
   }
 
@@ -206,14 +196,4 @@ export class SpaceCalls {
 
 function readCount(bytes: Uint8Array, start: number, end: number): number {
   return CountResponse.decodeRun(bytes, start, end).count;
-}
-
-/** `failed` is the field after `states` in all requests. */
-function writeStates(
-  writer: BodyWriter,
-  field: number,
-  { states, failed }: Pick<ReadOptions, 'states' | 'failed'> = {},
-): void {
-  for (const state of numbersOf('states', states, stateNumbers)) writer.number(field, state);
-  writer.number(field + 1, failed);
 }

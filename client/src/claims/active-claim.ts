@@ -1,11 +1,6 @@
 /** Keeps the state of a claim, and sends its calls. Programs see only the members of `Claim`. */
-import { durationOfMs, encodeTemplate } from '@tuplet/proto';
-import type {
-  ClaimReleaseInit,
-  SettleItemInit,
-  WaitInit,
-  WriteItemInit,
-} from '@tuplet/proto/contract';
+import { durationOfMs } from '@tuplet/proto';
+import type { ClaimReleaseInit, SettleItemInit, WaitInit } from '@tuplet/proto/contract';
 import { failed, type Method, rejected } from '../calls/caller.ts';
 import {
   type CallOptions,
@@ -20,12 +15,11 @@ import {
   type RetryOptions,
   rejectOption,
   retryChecks,
-  timesOfEach,
   type WaitOptions,
   type WriteManyOptions,
   writeManyChecks,
 } from '../calls/options.ts';
-import { toDuration } from '../calls/request-body.ts';
+import { toDuration, toWriteItems } from '../calls/request-fields.ts';
 import { cannotWait, claimLost, inStep, tooLarge } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
@@ -288,7 +282,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     const { count, timeoutMs } = options ?? {};
     if (count === 0) return [];
     const { tuples } = await this.#wait(methods.waitFor, name, () => ({
-      template: encodeTemplate(prepared.specs, prepared.prefersFirst),
+      template: prepared.encode(),
       count,
       timeout: toDuration(timeoutMs),
     }));
@@ -373,11 +367,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     checkOptions(options, writeManyChecks);
     checkTuples('results', tuples);
     if (tuples.length > tuplesMax) throw tooLarge(tuples.length, tuplesMax, 'results');
-    const times = timesOfEach(options, tuples.length);
-    const results = tuples.map((tuple, at): WriteItemInit => {
-      const { leaseMs, delayMs } = times(at);
-      return { tuple: encoded(tuple), lease: toDuration(leaseMs), delay: toDuration(delayMs) };
-    });
+    const results = toWriteItems(tuples, options);
     const { traces } = this.#space;
     const trace = results.length > 0 && traces.isOn ? traces.ofResults(this) : undefined;
     const changes = this.#joined?.changes(tuples);

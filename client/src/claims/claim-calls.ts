@@ -1,10 +1,6 @@
 /** Sends the requests that claim tuples, for `Space.claim` and transactions. */
 
-import {
-  type ClaimOptionsInit,
-  ClaimOptions as ClaimOptionsMessage,
-  TupleVersion,
-} from '@tuplet/proto/contract';
+import type { ClaimOptionsInit } from '@tuplet/proto/contract';
 import { Call, type CallInput, FindCall, type Pick } from '../calls/call.ts';
 import { type Method, rejected } from '../calls/caller.ts';
 import {
@@ -16,23 +12,19 @@ import {
   failureLimit,
   type WaitOptions,
 } from '../calls/options.ts';
-import { BodyWriter, toDuration } from '../calls/request-body.ts';
+import { toDuration, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { callKinds } from '../engine/calls.ts';
-import { type Body, type Decoded, nothingHanded } from '../engine/operation.ts';
+import { type Decoded, nothingHanded } from '../engine/operation.ts';
 import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
 import type { Traces } from '../tracing/traces.ts';
 import { asStored } from '../tuples/answers.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
-import type { WritableTuple } from '../tuples/typed.ts';
-import { toStoredFields } from '../tuples/value.ts';
 import { ActiveClaim } from './active-claim.ts';
 import { type ClaimKey, toVersion } from './claim-link.ts';
 import { SessionLink, type SessionSpace } from './session-link.ts';
 import type { Settler } from './settler.ts';
-
-const bodies = new BodyWriter();
 
 /** What only the SDK itself passes with a claim. */
 interface ClaimContext {
@@ -68,15 +60,10 @@ export class ClaimCalls implements SessionSpace {
       checkOptions(options, claimChecks);
       const { waitMs = Number.POSITIVE_INFINITY, claimTimeoutMs, stallTimeoutMs } = options ?? {};
       const prepared = new PreparedTemplate(template as Template);
-      const claimed = { ...toClaimOptions(options), joins: anchor && toVersion(anchor) };
-      const body = bodies
-        .begin()
-        .template(3, prepared)
-        .number(4, max)
-        .bytes(max === undefined ? 5 : 7, ClaimOptionsMessage.encode(claimed))
-        .body(waitMs > 0);
-      const kind = max === undefined ? callKinds.claim : callKinds.claimMany;
-      const input = this.#calls.input(kind, method, body, options, waitMs);
+      const claim = { ...toClaimOptions(options), joins: anchor && toVersion(anchor) };
+      const request = { template: prepared.encode(), max, claim };
+      const kind = max === undefined ? 'claim' : 'claimMany';
+      const input = this.#calls.input(kind, method, request, options, waitMs);
       const one = waitMs === Number.POSITIVE_INFINITY ? 'one' : 'maybe';
       const toClaim: ToClaim = (tuple, session, sequence) => {
         const { claim } = new SessionLink(tuple, this, { session, sequence, claimTimeoutMs });
@@ -109,22 +96,16 @@ export class ClaimCalls implements SessionSpace {
   };
 
   replace(claim: ClaimKey, tuple: unknown, options?: CallOptions): Promise<unknown> {
-    const encode = (): Body => {
-      const fields = toStoredFields(tuple as WritableTuple);
-      const writer = bodies.begin().bytes(7, TupleVersion.encode(toVersion(claim)));
-      return writer.tuple(5, fields).body(false);
-    };
+    const target = { kind: 'claim', value: toVersion(claim) } as const;
+    const encode = () => ({ target, tuple: tupleBytes(tuple) });
     const { save } = ActiveClaim.prototype;
     return this.#calls.plain('replace', save, encode, () => undefined, options, callChecks);
   }
 
   watch(claim: ClaimKey, waitMs: number, signal?: AbortSignal): Promise<TupletError | undefined> {
-    const body = bodies
-      .begin()
-      .bytes(2, TupleVersion.encode(toVersion(claim)))
-      .body(waitMs > 0);
+    const request = { claim: toVersion(claim) };
     const { take } = ActiveClaim.prototype;
-    const input = this.#calls.input(callKinds.watchClaim, take, body, undefined, waitMs);
+    const input = this.#calls.input('watchClaim', take, request, undefined, waitMs);
     return this.#calls.start(new WatchCall(input), signal);
   }
 }

@@ -2,10 +2,8 @@
 import {
   compileTemplate,
   encodeTemplate,
-  encodeTuple,
   FieldOffsets,
   isProblem,
-  limits,
   matchTuple,
 } from '@tuplet/proto';
 import { failed, type Method } from '../calls/caller.ts';
@@ -18,14 +16,12 @@ import {
   type WaitOptions,
   waitChecks,
 } from '../calls/options.ts';
-import { checked } from '../calls/request-body.ts';
+import { checked, tupleBytes } from '../calls/request-fields.ts';
 import { timeLeft, waitFor } from '../calls/time-left.ts';
 import { changeFailed, changeRuns, claimLost, hasAlready, noneJoined } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { valuesOf } from '../tuples/answers.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
-import type { WritableTuple } from '../tuples/typed.ts';
-import { toStoredFields } from '../tuples/value.ts';
 
 /** The claim of a tuple. */
 interface Claimed {
@@ -264,7 +260,7 @@ export class JoinedTuples<Joined extends Claimed> {
 
 /** Encodes a tuple. Throws if no space can store it. The server checks the limit of its space. */
 export function encoded(tuple: unknown): Uint8Array {
-  return checked(() => encodeTuple(toStoredFields(tuple as WritableTuple), limits));
+  return checked(() => tupleBytes(tuple));
 }
 
 function isMatch(template: unknown, tuple: Uint8Array): boolean {

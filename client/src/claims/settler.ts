@@ -7,8 +7,8 @@ import { TupletError } from '../error.ts';
 /** The positions of the claims that have ended, and of those whose jobs are ending. */
 type Settled = Pick<SettleManyResponse, 'lost' | 'stopped'>;
 
-/** Sends a SettleMany with encoded items. */
-type SendSettleMany = (items: readonly Uint8Array[], options?: CallOptions) => Promise<Settled>;
+/** Sends a SettleMany. */
+type SendSettleMany = (items: readonly SettleItemInit[], options?: CallOptions) => Promise<Settled>;
 
 /** Functions of the client that a settler uses. */
 interface SettlerHost {
@@ -19,7 +19,7 @@ interface SettlerHost {
 }
 
 interface Waiting {
-  readonly item: Uint8Array;
+  readonly item: SettleItemInit;
   resolve(isStopped: boolean): void;
   reject(error: unknown): void;
 }
@@ -57,13 +57,13 @@ export class Settler {
    * Resolves with whether the job has become ending. Rejects with CLAIM_LOST if the claim has ended, and with
    * TUPLE_STOPPED if the server has released it instead.
    */
-  settle(settlement: SettleItemInit, options: CallOptions | undefined): Promise<boolean> {
-    const { claim, outcome, joined = [], returned = [] } = settlement;
-    const item = SettleItem.encode(settlement);
+  settle(item: SettleItemInit, options: CallOptions | undefined): Promise<boolean> {
+    const { claim, outcome, joined = [], returned = [] } = item;
+    const { length } = SettleItem.encode(item);
     const written = outcome?.kind === 'complete' ? (outcome.value.results?.length ?? 0) : 0;
     const results = written + joined.length + returned.length;
     const isAlone = options?.signal !== undefined || options?.timeoutMs !== undefined;
-    if (isAlone || item.length > batchedItemBytesMax) return this.#settleOne(item, options);
+    if (isAlone || length > batchedItemBytesMax) return this.#settleOne(item, options);
     return new Promise((resolve, reject) => {
       const partition = partitionOfId(claim?.tupleId ?? 0);
       const batch = this.#batchOf(results > 0 ? -partition : partition, results);
@@ -117,7 +117,7 @@ export class Settler {
     }
   }
 
-  async #settleOne(item: Uint8Array, options: CallOptions | undefined): Promise<boolean> {
+  async #settleOne(item: SettleItemInit, options: CallOptions | undefined): Promise<boolean> {
     const { lost, stopped } = await this.#send([item], options);
     if (lost.length > 0) throw stopped.length > 0 ? jobStopped() : claimLost();
     return stopped.length > 0;

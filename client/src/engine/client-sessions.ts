@@ -1,14 +1,14 @@
-import { manyMax, partitionOfId } from '@tuplet/proto';
+import { durationOfMs, manyMax, msOfDuration, partitionOfId } from '@tuplet/proto';
+import {
+  type AcknowledgeRequestInit,
+  AcknowledgeResponse,
+  type CallRequestInit,
+  KeepSessionResponse,
+  OpenSessionResponse,
+  ReplyField,
+} from '@tuplet/proto/contract';
 import type { TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
-import { controlCalls, errorReply } from './calls.ts';
-import {
-  type ReplyRun,
-  readReceived,
-  writeAcknowledge,
-  writeOpenSession,
-  writeSessionCall,
-} from './envelope.ts';
 import type { EngineRandom } from './environment.ts';
 import type { Lane } from './lane.ts';
 import type { ControlCall, Link } from './link.ts';
@@ -16,10 +16,12 @@ import type { Links } from './links.ts';
 import type { Operation } from './operation.ts';
 import type { Receipt, ReceiptBatch, ReturnedTake } from './receipts.ts';
 import { receiptRepeatMs } from './receipts.ts';
+import type { ReplyRun } from './replies.ts';
 import { Session } from './session.ts';
-import { keepsPerLease, readKept, readOpened } from './session-answers.ts';
 import { errorIn } from './status.ts';
 
+/** Number of keep-alives per lease. Two can be lost. */
+export const keepsPerLease = 3;
 /** Minimum pause before a failed keep-alive is resent, in ms. */
 const keepRetryMs = 250;
 /** Maximum size of a receipt in an Acknowledge, in bytes. */
@@ -189,7 +191,7 @@ export class ClientSessions {
     };
     const call: ControlCall = {
       answered: (reply, bytes, atMs) => {
-        if (reply.field === errorReply) failed(errorIn(bytes, reply.start, reply.end), atMs);
+        if (reply.field === ReplyField.error) failed(errorIn(bytes, reply.start, reply.end), atMs);
         else this.#opened(lane, nowMs, reply, bytes, atMs);
       },
       lost: (atMs, error) => {
@@ -198,14 +200,17 @@ export class ClientSessions {
         else failed(error, atMs);
       },
     };
-    writeOpenSession(link.outbox.writer, link.register(call, nowMs), this.#options);
+    const { leaseMs, name } = this.#options;
+    const value = { lease: durationOfMs(Math.ceil(leaseMs)), name };
+    link.outbox.add(link.register(call, nowMs), { kind: 'openSession', value });
   }
 
   #opened(lane: Lane, sentAtMs: number, reply: ReplyRun, bytes: Uint8Array, nowMs: number): void {
     lane.opening = false;
     lane.openError = undefined;
     lane.openFailures = 0;
-    const { id, leaseMs } = readOpened(bytes, reply.start, reply.end);
+    const { sessionId: id, lease } = OpenSessionResponse.decodeRun(bytes, reply.start, reply.end);
+    const leaseMs = lease ? msOfDuration(lease) : 0;
     const session = new Session({ id, leaseMs, sentAtMs }, keepsPerLease, (operation) =>
       this.#owner.received(operation),
     );
@@ -244,9 +249,9 @@ export class ClientSessions {
     const call: ControlCall = {
       answered: (reply, bytes, atMs) => {
         if (!this.#all.has(session)) return;
-        if (reply.field !== errorReply) {
-          const { leaseMs } = readKept(bytes, reply.start, reply.end);
-          session.kept(nowMs, leaseMs);
+        if (reply.field !== ReplyField.error) {
+          const { lease } = KeepSessionResponse.decodeRun(bytes, reply.start, reply.end);
+          session.kept(nowMs, lease ? msOfDuration(lease) : 0);
           return;
         }
         const error = errorIn(bytes, reply.start, reply.end);
@@ -262,7 +267,8 @@ export class ClientSessions {
         if (session.hasLapsed && !error.retryable) this.giveUp(session, atMs, error);
       },
     };
-    writeSessionCall(link.outbox.writer, link.register(call, nowMs), 'keepSession', session);
+    const value = { sessionId: session.id };
+    link.outbox.add(link.register(call, nowMs), { kind: 'keepSession', value });
     if (session.hasLargeResult && session.open.size === 0) {
       session.hasLargeResult = false;
       // An empty Acknowledge sends the low watermark to all partitions.
@@ -293,7 +299,7 @@ export class ClientSessions {
       const callId = link.register(call, nowMs);
       // A retiring session cannot close before the answer, so the server must not delay it.
       const acknowledgement = { receipts: batch.receipts, canWait: !session.retiring };
-      writeAcknowledge(link.outbox.writer, callId, session, acknowledgement);
+      link.outbox.add(callId, acknowledge(session, acknowledgement));
     }
   }
 
@@ -307,10 +313,10 @@ export class ClientSessions {
     if (!this.#all.has(session)) return;
     // A session that has ended gets the same answer, although its tuples have returned (4.18). So an
     // answer only counts while the lease is valid. Otherwise the receipts are sent again.
-    if (reply.field === controlCalls.acknowledge + 1 && !session.isOver(nowMs)) {
-      for (const { sequence, tupleId } of readReceived(bytes, reply.start, reply.end).receipts)
-        session.received(sequence, tupleId);
-    } else if (reply.field === errorReply) {
+    if (reply.field === ReplyField.acknowledge && !session.isOver(nowMs)) {
+      const { received } = AcknowledgeResponse.decodeRun(bytes, reply.start, reply.end);
+      for (const { sequence, tupleId } of received) session.received(sequence, tupleId);
+    } else if (reply.field === ReplyField.error) {
       const error = errorIn(bytes, reply.start, reply.end);
       if (isSessionOver(error)) {
         this.giveUp(session, nowMs, error);
@@ -353,9 +359,9 @@ export class ClientSessions {
     };
     const call: ControlCall = {
       answered: (reply, answer, atMs) => {
-        if (reply.field !== errorReply) {
-          for (const sequence of readReceived(answer, reply.start, reply.end).returned)
-            session.gaveBack(sequence);
+        if (reply.field !== ReplyField.error) {
+          const confirmed = AcknowledgeResponse.decodeRun(answer, reply.start, reply.end).returned;
+          for (const { sequence } of confirmed) session.gaveBack(sequence);
           if (returned.length === manyMax) repeat(atMs);
           return;
         }
@@ -365,7 +371,7 @@ export class ClientSessions {
       lost: repeat,
     };
     const callId = link.register(call, nowMs);
-    writeAcknowledge(link.outbox.writer, callId, session, { returned });
+    link.outbox.add(callId, acknowledge(session, { returned }));
     this.#owner.wantFlush();
   }
 
@@ -381,7 +387,7 @@ export class ClientSessions {
     session.closing = true;
     const call: ControlCall = {
       answered: (reply, bytes) => {
-        if (reply.field === errorReply) {
+        if (reply.field === ReplyField.error) {
           const error = errorIn(bytes, reply.start, reply.end);
           session.closing = isSessionOver(error) || !error.retryable;
           if (!session.closing) return;
@@ -394,8 +400,13 @@ export class ClientSessions {
         session.closing = false;
       },
     };
-    writeSessionCall(link.outbox.writer, link.register(call, nowMs), 'closeSession', session);
+    const value = { sessionId: session.id };
+    link.outbox.add(link.register(call, nowMs), { kind: 'closeSession', value });
   }
+}
+
+function acknowledge({ id, lowWatermark }: Session, news: AcknowledgeRequestInit): CallRequestInit {
+  return { kind: 'acknowledge', value: { sessionId: id, lowWatermark, ...news } };
 }
 
 function isUnconfirmed(session: Session, receipt: Receipt): boolean {

@@ -5,7 +5,7 @@ import { isSurelyUndone } from './certainty.ts';
 import { ClientSessions } from './client-sessions.ts';
 import { envelopeBytesMax } from './envelope.ts';
 import type { EngineEnvironment } from './environment.ts';
-import { bodyBytes, Lanes } from './lanes.ts';
+import { Lanes } from './lanes.ts';
 import type { LinkOwner } from './link.ts';
 import { lateMs, suspectMs } from './link.ts';
 import { Links } from './links.ts';
@@ -192,7 +192,7 @@ export class Engine {
 
   #rejectionOf(operation: Operation): TupletError | undefined {
     if (this.#state !== 'open') return reasons.clientClosed(true);
-    const bytes = bodyBytes(operation);
+    const bytes = operation.requestBytes;
     const bytesMax = limits.messageBytesMax - envelopeBytesMax;
     if (bytes > bytesMax) return reasons.requestTooLarge(bytes, bytesMax);
     const fullness = this.#lanes.fullness(bytes);

@@ -9,10 +9,6 @@ const queuedDefault = 65_536;
 /** Maximum total size of operations that wait to be sent, in bytes. */
 const queuedBytesMax = 67_108_864;
 
-export function bodyBytes(operation: Operation): number {
-  return operation.body.end - operation.body.start;
-}
-
 /** Assigns each operation to a lane, and limits how many of them can wait to be sent. */
 export class Lanes {
   /** The lanes. They send in this order. */
@@ -95,17 +91,17 @@ export class Lanes {
 
   #count(operation: Operation): void {
     this.#queued += 1;
-    this.#queuedBytes += bodyBytes(operation);
+    this.#queuedBytes += operation.requestBytes;
   }
 
   /** Call it for an operation that was sent or never will be. The queue then skips it. */
   dequeued(operation: Operation): void {
     this.#queued -= 1;
-    this.#queuedBytes -= bodyBytes(operation);
+    this.#queuedBytes -= operation.requestBytes;
   }
 
   #laneOf(operation: Operation): Lane {
-    const waits = operation.kind.waitField > 0 && operation.waitMs > 0;
+    const waits = operation.kind.canWait && operation.waitMs > 0;
     if (operation.kind.mutates) return waits ? this.#waitingTakes : this.#changes;
     return waits ? this.#waitingReads : this.#promptReads;
   }

@@ -3,10 +3,10 @@ import { Topology as TopologyMessage } from '@tuplet/proto/contract';
 import type { TupletError } from '../error.ts';
 import { backOffMs } from './back-off.ts';
 import { CallBatcher } from './call-batcher.ts';
-import { Replies, type ReplyRun } from './envelope.ts';
 import type { Channel, ChannelEvents, EngineClock, EngineRandom } from './environment.ts';
 import { Operation } from './operation.ts';
 import { answerUnreadable, silent } from './reasons.ts';
+import { Replies, type ReplyRun } from './replies.ts';
 
 /**
  * If a server is silent for this many ms although it must answer soon, the client sends it a

@@ -1,20 +1,22 @@
+import type { CallRequestInit, SpaceRefInit, TraceContextInit } from '@tuplet/proto/contract';
 import type { TupletError } from '../error.ts';
 import type { CallKind } from './calls.ts';
+import { encodedBytes } from './envelope.ts';
 import type { Lane } from './lane.ts';
 import type { Link } from './link.ts';
 import type { Session } from './session.ts';
 
 /** The space of an operation. All operations in a space share this object. */
 export interface SpaceReference {
-  /** Field 1 of every request: tag, length and SpaceRef. `refresh` replaces it. */
-  readonly encoded: Uint8Array;
+  /** How requests name the space. `refresh` replaces it. */
+  readonly reference: SpaceRefInit;
   /**
    * False until the first `refresh` is complete. Before that, the engine sends no calls to the
    * space. Undefined means known.
    */
   readonly isKnown?: boolean;
   /**
-   * Looks up the space, replaces `encoded` and calls `done` once. The engine calls this if the
+   * Looks up the space, replaces `reference` and calls `done` once. The engine calls this if the
    * space is not known yet, or if the server reports that the map version is out of date. The
    * operation waits, and its timeout continues. After a retryable error, the engine calls this
    * again later.
@@ -24,19 +26,7 @@ export interface SpaceReference {
    * Returns the partition of a request. 0 if it is unknown or there can be several. A wrong
    * partition only costs an extra network trip. Called only if the cluster has several nodes.
    */
-  partitionOf(kind: CallKind, body: Body): number;
-}
-
-/**
- * An encoded request without its space, identity and wait: the bytes from `start` to `end`. They
- * never change.
- */
-export interface Body {
-  readonly bytes: Uint8Array;
-  readonly start: number;
-  readonly end: number;
-  /** End of the template (field 3), which decides the partition. */
-  readonly templateEnd: number;
+  partitionOf(request: CallRequestInit): number;
 }
 
 /**
@@ -67,8 +57,8 @@ type Stage =
 export interface OperationInput {
   readonly kind: CallKind;
   readonly space: SpaceReference;
-  /** The encoded request, without the parts that change when it is sent again. */
-  readonly body: Body;
+  /** Belongs to the operation: the engine sets its space, identity and wait each time that it sends it. */
+  readonly request: CallRequestInit;
   /**
    * How long to wait for a match, in ms. 0 to return at once, Infinity for no limit. Ignored by
    * calls that never wait.
@@ -86,8 +76,9 @@ export interface OperationInput {
 export abstract class Operation {
   readonly kind: CallKind;
   readonly space: SpaceReference;
-  /** Replaced only to add or remove its trace. */
-  body: Body;
+  readonly request: CallRequestInit;
+  /** The size of the encoded request, without the fields that the engine sets. */
+  requestBytes: number;
   readonly waitMs: number;
   readonly timeoutMs: number;
 
@@ -130,12 +121,20 @@ export abstract class Operation {
   /** Tuples that the program has received, but whose receipts are not confirmed. */
   unreceived: readonly number[] = nothingHanded;
 
+  /** Throws EncodeError if the request is invalid. */
   constructor(input: OperationInput) {
     this.kind = input.kind;
     this.space = input.space;
-    this.body = input.body;
-    this.waitMs = input.kind.waitField === 0 ? 0 : input.waitMs;
+    this.request = input.request;
+    this.requestBytes = encodedBytes(input.request);
+    this.waitMs = input.kind.canWait ? input.waitMs : 0;
     this.timeoutMs = input.timeoutMs;
+  }
+
+  /** Adds a trace to a request that writes. Only before the operation starts. */
+  addTrace(trace: TraceContextInit): void {
+    Object.assign(this.request.value, { trace });
+    this.requestBytes = encodedBytes(this.request);
   }
 
   /**

@@ -1,16 +1,16 @@
 import { DecodeError, limits } from '@tuplet/proto';
+import { ReplyField } from '@tuplet/proto/contract';
 import { TupletError } from '../error.ts';
 import type { Alarm } from './alarm.ts';
 import { backOffMs } from './back-off.ts';
-import { errorReply } from './calls.ts';
 import { canResume, isSurelyUndone, mayAct, speaksForAll } from './certainty.ts';
 import { type ClientSessions, isSessionOver } from './client-sessions.ts';
-import type { ReplyRun } from './envelope.ts';
 import type { EngineClock, EngineRandom } from './environment.ts';
 import type { Lane } from './lane.ts';
 import type { Lanes } from './lanes.ts';
 import type { Decoded, Operation } from './operation.ts';
 import * as reasons from './reasons.ts';
+import type { ReplyRun } from './replies.ts';
 import type { Sender } from './sender.ts';
 import { errorIn } from './status.ts';
 
@@ -71,7 +71,7 @@ export class Outcomes {
   answered(operation: Operation, reply: ReplyRun, bytes: Uint8Array, nowMs: number): void {
     if (operation.stage !== 'sent') return;
     operation.callId = 0;
-    if (reply.field === errorReply) {
+    if (reply.field === ReplyField.error) {
       this.#rejected(operation, errorIn(bytes, reply.start, reply.end), nowMs);
       return;
     }
@@ -103,7 +103,7 @@ export class Outcomes {
   #decode(operation: Operation, reply: ReplyRun, bytes: Uint8Array): Decoded | undefined {
     const { kind } = operation;
     let cause: unknown;
-    if (reply.field === kind.reply) {
+    if (reply.field === ReplyField[kind.name]) {
       try {
         return operation.decode(bytes, reply.start, reply.end);
       } catch (error) {
@@ -187,8 +187,8 @@ export class Outcomes {
       return;
     }
     const { clock, lanes, alarm } = this.#parts;
-    const { kind, space, body } = operation;
-    const isPinned = space.partitionOf(kind, body) !== 0;
+    const { space, request } = operation;
+    const isPinned = space.partitionOf(request) !== 0;
     const startsNow = !isPinned && operation.waitEndMs > clock.nowMs();
     const pausedUntilMs = clock.nowMs() + pauseMs;
     const start = (): void => {
@@ -208,9 +208,9 @@ export class Outcomes {
    * if it certainly got none.
    */
   #giveBack(operation: Operation, done?: () => void): boolean {
-    const { kind, session, sequence, space, body, mayHaveActed } = operation;
+    const { kind, session, sequence, space, request, mayHaveActed } = operation;
     if (session === undefined || !kind.handsOver || !mayHaveActed) return false;
-    session.giveBack(sequence, space.partitionOf(kind, body), done ?? (() => {}));
+    session.giveBack(sequence, space.partitionOf(request), done ?? (() => {}));
     this.#parts.wantFlush();
     return true;
   }
@@ -385,7 +385,7 @@ export class Outcomes {
       this.#beginCancel(operation, errorOf(!operation.actedBefore));
       return;
     }
-    if (stage === 'sent' && operation.kind.waitField > 0) this.#parts.sender.endCall(operation);
+    if (stage === 'sent' && operation.kind.canWait) this.#parts.sender.endCall(operation);
     this.fail(operation, errorOf(isSurelyUndone(operation)));
   }
 
@@ -404,7 +404,7 @@ export class Outcomes {
       this.#beginCancel(operation, reasons.timedOut(!operation.actedBefore, timeoutMs, lastError));
     } else {
       const { sender } = this.#parts;
-      if (operation.stage === 'sent' && kind.waitField > 0) sender.endCall(operation);
+      if (operation.stage === 'sent' && kind.canWait) sender.endCall(operation);
       this.fail(operation, reasons.timedOut(isSurelyUndone(operation), timeoutMs, lastError));
     }
   }

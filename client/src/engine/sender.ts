@@ -1,8 +1,8 @@
 import type { Alarm } from './alarm.ts';
 import type { ClientSessions } from './client-sessions.ts';
-import { writeCall, writeEndCall } from './envelope.ts';
+import { setEnvelope } from './envelope.ts';
 import type { Lane } from './lane.ts';
-import { bodyBytes, type Lanes } from './lanes.ts';
+import type { Lanes } from './lanes.ts';
 import type { Link } from './link.ts';
 import { probeMs } from './link.ts';
 import type { Links } from './links.ts';
@@ -70,7 +70,8 @@ export class Sender {
     for (const link of this.#parts.links) {
       while (link.endCalls.length > 0 && link.isWritable && link.outbox.room(0)) {
         const callId = link.endCalls.shift();
-        if (callId !== undefined) writeEndCall(link.outbox.writer, link.silentCall(), callId);
+        if (callId !== undefined)
+          link.outbox.add(link.silentCall(), { kind: 'endCall', value: { callId } });
       }
     }
   }
@@ -124,15 +125,16 @@ export class Sender {
     operation.sends += 1;
     operation.link = link;
     operation.callId = link.register(operation, nowMs);
-    writeCall(link.outbox.writer, operation, nowMs);
+    setEnvelope(operation, nowMs);
+    link.outbox.add(operation.callId, operation.request);
     return true;
   }
 
   #linkFor(operation: Operation, nowMs: number): Link | undefined {
     const { links } = this.#parts;
     if (links.isSpread) {
-      operation.partition ??= operation.space.partitionOf(operation.kind, operation.body);
+      operation.partition ??= operation.space.partitionOf(operation.request);
     }
-    return links.room(operation.partition ?? 0, bodyBytes(operation), nowMs);
+    return links.room(operation.partition ?? 0, operation.requestBytes, nowMs);
   }
 }

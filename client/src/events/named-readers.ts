@@ -19,19 +19,16 @@ import {
   stateNumbers,
   type TupleState,
 } from '../calls/options.ts';
-import { BodyWriter } from '../calls/request-body.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import type { Claim } from '../claims/claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import { encoded } from '../claims/joined-tuples.ts';
-import type { Body } from '../engine/operation.ts';
 import { isRetryable, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { PreparedTemplate, type Template, t } from '../tuples/template.ts';
 import type { AnyTuple, Fitting, TemplateFor } from '../tuples/typed.ts';
 import { EventDecoder, type EventKind, kindNumbers, type TupleEvent } from './notify.ts';
 
-const bodies = new BodyWriter();
 /** An idle loop checks this often whether its reader was removed or has overflowed, in ms. */
 const checkMs = 5_000;
 /** Pause before a failed call is repeated, in ms. */
@@ -119,14 +116,7 @@ export class SpaceReaders<Tuple extends readonly unknown[] = AnyTuple> {
           isOverflowed: overflowed,
         }),
       );
-    return this.#calls.plain(
-      'listReaders',
-      methods.list,
-      () => bodies.begin().body(false),
-      read,
-      options,
-      callChecks,
-    );
+    return this.#calls.plain('listReaders', methods.list, () => ({}), read, options, callChecks);
   }
 
   /**
@@ -134,9 +124,9 @@ export class SpaceReaders<Tuple extends readonly unknown[] = AnyTuple> {
    * READER_NOT_FOUND. Resolves with false if there is no reader with this name.
    */
   delete(name: string, options?: CallOptions): Promise<boolean> {
-    const encode = (): Body => {
+    const encode = () => {
       checkName('name', name);
-      return bodies.begin().string(2, name).body(false);
+      return { name };
     };
     const read: ReadAnswer<boolean> = (...answer) =>
       RemoveReaderResponse.decodeRun(...answer).found;
@@ -325,13 +315,10 @@ function createReader(
   options: ReaderOptions | undefined,
   id = 0,
 ): Promise<number> {
-  const encode = (): Body => {
+  const encode = () => {
     checkName('name', name);
-    const template = prepare();
-    const writer = bodies.begin();
-    if (template !== undefined) writer.template(3, template);
-    for (const kind of numbersOf('kinds', options?.kinds, kindNumbers)) writer.number(4, kind);
-    return writer.string(2, name).number(5, id).body(false);
+    const kinds = numbersOf('kinds', options?.kinds, kindNumbers);
+    return { name, template: prepare()?.encode(), kinds, readerId: id };
   };
   const read: ReadAnswer<number> = (...answer) =>
     CreateReaderResponse.decodeRun(...answer).readerId;

@@ -1,11 +1,10 @@
 /**
  * The thread that renews the client's sessions while the event loop of the main thread is blocked
  * (`heartbeat.ts`). It has its own connection during that time. To need little memory, it loads only
- * grpc-js and a few small files.
+ * grpc-js, the contract and a few small files.
  */
 import { parentPort, workerData } from 'node:worker_threads';
-import { Writer } from '@tuplet/proto/wire';
-import { keepsPerLease, readKept } from '../engine/session-answers.ts';
+import { SessionService } from '@tuplet/proto/contract';
 import type { DialedClient } from '../grpc/dialed-client.ts';
 import { Dialer } from '../grpc/dialer.ts';
 import type { Security } from '../grpc/security.ts';
@@ -18,9 +17,10 @@ export interface HeartbeatInput {
   readonly security: Security;
   /** How often the thread checks the main thread, and how often that reports, in ms. */
   readonly tickMs: number;
+  readonly keepsPerLease: number;
 }
 
-const keepSession = '/tuplet.v1.SessionService/KeepSession';
+const { keepSession } = SessionService.methods;
 
 const input = workerData as HeartbeatInput;
 const memory = new HeartbeatMemory(input.memory);
@@ -41,7 +41,7 @@ function poll(): void {
     return;
   }
   for (const each of memory.sessions()) {
-    const dueAtMs = each.endsAtMs - each.leaseMs * (1 - 1 / keepsPerLease);
+    const dueAtMs = each.endsAtMs - each.leaseMs * (1 - 1 / input.keepsPerLease);
     // S4: an expired session stays expired.
     if (nowMs >= dueAtMs && nowMs < each.endsAtMs) renew(each, nowMs);
   }
@@ -65,7 +65,7 @@ function renew(kept: KeptSession, nowMs: number): void {
   const server = (best + last.requests) % addresses.length;
   const sent = { atMs: sharedMs(), atWallMs: Date.now() };
   clientOf(addresses[server] ?? '').makeUnaryRequest(
-    keepSession,
+    keepSession.path,
     requestOf,
     leaseMsOf,
     kept.session,
@@ -87,15 +87,13 @@ function clientOf(address: string): DialedClient {
   return client;
 }
 
-function requestOf(session: number): Buffer {
-  const writer = new Writer(16);
-  writer.byte(0x08);
-  writer.uint64(session);
-  return Buffer.from(writer.finish());
+function requestOf(sessionId: number): Buffer {
+  return Buffer.from(keepSession.request.encode({ sessionId }));
 }
 
 function leaseMsOf(answer: Buffer): number {
-  return readKept(answer, 0, answer.length).leaseMs;
+  const { lease } = keepSession.response.decode(answer);
+  return lease ? lease.seconds * 1_000 + lease.nanos / 1_000_000 : 0;
 }
 
 parentPort?.on('message', (learned: readonly string[]) => {

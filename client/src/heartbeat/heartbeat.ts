@@ -1,5 +1,6 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { Worker } from 'node:worker_threads';
+import { keepsPerLease } from '../engine/client-sessions.ts';
 import type { Lease } from '../engine/engine.ts';
 import type { Security } from '../grpc/security.ts';
 import { HeartbeatMemory } from './shared-memory.ts';
@@ -104,6 +105,7 @@ export class HeartbeatThread {
         addresses: this.#host.addresses(),
         security: this.#host.security,
         tickMs: this.#tickMs,
+        keepsPerLease,
       });
       this.#thread.on('error', (error) => this.#failed(error));
     } catch (error) {

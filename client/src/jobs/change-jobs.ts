@@ -1,5 +1,11 @@
 /** Cancels, stops and redrives jobs of other clients, one by one or all that match a template. */
-import { CancelResponse, ChangeJobsResponse } from '@tuplet/proto/contract';
+import {
+  type CancelRequestInit,
+  CancelResponse,
+  type ChangeJobsRequestInit,
+  ChangeJobsResponse,
+  type ClaimCancellationInit,
+} from '@tuplet/proto/contract';
 import { PlainCall } from '../calls/call.ts';
 import { callerOf, failed, type Method, thrown } from '../calls/caller.ts';
 import {
@@ -19,11 +25,9 @@ import {
   type SelectOptions,
   stateNumbers,
 } from '../calls/options.ts';
-import { BodyWriter, toDuration } from '../calls/request-body.ts';
+import { toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { shortReason } from '../claims/claim-link.ts';
-import { callKinds } from '../engine/calls.ts';
-import type { Body } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
 import { PreparedTemplate, type Template, Union } from '../tuples/template.ts';
@@ -38,7 +42,6 @@ import type {
 } from '../tuples/typed.ts';
 import { type HistoryOptions, HistorySearch } from './history.ts';
 
-const bodies = new BodyWriter();
 /** Default timeout of a call with a template, in ms. It can change millions of jobs. */
 const timeoutDefaultMs = 300_000;
 /** With these codes, the server has rejected such a call before it changed a job. */
@@ -85,10 +88,10 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
   ): Promise<boolean>;
   stop(target: unknown, reason: string, options?: CallOptions): Promise<unknown> {
     const method = methods.stop;
-    const write = (body: BodyWriter): BodyWriter => withReason(body, 5, reason);
-    if (isTemplate(target))
-      return changeAll(this.#calls, method, target, write, options, callChecks);
-    return changeOne(this.#calls, method, target, write, options, callChecks);
+    const one = () => ({ stop: toCancellation(reason) });
+    const all = () => ({ kind: 'stop', value: toCancellation(reason) }) as const;
+    if (isTemplate(target)) return changeAll(this.#calls, method, target, all, options, callChecks);
+    return changeOne(this.#calls, method, target, one, options, callChecks);
   }
 
   /**
@@ -114,9 +117,9 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
   async redrive(target: unknown, options?: RedriveOptions): Promise<number | boolean> {
     const method = methods.redrive;
     if (!isVersion<TupleMeta>(target)) {
-      const write = (body: BodyWriter): BodyWriter =>
-        body.message(6, (retry) => retry.duration(1, options?.retryInMs));
-      return await changeAll(this.#calls, method, target, write, options, redriveChecks);
+      const all = () =>
+        ({ kind: 'retry', value: { retryIn: toDuration(options?.retryInMs) } }) as const;
+      return await changeAll(this.#calls, method, target, all, options, redriveChecks);
     }
     try {
       checkOptions(options, redriveChecks);
@@ -177,34 +180,33 @@ export async function cancel(
   options: CancelManyOptions | undefined,
 ): Promise<number | boolean> {
   const reason = options?.reason ?? '';
-  const write = (body: BodyWriter): BodyWriter => withReason(body, 4, reason);
+  const one = () => ({ claim: toCancellation(reason) });
+  const all = () => ({ kind: 'cancel', value: toCancellation(reason) }) as const;
   if (isTemplate(target))
-    return await changeAll(calls, method, target, write, options, cancelManyChecks);
+    return await changeAll(calls, method, target, all, options, cancelManyChecks);
   // A request that can remove a claimed tuple always records a reason in the history.
-  if (reason === '' && (await changeOne(calls, method, target, (body) => body, options)))
-    return true;
-  return await changeOne(calls, method, target, write, options);
+  if (reason === '' && (await changeOne(calls, method, target, () => ({}), options))) return true;
+  return await changeOne(calls, method, target, one, options);
 }
 
 function isTemplate(target: unknown): target is Template {
   return target instanceof Union || (Array.isArray(target) && !metaOf(target));
 }
 
-function withReason(body: BodyWriter, field: number, reason: string): BodyWriter {
+function toCancellation(reason: string): ClaimCancellationInit {
   checkText('reason', reason);
-  return body.message(field, (why) => why.string(1, shortReason(reason)));
+  return { reason: shortReason(reason) };
 }
 
 function changeOne(
   calls: SpaceCalls,
   method: Method,
   tuple: unknown,
-  write: (body: BodyWriter) => BodyWriter,
+  change: () => CancelRequestInit,
   options: CancelOptions | undefined,
   checks: Checks<CallOptions> = cancelChecks,
 ): Promise<boolean> {
-  const encode = (): Body =>
-    write(bodies.begin().number(3, idOf(tuple as TupleReference))).body(false);
+  const encode = () => ({ tupleId: idOf(tuple as TupleReference), ...change() });
   const read = (bytes: Uint8Array, start: number, end: number): boolean =>
     CancelResponse.decodeRun(bytes, start, end).cancelled;
   return calls.plain('cancel', method, encode, read, options, checks);
@@ -214,7 +216,7 @@ async function changeAll(
   calls: SpaceCalls,
   method: Method,
   template: unknown,
-  write: (body: BodyWriter) => BodyWriter,
+  change: () => ChangeJobsRequestInit['change'],
   options: SelectOptions | undefined,
   checks: Checks<CallOptions>,
 ): Promise<number> {
@@ -224,11 +226,12 @@ async function changeAll(
     const { states, signal, timeoutMs = timeoutDefaultMs } = options ?? {};
     // To the server, no states mean all.
     if (states?.length === 0) return 0;
-    const prepared = new PreparedTemplate(template as Template);
-    const writer = bodies.begin().template(2, prepared);
-    for (const state of numbersOf('states', states, stateNumbers)) writer.number(3, state);
-    const body = write(writer).body(true);
-    const input = calls.input(callKinds.changeJobs, method, body, { timeoutMs }, Infinity);
+    const request = {
+      template: new PreparedTemplate(template as Template).encode(),
+      states: numbersOf('states', states, stateNumbers),
+      change: change(),
+    };
+    const input = calls.input('changeJobs', method, request, { timeoutMs }, Infinity);
     isSent = signal?.aborted !== true;
     return await calls.start(new PlainCall(input, readCount), signal);
   } catch (error) {

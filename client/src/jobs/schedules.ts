@@ -1,6 +1,10 @@
 /** Sets, lists and removes schedules (semantics §11). The servers run them. */
-import { manyMax, scheduleTag, type Timestamp } from '@tuplet/proto';
-import { DeleteScheduleResponse, SetScheduleResponse } from '@tuplet/proto/contract';
+import { durationOfMs, manyMax, scheduleTag, type Timestamp } from '@tuplet/proto';
+import {
+  DeleteScheduleResponse,
+  type SetScheduleRequestInit,
+  SetScheduleResponse,
+} from '@tuplet/proto/contract';
 import type { ReadAnswer } from '../calls/call.ts';
 import { rejected } from '../calls/caller.ts';
 import {
@@ -13,15 +17,12 @@ import {
   checkTuples,
   rejectOption,
 } from '../calls/options.ts';
-import { BodyWriter } from '../calls/request-body.ts';
+import { tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import type { Body } from '../engine/operation.ts';
 import { timestampOf } from '../tuples/answers.ts';
 import { t } from '../tuples/template.ts';
-import type { AnyTuple, ReturnedFor, TupleFor, WritableTuple } from '../tuples/typed.ts';
-import { toStoredFields, type Value } from '../tuples/value.ts';
-
-const bodies = new BodyWriter();
+import type { AnyTuple, ReturnedFor, TupleFor } from '../tuples/typed.ts';
+import type { Value } from '../tuples/value.ts';
 
 /** When a schedule runs: a cron expression, or an interval in ms. */
 export type When = string | { readonly every: number };
@@ -93,23 +94,24 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
     tuple: TupleFor<Tuple, Fields>,
     options?: ScheduleOptions,
   ): Promise<Timestamp | undefined> {
-    const encode = (): Body => {
+    const encode = (): SetScheduleRequestInit => {
       const every = typeof when === 'object' ? when?.every : undefined;
       if (typeof when !== 'string' && typeof every !== 'number')
         rejectOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
       checkedDuration('every', every);
       checkTuples('tuple', [tuple]);
-      const fields = toStoredFields(tuple as WritableTuple);
-      const { timeZone = '', paused, ifSame } = options ?? {};
-      const writer = named(name);
-      if (typeof when === 'string') writer.string(3, when);
-      else writer.duration(4, Math.round(when.every));
-      return writer
-        .string(5, timeZone)
-        .tuple(6, fields)
-        .flag(7, paused)
-        .number(8, ifSame)
-        .body(false);
+      const { timeZone, paused, ifSame } = options ?? {};
+      return {
+        name: checkedName(name),
+        when:
+          typeof when === 'string'
+            ? { kind: 'cron', value: when }
+            : { kind: 'every', value: durationOfMs(Math.round(when.every)) },
+        timeZone,
+        tuple: tupleBytes(tuple),
+        change: paused === undefined ? null : { kind: 'paused', value: paused },
+        ifSame,
+      };
     };
     const read: ReadAnswer<Timestamp | undefined> = (...answer) =>
       timestampOf(SetScheduleResponse.decodeRun(...answer).next);
@@ -129,7 +131,7 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
     return this.#calls.plain(
       'deleteSchedule',
       methods.delete,
-      () => named(name).body(false),
+      () => ({ name: checkedName(name) }),
       read,
       options,
       callChecks,
@@ -140,9 +142,9 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
 /** The public methods. Errors contain their names. */
 const methods: SpaceSchedules = SpaceSchedules.prototype;
 
-function named(name: string): BodyWriter {
+function checkedName(name: string): string {
   if (typeof name !== 'string') rejectOption('name', name, 'a string such as "sales"');
-  return bodies.begin().string(2, name);
+  return name;
 }
 
 /** The tuple of a schedule. While it is changed, a schedule has several versions. */

@@ -1,15 +1,13 @@
 import { decodeTuple } from '@tuplet/proto';
-import { WriteManyRequest } from '@tuplet/proto/contract';
+import type { WriteManyRequest } from '@tuplet/proto/contract';
 import test from 'ava';
 import { Space } from '../space.ts';
 
 test('a getter in a tuple can call the space without damage to earlier tuples', (t) => {
-  const sent: Uint8Array[] = [];
+  const requests: WriteManyRequest[] = [];
   const engine = {
     hasRoomFor: () => true,
-    start: ({ body }: { readonly body?: { bytes: Uint8Array; start: number; end: number } }) => {
-      if (body !== undefined) sent.push(body.bytes.slice(body.start, body.end));
-    },
+    start: ({ request }: { request: { value: WriteManyRequest } }) => requests.push(request.value),
   };
   const space = new Space(
     { engineFor: () => engine } as never,
@@ -24,7 +22,6 @@ test('a getter in a tuple can call the space without damage to earlier tuples', 
     },
   };
   void space.writeMany([['first'], ['second', record]] as never);
-  const requests = sent.map((bytes) => WriteManyRequest.decode(bytes));
   t.deepEqual(
     requests.at(-1)?.items.map(({ tuple }) => decodeTuple(tuple ?? new Uint8Array())[0]),
     ['first', 'second'],

@@ -23,12 +23,11 @@ import {
   trace,
 } from '@opentelemetry/api';
 import { isTraceparent, scheduleTag } from '@tuplet/proto';
-import { TraceContext } from '@tuplet/proto/contract';
 import type { Call } from '../calls/call.ts';
 import type { SpaceAddress } from '../calls/space-address.ts';
 import { TupletError } from '../error.ts';
 import { metaOf, type Trace } from '../tuples/answers.ts';
-import { storableTrace, tagOf, tagsOf, withTrace } from './trace-field.ts';
+import { storableTrace, tagOf, tagsOf } from './trace-field.ts';
 
 /**
  * After so many jobs in a chain, or claims of one job, a new trace begins. Otherwise work that never
@@ -76,7 +75,7 @@ export class Traces {
 
   /** Adds the trace to a call that writes tuples, and starts it in a span. */
   write<Result>(call: Call<Result>, start: () => Promise<Result>): Promise<Result> {
-    const tags = tagsOf(call.kind, call.body);
+    const tags = tagsOf(call.request);
     // A schedule lasts for years, so each of its jobs begins a trace of its own.
     if (tags[0] === scheduleTag) return start();
     const attributes = this.#attributes('write', 'send', tags);
@@ -84,7 +83,7 @@ export class Traces {
     const parent = attempt === undefined ? context.active() : contextOf(attempt);
     const span = startSpan(attributes, { kind: SpanKind.PRODUCER }, parent);
     const carried = this.#carried(attempt ?? span.spanContext());
-    if (carried !== undefined) call.body = withTrace(call.body, TraceContext.encode(carried));
+    if (carried !== undefined) call.addTrace(carried);
     return within(span, context.active(), start);
   }
 

@@ -15,6 +15,7 @@ import {
 import {
   IncrementResponse,
   type Job as JobMessage,
+  Outcome,
   RenewResponse,
   ReplaceResponse,
   type StoredTuple,
@@ -139,7 +140,6 @@ export interface Found {
 
 const bounds = { tupleBytesMax: limits.storedBytesMax };
 const stateNames = Object.keys(stateNumbers) as TupleState[];
-const cancelledOutcome = 3;
 
 /** A constructor that returns its argument. A subclass then adds its private fields to `target`. */
 const Host = function host(target: object): object {
@@ -291,7 +291,7 @@ export function readFound(
 ): Found {
   const { outcome, found } = TakeManyResponse.decodeRun(bytes, start, end);
   return {
-    isCancelled: outcome === cancelledOutcome,
+    isCancelled: outcome === Outcome.CANCELLED,
     tuples: found.map((stored) => tupleOf(stored, template)),
     ids: found.map((stored) => stored.tupleId),
   };

@@ -288,6 +288,11 @@ export class PreparedTemplate implements Converter {
     }
   }
 
+  /** Returns the Template message. Throws EncodeError. */
+  encode(): Uint8Array {
+    return encodeTemplate(this.specs, this.prefersFirst);
+  }
+
   /** Converts the values of a matching tuple, in place. */
   convert(values: Value[], tuple: Uint8Array): void {
     if (!this.#anyConverts) return;

@@ -13,7 +13,7 @@ import {
   claimChecks,
   rejectOption,
 } from '../calls/options.ts';
-import { toDuration } from '../calls/request-body.ts';
+import { toDuration } from '../calls/request-fields.ts';
 import type { ActiveClaim, ClaimSpace } from '../claims/active-claim.ts';
 import { toClaimOptions } from '../claims/claim-calls.ts';
 import { BatchFailure, Postponement } from '../claims/failure.ts';
@@ -405,7 +405,7 @@ function toStart(
 ): WorkStartInit {
   return {
     space: name,
-    template: encodeTemplate(template.specs, template.prefersFirst),
+    template: template.encode(),
     concurrency: options.concurrency,
     claim: {
       ...toClaimOptions(options),

@@ -8,21 +8,21 @@ test('a space is addressed by name until its id and epoch are known', async (t) 
   const space = { id: 3, mapEpoch: 9, routingName: 'jobs', rules: [], partitions: 16 };
   const admin = { describeSpace: () => Promise.resolve(space) } as unknown as Admin;
   const address = new SpaceAddress('jobs', admin);
-  const named = address.encoded;
+  const named = address.reference;
   await address.resolve();
-  t.notDeepEqual(address.encoded, named);
+  t.notDeepEqual(address.reference, named);
 });
 
 test('a deleted space is addressed by name again, in case it is recreated', async (t) => {
   const space = { id: 3, mapEpoch: 9, routingName: 'jobs', rules: [], partitions: 16 };
   let answer = (): Promise<unknown> => Promise.resolve(space);
   const address = new SpaceAddress('jobs', { describeSpace: () => answer() } as unknown as Admin);
-  const named = address.encoded;
+  const named = address.reference;
   await address.resolve();
   const info = { code: 'NOT_FOUND', definite: true, retryable: false, message: 'gone' } as const;
   answer = () => Promise.reject(new TupletError({ reason: 'SPACE_NOT_FOUND', ...info }));
   await t.throwsAsync(address.resolve(), { instanceOf: TupletError });
-  t.deepEqual(address.encoded, named);
+  t.deepEqual(address.reference, named);
   t.false(address.isKnown);
 });
 

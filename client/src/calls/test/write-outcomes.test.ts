@@ -33,9 +33,9 @@ function start(
     if (said === undefined) return true;
     return reply(callId, 4, WriteManyResponse.encode({ outcomes: said.map(outcome) }));
   };
-  const { body } = writing(['a', 1]);
+  const request = { kind: 'writeMany', value: {} } as const;
   const method = writing;
-  const input = { kind: callKinds.writeMany, method, space, body, waitMs: 0, timeoutMs: 30_000 };
+  const input = { kind: callKinds.writeMany, method, space, request, waitMs: 0, timeoutMs: 30_000 };
   const promise = new WriteManyCall(input).startOn(world.engine, undefined);
   world.clock.settle();
   return promise.then(

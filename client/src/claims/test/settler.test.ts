@@ -1,4 +1,3 @@
-import { SettleItem } from '@tuplet/proto/contract';
 import test from 'ava';
 import { timedOut } from '../../engine/reasons.ts';
 import { TupletError } from '../../error.ts';
@@ -18,7 +17,7 @@ function settlerWith(answer: (items: number[]) => number[]): {
   const unsent = new Set<() => void>();
   const settler = new Settler(
     async (items) => {
-      const numbers = items.map((item) => SettleItem.decode(item).claim?.revision ?? 0);
+      const numbers = items.map((item) => item.claim?.revision ?? 0);
       requests.push(numbers);
       return { lost: answer(numbers), stopped: [] };
     },

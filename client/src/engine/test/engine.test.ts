@@ -160,8 +160,8 @@ function unknownSpace() {
 }
 
 function inSpace(space: SpaceReference, operation: TestOperation): TestOperation {
-  const { kind, body, waitMs, timeoutMs } = operation;
-  return new TestOperation({ kind, body, waitMs, timeoutMs, space });
+  const { kind, request, waitMs, timeoutMs } = operation;
+  return new TestOperation({ kind, request, waitMs, timeoutMs, space });
 }
 
 test('the space lookup counts towards the timeout of the first call, which sends nothing before', (t) => {
@@ -273,7 +273,7 @@ test('a request that exceeds the message limit is rejected as a whole [1.20]', (
   const operation = new TestOperation({
     kind: writing(['a']).kind,
     space: testSpace,
-    body: { bytes, start: 0, end: bytes.length, templateEnd: 0 },
+    request: { kind: 'write', value: { tuple: bytes } },
     waitMs: 0,
     timeoutMs: 1_000,
   });
