@@ -285,36 +285,6 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     return this.#calls.find('take', methods.take, template, options);
   }
 
-  /**
-   * Takes matching tuples one after the other. The loop also ends when the client is closed, or
-   * when there is no tuple within `waitMs`.
-   *
-   * ```ts
-   * for await (const [, id] of space.takeEach(['done', t.int])) console.log(id);
-   * ```
-   */
-  async *takeEach<const From extends TemplateFor<Tuple>>(
-    template: Fitting<Tuple, From>,
-    options?: WaitOptions,
-  ): AsyncGenerator<Found<Tuple, From>, void, undefined> {
-    const wasClosed = this.#host.isClosed;
-    for (;;) {
-      try {
-        const tuple = await this.#calls.find<Found<Tuple, From>>(
-          'take',
-          methods.takeEach,
-          template,
-          options,
-        );
-        if (tuple === undefined) return;
-        yield tuple;
-      } catch (error) {
-        if (!wasClosed && TupletError.from(error).reason === 'CLIENT_CLOSED') return;
-        throw error;
-      }
-    }
-  }
-
   /** Removes and returns a matching tuple. Resolves with undefined if there is none now. */
   takeIfExists<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,

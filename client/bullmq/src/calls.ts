@@ -113,8 +113,10 @@ export function serve(connection: QueueConnection): void {
   serving.add(connection);
   const answerAll = async (): Promise<void> => {
     const requests = [askTag, connection.id, t.string, t.int, t.string, t.string];
-    for await (const request of connection.space.takeEach(requests))
+    for (;;) {
+      const request = await connection.space.take(requests, {});
       void answer(connection, request as Request).catch(() => undefined);
+    }
   };
   // The next job of this connection tries it again.
   answerAll().catch(() => serving.delete(connection));

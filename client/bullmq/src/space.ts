@@ -40,7 +40,6 @@ export interface Space {
   readEach(template: Pattern, options?: States): AsyncIterable<Tuple>;
   count(template: Pattern, options?: States): Promise<number>;
   take(template: Pattern, options: WaitOptions): Promise<Tuple | undefined>;
-  takeEach(template: Pattern): AsyncIterable<Tuple>;
   claim(template: Pattern, options?: ClaimOptions): Promise<Claim | undefined>;
   claimMany(template: Pattern, max: number, options: ClaimOptions): Promise<Claim[]>;
   /** Removes all matches, or one tuple that was read or written. */

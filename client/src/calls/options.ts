@@ -32,7 +32,7 @@ export const callChecks: Checks<CallOptions> = { timeoutMs: checkedMs, signal: c
 export interface WaitOptions extends CallOptions {
   /**
    * How long to wait for a match, in ms. 0 returns at once, and Infinity waits without a limit.
-   * Default: no limit for `take`, `takeEach` and `claim`, and with `min`. Otherwise 0.
+   * Default: no limit for `take` and `claim`, and with `min`. Otherwise 0.
    */
   readonly waitMs?: number;
 }

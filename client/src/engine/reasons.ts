@@ -137,7 +137,7 @@ export function clientClosed(definite: boolean): TupletError {
 /** The client was closed while the call waited for a tuple. */
 export function closedWhileWaiting(definite: boolean): TupletError {
   const message =
-    'the client was closed while this call waited; to take tuples in a loop until then, use takeEach';
+    'the client was closed while this call waited; to handle tuples until then, use a worker';
   return make('CLIENT_CLOSED', 'FAILED_PRECONDITION', message, { definite, retryable: false });
 }
 

@@ -315,7 +315,6 @@ const ofSpace = (
   take: (wrong) => space.take(['a'], wrong),
   readEach: (wrong) => space.readEach(['a'], wrong).next(),
   view: (wrong) => space.view(['a'], wrong),
-  takeEach: (wrong) => space.takeEach(['a'], wrong).next(),
   takeIfExists: (wrong) => space.takeIfExists(['a'], wrong),
   claimMany: (wrong) => space.claimMany(['a'], 2, wrong),
   takeMany: (wrong) => space.takeMany(['a'], wrong),

@@ -164,7 +164,7 @@ async function typedSpaces(untyped: (space: Space) => void): Promise<void> {
   });
   // @ts-expect-error a field is missing
   typed.worker(['done', t.int, t.any], (all) => all.map(([, id]) => [['done', id]]), { batch: 2 });
-  for await (const [, color] of typed.takeEach(['color', t.any]))
+  for await (const [, color] of typed.readEach(['color', t.any]))
     expectTypeOf(color).toEqualTypeOf<'red' | 'green'>();
   for await (const { tuple } of typed.notify(['color', t.any], { kinds: ['written'] }))
     expectTypeOf(tuple).toEqualTypeOf<['color', 'red' | 'green']>();

@@ -29,10 +29,6 @@ async function start(t: ExecutionContext, options: TestNodeOptions = {}): Promis
 
 test('closing the client ends loops and workers normally, and other waits with one reason', async (t) => {
   const { client, space } = await start(t);
-  const taken: unknown[] = [];
-  const taking = (async () => {
-    for await (const [, n] of space.takeEach(['n', m.int])) taken.push(n);
-  })();
   const events = space.notify(['n', m.int]);
   await events.ready;
   const watching = (async () => {
@@ -45,14 +41,12 @@ test('closing the client ends loops and workers normally, and other waits with o
     space.claim(['none'], { waitMs: 60_000 }),
   ];
   for (const n of [1, 2]) await space.write(['n', n]);
-  while (taken.length < 2) await new Promise(setImmediate);
   const ends = Promise.allSettled(waits);
   await client.close();
-  await Promise.all([taking, watching, worker.done]);
-  t.deepEqual(taken, [1, 2]);
+  await Promise.all([watching, worker.done]);
   for (const end of await ends)
     t.like(end, { status: 'rejected', reason: { reason: 'CLIENT_CLOSED' } });
-  await t.throwsAsync(space.takeEach(['n', m.int]).next(), { message: /takeEach: .* was closed/ });
+  await t.throwsAsync(space.take(['n', m.int]), { message: /take: .* was closed/ });
 });
 
 test('`onWorker` can hold a worker back, `status` counts, and `abandon` returns a job without a failure', async (t) => {
@@ -91,17 +85,6 @@ test('a write that is not awaited takes effect, even if the client closes at onc
   await other.close();
   await t.notThrowsAsync(written);
   t.is(await space.count(['forgotten']), 1);
-});
-
-test('`takeEach` with `waitMs: 0` takes the existing tuples', async (t) => {
-  const { space } = await start(t);
-  await space.writeMany([
-    ['n', 1],
-    ['n', 2],
-  ]);
-  const taken: number[] = [];
-  for await (const [, n] of space.takeEach(['n', m.int], { waitMs: 0 })) taken.push(n);
-  t.deepEqual(taken, [1, 2]);
 });
 
 test('`writeIfAbsent` can wait until a lock is free', async (t) => {
