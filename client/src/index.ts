@@ -75,8 +75,6 @@ export {
 export type { WriteOutcome } from './error.ts';
 export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
 export type {
-  NamedNotifyOptions,
-  NamedSubscription,
   ReaderDescription,
   ReaderOptions,
   SpaceReaders,

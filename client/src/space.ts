@@ -41,11 +41,7 @@ import { ClaimCalls } from './claims/claim-calls.ts';
 import { type Change, transact } from './claims/transact.ts';
 import { clientClosed } from './engine/reasons.ts';
 import { TupletError } from './error.ts';
-import {
-  type NamedNotifyOptions,
-  NamedSubscription,
-  SpaceReaders,
-} from './events/named-readers.ts';
+import { SpaceReaders } from './events/named-readers.ts';
 import {
   type EventKind,
   type KindFrom,
@@ -598,17 +594,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
    *
    * With `{ from: 'all' }`, it begins with the tuples that are already there.
    *
-   * With a `name`, the servers keep the events until your loop has handled them, also while no process
-   * runs. Processes with the same name share the events. See NamedSubscription.
+   * To miss no event while no process runs, use a named reader: see `readers`.
    */
-  notify<const From extends TemplateFor<Tuple>, Kind extends EventKind = EventKind>(
-    template: Fitting<Tuple, From>,
-    options: NamedNotifyOptions<Kind>,
-  ): NamedSubscription<Found<Tuple, From>, Kind>;
-  notify<Kind extends EventKind = EventKind>(
-    template: undefined,
-    options: NamedNotifyOptions<Kind>,
-  ): NamedSubscription<ReturnedFor<Tuple>, Kind>;
   notify<
     const From extends TemplateFor<Tuple>,
     Kind extends EventKind = EventKind,
@@ -621,18 +608,8 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> {
     template?: undefined,
     options?: NotifyOptions<Kind, Start>,
   ): Subscription<ReturnedFor<Tuple>, KindFrom<Kind, Start>>;
-  notify(template?: unknown, options?: NotifyOptions | NamedNotifyOptions): unknown {
-    const { notify } = methods;
-    // A name that is undefined by mistake must not start a notification that forgets its events.
-    if (!(options instanceof Object && 'name' in options))
-      return this.#follow(notify, template, options);
-    try {
-      const prepared =
-        template === undefined ? undefined : new PreparedTemplate(template as Template);
-      return new NamedSubscription(this.#calls, this.#claims, notify, prepared, options);
-    } catch (error) {
-      throw thrown(error, notify);
-    }
+  notify(template?: unknown, options?: NotifyOptions): unknown {
+    return this.#follow(methods.notify, template, options);
   }
 
   #follow(

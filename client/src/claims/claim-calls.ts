@@ -19,20 +19,11 @@ import { type Decoded, nothingHanded } from '../engine/operation.ts';
 import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
 import type { Traces } from '../tracing/traces.ts';
-import { asStored } from '../tuples/answers.ts';
 import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
 import { ActiveClaim } from './active-claim.ts';
 import { type ClaimKey, toVersion } from './claim-link.ts';
 import { SessionLink, type SessionSpace } from './session-link.ts';
 import type { Settler } from './settler.ts';
-
-/** What only the SDK itself passes with a claim. */
-interface ClaimContext {
-  /** The claim that the new one joins. */
-  readonly anchor?: ClaimKey;
-  /** True to get the values as they are stored. */
-  readonly isExact?: boolean;
-}
 
 /** Claims the tuples of one space. */
 export class ClaimCalls implements SessionSpace {
@@ -48,13 +39,14 @@ export class ClaimCalls implements SessionSpace {
 
   /**
    * Claims a tuple, or up to `max` tuples. `method` is the public method that the program has called.
+   * `anchor` is the claim that the new one joins.
    */
   claim<Result>(
     method: Method,
     template: unknown,
     options: ClaimOptions | undefined,
     max?: number,
-    { anchor, isExact }: ClaimContext = {},
+    anchor?: ClaimKey,
   ): Promise<Result> {
     try {
       checkOptions(options, claimChecks);
@@ -71,7 +63,7 @@ export class ClaimCalls implements SessionSpace {
         return claim;
       };
       const pick = max === undefined ? one : 'many';
-      const converter = isExact ? asStored : this.#calls.converter(prepared);
+      const converter = this.#calls.converter(prepared);
       const call = new ClaimCall(input, converter, pick, toClaim);
       return this.#calls.start(call as Call<Result>, options?.signal);
     } catch (error) {
@@ -84,7 +76,7 @@ export class ClaimCalls implements SessionSpace {
     anchor: ClaimKey,
     options: WaitOptions,
   ): Promise<ActiveClaim | undefined> {
-    return this.claim(ActiveClaim.prototype.take, template, options, undefined, { anchor });
+    return this.claim(ActiveClaim.prototype.take, template, options, undefined, anchor);
   }
 
   /** Whether any tuple matches. Includes ready ones, because a claim may just have ended. */

@@ -1,4 +1,4 @@
-import { t as f } from '@tuplet/client';
+import { type Claim, t as f } from '@tuplet/client';
 import test from 'ava';
 import { connect } from '../patient-client.ts';
 import { ServerCluster } from './server-cluster.ts';
@@ -9,19 +9,32 @@ test.serial('a named reader loses no event while nodes are killed [12.4]', async
   try {
     await client.admin.createSpace('shop', { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
     const space = client.space('shop');
-    const reader = space.notify(['order', f.int], { name: 'billing', kinds: ['written'] });
-    await reader.ready;
-    const loop = reader[Symbol.asyncIterator]();
+    await space.readers.create('billing', ['order', f.int], { kinds: ['written'] });
+    const details = f.as<{ place: [number, number, number] }>();
+    const events = [
+      'tuplet/event',
+      'billing',
+      f.any,
+      f.list('order', f.int),
+      f.any,
+      details,
+    ] as const;
+    let last: Claim<unknown> | undefined;
     const seen = new Set<number>();
     /** The newest event of each partition. Older ones can come again. */
     const newest = new Map<number, number>();
     const readUntil = async (count: number): Promise<void> => {
       while (seen.size < count) {
-        const { tuple, place } = (await loop.next()).value;
-        const at = place.revision * 1_000 + place.position;
+        // If the claim is lost, its event comes again.
+        await last?.complete().catch(() => undefined);
+        const claim = await space.claim(events);
+        last = claim;
+        const [, , , tuple, , { place }] = claim.tuple;
+        const [partition, revision, position] = place;
+        const at = revision * 1_000 + position;
         if (seen.has(tuple[1])) continue;
-        if (at <= (newest.get(place.partition) ?? 0)) t.fail(`order ${tuple[1]} came too late`);
-        newest.set(place.partition, at);
+        if (at <= (newest.get(partition) ?? 0)) t.fail(`order ${tuple[1]} came too late`);
+        newest.set(partition, at);
         seen.add(tuple[1]);
       }
     };
@@ -40,7 +53,6 @@ test.serial('a named reader loses no event while nodes are killed [12.4]', async
       await node.restart();
     }
     await readUntil(written);
-    await reader.return();
     t.is(seen.size, 80);
   } finally {
     await client.close();

@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { t as f, metaOf, type Space, Timestamp, type Writable } from '@tuplet/client';
-import { encodeTemplate } from '@tuplet/proto';
+import { decodeTuple, encodeTemplate } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
@@ -13,6 +13,7 @@ const orders = ['order', f.int] as const;
 const billing = { name: 'billing', kinds: ['written'] } as const;
 
 const events = ['tuplet/event', 'billing', f.rest] as const;
+const orderEvents = ['tuplet/event', 'billing', f.any, f.list(...orders), f.rest] as const;
 
 function create(space: Space, name = 'billing'): Promise<void> {
   return space.readers.create(name, orders, { kinds: billing.kinds });
@@ -23,11 +24,13 @@ function write(space: Space, ...numbers: readonly number[]): Promise<unknown> {
 }
 
 /** Reads up to an order, which stays unfinished. */
-async function readUntil(space: Space, last: number, name = 'billing'): Promise<number[]> {
+async function readUntil(space: Space, last: number): Promise<number[]> {
   const numbers: number[] = [];
-  for await (const { tuple } of space.notify(orders, { ...billing, name })) {
-    numbers.push(tuple[1]);
-    if (tuple[1] === last) break;
+  while (numbers.at(-1) !== last) {
+    const claim = await space.claim(orderEvents);
+    const [, number] = claim.tuple[3];
+    numbers.push(number);
+    await (number === last ? claim.release() : claim.complete());
   }
   return numbers;
 }
@@ -53,27 +56,6 @@ test('a reader continues after the recent events are gone, and after a restart o
   t.like(await later.readers.list(), [{ events: 1 }]);
 });
 
-test('an event comes again unless the loop has asked for the next one [12.2]', async (t) => {
-  const { space } = await startHouse(t);
-  await create(space);
-  await write(space, 1, 2, 3, 4, 5);
-  const failing = async (): Promise<void> => {
-    for await (const { tuple } of space.notify(orders, billing))
-      if (tuple[1] === 2) throw new Error('the database is down');
-  };
-  await t.throwsAsync(failing, { message: 'the database is down' });
-  t.deepEqual(await readUntil(space, 3), [2, 3]);
-  const stop = new AbortController();
-  const reader = space.notify(orders, { ...billing, signal: stop.signal });
-  const stopped = async (): Promise<void> => {
-    for await (const _ of reader) stop.abort();
-  };
-  t.like(await t.throwsAsync(stopped), { reason: 'CANCELLED' });
-  await t.throwsAsync(stopped, { message: /only one loop/ });
-  t.deepEqual(await readUntil(space, 5), [4, 5]);
-  t.throws(() => space.notify(orders, { name: undefined as never }), { message: /name/ });
-});
-
 test('a killed process loses no event [12.2]', async (t) => {
   const { node, space } = await startHouse(t, { partitions: 1 });
   await create(space);
@@ -81,8 +63,9 @@ test('a killed process loses no event [12.2]', async (t) => {
   const program = `
     import { connect, t } from '@tuplet/client';
     const space = (await connect('${node.url}')).space('jobs');
-    for await (const { tuple } of space.notify(['order', t.int], ${JSON.stringify(billing)}))
-      if (tuple[1] === 2) process.kill(process.pid, 'SIGKILL');`;
+    space.worker(['tuplet/event', 'billing', t.rest], ([, , , order]) => {
+      if (order[1] === 2) process.kill(process.pid, 'SIGKILL');
+    });`;
   const options = { cwd: repositoryRoot, stdio: 'inherit' } as const;
   const child = spawn(process.execPath, ['--input-type=module', '-e', program], options);
   t.deepEqual(await once(child, 'exit'), [null, 'SIGKILL']);
@@ -93,14 +76,16 @@ test('another template or other kinds do not change a reader [12.1, 12.8]', asyn
   const { space } = await startHouse(t, { partitions: 2 });
   await create(space);
   await write(space, 1);
-  const reasonOf = ({ ready }: { ready: Promise<void> }) => ready.catch(({ reason }) => reason);
-  t.is(await reasonOf(space.notify(['refund', f.int], billing)), 'READER_DIFFERS');
-  t.is(await reasonOf(space.notify(undefined, billing)), 'READER_DIFFERS');
-  t.is(await reasonOf(space.notify(orders, { name: 'billing' })), 'READER_DIFFERS');
-  t.is(await reasonOf(space.notify(orders, { name: '`rm`' })), 'REQUEST_INVALID');
-  t.is(await reasonOf(space.notify(['x'.repeat(5_000)], { name: 'x' })), 'REQUEST_TOO_LARGE');
+  const reasonOf = (created: Promise<void>) => created.catch(({ reason }) => reason);
+  const { readers } = space;
+  const { kinds } = billing;
+  t.is(await reasonOf(readers.create('billing', ['refund', f.int], { kinds })), 'READER_DIFFERS');
+  t.is(await reasonOf(readers.create('billing', undefined, { kinds })), 'READER_DIFFERS');
+  t.is(await reasonOf(readers.create('billing', orders)), 'READER_DIFFERS');
+  t.is(await reasonOf(create(space, '`rm`')), 'REQUEST_INVALID');
+  t.is(await reasonOf(readers.create('x', ['x'.repeat(5_000)])), 'REQUEST_TOO_LARGE');
   await Promise.all(Array.from({ length: 63 }, (_, at) => create(space, `reader-${at}`)));
-  t.is(await reasonOf(space.notify(orders, { name: 'more' })), 'READERS_EXHAUSTED');
+  t.is(await reasonOf(create(space, 'more')), 'READERS_EXHAUSTED');
   t.deepEqual(await readUntil(space, 1), [1]);
 });
 
@@ -120,7 +105,8 @@ test('processes share a name: each event comes once, in the order of its slot [1
   });
   const run = async (): Promise<void> => {
     const own = (await sdkClient()).space('shop');
-    for await (const { tuple } of own.notify(numbered, { ...billing, signal: stop.signal })) {
+    const template = ['tuplet/event', 'billing', f.any, f.list(...numbered), f.rest] as const;
+    const worker = own.worker(template, async ([, , , tuple]) => {
       // Neither continues until the other one has events, too.
       arrived += 1;
       if (arrived === 2) go();
@@ -128,9 +114,11 @@ test('processes share a name: each event comes once, in the order of its slot [1
       const [, customer, number] = tuple;
       orderOf.set(customer, [...(orderOf.get(customer) ?? []), number]);
       if (seen.push(number) === 300) stop.abort();
-    }
+    });
+    await once(stop.signal, 'abort');
+    await worker.close();
   };
-  const loops = Promise.allSettled([run(), run()]);
+  const loops = Promise.all([run(), run()]);
   const all = Array.from({ length: 300 }, (_, at) => at);
   await space.writeMany(all.map((number) => ['order', number % 7, number]));
   await loops;
@@ -176,11 +164,12 @@ test('events are no ordinary tuples: they cause no events, and clients cannot wr
   });
 });
 
-test('a loop gets the event as `notify` does, also of a tuple that is nested as deeply as possible [12.2]', async (t) => {
+test('the job of an event says the same as `notify`, also for a tuple that is nested as deeply as possible [12.2]', async (t) => {
   const { space } = await startHouse(t);
   const template = ['deep', f.rest] as const;
-  const loops = [space.notify(template), space.notify(template, { name: 'all' })] as const;
-  await Promise.all(loops.map(({ ready }) => ready));
+  await using plain = space.notify(template);
+  await plain.ready;
+  await space.readers.create('billing', template);
   let deep: Writable = 1;
   for (let depth = 0; depth < 16; depth += 1) deep = [deep];
   await space.writeMany([
@@ -188,15 +177,15 @@ test('a loop gets the event as `notify` does, also of a tuple that is nested as 
     ['deep', { size: 2.5, at: new Date(5) }],
   ]);
   await (await space.claim(template)).fail('too deep', { retry: false });
-  const [plain, named] = await Promise.all(
-    loops.map(async (loop) => {
-      const all: unknown[] = [];
-      for await (const event of loop)
-        if (all.push({ ...event, meta: metaOf(event.tuple) }) === 4) break;
-      return all;
-    }),
-  );
-  t.deepEqual(named, plain);
+  for (let count = 0; count < 4; count += 1) {
+    const event = (await plain.next()).value;
+    const [, , kind, tuple, , details] = await space.take(events);
+    t.is(kind, event.kind);
+    t.deepEqual(tuple instanceof Uint8Array ? decodeTuple(tuple) : tuple, event.tuple);
+    const { id, revision, state, deliveries, failures, writtenAt } = metaOf(event.tuple) ?? {};
+    t.like(details, { id, revision, state, deliveries, failures, writtenAt });
+    t.like(details, { at: event.at, reason: event.reason, place: Object.values(event.place) });
+  }
 });
 
 test('neither large events nor those of other tags make a reader overflow [12.6]', async (t) => {
@@ -243,8 +232,8 @@ test('while its space is full, the events of a reader wait, and beyond a limit i
     { events: 0, isOverflowed: true },
     { isOverflowed: false },
   ]);
-  const { ready } = space.notify(['job', f.bytes], { name: 'claims', kinds: ['claimed'] });
-  const error = await t.throwsAsync(ready, { message: /tuplet reader remove claims/ });
+  const again = space.readers.create('claims', ['job', f.bytes], { kinds: ['claimed'] });
+  const error = await t.throwsAsync(again, { message: /tuplet reader remove claims/ });
   t.like(error, { reason: 'READER_OVERFLOWED', retryable: false });
   await client.admin.setSpaceQuotas('jobs', { maxTuples: 100 });
   await node.advance(2_000);
@@ -258,42 +247,32 @@ test('while its space is full, the events of a reader wait, and beyond a limit i
   await t.throwsAsync(tooSmall, { message: /64 KiB to 1 GiB/ });
 });
 
-test('a loop ends if its reader or its space is removed, or its client closed [12.7]', async (t) => {
-  const { node, client, space, sdkClient } = await startHouse(t);
-  const waiting = async (its: Space): Promise<{ readonly end: Promise<unknown> }> => {
-    const reader = its.notify(orders, billing);
-    await reader.ready;
-    const next = reader[Symbol.asyncIterator]().next();
-    return { end: next.catch(({ reason }) => reason) };
-  };
-  const removed = await waiting(space);
+test('a removed reader is not created again by a call with its id [12.7]', async (t) => {
+  const { space, bare } = await startHouse(t);
+  const request = { space: { name: 'jobs' }, name: 'billing' };
+  const { readerId } = await bare.call(methods.createReader, request);
   t.true(await space.readers.delete('billing'));
-  t.is(await advanceUntil(node, removed.end), 'READER_NOT_FOUND');
+  await t.throwsAsync(bare.call(methods.createReader, { ...request, readerId }), {
+    message: /NOT_FOUND/,
+  });
   t.false(await space.readers.delete('billing'));
-  const other = await sdkClient();
-  const closed = await waiting(other.space('jobs'));
-  await other.close();
-  t.like(await closed.end, { done: true });
-  const dropped = await waiting(space);
-  await client.admin.dropSpace('jobs');
-  t.is(await dropped.end, 'SPACE_NOT_FOUND');
 });
 
 test('a reader gets a replacement of large tuples, without the old one if both do not fit [12.2]', async (t) => {
   const { client } = await startHouse(t, { partitions: 2 });
   await client.admin.createSpace('large', { tupleBytesMax: 3 * 2 ** 20 });
   const space = client.space('large');
-  const reader = space.notify(['file', f.string], { name: 'files', kinds: ['replaced'] });
-  await reader.ready;
+  await space.readers.create('billing', ['file', f.string], { kinds: ['replaced'] });
   const texts = ['a'.repeat(1_000_000), 'b'.repeat(2_000_000), 'c'.repeat(3 * 2 ** 20 - 20)];
   await space.write(['file', texts[0] ?? '']);
   const claim = await space.claim(['file', f.string]);
   for (const text of texts.slice(1)) await claim.save(['file', text]);
-  const loop = reader[Symbol.asyncIterator]();
-  const [first, second] = [(await loop.next()).value, (await loop.next()).value];
-  await reader.return();
-  t.true(first.old[1] === texts[0] && first.tuple[1] === texts[1] && first.matches);
-  t.true(second.old === undefined && second.tuple[1] === texts[2]);
+  const file = f.as<[string, string] | null>();
+  const files = ['tuplet/event', 'billing', 'replaced', file, file, f.any] as const;
+  const [, , , first, firstOld] = await space.take(files);
+  const [, , , second, secondOld] = await space.take(files);
+  t.true(firstOld?.[1] === texts[0] && first?.[1] === texts[1]);
+  t.true(secondOld === null && second?.[1] === texts[2]);
 });
 
 test('a copy with a date that no tuple can store still has its event [12.2]', async (t) => {
@@ -302,18 +281,6 @@ test('a copy with a date that no tuple can store still has its event [12.2]', as
   const writtenAt = Timestamp.fromMilliseconds(Date.UTC(3000, 0));
   await space.copies.write([{ tuple: ['order', 1], original: { writtenAt } }]);
   t.deepEqual(await readUntil(space, 1), [1]);
-});
-
-test('a loop gets its event again after any number of crashes [12.2]', async (t) => {
-  const { client, sdkClient } = await startHouse(t);
-  await client.admin.createSpace('strict', { maxErrors: 1 });
-  const space = client.space('strict');
-  await create(space);
-  await write(space, 1, 2);
-  const crashing = await sdkClient();
-  await crashing.space('strict').notify(orders, billing)[Symbol.asyncIterator]().next();
-  await crashing.close();
-  t.deepEqual(await readUntil(space, 2), [1, 2]);
 });
 
 test('a removal leaves the events of a newer reader with the same name [12.1, 12.7]', async (t) => {

@@ -52,7 +52,7 @@ test('a cluster exports the metrics of the guide, and all its nodes become ready
   t.teardown(() => client.close());
   await client.admin.createSpace('limited', { maxTuples: 10, keepDone: '1d' });
   const jobs = client.space('default');
-  await jobs.notify(undefined, { name: 'audit' }).ready;
+  await jobs.readers.create('audit');
   await jobs.write(['job', 1]);
   await jobs.take(['job', formal.int]);
   await Promise.all(logs.map((log) => log.until(/all replicas on this node have caught up/)));

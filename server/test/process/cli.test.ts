@@ -491,7 +491,7 @@ test('notify prints events until it is interrupted, which is not an error', asyn
 test('notify with a name prints what has happened while it did not run', async (t) => {
   const space = await spaceFor(t, 'named');
   await using client = await connect(`tuplet://${server.address}`);
-  await client.space(space).notify(['job', 1], { name: 'audit' }).ready;
+  await client.space(space).readers.create('audit', ['job', 1]);
   await client.space(space).write(['job', 1]);
   const { child, ended, lines } = start(space, 'notify', '--name', 'audit', 'job,1');
   t.regex((await lines(1))[0] ?? '', /written +job,1$/);

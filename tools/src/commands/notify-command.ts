@@ -1,5 +1,15 @@
 /** `tuplet notify`: prints events of tuples as they happen. */
-import type { EventKind, SyncKind, TupleEvent, Value, Writable } from '@tuplet/client';
+import {
+  type EventKind,
+  type Space,
+  type SyncKind,
+  type Timestamp,
+  type TupleEvent,
+  t,
+  type Value,
+  type Writable,
+} from '@tuplet/client';
+import { decodeTuple, eventTag, limits } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
@@ -7,6 +17,7 @@ import { parseNames } from '../duration.ts';
 import { formatTuple } from '../language/format.ts';
 import { parseTemplate } from '../language/language.ts';
 import { type Format, instant, shortened, tupleJson } from '../output.ts';
+import { writable } from '../run/decode-template.ts';
 import { printed } from '../terminal.ts';
 import { valueToJson } from '../value-json.ts';
 
@@ -16,6 +27,12 @@ const kinds: readonly EventKind[] = [
 ];
 
 type AnyEvent = TupleEvent<unknown, EventKind | SyncKind>;
+
+/** The last field of the job of an event (semantics 12.2). */
+interface EventDetails extends Record<string, unknown> {
+  readonly at: Timestamp;
+  readonly place: readonly [partition: number, revision: number, position: number];
+}
 
 interface NotifyOptions {
   readonly past?: true;
@@ -67,10 +84,9 @@ ${examples(
           const { name } = options;
           if (name === undefined) await follow(space.notify(parseTemplate(text), wanted), format);
           else {
-            const named = { name, signal, ...defined({ kinds: options.kinds }) };
-            // An event that could not be printed is not done.
-            for await (const event of space.notify(parseTemplate(text), named))
-              if (!(await printed(show(event, format)))) break;
+            const reader = { signal, ...defined({ kinds: options.kinds }) };
+            await space.readers.create(name, parseTemplate(text), reader);
+            await followReader(space, name, format, signal);
           }
         } catch (error) {
           if (!signal.aborted) throw error;
@@ -88,14 +104,46 @@ export async function follow(
   for await (const event of events) await write(show(event, format));
 }
 
-function show(event: AnyEvent, format: Format): string {
+/** Prints the events of a named reader, until the signal aborts or the output is closed. */
+async function followReader(
+  space: Space,
+  name: string,
+  format: Format,
+  signal: AbortSignal,
+): Promise<void> {
+  const worker = space.worker(
+    [eventTag, name, t.string, t.any, t.any, t.as<EventDetails>()],
+    async ([, , kind, tuple, old, details], claim) => {
+      const { at, place, reason, id, revision, deliveries, state, failures } = details;
+      const [partition, , position] = place;
+      const event = { kind, at, reason, tuple: eventFields(tuple), old: eventFields(old) };
+      const meta = { id, partition, revision, position, deliveries, state, failures };
+      if (await printed(show(event as AnyEvent, format, meta))) return;
+      // An event that could not be printed is not done.
+      await worker.close();
+      await claim.release();
+    },
+    { maxErrors: 0, maxCrashes: 0 },
+  );
+  signal.addEventListener('abort', () => void worker.close());
+  await worker.done;
+}
+
+/** A tuple that is nested too deeply for a list comes as its bytes. */
+function eventFields(tuple: unknown): unknown {
+  if (tuple instanceof Uint8Array) return writable(decodeTuple(tuple, limits) as Writable);
+  return tuple ?? undefined;
+}
+
+/** `meta` is for tuples that carry no metadata themselves. */
+function show(event: AnyEvent, format: Format, meta?: object): string {
   const { kind, place, old, reason } = event;
   if (event.tuple === undefined) return format === 'json' ? JSON.stringify({ kind }) : kind;
   const tuple = event.tuple as readonly Writable[];
   const at = instant(event.at);
   if (format === 'json') {
     const before = old === undefined ? {} : { old: (old as readonly Value[]).map(valueToJson) };
-    return JSON.stringify({ kind, at, ...place, ...tupleJson(tuple), ...before, reason });
+    return JSON.stringify({ kind, at, ...place, ...tupleJson(tuple), ...meta, ...before, reason });
   }
   const before = old === undefined ? '' : `  (was ${formatTuple(old as readonly Writable[])})`;
   const why = reason === undefined ? '' : `  (${shortened(reason)})`;

@@ -89,7 +89,7 @@ function rangeOf<Limit>(
 }
 
 /** A decoded record is a Map, but the SDK needs an object. */
-function writable(value: Writable): Writable {
+export function writable(value: Writable): Writable {
   if (Array.isArray(value)) return value.map(writable);
   if (!(value instanceof Map)) return value;
   return Object.fromEntries([...value].map(([key, inner]) => [key, writable(inner)]));
