@@ -12,9 +12,6 @@ export type {
   Admin,
   ClusterSnapshot,
   DescribeClusterOptions,
-  NodeDescription,
-  PartitionSearch,
-  PartitionStatus,
   ReadGroupOptions,
   ReadNodeOptions,
 } from './admin/admin.ts';
@@ -32,6 +29,7 @@ export type {
   TagLoad,
   WaitingCalls,
 } from './admin/cluster.ts';
+export type { NodeDescription, PartitionSearch, PartitionStatus } from './admin/node.ts';
 export type {
   FairRule,
   QuotaChange,
@@ -74,21 +72,13 @@ export {
 } from './client.ts';
 export type { WriteOutcome } from './error.ts';
 export { type Code, type Reason, TupletError, type TupletErrorInfo } from './error.ts';
+export type { EventKind, EventPlace, SyncEvent, SyncKind, TupleEvent } from './events/event.ts';
 export type {
   ReaderDescription,
   ReaderOptions,
   SpaceReaders,
 } from './events/named-readers.ts';
-export type {
-  EventKind,
-  EventPlace,
-  KindFrom,
-  NotifyOptions,
-  Subscription,
-  SyncEvent,
-  SyncKind,
-  TupleEvent,
-} from './events/notify.ts';
+export type { KindFrom, NotifyOptions, Subscription } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
 export type { SpaceJobs } from './jobs/change-jobs.ts';
@@ -116,22 +106,19 @@ export {
   type TupleReference,
   type Wait,
 } from './tuples/answers.ts';
-export {
-  type MatchedField,
-  type MatchedTuple,
-  type Matcher,
-  type Matchers,
-  type Orderable,
-  type Ordered,
-  type Pattern,
-  type ReadBack,
-  type Rest,
-  type Template,
-  type TemplateField,
-  t,
-  templateBytes,
-  type Union,
-} from './tuples/template.ts';
+export type {
+  MatchedField,
+  MatchedTuple,
+  Matcher,
+  Orderable,
+  Ordered,
+  Pattern,
+  ReadBack,
+  Rest,
+  TemplateField,
+  Union,
+} from './tuples/matched.ts';
+export { type Matchers, type Template, t, templateBytes } from './tuples/template.ts';
 export type {
   AnyTuple,
   Cancelled,

@@ -8,7 +8,7 @@ import { failed, type Method } from '../calls/caller.ts';
 import { type Checks, rejectOption } from '../calls/options.ts';
 import { cannotWait, stepBlocked, stepRepeated } from '../engine/reasons.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
-import type { ReadBack } from '../tuples/template.ts';
+import type { ReadBack } from '../tuples/matched.ts';
 import {
   fromStored,
   invalidArgument,

@@ -11,7 +11,7 @@ import {
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { AnyTuple, Fitting, TemplateFor } from '../tuples/typed.ts';
-import { type EventKind, kindNumbers } from './notify.ts';
+import { type EventKind, kindNumbers } from './event.ts';
 
 /** Options of `readers.create`. */
 export interface ReaderOptions extends CallOptions {

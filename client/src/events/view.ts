@@ -3,7 +3,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { type Checks, callChecks, checkedFunction } from '../calls/options.ts';
 import { clientClosed } from '../engine/reasons.ts';
 import { metaOf, type TupleMeta } from '../tuples/answers.ts';
-import type { EventKind, Subscription, SyncKind, TupleEvent } from './notify.ts';
+import type { EventKind, SyncKind, TupleEvent } from './event.ts';
+import type { Subscription } from './notify.ts';
 
 /** Options of `view`. */
 export interface ViewOptions<Tuple, Key> {

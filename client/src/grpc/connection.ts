@@ -2,11 +2,10 @@
  * Chooses the server for a client, changes to another one after a failure, and sends unary calls
  * and streams.
  */
+
 import { clearTimeout, setTimeout } from 'node:timers';
-import { type ClientReadableStream, connectivityState, type Metadata } from '@grpc/grpc-js';
-import { timerMsMax } from '@tuplet/proto';
+import { connectivityState } from '@grpc/grpc-js';
 import type { UnaryCall } from '../admin/admin.ts';
-import { onAbort } from '../calls/on-abort.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { Channel, ChannelEvents, EngineRandom } from '../engine/environment.ts';
 import { clientClosed } from '../engine/reasons.ts';
@@ -24,11 +23,12 @@ import {
   type WorkEvents,
 } from './exchange.ts';
 import { pause } from './pause.ts';
+import { type Answered, firstOf, fixes, noAnswer, startHint, whyNot } from './probe.ts';
+import { connectionLost, lost, messagesOf, once, type UnaryRequest } from './single-calls.ts';
 import { StreamClients } from './stream-clients.ts';
 
 export { Dialer } from './dialer.ts';
 
-const connectionLost = 'CONNECTION_LOST';
 /**
  * After these errors another server may work better: this one is unreachable, shutting down or cut
  * off.
@@ -55,7 +55,6 @@ const acceptedMs = 3_000;
 const handshakeMs = 15_000;
 /** Pause between two attempts of `ready`, in ms. */
 const retryMs = 100;
-const noAnswer = 'no server answered in time';
 
 /**
  * An HTTP/2 connection to one of several servers. If the server is lost, it uses the next one:
@@ -490,151 +489,4 @@ function unusable(events: ChannelEvents): Channel {
   const error = lost('the connection would not be encrypted');
   const timer = setImmediate(() => events.closed(error));
   return { send: () => false, close: () => clearImmediate(timer) };
-}
-
-/**
- * Returns the deadline for grpc-js. A timeout of more than 24 days becomes Infinity, because
- * grpc-js cannot handle it.
- */
-function deadlineAfter(timeoutMs: number): number {
-  return timeoutMs > timerMsMax ? Number.POSITIVE_INFINITY : Date.now() + timeoutMs;
-}
-
-/** Why a server cannot be used. Undefined if it can. */
-interface Answered {
-  /** Undefined if no server has answered in time. */
-  readonly client: DialedClient | undefined;
-  readonly why: string | undefined;
-}
-
-/** Returns the first answer, or that there was none in time. */
-async function firstOf(
-  answers: Iterable<Promise<Answered>>,
-  timeoutMs: number,
-  signal: AbortSignal,
-): Promise<Answered> {
-  const over = new AbortController();
-  const late = pause(timeoutMs, AbortSignal.any([over.signal, signal]));
-  try {
-    return await Promise.race([
-      ...answers,
-      late.then(() => ({ client: undefined, why: noAnswer })),
-    ]);
-  } finally {
-    over.abort();
-  }
-}
-
-/**
- * Returns why a client cannot use a server. Undefined if a Tuplet server has answered. The request
- * has no name of a space, so the server rejects it. That is enough, because errors of Tuplet have
- * details.
- */
-async function whyNot(
-  client: DialedClient,
-  call: Omit<UnaryRequest, 'path' | 'request'>,
-): Promise<string | undefined> {
-  const path = '/tuplet.v1.AdminService/DescribeSpace';
-  try {
-    await once(client, { ...call, path, request: new Uint8Array() });
-    return undefined;
-  } catch (error) {
-    const { reason, message } = TupletError.from(error);
-    if (reason === 'DEADLINE') return noAnswer;
-    if (reason !== connectionLost) return undefined;
-    // Services without HTTP/2, such as most web servers.
-    if (/^Protocol error/.test(message)) return 'another service answered';
-    // The server has closed the connection at once.
-    return /^Failed to connect/.test(message)
-      ? `the server closed the connection${tlsHint}`
-      : message;
-  }
-}
-
-const startHint = 'correct the URL, or start the server';
-/** What fixes the errors that do not end by themselves. */
-const fixes: readonly (readonly [RegExp, string])[] = [
-  [/^another service answered/, 'correct the URL'],
-  [
-    /self.signed|unable to (?:get|verify)/i,
-    "set TUPLET_CA or the option `ca` to the CA that signed the server's certificate",
-  ],
-  [/wrong version number/, 'the server does not use TLS: begin the URL with tuplet://'],
-  [/certificate has expired/, "renew the server's certificate"],
-  [
-    /altnames/,
-    "connect to a name in the server's certificate, or set TUPLET_SERVER_NAME or the option `serverName`",
-  ],
-];
-
-const tlsHint = '; it may require TLS (tuplets://), or be no Tuplet server';
-
-/** The connection broke. The server may still be running. The call can be retried. */
-function lost(message: string, cause?: unknown): TupletError {
-  const info = { code: 'UNAVAILABLE', definite: false, retryable: true } as const;
-  return new TupletError({ reason: connectionLost, ...info, message, cause });
-}
-
-interface UnaryRequest {
-  readonly path: string;
-  readonly request: Uint8Array;
-  readonly metadata: Metadata;
-  readonly timeoutMs: number;
-  readonly signal: AbortSignal | undefined;
-}
-
-/** Sends a unary call once. */
-function once(client: DialedClient, what: UnaryRequest): Promise<Uint8Array> {
-  const { path, request, metadata, timeoutMs, signal } = what;
-  return new Promise((resolve, reject) => {
-    if (signal?.aborted) {
-      reject(TupletError.cancelled(signal.reason));
-      return;
-    }
-    const deadline = { deadline: deadlineAfter(timeoutMs) };
-    const abort = (): void => call.cancel();
-    const call = client.makeUnaryRequest(
-      path,
-      asBuffer,
-      plainBytes,
-      request,
-      metadata,
-      deadline,
-      (error, answer) => {
-        unlisten?.();
-        if (signal?.aborted) reject(TupletError.cancelled(signal.reason).asIndefinite());
-        else if (error !== null) reject(errorOfCall(error));
-        else resolve(answer ?? new Uint8Array());
-      },
-    );
-    const unlisten = signal === undefined ? undefined : onAbort(signal, abort);
-  });
-}
-
-async function* messagesOf(
-  call: ClientReadableStream<Uint8Array>,
-  ends: {
-    readonly isCancelled: () => boolean;
-    readonly errorOf: (error: unknown) => TupletError;
-    readonly giveUp: () => void;
-    readonly silentMsMax: number | undefined;
-  },
-): AsyncGenerator<Uint8Array> {
-  const { isCancelled, errorOf, giveUp, silentMsMax } = ends;
-  // Run the timer only while the loop waits for a message. If the program reads slowly, that does
-  // not mean that the server is silent.
-  const watch = (): NodeJS.Timeout | undefined =>
-    silentMsMax === undefined ? undefined : setTimeout(giveUp, silentMsMax);
-  let silent = watch();
-  try {
-    for await (const bytes of call) {
-      clearTimeout(silent);
-      yield bytes as Uint8Array;
-      silent = watch();
-    }
-  } catch (error) {
-    if (!isCancelled()) throw errorOf(error);
-  } finally {
-    clearTimeout(silent);
-  }
 }

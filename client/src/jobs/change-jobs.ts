@@ -30,7 +30,8 @@ import type { SpaceCalls } from '../calls/space-calls.ts';
 import { shortReason } from '../claims/claim-link.ts';
 import { TupletError } from '../error.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
-import { PreparedTemplate, type Template, Union } from '../tuples/template.ts';
+import { Union } from '../tuples/matched.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type {
   AnyTuple,
   Cancelled,

@@ -15,10 +15,10 @@ import type {
   Matcher,
   ReadBack,
   Rest,
-  Template,
   TemplateField,
   Union,
-} from './template.ts';
+} from './matched.ts';
+import type { Template } from './template.ts';
 import type { Writable } from './value.ts';
 
 /** The tuples of a space without a type. */

@@ -13,7 +13,8 @@ import {
   type Writable,
 } from '../../index.ts';
 import { PreparedTemplate } from '../../tuples/template.ts';
-import { type EventKind, type NotifyHost, Subscription, type SyncKind } from '../notify.ts';
+import type { EventKind, SyncKind } from '../event.ts';
+import { type NotifyHost, Subscription } from '../notify.ts';
 
 async function start(t: ExecutionContext): Promise<{ fake: GrpcFake; client: Client }> {
   const fake = await startGrpcFake();

@@ -1,0 +1,127 @@
+/** The parts of a template, and the types of the values and tuples that they match. */
+import type { Float, MatcherSpec, Timestamp } from '@tuplet/proto';
+import type { Value, Writable } from './value.ts';
+
+/** Converts a decoded value to the type that the matcher promises. */
+export type Convert = (value: Value) => Value;
+
+/** The condition for one field. `Type` is the type of matching values. Use `t` to create one. */
+export class Matcher<Type> {
+  /** Exists only as a type. */
+  declare readonly matched: Type;
+  /** The encoded form of the matcher. */
+  readonly spec: MatcherSpec;
+  /** Converts matching values. Undefined if no conversion is needed. */
+  readonly convert: Convert | undefined;
+  constructor(spec: MatcherSpec, convert?: Convert) {
+    this.spec = spec;
+    this.convert = convert;
+  }
+}
+
+/** Allows further fields at the end. Use `t.rest`. */
+export class Rest {
+  readonly kind = 'rest';
+}
+
+/** One field of a template: a matcher, or a value that the field must equal. */
+export type TemplateField = Matcher<unknown> | Rest | Writable;
+/** One matcher or value for each field. The last one can be `t.rest`. */
+export type Pattern = readonly TemplateField[];
+
+/** A template with several alternatives. Use `t.union` or `t.prefer` to create one. */
+export class Union<Tuple> {
+  /** Exists only as a type. */
+  declare readonly matched: Tuple;
+  readonly patterns: readonly Pattern[];
+  /** Whether takes prefer earlier alternatives. */
+  readonly prefersFirst: boolean;
+  constructor(patterns: readonly Pattern[], prefersFirst = false) {
+    this.patterns = patterns;
+    this.prefersFirst = prefersFirst;
+  }
+}
+
+/**
+ * Counts levels of nesting: `Deeper[2]` is 3. Types that convert nested values stop after 8 levels,
+ * because a recursive type such as `Json = string | Json[]` has no last one.
+ */
+export type Deeper = { 0: 1; 1: 2; 2: 3; 3: 4; 4: 5; 5: 6; 6: 7; 7: 8; 8: 8 };
+export type Depth = keyof Deeper;
+
+/**
+ * The type of a written value when it is returned. A bigint within ±(2^53−1) is returned as a
+ * number, like any int.
+ */
+export type ReadBack<Written, At extends Depth = 0> = Writable extends Written
+  ? unknown
+  : Written extends Date
+    ? Timestamp
+    : Written extends Float
+      ? number
+      : Written extends bigint
+        ? number | bigint
+        : Written extends null | boolean | number | string | Uint8Array | Timestamp
+          ? Written
+          : At extends 8
+            ? Written
+            : { -readonly [Key in keyof Written]: ReadBack<Written[Key], Deeper[At]> };
+
+/**
+ * The type of a field in a result. `unknown` if the field of the template is only known at run
+ * time.
+ */
+export type MatchedField<Field> = Writable extends Field
+  ? unknown
+  : Field extends Matcher<infer Type>
+    ? Type
+    : Field extends bigint
+      ? Field
+      : ReadBack<Field>;
+
+type MatchedFields<Fields extends readonly unknown[]> = {
+  -readonly [Index in keyof Fields]: MatchedField<Fields[Index]>;
+};
+
+/** The type of a tuple that matches the template. */
+export type MatchedTuple<From> =
+  From extends Union<infer Tuple>
+    ? Tuple
+    : From extends readonly [...infer Fields, Rest]
+      ? [...MatchedFields<Fields>, ...unknown[]]
+      : From extends readonly unknown[]
+        ? MatchedFields<From>
+        : never;
+
+type Widened<Value> = Value extends number ? number : Value extends bigint ? bigint : Value;
+type WidenedFields<Fields> = { [Index in keyof Fields]: Widened<Fields[Index]> };
+
+/**
+ * The type of a matching tuple after `increment`. It is less precise for a union, because the type
+ * does not show which alternative has matched.
+ */
+export type IncrementedTuple<From> =
+  From extends Union<unknown> ? unknown[] : WidenedFields<MatchedTuple<From>>;
+
+/** Types of values that can limit a range. */
+export type Orderable = number | bigint | Float | string | Uint8Array | Timestamp | Date;
+
+/** Types of values that can be the other limit of the range. */
+export type SameFamily<Bound> = Bound extends number
+  ? number
+  : Bound extends string
+    ? string
+    : Bound extends bigint
+      ? bigint
+      : Bound;
+
+/** The type of a value in the range. */
+export type Ordered<Bound> = Bound extends number | Float
+  ? number
+  : Bound extends bigint
+    ? bigint
+    : Bound extends string
+      ? string
+      : Bound extends Uint8Array
+        ? Uint8Array
+        : Timestamp;
