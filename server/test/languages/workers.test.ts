@@ -4,7 +4,7 @@
  */
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -143,21 +143,4 @@ test('an order with retries and killed workers in TypeScript and Python is one t
     blocks.find(({ language }) => language === 'text')?.code ?? '',
   );
   t.notRegex(JSON.stringify(spans), /secret|"events":[1-9]/);
-});
-
-test('another worker continues when a Go worker is killed', async (t) => {
-  const path = folder(t);
-  const out = [`-I${proto}`, `--go_out=${path}/src`, `--go-grpc_out=${path}/src`];
-  mkdirSync(`${path}/src`);
-  await execute('protoc', [...out, 'tuplet/v1/tuple.proto', 'tuplet/v1/space.proto']);
-  // Debian's packages of Go are sources below /usr/share/gocode, and know no modules.
-  const env = {
-    ...process.env,
-    GO111MODULE: 'off',
-    GOPATH: `${path}:/usr/share/gocode`,
-    GOFLAGS: '',
-  };
-  const source = join(repositoryRoot, 'client', 'examples', 'worker.go');
-  await execute('go', ['build', '-o', `${path}/worker`, source], { env });
-  await checkWorker(t, (url) => [`${path}/worker`, new URL(url).host], 'SIGKILL');
 });

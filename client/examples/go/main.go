@@ -1,0 +1,37 @@
+// Turns each job ["sleep", id, milliseconds] into ["slept", id], 8 at a time.
+package main
+
+import (
+	"log"
+	"os"
+	"time"
+
+	pb "github.com/tuplet/tuplet/gen/go/tuplet/v1"
+	"google.golang.org/grpc"
+)
+
+func text(value string) *pb.Value {
+	return &pb.Value{Kind: &pb.Value_StringValue{StringValue: value}}
+}
+
+func sleep(job *pb.Tuple) *pb.SettleItem {
+	time.Sleep(time.Duration(job.Fields[2].GetIntValue()) * time.Millisecond)
+	result := &pb.Tuple{Fields: []*pb.Value{text("slept"), job.Fields[1]}}
+	done := &pb.Completion{Results: []*pb.WriteItem{{Tuple: result}}}
+	return &pb.SettleItem{Outcome: &pb.SettleItem_Complete{Complete: done}}
+}
+
+func main() {
+	connection, err := grpc.Dial(os.Args[1], grpc.WithInsecure(), grpc.WithBackoffMaxDelay(time.Second))
+	if err != nil {
+		log.Fatal(err)
+	}
+	tag := &pb.Matcher{Kind: &pb.Matcher_Actual{Actual: text("sleep")}}
+	anyInt := &pb.Matcher{Kind: &pb.Matcher_Formal{Formal: pb.Kind_KIND_INT}}
+	jobs := &pb.Template{Alternatives: []*pb.Pattern{{Matchers: []*pb.Matcher{tag, anyInt, anyInt}}}}
+	start := &pb.WorkStart{Space: "default", Template: jobs, Concurrency: 8}
+	for {
+		log.Print(work(pb.NewWorkerServiceClient(connection), start, sleep))
+		time.Sleep(time.Second)
+	}
+}

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"context"
+	"sync"
+
+	pb "github.com/tuplet/tuplet/gen/go/tuplet/v1"
+)
+
+// work runs each job in a goroutine, until the stream fails.
+func work(client pb.WorkerServiceClient, start *pb.WorkStart, handle func(*pb.Tuple) *pb.SettleItem) error {
+	stream, err := client.Work(context.Background())
+	if err != nil {
+		return err
+	}
+	var sending sync.Mutex
+	send := func(request *pb.WorkRequest) {
+		sending.Lock()
+		defer sending.Unlock()
+		stream.Send(request) // If it fails, Recv returns the error.
+	}
+	run := func(job *pb.Assignment) {
+		end := handle(job.Tuple.Tuple)
+		end.Claim = job.Claim
+		send(&pb.WorkRequest{Reports: []*pb.Report{{Kind: &pb.Report_Settle{Settle: end}}}})
+	}
+	send(&pb.WorkRequest{Start: start})
+	for {
+		response, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if response.Ping != 0 {
+			send(&pb.WorkRequest{Pong: response.Ping})
+		}
+		for _, job := range response.Jobs {
+			go run(job)
+		}
+	}
+}

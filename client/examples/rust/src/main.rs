@@ -1,0 +1,36 @@
+//! Turns each job ["sleep", id, milliseconds] into ["slept", id], 8 at a time.
+use pb::{settle_item::Outcome, *};
+use std::time::Duration;
+
+mod worker;
+pub mod pb {
+    tonic::include_proto!("tuplet.v1");
+}
+
+fn text(value: &str) -> Value {
+    Value { kind: Some(value::Kind::StringValue(value.into())) }
+}
+
+fn sleep(job: Tuple) -> Outcome {
+    if let Some(value::Kind::IntValue(ms @ 0..)) = job.fields[2].kind {
+        std::thread::sleep(Duration::from_millis(ms as u64));
+    }
+    let tuple = Some(Tuple { fields: vec![text("slept"), job.fields[1].clone()] });
+    let results = vec![WriteItem { tuple, ..Default::default() }];
+    Outcome::Complete(Completion { results, ..Default::default() })
+}
+
+#[tokio::main]
+async fn main() {
+    let url = format!("http://{}", std::env::args().nth(1).expect("usage: worker HOST:PORT"));
+    let tag = Matcher { kind: Some(matcher::Kind::Actual(text("sleep"))) };
+    let any_int = Matcher { kind: Some(matcher::Kind::Formal(Kind::Int.into())) };
+    let jobs = Pattern { matchers: vec![tag, any_int.clone(), any_int], rest: false };
+    let template = Some(Template { alternatives: vec![jobs], ..Default::default() });
+    let space = "default".into();
+    let start = WorkStart { space, template, concurrency: 8, ..Default::default() };
+    while let Err(error) = worker::work(url.clone(), start.clone(), sleep).await {
+        eprintln!("{error}");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}

@@ -1,0 +1,96 @@
+/**
+ * The workers in Go and Rust, which use only the `.proto` files, while workers and nodes are killed.
+ * With FULL_LENGTH=on, both run 100,000 jobs through 100 kills. Otherwise only Go runs, briefly.
+ */
+import { execFile, spawn } from 'node:child_process';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { t as m } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { ServerCluster } from '../cluster/server-cluster.ts';
+import { connect } from '../patient-client.ts';
+import { repositoryRoot } from '../repository.ts';
+
+const execute = promisify(execFile);
+const examples = join(repositoryRoot, 'client', 'examples');
+const isFull = process.env['FULL_LENGTH'] === 'on';
+const kills = isFull ? 100 : 4;
+const jobsPerKill = 1_000;
+const jobs = ['sleep', m.int, m.int] as const;
+const results = ['slept', m.int] as const;
+
+/** Returns the path of the program. */
+async function buildGo(t: ExecutionContext): Promise<string> {
+  const path = mkdtempSync(join(tmpdir(), 'tuplet-go-'));
+  t.teardown(() => rmSync(path, { recursive: true }));
+  mkdirSync(`${path}/src`);
+  const out = [`-I${repositoryRoot}/proto`, `--go_out=${path}/src`, `--go-grpc_out=${path}/src`];
+  const files = ['tuple', 'space', 'work'].map((name) => `tuplet/v1/${name}.proto`);
+  await execute('protoc', [...out, ...files]);
+  // Debian's packages of Go are sources below /usr/share/gocode, and know no modules.
+  const env = { ...process.env, GO111MODULE: 'off', GOPATH: `${path}:/usr/share/gocode`, GOFLAGS: '' };
+  await execute('go', ['build', '-o', `${path}/worker`], { env, cwd: join(examples, 'go') });
+  return `${path}/worker`;
+}
+
+async function buildRust(): Promise<string> {
+  await execute('cargo', ['build', '--quiet'], { cwd: join(examples, 'rust') });
+  return join(examples, 'rust/target/debug/worker');
+}
+
+/** Each of three nodes has one worker. Workers and nodes are killed in turn, while jobs run. */
+async function checkKills(t: ExecutionContext, program: string): Promise<void> {
+  const cluster = await ServerCluster.start(3, { arguments: ['--partitions=4'] });
+  t.teardown(() => cluster.dispose());
+  await using client = await connect(cluster.url());
+  const space = client.space('default');
+  const start = (at: number) => spawn(program, [cluster.nodes[at]?.address ?? ''], { stdio: 'ignore' });
+  const workers = [0, 1, 2].map(start);
+  t.teardown(() => {
+    for (const worker of workers) worker.kill('SIGKILL');
+  });
+  for (let kill = 0; kill < kills; kill += 1) {
+    const ids = Array.from({ length: jobsPerKill }, (_, at) => kill * jobsPerKill + at);
+    await space.writeMany(ids.map((id) => ['sleep', id, sleepMs(id)]));
+    while ((await space.count(jobs, { states: ['ready'] })) > jobsPerKill / 2) await pause(20);
+    const at = kill % 3;
+    if (kill % 2 === 0) {
+      workers[at]?.kill('SIGKILL');
+      workers[at] = start(at);
+    } else {
+      await cluster.nodes[at]?.kill();
+      await cluster.nodes[at]?.restart();
+    }
+  }
+  const total = kills * jobsPerKill;
+  // Results in another partition become visible after their job is gone.
+  while ((await space.count(jobs)) > 0 || (await space.count(results)) < total) {
+    t.is(await space.count(jobs, { states: ['dead'] }), 0);
+    await pause(200);
+  }
+  const ids: number[] = [];
+  for await (const [, id] of space.readEach(results)) ids.push(id);
+  t.deepEqual({ all: ids.length, distinct: new Set(ids).size }, { all: total, distinct: total });
+}
+
+/** Some jobs are slow. The last one outlasts a lease, so its worker must answer pings. */
+function sleepMs(id: number): number {
+  if (id === kills * jobsPerKill - 1) return 12_000;
+  return id % 500 === 0 ? 2_000 : 1;
+}
+
+const builds = isFull ? { Go: buildGo, Rust: buildRust } : { Go: buildGo };
+for (const [language, build] of Object.entries(builds)) {
+  test.serial(`workers in ${language} complete each job once, through ${kills} kills`, async (t) => {
+    if (isFull) t.timeout(1_800_000);
+    await checkKills(t, await build(t));
+  });
+}
+
+test('the workers in Go and Rust have at most 40 lines', (t) => {
+  for (const file of ['go/worker.go', 'rust/src/worker.rs'])
+    t.true(readFileSync(join(examples, file), 'utf8').trimEnd().split('\n').length <= 40, file);
+});
