@@ -77,6 +77,10 @@ export const suites = {
     about: 'workers in Python, Java and Go, together with TypeScript',
     folders: ['server/dist/test/languages'],
   },
+  conformance: {
+    about: 'the same cases for each SDK, also under faults. Needs Python and Maven',
+    folders: ['server/dist/test/conformance'],
+  },
   bullmq: {
     about: '@tuplet/bullmq. Needs Redis',
     folders: ['client/bullmq/dist/test'],

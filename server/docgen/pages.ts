@@ -4,6 +4,7 @@ import { protocolPage } from './drawings.ts';
 import { errorsPage } from './errors-page.ts';
 import { pagesWithPrograms } from './programs.ts';
 import { rightsPage } from './rights-page.ts';
+import { sdksPage } from './sdks-page.ts';
 
 /** A page and its expected text. */
 export interface Page {
@@ -19,6 +20,7 @@ export function generatedPages(): Page[] {
     { path: 'docs/reference/errors.md', text: errorsPage() },
     { path: 'docs/reference/protocol.md', text: protocolPage() },
     { path: 'docs/reference/rights.md', text: rightsPage() },
+    { path: 'docs/reference/sdk-features.md', text: sdksPage() },
     ...pagesWithPrograms(),
   ];
 }

@@ -31,7 +31,12 @@ async function buildGo(t: ExecutionContext): Promise<string> {
   const files = ['tuple', 'space', 'work'].map((name) => `tuplet/v1/${name}.proto`);
   await execute('protoc', [...out, ...files]);
   // Debian's packages of Go are sources below /usr/share/gocode, and know no modules.
-  const env = { ...process.env, GO111MODULE: 'off', GOPATH: `${path}:/usr/share/gocode`, GOFLAGS: '' };
+  const env = {
+    ...process.env,
+    GO111MODULE: 'off',
+    GOPATH: `${path}:/usr/share/gocode`,
+    GOFLAGS: '',
+  };
   await execute('go', ['build', '-o', `${path}/worker`], { env, cwd: join(examples, 'go') });
   return `${path}/worker`;
 }
@@ -47,7 +52,8 @@ async function checkKills(t: ExecutionContext, program: string): Promise<void> {
   t.teardown(() => cluster.dispose());
   await using client = await connect(cluster.url());
   const space = client.space('default');
-  const start = (at: number) => spawn(program, [cluster.nodes[at]?.address ?? ''], { stdio: 'ignore' });
+  const start = (at: number) =>
+    spawn(program, [cluster.nodes[at]?.address ?? ''], { stdio: 'ignore' });
   const workers = [0, 1, 2].map(start);
   t.teardown(() => {
     for (const worker of workers) worker.kill('SIGKILL');
@@ -84,10 +90,13 @@ function sleepMs(id: number): number {
 
 const builds = isFull ? { Go: buildGo, Rust: buildRust } : { Go: buildGo };
 for (const [language, build] of Object.entries(builds)) {
-  test.serial(`workers in ${language} complete each job once, through ${kills} kills`, async (t) => {
-    if (isFull) t.timeout(1_800_000);
-    await checkKills(t, await build(t));
-  });
+  test.serial(
+    `workers in ${language} complete each job once, through ${kills} kills`,
+    async (t) => {
+      if (isFull) t.timeout(1_800_000);
+      await checkKills(t, await build(t));
+    },
+  );
 }
 
 test('the workers in Go and Rust have at most 40 lines', (t) => {

@@ -1,0 +1,155 @@
+/** Cases for long jobs: steps, waits, and the ways in which they end early. */
+import { allowMistake, done, type Features, job, template } from '../fixture.ts';
+
+const charge = { name: 'charge' };
+const undone = ['undone', 1];
+
+export const workflowFeatures: Features = {
+  steps: {
+    async 'a retry repeats a failed step with the same key, and skips a finished one'(t, f) {
+      const { worker, run } = await f.startJob();
+      const failing = await run.send('claim.step', charge).run('step');
+      failing.throw('busy', { retryInMs: 1 });
+      const second = await worker.run();
+      const step = second.send('claim.step', charge);
+      const repeated = await step.run('step');
+      t.regex(repeated.event.key ?? '', /^\d+-\d+-charge$/);
+      t.is(repeated.event.key, failing.event.key);
+      repeated.return('paid');
+      t.is(await step.value(), 'paid');
+      second.throw('busy', { retryInMs: 1 });
+      const third = await worker.run();
+      t.is(await third.call('claim.step', charge), 'paid');
+      third.return();
+    },
+
+    async 'a retry gets the tuple of `claim.save`'(t, f) {
+      const { worker, run } = await f.startJob();
+      await run.call('claim.save', { tuple: ['job', 2] });
+      run.throw('busy', { retryInMs: 1 });
+      const second = await worker.run();
+      t.deepEqual(second.tuples, [['job', 2]]);
+      await second.call('claim.save', { tuple: ['job', 3] });
+      second.return([done]);
+      await f.expect([done]);
+    },
+
+    async 'a step with a limit waits for the step before it, also over a lost connection'(t, f) {
+      await f.admin.createSpace(`${f.name}/limits`, { takeLimits: [{ tag: 'bank', atOnce: 1 }] });
+      const limited = { ...charge, limit: `${f.name}/bank` };
+      await f.space.write(job);
+      const { worker, run } = await f.startJob({ concurrency: 2 });
+      const other = await worker.run();
+      const first = await run.send('claim.step', limited).run('step');
+      const waiting = other.send('claim.step', limited);
+      await allowMistake();
+      f.proxy.cut();
+      await allowMistake();
+      t.deepEqual(waiting.received('step'), []);
+      first.return('paid');
+      (await waiting.run('step')).return('paid');
+      for (const each of [run, other]) each.return([done]);
+      await f.expect([done, done]);
+    },
+  },
+
+  waits: {
+    async '`claim.sleep` continues the job later, without a failure'(t, f) {
+      const { worker, run } = await f.startJob();
+      const nap = { name: 'nap', ms: 1_500 };
+      const beganMs = performance.now();
+      run.send('claim.sleep', nap);
+      const second = await worker.run();
+      t.true(performance.now() - beganMs > 1_000);
+      t.deepEqual(second.failures, { errors: 0, crashes: 0 });
+      await second.call('claim.sleep', nap);
+      second.return([done]);
+      await f.expect([done]);
+      t.deepEqual(worker.received('failure'), []);
+    },
+
+    async '`claim.waitFor` frees the worker, and takes the tuple when it arrives'(t, f) {
+      const { worker, run } = await f.startJob();
+      const approval = { name: 'approval', template: ['approval', 1, '?'] };
+      run.send('claim.waitFor', approval);
+      await f.space.write(['job', 2]);
+      const other = await worker.run();
+      t.deepEqual(other.tuples, [['job', 2]]);
+      other.return();
+      await f.space.write(['approval', 1, 'yes']);
+      const second = await worker.run();
+      t.deepEqual(await second.call('claim.waitFor', approval), ['approval', 1, 'yes']);
+      second.return([done]);
+      await f.expect([done]);
+    },
+
+    async '`claim.waitFor` returns no tuple after `timeoutMs`'(t, f) {
+      const { worker, run } = await f.startJob();
+      const approval = { name: 'approval', template: ['approval', 1], timeoutMs: 300 };
+      run.send('claim.waitFor', approval);
+      const second = await worker.run();
+      t.is(await second.call('claim.waitFor', approval), null);
+      second.return();
+    },
+  },
+
+  '`onDead`, stops and deadlines': {
+    async '`onDead` gets a job that has failed too often, and runs again if it throws'(t, f) {
+      const { worker, run } = await f.startJob({ onDead: true, maxErrors: 1 });
+      run.throw('no paper');
+      (await worker.run('dead')).throw('busy', { retryInMs: 1 });
+      const ending = await worker.run('dead');
+      t.deepEqual(ending.tuples, [job]);
+      t.regex(ending.event.reason ?? '', /no paper/);
+      ending.return([undone]);
+      await f.expect([undone]);
+    },
+
+    async '`jobs.stop` interrupts the handler, and only `onDead` writes results'(t, f) {
+      const { client, worker, run } = await f.startJob({ onDead: true });
+      t.is(await client.call('jobs.stop', { template, reason: 'refund' }), 1);
+      await run.next('interrupted');
+      run.return([done]);
+      const ending = await worker.run('dead');
+      t.is(ending.event.reason, 'refund');
+      ending.return([undone]);
+      await f.expect([undone]);
+      t.deepEqual(worker.received('failure'), []);
+    },
+
+    async 'after a stop, a running step stores its result, and only `onDead` begins steps'(t, f) {
+      const { worker, run } = await f.startJob({ onDead: true });
+      const running = await run.send('claim.step', charge).run('step');
+      await f.space.jobs.stop(job, 'refund');
+      await allowMistake();
+      running.return('paid');
+      const next = run.send('claim.step', { name: 'ship' });
+      const ending = await worker.run('dead');
+      t.deepEqual(next.received('step'), []);
+      t.is(await ending.call('claim.step', charge), 'paid');
+      (await ending.send('claim.step', { name: 'refund' }).run('step')).return('refunded');
+      ending.return([undone]);
+      await f.expect([undone]);
+    },
+
+    async 'without `onDead`, a stopped job is dead'(t, f) {
+      const { worker, run } = await f.startJob();
+      await f.space.jobs.stop(job, 'refund');
+      await run.next('interrupted');
+      run.throw('interrupted');
+      await f.expect([job], 'dead');
+      t.deepEqual(worker.received('failure'), []);
+    },
+
+    async '`onDead` gets each job that has missed `deadlineMs`, also with batches'(t, f) {
+      const client = await f.connect();
+      await f.space.writeMany([job, job], { delayMs: 300 });
+      const options = { template, onDead: true, deadlineMs: 100, batch: 2 };
+      const worker = await client.create('worker', options);
+      (await worker.run('dead')).return([undone]);
+      (await worker.run('dead')).return([undone]);
+      await f.expect([undone, undone]);
+      t.deepEqual(worker.received('handler'), []);
+    },
+  },
+};

@@ -1,0 +1,92 @@
+/** Runs each case in each language. See client/conformance/README.md. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import test from 'ava';
+import { ServerCluster } from '../cluster/server-cluster.ts';
+import { connect } from '../patient-client.ts';
+import { ServerProcess } from '../process/server-process.ts';
+import { DriverProcess, Remote } from './driver.ts';
+import { features } from './features.ts';
+import { Fixture } from './fixture.ts';
+import { chosenLanguages } from './languages.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'tuplet-conformance-'));
+const sdks = await Promise.all(
+  chosenLanguages().map(async ({ name, build }) => {
+    const command = await build(folder);
+    return { name, command, driver: new DriverProcess(command) };
+  }),
+);
+// A single node does not tell clients its address, so they cannot bypass their proxies.
+const node = await ServerProcess.start({ arguments: ['--partitions=4'] });
+const observer = await connect(`tuplet://${node.address}`);
+
+test.after.always(async () => {
+  await observer.close();
+  for (const { driver } of sdks) driver.signal('SIGKILL');
+  await node.dispose();
+  rmSync(folder, { recursive: true });
+});
+
+/** AVA starts all tests at once. So many clients would miss their leases on two cores. */
+let freeSlots = 12;
+const queue: (() => void)[] = [];
+
+async function inSlot(run: () => Promise<void>): Promise<void> {
+  freeSlots -= 1;
+  if (freeSlots < 0) await new Promise<void>((resolve) => queue.push(resolve));
+  await run().finally(() => {
+    freeSlots += 1;
+    queue.shift()?.();
+  });
+}
+
+for (const [feature, cases] of Object.entries(features)) {
+  for (const [title, body] of Object.entries(cases)) {
+    for (const sdk of sdks) {
+      test(`${sdk.name}, ${feature}: ${title}`, (t) =>
+        inSlot(() => new Fixture(t, { ...sdk, address: node.address, observer }).run(body)));
+    }
+  }
+}
+
+/** The short outage is still longer than the default lease of 10 s. */
+const [outageMs, jobMs] = process.env['FULL_LENGTH'] === 'on' ? [20_000, 60_000] : [11_000, 0];
+
+test('each handler runs once while three nodes restart in turn, and then all are away', async (t) => {
+  const cluster = await ServerCluster.start(3, { arguments: ['--partitions=4'] });
+  t.teardown(() => cluster.dispose());
+  const running = await Promise.all(
+    sdks.map(async ({ name, driver }) => {
+      const options = { url: cluster.url(), space: 'default' };
+      const client = await new Remote(driver, []).create('connect', options);
+      const jobs = [1, 2, 3].map((number) => [name, number]);
+      await client.call('writeMany', { tuples: jobs });
+      // A free slot would get a job that has returned to the space.
+      const worker = await client.create('worker', { template: [name, '?'], concurrency: 4 });
+      return { name, client, worker, runs: await Promise.all(jobs.map(() => worker.run())) };
+    }),
+  );
+  const jobsEnd = pause(jobMs);
+  for (const each of cluster.nodes) {
+    await each.stop();
+    await each.restart();
+  }
+  await Promise.all(cluster.nodes.map((each) => each.kill()));
+  await pause(outageMs);
+  await Promise.all(cluster.nodes.map((each) => each.restart()));
+  await jobsEnd;
+  for (const { name, client, worker, runs } of running) {
+    for (const run of runs) run.return([['done', name]]);
+    for (const _ of runs)
+      t.truthy(await client.call('take', { template: ['done', name], waitMs: 30_000 }), name);
+    t.is(worker.received('handler').length, runs.length, name);
+    for (const run of runs) t.deepEqual(run.received('interrupted'), [], name);
+    await worker.call('close');
+    t.is(await client.call('count', { template: [name, '?'] }), 0, name);
+    t.is(await client.call('read', { template: ['done', name] }), null, name);
+    await client.call('close');
+  }
+});

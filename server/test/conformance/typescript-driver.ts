@@ -1,0 +1,229 @@
+/** The driver of the TypeScript SDK. See client/conformance/README.md. */
+import { createInterface } from 'node:readline';
+import { PassThrough } from 'node:stream';
+import {
+  type Claim,
+  type Client,
+  connect,
+  type EventKind,
+  Failure,
+  type Space,
+  t,
+  type Worker,
+  type WorkerOptions,
+} from '@tuplet/client';
+
+type Tuple = [string, ...(string | number)[]];
+
+/** The arguments of all commands. Each command has only some of them. */
+interface Command {
+  readonly id: number;
+  readonly op: string;
+  readonly on?: number;
+  readonly run?: number;
+  readonly url: string;
+  readonly space: string;
+  readonly name: string;
+  readonly reason: string;
+  readonly message: string;
+  readonly tuple: Tuple;
+  readonly tuples: Tuple[];
+  readonly template: Tuple;
+  readonly templates: Tuple[];
+  readonly results?: Tuple[];
+  readonly value?: unknown;
+  readonly kinds: EventKind[];
+  readonly cron?: string;
+  readonly everyMs: number;
+  readonly ms: number;
+  readonly batch?: number;
+  readonly onDead?: true;
+}
+
+/** What a command has created. Each command sets only some of these. */
+interface Created {
+  client: Client;
+  space: Space;
+  claim: Claim;
+  worker: Worker;
+  close(): Promise<void>;
+  aborter: AbortController;
+}
+
+/** These arguments have the same names in the SDK. */
+const optionNames =
+  `sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs
+  concurrency maxCrashes deadlineMs batchWaitMs offlineTimeoutMs retryInMs retry limit`.split(
+    /\s+/,
+  );
+
+const objects = new Map<number | undefined, Partial<Created>>();
+/** The commands of each run. */
+const runs: PassThrough[] = [];
+
+function print(message: object): void {
+  process.stdout.write(`${JSON.stringify(message)}\n`);
+}
+
+function options(command: Command): object {
+  return Object.fromEntries(Object.entries(command).filter(([key]) => optionNames.includes(key)));
+}
+
+function toTemplate(fields: Tuple): Tuple {
+  return fields.map((field) => ({ '?': t.any, '...': t.rest })[field] ?? field) as Tuple;
+}
+
+/** Returns the signal that the command `abort` aborts. */
+function abortable({ id }: Command): AbortSignal {
+  const aborter = new AbortController();
+  objects.set(id, { aborter });
+  return aborter.signal;
+}
+
+const operations: Record<string, (c: Command, on: Created) => unknown> = {
+  async startServer(c) {
+    const node = await (await import('../../src/testing.ts')).startTestNode();
+    objects.set(c.id, { close: () => node.close() });
+    return node.url;
+  },
+  async connect(c) {
+    const client = await connect(c.url, options(c));
+    objects.set(c.id, { client, space: client.space(c.space), close: () => client.close() });
+  },
+  close: (_, { close }) => close(),
+  abort: (_, { aborter }) => aborter.abort(),
+  createSpace: (c, { client }) => client.admin.createSpace(c.name, options(c)),
+  dropSpace: (c, { client }) => client.admin.dropSpace(c.name),
+  write: (c, { space }) => space.write(c.tuple, options(c)),
+  writeMany: (c, { space }) => space.writeMany(c.tuples),
+  read: (c, { space }) => space.read(toTemplate(c.template), options(c)),
+  take: (c, { space }) =>
+    space.take(toTemplate(c.template), { ...options(c), signal: abortable(c) }),
+  readMany: (c, { space }) => space.readMany(toTemplate(c.template)),
+  count: (c, { space }) => space.count(toTemplate(c.template)),
+  cancel: (c, { space }) => space.cancel(toTemplate(c.template)),
+  'jobs.redrive': (c, { space }) => space.jobs.redrive(toTemplate(c.template)),
+  'jobs.stop': (c, { space }) => space.jobs.stop(toTemplate(c.template), c.reason),
+  async 'jobs.history'(c, { space }) {
+    const jobs = [];
+    for await (const { tuple, outcome } of space.jobs.history(toTemplate(c.template)))
+      jobs.push({ tuple, outcome });
+    return jobs;
+  },
+  async transact(c, { space }) {
+    let found: unknown;
+    const change = (tuples: unknown): Tuple[] => {
+      found = tuples;
+      if (c.results === undefined) throw new Error('no results');
+      return c.results;
+    };
+    await space.transact(c.templates.map(toTemplate), change, options(c));
+    return found;
+  },
+  'schedules.set': (c, { space }) =>
+    space.schedules.set(c.name, c.cron ?? { every: c.everyMs }, c.tuple),
+  'schedules.list': async (_, { space }) => (await space.schedules.list()).map(({ name }) => name),
+  'schedules.delete': (c, { space }) => space.schedules.delete(c.name),
+  'readers.create': (c, { space }) =>
+    space.readers.create(c.name, toTemplate(c.template), { kinds: c.kinds }),
+  'readers.list': async (_, { space }) => (await space.readers.list()).map(({ name }) => name),
+  'readers.delete': (c, { space }) => space.readers.delete(c.name),
+  notify(c, { space }) {
+    const events = space.notify(toTemplate(c.template));
+    const forward = async (): Promise<void> => {
+      for await (const { kind, tuple } of events)
+        print({ event: 'notified', of: c.id, kind, tuple });
+    };
+    void forward();
+    return events.ready;
+  },
+  async claim(c, { space }) {
+    const claim = await space.claim(toTemplate(c.template), {
+      ...options(c),
+      signal: abortable(c),
+    });
+    objects.set(c.id, { ...objects.get(c.id), claim });
+    return claim?.tuple;
+  },
+  worker(c, { space }) {
+    const worker = startWorker(c, space);
+    // The command `done` reports the error.
+    worker.done.catch(() => {});
+    objects.set(c.id, { worker, close: () => worker.close() });
+  },
+  done: (_, { worker }) => worker.done,
+  'claim.complete': (c, { claim }) => claim.complete(c.results),
+  'claim.fail': (c, { claim }) => claim.fail(c.reason, options(c)),
+  'claim.release': (_, { claim }) => claim.release(),
+  'claim.save': (c, { claim }) => claim.save(c.tuple),
+  'claim.take': (c, { claim }) => claim.take(toTemplate(c.template)),
+  'claim.update': (c, { claim }) => claim.update(toTemplate(c.template), () => c.tuple),
+  'claim.step': (c, { claim }) =>
+    claim.step(
+      c.name,
+      (key) => serve<string>({ event: 'step', of: c.id, key }, [claim]),
+      options(c),
+    ),
+  'claim.sleep': (c, { claim }) => claim.sleep(c.name, c.ms),
+  'claim.waitFor': (c, { claim }) => claim.waitFor(c.name, toTemplate(c.template), options(c)),
+  block: (c) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, c.ms),
+};
+
+function startWorker(command: Command, space: Space): Worker {
+  const { id: of, batch, onDead } = command;
+  const template = toTemplate(command.template);
+  const settings: WorkerOptions<unknown[]> = {
+    ...options(command),
+    onFailure: (error) => print({ event: 'failure', of, message: String(error) }),
+    ...(onDead && { onDead: (_, reason, claim) => serve({ event: 'dead', of, reason }, [claim]) }),
+  };
+  const event = { event: 'handler', of };
+  if (batch === undefined)
+    return space.worker(template, (_, claim) => serve<Tuple[]>(event, [claim]), settings);
+  const handleBatch = async (_: unknown, claims: readonly Claim[]) => {
+    const outcomes = await serve<(string | Tuple[])[] | undefined>(event, claims);
+    return outcomes?.map((each) => (typeof each === 'string' ? new Error(each) : each));
+  };
+  return space.worker(template, handleBatch, { ...settings, batch });
+}
+
+/** A run: prints its event, and executes its commands. */
+async function serve<Result>(event: object, claims: readonly Claim[]): Promise<Result> {
+  const commands = new PassThrough({ objectMode: true });
+  const run = runs.push(commands) - 1;
+  const jobs = claims.map(({ tuple, errors, crashes }) => ({ tuple, errors, crashes }));
+  print({ ...event, run, jobs });
+  const [claim] = claims;
+  claim?.signal.addEventListener('abort', () => {
+    if (!commands.destroyed) print({ event: 'interrupted', run });
+  });
+  for await (const command of commands as AsyncIterable<Command>) {
+    if (command.op === 'return') return command.value as Result;
+    if (command.op === 'throw') {
+      const isPlain = Object.keys(options(command)).length === 0;
+      throw isPlain ? new Error(command.message) : new Failure(command.message, options(command));
+    }
+    await execute(command, claim);
+  }
+  throw new Error('the commands of a run never end');
+}
+
+async function execute(command: Command, claim?: Claim): Promise<void> {
+  const { id, op, on } = command;
+  try {
+    const operation = operations[op];
+    if (operation === undefined) throw new Error(`unknown command ${op}`);
+    print({ id, value: await operation(command, (objects.get(on) ?? { claim }) as Created) });
+  } catch (error) {
+    print({ id, error: { reason: (error as { reason?: string }).reason, message: String(error) } });
+    throw error;
+  }
+}
+
+for await (const line of createInterface({ input: process.stdin })) {
+  const command: Command = JSON.parse(line);
+  // The answer contains the error.
+  if (command.run === undefined) execute(command).catch(() => {});
+  else runs[command.run]?.write(command);
+}
+process.exit();
