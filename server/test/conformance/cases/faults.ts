@@ -221,7 +221,8 @@ export const faultFeatures: Features = {
       const { client, worker, run } = await f.startJob();
       const large = ['job', 'x'.repeat(1_000), 'result'];
       await f.space.writeMany([large, large]);
-      await f.admin.setSpaceQuotas(f.name, { maxBytes: 1_500 });
+      // Results can use as much again as the quota (semantics 10.4).
+      await f.admin.setSpaceQuotas(f.name, { maxBytes: 1_100 });
       t.is(await client.reject('write', { tuple: large }), 'SPACE_FULL');
       run.return([large]);
       await allowMistake();
