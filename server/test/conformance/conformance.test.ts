@@ -7,11 +7,13 @@ import test from 'ava';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { connect } from '../patient-client.ts';
 import { ServerProcess } from '../process/server-process.ts';
+import { takeThousands } from './cases/calls.ts';
 import { DriverProcess, Remote } from './driver.ts';
 import { features } from './features.ts';
 import { Fixture } from './fixture.ts';
 import { chosenLanguages } from './languages.ts';
 
+const isFull = process.env['FULL_LENGTH'] === 'on';
 const folder = mkdtempSync(join(tmpdir(), 'tuplet-conformance-'));
 const sdks = await Promise.all(
   chosenLanguages().map(async ({ name, build }) => {
@@ -52,8 +54,14 @@ for (const [feature, cases] of Object.entries(features)) {
   }
 }
 
+for (const sdk of isFull ? sdks : []) {
+  test.serial(`${sdk.name}: a long wait or claim does not block thousands of takes`, (t) =>
+    new Fixture(t, { ...sdk, address: node.address, observer }).run(takeThousands, 200_000),
+  );
+}
+
 /** The short outage is still longer than the default lease of 10 s. */
-const [outageMs, jobMs] = process.env['FULL_LENGTH'] === 'on' ? [20_000, 60_000] : [11_000, 0];
+const [outageMs, jobMs] = isFull ? [20_000, 60_000] : [11_000, 0];
 
 test('each handler runs once while three nodes restart in turn, and then all are away', async (t) => {
   const cluster = await ServerCluster.start(3, { arguments: ['--partitions=4'] });

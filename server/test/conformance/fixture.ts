@@ -21,8 +21,6 @@ export interface SharedParts {
   readonly driver: DriverProcess;
 }
 
-/** A case fails after this time. */
-const caseMsMax = 60_000;
 /** Longer than a case, so that no case passes only because a session has expired. */
 const sessionLeaseMs = 90_000;
 const allStates = ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'] as const;
@@ -59,11 +57,11 @@ export class Fixture {
   }
 
   /** Runs a case. If it fails, shows its last commands. */
-  async run(body: Case): Promise<void> {
+  async run(body: Case, timeoutMs = 60_000): Promise<void> {
     await this.admin.createSpace(this.name, { keepDone: '1h' });
     this.#t.teardown(() => this.proxy.close());
-    const timeout = pause(caseMsMax, undefined, { signal: this.#ended.signal }).then(() => {
-      throw new Error(`the case has not ended within ${caseMsMax} ms`);
+    const timeout = pause(timeoutMs, undefined, { signal: this.#ended.signal }).then(() => {
+      throw new Error(`the case has not ended within ${timeoutMs} ms`);
     });
     try {
       await Promise.race([body(this.#t, this), timeout]);

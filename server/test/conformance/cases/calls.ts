@@ -1,6 +1,14 @@
 /** Cases for the calls of a client. */
 import { metaOf } from '@tuplet/client';
-import { allowMistake, done, type Features, job, numberedJobs, template } from '../fixture.ts';
+import {
+  allowMistake,
+  type Case,
+  done,
+  type Features,
+  job,
+  numberedJobs,
+  template,
+} from '../fixture.ts';
 
 const stock = ['stock', 5] as const;
 const seat = ['seat', 7] as const;
@@ -33,22 +41,6 @@ export const callFeatures: Features = {
       await client.call('write', { tuple: seat, leaseMs: 200 });
       await f.expect([job]);
       await f.expect([job], 'delayed');
-    },
-
-    async 'a waiting take and a long claim do not block thousands of later takes'(t, f) {
-      const client = await f.connect();
-      await f.space.write(stock);
-      const claim = await client.create('claim', { template: stock });
-      const waiting = client.send('take', { template: seat });
-      // A session has a window of 4,096 operations.
-      for (let taken = 0; taken < 4_200; taken += 100) {
-        const jobs = numberedJobs(100);
-        await f.space.writeMany(jobs);
-        await Promise.all(jobs.map(() => client.call('take', { template })));
-      }
-      await claim.call('claim.complete', { results: [seat] });
-      t.deepEqual(await waiting.value(), seat);
-      await f.expect([]);
     },
   },
 
@@ -274,4 +266,21 @@ export const callFeatures: Features = {
       await client.reject('write', { tuple: job, timeoutMs: 300 });
     },
   },
+};
+
+/** Needs too much CPU time for CI, so it only runs with FULL_LENGTH. */
+export const takeThousands: Case = async (t, f) => {
+  const client = await f.connect();
+  await f.space.write(stock);
+  const claim = await client.create('claim', { template: stock });
+  const waiting = client.send('take', { template: seat });
+  // A session has a window of 4,096 operations.
+  for (let taken = 0; taken < 4_200; taken += 100) {
+    const jobs = numberedJobs(100);
+    await f.space.writeMany(jobs);
+    await Promise.all(jobs.map(() => client.call('take', { template })));
+  }
+  await claim.call('claim.complete', { results: [seat] });
+  t.deepEqual(await waiting.value(), seat);
+  await f.expect([]);
 };
