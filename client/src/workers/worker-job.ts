@@ -184,16 +184,12 @@ function ignore(): void {}
 function isExpected(error: unknown, claim: ActiveClaim): boolean {
   const { interruption } = claim;
   if (interruption instanceof TupletError && interruption.reason === 'TUPLE_CANCELLED') return true;
-  if (error instanceof Interruption) return true;
+  // A handler that was told to stop usually throws, and not always the reason of its signal.
+  if (interruption instanceof Failure || error instanceof Interruption) return true;
   try {
-    if (error instanceof TupletError) {
-      if (error.reason === 'TUPLE_BUSY' || error.reason === 'TUPLE_STOPPED') return true;
-      if (error.reason === 'OUTCOME_UNKNOWN' && endings.has(error.operation))
-        return claim.isSettled;
-    }
-    // A handler that was told to stop usually throws.
-    const cause = error instanceof Error ? error.cause : undefined;
-    return interruption instanceof Failure && (error === interruption || cause === interruption);
+    if (!(error instanceof TupletError)) return false;
+    if (error.reason === 'TUPLE_BUSY' || error.reason === 'TUPLE_STOPPED') return true;
+    return error.reason === 'OUTCOME_UNKNOWN' && endings.has(error.operation) && claim.isSettled;
   } catch {
     // The program has defined a getter that throws.
     return false;
