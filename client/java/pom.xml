@@ -59,18 +59,6 @@
             <parameters>true</parameters>
             <proc>none</proc>
           </configuration>
-          <executions>
-            <execution>
-              <id>default-testCompile</id>
-              <configuration>
-                <compileSourceRoots>
-                  <root>${project.basedir}/src/test/java</root>
-                  <!-- Shared by the tests of both modules. -->
-                  <root>${project.basedir}/../testing</root>
-                </compileSourceRoots>
-              </configuration>
-            </execution>
-          </executions>
         </plugin>
         <plugin>
           <artifactId>maven-resources-plugin</artifactId>
@@ -94,6 +82,7 @@
             <!-- A short run needs half the CPU time with these. -->
             <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmn64m</argLine>
             <systemPropertyVariables>
+              <tuplet.command>${project.basedir}/../../../server/bin/tuplet.js</tuplet.command>
               <junit.jupiter.execution.timeout.default>3m</junit.jupiter.execution.timeout.default>
               <junit.jupiter.execution.timeout.thread.mode.default>SEPARATE_THREAD</junit.jupiter.execution.timeout.thread.mode.default>
             </systemPropertyVariables>

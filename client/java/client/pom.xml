@@ -76,8 +76,7 @@
             <sourceDirectory>${contract}</sourceDirectory>
           </sourceDirectories>
           <includes>
-            <include>tuplet/v1/space.proto</include>
-            <include>tuplet/v1/tuple.proto</include>
+            <include>tuplet/v1/*.proto</include>
           </includes>
         </configuration>
         <executions>

@@ -18,7 +18,7 @@ public class Shop {
   static final Template<Order> ORDERS = Template.of(Order.class);
   static final Map<String, Handler<Order>> UNITS = Map.of("stock", Shop::reserve, "billing", Shop::bill);
   static final long PID = ProcessHandle.current().pid();
-  static final Space space = TupletClient.builder().timeout(ofSeconds(240)).connect().space("default");
+  static final Space space = TupletClient.builder().timeout(ofSeconds(240)).sessionLease(ofSeconds(3)).connect().space("default");
 
   /** Load balancer: turns PUT /ID/CUSTOMER/ITEM into an order, which the next free unit claims. */
   static AutoCloseable balancer() throws Exception {
@@ -68,7 +68,7 @@ public class Shop {
     System.out.println(PID + " started " + me.part() + " " + me.number());
     var alive = Template.of(Alive.class).where("part", me.part()).where("number", me.number());
     var inbox = ORDERS.where("state", me.part());
-    var options = WorkerOptions.defaults().claimTimeout(ofSeconds(3)).maxFailures(0);
+    var options = WorkerOptions.defaults().maxErrors(0);
     try (var part = me.part().equals("balancer") ? balancer() : space.worker(inbox, options, UNITS.get(me.part()))) {
       do {
         space.writeReplacing(Write.of(me).lease(ofSeconds(5)), alive);

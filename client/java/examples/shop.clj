@@ -9,7 +9,7 @@
 
 ;; [:stock item cents left]   [:bill customer cents]   [:alive part number token]
 ;; [:order id customer item cents state], where the state names the next unit
-(def space (t/space (t/connect nil {:timeout 240000}) "default"))
+(def space (t/space (t/connect nil {:timeout 240000 :session-lease 3000}) "default"))
 
 (defn orders [state] [:order any? any? any? any? state])
 
@@ -65,7 +65,7 @@
   (log "started" part number)
   (let [alive [:alive part number any?]
         unit ({"stock" reserve "billing" bill} part)
-        options {:claim-timeout 3000 :max-failures 0}]
+        options {:max-errors 0}]
     (with-open [^AutoCloseable _ (if unit (t/worker space (orders part) unit options) (balancer))]
       (loop []
         (t/write! space me {:lease 5000 :replaces alive})

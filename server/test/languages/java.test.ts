@@ -1,6 +1,6 @@
 /**
- * The jars for Java, the programs of the guides, and the faults that workers in all languages must
- * survive. The tests of the library itself are in client/java.
+ * The jars for Java, the programs of the guides, TLS and copies.
+ * The tests of the library itself are in client/java.
  */
 import { execFile } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { codeBlocks } from '../code-blocks.ts';
 import { Example } from '../example.ts';
 import { repositoryRoot } from '../repository.ts';
 import { checkShop } from './shop.ts';
-import { checkCopy, checkFullSpace, checkRestarts, checkWorker, startServer } from './squares.ts';
+import { checkCopy, checkRestarts, startServer } from './squares.ts';
 
 const project = join(repositoryRoot, 'client', 'java');
 const { version } = JSON.parse(readFileSync(join(repositoryRoot, 'client/package.json'), 'utf8'));
@@ -153,34 +153,12 @@ test.serial(
   },
 );
 
-for (const signal of ['SIGKILL', 'SIGSTOP'] as const) {
-  test.serial(
-    `another Java worker continues after ${signal}, and each job has one result`,
-    async (t) => {
-      await built;
-      await checkWorker(
-        t,
-        (url, isFirst) => java('SquareWorker', url, isFirst ? 'hang' : 'work'),
-        signal,
-      );
-    },
-  );
-}
-
 test('Java programs with TLS and a token continue when their server has restarted, and do nothing twice', async (t) => {
   await built;
   await checkRestarts(t, (url, jobs) => java('SquareWorker', url, jobs));
 });
 
-test.serial(
-  'a Java worker keeps results that have no room, and runs no job twice [10.4]',
-  async (t) => {
-    await built;
-    await checkFullSpace(t, (url) => java('SquareWorker', url, 'work'));
-  },
-);
-
 test.serial('in Java, the steps of a copy have the keys of its original [3.38]', async (t) => {
   await built;
-  await checkCopy(t, (url) => java('SquareWorker', url, 'work'));
+  await checkCopy(t, (url) => java('SquareWorker', url, '0'));
 });

@@ -12,13 +12,13 @@
   (:require [clojure.core :as core]
             [clojure.string :as string])
   (:import (clojure.lang Counted IDeref ILookup)
-           (dev.tuplet Claim Claim$Step Event Event$Kind Failure Handler Match Space State Subscription$From
+           (dev.tuplet Batch$Handler Claim Claim$Step Event Event$Kind Failure Handler Match Space State Subscription$From
                        Template Transaction Tuple TupletClient TupletClient$Builder View Worker WorkerOptions Write)
            (java.lang AutoCloseable Record)
            (java.nio.file Path)
            (java.time Duration Instant ZoneId)
            (java.util Date List Map)
-           (java.util.function Consumer Function UnaryOperator)))
+           (java.util.function BiConsumer Consumer Function UnaryOperator)))
 
 (set! *warn-on-reflection* true)
 
@@ -48,7 +48,7 @@
 (defn- ->tuples ^List [tuples]
   (if (or (nil? tuples) (sequential? tuples))
     (mapv ->tuple tuples)
-    (throw (IllegalArgumentException. (str "expected tuples such as [[:done 17]], or nil, got " (pr-str tuples))))))
+    (throw (IllegalArgumentException. (str "expected tuples such as [[:done 17]], or nil, got " (type tuples))))))
 
 (defn- <-tuple [^Tuple tuple]
   (when tuple
@@ -83,7 +83,7 @@
                   (str "the servers cannot run " field "; use a value, a set, between, prefix, or one of any? some? nil? "
                        "boolean? int? number? pos? neg? string? bytes? inst? vector? map?")))))
 
-(defn- ->template ^Template [template]
+(defn ->template "Returns the Template for calls of the Java API." ^Template [template]
   (if (sequential? template)
     (Template/of ^objects (object-array (map matcher template)))
     (throw (IllegalArgumentException. (str "expected a template such as [:order int?], got " (pr-str template))))))
@@ -111,12 +111,12 @@
 
 (defn connect
   "Returns a client, for `with-open`. Without a URL it uses TUPLET_SERVER. Options: :token, :timeout,
-  :expose-token, and the files :token-file, :ca, :cert and :key."
+  :session-lease, :expose-token, and the files :token-file, :ca, :cert and :key."
   (^TupletClient [] (connect nil nil))
   (^TupletClient [url] (connect url nil))
   (^TupletClient [url options]
-   (let [{:keys [token token-file ca cert key timeout expose-token]}
-         (checked options :token :token-file :ca :cert :key :timeout :expose-token)
+   (let [{:keys [token token-file ca cert key timeout session-lease expose-token]}
+         (checked options :token :token-file :ca :cert :key :timeout :session-lease :expose-token)
          path #(some-> % str (Path/of (make-array String 0)))
          ^TupletClient$Builder builder (TupletClient/builder)]
      (when url (.url builder url))
@@ -125,6 +125,7 @@
      (when ca (.ca builder (path ca)))
      (when (or cert key) (.cert builder (path cert) (path key)))
      (when timeout (.timeout builder (duration timeout)))
+     (when session-lease (.sessionLease builder (duration session-lease)))
      (.connect (.exposeToken builder (boolean expose-token))))))
 
 (defn space "Returns the space with this name." ^Space [^TupletClient client name]
@@ -179,7 +180,7 @@
               (.take space (->template template))))))
 
 (defn update!
-  "Replaces a match with (apply f tuple args) in one step, and returns the new tuple. f runs once."
+  "Replaces a match with (apply f tuple args) in one step, and returns it as it was. f runs once."
   [^Space space template f & args]
   (<-tuple (.update space (->template template) (changer f args))))
 
@@ -212,33 +213,69 @@
 (defn- claim ^Claim []
   (or *claim* (throw (IllegalStateException. "call this in the handler of a worker, or in with-claim"))))
 
-(defn- results-of
-  "Lazy results belong to the handler, so they are realized while its exceptions are retried."
-  [^Claim claim f]
+(defn- ->results
+  "Lazy results belong to the handler, so their exceptions are retried. Other values than tuples are not."
+  ^List [results]
+  (dorun (tree-seq coll? seq results))
+  (try (->tuples results)
+       (catch IllegalArgumentException error
+         (throw (.noRetry (Failure. (str "the results can never be stored: " (ex-message error))))))))
+
+(defn- results-of [^Claim claim f]
   (binding [*claim* claim]
-    (->tuples (f (<-tuple (.tuple claim))))))
+    (->results (f (<-tuple (.tuple claim))))))
+
+(defn- handler ^Handler [f]
+  (let [run (bound-fn* results-of)]
+    (when f (reify Handler (handle [_ claim] (run claim f))))))
+
+(defn- batch-handler [f]
+  (let [run (bound-fn [tuples]
+              (let [outcomes (f tuples)]
+                (if (sequential? outcomes) (vec outcomes) (map (constantly outcomes) tuples))))]
+    (reify Batch$Handler
+      (handle [_ batch]
+        (let [outcomes (run (mapv <-tuple (.tuples batch)))]
+          (when (not= (core/count outcomes) (core/count (.claims batch)))
+            (throw (IllegalArgumentException. "the handler must return nil, or an outcome for each job")))
+          (doseq [[claim outcome] (map vector (.claims batch) outcomes)]
+            (try (if (instance? Throwable outcome) (throw outcome) (.complete batch claim (->results outcome)))
+                 (catch Exception error (.fail batch claim error)))))))))
+
+(defn- with-option [^WorkerOptions options k v]
+  (case k
+    :concurrency (.concurrency options v)
+    :claim-timeout (.claimTimeout options (duration v))
+    :max-errors (.maxErrors options v)
+    :max-crashes (.maxCrashes options v)
+    :deadline (.deadline options (duration v))
+    :batch (.batch options v)
+    :batch-wait (.batchWait options (duration v))
+    :offline-timeout (.offlineTimeout options (duration v))
+    :on-failure (.onFailure options (reify BiConsumer (accept [_ error claim] (v error claim))))
+    :on-dead options
+    (throw (IllegalArgumentException. (str "unknown option " k "; see (doc worker)")))))
 
 (defn worker
-  "Starts a worker, which calls f with each match. f returns tuples or nil. They are written when the
-  match is removed, all or nothing. If f throws or the process dies, the tuple is retried.
-  Options: :concurrency, :claim-timeout and :max-failures. Closing it waits for the running handlers."
+  "Starts a worker, which calls f with each match. f must return tuples or nil: any other value makes the
+  job dead. The tuples are written when the match is removed. If f throws or the process dies, it is retried.
+  Options: :concurrency, :claim-timeout, :max-errors, :max-crashes, :deadline, :batch, :batch-wait,
+  :offline-timeout and :on-failure, as in WorkerOptions, and :on-dead, a function like f. With :batch, f gets
+  a vector of matches, and returns nil, or for each its tuples or an exception."
   (^Worker [space template f] (worker space template f nil))
-  (^Worker [^Space space template f options]
-   (let [{:keys [concurrency claim-timeout max-failures]} (checked options :concurrency :claim-timeout :max-failures)
-         run (bound-fn* results-of)]
-     (.worker space (->template template)
-              (cond-> (WorkerOptions/defaults)
-                concurrency (.concurrency (int concurrency))
-                claim-timeout (.claimTimeout (duration claim-timeout))
-                max-failures (.maxFailures (int max-failures)))
-              (reify Handler (handle [_ claim] (run claim f)))))))
+  (^Worker [^Space space template f {:keys [batch on-dead] :as options}]
+   (let [options (reduce-kv #(cond-> %1 %3 (with-option %2 %3)) (WorkerOptions/defaults) options)]
+     (if batch
+       (.batchWorker space (->template template) options (batch-handler f) (handler on-dead))
+       (.worker space (->template template) options (handler f) (handler on-dead))))))
 
-(defn await "Waits until a worker has stopped. Throws if it cannot continue." [^Worker worker]
+(defn await "Waits until a worker has ended. Throws if it cannot continue." [^Worker worker]
   (.await worker))
 
 (defn call-with-claim "See `with-claim`." [^Space space template f]
   (with-open [claim (.claim space (->template template))]
-    (.complete claim ^List (results-of claim f))))
+    (try (.complete claim ^List (results-of claim f))
+         (catch Failure failure (.fail claim failure) (throw failure)))))
 
 (defmacro with-claim
   "Waits for a match and binds it. The body returns results, like a handler. If it throws, the tuple returns."
@@ -246,9 +283,19 @@
   `(call-with-claim ~space ~template (fn [~tuple] ~@body)))
 
 (defn step!
-  "Calls f with a key that is the same for each attempt, and stores its result. A retry skips the step."
-  [name f]
-  (plain (.step (claim) (stored name) Object (reify Claim$Step (run [_ key] (stored (f key)))))))
+  "Calls f with a key that is the same for each attempt, and stores its result. A retry skips the step.
+  Option: :limit, the name of a limit that the step waits for."
+  ([name f] (step! name f nil))
+  ([name f options]
+   (plain (.step (claim) (stored name) (stored (:limit (checked options :limit))) Object
+                 (reify Claim$Step (run [_ key] (stored (f key))))))))
+
+(defn sleep! "Pauses the job without a worker. The handler then runs again, and skips its steps." [name time]
+  (.sleep (claim) (stored name) (duration time)))
+
+(defn wait-for! "Like `sleep!`, but takes a match. Returns it, or nil after the :timeout." [name template & [options]]
+  (let [timeout (some-> (checked options :timeout) :timeout duration)]
+    (<-tuple (first (.waitFor (claim) (stored name) (->template template) 1 timeout)))))
 
 (defn save! "Saves progress: a retry of the work gets this tuple." [tuple]
   (.save (claim) (->tuple tuple)))
@@ -269,6 +316,15 @@
      (cond-> (Failure. reason)
        retry-in (.retryIn (duration retry-in))
        (not retry) (.noRetry)))))
+
+(defn cancel! "Removes all matches, also claimed ones. Returns their number." [^Space space template]
+  (.cancel space (->template template) (constants State nil)))
+
+(defn stop! "Stops all matching jobs: they go to :on-dead. Returns their number." [^Space space template reason]
+  (.stop (.jobs space) (->template template) reason))
+
+(defn redrive! "Retries all matching jobs that have failed. Returns their number." [^Space space template]
+  (.redrive (.jobs space) (->template template)))
 
 ;;; Events, views and schedules
 
@@ -311,9 +367,9 @@
   ([^Space space name every tuple options]
    (let [zone (ZoneId/of (str (:zone (checked options :zone) "UTC")))]
      (.orElse (if (string? every)
-                (.schedule space name every zone (->tuple tuple))
-                (.schedule space name (duration every) (->tuple tuple)))
+                (.set (.schedules space) name every zone (->tuple tuple))
+                (.set (.schedules space) name (duration every) (->tuple tuple)))
               nil))))
 
 (defn unschedule! "Removes a schedule. Returns whether there was one." [^Space space name]
-  (.unschedule space name))
+  (.delete (.schedules space) name))

@@ -21,7 +21,7 @@
 
 (deftest transactions-and-views
   (t/write-many! space [[:stock "a" 1] [:stock "b" 1]])
-  (is (= [:stock "a" 2] (t/update! space [:stock "a" int?] update 2 inc)))
+  (is (= [:stock "a" 1] (t/update! space [:stock "a" int?] update 2 inc)))
   (let [both [[:stock "a" int?] [:stock "b" int?]]]
     (is (thrown-with-msg? IllegalArgumentException #"must return 2" (t/transact! space both (fn [a _] [a]))))
     (t/transact! space both (fn [a [_ _ n]] [(update a 2 + n) nil [:stock "c" 0]])))
@@ -42,12 +42,34 @@
                                          (lazy-seq (if (zero? (.failures t/*claim*))
                                                      (throw (t/failure "busy" {:retry-in 1}))
                                                      [[:done charge]])))))
-                            {:concurrency 2 :max-failures 2})]
+                            {:concurrency 2 :max-errors 2})]
       (t/write-many! space [[:coin] [:job :lazy] [:job :flat]])
       (is (= [:done {:n 1}] (t/take! space [:done any?])))
       (is (= [:job "flat"] (:tuple @dead)))
       (is (re-find #"expected a tuple" (:reason @dead))))
     (is (zero? (t/count space [:coin])))))
+
+(deftest a-handler-that-ends-with-a-map-runs-once
+  (doseq [batch [nil 5]]
+    (let [sent (atom 0)]
+      (with-open [_ (t/worker space [:mail] (fn [_] {:status (swap! sent inc)})
+                              {:batch batch :max-errors 2 :on-dead (fn [_] [[:bounced]])})]
+        (t/write! space [:mail])
+        (t/take! space [:bounced])
+        (is (= 1 @sent)))))
+  (t/write! space [:mail])
+  (is (thrown-with-msg? Exception #"never be stored" (t/with-claim [_ space [:mail]] {:status 200})))
+  (is (= [1 1 1] [(t/redrive! space [:mail]) (t/stop! space [:mail] "enough") (t/cancel! space [:mail])])))
+
+(deftest batches-and-waits
+  (t/write-many! space [[:item 1] [:item 2] [:report]])
+  (with-open [_ (t/worker space [:item int?] (fn [items] (for [[_ n] items] [[:seen n (count items)]]))
+                          {:batch 2 :batch-wait 60000})
+              _ (t/worker space [:report] (fn [_]
+                                            (t/sleep! :nap 1)
+                                            [[:reported (t/wait-for! :item [:seen 2 any?])
+                                              (t/wait-for! :never [:never] {:timeout 1})]]))]
+    (is (= [:reported ["seen" 2 2] nil] (t/take! space [:reported t/more])))))
 
 (deftest claims-and-schedules
   (t/schedule! space "tick" 1000 [:tick])

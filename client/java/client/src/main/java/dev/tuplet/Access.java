@@ -15,7 +15,7 @@ import java.util.concurrent.TimeUnit;
  * The certificates and the token of a client. Each connection reads their files again, so they can
  * be renewed.
  */
-final class Access {
+record Access(Access.Tls tls, String token, Path tokenFile) {
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
   private static final Metadata.Key<byte[]> NAME =
@@ -23,16 +23,6 @@ final class Access {
 
   /** The settings of TLS. Each can be null. */
   record Tls(Path ca, Path cert, Path key, String serverName) {}
-
-  private final Tls tls;
-  private final String token;
-  private final Path tokenFile;
-
-  Access(Tls tls, String token, Path tokenFile) {
-    this.tls = tls;
-    this.token = token;
-    this.tokenFile = tokenFile;
-  }
 
   ManagedChannelBuilder<?> channel(String address) throws IOException {
     var credentials = InsecureChannelCredentials.create();

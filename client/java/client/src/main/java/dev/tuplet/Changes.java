@@ -1,14 +1,12 @@
 package dev.tuplet;
 
-import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.Completion;
-import dev.tuplet.v1.SettleRequest;
+import dev.tuplet.v1.SettleItem;
 import dev.tuplet.v1.StoredTuple;
 import dev.tuplet.v1.WriteItem;
 import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
@@ -85,24 +83,22 @@ final class Changes {
   }
 
   Optional<Held> join(Template<?> template, Duration wait) {
-    var options = ClaimOptions.newBuilder().setJoins(Claim.versionOf(own.stored)).build();
-    // A tuple that comes too late returns when the first claim ends.
-    var joined =
-        await(
-            space.taking(
-                template, wait, options, found -> new Held(found, found.getTuple()), late -> {}));
+    var take = new Take<>(space, template, wait);
+    var found = Sender.unchecked(() -> take.join(Claim.versionOf(own.stored)));
+    var joined = found.map(stored -> new Held(stored, stored.getTuple()));
     joined.ifPresent(held::add);
     return joined;
   }
 
   <T extends Record> T update(Held tuple, Template<T> template, UnaryOperator<T> change) {
     var before = tuple.content;
-    var next = change.apply(get(tuple, template));
+    var old = get(tuple, template);
+    var next = change.apply(old);
     if (tuple.content != before)
       throw new IllegalStateException(
           "the function of an update must not change the same tuple again");
     tuple.content = Values.encodeTuple(next);
-    return next;
+    return old;
   }
 
   <T extends Record> T remove(Held tuple, Template<T> template) {
@@ -118,10 +114,10 @@ final class Changes {
   }
 
   /** The request that stores all changes, and the results. */
-  SettleRequest.Builder completion(List<? extends Record> results) {
+  SettleItem.Builder completion(List<? extends Record> results) {
     lock.lock();
     try {
-      var request = SettleRequest.newBuilder();
+      var request = SettleItem.newBuilder();
       var completion = Completion.newBuilder();
       for (var each : held) {
         if (each.isUnchanged()) {
@@ -147,15 +143,17 @@ final class Changes {
               result + " would exist twice, because an update already keeps it");
         completion.addResults(item);
       }
-      return request.setComplete(completion);
+      if (completion.getResultsCount() > 10_000)
+        throw new TupletException("REQUEST_TOO_LARGE", "a job can have up to 10,000 results");
+      return Sender.checked(request.setComplete(completion));
     } finally {
       lock.unlock();
     }
   }
 
   /** The beginning of a request that returns all tuples unchanged. */
-  SettleRequest.Builder undone() {
-    return SettleRequest.newBuilder()
+  SettleItem.Builder undone() {
+    return SettleItem.newBuilder()
         .addAllJoined(held.stream().skip(1).map(each -> Claim.versionOf(each.stored)).toList());
   }
 
@@ -172,26 +170,7 @@ final class Changes {
 
   static TupletException unavailable(Space space, Template<?> template) {
     return space.count(template, State.READY, State.CLAIMED) > 0
-        ? new TupletException(
-            "TUPLE_BUSY",
-            "other claims have had all tuples that match "
-                + template
-                + " for "
-                + BUSY_MAX.toSeconds()
-                + " s")
-        : new TupletException(
-            "TUPLE_MISSING",
-            "no tuple matches " + template + "; waited " + BUSY_MAX.toSeconds() + " s");
-  }
-
-  /** Waits for a claim. Nothing has changed if that fails. */
-  static <V> V await(CompletableFuture<V> claiming) {
-    try {
-      return Sender.await(claiming);
-    } catch (InterruptedException interrupt) {
-      throw TupletException.interrupted();
-    } catch (TupletException error) {
-      throw error.as(error.reason(), true);
-    }
+        ? new TupletException("TUPLE_BUSY", "other claims have all tuples that match " + template)
+        : new TupletException("TUPLE_MISSING", "no tuple matches " + template);
   }
 }

@@ -1,55 +1,49 @@
 package dev.tuplet;
 
-import dev.tuplet.v1.Call;
-import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.ClaimRelease;
 import dev.tuplet.v1.ReplaceRequest;
-import dev.tuplet.v1.Reply;
-import dev.tuplet.v1.SettleRequest;
+import dev.tuplet.v1.Report;
+import dev.tuplet.v1.SettleItem;
+import dev.tuplet.v1.SettleManyRequest;
 import dev.tuplet.v1.StoredTuple;
 import dev.tuplet.v1.TupleVersion;
+import dev.tuplet.v1.Wait;
 import dev.tuplet.v1.WatchClaimRequest;
-import java.lang.System.Logger.Level;
-import java.net.URLEncoder;
-import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Collections;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
-import java.util.function.BooleanSupplier;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.UnaryOperator;
 
 /**
- * A claimed tuple. It stays in the space, but no other call can take it. The client extends the
- * claim until it has an outcome or is closed. If the process dies, the tuple returns.
+ * A claimed tuple. It stays in the space, but no other call can take it. The claim lasts until it
+ * has an outcome or is closed. If the process dies, the tuple returns.
  *
  * @param <T> the type of the tuple
  */
 public final class Claim<T extends Record> implements AutoCloseable {
-  /** For takes and transactions. Their crashes never make a tuple dead. */
-  static final ClaimOptions BRIEF =
-      WorkerOptions.defaults().claimTimeout(Duration.ofSeconds(10)).maxFailures(0).encode();
+  /** Pause before a rejected release, or saved progress without room, is sent again. */
+  private static final long RETRY_MS = 1_000;
 
-  /** With these errors, the servers say that the tuple is no longer ours. */
-  static final Set<String> ENDED = Set.of("CLAIM_LOST", "TUPLE_CANCELLED", "TUPLE_STOPPED");
+  /** Why a job ends early: it was stopped, has failed for good, or has missed its deadline. */
+  public enum Cause {
+    STOPPED,
+    FAILED,
+    LATE
+  }
 
-  /** With these errors, the results of a handler have no room. */
-  static final Set<String> FULL = Set.of("SPACE_FULL", "DISK_FULL", "MEMORY_FULL");
+  /** The early end of a job. */
+  public record Ending(Cause cause, String reason) {}
 
-  /** Pause before such results are sent again. */
-  private static final long FULL_PAUSE_MS = 1_000;
-
-  /** Most claims end before this. The others are watched and extended. */
-  private static final long WATCH_AFTER_MS = 100;
-
-  /** Set while a thread runs a step. */
-  private static final ThreadLocal<Claim<?>> IN_STEP = new ThreadLocal<>();
+  /** A step of an earlier attempt. One that is not done may still have had its effect. */
+  public record BegunStep(boolean isDone, Object result, String key) {}
 
   /**
    * A step with a result.
@@ -72,45 +66,27 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Completes if the claim ends too early. */
   final CompletableFuture<TupletException> loss = new CompletableFuture<>();
 
-  /** A handler that closed its claim would repeat its work forever. */
-  volatile boolean isInHandler;
+  /** Completes when the servers no longer have the claim. */
+  final CompletableFuture<Void> ended = new CompletableFuture<>();
 
-  /** Whether results without room are sent again: while the worker of this claim runs. */
-  volatile BooleanSupplier waitsForRoom = () -> false;
+  /** Null for a claim in the client's session. */
+  final Worker worker;
 
   final StoredTuple stored;
+  final TupleVersion version;
   final Changes changes;
+  final Steps steps = new Steps(this);
   private final Space space;
   private final Template<T> template;
-  private final Duration timeout;
-  private final Set<String> begunSteps = ConcurrentHashMap.newKeySet();
-  private final Map<String, Throwable> failedSteps = new ConcurrentHashMap<>();
-  private final Runnable onClientClose =
-      () -> {
-        lose(TupletException.closed(true));
-        abandon();
-      };
-  private volatile Future<?> watching;
+  private final AtomicBoolean hasOutcome = new AtomicBoolean();
 
-  /** When the servers can give the tuple to another client, unless the claim is extended. */
-  private volatile long endNanos;
-
-  /** An outcome was sent, so the end of the claim is no loss. */
-  private volatile boolean isEnding;
-
-  /** The servers have accepted an outcome, or the claim was closed. */
-  private volatile boolean hasEnded;
-
-  /** Runs in the sender's thread. */
-  Claim(Space space, Template<T> template, StoredTuple stored, Duration timeout) {
+  Claim(Space space, Template<T> template, StoredTuple stored, Worker worker) {
     this.space = space;
     this.template = template;
     this.stored = stored;
-    this.timeout = timeout;
+    this.worker = worker;
+    version = versionOf(stored);
     changes = new Changes(space, stored);
-    endNanos = System.nanoTime() + timeout.toNanos();
-    watching = space.sender.thread.schedule(this::watch, WATCH_AFTER_MS, TimeUnit.MILLISECONDS);
-    space.sender.onClose.add(onClientClose);
   }
 
   /** Returns the tuple. Throws IllegalArgumentException if it does not fit its record. */
@@ -131,6 +107,37 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Returns how many earlier claims have failed, by an exception or a crash. */
   public int failures() {
     return stored.getFailures();
+  }
+
+  /** Returns how many earlier claims have reported an error. */
+  public int errors() {
+    return failures() - crashes();
+  }
+
+  /** Returns how many earlier claims have timed out, or have lost their session. */
+  public int crashes() {
+    return stored.getJob().getCrashes();
+  }
+
+  /** In {@code onDead}, returns why the job ends early. */
+  public Optional<Ending> ending() {
+    if (!stored.getJob().hasEnding()) return Optional.empty();
+    var ending = stored.getJob().getEnding();
+    var cause = Cause.valueOf(ending.getCause().name().replace("ENDING_CAUSE_", ""));
+    return Optional.of(new Ending(cause, ending.getReason()));
+  }
+
+  /** Returns the steps of earlier attempts by name. In {@code onDead}, these are to be undone. */
+  public Map<String, BegunStep> steps() {
+    var all = new LinkedHashMap<String, BegunStep>();
+    for (var step : stored.getJob().getStepsList()) {
+      var taken = step.getTuplesList().stream().map(each -> Values.decodeTuple(each, Tuple.class));
+      var result = step.getTuplesCount() > 0 ? taken.toList() : Values.decode(step.getResult());
+      all.put(step.getName(), new BegunStep(true, result, steps.keyOf(step.getName())));
+    }
+    for (var name : stored.getJob().getBegunStepsList())
+      all.put(name, new BegunStep(false, null, steps.keyOf(name)));
+    return all;
   }
 
   /** Returns why earlier claims have failed: the last 5 reasons, oldest first. */
@@ -155,55 +162,23 @@ public final class Claim<T extends Record> implements AutoCloseable {
    * {@code STEP_FAILED} until it has succeeded. To undo earlier steps, let it return its failure.
    *
    * @param name 1 to 200 characters. Each step of a handler needs its own
-   * @param type the class of the result, which can be any field of a tuple. The steps of a tuple
-   *     can store 256 KiB together
+   * @param type the class of the result, which can be any field of a tuple. Put a list or a map
+   *     into a record. The steps of a tuple can store 256 KiB together
    * @throws Exception what the step has thrown
    */
   public <V> V step(String name, Class<V> type, Step<? extends V> step) throws Exception {
-    if (name.isEmpty() || name.length() > 200)
-      throw new IllegalArgumentException(
-          "the name of a step needs 1 to 200 characters, got \"" + name + "\"");
-    check();
-    if (!begunSteps.add(name))
-      throw new IllegalStateException(
-          "this handler has already run step \"" + name + "\"; use another name");
-    for (var known : stored.getJob().getStepsList())
-      if (known.getName().equals(name))
-        return Values.convert(Values.decode(known.getResult()), type);
-    var failed =
-        failedSteps.containsKey(name)
-            ? null
-            : failedSteps.entrySet().stream().findFirst().orElse(null);
-    if (failed != null) {
-      begunSteps.remove(name);
-      throw new TupletException(
-          "STEP_FAILED",
-          "step \""
-              + name
-              + "\" cannot begin, because step \""
-              + failed.getKey()
-              + "\" has failed and will be repeated: "
-              + failed.getValue());
-    }
-    var outer = IN_STEP.get();
-    IN_STEP.set(this);
-    try {
-      var result = Values.encode(step.run(keyOf(name)));
-      var done = dev.tuplet.v1.Step.newBuilder().setName(name);
-      if (!result.hasNullValue()) done.setResult(result);
-      // Also after a stop of the job: then a later worker can undo the step.
-      var request = SettleRequest.newBuilder().setStep(done);
-      whenRoom(() -> Sender.join(settle(request, Sender.TIMEOUT_MAX)));
-      failedSteps.remove(name);
-      // The first attempt gets the same value as a retry.
-      return Values.convert(Values.decode(result), type);
-    } catch (Throwable error) {
-      failedSteps.put(name, error);
-      begunSteps.remove(name);
-      throw error;
-    } finally {
-      IN_STEP.set(outer);
-    }
+    return step(name, null, type, step);
+  }
+
+  /**
+   * Like {@link #step(String, Class, Step)}, but first waits until a limit allows another call.
+   * {@code payments} is the take limit of this tag in the space {@code limits}. Needs a worker.
+   */
+  public <V> V step(String name, String limit, Class<V> type, Step<? extends V> step)
+      throws Exception {
+    steps.checkAlone();
+    Batch.Step<Claim<T>, V> body = (own, keys) -> Collections.singletonList(step.run(keys.get(0)));
+    return Steps.run(List.of(this), name, limit, type, body).get(0);
   }
 
   /**
@@ -222,38 +197,65 @@ public final class Claim<T extends Record> implements AutoCloseable {
   }
 
   /**
+   * Pauses the job without a worker. Leaves the handler with an Error: do not catch it. Later, any
+   * worker runs the handler from its start, so put all earlier effects into steps.
+   */
+  public void sleep(String name, Duration time) {
+    steps.await(Wait.newBuilder().setName(name).setTimeout(Values.duration(time)));
+  }
+
+  /** Like {@link #sleep}, but waits for a match and takes it. Each retry gets the same tuple. */
+  public <U extends Record> U waitFor(String name, Template<U> other) {
+    return waitFor(name, other, 1, null).get(0);
+  }
+
+  /** Takes {@code count} matches at once, or none after the timeout, which can be null. */
+  public <U extends Record> List<U> waitFor(
+      String name, Template<U> other, int count, Duration timeout) {
+    if (count == 0) return List.of();
+    var wait = Wait.newBuilder().setName(name).setTemplate(other.encoded).setCount(count);
+    if (timeout != null) wait.setTimeout(Values.duration(timeout));
+    return steps.await(wait).getTuplesList().stream().map(other::decode).toList();
+  }
+
+  /**
    * Saves progress: a retry of the work gets this tuple instead. The claim continues, and {@link
    * #tuple} stays as it is. The tag, and the fields of a routing rule, must stay the same.
    */
   public void save(T tuple) {
-    check();
-    var request =
-        ReplaceRequest.newBuilder()
-            .setSpace(space.ref)
-            .setClaim(versionOf(stored))
-            .setTuple(Values.encodeTuple(tuple));
-    whenRoom(() -> space.call(Call.newBuilder().setReplace(request.setOperation(Space.newId()))));
+    var request = ReplaceRequest.newBuilder().setClaim(version).setTuple(Values.encodeTuple(tuple));
+    while (true) {
+      check();
+      try {
+        space.call(request);
+        return;
+      } catch (TupletException error) {
+        // A worker waits for room. Otherwise its handler would run again.
+        if (!error.isFull() || worker == null || !worker.isRunning()) throw error;
+        LockSupport.parkNanos(RETRY_MS * 1_000_000);
+      }
+    }
   }
 
   /**
-   * Changes another tuple in the step that completes this claim, and returns its new content. Until
+   * Changes another tuple in the step that completes this claim, and returns it as it was. Until
    * then, no other call can take it. After 5 seconds without a match, fails with {@code
    * TUPLE_MISSING} or {@code TUPLE_BUSY}.
    */
   public <U extends Record> U update(Template<U> other, UnaryOperator<U> change) {
-    checkOutsideOfStep();
+    steps.checkOutsideOfStep();
     return changes.run(() -> changes.update(changes.require(other), other, change));
   }
 
   /** Like {@link #update}, but removes the other tuple, and returns it. */
   public <U extends Record> U take(Template<U> other) {
-    checkOutsideOfStep();
+    steps.checkOutsideOfStep();
     return changes.run(() -> changes.remove(changes.require(other), other));
   }
 
   /** Like {@link #take(Template)}, but returns nothing if there is no match within this time. */
   public <U extends Record> Optional<U> take(Template<U> other, Duration wait) {
-    checkOutsideOfStep();
+    steps.checkOutsideOfStep();
     return changes.run(() -> changes.find(other, wait).map(held -> changes.remove(held, other)));
   }
 
@@ -264,13 +266,13 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Removes the tuple and writes up to 10,000 results, all or nothing. */
   public void complete(List<? extends Record> results) {
-    whenRoom(() -> Sender.join(completing(results)));
+    check();
+    end(changes.completion(results));
   }
 
   /** Puts the tuple back, and counts an error. A {@link Failure} sets how it is retried. */
   public void fail(Throwable error) {
-    check();
-    Sender.join(end(changes.undone().setFail(Failure.encode(error))));
+    end(changes.undone().setFail(Failure.encode(error)));
   }
 
   /** Puts the tuple back without counting an error. */
@@ -280,10 +282,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /** Puts the tuple back without counting an error. It can be taken again after this pause. */
   public void release(Duration pause) {
-    check();
     var release = ClaimRelease.newBuilder();
     if (!pause.isZero()) release.setRetryIn(Values.duration(pause));
-    Sender.join(end(changes.undone().setRelease(release)));
+    end(changes.undone().setRelease(release));
   }
 
   /**
@@ -292,154 +293,99 @@ public final class Claim<T extends Record> implements AutoCloseable {
    */
   @Override
   public void close() {
-    if (isInHandler) return;
-    var released = abandon();
-    if (!loss.isDone()) released.join();
+    // A handler that closed its claim would repeat its work forever.
+    if (worker != null) return;
+    abandon();
+    var over = CompletableFuture.anyOf(ended, loss);
+    over.completeOnTimeout(null, space.sender.timeout.toMillis(), TimeUnit.MILLISECONDS).join();
   }
 
-  CompletableFuture<Reply> completing(List<? extends Record> results) {
-    check();
-    return end(changes.completion(results));
+  /** Contains no field but the tag, because the others can be large or secret. */
+  @Override
+  public String toString() {
+    return "the tuple " + id() + " (" + Values.decode(stored.getTuple().getFields(0)) + ")";
   }
 
-  /** Like {@link #close}, without waiting. */
-  CompletableFuture<?> abandon() {
-    if (hasEnded) return CompletableFuture.completedFuture(null);
-    hasEnded = true;
-    stopWatching();
-    var request = changes.undone().setRelease(ClaimRelease.getDefaultInstance());
-    return settle(request, space.sender.timeout)
-        .exceptionally(
-            error -> {
-              // The tuple returns when its claim times out.
-              Sender.LOG.log(Level.DEBUG, "could not release the tuple " + id(), error);
-              return null;
-            });
+  /** Releases without waiting. Retries, because the claim would last as long as its session. */
+  void abandon() {
+    var release = changes.undone().setRelease(ClaimRelease.getDefaultInstance());
+    if (hasOutcome()) return;
+    var sent = end(Report.newBuilder().setSettle(release));
+    sent.whenComplete((nothing, error) -> space.sender.later(RETRY_MS, this::abandon));
   }
 
-  boolean hasEnded() {
-    return hasEnded;
+  boolean hasOutcome() {
+    return hasOutcome.get();
+  }
+
+  boolean isOver() {
+    return hasOutcome() || loss.isDone();
   }
 
   static TupleVersion versionOf(StoredTuple tuple) {
-    return TupleVersion.newBuilder()
-        .setTupleId(tuple.getTupleId())
-        .setRevision(tuple.getRevision())
-        .build();
+    var version = TupleVersion.newBuilder().setTupleId(tuple.getTupleId());
+    return version.setRevision(tuple.getRevision()).build();
   }
 
-  /** Repeats a call until there is room for its data. Otherwise the handler would run again. */
-  private void whenRoom(Runnable call) {
-    for (boolean isFirst = true; ; isFirst = false) {
-      try {
-        call.run();
-        return;
-      } catch (TupletException error) {
-        if (!FULL.contains(error.reason()) || !waitsForRoom.getAsBoolean()) throw error;
-        if (isFirst)
-          Sender.LOG.log(
-              Level.WARNING,
-              "the results of tuple " + id() + " wait for room: " + error.getMessage());
-        try {
-          Thread.sleep(FULL_PAUSE_MS);
-        } catch (InterruptedException interrupt) {
-          Thread.currentThread().interrupt();
-          throw error;
-        }
-      }
-    }
-  }
-
-  private void check() {
+  void check() {
     if (loss.isDone()) throw loss.join().here();
-    if (hasEnded) throw new IllegalStateException("the claim has already ended");
+    if (hasOutcome()) throw alreadyEnded();
   }
 
-  private void checkOutsideOfStep() {
-    check();
-    if (IN_STEP.get() == this)
-      throw new IllegalStateException(
-          "a step cannot take or update tuples, because a retry skips it; do that outside of"
-              + " steps");
+  /** Without a worker, asks the servers to report the end of the claim. */
+  void watch() {
+    var request = WatchClaimRequest.newBuilder().setClaim(version);
+    var watched = space.send(request, Sender.FOREVER, Duration.ZERO);
+    ended.thenRun(() -> watched.cancel(false));
+    watched.whenComplete((reply, error) -> learn(hasOutcome() ? null : error));
   }
 
-  private CompletableFuture<Reply> end(SettleRequest.Builder request) {
-    stopWatching();
-    return settle(request, Sender.TIMEOUT_MAX)
-        .whenComplete(
-            (reply, error) -> {
-              if (error == null) hasEnded = true;
-              else if (!hasEnded
-                  && error instanceof TupletException own
-                  && own.definite()
-                  && !ENDED.contains(own.reason())) {
-                // The outcome was rejected, for example by a full space, so the claim continues.
-                isEnding = false;
-                space.sender.onClose.add(onClientClose);
-                space.sender.thread.execute(this::watch);
-              }
-            });
+  void end(SettleItem.Builder item) {
+    Sender.join(end(Report.newBuilder().setSettle(item)));
   }
 
-  private CompletableFuture<Reply> settle(SettleRequest.Builder request, Duration limit) {
-    request.setSpace(space.ref).setOperation(Space.newId()).setClaim(versionOf(stored));
-    return space.sender.send(Call.newBuilder().setSettle(request), limit);
-  }
-
-  private void stopWatching() {
-    isEnding = true;
-    watching.cancel(false);
-    space.sender.onClose.remove(onClientClose);
-  }
-
-  /** Waits a third of the claim's remaining time for its end, and then extends it. */
-  private void watch() {
-    if (isEnding) return;
-    var request = WatchClaimRequest.newBuilder().setSpace(space.ref).setClaim(versionOf(stored));
-    var time = timeLeft();
-    var watched =
-        space.sender.send(
-            left -> Call.newBuilder().setWatchClaim(request.setWait(left)),
-            time.dividedBy(3),
-            time.minus(time.dividedBy(3)),
-            reply -> reply,
-            null);
-    watching = watched;
-    watched
-        .thenCompose(reply -> extend())
+  CompletableFuture<Void> end(Report.Builder report) {
+    if (hasOutcome.getAndSet(true)) return CompletableFuture.failedFuture(alreadyEnded());
+    return send(report)
         .whenComplete(
             (nothing, error) -> {
-              if (error == null) watch();
-              else if (Sender.unwrapped(error) instanceof TupletException own)
-                lose(own.as(own.reason().equals("DEADLINE") ? "CLAIM_LOST" : own.reason(), true));
+              // Without a worker, a claim continues after a rejected outcome.
+              if (error == null || worker != null || loss.isDone()) ended.complete(null);
+              else hasOutcome.set(false);
             });
   }
 
-  private CompletableFuture<Void> extend() {
-    long sentNanos = System.nanoTime();
-    return settle(SettleRequest.newBuilder().setExtend(Values.duration(timeout)), timeLeft())
-        .thenRun(() -> endNanos = sentNanos + timeout.toNanos());
+  CompletableFuture<Void> send(SettleItem.Builder item) {
+    return send(Report.newBuilder().setSettle(item));
   }
 
-  private Duration timeLeft() {
-    return Duration.ofNanos(Math.max(0, endNanos - System.nanoTime()));
+  private CompletableFuture<Void> send(Report.Builder report) {
+    var item = report.getSettleBuilder().setClaim(version).build();
+    var sent = worker != null ? worker.stream.report(report) : settle(item);
+    return sent.whenComplete((nothing, error) -> learn(error));
   }
 
-  private void lose(TupletException error) {
-    if (!isEnding) loss.complete(error);
+  private CompletableFuture<Void> settle(SettleItem item) {
+    var request = SettleManyRequest.newBuilder().addItems(item);
+    var sent = space.send(request, Duration.ZERO, Sender.TIMEOUT_MAX);
+    return sent.thenAccept(
+        reply -> {
+          var answer = reply.getSettleMany();
+          if (answer.getLostCount() == 0) return;
+          var reason = answer.getStoppedCount() > 0 ? "TUPLE_STOPPED" : "CLAIM_LOST";
+          throw new TupletException(reason, "the claim has ended too early");
+        });
   }
 
-  /** The other SDKs make the same key, with JavaScript's encodeURIComponent. */
-  private String keyOf(String name) {
-    var quoted =
-        URLEncoder.encode(name, StandardCharsets.UTF_8)
-            .replace("+", "%20")
-            .replace("%21", "!")
-            .replace("%27", "'")
-            .replace("%28", "(")
-            .replace("%29", ")")
-            .replace("%7E", "~");
-    var first = stored.getOriginalId() == 0 ? id() : stored.getOriginalId();
-    return first + "-" + Values.instant(stored.getWrittenAt()).toEpochMilli() + "-" + quoted;
+  private void learn(Throwable error) {
+    var cause = Failure.unwrap(error);
+    boolean isGone = TupletException.has(cause, "CLAIM_LOST", "TUPLE_CANCELLED", "SPACE_NOT_FOUND");
+    if (isGone || TupletException.has(cause, "TUPLE_STOPPED"))
+      loss.complete((TupletException) cause);
+    if (isGone) ended.complete(null);
+  }
+
+  private static TupletException alreadyEnded() {
+    return new TupletException("CLAIM_LOST", "the claim has already ended");
   }
 }

@@ -22,10 +22,7 @@ public record Event<T extends Record>(
   public enum Kind {
     /** The tuple was written. */
     WRITTEN,
-    /**
-     * The tuple was taken. A take in Java or Python causes {@link #CLAIMED} and {@link #COMPLETED}
-     * instead.
-     */
+    /** The tuple was taken. */
     TAKEN,
     /** The tuple has returned after a take or a claim. */
     RETURNED,
@@ -56,29 +53,17 @@ public record Event<T extends Record>(
     RESTARTED
   }
 
-  /** An event before its tuples are decoded. */
-  record Raw(Kind kind, dev.tuplet.v1.Event message) {
-    static Raw of(dev.tuplet.v1.Event message) {
-      return new Raw(
-          Kind.valueOf(message.getKind().name().substring("EVENT_KIND_".length())), message);
-    }
-
-    static Raw notice(Kind kind) {
-      return new Raw(kind, dev.tuplet.v1.Event.getDefaultInstance());
-    }
-  }
-
   static EventKind encode(Kind kind) {
     return kind == Kind.SYNCED || kind == Kind.RESTARTED
         ? EventKind.EVENT_KIND_PRESENT
         : EventKind.valueOf("EVENT_KIND_" + kind);
   }
 
-  static <T extends Record> Event<T> of(Template<T> template, Raw raw) {
-    var event = raw.message;
+  static <T extends Record> Event<T> of(
+      Template<T> template, Kind kind, dev.tuplet.v1.Event event) {
     var tuple = event.getTuple().getTuple();
     return new Event<>(
-        raw.kind,
+        kind,
         event.hasTuple() && template.matches(tuple) ? template.decode(tuple) : null,
         event.hasOld() && template.matches(event.getOld()) ? template.decode(event.getOld()) : null,
         event.getTuple().getTupleId(),

@@ -46,9 +46,24 @@ public final class Failure extends RuntimeException {
     return this;
   }
 
-  static ClaimFailure encode(Throwable error) {
-    while ((error instanceof CompletionException || error instanceof ExecutionException)
-        && error.getCause() != null) error = error.getCause();
+  boolean isPause() {
+    return retryIn != null && !isFinal;
+  }
+
+  /** If results are invalid, a retry would only repeat the work. */
+  static RuntimeException ifUnstorable(Throwable error) {
+    if (error instanceof TupletException own && !own.code().equals("INVALID_ARGUMENT")) return own;
+    return new Failure("the results can never be stored: " + error.getMessage(), error).noRetry();
+  }
+
+  /** Removes the wrappers of futures. */
+  static Throwable unwrap(Throwable error) {
+    boolean isWrapper = error instanceof CompletionException || error instanceof ExecutionException;
+    return isWrapper && error.getCause() != null ? unwrap(error.getCause()) : error;
+  }
+
+  static ClaimFailure encode(Throwable thrown) {
+    var error = unwrap(thrown);
     var failure = error instanceof Failure own ? own : new Failure(error.toString());
     var text = String.valueOf(failure.getMessage());
     var start = text.substring(0, Math.min(text.length(), REASON_CHARACTERS_MAX));

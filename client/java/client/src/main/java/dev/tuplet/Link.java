@@ -20,9 +20,11 @@ import java.lang.System.Logger.Level;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 
 /**
  * One connection to a node, with an Exchange stream that carries calls in batches. It is not used
@@ -33,9 +35,11 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
   private static final long OPEN_SECONDS = 5;
 
   /** A batch ends before this size, unless it has only one call. */
-  private static final int BATCH_BYTES = 262_144;
+  static final int BATCH_BYTES = 262_144;
 
-  /** Half of what a node accepts on one stream, because it can still count calls that have ended. */
+  /**
+   * Half of what a node accepts on one stream, because it can still count calls that have ended.
+   */
   private static final int CALLS_MAX = 8_192;
 
   private static final MethodDescriptor<ExchangeRequest, ExchangeResponse> EXCHANGE =
@@ -87,28 +91,44 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
     if (isBroken) return;
     try {
       channel = access.channel(address).executor(thread).build();
-      stream = start(EXCHANGE, CallOptions.DEFAULT, this);
+      stream = channel.newCall(EXCHANGE, CallOptions.DEFAULT);
+      stream.start(this, access.metadata());
       stream.request(Integer.MAX_VALUE);
       stream.sendMessage(ExchangeRequest.newBuilder().setTopology(true).build());
     } catch (IOException | RuntimeException | LinkageError error) {
       close(lost(error.toString()));
       return;
     }
-    var timer =
-        thread.schedule(
-            () -> close(lost("no answer within " + OPEN_SECONDS + " s")),
-            OPEN_SECONDS,
-            TimeUnit.SECONDS);
+    Runnable expire = () -> close(lost("no answer within " + OPEN_SECONDS + " s"));
+    var timer = thread.schedule(expire, OPEN_SECONDS, TimeUnit.SECONDS);
     opened.whenComplete((link, error) -> timer.cancel(false));
   }
 
-  /** Starts a call beside the stream. Any thread can do so once the link has opened. */
+  /** Starts a call beside the stream, from any thread. {@code onEnd} gets null after OK. */
   <Q, A> ClientCall<Q, A> start(
-      MethodDescriptor<Q, A> method, CallOptions options, ClientCall.Listener<A> listener)
-      throws IOException {
-    var call = channel.newCall(method, options);
-    call.start(listener, access.metadata());
-    return call;
+      MethodDescriptor<Q, A> method,
+      CallOptions options,
+      Consumer<A> onMessage,
+      Consumer<TupletException> onEnd) {
+    var listener =
+        new ClientCall.Listener<A>() {
+          @Override
+          public void onMessage(A message) {
+            onMessage.accept(message);
+          }
+
+          @Override
+          public void onClose(Status status, Metadata trailers) {
+            onEnd.accept(status.isOk() ? null : errorOf(status, trailers));
+          }
+        };
+    try {
+      var call = channel.newCall(method, options);
+      call.start(listener, access.metadata());
+      return call;
+    } catch (IOException unreadableToken) {
+      throw lost(unreadableToken.toString());
+    }
   }
 
   /** Returns the id of the call. */
@@ -128,10 +148,6 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
 
   boolean hasSent(long id) {
     return !unsent.containsKey(id);
-  }
-
-  boolean isIdle() {
-    return callers.isEmpty();
   }
 
   boolean isFull() {
@@ -198,12 +214,10 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
   }
 
   /** The error of a gRPC call that has ended. */
-  TupletException errorOf(Status status, Metadata trailers) {
+  private TupletException errorOf(Status status, Metadata trailers) {
     try {
-      var error =
-          trailers.containsKey(DETAILS)
-              ? TupletException.of(com.google.rpc.Status.parseFrom(trailers.get(DETAILS)))
-              : null;
+      if (!trailers.containsKey(DETAILS)) return lost(textOf(status));
+      var error = TupletException.of(com.google.rpc.Status.parseFrom(trailers.get(DETAILS)));
       return error != null ? error : lost(textOf(status));
     } catch (InvalidProtocolBufferException unreadable) {
       return lost(textOf(status));
@@ -220,8 +234,6 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
     var cause = status.getCause();
     while (cause != null && cause.getCause() != null) cause = cause.getCause();
     if (cause != null && cause.getMessage() != null) return cause.getMessage();
-    return status.getDescription() != null
-        ? status.getDescription()
-        : "the stream has ended with " + status.getCode();
+    return Objects.toString(status.getDescription(), "the stream ended with " + status.getCode());
   }
 }

@@ -10,6 +10,7 @@ import dev.tuplet.v1.Pattern;
 import dev.tuplet.v1.Prefix;
 import dev.tuplet.v1.Range;
 import dev.tuplet.v1.RecordPattern;
+import java.lang.invoke.MethodType;
 import java.math.BigDecimal;
 import java.time.Instant;
 import java.util.Arrays;
@@ -24,21 +25,19 @@ public final class Match {
   private static final Match ANY =
       new Match(Matcher.newBuilder().setAny(Any.getDefaultInstance()), "any");
   private static final Match REST = new Match(Matcher.newBuilder(), "...");
-  private static final Map<Class<?>, Kind> KINDS =
+
+  /** The plain types. A component of a record can also have their supertypes. */
+  static final Map<Class<?>, Kind> KINDS =
       Map.ofEntries(
           Map.entry(Boolean.class, Kind.KIND_BOOL),
-          Map.entry(boolean.class, Kind.KIND_BOOL),
           Map.entry(Long.class, Kind.KIND_INT),
-          Map.entry(long.class, Kind.KIND_INT),
           Map.entry(Integer.class, Kind.KIND_INT),
-          Map.entry(int.class, Kind.KIND_INT),
-          Map.entry(short.class, Kind.KIND_INT),
-          Map.entry(byte.class, Kind.KIND_INT),
+          Map.entry(Short.class, Kind.KIND_INT),
+          Map.entry(Byte.class, Kind.KIND_INT),
           // JavaScript stores 20.0 as an int.
           Map.entry(Double.class, Kind.KIND_NUMBER),
-          Map.entry(double.class, Kind.KIND_NUMBER),
           Map.entry(Number.class, Kind.KIND_NUMBER),
-          Map.entry(float.class, Kind.KIND_NUMBER),
+          Map.entry(Float.class, Kind.KIND_NUMBER),
           Map.entry(String.class, Kind.KIND_STRING),
           Map.entry(byte[].class, Kind.KIND_BYTES),
           Map.entry(Instant.class, Kind.KIND_TIMESTAMP),
@@ -151,7 +150,8 @@ public final class Match {
     if (field == Object.class) return ANY.matcher;
     if (!(field instanceof Class<?> type))
       return Matcher.newBuilder().setActual(Values.encode(field)).build();
-    if (KINDS.containsKey(type)) return Matcher.newBuilder().setFormal(KINDS.get(type)).build();
+    var kind = KINDS.get(MethodType.methodType(type).wrap().returnType());
+    if (kind != null) return Matcher.newBuilder().setFormal(kind).build();
     throw new IllegalArgumentException(
         "a template cannot contain "
             + type

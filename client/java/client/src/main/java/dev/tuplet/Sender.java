@@ -1,8 +1,12 @@
 package dev.tuplet;
 
+import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.Reply;
 import dev.tuplet.v1.WriteOutcome;
+import io.grpc.CallOptions;
+import io.grpc.MethodDescriptor.MethodType;
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -11,18 +15,14 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Delayed;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
-import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
-import java.util.function.Consumer;
-import java.util.function.Function;
 
 /**
  * Sends calls until they are answered, to another node if one fails. One thread owns all its state,
@@ -37,8 +37,8 @@ final class Sender {
   /** This wait and longer ones have no limit. */
   static final Duration FOREVER = Duration.ofDays(36_500);
 
-  /** A larger request would end the stream, with the calls of other threads. */
-  private static final int REQUEST_BYTES_MAX = 3_670_016;
+  /** A request above 3.5 MiB would end its stream. The rest is for the enclosing messages. */
+  private static final int REQUEST_BYTES_MAX = 3_670_016 - 256;
 
   /** Many calls that retry must not open a connection each. */
   private static final long OPEN_PAUSE_NANOS = 100_000_000;
@@ -55,32 +55,29 @@ final class Sender {
       new ScheduledThreadPoolExecutor(1, daemons("tuplet-client"));
 
   /** Completes the futures of the program, whose callbacks can block. */
-  final ExecutorService callbacks =
-      new ThreadPoolExecutor(
-          0,
-          Integer.MAX_VALUE,
-          5,
-          TimeUnit.SECONDS,
-          new SynchronousQueue<>(),
-          daemons("tuplet-callback"));
+  final ExecutorService callbacks = Executors.newCachedThreadPool(daemons("tuplet-callback"));
 
-  /** Ends the claims, workers and subscriptions of a client that is closed. */
+  /** Ends sessions, workers and subscriptions. {@link #close} runs each until it is removed. */
   final Set<Runnable> onClose = ConcurrentHashMap.newKeySet();
 
   final Duration timeout;
+  final Duration lease;
   private final Access access;
   private final List<String> addresses;
 
   /** The links to each address. Waiting calls can fill one, and must not keep writes out. */
   private final List<List<Link>> links = new ArrayList<>();
 
-  private final Set<Operation<?>> operations = new HashSet<>();
+  private final Set<Operation> operations = new HashSet<>();
+  private CompletableFuture<Session> session;
   private int current;
+  private int failedOpens;
   private long nextOpenNanos = System.nanoTime();
   private boolean isClosing;
   private boolean isClosed;
 
-  Sender(List<String> addresses, Access access, Duration timeout) {
+  Sender(List<String> addresses, Access access, Duration timeout, Duration lease) {
+    this.lease = lease;
     this.addresses = addresses;
     this.access = access;
     this.timeout = timeout;
@@ -102,48 +99,117 @@ final class Sender {
 
   /** Sends a call that does not wait. */
   CompletableFuture<Reply> send(Call.Builder call, Duration timeout) {
-    return send(wait -> call, Duration.ZERO, timeout, reply -> reply, null);
+    return send(call, Duration.ZERO, timeout);
   }
 
   /**
    * Sends a call. Cancelling the result ends its wait.
    *
-   * @param request builds the call for the rest of the wait
+   * @param wait how long a read or a take can wait for a tuple
    * @param timeout how long the call can take in addition to the wait
-   * @param read converts the answer
-   * @param undo gets an answer that has come too late. Null if the call claims nothing
    */
-  <V> CompletableFuture<V> send(
-      Function<com.google.protobuf.Duration, Call.Builder> request,
-      Duration wait,
-      Duration timeout,
-      Function<Reply, V> read,
-      Consumer<V> undo) {
-    var limited = wait.compareTo(FOREVER) < 0 ? wait : FOREVER;
-    int bytes = request.apply(Values.duration(limited)).build().getSerializedSize();
-    if (bytes > REQUEST_BYTES_MAX)
-      return CompletableFuture.failedFuture(
-          new TupletException(
-              "REQUEST_TOO_LARGE",
-              "the request has " + bytes + " bytes, but the limit is " + REQUEST_BYTES_MAX));
-    var operation = new Operation<>(request, limited, timeout, read, undo);
-    thread.execute(operation::begin);
-    return operation.result;
+  CompletableFuture<Reply> send(Call.Builder call, Duration wait, Duration timeout) {
+    try {
+      var operation = new Operation(checked(call), limited(wait), timeout);
+      thread.execute(operation::begin);
+      return operation.result;
+    } catch (TupletException tooLarge) {
+      return CompletableFuture.failedFuture(tooLarge);
+    }
+  }
+
+  static <B extends Message.Builder> B checked(B request) {
+    int bytes = request.build().getSerializedSize();
+    if (bytes <= REQUEST_BYTES_MAX) return request;
+    var text = "the request has " + bytes + " bytes, but the limit is " + REQUEST_BYTES_MAX;
+    throw new TupletException("REQUEST_TOO_LARGE", text);
+  }
+
+  static Duration limited(Duration wait) {
+    return wait.compareTo(FOREVER) < 0 ? wait : FOREVER;
+  }
+
+  static Duration until(long endNanos) {
+    return Duration.ofNanos(Math.max(0, endNanos - System.nanoTime()));
+  }
+
+  Future<?> later(long ms, Runnable task) {
+    return thread.schedule(task, ms, TimeUnit.MILLISECONDS);
+  }
+
+  /** Code that blocks its thread. */
+  interface Blocking<V> {
+    V run() throws InterruptedException;
+  }
+
+  /** Repeats an attempt that has a retryable error, for this wait and the timeout. */
+  <V> V retry(Duration wait, Blocking<V> attempt) throws InterruptedException {
+    if (Thread.interrupted()) throw new InterruptedException();
+    long endNanos = System.nanoTime() + wait.plus(timeout).toNanos();
+    boolean definite = true;
+    for (int failures = 0; ; failures++) {
+      try {
+        return attempt.run();
+      } catch (TupletException error) {
+        definite &= error.definite();
+        if (!error.retryable()) throw error.as(error.reason(), definite);
+        Thread.sleep(Math.min(error.pauseMs(failures), until(endNanos).toMillis() + 1));
+        if (until(endNanos).isZero()) throw error.as("DEADLINE", definite);
+      }
+    }
+  }
+
+  static <V> V unchecked(Blocking<V> code) {
+    try {
+      return code.run();
+    } catch (InterruptedException interrupt) {
+      throw TupletException.interrupted();
+    }
+  }
+
+  /** Calls a method that Exchange does not carry. {@code type} is any message of its answer. */
+  <A extends Message> A unary(String name, Message request, A type) {
+    try {
+      return retry(Duration.ZERO, () -> unaryOnce("tuplet.v1." + name, request, type, timeout));
+    } catch (InterruptedException interrupt) {
+      throw TupletException.interrupted().as("CANCELLED", false);
+    }
+  }
+
+  <A extends Message> A unaryOnce(String name, Message request, A type, Duration timeout) {
+    var method = Link.method(name, MethodType.UNARY, request, type);
+    var options = CallOptions.DEFAULT.withDeadlineAfter(timeout);
+    var link = join(opened());
+    var answer = new CompletableFuture<A>();
+    var end = new CompletableFuture<TupletException>();
+    var call = link.start(method, options, answer::complete, end::complete);
+    call.request(1);
+    call.sendMessage(request);
+    call.halfClose();
+    if (end.join() == null) return answer.join();
+    report(link, end.join());
+    throw end.join().here();
+  }
+
+  /** Returns the session for new takes, and opens one if necessary. */
+  CompletableFuture<Session> session() {
+    return CompletableFuture.supplyAsync(this::currentSession, thread).thenCompose(same -> same);
+  }
+
+  private CompletableFuture<Session> currentSession() {
+    boolean exists = session != null && !session.isCompletedExceptionally();
+    if (exists && !(session.isDone() && session.join().isRetired())) return session;
+    var call = Call.newBuilder();
+    call.getOpenSessionBuilder().setLease(Values.duration(lease));
+    long sentNanos = System.nanoTime();
+    var opened = send(call, timeout).thenApply(reply -> reply.getOpenSession().getSessionId());
+    session = opened.thenApply(id -> new Session(this, id, sentNanos));
+    return session;
   }
 
   /** Returns the link to the current node when it has opened. Makes one attempt. */
   CompletableFuture<Link> opened() {
-    return CompletableFuture.completedFuture(null)
-        .thenComposeAsync(
-            nothing -> {
-              if (isClosing) throw TupletException.closed(true);
-              var link = link();
-              return link.opened.whenComplete(
-                  (same, error) -> {
-                    if (error != null) leave(link);
-                  });
-            },
-            thread);
+    return CompletableFuture.supplyAsync(this::link, thread).thenCompose(link -> link.opened);
   }
 
   /** Lets the next calls go to another node, if that can help. */
@@ -151,16 +217,23 @@ final class Sender {
     if (UNFIT.contains(error.reason())) thread.execute(() -> leave(link));
   }
 
-  private void leave(Link link) {
+  void leave(Link link) {
     if (links.get(current).contains(link)) current = (current + 1) % links.size();
   }
 
   private Link link() {
+    if (isClosed) throw TupletException.closed(true);
     var own = links.get(current);
     own.removeIf(Link::isBroken);
     for (var link : own) if (!link.isFull()) return link;
     var link = new Link(thread, access, addresses.get(current));
     own.add(link);
+    link.opened.whenComplete(
+        (same, error) -> {
+          if (error != null) leave(link);
+          failedOpens = error == null ? 0 : failedOpens + 1;
+          if (failedOpens == 5) LOG.log(Level.WARNING, "waiting for a server: " + error);
+        });
     long now = System.nanoTime(), pause = Math.max(0, nextOpenNanos - now);
     nextOpenNanos = now + pause + OPEN_PAUSE_NANOS;
     thread.schedule(link::open, pause, TimeUnit.NANOSECONDS);
@@ -175,32 +248,22 @@ final class Sender {
           isClosing = true;
           for (var operation : List.copyOf(operations))
             if (operation.mayWait) operation.fail(TupletException.closed(true));
-          onClose.forEach(Runnable::run);
-          long end = System.nanoTime() + CLOSE_NANOS;
-          thread.execute(() -> drain(end, closed));
+          drain(System.nanoTime() + CLOSE_NANOS, closed);
         });
     closed.join();
   }
 
   private void drain(long endNanos, CompletableFuture<Void> closed) {
-    var open = links.stream().flatMap(List::stream).toList();
-    if (System.nanoTime() - endNanos < 0
-        && !(operations.isEmpty()
-            && thread.getQueue().stream().noneMatch(Sender::isDue)
-            && open.stream().allMatch(Link::isIdle))) {
-      thread.schedule(() -> drain(endNanos, closed), 5, TimeUnit.MILLISECONDS);
+    if (!until(endNanos).isZero() && !(operations.isEmpty() && onClose.isEmpty())) {
+      onClose.forEach(Runnable::run);
+      later(5, () -> drain(endNanos, closed));
       return;
     }
     isClosed = true;
     for (var operation : List.copyOf(operations))
       operation.fail(TupletException.closed(!operation.isInFlight()));
-    for (var link : open) link.close(TupletException.closed(false));
+    links.stream().flatMap(List::stream).forEach(link -> link.close(TupletException.closed(false)));
     closed.complete(null);
-  }
-
-  /** A task that is due may begin a call, such as the release of a late claim. */
-  private static boolean isDue(Runnable task) {
-    return ((Delayed) task).getDelay(TimeUnit.NANOSECONDS) <= 0;
   }
 
   /** Waits for a result, also if the thread is interrupted: then its caller knows the outcome. */
@@ -226,21 +289,17 @@ final class Sender {
   }
 
   static RuntimeException unwrapped(Throwable error) {
-    var cause =
-        error instanceof CompletionException || error instanceof ExecutionException
-            ? error.getCause()
-            : error;
+    var cause = Failure.unwrap(error);
     if (cause instanceof TupletException own) return own.here();
     return cause instanceof RuntimeException unchecked ? unchecked : new CompletionException(cause);
   }
 
   /** A call with all its attempts. */
-  private final class Operation<V> implements Link.Caller {
-    final CompletableFuture<V> result = new CompletableFuture<>();
+  private final class Operation implements Link.Caller {
+    final CompletableFuture<Reply> result = new CompletableFuture<>();
     final boolean mayWait;
-    private final Function<com.google.protobuf.Duration, Call.Builder> request;
-    private final Function<Reply, V> read;
-    private final Consumer<V> undo;
+    private final Call.Builder call;
+
     private final long waitEndNanos;
     private final Duration timeout;
 
@@ -256,17 +315,10 @@ final class Sender {
     private TupletException last;
     private Future<?> deadline;
 
-    Operation(
-        Function<com.google.protobuf.Duration, Call.Builder> request,
-        Duration wait,
-        Duration timeout,
-        Function<Reply, V> read,
-        Consumer<V> undo) {
-      this.request = request;
+    Operation(Call.Builder call, Duration wait, Duration timeout) {
+      this.call = call;
       this.timeout = timeout;
-      this.read = read;
-      this.undo = undo;
-      mayWait = !wait.isZero() || undo != null;
+      mayWait = !wait.isZero() || call.hasTake() || call.hasOpenSession();
       waitEndNanos = System.nanoTime() + wait.toNanos();
     }
 
@@ -276,11 +328,7 @@ final class Sender {
         return;
       }
       operations.add(this);
-      deadline =
-          thread.schedule(
-              this::expire,
-              waitEndNanos - System.nanoTime() + timeout.toNanos(),
-              TimeUnit.NANOSECONDS);
+      deadline = later(until(waitEndNanos).plus(timeout).toMillis(), this::expire);
       result.whenCompleteAsync(
           (value, error) -> {
             operations.remove(this);
@@ -296,11 +344,9 @@ final class Sender {
       // After a pause of the process, this can run before the deadline's task.
       if (failures > 0 && System.nanoTime() - waitEndNanos > timeout.toNanos()) return;
       link = link();
-      id =
-          link.send(
-              request.apply(
-                  Values.duration(Duration.ofNanos(Math.max(0, waitEndNanos - System.nanoTime())))),
-              this);
+      if (call.hasRead()) call.getReadBuilder().setWait(Values.duration(until(waitEndNanos)));
+      if (call.hasTake()) call.getTakeBuilder().setWait(Values.duration(until(waitEndNanos)));
+      id = link.send(call, this);
     }
 
     @Override
@@ -320,8 +366,7 @@ final class Sender {
         return;
       }
       link = null;
-      var value = read.apply(reply);
-      if (!result.complete(value) && undo != null) undo.accept(value);
+      result.complete(reply);
     }
 
     @Override
@@ -330,22 +375,18 @@ final class Sender {
       link = null;
       definite &= error.definite();
       last = error;
-      if (error.retryable())
-        thread.schedule(this::attempt, error.pauseMs(failures++), TimeUnit.MILLISECONDS);
+      // A take is returned, not repeated (protocol K3). For a busy tuple, the server has waited.
+      if (error.retryable() && !call.hasTake() && !error.reason().equals("TUPLE_BUSY"))
+        later(error.pauseMs(failures++), this::attempt);
       else fail(error);
     }
 
     private void expire() {
-      boolean isInFlight = isInFlight();
+
       if (link != null) leave(link);
-      fail(
-          last != null
-              ? last.as("DEADLINE", !isInFlight)
-              : new TupletException(
-                  "DEADLINE",
-                  "no server answered within " + timeout.toMillis() + " ms",
-                  null,
-                  !isInFlight));
+      var silence = "no server answered within " + timeout.toMillis() + " ms";
+      var error = last != null ? last : new TupletException("DEADLINE", silence);
+      fail(error.as("DEADLINE", !isInFlight()));
     }
 
     boolean isInFlight() {

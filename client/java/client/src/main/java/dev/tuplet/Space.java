@@ -1,32 +1,28 @@
 package dev.tuplet;
 
 import com.google.protobuf.ByteString;
+import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
+import dev.tuplet.v1.ChangeJobsRequest;
+import dev.tuplet.v1.ClaimCancellation;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.CountRequest;
-import dev.tuplet.v1.DeleteScheduleRequest;
 import dev.tuplet.v1.OperationId;
 import dev.tuplet.v1.ReadManyRequest;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.ReplaceRequest;
 import dev.tuplet.v1.Reply;
-import dev.tuplet.v1.SetScheduleRequest;
 import dev.tuplet.v1.SpaceRef;
-import dev.tuplet.v1.StoredTuple;
-import dev.tuplet.v1.TakeRequest;
 import dev.tuplet.v1.TupleState;
 import dev.tuplet.v1.WriteIfAbsentRequest;
 import dev.tuplet.v1.WriteManyRequest;
 import dev.tuplet.v1.WriteRequest;
-import java.nio.ByteBuffer;
+import java.security.SecureRandom;
 import java.time.Duration;
-import java.time.Instant;
-import java.time.ZoneId;
-import java.time.ZoneOffset;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Objects;
 import java.util.Optional;
-import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.BiConsumer;
 import java.util.function.Consumer;
@@ -44,6 +40,8 @@ import java.util.function.UnaryOperator;
  * with {@code CANCELLED}.
  */
 public final class Space {
+  private static final SecureRandom RANDOM = new SecureRandom();
+
   final Sender sender;
   final SpaceRef ref;
 
@@ -61,7 +59,7 @@ public final class Space {
    * Writes a tuple, or a {@link Write}. When this returns, it is on disk on a majority of replicas.
    */
   public void write(Record tuple) {
-    call(Call.newBuilder().setWrite(writing(tuple)));
+    call(writing(tuple));
   }
 
   /**
@@ -69,8 +67,7 @@ public final class Space {
    * order.
    */
   public CompletableFuture<Void> writeAsync(Record tuple) {
-    return async(
-        sender.send(Call.newBuilder().setWrite(writing(tuple)), sender.timeout), reply -> null);
+    return async(send(writing(tuple), Duration.ZERO, sender.timeout), reply -> null);
   }
 
   /**
@@ -79,9 +76,9 @@ public final class Space {
    */
   public void writeMany(List<? extends Record> tuples) {
     if (tuples.isEmpty()) return;
-    var request = WriteManyRequest.newBuilder().setSpace(ref).setOperation(newId());
+    var request = WriteManyRequest.newBuilder();
     for (var tuple : tuples) request.addItems(Write.of(tuple).encode());
-    call(Call.newBuilder().setWriteMany(request));
+    call(request);
   }
 
   /**
@@ -90,14 +87,10 @@ public final class Space {
   public boolean writeIfAbsent(Record tuple, Template<?> absent) {
     var item = Write.of(tuple).encode();
     var request =
-        WriteIfAbsentRequest.newBuilder()
-            .setSpace(ref)
-            .setOperation(newId())
-            .setTuple(item.getTuple())
-            .setAbsent(absent.encoded);
+        WriteIfAbsentRequest.newBuilder().setTuple(item.getTuple()).setAbsent(absent.encoded);
     if (item.hasLease()) request.setLease(item.getLease());
     if (item.hasDelay()) request.setDelay(item.getDelay());
-    return call(Call.newBuilder().setWriteIfAbsent(request)).getWriteIfAbsent().hasWritten();
+    return call(request).getWriteIfAbsent().hasWritten();
   }
 
   /**
@@ -106,7 +99,7 @@ public final class Space {
    * #update} for tuples that workers or transactions change.
    */
   public void writeReplacing(Record tuple, Template<?> old) {
-    call(Call.newBuilder().setWrite(writing(tuple).setReplaces(old.encoded)));
+    call(writing(tuple).setReplaces(old.encoded));
   }
 
   /**
@@ -115,25 +108,20 @@ public final class Space {
    */
   public boolean replace(Template<?> old, Record tuple) {
     var request =
-        ReplaceRequest.newBuilder()
-            .setSpace(ref)
-            .setOperation(newId())
-            .setTemplate(old.encoded)
-            .setTuple(Values.encodeTuple(tuple));
-    return call(Call.newBuilder().setReplace(request)).getReplace().hasWritten();
+        ReplaceRequest.newBuilder().setTemplate(old.encoded).setTuple(Values.encodeTuple(tuple));
+    return call(request).getReplace().hasWritten();
   }
 
   /** Returns a match without removing it, or nothing. Does not wait. */
   public <T extends Record> Optional<T> read(Template<T> template) {
     checkInterrupt();
-    return Sender.join(reading(template, Duration.ZERO))
-        .map(found -> template.decode(found.getTuple()));
+    return found(template, Sender.join(reading(template, Duration.ZERO)));
   }
 
   /** Returns a match without removing it, or nothing if there is none within this time. */
   public <T extends Record> Optional<T> read(Template<T> template, Duration wait)
       throws InterruptedException {
-    return Sender.await(reading(template, wait)).map(found -> template.decode(found.getTuple()));
+    return found(template, Sender.await(reading(template, wait)));
   }
 
   /** Like {@link #read(Template)}, without blocking. */
@@ -145,7 +133,7 @@ public final class Space {
   public <T extends Record> CompletableFuture<Optional<T>> readAsync(
       Template<T> template, Duration wait) {
     var reading = reading(template, wait);
-    var result = async(reading, match -> match.map(found -> template.decode(found.getTuple())));
+    var result = async(reading, reply -> found(template, reply));
     result.whenComplete((match, error) -> reading.cancel(false));
     return result;
   }
@@ -155,33 +143,32 @@ public final class Space {
    * Fails with {@code REQUEST_TOO_LARGE} if they exceed 3.5 MiB.
    */
   public <T extends Record> List<T> readMany(Template<T> template, int max, State... states) {
-    var request =
-        ReadManyRequest.newBuilder()
-            .setSpace(ref)
-            .setTemplate(template.encoded)
-            .setMax(max)
-            .setWait(Values.duration(Duration.ZERO))
-            .addAllStates(encode(states));
-    return call(Call.newBuilder().setReadMany(request)).getReadMany().getFoundList().stream()
+    var request = ReadManyRequest.newBuilder().setTemplate(template.encoded).setMax(max);
+    request.setWait(Values.duration(Duration.ZERO)).addAllStates(encode(states));
+    return call(request).getReadMany().getFoundList().stream()
         .map(found -> template.decode(found.getTuple()))
         .toList();
   }
 
   /** Returns the number of matches in these states. Default: all but handed. */
   public long count(Template<?> template, State... states) {
-    return call(counting(template, states)).getCount().getCount();
+    checkInterrupt();
+    return Sender.join(countAsync(template, states));
   }
 
   /** Like {@link #count}, without blocking. */
   public CompletableFuture<Long> countAsync(Template<?> template, State... states) {
-    return async(
-        sender.send(counting(template, states), sender.timeout),
-        reply -> reply.getCount().getCount());
+    var request = CountRequest.newBuilder().setTemplate(template.encoded);
+    var sent = send(request.addAllStates(encode(states)), Duration.ZERO, sender.timeout);
+    return async(sent, reply -> reply.getCount().getCount());
   }
 
   /**
    * Waits for a match, removes it and returns it. No other call gets the same tuple. It is gone
    * even if your program then crashes, so use a {@link #worker} or a {@link #claim} for work.
+   *
+   * <p>Skips tuples that do not fit the record. If it finds only such tuples, it throws
+   * IllegalArgumentException.
    */
   public <T extends Record> T take(Template<T> template) throws InterruptedException {
     return take(template, Sender.FOREVER).orElseThrow();
@@ -190,26 +177,7 @@ public final class Space {
   /** Like {@link #take(Template)}, but returns nothing if there is no match within this time. */
   public <T extends Record> Optional<T> take(Template<T> template, Duration wait)
       throws InterruptedException {
-    if (Thread.interrupted()) throw new InterruptedException();
-    return Sender.await(takeAsync(template, wait));
-  }
-
-  /**
-   * Like {@link #take(Template)}, without blocking. {@code cancel} and {@code orTimeout} of this
-   * future lose no tuple: they have no effect once it is being removed. {@code get} with a timeout,
-   * and the cancellation of a later stage, do not end the take. A cancelled Kotlin coroutine drops
-   * the tuple, so await it in {@code NonCancellable}.
-   */
-  public <T extends Record> CompletableFuture<T> takeAsync(Template<T> template) {
-    return Taking.begin(this, template, Sender.FOREVER, Optional::orElseThrow);
-  }
-
-  /**
-   * Like {@link #takeAsync(Template)}, but yields nothing if there is no match within this time.
-   */
-  public <T extends Record> CompletableFuture<Optional<T>> takeAsync(
-      Template<T> template, Duration wait) {
-    return Taking.begin(this, template, wait, taken -> taken);
+    return new Take<>(this, template, wait).remove();
   }
 
   /**
@@ -228,8 +196,14 @@ public final class Space {
   /** Like {@link #claim(Template)}, but returns nothing if there is no match within this time. */
   public <T extends Record> Optional<Claim<T>> claim(Template<T> template, Duration wait)
       throws InterruptedException {
-    if (Thread.interrupted()) throw new InterruptedException();
-    return Sender.await(claiming(template, wait, WorkerOptions.defaults().encode()));
+    return new Take<>(this, template, wait).claim(ClaimOptions.newBuilder());
+  }
+
+  /** Like {@link #claim(Template, Duration)}, but the claim is lost after {@code claimTimeout}. */
+  public <T extends Record> Optional<Claim<T>> claim(
+      Template<T> template, Duration wait, Duration claimTimeout) throws InterruptedException {
+    var options = ClaimOptions.newBuilder().setTimeout(Values.duration(claimTimeout));
+    return new Take<>(this, template, wait).claim(options);
   }
 
   /** Starts a worker with one thread: see {@link #worker(Template, WorkerOptions, Handler)}. */
@@ -243,10 +217,43 @@ public final class Space {
    */
   public <T extends Record> Worker worker(
       Template<T> template, WorkerOptions options, Handler<T> handler) {
-    return Worker.start(this, template, options, handler);
+    return worker(template, options, handler, null);
   }
 
-  /** Changes one tuple in a {@linkplain #transact transaction}, and returns its new content. */
+  /**
+   * Starts a worker that calls {@code onDead} instead of the handler for a job that has failed for
+   * good, was stopped or has missed its deadline. {@link Claim#steps} has the steps to undo. If
+   * {@code onDead} throws, it runs again. Give it to all workers of these jobs.
+   */
+  public <T extends Record> Worker worker(
+      Template<T> template, WorkerOptions options, Handler<T> handler, Handler<T> onDead) {
+    if (options.start.getClaim().getBatch() > 0)
+      throw new IllegalArgumentException("the option batch needs batchWorker");
+    return batchWorker(template, options, Batch.single(Objects.requireNonNull(handler)), onDead);
+  }
+
+  /** Starts a worker whose handler gets several jobs: see {@link WorkerOptions#batch}. */
+  public <T extends Record> Worker batchWorker(
+      Template<T> template, WorkerOptions options, Batch.Handler<T> handler) {
+    return batchWorker(template, options, handler, null);
+  }
+
+  /** Starts a worker with batches and {@code onDead}, which gets one job at a time. */
+  public <T extends Record> Worker batchWorker(
+      Template<T> template, WorkerOptions options, Batch.Handler<T> handler, Handler<T> onDead) {
+    return new Worker(this, template, options, Objects.requireNonNull(handler), onDead);
+  }
+
+  /**
+   * Removes all matches in these states, by default all, and returns their number. The handlers of
+   * claimed ones are interrupted.
+   */
+  public long cancel(Template<?> template, State... states) {
+    var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
+    return jobs().change(template, request.setCancel(ClaimCancellation.getDefaultInstance()));
+  }
+
+  /** Changes one tuple in a {@linkplain #transact transaction}, and returns it as it was. */
   public <T extends Record> T update(Template<T> template, UnaryOperator<T> change) {
     return transactAndGet(List.of(template), transaction -> transaction.update(template, change));
   }
@@ -277,7 +284,13 @@ public final class Space {
   /** Like {@link #transact}, and returns what the function has returned. */
   public <V> V transactAndGet(
       List<? extends Template<?>> templates, Function<Transaction, V> change) {
-    return Transaction.run(this, templates, change);
+    return transactAndGet(templates, Changes.BUSY_MAX, change);
+  }
+
+  /** Like {@link #transactAndGet(List, Function)}, but waits this long for the tuples. */
+  public <V> V transactAndGet(
+      List<? extends Template<?>> templates, Duration wait, Function<Transaction, V> change) {
+    return Transaction.run(this, templates, Sender.limited(wait), change);
   }
 
   /**
@@ -303,8 +316,8 @@ public final class Space {
       Subscription.From from,
       Consumer<Event<T>> listener,
       Event.Kind... kinds) {
-    return Subscription.open(
-        this, template, from, kinds, event -> listener.accept(Event.of(template, event)), false);
+    Subscription.Listener raw = (kind, event) -> listener.accept(Event.of(template, kind, event));
+    return new Subscription(this, template, from, raw, kinds).start(false);
   }
 
   /** Returns a complete local copy of all matches, which follows the space. */
@@ -321,83 +334,42 @@ public final class Space {
     return new View<>(this, template, key, onChange);
   }
 
-  /**
-   * Lets the servers write a tuple at this interval. Creates the schedule, or changes the one with
-   * this name, so each process can call this when it starts. Returns the next run, or nothing if an
-   * operator has paused the schedule.
-   */
-  public Optional<Instant> schedule(String name, Duration every, Record tuple) {
-    var request = SetScheduleRequest.newBuilder().setName(name).setEvery(Values.duration(every));
-    return schedule(request, tuple);
+  /** Returns the calls that stop, retry and find jobs. */
+  public Jobs jobs() {
+    return new Jobs(this);
   }
 
-  /**
-   * Like {@link #schedule(String, Duration, Record)}, with a cron expression such as {@code 0 9 * *
-   * 1}.
-   */
-  public Optional<Instant> schedule(String name, String cron, ZoneId zone, Record tuple) {
-    var timeZone = zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId();
-    return schedule(
-        SetScheduleRequest.newBuilder().setName(name).setCron(cron).setTimeZone(timeZone), tuple);
+  /** Returns the calls for schedules. */
+  public Schedules schedules() {
+    return new Schedules(this);
   }
 
-  private Optional<Instant> schedule(SetScheduleRequest.Builder request, Record tuple) {
-    request.setSpace(ref).setTuple(Values.encodeTuple(tuple));
-    var answer = call(Call.newBuilder().setSetSchedule(request)).getSetSchedule();
-    return answer.hasNext() ? Optional.of(Values.instant(answer.getNext())) : Optional.empty();
+  /** Returns the calls for named readers. */
+  public Readers readers() {
+    return new Readers(this);
   }
 
-  /** Removes a schedule. Returns false if there is none with this name. */
-  public boolean unschedule(String name) {
-    var request = DeleteScheduleRequest.newBuilder().setSpace(ref).setName(name);
-    return call(Call.newBuilder().setDeleteSchedule(request)).getDeleteSchedule().getFound();
-  }
-
-  Reply call(Call.Builder call) {
+  Reply call(Message.Builder request) {
     checkInterrupt();
-    return Sender.join(sender.send(call, sender.timeout));
+    return Sender.join(send(request, Duration.ZERO, sender.timeout));
   }
 
-  <T extends Record> CompletableFuture<Optional<Claim<T>>> claiming(
-      Template<T> template, Duration wait, ClaimOptions options) {
-    var timeout =
-        Duration.ofSeconds(options.getTimeout().getSeconds(), options.getTimeout().getNanos());
-    return taking(
-        template,
-        wait,
-        options,
-        found -> new Claim<>(this, template, found, timeout),
-        Claim::abandon);
-  }
-
-  /** Claims a tuple. {@code undo} gets it if the caller no longer waits. */
-  <V> CompletableFuture<Optional<V>> taking(
-      Template<?> template,
-      Duration wait,
-      ClaimOptions options,
-      Function<StoredTuple, V> read,
-      Consumer<V> undo) {
-    var request =
-        TakeRequest.newBuilder().setSpace(ref).setTemplate(template.encoded).setClaim(options);
-    return sender.send(
-        left -> Call.newBuilder().setTake(request.setWait(left)),
-        wait,
-        sender.timeout,
-        reply ->
-            reply.getTake().hasFound()
-                ? Optional.of(read.apply(reply.getTake().getFound()))
-                : Optional.empty(),
-        late -> late.ifPresent(undo));
+  /** Sends a request to this space. A change gets a new id. */
+  CompletableFuture<Reply> send(Message.Builder request, Duration wait, Duration timeout) {
+    var type = request.getDescriptorForType();
+    request.setField(type.findFieldByName("space"), ref);
+    var operation = type.findFieldByName("operation");
+    if (operation != null) request.setField(operation, newId());
+    var kinds = Call.getDescriptor().getOneofs().get(0).getFields().stream();
+    var kind = kinds.filter(field -> field.getMessageType() == type).findFirst().orElseThrow();
+    return sender.send(Call.newBuilder().setField(kind, request.build()), wait, timeout);
   }
 
   /** Identifies a change, so that a retry does not repeat it. */
   static OperationId newId() {
-    var id = UUID.randomUUID();
-    var bytes =
-        ByteBuffer.allocate(16)
-            .putLong(id.getMostSignificantBits())
-            .putLong(id.getLeastSignificantBits());
-    return OperationId.newBuilder().setRequestId(ByteString.copyFrom(bytes.array())).build();
+    var id = new byte[16];
+    RANDOM.nextBytes(id);
+    return OperationId.newBuilder().setRequestId(ByteString.copyFrom(id)).build();
   }
 
   static void checkInterrupt() {
@@ -406,44 +378,24 @@ public final class Space {
 
   private WriteRequest.Builder writing(Record tuple) {
     var item = Write.of(tuple).encode();
-    var request =
-        WriteRequest.newBuilder().setSpace(ref).setOperation(newId()).setTuple(item.getTuple());
+    var request = WriteRequest.newBuilder().setTuple(item.getTuple());
     if (item.hasLease()) request.setLease(item.getLease());
     if (item.hasDelay()) request.setDelay(item.getDelay());
     return request;
   }
 
-  private CompletableFuture<Optional<StoredTuple>> reading(Template<?> template, Duration wait) {
-    var request = ReadRequest.newBuilder().setSpace(ref).setTemplate(template.encoded);
-    return sender.send(
-        left -> Call.newBuilder().setRead(request.setWait(left)),
-        wait,
-        sender.timeout,
-        reply ->
-            reply.getRead().hasFound() ? Optional.of(reply.getRead().getFound()) : Optional.empty(),
-        null);
+  private CompletableFuture<Reply> reading(Template<?> template, Duration wait) {
+    return send(ReadRequest.newBuilder().setTemplate(template.encoded), wait, sender.timeout);
   }
 
-  private Call.Builder counting(Template<?> template, State... states) {
-    return Call.newBuilder()
-        .setCount(
-            CountRequest.newBuilder()
-                .setSpace(ref)
-                .setTemplate(template.encoded)
-                .addAllStates(encode(states)));
+  private static <T extends Record> Optional<T> found(Template<T> template, Reply reply) {
+    if (!reply.getRead().hasFound()) return Optional.empty();
+    return Optional.of(template.decode(reply.getRead().getFound().getTuple()));
   }
 
-  /**
-   * Unlike thenApplyAsync, this also keeps the program's callbacks for errors out of the sender's
-   * thread.
-   */
-  private <A, V> CompletableFuture<V> async(CompletableFuture<A> answer, Function<A, V> convert) {
-    return answer.handleAsync(
-        (value, error) -> {
-          if (error != null) throw Sender.unwrapped(error);
-          return convert.apply(value);
-        },
-        sender.callbacks);
+  /** Keeps the program's callbacks, also those for errors, out of the sender's thread. */
+  private <V> CompletableFuture<V> async(CompletableFuture<Reply> sent, Function<Reply, V> read) {
+    return sent.handleAsync((reply, error) -> read.apply(Sender.join(sent)), sender.callbacks);
   }
 
   private static List<TupleState> encode(State... states) {

@@ -6,12 +6,8 @@ import dev.tuplet.v1.EventPlace;
 import dev.tuplet.v1.NotifyRequest;
 import dev.tuplet.v1.NotifyResponse;
 import io.grpc.CallOptions;
-import io.grpc.ClientCall;
-import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.MethodDescriptor.MethodType;
-import io.grpc.Status;
-import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -21,6 +17,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.function.BiConsumer;
 import java.util.function.Consumer;
 
 /**
@@ -45,61 +42,52 @@ public final class Subscription implements AutoCloseable {
     OLDEST
   }
 
+  /** Gets events before their tuples are decoded. */
+  interface Listener extends BiConsumer<Event.Kind, dev.tuplet.v1.Event> {}
+
   final CompletableFuture<Void> ended = new CompletableFuture<>();
   volatile long heardNanos = System.nanoTime();
   private final CompletableFuture<Void> begun = new CompletableFuture<>();
   private final Sender sender;
   private final Template<?> template;
   private final NotifyRequest.Builder request;
-  private final Consumer<Event.Raw> listener;
+  private final Listener listener;
   private final boolean hasAll;
-  private final boolean beginsWhenSynced;
+  private boolean beginsWhenSynced;
 
   /** By partition, the last event since the cursor. */
   private final Map<Integer, EventPlace> seen = new HashMap<>();
 
   private final Thread thread = Sender.daemons("tuplet-notify").newThread(this::run);
-  private final Runnable onClientClose = () -> stop(TupletException.closed(true));
+  private final Runnable onClientClose = this::close;
   private volatile boolean isClosed;
   private int failures;
 
-  private Subscription(
-      Sender sender,
-      Template<?> template,
-      NotifyRequest.Builder request,
-      Consumer<Event.Raw> listener,
-      boolean beginsWhenSynced) {
-    this.sender = sender;
+  Subscription(
+      Space space, Template<?> template, From from, Listener listener, Event.Kind... kinds) {
     this.template = template;
-    this.request = request;
     this.listener = listener;
-    this.beginsWhenSynced = beginsWhenSynced;
-    hasAll = request.hasAll();
-  }
-
-  static Subscription open(
-      Space space,
-      Template<?> template,
-      From from,
-      Event.Kind[] kinds,
-      Consumer<Event.Raw> listener,
-      boolean beginsWhenSynced) {
-    var request = NotifyRequest.newBuilder().setSpace(space.ref).setTemplate(template.encoded);
+    sender = space.sender;
+    hasAll = from == From.ALL;
+    request = NotifyRequest.newBuilder().setSpace(space.ref).setTemplate(template.encoded);
     for (var kind : kinds) request.addKinds(Event.encode(kind));
     switch (from) {
       case NOW -> request.setNow(Empty.getDefaultInstance());
       case ALL -> request.setAll(Empty.getDefaultInstance());
       case OLDEST -> request.setOldest(Empty.getDefaultInstance());
     }
-    var subscription =
-        new Subscription(space.sender, template, request, listener, beginsWhenSynced);
-    space.sender.onClose.add(subscription.onClientClose);
-    subscription.thread.start();
+  }
+
+  /** Waits until the subscription has begun, or is synced. */
+  Subscription start(boolean beginsWhenSynced) {
+    this.beginsWhenSynced = beginsWhenSynced;
+    sender.onClose.add(onClientClose);
+    thread.start();
     try {
-      Sender.await(subscription.begun);
-      return subscription;
+      Sender.await(begun);
+      return this;
     } catch (InterruptedException interrupt) {
-      subscription.close();
+      close();
       throw TupletException.interrupted();
     }
   }
@@ -115,12 +103,9 @@ public final class Subscription implements AutoCloseable {
   /** Ends the subscription. Interrupts a listener that is running, and does not wait for it. */
   @Override
   public void close() {
-    stop(TupletException.closed(true));
-  }
-
-  private void stop(TupletException error) {
     isClosed = true;
-    begun.completeExceptionally(error);
+    sender.onClose.remove(onClientClose);
+    begun.completeExceptionally(TupletException.closed(true));
     if (Thread.currentThread() != thread) thread.interrupt();
   }
 
@@ -133,7 +118,7 @@ public final class Subscription implements AutoCloseable {
           if (hasAll && error.reason().equals("CURSOR_COMPACTED")) {
             request.setAll(Empty.getDefaultInstance());
             seen.clear();
-            deliver(Event.Raw.notice(Event.Kind.RESTARTED));
+            deliver(Event.Kind.RESTARTED, dev.tuplet.v1.Event.getDefaultInstance());
           } else if (!error.retryable()) throw error;
           else if (!begun.isDone()
               && Duration.ofNanos(System.nanoTime() - heardNanos).compareTo(sender.timeout) > 0)
@@ -156,26 +141,9 @@ public final class Subscription implements AutoCloseable {
   private void follow() throws InterruptedException {
     var link = Sender.await(sender.opened());
     var inbox = new LinkedBlockingQueue<Object>();
-    ClientCall<NotifyRequest, NotifyResponse> call;
-    try {
-      call =
-          link.start(
-              NOTIFY,
-              CallOptions.DEFAULT,
-              new ClientCall.Listener<>() {
-                @Override
-                public void onMessage(NotifyResponse response) {
-                  inbox.add(response);
-                }
-
-                @Override
-                public void onClose(Status status, Metadata trailers) {
-                  inbox.add(link.errorOf(status, trailers));
-                }
-              });
-    } catch (IOException unreadableToken) {
-      throw link.lost(unreadableToken.toString());
-    }
+    Consumer<TupletException> onEnd =
+        error -> inbox.add(error != null ? error : link.lost("the stream has ended"));
+    var call = link.start(NOTIFY, CallOptions.DEFAULT, inbox::add, onEnd);
     try {
       call.sendMessage(request.clearSeen().addAllSeen(seen.values()).build());
       call.halfClose();
@@ -209,7 +177,9 @@ public final class Subscription implements AutoCloseable {
       for (var each : revisions.remove(partition)) {
         // If the tuples of a replacement are large, the old one comes first, alone.
         if (each.hasTuple() && each.getKind() != EventKind.UNRECOGNIZED)
-          deliver(Event.Raw.of(old == null ? each : each.toBuilder().setOld(old).build()));
+          deliver(
+              Event.Kind.valueOf(each.getKind().name().replace("EVENT_KIND_", "")),
+              old == null ? each : each.toBuilder().setOld(old).build());
         old = each.hasTuple() ? null : each.getOld();
       }
       seen.put(partition, event.getPlace());
@@ -219,7 +189,7 @@ public final class Subscription implements AutoCloseable {
       seen.clear();
     }
     if (response.getSynced()) {
-      deliver(Event.Raw.notice(Event.Kind.SYNCED));
+      deliver(Event.Kind.SYNCED, dev.tuplet.v1.Event.getDefaultInstance());
       begun.complete(null);
       // A stream that only lists tuples ends here, and cannot resume.
       if (Set.copyOf(request.getKindsList()).equals(Set.of(EventKind.EVENT_KIND_PRESENT)))
@@ -227,9 +197,9 @@ public final class Subscription implements AutoCloseable {
     }
   }
 
-  private void deliver(Event.Raw event) {
+  private void deliver(Event.Kind kind, dev.tuplet.v1.Event event) {
     try {
-      if (!isClosed) listener.accept(event);
+      if (!isClosed) listener.accept(kind, event);
     } catch (Exception | AssertionError error) {
       if (!isClosed)
         Sender.LOG.log(Level.ERROR, "failed to process an event of " + template, error);

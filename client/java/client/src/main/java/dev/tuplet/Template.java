@@ -4,7 +4,7 @@ import dev.tuplet.v1.Pattern;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
-import java.util.stream.Collectors;
+import java.util.function.Function;
 import java.util.stream.Stream;
 
 /**
@@ -20,12 +20,19 @@ import java.util.stream.Stream;
  * @param <T> the type of the tuples
  */
 public final class Template<T extends Record> {
-  private final Class<T> type;
+  private final Class<?> type;
+  private final Function<dev.tuplet.v1.Tuple, T> decoder;
   private final List<List<Object>> alternatives;
   final dev.tuplet.v1.Template encoded;
 
   private Template(Class<T> type, List<List<Object>> alternatives) {
+    this(type, tuple -> Values.decodeTuple(tuple, type), alternatives);
+  }
+
+  private Template(
+      Class<?> type, Function<dev.tuplet.v1.Tuple, T> decoder, List<List<Object>> alternatives) {
     this.type = type;
+    this.decoder = decoder;
     this.alternatives = alternatives;
     List<Pattern> patterns = alternatives.stream().map(Match::pattern).toList();
     encoded = dev.tuplet.v1.Template.newBuilder().addAllAlternatives(patterns).build();
@@ -74,7 +81,7 @@ public final class Template<T extends Record> {
       changed.add(new ArrayList<>(fields));
       changed.get(changed.size() - 1).set(at + 1, value);
     }
-    return new Template<>(type, changed);
+    return new Template<>(type, decoder, changed);
   }
 
   /**
@@ -83,7 +90,7 @@ public final class Template<T extends Record> {
    */
   public Template<T> or(Template<T> other) {
     return new Template<>(
-        type, Stream.concat(alternatives.stream(), other.alternatives.stream()).toList());
+        type, decoder, Stream.concat(alternatives.stream(), other.alternatives.stream()).toList());
   }
 
   @Override
@@ -100,14 +107,9 @@ public final class Template<T extends Record> {
 
   @Override
   public String toString() {
-    return alternatives.stream()
-        .map(
-            fields ->
-                fields.stream()
-                    .map(field -> field instanceof Class<?> kind ? kind.getSimpleName() : field)
-                    .toList()
-                    .toString())
-        .collect(Collectors.joining(" or "));
+    Function<Object, ?> show = field -> field instanceof Class<?> c ? c.getSimpleName() : field;
+    var texts = alternatives.stream().map(fields -> fields.stream().map(show).toList().toString());
+    return String.join(" or ", texts.toList());
   }
 
   boolean matches(dev.tuplet.v1.Tuple tuple) {
@@ -116,6 +118,10 @@ public final class Template<T extends Record> {
   }
 
   T decode(dev.tuplet.v1.Tuple tuple) {
-    return Values.decodeTuple(tuple, type);
+    return decoder.apply(tuple);
+  }
+
+  <U extends Record> Template<U> decodedBy(Function<dev.tuplet.v1.Tuple, U> decoder) {
+    return new Template<>(type, decoder, alternatives);
   }
 }

@@ -1,6 +1,7 @@
 package dev.tuplet;
 
 import com.google.protobuf.ByteString;
+import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.ReadRequest;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -36,29 +37,33 @@ public final class Transaction {
   }
 
   static <V> V run(
-      Space space, List<? extends Template<?>> templates, Function<Transaction, V> change) {
+      Space space,
+      List<? extends Template<?>> templates,
+      Duration wait,
+      Function<Transaction, V> change) {
     if (templates.isEmpty() || templates.size() > 100)
       throw new IllegalArgumentException(
           "a transaction needs 1 to 100 templates, got " + templates.size());
     if (templates.stream().map(template -> template.encoded).distinct().count() < templates.size())
       throw new IllegalArgumentException(
           "each tuple of a transaction needs its own template, got " + templates);
-    Space.checkInterrupt();
+
     var sorted = templates.stream().sorted(LOCKING_ORDER).toList();
-    long endNanos = System.nanoTime() + Changes.BUSY_MAX.toNanos();
+    long endNanos = System.nanoTime() + wait.toNanos();
     Template<?> first = sorted.get(0);
-    try (var claim =
-        Changes.await(space.claiming(first, Changes.BUSY_MAX, Claim.BRIEF))
-            .orElseThrow(() -> Changes.unavailable(space, first))) {
+    // The crashes of transactions must not make a tuple dead.
+    var options = ClaimOptions.newBuilder().setErrorsMax(WorkerOptions.NO_LIMIT);
+    var take = new Take<>(space, first, wait);
+    var found = Sender.unchecked(() -> take.claim(options));
+    try (var claim = found.orElseThrow(() -> Changes.unavailable(space, first))) {
       var changes = claim.changes;
       var transaction = new Transaction(changes);
       changes.own.content = claim.stored.getTuple();
       transaction.tuples.put(first.encoded, changes.own);
       for (var template : sorted.subList(1, sorted.size())) {
-        var left = Duration.ofNanos(Math.max(0, endNanos - System.nanoTime()));
+        var held = changes.join(template, Sender.until(endNanos));
         transaction.tuples.put(
-            template.encoded,
-            changes.join(template, left).orElseThrow(() -> changes.unavailable(template)));
+            template.encoded, held.orElseThrow(() -> changes.unavailable(template)));
       }
       V result;
       try {
@@ -76,7 +81,7 @@ public final class Transaction {
     return guarded(() -> changes.get(held(template), template));
   }
 
-  /** Changes a tuple, and returns its new content. It keeps its id, its age and its lease. */
+  /** Changes a tuple, and returns it as it was. It keeps its id, its age and its lease. */
   public <T extends Record> T update(Template<T> template, UnaryOperator<T> change) {
     return guarded(() -> changes.update(held(template), template, change));
   }

@@ -2,21 +2,11 @@ package dev.tuplet;
 
 import com.google.protobuf.Empty;
 import com.google.protobuf.Int32Value;
-import io.grpc.CallOptions;
-import io.grpc.ClientCall;
-import io.grpc.Metadata;
-import io.grpc.MethodDescriptor;
-import io.grpc.MethodDescriptor.MethodType;
-import io.grpc.Status;
-import java.io.IOException;
-import java.lang.System.Logger.Level;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 
 /**
@@ -32,15 +22,7 @@ import java.util.regex.Pattern;
  * are daemons.
  */
 public final class TupletClient implements AutoCloseable {
-  private static final long HEALTH_SECONDS = 5;
-
-  /** On the wire, these messages equal those of the health service, where 1 means SERVING. */
-  private static final MethodDescriptor<Empty, Int32Value> HEALTH =
-      Link.method(
-          "grpc.health.v1.Health/Check",
-          MethodType.UNARY,
-          Empty.getDefaultInstance(),
-          Int32Value.getDefaultInstance());
+  private static final Duration HEALTH_TIMEOUT = Duration.ofSeconds(5);
 
   private final Sender sender;
 
@@ -70,45 +52,23 @@ public final class TupletClient implements AutoCloseable {
     return new Space(sender, name);
   }
 
+  /** Returns the calls that create and drop spaces. */
+  public Admin admin() {
+    return new Admin(sender);
+  }
+
   /** Returns whether the node that this client uses answers within 5 seconds, and has a quorum. */
   public boolean isHealthy() {
-    var isServing = new CompletableFuture<Boolean>();
-    sender
-        .opened()
-        .thenAccept(
-            link -> {
-              var listener =
-                  new ClientCall.Listener<Int32Value>() {
-                    @Override
-                    public void onMessage(Int32Value status) {
-                      isServing.complete(status.getValue() == 1);
-                    }
-
-                    @Override
-                    public void onClose(Status status, Metadata trailers) {
-                      isServing.complete(false);
-                      if (!isServing.join())
-                        sender.report(link, link.lost("the node is not healthy"));
-                    }
-                  };
-              try {
-                var call =
-                    link.start(
-                        HEALTH,
-                        CallOptions.DEFAULT.withDeadlineAfter(HEALTH_SECONDS, TimeUnit.SECONDS),
-                        listener);
-                call.request(1);
-                call.sendMessage(Empty.getDefaultInstance());
-                call.halfClose();
-              } catch (IOException unreadableToken) {
-                isServing.complete(false);
-              }
-            })
-        .whenComplete(
-            (nothing, error) -> {
-              if (error != null) isServing.complete(false);
-            });
-    return isServing.completeOnTimeout(false, HEALTH_SECONDS, TimeUnit.SECONDS).join();
+    // On the wire, these messages equal those of the health service.
+    var method = "grpc.health.v1.Health/Check";
+    var serving = Int32Value.of(1);
+    try {
+      var status = sender.unaryOnce(method, Empty.getDefaultInstance(), serving, HEALTH_TIMEOUT);
+      if (!status.equals(serving)) sender.opened().thenAcceptAsync(sender::leave, sender.thread);
+      return status.equals(serving);
+    } catch (TupletException unreachable) {
+      return false;
+    }
   }
 
   /**
@@ -139,6 +99,7 @@ public final class TupletClient implements AutoCloseable {
     private boolean expectsTls;
     private boolean exposeToken;
     private Duration timeout = Duration.ofSeconds(30);
+    private Duration sessionLease = Duration.ofSeconds(10);
 
     private Builder() {}
 
@@ -218,30 +179,32 @@ public final class TupletClient implements AutoCloseable {
     }
 
     /**
+     * Sets after how long other clients get the jobs and claims of this one, if it has died or is
+     * cut off: 1 second to 1 hour. Default: 10 seconds.
+     */
+    public Builder sessionLease(Duration lease) {
+      if (lease.toSeconds() < 1 || lease.compareTo(Duration.ofHours(1)) > 0)
+        throw new IllegalArgumentException("sessionLease must be from 1 s to 1 h, got " + lease);
+      sessionLease = lease;
+      return this;
+    }
+
+    /** Returns a client that connects with its first call, so the servers can still be away. */
+    public TupletClient build() {
+      return new TupletClient(sender());
+    }
+
+    /**
      * Connects. Throws {@link TupletException} if no server accepts the client within the timeout.
      */
     public TupletClient connect() {
       var sender = sender();
-      long began = System.nanoTime();
-      boolean hasWarned = false;
-      for (int failures = 0; ; failures++) {
-        try {
-          try {
-            Sender.await(sender.opened());
-            return new TupletClient(sender);
-          } catch (TupletException error) {
-            var waited = Duration.ofNanos(System.nanoTime() - began);
-            if (!error.retryable() || waited.compareTo(timeout) > 0) throw error;
-            if (!hasWarned && waited.toSeconds() >= 1) {
-              Sender.LOG.log(Level.WARNING, "waiting for a server: " + error.getMessage());
-              hasWarned = true;
-            }
-            Thread.sleep(error.pauseMs(failures));
-          }
-        } catch (InterruptedException interrupt) {
-          sender.close();
-          throw TupletException.interrupted();
-        }
+      try {
+        Sender.unchecked(() -> sender.retry(Duration.ZERO, () -> Sender.await(sender.opened())));
+        return new TupletClient(sender);
+      } catch (TupletException error) {
+        sender.close();
+        throw error.reason().equals("DEADLINE") ? error.as("CONNECTION_LOST", true) : error;
       }
     }
 
@@ -274,7 +237,7 @@ public final class TupletClient implements AutoCloseable {
         if (file != null && !Files.isReadable(file))
           throw new IllegalArgumentException("cannot read the file " + file);
       var tls = hasTls ? new Access.Tls(ca, cert, key, serverName) : null;
-      return new Sender(addresses, new Access(tls, token, tokenFile), timeout);
+      return new Sender(addresses, new Access(tls, token, tokenFile), timeout, sessionLease);
     }
 
     private static String variable(String name) {

@@ -11,6 +11,7 @@ import java.io.InputStreamReader;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ThreadLocalRandom;
 
@@ -67,6 +68,15 @@ public final class TupletException extends RuntimeException {
     return reason + ": " + text + ". " + fix;
   }
 
+  /** Whether the data of the call has no room. */
+  boolean isFull() {
+    return has(this, "SPACE_FULL", "DISK_FULL", "MEMORY_FULL");
+  }
+
+  static boolean has(Throwable error, String... reasons) {
+    return error instanceof TupletException own && List.of(reasons).contains(own.reason);
+  }
+
   /** The same error with another reason. */
   TupletException as(String reason, boolean definite) {
     return new TupletException(reason, text, fix, definite);
@@ -90,10 +100,8 @@ public final class TupletException extends RuntimeException {
     try {
       for (var detail : status.getDetailsList()) {
         if (detail.is(ErrorInfo.class)) reason = detail.unpack(ErrorInfo.class).getReason();
-        if (detail.is(RetryInfo.class)) {
-          var delay = detail.unpack(RetryInfo.class).getRetryDelay();
-          retryAfterMs = delay.getSeconds() * 1_000 + delay.getNanos() / 1_000_000;
-        }
+        if (detail.is(RetryInfo.class))
+          retryAfterMs = Values.duration(detail.unpack(RetryInfo.class).getRetryDelay()).toMillis();
       }
     } catch (InvalidProtocolBufferException unreadable) {
       return null;

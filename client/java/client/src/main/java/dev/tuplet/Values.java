@@ -43,28 +43,13 @@ final class Values {
           LocalDate.class,
           LocalDate::parse);
 
-  /** A component can have these types and their supertypes. */
-  private static final List<Class<?>> PLAIN =
-      List.of(
-          Boolean.class,
-          Long.class,
-          Integer.class,
-          Short.class,
-          Byte.class,
-          Double.class,
-          Float.class,
-          String.class,
-          byte[].class,
-          Instant.class,
-          List.class,
-          Map.class);
-
   static final ClassValue<Shape> SHAPES =
       new ClassValue<>() {
         @Override
         protected Shape computeValue(Class<?> type) {
           var components = List.of(type.getRecordComponents());
-          for (var component : components) checkReadable(component, component.getGenericType());
+          for (var each : components)
+            checkReadable(type.getSimpleName() + "." + each.getName(), each.getGenericType());
           var accessors = components.stream().map(RecordComponent::getAccessor).toList();
           var name = type.getSimpleName();
           var tag =
@@ -113,29 +98,25 @@ final class Values {
 
   private Values() {}
 
-  /** With a sealed interface or an ArrayList, a tuple could be written, but never read. */
-  private static void checkReadable(RecordComponent component, Type type) {
+  /** With a sealed interface or a type variable, a tuple could be written, but never read. */
+  private static void checkReadable(String component, Type type) {
     if (type instanceof WildcardType wildcard)
       checkReadable(component, wildcard.getUpperBounds()[0]);
     else if (type instanceof ParameterizedType generic) {
       checkReadable(component, generic.getRawType());
       for (var argument : generic.getActualTypeArguments()) checkReadable(component, argument);
-    } else if (type instanceof Class<?> raw
-        && !(raw.isPrimitive() || raw.isRecord() || raw.isEnum() || PARSERS.containsKey(raw))
-        && PLAIN.stream().noneMatch(raw::isAssignableFrom))
+    } else if (!(type instanceof Class<?> raw)
+        || !(raw.isPrimitive() || raw.isRecord() || raw.isEnum() || PARSERS.containsKey(raw))
+            && Match.KINDS.keySet().stream().noneMatch(raw::isAssignableFrom))
       throw new IllegalArgumentException(
-          "cannot store %s.%s, because it has the type %s; use %s"
-              .formatted(
-                  component.getDeclaringRecord().getSimpleName(),
-                  component.getName(),
-                  raw.getTypeName(),
-                  TYPES));
+          "cannot store " + component + " of the type " + type.getTypeName() + "; use " + TYPES);
   }
 
   static dev.tuplet.v1.Tuple encodeTuple(Record record) {
     if (record == null || record instanceof Write)
       throw new IllegalArgumentException(
-          "expected a tuple without a lease or delay, got " + (record == null ? "null" : "a Write"));
+          "expected a tuple without a lease or delay, got "
+              + (record == null ? "null" : "a Write"));
     var encoded = dev.tuplet.v1.Tuple.newBuilder();
     if (record instanceof Tuple tuple)
       return encoded.addAllFields(encodeAll(tuple.fields())).build();
@@ -262,8 +243,7 @@ final class Values {
    */
   static Object convert(Object value, Type type) {
     if (type instanceof WildcardType wildcard) return convert(value, wildcard.getUpperBounds()[0]);
-    if (!((type instanceof ParameterizedType generic ? generic.getRawType() : type)
-        instanceof Class<?> raw)) return value;
+    var raw = (Class<?>) (type instanceof ParameterizedType generic ? generic.getRawType() : type);
     if (value == null && !raw.isPrimitive()) return null;
     var boxed = raw.isPrimitive() ? MethodType.methodType(raw).wrap().returnType() : raw;
     if (value instanceof List<?> list
@@ -275,8 +255,8 @@ final class Values {
         && raw == Map.class
         && type instanceof ParameterizedType generic) {
       var entries = new LinkedHashMap<Object, Object>();
-      map.forEach(
-          (key, each) -> entries.put(key, convert(each, generic.getActualTypeArguments()[1])));
+      var types = generic.getActualTypeArguments();
+      map.forEach((key, each) -> entries.put(convert(key, types[0]), convert(each, types[1])));
       return Collections.unmodifiableMap(entries);
     }
     if (boxed.isInstance(value)) return value;
@@ -308,6 +288,10 @@ final class Values {
 
   static Instant instant(Timestamp at) {
     return Instant.ofEpochSecond(at.getSeconds(), at.getNanos());
+  }
+
+  static Duration duration(com.google.protobuf.Duration span) {
+    return Duration.ofSeconds(span.getSeconds(), span.getNanos());
   }
 
   static com.google.protobuf.Duration duration(Duration span) {

@@ -58,9 +58,7 @@ public final class View<K, T extends Record> implements AutoCloseable {
     this.template = template;
     this.keyOf = keyOf;
     this.onChange = onChange;
-    subscription =
-        Subscription.open(
-            space, template, Subscription.From.ALL, new Event.Kind[0], this::see, true);
+    subscription = new Subscription(space, template, Subscription.From.ALL, this::see).start(true);
   }
 
   /** Returns the oldest tuple with this key. */
@@ -105,19 +103,19 @@ public final class View<K, T extends Record> implements AutoCloseable {
     if (subscription.ended.isDone()) Sender.join(subscription.ended);
   }
 
-  private void see(Event.Raw event) {
-    if (event.kind() == Event.Kind.RESTARTED) stale.addAll(byId.keySet());
-    else if (event.kind() == Event.Kind.SYNCED) {
+  private void see(Event.Kind kind, dev.tuplet.v1.Event event) {
+    if (kind == Event.Kind.RESTARTED) stale.addAll(byId.keySet());
+    else if (kind == Event.Kind.SYNCED) {
       for (long id : stale) change(id, null, byId.get(id));
       stale.clear();
       commit();
       isSynced = true;
     } else {
-      var stored = event.message().getTuple();
+      var stored = event.getTuple();
       long id = stored.getTupleId();
       stale.remove(id);
       boolean isThere =
-          !REMOVALS.contains(event.kind())
+          !REMOVALS.contains(kind)
               && template.matches(stored.getTuple())
               && switch (stored.getState()) {
                 case TUPLE_STATE_UNSPECIFIED, TUPLE_STATE_READY, TUPLE_STATE_CLAIMED -> true;
@@ -126,7 +124,7 @@ public final class View<K, T extends Record> implements AutoCloseable {
       var old = leaving.contains(id) ? null : byId.get(id);
       if (!isThere || old == null || !old.content.equals(stored.getTuple()))
         change(id, isThere ? entryOf(stored.getTuple()) : null, old);
-      if (event.message().getLast()) commit();
+      if (event.getLast()) commit();
     }
   }
 

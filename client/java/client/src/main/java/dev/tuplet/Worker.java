@@ -1,17 +1,18 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.StoredTuple;
+import dev.tuplet.v1.TupleVersion;
 import java.lang.System.Logger.Level;
-import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
-import java.util.Set;
-import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Function;
 
 /**
  * A running worker: see {@link Space#worker(Template, WorkerOptions, Handler)}.
@@ -25,191 +26,165 @@ import java.util.concurrent.atomic.AtomicReference;
  * }</pre>
  */
 public final class Worker implements AutoCloseable {
-  /** The work is repeated after this, if the worker stops before there is room for its results. */
-  private static final Duration FULL_PAUSE = Duration.ofSeconds(5);
+  /** A handler that still runs this long after the loss of its claims no longer has a slot. */
+  private static final long HUNG_MS = 5_000;
 
-  private final Set<CompletableFuture<?>> waiting = ConcurrentHashMap.newKeySet();
-  private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
-  private final AtomicReference<Throwable> failure = new AtomicReference<>();
-  private final CountDownLatch running;
-  private volatile boolean isStopping;
+  /** How often the worker checks whether it is offline, or has drained for too long. */
+  private static final long CHECK_MS = 250;
 
-  private Worker(int concurrency) {
-    running = new CountDownLatch(concurrency);
+  final WorkerOptions options;
+  final WorkStream stream;
+
+  /** Whether a job can end early, so that the servers must know which steps have begun. */
+  final boolean announcesSteps;
+
+  private final Sender sender;
+  private final Template<?> template;
+  private final Function<List<StoredTuple>, List<? extends Batch<?>>> toBatches;
+  private final ThreadPoolExecutor slots;
+
+  /** By claim, the handlers that run or wait for a slot. */
+  private final Map<TupleVersion, Batch<?>> batches = new ConcurrentHashMap<>();
+
+  private final CompletableFuture<Void> streamEnded = new CompletableFuture<>();
+  private final CompletableFuture<Void> done = new CompletableFuture<>();
+  private final Runnable onClientClose;
+  private volatile boolean isClosing;
+  private long busyNanos = System.nanoTime();
+
+  <T extends Record> Worker(
+      Space space,
+      Template<T> template,
+      WorkerOptions options,
+      Batch.Handler<T> handler,
+      Handler<T> onDead) {
+    this.options = options;
+    this.template = template;
+    sender = space.sender;
+    var start = options.start.toBuilder().setSpace(space.name()).setTemplate(template.encoded);
+    start.getClaimBuilder().setCanEnd(onDead != null);
+    announcesSteps = onDead != null || start.getClaim().hasDeadline();
+    Function<StoredTuple, Claim<T>> toClaim = job -> new Claim<>(space, template, job, this);
+    toBatches = jobs -> Batch.split(jobs.stream().map(toClaim).toList(), handler, onDead);
+    int size = start.getConcurrency();
+    var queue = new LinkedBlockingQueue<Runnable>();
+    slots = new ThreadPoolExecutor(size, size, 0, TimeUnit.SECONDS, queue, options.threads);
+    // Unless it is a daemon, this thread keeps the JVM alive before the first job.
+    slots.prestartCoreThread();
+    stream = new WorkStream(sender, this, start);
+    onClientClose = stream::quit;
+    sender.onClose.add(onClientClose);
+    sender.thread.execute(stream::open);
+    sender.later(CHECK_MS, this::check);
   }
 
-  static <T extends Record> Worker start(
-      Space space, Template<T> template, WorkerOptions options, Handler<T> handler) {
-    Objects.requireNonNull(handler, "handler");
-    var worker = new Worker(options.concurrency());
-    for (int count = 0; count < options.concurrency(); count++)
-      worker.threads.add(
-          options.threads().newThread(() -> worker.work(space, template, options, handler)));
-    worker.threads.forEach(Thread::start);
-    return worker;
-  }
-
-  /** Claims no more tuples. Does not wait for the running handlers. */
-  public void stop() {
-    isStopping = true;
-    waiting.forEach(claiming -> claiming.cancel(false));
-  }
-
-  /** Returns whether the worker still claims tuples. */
+  /** Returns false after {@link #close}, or if the worker cannot continue. */
   public boolean isRunning() {
-    return !isStopping;
+    return !isClosing;
   }
 
   /**
-   * Waits until the worker has stopped. Throws {@link TupletException} if it cannot continue, for
+   * Waits until the worker has ended. Throws {@link TupletException} if it cannot continue, for
    * example because its space does not exist.
    */
   public void await() throws InterruptedException {
-    running.await();
-    if (failure.get() != null) throw Sender.unwrapped(failure.get());
+    Sender.await(done.thenCompose(nothing -> streamEnded));
   }
 
   /**
-   * Stops the worker, and waits for the running handlers, however long they take, or until an
-   * interrupt.
+   * Gets no further jobs. Waits for the running handlers, however long they take, and then up to
+   * one session lease for their results. Does not wait in a handler, or after an interrupt.
    */
   @Override
   public void close() {
-    stop();
+    isClosing = true;
+    sender.thread.execute(stream::drain);
+    if (batches.values().stream().anyMatch(batch -> batch.thread == Thread.currentThread())) return;
     try {
-      if (threads.contains(Thread.currentThread())) return;
-      while (!running.await(1, TimeUnit.SECONDS))
-        if (threads.stream().filter(Worker::isExiting).count() >= running.getCount()) return;
+      do Sender.await(done.copy().completeOnTimeout(null, 1, TimeUnit.SECONDS));
+      while (!done.isDone() && !isExiting());
     } catch (InterruptedException interrupt) {
       Thread.currentThread().interrupt();
     }
   }
 
   /** A handler in System.exit waits for the shutdown hooks, so a hook must not wait for it. */
-  private static boolean isExiting(Thread thread) {
-    return Arrays.stream(thread.getStackTrace())
-        .anyMatch(frame -> frame.getClassName().equals("java.lang.Shutdown"));
+  private boolean isExiting() {
+    var threads = batches.values().stream().map(each -> each.thread).filter(Objects::nonNull);
+    var stacks = threads.map(thread -> Arrays.toString(thread.getStackTrace())).toList();
+    return !stacks.isEmpty() && stacks.stream().allMatch(s -> s.contains("java.lang.Shutdown."));
   }
 
-  private <T extends Record> void work(
-      Space space, Template<T> template, WorkerOptions options, Handler<T> handler) {
-    try {
-      while (!isStopping) {
-        var claiming = space.claiming(template, Sender.FOREVER, options.encode());
-        waiting.add(claiming);
-        if (isStopping) claiming.cancel(false);
-        try (var claim = Sender.join(claiming).orElseThrow()) {
-          claim.waitsForRoom = this::isRunning;
-          handle(claim, handler);
-        } finally {
-          waiting.remove(claiming);
-        }
-      }
-    } catch (Throwable error) {
-      boolean isNormal =
-          error instanceof CancellationException
-              || error instanceof TupletException own && own.reason().equals("CLIENT_CLOSED");
-      if (!isNormal && failure.compareAndSet(null, error))
-        Sender.LOG.log(
-            Level.ERROR, "the worker for " + template + " has stopped: " + error.getMessage());
-    } finally {
-      stop();
-      running.countDown();
+  void failed(Throwable error, Claim<?> claim) {
+    sender.callbacks.execute(() -> options.onFailure.accept(error, claim));
+  }
+
+  // The following methods run in the sender's thread.
+
+  void assign(List<StoredTuple> jobs) {
+    for (var batch : toBatches.apply(jobs)) {
+      batch.claims().forEach(claim -> batches.put(claim.version, batch));
+      var run = CompletableFuture.runAsync(batch::run, isClosing ? sender.callbacks : slots);
+      run.whenCompleteAsync(
+          (nothing, error) -> {
+            if (!remove(batch)) addSlots(-1);
+          },
+          sender.thread);
     }
   }
 
-  private static <T extends Record> void handle(Claim<T> claim, Handler<T> handler) {
-    var interrupter = new Interrupter();
-    claim.loss.thenRun(interrupter::interrupt);
-    List<? extends Record> results = null;
-    Throwable error = null;
-    claim.isInHandler = true;
-    try {
-      results = handler.handle(claim);
-    } catch (Throwable thrown) {
-      error = thrown;
-    } finally {
-      interrupter.end();
-      claim.isInHandler = false;
-    }
-    try {
-      if (claim.loss.isDone()) throw claim.loss.join();
-      if (claim.hasEnded()) {
-        if (error != null || results != null && !results.isEmpty())
-          Sender.LOG.log(
-              Level.WARNING,
-              "the handler has ended the claim of "
-                  + shown(claim)
-                  + " itself, so its outcome is ignored",
-              error);
-        return;
-      }
-      if (error == null) error = complete(claim, results == null ? List.of() : results);
-      if (error == null) return;
-      // A Failure without a cause is expected, so its stack does not help.
-      var cause = error instanceof Failure ? error.getCause() : error;
-      Sender.LOG.log(
-          Level.WARNING, "a worker failed to process " + shown(claim) + ": " + error, cause);
-      claim.fail(error);
-    } catch (TupletException lost) {
-      if (!Set.of("TUPLE_CANCELLED", "TUPLE_STOPPED").contains(lost.reason()))
-        Sender.LOG.log(
-            Level.WARNING,
-            "the work on "
-                + shown(claim)
-                + (lost.definite() ? " has" : " may have")
-                + " no effect: "
-                + lost.getMessage());
-    }
+  void interrupt(TupleVersion claim, TupletException why) {
+    var batch = batches.get(claim);
+    if (batch != null && batch.interrupt(claim, why)) sender.later(HUNG_MS, () -> abandon(batch));
   }
 
-  /** Returns why the work has failed after all, or null. */
-  private static Throwable complete(Claim<?> claim, List<? extends Record> results) {
-    try {
-      claim.complete(results);
-      return null;
-    } catch (TupletException rejected) {
-      if (Claim.FULL.contains(rejected.reason())) {
-        Sender.LOG.log(
-            Level.WARNING, "the work on " + shown(claim) + " is repeated: " + rejected.getMessage());
-        claim.release(FULL_PAUSE);
-        return null;
-      }
-      if (rejected.code().equals("INVALID_ARGUMENT")) return unstorable(rejected);
-      if (rejected.retryable()
-          || rejected.reason().equals("CLIENT_CLOSED")
-          || Claim.ENDED.contains(rejected.reason())) throw rejected;
-      // Without an error, the tuple would return at once, and the handler would run in a loop.
-      return rejected;
-    } catch (RuntimeException | StackOverflowError invalid) {
-      return unstorable(invalid);
-    }
+  /** The stream is over for good. The error can be null. */
+  void end(TupletException error) {
+    isClosing = true;
+    stream.close();
+    sender.onClose.remove(onClientClose);
+    if (error == null) streamEnded.complete(null);
+    else if (streamEnded.completeExceptionally(error))
+      Sender.LOG.log(Level.ERROR, "the worker for " + template + " has ended: " + error);
+    interruptAll("the worker has ended");
+    slots.shutdown();
+    if (batches.isEmpty()) done.complete(null);
   }
 
-  private static Failure unstorable(Throwable error) {
-    return new Failure("the results can never be stored: " + error.getMessage()).noRetry();
+  private void check() {
+    if (streamEnded.isDone()) return;
+    if (stream.offlineTime().compareTo(options.offlineTimeout) > 0)
+      interruptAll("no node was reachable for " + options.offlineTimeout.toMillis() + " ms");
+    if (!isClosing || !batches.isEmpty()) busyNanos = System.nanoTime();
+    else if (System.nanoTime() - busyNanos > sender.lease.toNanos()) end(null);
+    sender.later(CHECK_MS, this::check);
   }
 
-  /** Logs contain no fields but the tag, because they can be large or secret. */
-  private static String shown(Claim<?> claim) {
-    return "the tuple "
-        + claim.id()
-        + " ("
-        + Values.decode(claim.stored.getTuple().getFields(0))
-        + ")";
+  private void interruptAll(String why) {
+    for (var claim : batches.keySet()) interrupt(claim, new TupletException("CLAIM_LOST", why));
   }
 
-  /** Interrupts a handler, and never the next one in its thread. */
-  private static final class Interrupter {
-    private Thread thread = Thread.currentThread();
+  /** Otherwise a few jobs whose handlers hang would block all workers. */
+  private void abandon(Batch<?> batch) {
+    if (batch.thread == null || !remove(batch)) return;
+    addSlots(1);
+    batch.claims().forEach(Claim::abandon);
+    var text = "the handler still runs 5 s after its claim has ended";
+    failed(new TupletException("CLAIM_LOST", text), batch.claims().get(0));
+  }
 
-    synchronized void interrupt() {
-      if (thread != null) thread.interrupt();
-    }
+  /** Returns false if the batch was already removed. */
+  private boolean remove(Batch<?> batch) {
+    boolean wasThere = false;
+    for (var claim : batch.claims()) wasThere |= batches.remove(claim.version, batch);
+    if (streamEnded.isDone() && batches.isEmpty()) done.complete(null);
+    return wasThere;
+  }
 
-    synchronized void end() {
-      thread = null;
-      Thread.interrupted();
-    }
+  private void addSlots(int count) {
+    int size = slots.getCorePoolSize() + count;
+    if (count > 0) slots.setMaximumPoolSize(size);
+    slots.setCorePoolSize(size);
+    slots.setMaximumPoolSize(size);
   }
 }

@@ -1,66 +1,107 @@
 package dev.tuplet;
 
-import dev.tuplet.v1.ClaimOptions;
+import dev.tuplet.v1.WorkStart;
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.concurrent.ThreadFactory;
+import java.util.function.BiConsumer;
+import java.util.function.Consumer;
 
-/**
- * The options of a worker: {@code WorkerOptions.defaults().concurrency(8)}.
- *
- * @param concurrency how many handlers can run at the same time. Default: 1
- * @param claimTimeout after a crash, another worker gets the tuple within this time, from 1 to 240
- *     seconds. While a handler runs, its claim is extended. Default: 30 seconds
- * @param maxFailures after how many errors a tuple is dead, up to 250. 0: never. Default: null, for
- *     the limit of the space, usually 10
- * @param threads creates the threads of the handlers, such as {@code Thread.ofVirtual().factory()}.
- *     Default: daemon threads
- */
-public record WorkerOptions(
-    int concurrency, Duration claimTimeout, Integer maxFailures, ThreadFactory threads) {
+/** The options of a worker. Each method returns a copy: {@code defaults().concurrency(8)}. */
+public final class WorkerOptions {
   /** 2^32-1, as a uint32. */
-  private static final int NO_LIMIT = -1;
+  static final int NO_LIMIT = -1;
 
-  /** Checks the options. */
-  public WorkerOptions {
-    if (concurrency < 1)
-      throw new IllegalArgumentException("concurrency must be at least 1, got " + concurrency);
-    if (claimTimeout.toSeconds() < 1 || claimTimeout.compareTo(Sender.TIMEOUT_MAX) > 0)
-      throw new IllegalArgumentException(
-          "claimTimeout must be from 1 to 240 s, got " + claimTimeout);
-    if (maxFailures != null && (maxFailures < 0 || maxFailures > 250))
-      throw new IllegalArgumentException("maxFailures must be from 0 to 250, got " + maxFailures);
-    Objects.requireNonNull(threads, "threads");
+  final WorkStart start;
+  final Duration offlineTimeout;
+  final ThreadFactory threads;
+  final BiConsumer<Throwable, Claim<?>> onFailure;
+
+  private WorkerOptions(
+      WorkStart start,
+      Duration offlineTimeout,
+      ThreadFactory threads,
+      BiConsumer<Throwable, Claim<?>> onFailure) {
+    this.start = start;
+    this.offlineTimeout = Objects.requireNonNull(offlineTimeout);
+    this.threads = Objects.requireNonNull(threads);
+    this.onFailure = Objects.requireNonNull(onFailure);
   }
 
   /** Returns the default options. */
   public static WorkerOptions defaults() {
-    return new WorkerOptions(1, Duration.ofSeconds(30), null, Sender.daemons("tuplet-worker"));
+    var start = WorkStart.newBuilder().setConcurrency(1).build();
+    var threads = Sender.daemons("tuplet-worker");
+    return new WorkerOptions(start, Duration.ofSeconds(60), threads, WorkerOptions::warn);
   }
 
-  /** Returns a copy with this number of handlers. */
-  public WorkerOptions concurrency(int concurrency) {
-    return new WorkerOptions(concurrency, claimTimeout, maxFailures, threads);
+  /** Sets how many handlers can run at the same time, up to 4,096. Default: 1. */
+  public WorkerOptions concurrency(int count) {
+    return with(start -> start.setConcurrency(checked("concurrency", count, 4_096)));
   }
 
-  /** Returns a copy with this timeout. */
-  public WorkerOptions claimTimeout(Duration claimTimeout) {
-    return new WorkerOptions(concurrency, claimTimeout, maxFailures, threads);
+  /** Interrupts a handler after this time, and counts a crash. Default: no limit. */
+  public WorkerOptions claimTimeout(Duration timeout) {
+    return with(start -> start.getClaimBuilder().setTimeout(Values.duration(timeout)));
   }
 
-  /** Returns a copy with this limit for errors. */
-  public WorkerOptions maxFailures(int maxFailures) {
-    return new WorkerOptions(concurrency, claimTimeout, maxFailures, threads);
+  /** Sets after how many errors a job is dead, up to 250. 0: never. Default: as in the space. */
+  public WorkerOptions maxErrors(int count) {
+    int limit = count == 0 ? NO_LIMIT : checked("maxErrors", count, 250);
+    return with(start -> start.getClaimBuilder().setErrorsMax(limit));
   }
 
-  /** Returns a copy with this factory of threads. */
+  /** Sets after how many crashes a job is dead, up to 250. 0: never. Default: usually 30. */
+  public WorkerOptions maxCrashes(int count) {
+    int limit = count == 0 ? NO_LIMIT : checked("maxCrashes", count, 250);
+    return with(start -> start.getClaimBuilder().setCrashesMax(limit));
+  }
+
+  /** Stops a job that is not done this long after it was written. Default: no limit. */
+  public WorkerOptions deadline(Duration deadline) {
+    return with(start -> start.getClaimBuilder().setDeadline(Values.duration(deadline)));
+  }
+
+  /** Sets the size of the batches of {@link Space#batchWorker}, up to 1,000. */
+  public WorkerOptions batch(int size) {
+    return with(start -> start.getClaimBuilder().setBatch(checked("batch", size, 1_000)));
+  }
+
+  /** Sets how long the first job of a batch waits for further ones. Default: it does not wait. */
+  public WorkerOptions batchWait(Duration wait) {
+    return with(start -> start.setBatchWait(Values.duration(wait)));
+  }
+
+  /** Interrupts the handlers if no node is reachable for this long. Default: 60 seconds. */
+  public WorkerOptions offlineTimeout(Duration offlineTimeout) {
+    return new WorkerOptions(start, offlineTimeout, threads, onFailure);
+  }
+
+  /** Sets the handlers' threads, such as {@code Thread.ofVirtual().factory()}. Default: daemons. */
   public WorkerOptions threads(ThreadFactory threads) {
-    return new WorkerOptions(concurrency, claimTimeout, maxFailures, threads);
+    return new WorkerOptions(start, offlineTimeout, threads, onFailure);
   }
 
-  ClaimOptions encode() {
-    var options = ClaimOptions.newBuilder().setTimeout(Values.duration(claimTimeout));
-    if (maxFailures != null) options.setErrorsMax(maxFailures == 0 ? NO_LIMIT : maxFailures);
-    return options.build();
+  /** Sets a listener for handlers that throw, hang or lose their results. Default: a warning. */
+  public WorkerOptions onFailure(BiConsumer<Throwable, Claim<?>> onFailure) {
+    return new WorkerOptions(start, offlineTimeout, threads, onFailure);
+  }
+
+  private WorkerOptions with(Consumer<WorkStart.Builder> change) {
+    var changed = start.toBuilder();
+    change.accept(changed);
+    return new WorkerOptions(changed.build(), offlineTimeout, threads, onFailure);
+  }
+
+  private static int checked(String name, int count, int max) {
+    if (count >= 1 && count <= max) return count;
+    throw new IllegalArgumentException(name + " must be from 1 to " + max + ", got " + count);
+  }
+
+  private static void warn(Throwable error, Claim<?> claim) {
+    // A Failure without a cause is expected, so its stack does not help.
+    var cause = error instanceof Failure ? error.getCause() : error;
+    Sender.LOG.log(Level.WARNING, "a worker failed to process " + claim + ": " + error, cause);
   }
 }

@@ -11,6 +11,6 @@ class ClojureTest extends ServerTestBase {
   void theNamespaceKeepsWhatItsDocstringsPromise() throws Exception {
     Clojure.var("clojure.core", "require").invoke(Clojure.read("tuplet.core-test"));
     var run = Clojure.var("tuplet.core-test", "run");
-    assertEquals(true, run.invoke(server.url, server.createSpace("clojure")));
+    assertEquals(true, run.invoke(server.url(), client.admin().createSpace("clojure").name()));
   }
 }

@@ -23,7 +23,8 @@ class ExitTest extends ServerTestBase {
     var classPath = System.getProperty("java.class.path");
     var main = Program.class.getName();
     var program =
-        new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", classPath, main, server.url, how)
+        new ProcessBuilder(
+                java, "-XX:TieredStopAtLevel=1", "-cp", classPath, main, server.url(), how)
             .start();
     try {
       return program.waitFor();

@@ -16,7 +16,7 @@ import org.junit.jupiter.api.Test;
 class NotifyTest extends ServerTestBase {
   @Test
   void eventsContinueWithoutGapOrRepetition() throws Exception {
-    var proxy = new Proxy(server.url);
+    var proxy = new Proxy(server.url());
     var seen = new LinkedBlockingQueue<Long>();
     try (var own = connect("tuplet://" + proxy.address());
         var subscription =
@@ -72,9 +72,9 @@ class NotifyTest extends ServerTestBase {
   @Test
   void aViewFollowsChangesAlsoIfItHasMissedEvents() throws Exception {
     var forgetful = new TestServer("--event-age", "100ms");
-    var proxy = new Proxy(forgetful.url);
+    var proxy = new Proxy(forgetful.url());
     try (forgetful;
-        var direct = connect(forgetful.url);
+        var direct = connect(forgetful.url());
         var own = connect("tuplet://" + proxy.address())) {
       var prices = direct.space("default");
       var all = Template.of(Price.class);

@@ -12,7 +12,7 @@ import org.junit.jupiter.api.parallel.Isolated;
 class OverloadTest extends ServerTestBase {
   @Test
   void moreWaitingCallsThanAStreamAcceptsKeepNoWriteOut() throws Exception {
-    try (var own = connect(server.url)) {
+    try (var own = connect(server.url())) {
       var crowded = own.space("default");
       var never = Template.of("crowd", 0);
       for (int count = 0; count < 16_384; count++) crowded.readAsync(never, Sender.FOREVER);

@@ -77,6 +77,34 @@ class RecordsTest extends ServerTestBase {
   }
 
   @Test
+  void genericTypesAreRejectedBeforeAnythingChanges() throws Exception {
+    record Envelope<T>(T body) {}
+    invalid("Envelope.body", () -> space.write(new Envelope<>(new Line("a", 1))));
+    invalid("Envelope.body", () -> Template.of(Envelope.class));
+    space.write(Tuple.of("generic"));
+    try (var claim = space.claim(Template.of("generic"))) {
+      invalid(
+          "in a record", () -> claim.step("load", List.class, key -> List.of(new Line("a", 1))));
+    }
+  }
+
+  @Test
+  void anUnknownConstantDoesNotBlockTheTuplesBehindIt() throws Exception {
+    record Shirt(Size size) {}
+    space.writeMany(
+        List.of(Tuple.of("shirt", "HUGE"), new Shirt(Size.SMALL), new Shirt(Size.LARGE)));
+    var shirts = Template.of(Shirt.class);
+    assertEquals(Size.SMALL, space.take(shirts).size());
+    until(() -> space.count(shirts, State.READY) == 2);
+    try (var claim = space.claim(shirts)) {
+      assertEquals(Size.LARGE, claim.tuple().size());
+    }
+    try (var claim = space.claim(Template.of("shirt", "HUGE"))) {
+      assertEquals(0, claim.failures());
+    }
+  }
+
+  @Test
   void aTupleThatDoesNotFitItsRecordStays() throws Exception {
     space.write(Tuple.of("line", "a", 1L << 40));
     invalid("does not fit", () -> space.take(Template.of(Line.class)));

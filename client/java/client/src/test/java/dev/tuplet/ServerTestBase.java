@@ -19,7 +19,7 @@ abstract class ServerTestBase {
 
   static final Duration SHORT = Duration.ofMillis(10);
   static final TestServer server = new TestServer();
-  static final TupletClient client = connect(server.url);
+  static final TupletClient client = connect(server.url());
   static final Space space = client.space("default");
 
   static TupletClient connect(String url) {

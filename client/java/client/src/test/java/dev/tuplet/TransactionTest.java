@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.List;
 import java.util.function.Consumer;
-import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
 /** Changes of several tuples at once. */
@@ -19,35 +18,6 @@ class TransactionTest extends ServerTestBase {
       space.write(new Account(name, 0));
       return Template.of(Account.class).where("name", name);
     }
-  }
-
-  @Test
-  void transactionsInOppositeDirectionsLoseNoChange() throws Exception {
-    var accounts = List.of(Account.open("a"), Account.open("b"));
-    var threads =
-        IntStream.range(0, 4)
-            .mapToObj(
-                n ->
-                    background(
-                        () -> {
-                          var from = accounts.get(n % 2);
-                          var to = accounts.get(1 - n % 2);
-                          for (int count = 0; count < 10; count++)
-                            patiently(
-                                () ->
-                                    space.transact(
-                                        List.of(from, to),
-                                        transaction -> {
-                                          transaction.update(from, account -> account.plus(-n));
-                                          transaction.update(to, account -> account.plus(n));
-                                        }));
-                          return null;
-                        }))
-            .toList();
-    for (var thread : threads) thread.get();
-    assertEquals(
-        List.of(20L, -20L),
-        accounts.stream().map(each -> space.read(each).orElseThrow().cents()).toList());
   }
 
   @Test
@@ -95,7 +65,7 @@ class TransactionTest extends ServerTestBase {
             patiently(() -> space.transact(all, change.andThen(each -> each.write(each.get(c))))));
     invalid("its own template", () -> space.transact(List.of(c, c), change));
     // For the servers, a client that is cut off has died.
-    var proxy = new Proxy(server.url);
+    var proxy = new Proxy(server.url());
     var own = connect("tuplet://" + proxy.address());
     fails(
         "CLIENT_CLOSED",

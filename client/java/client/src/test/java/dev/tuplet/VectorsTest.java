@@ -15,6 +15,7 @@ import dev.tuplet.v1.Bound;
 import dev.tuplet.v1.Matcher;
 import dev.tuplet.v1.Pattern;
 import java.nio.file.Files;
+import java.nio.file.Path;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Base64;
@@ -40,7 +41,7 @@ class VectorsTest extends ServerTestBase {
 
   @Test
   void templatesMatchAsInOtherLanguages() throws Exception {
-    var alone = client.space(server.createSpace("vectors"));
+    var alone = client.admin().createSpace("vectors");
     for (var group :
         cases("match.json").stream()
             .collect(Collectors.groupingBy(each -> each.get("tuple")))
@@ -66,8 +67,7 @@ class VectorsTest extends ServerTestBase {
 
   private static List<JsonObject> cases(String file) throws Exception {
     var cases =
-        JsonParser.parseString(
-                Files.readString(TestServer.CHECKOUT.resolve("proto/vectors/" + file)))
+        JsonParser.parseString(Files.readString(Path.of("../../../proto/vectors/" + file)))
             .getAsJsonArray()
             .asList();
     assertTrue(cases.size() > 10);

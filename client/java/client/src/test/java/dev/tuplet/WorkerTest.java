@@ -1,17 +1,18 @@
 package dev.tuplet;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Collections;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.LinkedBlockingQueue;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
@@ -30,8 +31,7 @@ class WorkerTest extends ServerTestBase {
     try (var claim = space.claim(template, Duration.ZERO).orElseThrow()) {
       assertEquals(0, claim.failures());
       claim.complete(Tuple.of("claim", 2));
-      throwing(
-          IllegalStateException.class, "already ended", () -> claim.complete(Tuple.of("claim", 2)));
+      fails("CLAIM_LOST", () -> claim.complete(Tuple.of("claim", 2)));
     }
     assertEquals(List.of(Tuple.of("claim", 2)), space.readMany(template, 9));
   }
@@ -41,19 +41,18 @@ class WorkerTest extends ServerTestBase {
     space.write(Tuple.of("rejected"));
     try (var claim = space.claim(Template.of("rejected"))) {
       fails("TUPLE_ARITY", () -> claim.complete(Tuple.of()));
-      cancel(claim.id());
+      space.cancel(Template.of("rejected"));
       until(() -> claim.lost().isPresent());
     }
   }
 
   @Test
-  void aClaimThatIsCutOffIsLostWhenItTimesOut() throws Exception {
-    var proxy = new Proxy(server.url);
+  void aClaimThatIsCutOffIsLostAfterItsLease() throws Exception {
+    var proxy = new Proxy(server.url());
     space.write(Tuple.of("cut off"));
-    try (var own = connect("tuplet://" + proxy.address())) {
-      var options = WorkerOptions.defaults().claimTimeout(Duration.ofSeconds(1)).encode();
-      var claiming = own.space("default").claiming(Template.of("cut off"), Sender.FOREVER, options);
-      var claim = claiming.get().orElseThrow();
+    var builder = TupletClient.builder().url("tuplet://" + proxy.address());
+    try (var own = builder.sessionLease(Duration.ofSeconds(3)).connect()) {
+      var claim = own.space("default").claim(Template.of("cut off"));
       proxy.cut();
       assertEquals("CLAIM_LOST", claim.loss.get().reason());
       proxy.mend();
@@ -62,10 +61,12 @@ class WorkerTest extends ServerTestBase {
 
   @Test
   void aClosedClientReturnsItsClaimsAndEndsItsCalls() throws Exception {
-    var own = connect(server.url);
+    var own = connect(server.url());
     var running = new CountDownLatch(1);
     space.write(Tuple.of("closing"));
-    var waiting = own.space("default").takeAsync(Template.of("never"));
+    var waiting = background(() -> own.space("default").take(Template.of("never")));
+    space.write(Tuple.of("held"));
+    own.space("default").claim(Template.of("held"));
     var worker =
         own.space("default")
             .worker(
@@ -80,7 +81,8 @@ class WorkerTest extends ServerTestBase {
     worker.await();
     assertEquals("CLIENT_CLOSED", ((TupletException) outcome(waiting)).reason());
     fails("CLIENT_CLOSED", () -> own.space("default").write(Tuple.of("closing")));
-    try (var claim = space.claim(Template.of("closing"))) {
+    space.take(Template.of("closing"));
+    try (var claim = space.claim(Template.of("held"))) {
       assertEquals(0, claim.failures());
     }
   }
@@ -119,12 +121,12 @@ class WorkerTest extends ServerTestBase {
 
   @Test
   void aWorkerSurvivesWhateverItsHandlerDoes() throws Exception {
-    for (var how : List.of("error", "final", "null", "empty", "interrupt", "close"))
+    for (var how : List.of("error", "final", "null", "empty", "many", "interrupt", "close"))
       space.write(Tuple.of("bad", how));
     try (var worker =
         space.worker(
             Template.of("bad", String.class),
-            WorkerOptions.defaults().maxFailures(2),
+            WorkerOptions.defaults().maxErrors(2),
             claim -> {
               switch (claim.tuple().getString(1)) {
                 case "error" -> throw new StackOverflowError();
@@ -135,6 +137,9 @@ class WorkerTest extends ServerTestBase {
                 case "empty" -> {
                   return List.of(Tuple.of("good"), Tuple.of());
                 }
+                case "many" -> {
+                  return Collections.nCopies(70_000, Tuple.of("good"));
+                }
                 case "interrupt" -> Thread.currentThread().interrupt();
                 default -> claim.close();
               }
@@ -142,55 +147,84 @@ class WorkerTest extends ServerTestBase {
             })) {
       until(
           () ->
-              space.count(Template.of("bad", String.class), State.DEAD) == 4
+              space.count(Template.of("bad", String.class), State.DEAD) == 5
                   && space.count(Template.of("good")) == 2);
     }
   }
 
   @Test
-  void aWorkerRunsHandlersTogetherExtendsTheirClaimsAndLetsThemFinish() throws Exception {
-    var running = new CountDownLatch(3);
-    space.writeMany(IntStream.range(0, 3).mapToObj(n -> Tuple.of("long", n)).toList());
-    var options = WorkerOptions.defaults().concurrency(4).claimTimeout(Duration.ofSeconds(12));
-    try (var worker =
-        space.worker(
-            Template.of("long", Long.class),
-            options,
-            claim -> {
-              running.countDown();
-              running.await();
-              Thread.sleep(13_000);
-              return List.of(Tuple.of("finished"));
-            })) {
-      running.await();
+  void aStepOfABatchRunsOnlyForJobsThatHaveNotFinishedIt() throws Exception {
+    var calls = new CopyOnWriteArrayList<List<Long>>();
+    Batch.Step<Tuple, Long> negate =
+        (tuples, keys) -> {
+          calls.add(tuples.stream().map(tuple -> tuple.getLong(1)).toList());
+          return tuples.stream().map(tuple -> -tuple.getLong(1)).toList();
+        };
+    space.writeMany(IntStream.of(1, 2, 3).mapToObj(n -> Tuple.of("embed", n)).toList());
+    try (var claim = space.claim(Template.of("embed", 2))) {
+      claim.step("negate", Long.class, key -> 7L);
     }
-    assertEquals(3L, space.count(Template.of("finished")));
+    var options = WorkerOptions.defaults().batch(3).batchWait(Duration.ofMinutes(1));
+    Batch.Handler<Tuple> handler =
+        batch -> {
+          var results = batch.step("negate", null, Long.class, negate);
+          batch.complete(batch.claims().get(0), List.of(Tuple.of("embedded", results)));
+        };
+    try (var worker = space.batchWorker(Template.of("embed", Long.class), options, handler)) {
+      assertEquals(List.of(-1L, 7L, -3L), space.take(Template.of("embedded", List.class)).get(1));
+      assertEquals(List.of(List.of(1L, 3L)), calls);
+    }
   }
 
   @Test
-  void aCancelledJobInterruptsItsHandler() throws Exception {
-    var ids = new LinkedBlockingQueue<Long>();
-    var reason = new CompletableFuture<String>();
-    space.write(Tuple.of("doomed"));
-    try (var worker =
-        space.worker(
-            Template.of("doomed"),
-            claim -> {
-              ids.add(claim.id());
-              throwing(InterruptedException.class, "", () -> Thread.sleep(Long.MAX_VALUE));
-              reason.complete(claim.lost().orElseThrow().reason());
-              return List.of(Tuple.of("doomed"));
-            })) {
-      cancel(ids.take());
-      // A watch that begins after the end of the claim may not learn why.
-      assertTrue(Claim.ENDED.contains(reason.get()));
+  void onDeadGetsTheStepsToUndoAfterAResultThatCannotBeStored() throws Exception {
+    space.write(Tuple.of("trip"));
+    Handler<Tuple> book =
+        claim -> {
+          claim.step("hotel", String.class, key -> "room 5");
+          claim.step("flight", Object.class, key -> new CompletableFuture<>());
+          return null;
+        };
+    var dead = new CompletableFuture<Claim<Tuple>>();
+    Handler<Tuple> undo =
+        claim -> {
+          dead.complete(claim);
+          return null;
+        };
+    try (var worker = space.worker(Template.of("trip"), WorkerOptions.defaults(), book, undo)) {
+      assertEquals(Claim.Cause.FAILED, dead.get().ending().orElseThrow().cause());
+      assertEquals("room 5", dead.get().steps().get("hotel").result());
+      assertFalse(dead.get().steps().get("flight").isDone());
     }
-    assertEquals(0L, space.count(Template.of("doomed"), State.values()));
   }
 
-  private static void cancel(long id) {
-    var request = dev.tuplet.v1.CancelRequest.newBuilder().setSpace(space.ref).setTupleId(id);
-    request.getClaimBuilder().setReason("not needed");
-    space.call(dev.tuplet.v1.Call.newBuilder().setCancel(request));
+  @Test
+  void aHandlerThatCatchesTheEndOfASleepWritesNoResults() throws Exception {
+    space.write(Tuple.of("sleepy"));
+    Handler<Tuple> handler =
+        claim -> {
+          try {
+            claim.sleep("nap", SHORT);
+          } catch (Throwable asInRunCatching) {
+            return List.of(Tuple.of("awake", "early"));
+          }
+          return List.of(Tuple.of("awake", "rested"));
+        };
+    try (var worker = space.worker(Template.of("sleepy"), handler)) {
+      assertEquals("rested", space.take(Template.of("awake", String.class)).get(1));
+    }
+  }
+
+  @Test
+  void theJobsOfAReaderAreTypedEvents() throws Exception {
+    record Price(long cents) {}
+    var prices = Template.of(Price.class);
+    var events = space.readers().create("audit", prices, Event.Kind.REPLACED);
+    space.write(new Price(1));
+    assertEquals(new Price(1), space.update(prices, old -> new Price(2)));
+    var event = space.take(events);
+    assertEquals(
+        List.of(Event.Kind.REPLACED, new Price(1), new Price(2)),
+        List.of(event.kind(), event.old(), event.tuple()));
   }
 }

@@ -11,7 +11,9 @@ import java.lang.reflect.Method;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executor;
 import java.util.function.Supplier;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
 import org.springframework.aop.scope.ScopedProxyUtils;
@@ -35,6 +37,7 @@ final class AnnotatedWorkers implements SmartLifecycle {
   private final TupletClient client;
   private final String defaultSpace;
   private final Map<String, Worker> workers = new ConcurrentHashMap<>();
+  private final Executor stopping = task -> new Thread(task, "tuplet-stop").start();
   private volatile boolean isRunning;
 
   AnnotatedWorkers(
@@ -70,20 +73,15 @@ final class AnnotatedWorkers implements SmartLifecycle {
   @Override
   public void stop() {
     isRunning = false;
-    workers.values().forEach(Worker::stop);
+    // No worker must get further jobs while another one drains.
+    workers.values().forEach(worker -> stopping.execute(worker::close));
     workers.values().forEach(Worker::close);
   }
 
   /** Spring waits for the handlers until spring.lifecycle.timeout-per-shutdown-phase. */
   @Override
   public void stop(Runnable done) {
-    new Thread(
-            () -> {
-              stop();
-              done.run();
-            },
-            "tuplet-stop")
-        .start();
+    CompletableFuture.runAsync(this::stop, stopping).thenRun(done);
   }
 
   @Override
@@ -126,24 +124,17 @@ final class AnnotatedWorkers implements SmartLifecycle {
               + " must do its work before it returns, and return void, a record or a List of"
               + " records");
 
-    // These threads are no daemons, so that an application without a web server keeps running.
-    var threads = new CustomizableThreadFactory("tuplet-" + method.getName() + "-");
-    var limit = resolve(annotation.maxFailures());
-    var options =
-        new WorkerOptions(
-            Integer.parseInt(resolve(annotation.concurrency())),
-            DurationStyle.detectAndParse(resolve(annotation.claimTimeout())),
-            limit.isEmpty() ? null : Integer.valueOf(limit),
-            threads);
+    var options = options(method, annotation);
     var space =
         client.space(annotation.space().isEmpty() ? defaultSpace : resolve(annotation.space()));
     // The call passes through the bean's proxy, so a database transaction commits before the claim
     // is completed.
     var invocable = AopUtils.selectInvocableMethod(method, bean.getClass());
     ReflectionUtils.makeAccessible(invocable);
+    var template = Template.of(type.asSubclass(Record.class));
     return () ->
         space.worker(
-            Template.of(type.asSubclass(Record.class)),
+            template,
             options,
             claim -> {
               try {
@@ -152,9 +143,22 @@ final class AnnotatedWorkers implements SmartLifecycle {
                   return list.stream().map(Record.class::cast).toList();
                 return results == null ? List.of() : List.of((Record) results);
               } catch (InvocationTargetException thrown) {
+                // A wait leaves the handler with an Error.
+                if (thrown.getCause() instanceof Error error) throw error;
                 throw thrown.getCause() instanceof Exception cause ? cause : thrown;
               }
             });
+  }
+
+  private WorkerOptions options(Method method, TupletWorker annotation) {
+    // These threads are no daemons, so that an application without a web server keeps running.
+    var threads = new CustomizableThreadFactory("tuplet-" + method.getName() + "-");
+    var options = WorkerOptions.defaults().threads(threads);
+    var timeout = resolve(annotation.claimTimeout());
+    if (!timeout.isEmpty()) options = options.claimTimeout(DurationStyle.detectAndParse(timeout));
+    var errors = resolve(annotation.maxErrors());
+    if (!errors.isEmpty()) options = options.maxErrors(Integer.parseInt(errors));
+    return options.concurrency(Integer.parseInt(resolve(annotation.concurrency())));
   }
 
   private String resolve(String text) {

@@ -23,7 +23,7 @@ public class TupletAutoConfiguration {
   @Bean
   @ConditionalOnMissingBean
   TupletClient tupletClient(TupletProperties properties) {
-    return properties.connect();
+    return properties.build();
   }
 
   @Bean

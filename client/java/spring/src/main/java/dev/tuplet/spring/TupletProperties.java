@@ -1,5 +1,7 @@
 package dev.tuplet.spring;
 
+import static org.springframework.util.StringUtils.hasLength;
+
 import dev.tuplet.TupletClient;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -19,6 +21,7 @@ import org.springframework.boot.context.properties.bind.DefaultValue;
  * @param key a file with its key
  * @param serverName the name in the servers' certificates
  * @param timeout how long a call can take
+ * @param sessionLease after how long other workers get the jobs of this process, if it has died
  */
 @ConfigurationProperties("tuplet")
 public record TupletProperties(
@@ -31,18 +34,21 @@ public record TupletProperties(
     String cert,
     String key,
     String serverName,
-    Duration timeout) {
+    Duration timeout,
+    Duration sessionLease) {
 
-  TupletClient connect() {
+  /** Does not connect, so that the application can start while the cluster is away. */
+  TupletClient build() {
     var builder = TupletClient.builder().exposeToken(exposeToken);
-    if (isSet(server)) builder.url(server);
-    if (isSet(tokenFile)) builder.tokenFile(path(tokenFile));
-    if (isSet(token)) builder.token(token);
-    if (isSet(ca)) builder.ca(path(ca));
-    if (isSet(cert) || isSet(key)) builder.cert(path(cert), path(key));
-    if (isSet(serverName)) builder.serverName(serverName);
+    if (hasLength(server)) builder.url(server);
+    if (hasLength(tokenFile)) builder.tokenFile(path(tokenFile));
+    if (hasLength(token)) builder.token(token);
+    if (hasLength(ca)) builder.ca(path(ca));
+    if (hasLength(cert) || hasLength(key)) builder.cert(path(cert), path(key));
+    if (hasLength(serverName)) builder.serverName(serverName);
     if (timeout != null) builder.timeout(timeout);
-    return builder.connect();
+    if (sessionLease != null) builder.sessionLease(sessionLease);
+    return builder.build();
   }
 
   /** Leaves out the token. */
@@ -51,11 +57,7 @@ public record TupletProperties(
     return "TupletProperties[server=" + server + ", space=" + space + "]";
   }
 
-  private static boolean isSet(String value) {
-    return value != null && !value.isEmpty();
-  }
-
   private static Path path(String file) {
-    return isSet(file) ? Path.of(file) : null;
+    return hasLength(file) ? Path.of(file) : null;
   }
 }

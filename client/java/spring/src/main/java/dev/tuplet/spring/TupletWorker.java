@@ -25,9 +25,9 @@ public @interface TupletWorker {
   /** Returns how many calls of the method can run at the same time. */
   String concurrency() default "1";
 
-  /** Returns the time within which another worker gets the tuple after a crash. */
-  String claimTimeout() default "30s";
+  /** Returns how long a call of the method can take, such as {@code 5m}. Default: no limit. */
+  String claimTimeout() default "";
 
   /** Returns after how many errors a tuple is dead. 0: never. Default: the limit of the space. */
-  String maxFailures() default "";
+  String maxErrors() default "";
 }

@@ -10,6 +10,7 @@ import dev.tuplet.Space;
 import dev.tuplet.Template;
 import dev.tuplet.TestServer;
 import dev.tuplet.TupletClient;
+import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -64,6 +65,22 @@ class StarterTest {
   }
 
   @Test
+  void theApplicationStartsWhileTheClusterIsAway() throws Exception {
+    String address;
+    try (var free = new ServerSocket(0)) {
+      address = "127.0.0.1:" + free.getLocalPort();
+    }
+    try (var context = startAt("tuplet://" + address, "default", Shipping.class)) {
+      assertEquals(Status.DOWN, health(context));
+      try (var late = new TestServer("--listen=" + address)) {
+        var space = context.getBean(Space.class);
+        space.write(new Shipping.Order(18, "book"));
+        assertEquals(18, space.take(Template.of(Shipping.Shipped.class)).id());
+      }
+    }
+  }
+
+  @Test
   void theReadmeShowsTheTestedWorker() throws Exception {
     var source = Files.readString(Path.of("src/test/java/dev/tuplet/spring/Shipping.java"));
     var worker = source.substring(source.indexOf("@Component")).replaceAll("\\s", "");
@@ -76,7 +93,7 @@ class StarterTest {
       context.getBean(Space.class).write(new Nap());
       context.getBean(Napping.class).running.await();
     }
-    try (var client = TupletClient.builder().url(server.url).connect()) {
+    try (var client = TupletClient.builder().url(server.url()).connect()) {
       assertEquals(
           List.of(new Awake(List.of("not yet"))),
           client.space("default").readMany(Template.of(Awake.class), 9));
@@ -97,10 +114,15 @@ class StarterTest {
   }
 
   private static ConfigurableApplicationContext start(String space, Class<?>... beans) {
+    return startAt(server.url(), space, beans);
+  }
+
+  private static ConfigurableApplicationContext startAt(
+      String url, String space, Class<?>... beans) {
     var application = new SpringApplication(Application.class);
     application.addPrimarySources(List.of(beans));
     return application.run(
-        "--tuplet.server=" + server.url,
+        "--tuplet.server=" + url,
         "--tuplet.space=" + space,
         "--spring.main.lazy-initialization=true",
         "--spring.main.banner-mode=off",

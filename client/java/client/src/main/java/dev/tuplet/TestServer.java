@@ -4,19 +4,18 @@ import java.io.File;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
-import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
 import java.util.regex.Pattern;
 
-/** A server of this checkout, on a free port and in a temporary folder. It ends with the JVM. */
+/**
+ * A real server for your tests, on a free port and in a temporary folder. It ends with the JVM.
+ * Runs the program in the system property {@code tuplet.command}, or else {@code tuplet}.
+ */
 public final class TestServer implements AutoCloseable {
-  /** The top of the repository. Maven runs tests in the folder of their module. */
-  public static final Path CHECKOUT = Path.of("../../..");
-
   private static final Pattern SERVING = Pattern.compile("serving .*?(127\\.0\\.0\\.1:\\d+)\\D");
 
-  public final String url;
+  private final String url;
   private final Path folder;
   private final Process process;
 
@@ -25,27 +24,26 @@ public final class TestServer implements AutoCloseable {
     try {
       folder = Files.createTempDirectory("tuplet-java-");
       var log = folder.resolve("log");
-      var serve = tuplet("serve", "--listen=127.0.0.1:0", "--partitions=4");
+      var command = System.getProperty("tuplet.command", "tuplet");
+      var serve = new ProcessBuilder(command, "serve", "--listen=127.0.0.1:0", "--partitions=4");
       serve.command().add("--data=" + folder.resolve("data"));
       serve.command().addAll(List.of(options));
-      process = serve.redirectOutput(log.toFile()).start();
+      process = serve.redirectErrorStream(true).redirectOutput(log.toFile()).start();
       Runtime.getRuntime().addShutdownHook(new Thread(this::close));
       url = "tuplet://" + awaitAddress(log);
     } catch (IOException | InterruptedException error) {
-      throw new IllegalStateException("cannot start a server", error);
+      throw new IllegalStateException("cannot start a server; is tuplet installed?", error);
     }
   }
 
-  /** Creates a space, and returns its name. */
-  public String createSpace(String name) throws IOException, InterruptedException {
-    var create = tuplet("space", "create", name, "--server", url).start();
-    var output = new String(create.getInputStream().readAllBytes());
-    if (create.waitFor() != 0) throw new IOException(output);
-    return name;
+  /** Returns the URL for {@link TupletClient#connect(String)}. */
+  public String url() {
+    return url;
   }
 
   @Override
   public void close() {
+    process.descendants().forEach(ProcessHandle::destroyForcibly);
     process.destroyForcibly().onExit().join();
     try (var paths = Files.walk(folder)) {
       paths.sorted(Comparator.reverseOrder()).map(Path::toFile).forEach(File::delete);
@@ -60,13 +58,6 @@ public final class TestServer implements AutoCloseable {
       if (serving.find()) return serving.group(1);
       Thread.sleep(50);
     }
-    throw new IOException(
-        "run `npm ci && npm run build` in the checkout\n" + Files.readString(log));
-  }
-
-  private static ProcessBuilder tuplet(String... args) {
-    var command = new ArrayList<>(List.of("node", CHECKOUT + "/server/bin/tuplet.js"));
-    command.addAll(List.of(args));
-    return new ProcessBuilder(command).redirectErrorStream(true);
+    throw new IOException(Files.readString(log));
   }
 }

@@ -1,0 +1,178 @@
+package dev.tuplet;
+
+import dev.tuplet.v1.ClaimRelease;
+import dev.tuplet.v1.Report;
+import dev.tuplet.v1.TupleVersion;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.BiConsumer;
+
+/**
+ * The jobs of one call of a handler: see {@link Space#batchWorker}. When the handler returns, each
+ * job is completed without results, unless the handler has set another outcome here.
+ *
+ * @param <T> the type of the tuples
+ */
+public final class Batch<T extends Record> {
+  /** The function of a worker with batches. */
+  @FunctionalInterface
+  public interface Handler<T extends Record> {
+    /**
+     * Does the work. If it throws, the jobs return in smaller batches, and only a job that fails
+     * alone counts an error. But a {@link Failure} with {@code retryIn} counts for each job.
+     */
+    void handle(Batch<T> batch) throws Exception;
+  }
+
+  /** A step for several jobs. */
+  @FunctionalInterface
+  public interface Step<T, V> {
+    /** Gets the jobs that have not finished the step. Returns a result for each, in this order. */
+    List<? extends V> run(List<T> tuples, List<String> keys) throws Exception;
+  }
+
+  /** Set while the handler runs. */
+  volatile Thread thread;
+
+  private final List<Claim<T>> claims;
+  private final Handler<T> handler;
+  private final Map<Claim<T>, List<? extends Record>> results = new ConcurrentHashMap<>();
+  private final Map<Claim<T>, Throwable> errors = new ConcurrentHashMap<>();
+
+  /** The claims that are lost, and not only stopped. */
+  private final Set<TupleVersion> lost = new HashSet<>();
+
+  private Batch(List<Claim<T>> claims, Handler<T> handler) {
+    this.claims = claims;
+    this.handler = handler;
+    for (var claim : claims) claim.steps.isInBatch = claims.size() > 1;
+  }
+
+  /** Each job that is ending runs alone. */
+  static <T extends Record> List<Batch<T>> split(
+      List<Claim<T>> claims, Handler<T> handler, dev.tuplet.Handler<T> onDead) {
+    var batches = new ArrayList<Batch<T>>();
+    var usual = claims.stream().filter(claim -> claim.ending().isEmpty()).toList();
+    if (!usual.isEmpty()) batches.add(new Batch<>(usual, handler));
+    for (var claim : claims)
+      if (claim.ending().isPresent()) batches.add(new Batch<>(List.of(claim), single(onDead)));
+    return batches;
+  }
+
+  static <T extends Record> Handler<T> single(dev.tuplet.Handler<T> handler) {
+    return batch -> batch.complete(batch.claims.get(0), handler.handle(batch.claims.get(0)));
+  }
+
+  /** Returns the claims of the jobs. */
+  public List<Claim<T>> claims() {
+    return claims;
+  }
+
+  /** Returns the tuples of the jobs, in the same order. */
+  public List<T> tuples() {
+    return claims.stream().map(Claim::tuple).toList();
+  }
+
+  /** Sets the results that a job writes when the handler has returned. */
+  public void complete(Claim<T> claim, List<? extends Record> results) {
+    this.results.put(claim, results == null ? List.of() : new ArrayList<>(results));
+  }
+
+  /** Lets a job fail when the handler has returned. */
+  public void fail(Claim<T> claim, Throwable error) {
+    errors.put(claim, error);
+  }
+
+  /**
+   * Like {@link Claim#step(String, String, Class, Claim.Step)}, with one call for all jobs. Returns
+   * the result of each. The limit counts the call once, and can be null.
+   */
+  public <V> List<V> step(String name, String limit, Class<V> type, Step<T, V> step)
+      throws Exception {
+    Batch.Step<Claim<T>, V> body =
+        (open, keys) -> step.run(open.stream().map(Claim::tuple).toList(), keys);
+    return Steps.run(claims, name, limit, type, body);
+  }
+
+  /** Interrupts the handler if none of its jobs continues. Returns true when the last is lost. */
+  synchronized boolean interrupt(TupleVersion version, TupletException why) {
+    var claim = claims.stream().filter(each -> each.version.equals(version)).findAny().get();
+    if (claim.hasOutcome()) return false;
+    boolean isNew = claim.loss.complete(why);
+    boolean isLost = !why.reason().equals("TUPLE_STOPPED") && lost.add(version);
+    if ((isNew || isLost) && thread != null && claims.stream().allMatch(Claim::isOver))
+      thread.interrupt();
+    return isLost && claims.stream().allMatch(c -> c.hasOutcome() || lost.contains(c.version));
+  }
+
+  /** Calls the handler, and reports the end of each job. */
+  void run() {
+    thread = Thread.currentThread();
+    Throwable error = null;
+    try {
+      if (!claims.get(0).worker.isRunning() || claims.stream().allMatch(Claim::isOver))
+        throw new Steps.Postponed(ClaimRelease.newBuilder().setUnstarted(true));
+      handler.handle(this);
+    } catch (Throwable thrown) {
+      error = Failure.unwrap(thrown);
+    }
+    // An interrupt must not reach the next handler in this thread.
+    synchronized (this) {
+      thread = null;
+      Thread.interrupted();
+    }
+    boolean isPause = error instanceof Failure failure && failure.isPause();
+    for (var claim : claims) {
+      var own = error != null ? error : Failure.unwrap(errors.get(claim));
+      end(claim, own, error != null && !isPause && claims.size() > 1);
+    }
+  }
+
+  private void end(Claim<T> claim, Throwable error, boolean batchFailed) {
+    var postponed = error instanceof Steps.Postponed own ? own : claim.steps.postponed;
+    var report = Report.newBuilder();
+    var item = report.setSettle(claim.changes.undone()).getSettleBuilder();
+    if (postponed != null) {
+      claim.steps.awaitRunning();
+      item.setRelease(postponed.release);
+    } else if (claim.loss.isDone()) {
+      item.setRelease(ClaimRelease.getDefaultInstance());
+      if (error == null) reject(claim, claim.loss.join());
+    } else if (TupletException.has(error, "TUPLE_BUSY")) {
+      // The pause is random, so that two jobs do not wait for each other again.
+      var pause = Duration.ofMillis(ThreadLocalRandom.current().nextLong(1, 1_000));
+      item.getReleaseBuilder().setRetryIn(Values.duration(pause));
+    } else if (error != null) {
+      claim.worker.failed(error, claim);
+      item.setFail(Failure.encode(error));
+      report.setBatchFailed(batchFailed);
+    } else {
+      try {
+        report.setSettle(claim.changes.completion(results.getOrDefault(claim, List.of())));
+      } catch (RuntimeException | Error invalid) {
+        end(claim, Failure.ifUnstorable(invalid), false);
+        return;
+      }
+    }
+    boolean hasResults = report.getSettle().hasComplete();
+    BiConsumer<Void, Throwable> onReply =
+        (nothing, rejection) -> {
+          if (rejection != null && hasResults) reject(claim, Failure.unwrap(rejection));
+        };
+    if (!claim.hasOutcome()) claim.end(report).whenComplete(onReply);
+    else if (hasResults && !results.getOrDefault(claim, List.of()).isEmpty())
+      reject(claim, new Failure("the handler has ended the claim, so its results are ignored"));
+  }
+
+  /** Reports that results were not written, unless a client has asked for that. */
+  private void reject(Claim<T> claim, Throwable why) {
+    if (!TupletException.has(why, "TUPLE_CANCELLED", "TUPLE_STOPPED"))
+      claim.worker.failed(why, claim);
+  }
+}

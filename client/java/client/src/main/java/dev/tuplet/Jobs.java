@@ -1,0 +1,85 @@
+package dev.tuplet;
+
+import dev.tuplet.v1.ChangeJobsRequest;
+import dev.tuplet.v1.JobOutcome;
+import dev.tuplet.v1.JobRetry;
+import dev.tuplet.v1.SearchHistoryRequest;
+import dev.tuplet.v1.SearchHistoryResponse;
+import java.time.Duration;
+import java.time.Instant;
+import java.util.ArrayList;
+import java.util.List;
+
+/** Stops and retries the jobs of a space, and finds those that have ended. */
+public final class Jobs {
+  /** How a job has ended. After FAILED and STOPPED, {@code onDead} has run. */
+  public enum Outcome {
+    COMPLETED,
+    TAKEN,
+    FAILED,
+    STOPPED,
+    DEAD,
+    CANCELLED,
+    EXPIRED
+  }
+
+  /** A job in the history. The reason says why it has failed, or was stopped or cancelled. */
+  public record Finished<T>(T tuple, long id, Outcome outcome, String reason, Instant endedAt) {}
+
+  private final Space space;
+
+  Jobs(Space space) {
+    this.space = space;
+  }
+
+  /**
+   * Stops all matches, and returns their number. Their handlers are interrupted, and can write no
+   * results. Each job then goes to {@code onDead}, or is dead.
+   */
+  public long stop(Template<?> template, String reason) {
+    var request = ChangeJobsRequest.newBuilder();
+    request.getStopBuilder().setReason(reason);
+    return change(template, request);
+  }
+
+  /** Gives new attempts to matches that are dead or wait for a retry. Returns their number. */
+  public long redrive(Template<?> template) {
+    return change(template, ChangeJobsRequest.newBuilder().setRetry(JobRetry.getDefaultInstance()));
+  }
+
+  /**
+   * Returns up to {@code max} matches that have ended with these outcomes, the newest first.
+   * Default: all outcomes. Fails with {@code NO_HISTORY} unless the space keeps finished jobs.
+   */
+  public <T extends Record> List<Finished<T>> history(
+      Template<T> template, int max, Outcome... outcomes) {
+    var request = SearchHistoryRequest.newBuilder().setSpace(space.ref);
+    for (var outcome : outcomes) request.addOutcomes(JobOutcome.valueOf("JOB_OUTCOME_" + outcome));
+    var jobs = new ArrayList<Finished<T>>();
+    var page = SearchHistoryResponse.getDefaultInstance();
+    while (jobs.size() < max) {
+      request.setTemplate(template.encoded).setMax(Math.min(1_000, max - jobs.size()));
+      page = space.sender.unary("HistoryService/SearchHistory", request.build(), page);
+      for (var job : page.getJobsList()) {
+        var tuple = template.decode(job.getTuple().getTuple());
+        var outcome = Outcome.valueOf(job.getOutcome().name().replace("JOB_OUTCOME_", ""));
+        var at = Values.instant(job.getEndedAt());
+        jobs.add(new Finished<>(tuple, job.getTuple().getTupleId(), outcome, job.getReason(), at));
+      }
+      if (page.getCursor().isEmpty()) break;
+      request.setCursor(page.getCursor());
+    }
+    return jobs;
+  }
+
+  /** Can change millions of jobs, so it has the longest timeout, and can fail halfway. */
+  long change(Template<?> template, ChangeJobsRequest.Builder request) {
+    Space.checkInterrupt();
+    var sent = space.send(request.setTemplate(template.encoded), Duration.ZERO, Sender.TIMEOUT_MAX);
+    try {
+      return Sender.join(sent).getChangeJobs().getCount();
+    } catch (TupletException error) {
+      throw error.as(error.reason(), error.definite() && !error.retryable());
+    }
+  }
+}

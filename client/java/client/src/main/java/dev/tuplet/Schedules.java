@@ -1,0 +1,73 @@
+package dev.tuplet;
+
+import dev.tuplet.v1.DeleteScheduleRequest;
+import dev.tuplet.v1.SetScheduleRequest;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.ZoneId;
+import java.time.ZoneOffset;
+import java.util.List;
+import java.util.Optional;
+import java.util.TreeMap;
+
+/** The schedules of a space, with which the servers write a tuple again and again. */
+public final class Schedules {
+  /** A schedule. Either {@code every} or {@code cron} is null, and {@code next} if it is paused. */
+  public record Schedule(
+      String name, Duration every, String cron, String zone, Tuple tuple, Instant next) {}
+
+  /** The tuple of a schedule. While it is changed, a schedule has several versions. */
+  @Tag("tuplet/schedule")
+  private record Row(String name, long version, Object when, String zone, Tuple job, Object next) {}
+
+  private final Space space;
+
+  Schedules(Space space) {
+    this.space = space;
+  }
+
+  /**
+   * Creates a schedule, or changes the one with this name, so each process can call this when it
+   * starts. Returns the next run, or nothing if an operator has paused the schedule.
+   */
+  public Optional<Instant> set(String name, Duration every, Record tuple) {
+    return set(name, SetScheduleRequest.newBuilder().setEvery(Values.duration(every)), tuple);
+  }
+
+  /** Like {@link #set(String, Duration, Record)}, with a cron expression: {@code 0 9 * * 1}. */
+  public Optional<Instant> set(String name, String cron, ZoneId zone, Record tuple) {
+    var timeZone = zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId();
+    return set(name, SetScheduleRequest.newBuilder().setCron(cron).setTimeZone(timeZone), tuple);
+  }
+
+  private Optional<Instant> set(String name, SetScheduleRequest.Builder request, Record tuple) {
+    request.setName(name).setTuple(Values.encodeTuple(tuple));
+    var answer = space.call(request).getSetSchedule();
+    return answer.hasNext() ? Optional.of(Values.instant(answer.getNext())) : Optional.empty();
+  }
+
+  /** Returns up to 1,000 schedules, sorted by name. */
+  public List<Schedule> list() {
+    var template = Template.of(Row.class).where("next", Match.not(null));
+    State[] states = {State.READY, State.HANDED, State.CLAIMED, State.DELAYED, State.QUEUED};
+    var newest = new TreeMap<String, Row>();
+    for (var row : space.readMany(template, 1_000, states))
+      newest.merge(row.name, row, (a, b) -> a.version > b.version ? a : b);
+    return newest.values().stream().map(Schedules::decode).toList();
+  }
+
+  /** Removes a schedule. Returns false if there is none with this name. */
+  public boolean delete(String name) {
+    return space
+        .call(DeleteScheduleRequest.newBuilder().setName(name))
+        .getDeleteSchedule()
+        .getFound();
+  }
+
+  private static Schedule decode(Row row) {
+    var every = row.when instanceof Number ms ? Duration.ofMillis(ms.longValue()) : null;
+    var cron = row.when instanceof String text ? text : null;
+    var next = row.next instanceof Instant at ? at : null;
+    return new Schedule(row.name, every, cron, row.zone, row.job, next);
+  }
+}

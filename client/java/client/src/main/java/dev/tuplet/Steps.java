@@ -1,0 +1,218 @@
+package dev.tuplet;
+
+import dev.tuplet.v1.ClaimRelease;
+import dev.tuplet.v1.PermitAction;
+import dev.tuplet.v1.Report;
+import dev.tuplet.v1.SettleItem;
+import dev.tuplet.v1.Step;
+import dev.tuplet.v1.Value;
+import dev.tuplet.v1.Wait;
+import java.lang.System.Logger.Level;
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.ReentrantReadWriteLock;
+import java.util.function.BiConsumer;
+
+/** Runs the steps and waits of a claim, and skips those that an earlier attempt has finished. */
+final class Steps {
+  /** The pause of a job whose limit is not available, for example because it is not defined. */
+  private static final Duration LIMIT_PAUSE = Duration.ofSeconds(5);
+
+  /** Leaves a handler whose job continues later. It passes {@code catch (Exception e)}. */
+  static final class Postponed extends Error {
+    private static final long serialVersionUID = 1;
+    final ClaimRelease release;
+
+    Postponed(ClaimRelease.Builder release) {
+      super("the job continues later; do not catch this", null, false, false);
+      this.release = release.build();
+    }
+  }
+
+  /** Once it is set, the job is released, even if its handler catches the error. */
+  volatile Postponed postponed;
+
+  boolean isInBatch;
+  private final Claim<?> claim;
+  private final Set<String> begun = ConcurrentHashMap.newKeySet();
+  private final Map<String, Throwable> failed = new ConcurrentHashMap<>();
+  private final AtomicInteger permits = new AtomicInteger();
+
+  /** Each running step holds the read lock. */
+  private final ReentrantReadWriteLock running = new ReentrantReadWriteLock();
+
+  Steps(Claim<?> claim) {
+    this.claim = claim;
+  }
+
+  /** Runs a step with one call for all claims that have not finished it. */
+  static <C extends Claim<?>, V> List<V> run(
+      List<C> claims, String name, String limit, Class<V> type, Batch.Step<C, V> body)
+      throws Exception {
+    if (type.getTypeParameters().length > 0)
+      throw new IllegalArgumentException(
+          "a step cannot restore the content of a " + type.getName() + "; return it in a record");
+    var results = new HashMap<C, V>();
+    var open = new ArrayList<C>();
+    try {
+      for (var claim : claims) {
+        var known = claim.steps.begin(name);
+        if (known != null) results.put(claim, decode(known.getResult(), type));
+        else {
+          claim.steps.running.readLock().lock();
+          open.add(claim);
+        }
+      }
+      if (!open.isEmpty()) {
+        var values = open.get(0).steps.limited(limit, () -> call(open, name, body));
+        store(open, name, values, (claim, value) -> results.put(claim, decode(value, type)));
+      }
+      for (var claim : open) claim.steps.failed.remove(name);
+      return claims.stream().map(results::get).toList();
+    } catch (Throwable error) {
+      for (var claim : open) {
+        claim.steps.failed.put(name, error);
+        claim.steps.begun.remove(name);
+      }
+      // The other jobs of the batch have not failed.
+      if (claims.size() > 1 && claims.stream().anyMatch(claim -> claim.loss.isDone()))
+        throw new Postponed(ClaimRelease.newBuilder());
+      throw error;
+    } finally {
+      for (var claim : open) claim.steps.running.readLock().unlock();
+    }
+  }
+
+  private static <C extends Claim<?>> List<?> call(
+      List<C> claims, String name, Batch.Step<C, ?> body) throws Exception {
+    var first = claims.get(0);
+    var begin = SettleItem.newBuilder().setBegin(name);
+    if (first.worker != null && first.worker.announcesSteps && first.ending().isEmpty())
+      claims.stream().map(claim -> claim.send(begin)).toList().forEach(Sender::join);
+    claims.forEach(Claim::check);
+    var values = body.run(claims, claims.stream().map(claim -> claim.steps.keyOf(name)).toList());
+    if (values.size() == claims.size()) return values;
+    throw new IllegalArgumentException("step \"" + name + "\" must return a result for each job");
+  }
+
+  /** Also works after a stop of the job: then a later worker can undo the step. */
+  private static <C extends Claim<?>> void store(
+      List<C> claims, String name, List<?> values, BiConsumer<C, Value> onEncoded) {
+    try {
+      var stored = new ArrayList<CompletableFuture<?>>();
+      for (int at = 0; at < claims.size(); at++) {
+        var result = Values.encode(values.get(at));
+        // The first attempt gets the same value as a retry.
+        onEncoded.accept(claims.get(at), result);
+        var step = Step.newBuilder().setName(name);
+        if (!result.hasNullValue()) step.setResult(result);
+        stored.add(claims.get(at).send(Sender.checked(SettleItem.newBuilder().setStep(step))));
+      }
+      Sender.join(CompletableFuture.allOf(stored.toArray(CompletableFuture[]::new)));
+    } catch (RuntimeException error) {
+      throw Failure.ifUnstorable(error);
+    }
+  }
+
+  private static <V> V decode(Value result, Class<V> type) {
+    return Values.convert(Values.decode(result), type);
+  }
+
+  private <V> V limited(String limit, Callable<V> body) throws Exception {
+    if (limit == null) return body.call();
+    if (claim.worker == null) throw new IllegalStateException("a step with a limit needs a worker");
+    var report = Report.newBuilder();
+    var permit = report.getPermitBuilder().setClaim(claim.version).setLimit(limit);
+    permit.setNumber(permits.incrementAndGet()).setAction(PermitAction.PERMIT_ACTION_ACQUIRE);
+    try {
+      Sender.join(claim.worker.stream.report(report.clone()));
+    } catch (TupletException error) {
+      if (claim.loss.isDone() || error.reason().equals("CANCELLED"))
+        throw postpone(ClaimRelease.newBuilder());
+      Sender.LOG.log(Level.WARNING, "postponed " + claim + ": " + error.getMessage());
+      throw postpone(ClaimRelease.newBuilder().setRetryIn(Values.duration(LIMIT_PAUSE)));
+    }
+    try {
+      return body.call();
+    } finally {
+      permit.setAction(PermitAction.PERMIT_ACTION_RELEASE);
+      claim.worker.stream.report(report);
+    }
+  }
+
+  /** Returns only if an earlier attempt has finished the wait. */
+  Step await(Wait.Builder wait) {
+    checkAlone();
+    var known = begin(wait.getName());
+    if (known != null) return known;
+    if (claim.worker == null || running.getReadLockCount() > 0)
+      throw new IllegalStateException("only the handler of a worker can wait, and not in a step");
+    claim.end(claim.changes.undone().setWait(wait));
+    throw postpone(ClaimRelease.newBuilder());
+  }
+
+  /** A step's function can cover the whole batch, and a later batch must not get its result. */
+  void checkAlone() {
+    if (isInBatch) throw postpone(ClaimRelease.newBuilder().setBatchMax(1));
+  }
+
+  void checkOutsideOfStep() {
+    claim.check();
+    if (running.getReadHoldCount() > 0)
+      throw new IllegalStateException(
+          "a step cannot take or update tuples, because a retry skips it; do that outside of it");
+  }
+
+  /** Waits for the steps in other threads, which would otherwise run again. */
+  void awaitRunning() {
+    running.writeLock().lock();
+    running.writeLock().unlock();
+  }
+
+  private Postponed postpone(ClaimRelease.Builder release) {
+    postponed = new Postponed(release);
+    return postponed;
+  }
+
+  /** Returns the step if an earlier attempt has finished it, and otherwise null. */
+  private Step begin(String name) {
+    var step = "step \"" + name + "\"";
+    if (name.isEmpty() || name.length() > 200)
+      throw new IllegalArgumentException("the name of " + step + " needs 1 to 200 characters");
+    if (postponed != null) throw postponed;
+    claim.check();
+    if (!begun.add(name))
+      throw new IllegalStateException("this handler has already run " + step + "; rename one");
+    for (var known : claim.stored.getJob().getStepsList())
+      if (known.getName().equals(name)) return known;
+    if (failed.isEmpty() || failed.containsKey(name)) return null;
+    begun.remove(name);
+    throw new TupletException(
+        "STEP_FAILED", step + " cannot begin until these steps have succeeded: " + failed);
+  }
+
+  /** The other SDKs make the same key, with JavaScript's encodeURIComponent. */
+  String keyOf(String name) {
+    var quoted =
+        URLEncoder.encode(name, StandardCharsets.UTF_8)
+            .replace("+", "%20")
+            .replace("%21", "!")
+            .replace("%27", "'")
+            .replace("%28", "(")
+            .replace("%29", ")")
+            .replace("%7E", "~");
+    var stored = claim.stored;
+    var first = stored.getOriginalId() == 0 ? claim.id() : stored.getOriginalId();
+    return first + "-" + Values.instant(stored.getWrittenAt()).toEpochMilli() + "-" + quoted;
+  }
+}

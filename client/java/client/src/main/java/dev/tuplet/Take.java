@@ -1,0 +1,127 @@
+package dev.tuplet;
+
+import dev.tuplet.v1.Call;
+import dev.tuplet.v1.ClaimOptions;
+import dev.tuplet.v1.StoredTuple;
+import dev.tuplet.v1.TakeRequest;
+import dev.tuplet.v1.TupleVersion;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+
+/** A take or a claim in the client's session. It blocks the thread of its caller. */
+final class Take<T extends Record> {
+  /** A take skips up to this many tuples that do not fit its record. Each costs two log entries. */
+  private static final int SKIPPED_MAX = 1_000;
+
+  /** How long a take waits for its receipt, so that a program can exit right after it. */
+  private static final long RECEIPT_MS = 1_000;
+
+  /** Most claims end before this, and need no call that watches them. */
+  private static final long WATCH_AFTER_MS = 100;
+
+  private final Space space;
+  private final Template<T> template;
+  private final TakeRequest.Builder request;
+  private long waitEndNanos;
+  private CompletableFuture<?> returned = CompletableFuture.completedFuture(null);
+
+  // Those of the last attempt.
+  private Session session;
+  private long sequence;
+  private StoredTuple stored;
+
+  Take(Space space, Template<T> template, Duration wait) {
+    this.space = space;
+    this.template = template;
+    request = TakeRequest.newBuilder().setSpace(space.ref).setTemplate(template.encoded);
+    waitEndNanos = System.nanoTime() + Sender.limited(wait).toNanos();
+  }
+
+  Optional<T> remove() throws InterruptedException {
+    var tuple = find();
+    if (tuple.isEmpty()) return tuple;
+    var receipt = session.acknowledge(sequence, stored.getTupleId(), false);
+    receipt.completeOnTimeout(null, RECEIPT_MS, TimeUnit.MILLISECONDS).join();
+    return tuple;
+  }
+
+  /** Claims a tuple until another claim ends. */
+  Optional<StoredTuple> join(TupleVersion anchor) throws InterruptedException {
+    request.getClaimBuilder().setJoins(anchor);
+    if (find().isEmpty()) return Optional.empty();
+    session.acknowledge(sequence, stored.getTupleId(), true);
+    return Optional.of(stored);
+  }
+
+  Optional<Claim<T>> claim(ClaimOptions.Builder options) throws InterruptedException {
+    request.setClaim(options);
+    if (find().isEmpty()) return Optional.empty();
+    var claim = new Claim<>(space, template, stored, null);
+    session.claims.add(claim);
+    session.acknowledge(sequence, stored.getTupleId(), true);
+    var timer = space.sender.later(WATCH_AFTER_MS, claim::watch);
+    claim.ended.thenRun(() -> timer.cancel(false));
+    claim.ended.thenRun(() -> session.claims.remove(claim));
+    return Optional.of(claim);
+  }
+
+  /** Keeps tuples that do not fit until it has the next one. Otherwise they would block it. */
+  private Optional<T> find() throws InterruptedException {
+    record Skipped(Session session, long sequence, int partition) {}
+    var skipped = new ArrayList<Skipped>();
+    IllegalArgumentException misfit = null;
+    try {
+      while (skipped.size() < SKIPPED_MAX && space.sender.retry(waitLeft(), this::attempt)) {
+        skipped.add(new Skipped(session, sequence, stored.getPartition()));
+        try {
+          var tuple = template.decode(stored.getTuple());
+          skipped.remove(skipped.size() - 1);
+          return Optional.of(tuple);
+        } catch (IllegalArgumentException error) {
+          misfit = error;
+          // A wait would hide the tuple from programs that can read it.
+          waitEndNanos = System.nanoTime();
+        }
+      }
+      if (misfit != null) throw misfit;
+      return Optional.empty();
+    } finally {
+      for (var each : skipped) each.session.giveBack(each.sequence, each.partition);
+    }
+  }
+
+  /** Returns whether it has got a tuple. A failed attempt keeps none, so its error is definite. */
+  private boolean attempt() throws InterruptedException {
+    var timeout = space.sender.timeout;
+    // Before the return, this attempt could get a newer tuple, or none (protocol K3).
+    Sender.await(returned.copy().completeOnTimeout(null, timeout.toNanos(), TimeUnit.NANOSECONDS));
+    if (!returned.isDone()) throw new TupletException("DEADLINE", "no server answered", null, true);
+    session = Sender.await(space.sender.session());
+    sequence = request.getOperationBuilder().setSession(session.begin()).getSession().getSequence();
+    try {
+      var call = Call.newBuilder().setTake(request);
+      var answer = Sender.await(space.sender.send(call, waitLeft(), timeout)).getTake();
+      stored = answer.getFound();
+      if (!answer.hasFound()) session.close(sequence);
+      else if (!session.isValid()) throw new TupletException("DEADLINE", "the session has lapsed");
+      return answer.hasFound();
+    } catch (InterruptedException interrupt) {
+      session.giveBack(sequence, 0);
+      throw interrupt;
+    } catch (TupletException error) {
+      boolean hasExpired = error.reason().equals("SESSION_EXPIRED");
+      if (hasExpired) session.expire();
+      // A take that was ended by `close` can still get a tuple.
+      if (error.definite() && !error.reason().equals("CLIENT_CLOSED")) session.close(sequence);
+      else returned = session.giveBack(sequence, 0);
+      throw error.as(hasExpired ? "DEADLINE" : error.reason(), true);
+    }
+  }
+
+  private Duration waitLeft() {
+    return Sender.until(waitEndNanos);
+  }
+}
