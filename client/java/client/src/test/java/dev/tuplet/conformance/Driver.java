@@ -1,0 +1,391 @@
+package dev.tuplet.conformance;
+
+import com.google.gson.Gson;
+import com.google.gson.GsonBuilder;
+import com.google.gson.JsonObject;
+import com.google.gson.ToNumberPolicy;
+import dev.tuplet.Batch;
+import dev.tuplet.Claim;
+import dev.tuplet.Event;
+import dev.tuplet.Failure;
+import dev.tuplet.Handler;
+import dev.tuplet.Match;
+import dev.tuplet.Space;
+import dev.tuplet.Template;
+import dev.tuplet.TestServer;
+import dev.tuplet.Tuple;
+import dev.tuplet.TupletClient;
+import dev.tuplet.TupletException;
+import dev.tuplet.Worker;
+import dev.tuplet.WorkerOptions;
+import dev.tuplet.Write;
+import dev.tuplet.v1.SpaceSettings;
+import java.io.BufferedReader;
+import java.io.InputStreamReader;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.time.ZoneOffset;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+
+/** Turns the commands of the conformance suite into calls: see client/conformance/README.md. */
+public final class Driver {
+  private static final Gson JSON =
+      new GsonBuilder().setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE).create();
+  private static final Duration FOREVER = Duration.ofDays(1);
+  private static final Map<Long, Object> objects = new ConcurrentHashMap<>();
+  private static final Map<Long, Runnable> aborts = new ConcurrentHashMap<>();
+  private static final Map<Long, BlockingQueue<Command>> runs = new ConcurrentHashMap<>();
+  private static final ExecutorService threads = Executors.newCachedThreadPool();
+  private static final AtomicInteger lastRun = new AtomicInteger();
+
+  private record Connection(TupletClient client, Space space, String url) implements AutoCloseable {
+    @Override
+    public void close() {
+      client.close();
+    }
+  }
+
+  private record Command(Map<?, ?> fields) {
+    Object get(String name) {
+      return fields.get(name);
+    }
+
+    boolean has(String name) {
+      return get(name) != null;
+    }
+
+    String text(String name) {
+      return (String) get(name);
+    }
+
+    long number(String name) {
+      return ((Number) get(name)).longValue();
+    }
+
+    Duration time(String name) {
+      return time(name, null);
+    }
+
+    Duration time(String name, Duration absent) {
+      return has(name) ? Duration.ofMillis(number(name)) : absent;
+    }
+
+    Tuple tuple() {
+      return toTuple(get("tuple"));
+    }
+
+    Template<Tuple> template() {
+      return toTemplate(get("template"));
+    }
+  }
+
+  public static void main(String[] args) throws Exception {
+    var input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
+    for (String line; (line = input.readLine()) != null; ) {
+      var command = new Command(JSON.fromJson(line, Map.class));
+      if (command.has("run")) runs.get(command.number("run")).add(command);
+      else start(command);
+    }
+    System.exit(0);
+  }
+
+  private static void start(Command command) {
+    var begun = new CompletableFuture<Void>();
+    var task =
+        threads.submit(
+            () -> {
+              begun.complete(null);
+              return answer(command, null);
+            });
+    // A task that is cancelled before it has begun would not answer.
+    aborts.put(command.number("id"), () -> begun.thenRun(() -> task.cancel(true)));
+  }
+
+  private static Void answer(Command command, Claim<?> own) throws Exception {
+    try {
+      var target = command.has("on") ? objects.get(command.number("on")) : own;
+      print("id", command.get("id"), "value", execute(command, target));
+      return null;
+    } catch (Throwable error) {
+      var reason = error instanceof TupletException known ? known.reason() : null;
+      print("id", command.get("id"), "error", object("reason", reason, "message", "" + error));
+      throw error;
+    }
+  }
+
+  private static Object execute(Command c, Object target) throws Exception {
+    switch (c.text("op")) {
+      case "startServer" -> {
+        return keep(c, new TestServer()).url();
+      }
+      case "connect" -> {
+        var builder = TupletClient.builder().url(c.text("url"));
+        if (c.has("sessionLeaseMs")) builder.sessionLease(c.time("sessionLeaseMs"));
+        var client = builder.connect();
+        keep(c, new Connection(client, client.space(c.text("space")), c.text("url")));
+      }
+      case "close" -> ((AutoCloseable) target).close();
+      case "abort" -> aborts.get(c.number("on")).run();
+      case "done" -> ((Worker) target).await();
+      case "block" ->
+          new CompletableFuture<>()
+              .completeOnTimeout(null, c.number("ms"), TimeUnit.MILLISECONDS)
+              .join();
+      default -> {
+        return target instanceof Connection own ? change(c, own) : onClaim(c, target);
+      }
+    }
+    return null;
+  }
+
+  private static Object change(Command c, Connection own) throws Exception {
+    var space = own.space;
+    switch (c.text("op")) {
+      case "createSpace" -> {
+        var settings = SpaceSettings.newBuilder();
+        if (c.has("maxErrors")) settings.setErrorsMax((int) c.number("maxErrors"));
+        if (c.has("maxTuples")) settings.getQuotasBuilder().setTuplesMax(c.number("maxTuples"));
+        own.client.admin().createSpace(c.text("name"), settings.build());
+      }
+      case "dropSpace" -> own.client.admin().dropSpace(c.text("name"));
+      case "write" -> {
+        // In Java, the timeout is a setting of the client.
+        if (c.has("timeoutMs"))
+          space =
+              TupletClient.builder()
+                  .url(own.url)
+                  .timeout(c.time("timeoutMs"))
+                  .build()
+                  .space(space.name());
+        space.write(new Write(c.tuple(), c.time("leaseMs"), c.time("delayMs", Duration.ZERO)));
+      }
+      case "writeMany" -> space.writeMany(toTuples(c.get("tuples")));
+      case "notify" ->
+          space.notify(
+              c.template(),
+              event ->
+                  print(
+                      "event",
+                      "notified",
+                      "of",
+                      c.get("id"),
+                      "kind",
+                      event.kind(),
+                      "tuple",
+                      event.tuple()));
+      case "worker" -> keep(c, worker(c, space));
+      default -> {
+        return query(c, space);
+      }
+    }
+    return null;
+  }
+
+  private static Object query(Command c, Space space) throws Exception {
+    var name = c.text("name");
+    return switch (c.text("op")) {
+      case "read" ->
+          c.has("waitMs") ? space.read(c.template(), c.time("waitMs")) : space.read(c.template());
+      case "take" ->
+          c.has("waitMs") ? space.take(c.template(), c.time("waitMs")) : space.take(c.template());
+      case "readMany" -> space.readMany(c.template(), 1_000);
+      case "count" -> space.count(c.template());
+      case "cancel" -> space.cancel(c.template());
+      case "jobs.redrive" -> space.jobs().redrive(c.template());
+      case "jobs.stop" -> space.jobs().stop(c.template(), c.text("reason"));
+      case "jobs.history" ->
+          space.jobs().history(c.template(), 10_000).stream()
+              .map(job -> object("tuple", job.tuple(), "outcome", job.outcome()))
+              .toList();
+      case "transact" -> transact(c, space);
+      case "schedules.set" ->
+          c.has("cron")
+              ? space.schedules().set(name, c.text("cron"), ZoneOffset.UTC, c.tuple())
+              : space.schedules().set(name, c.time("everyMs"), c.tuple());
+      case "schedules.list" -> space.schedules().list().stream().map(each -> each.name()).toList();
+      case "schedules.delete" -> space.schedules().delete(name);
+      case "readers.create" -> {
+        var names = ((List<?>) c.get("kinds")).stream().map(kind -> kind.toString().toUpperCase());
+        var kinds = names.map(Event.Kind::valueOf).toArray(Event.Kind[]::new);
+        yield space.readers().create(name, c.template(), kinds);
+      }
+      case "readers.list" -> space.readers().list().stream().map(each -> each.name()).toList();
+      case "readers.delete" -> space.readers().delete(name);
+      case "claim" -> {
+        var wait = c.time("waitMs", FOREVER);
+        var found =
+            c.has("claimTimeoutMs")
+                ? space.claim(c.template(), wait, c.time("claimTimeoutMs"))
+                : space.claim(c.template(), wait);
+        yield found.map(claim -> keep(c, claim).tuple());
+      }
+      default -> throw new UnsupportedOperationException(c.text("op"));
+    };
+  }
+
+  private static Object transact(Command c, Space space) {
+    var templates = ((List<?>) c.get("templates")).stream().map(Driver::toTemplate).toList();
+    return space.transactAndGet(
+        templates,
+        c.time("waitMs", Duration.ofSeconds(5)),
+        transaction -> {
+          if (!c.has("results")) throw new IllegalStateException("no results");
+          var old = templates.stream().map(transaction::get).toList();
+          var results = toTuples(c.get("results"));
+          for (int at = 0; at < results.size(); at++) {
+            var result = results.get(at);
+            if (at >= templates.size()) transaction.write(result);
+            else if (result == null) transaction.remove(templates.get(at));
+            else transaction.update(templates.get(at), tuple -> result);
+          }
+          return old;
+        });
+  }
+
+  private static Object onClaim(Command c, Object target) throws Exception {
+    @SuppressWarnings("unchecked")
+    var claim = (Claim<Tuple>) target;
+    var name = c.text("name");
+    switch (c.text("op")) {
+      case "claim.complete" -> claim.complete(toTuples(c.get("results")));
+      case "claim.fail" -> claim.fail(failure(c, c.text("reason")));
+      case "claim.release" -> claim.release();
+      case "claim.save" -> claim.save(c.tuple());
+      case "claim.sleep" -> claim.sleep(name, c.time("ms"));
+      case "claim.take" -> {
+        return claim.take(c.template());
+      }
+      case "claim.update" -> {
+        return claim.update(c.template(), old -> c.tuple());
+      }
+      case "claim.step" -> {
+        return claim.step(
+            name, c.text("limit"), Object.class, key -> run(c, "step", List.of(claim), key));
+      }
+      case "claim.waitFor" -> {
+        return claim.waitFor(name, c.template(), 1, c.time("timeoutMs")).stream().findFirst();
+      }
+      default -> throw new UnsupportedOperationException(c.text("op"));
+    }
+    return null;
+  }
+
+  private static Worker worker(Command c, Space space) {
+    Handler<Tuple> handler = claim -> toTuples(run(c, "handler", List.of(claim), null));
+    Handler<Tuple> onDead =
+        c.has("onDead") ? claim -> toTuples(run(c, "dead", List.of(claim), null)) : null;
+    if (!c.has("batch")) return space.worker(c.template(), options(c), handler, onDead);
+    return space.batchWorker(c.template(), options(c), batch -> runBatch(c, batch), onDead);
+  }
+
+  private static WorkerOptions options(Command c) {
+    var options = WorkerOptions.defaults();
+    if (c.has("concurrency")) options = options.concurrency((int) c.number("concurrency"));
+    if (c.has("claimTimeoutMs")) options = options.claimTimeout(c.time("claimTimeoutMs"));
+    if (c.has("maxErrors")) options = options.maxErrors((int) c.number("maxErrors"));
+    if (c.has("maxCrashes")) options = options.maxCrashes((int) c.number("maxCrashes"));
+    if (c.has("deadlineMs")) options = options.deadline(c.time("deadlineMs"));
+    if (c.has("batch")) options = options.batch((int) c.number("batch"));
+    if (c.has("batchWaitMs")) options = options.batchWait(c.time("batchWaitMs"));
+    if (c.has("offlineTimeoutMs")) options = options.offlineTimeout(c.time("offlineTimeoutMs"));
+    return options.onFailure(
+        (error, claim) -> print("event", "failure", "of", c.get("id"), "message", "" + error));
+  }
+
+  private static void runBatch(Command c, Batch<Tuple> batch) throws Exception {
+    if (!(run(c, "handler", batch.claims(), null) instanceof List<?> outcomes)) return;
+    for (int at = 0; at < batch.claims().size(); at++) {
+      var claim = batch.claims().get(at);
+      if (outcomes.get(at) instanceof String message) batch.fail(claim, new Exception(message));
+      else batch.complete(claim, toTuples(outcomes.get(at)));
+    }
+  }
+
+  /** Executes the commands of a run, and returns its value. */
+  private static Object run(Command of, String event, List<Claim<Tuple>> claims, String key)
+      throws Exception {
+    long run = lastRun.incrementAndGet();
+    runs.put(run, new LinkedBlockingQueue<>());
+    var jobs =
+        claims.stream()
+            .map(
+                job ->
+                    object("tuple", job.tuple(), "errors", job.errors(), "crashes", job.crashes()))
+            .toList();
+    var why = claims.get(0).ending().map(Claim.Ending::reason);
+    print("event", event, "of", of.get("id"), "run", run, "jobs", jobs, "key", key, "reason", why);
+    while (true) {
+      var c = next(run);
+      if (c.text("op").equals("return")) return c.get("value");
+      if (!c.text("op").equals("throw")) answer(c, claims.get(0));
+      else if (c.has("retry") || c.has("retryInMs")) throw failure(c, c.text("message"));
+      else throw new Exception(c.text("message"));
+    }
+  }
+
+  private static Command next(long run) {
+    while (true) {
+      try {
+        return runs.get(run).take();
+      } catch (InterruptedException interrupt) {
+        print("event", "interrupted", "run", run);
+      }
+    }
+  }
+
+  private static Failure failure(Command c, String reason) {
+    var failure = new Failure(reason);
+    if (c.has("retryInMs")) failure.retryIn(c.time("retryInMs"));
+    return c.has("retry") ? failure.noRetry() : failure;
+  }
+
+  private static <V> V keep(Command c, V object) {
+    objects.put(c.number("id"), object);
+    return object;
+  }
+
+  private static Tuple toTuple(Object fields) {
+    return fields instanceof List<?> list ? Tuple.of(list.toArray()) : null;
+  }
+
+  private static List<Tuple> toTuples(Object tuples) {
+    return tuples == null ? List.of() : ((List<?>) tuples).stream().map(Driver::toTuple).toList();
+  }
+
+  private static Template<Tuple> toTemplate(Object fields) {
+    var matchers = Map.<Object, Object>of("?", Match.any(), "...", Match.rest());
+    return Template.of(((List<?>) fields).stream().map(f -> matchers.getOrDefault(f, f)).toArray());
+  }
+
+  private static void print(Object... entries) {
+    System.out.writeBytes((object(entries) + "\n").getBytes(StandardCharsets.UTF_8));
+  }
+
+  private static JsonObject object(Object... entries) {
+    var object = new JsonObject();
+    for (int at = 0; at < entries.length; at += 2)
+      object.add((String) entries[at], JSON.toJsonTree(plain(entries[at + 1])));
+    return object;
+  }
+
+  private static Object plain(Object value) {
+    if (value instanceof Optional<?> optional) return plain(optional.orElse(null));
+    if (value instanceof Tuple tuple) return plain(tuple.fields());
+    if (value instanceof List<?> list) return list.stream().map(Driver::plain).toList();
+    if (value instanceof Enum<?> constant) return constant.name().toLowerCase(Locale.ROOT);
+    boolean isJson =
+        value instanceof Number || value instanceof Boolean || value instanceof JsonObject;
+    return value == null || isJson ? value : value.toString();
+  }
+}
