@@ -1,4 +1,5 @@
 /** One gateway of a simulated node: a router with the handlers of the API. */
+import { GrpcCode } from '@tuplet/proto';
 import type { Cancel } from '../src/base/environment.ts';
 import type { ClusterView } from '../src/core/cluster/cluster-view.ts';
 import { Exchange, type ExchangeStream } from '../src/edge/api/exchange.ts';
@@ -6,10 +7,11 @@ import { UnsentBytes } from '../src/edge/api/limits/unsent-bytes.ts';
 import { type SendAway, watchQuorum } from '../src/edge/api/lost-quorum.ts';
 import { notifyHandler } from '../src/edge/api/notify-handler.ts';
 import { TopologyFeed } from '../src/edge/api/topology.ts';
+import { type WorkPorts, WorkStream } from '../src/edge/api/work-stream.ts';
 import type { EventSources } from '../src/node/notify/event-sources.ts';
 import type { Answer, Request } from '../src/node/router/request.ts';
 import { type Partitions, Router } from '../src/node/router/router.ts';
-import type { SimNetwork } from './network.ts';
+import type { Link, LinkEvents, SimNetwork } from './network.ts';
 import type { SimProcess } from './scheduler.ts';
 import { SimCall, SimStream } from './stream.ts';
 import { type Givings, openUnaryListener } from './unary-listener.ts';
@@ -31,6 +33,19 @@ const ownSessionLeaseMs = 1_000;
 const drainMs = 2_000;
 /** Milliseconds between two checks whether all streams have ended. */
 const pollMs = 20;
+
+/** The name of the client of each worker, and so of its sessions. */
+export const workerName = 'stream worker';
+/** After these errors, a worker opens another stream. */
+const passingCodes: readonly number[] = [GrpcCode.UNAVAILABLE, GrpcCode.RESOURCE_EXHAUSTED];
+
+/** Sees what a node does for the stream of a worker. */
+export interface WorkWatch {
+  /** The node has handled a message of the worker. */
+  handled(bytes: Uint8Array): void;
+  /** The node begins a call. Can return a listener for its answer. */
+  called(request: Request): ((answer: Answer) => void) | undefined;
+}
 
 /** What a gateway needs. */
 export interface GatewayOptions {
@@ -60,12 +75,17 @@ export class SimGateway {
   readonly #notifications = new Set<SendAway>();
   readonly #streams = new Set<SimStream>();
   readonly #unlisten: readonly Cancel[];
+  readonly #onBug: (error: unknown) => void;
+  readonly #workers = new Set<WorkStream>();
+  #workerCalls = 0;
+  #isLeaving = false;
 
   constructor(options: GatewayOptions) {
     const { address, id, process, network, partitions, eventSources, view, onBug } = options;
     const { clock } = process;
     this.#process = process;
     this.#network = network;
+    this.#onBug = onBug;
     const router = new Router({ id, partitions, clock, limits: { ownSessionLeaseMs } });
     this.#router = router;
     const topology = new TopologyFeed(view, clock);
@@ -111,7 +131,11 @@ export class SimGateway {
     const ports = { router, failed: onBug, unsent };
     const calls = openUnaryListener(ports, listen, options.givings);
     this.#unlisten = [exchanges, notifies, ...calls];
-    const waiting = (): SendAway[] => [...this.#exchanges, ...this.#notifications];
+    const waiting = (): SendAway[] => [
+      ...this.#exchanges,
+      ...this.#workers,
+      ...this.#notifications,
+    ];
     if (options.hasLostQuorum !== undefined)
       watchQuorum(clock, options.hasLostQuorum, waiting, () => undefined);
   }
@@ -125,10 +149,60 @@ export class SimGateway {
     );
   }
 
+  /** Whether a stream or a call of a worker is open. */
+  get servesWorkers(): boolean {
+    return this.#workers.size + this.#workerCalls > 0;
+  }
+
+  /** Opens the stream `Work` from another process. */
+  connectWorker(from: SimProcess, events: LinkEvents, watch: WorkWatch): Link {
+    const { clock, name } = this.#process;
+    const unlisten = this.#network.netOf(this.#process).listen(name, (link) => {
+      const stream = new SimStream(link, from.name, clock.soon);
+      this.#keep(stream);
+      new WorkStream(Object.assign(stream, { clientName: workerName }), {
+        router: this.#watchedRouter(watch),
+        workers: this.#workers,
+        isLeaving: () => this.#isLeaving,
+        clock,
+        soon: clock.soon,
+        failed: this.#onBug,
+        limits: exchangeLimits,
+      }).start();
+      stream.on('data', (bytes) => stream.cancelled || watch.handled(bytes));
+      stream.on('error', (error) => passingCodes.includes(error.code) || this.#onBug(error));
+      return stream.events;
+    });
+    const link = this.#network.netOf(from).connect(name, events);
+    unlisten();
+    return link;
+  }
+
+  #watchedRouter(watch: WorkWatch): WorkPorts['router'] {
+    const router = this.#router;
+    return {
+      spaces: router.spaces,
+      cancel: (number) => router.cancel(number),
+      call: (request, listener) => {
+        const answered = watch.called(request);
+        this.#workerCalls += 1;
+        return router.call(request, (answer, tag, tookMs) => {
+          this.#workerCalls -= 1;
+          answered?.(answer);
+          listener(answer, tag, tookMs);
+        });
+      },
+    };
+  }
+
   /** Accepts no more calls. The running ones are answered, or cut off after `drainMs`. */
   async drain(): Promise<void> {
     const { clock } = this.#process;
     for (const cancel of this.#unlisten) cancel();
+    this.#isLeaving = true;
+    await Promise.all(
+      [...this.#workers].map((each) => new Promise<void>((done) => each.leave(done))),
+    );
     for (const exchange of [...this.#exchanges]) exchange.leave();
     this.#router.drain();
     const untilMs = clock.monotonicMs() + drainMs;

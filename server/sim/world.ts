@@ -100,6 +100,7 @@ export class World {
       tap: this.#tap,
       gateways: () => this.#node.gateways,
       leaderOf: () => this.#node.host,
+      seen: () => this.#node.seen(),
     });
   }
 
@@ -139,7 +140,7 @@ export class World {
       this.#record.recorder.operations - this.#crowd.othersAsked >= this.settings.operations;
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
-    this.#shop.judge(this.#node.seen());
+    this.#shop.judge();
     this.#record.judge({ seen: this.#node.seen(), tap: this.#tap, watch: this.#watch });
     // A larger event log could fill this disk by itself.
     if (this.settings.eventBytesMax <= refillEventBytesMax) await this.#refillDisk();
@@ -445,6 +446,7 @@ export class World {
     this.#freeDisk();
     this.#disk.faults.slowSync = 0;
     await this.#scheduler.run(this.#scheduler.nowUs + settleMs * 1000);
+    await this.#shop.settle();
     await drainOutboxes(this.#scheduler, () => this.#node.seen());
     this.#record.recorder.quiet();
     await this.#scheduler.run(this.#scheduler.nowUs + 1000);

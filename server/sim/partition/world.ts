@@ -224,6 +224,7 @@ export class ClusterWorld {
       tap: this.#tap,
       gateways: () => this.#gateways.all,
       leaderOf: (group) => this.cluster.leaderOf(group as GroupId)?.host,
+      seen: () => this.#seen(),
     });
   }
 
@@ -316,7 +317,7 @@ export class ClusterWorld {
     const enough = (): boolean => asked() >= base.operations || this.record.hasFailed;
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
-    if (!this.record.hasFailed) this.#shop.judge(this.#seen());
+    if (!this.record.hasFailed) this.#shop.judge();
     this.record.judge({ seen: this.#seen(), tap: this.#tap, watch: this.#watch });
   }
 
@@ -416,6 +417,7 @@ export class ClusterWorld {
     await this.#scheduler.run(end, () => this.record.hasFailed);
     // The run may have stopped early, when open calls had no time to end.
     if (this.record.hasFailed) return;
+    await this.#shop.settle();
     if (this.random.chance(1, 2)) await this.#tryRoom();
     await drainOutboxes(this.#scheduler, () => this.#seen());
     if (this.record.hasFailed) return;

@@ -1,6 +1,7 @@
 /** The space `shop` of a run: its rules and limits, as the seed chooses them. */
 import type { SpaceQuotas, SpaceSettings } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';
+import { workerPaths } from './workers.ts';
 import { workflowPaths } from './workflow-checkers.ts';
 
 export const shopName = 'shop';
@@ -86,6 +87,7 @@ export function shopSettingsOf(quotas: SpaceQuotas): SpaceSettings {
 /** What runs with a shop must reach. */
 export const shopPaths: readonly string[] = [
   ...workflowPaths,
+  ...workerPaths,
   'a claim ended a stopped job',
   'a claim ended an exhausted job',
   'a claim ended a replaced job',

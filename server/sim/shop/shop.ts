@@ -31,6 +31,7 @@ import {
   stepLimits,
   stopReason,
 } from './settings.ts';
+import { Workers } from './workers.ts';
 import { Workflows } from './workflows.ts';
 
 /** A call without an answer after this time has an unknown outcome, in ms. */
@@ -48,6 +49,8 @@ export interface ShopPlace {
   readonly gateways: () => readonly SimGateway[];
   /** The host that leads a partition, or for 0 the cluster map, if any. */
   readonly leaderOf: (group: number) => PartitionHost | undefined;
+  /** Undefined while a partition has no leader. */
+  readonly seen: () => Seen | undefined;
 }
 
 export class Shop {
@@ -58,6 +61,7 @@ export class Shop {
   readonly #permits: LimitedCalls;
   readonly #readers: Readers;
   readonly #workflows: Workflows;
+  readonly #workers: Workers;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
   #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
@@ -71,7 +75,9 @@ export class Shop {
     const call = this.#call.bind(this);
     this.#permits = new LimitedCalls(call, () => place.scheduler.nowMs);
     this.#readers = new Readers(this.#books, this.#random, call);
-    this.#workflows = new Workflows(place, { call, pause: (msMax) => this.#pause(msMax) });
+    const clients = { call, pause: this.#pause.bind(this) };
+    this.#workflows = new Workflows(place, clients);
+    this.#workers = new Workers(place, clients);
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;
       if (kind !== 'changed' && fieldsOf(tuple).tag === eventTag) {
@@ -98,9 +104,15 @@ export class Shop {
     this.#isOpen = false;
   }
 
+  /** Continues the run until the workers have finished their jobs. Call it after `close`. */
+  settle(): Promise<void> {
+    return this.#workers.settle();
+  }
+
   /** Runs the checkers. Call it at rest. */
-  judge(seen: Seen | undefined): void {
+  judge(): void {
     const { record, tap } = this.#place;
+    const seen = this.#place.seen();
     const id = seen?.map.space(shopName)?.id;
     if (seen === undefined || id === undefined) return;
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
@@ -110,16 +122,19 @@ export class Shop {
     this.#permits.check(shop);
     this.#readers.check(shop);
     this.#workflows.judge(seen, options.setsClocks);
+    this.#workers.judge();
   }
 
   async #run(): Promise<void> {
     while (this.#isOpen && !this.#create()) await this.#pause(100);
     while (this.#isOpen && !this.#workflows.create()) await this.#pause(100);
+    while (this.#isOpen && !this.#workers.create()) await this.#pause(100);
     const repeat = async (pauseMsMax: number, step: () => unknown): Promise<void> => {
       for (await this.#pause(pauseMsMax); this.#isOpen; await this.#pause(pauseMsMax)) await step();
     };
     await Promise.all([
       this.#workflows.run(repeat),
+      this.#workers.run(repeat),
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
       repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),

@@ -28,7 +28,8 @@ import {
 } from './work-codec.ts';
 
 /** Functions of the gateway that a worker's stream uses. */
-export interface WorkPorts extends Omit<ExchangePorts, 'topology' | 'streams'> {
+export interface WorkPorts extends Omit<ExchangePorts, 'router' | 'topology' | 'streams'> {
+  readonly router: Pick<ExchangePorts['router'], 'spaces' | 'call' | 'cancel'>;
   /** All open streams of workers. */
   readonly workers: Set<WorkStream>;
   /** Whether the node is shutting down. */
