@@ -1,6 +1,12 @@
 /** A worker without the SDK, for the tuples `['job', ...]` of the space `jobs`. The test decides what it says. */
 import { EventEmitter, once } from 'node:events';
-import { Client, type ClientDuplexStream, credentials, type StatusObject } from '@grpc/grpc-js';
+import {
+  Client,
+  type ClientDuplexStream,
+  credentials,
+  Metadata,
+  type StatusObject,
+} from '@grpc/grpc-js';
 import { t as m, templateBytes } from '@tuplet/client';
 import { readStatus } from '@tuplet/proto';
 import {
@@ -26,12 +32,15 @@ export class BareWorker {
   readonly #jobs: Assignment[] = [];
   #reports = 0;
 
-  constructor(t: ExecutionContext, address: string, start: WorkStartInit = {}) {
+  constructor(t: ExecutionContext, address: string, start: WorkStartInit = {}, token?: string) {
+    const metadata = new Metadata();
+    if (token !== undefined) metadata.set('authorization', `Bearer ${token}`);
     const client = new Client(address, credentials.createInsecure());
     this.#stream = client.makeBidiStreamRequest(
       WorkerService.methods.work.path,
       (request) => Buffer.from(WorkRequest.encode(request)),
       (bytes) => WorkResponse.decode(bytes),
+      metadata,
     );
     this.ended = new Promise((resolve) => this.#stream.on('status', resolve).on('error', () => {}));
     this.#stream.on('data', (response: WorkResponse) => {

@@ -134,6 +134,7 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
   searchHistory: [['read'], contract.SearchHistoryRequest.encode({ space })],
   removeHistory: [['read', 'take'], contract.RemoveHistoryRequest.encode({ search: { space } })],
   exchange: ['user', contract.ExchangeRequest.encode({ topology: true })],
+  work: [['take'], contract.WorkRequest.encode({ start: { space: space.name, template: job } })],
   describeSpace: ['any', contract.DescribeSpaceRequest.encode(space)],
   createSpace: ['admin', contract.CreateSpaceRequest.encode({ name: 'other' })],
   listSpaces: ['user', contract.ListSpacesRequest.encode({})],
@@ -158,6 +159,7 @@ const others: Partial<Record<MethodName, readonly [Needed, Uint8Array]>> = {
 
 const services = [
   ...Object.entries(contract.TupleSpaceService.methods),
+  ...Object.entries(contract.WorkerService.methods),
   ...Object.entries(contract.SessionService.methods),
   ...Object.entries(contract.HistoryService.methods),
   ...Object.entries(contract.AdminService.methods),

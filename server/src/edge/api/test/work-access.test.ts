@@ -1,0 +1,54 @@
+/** The rights and the account of a worker's user. */
+import { t as m, type Right } from '@tuplet/client';
+import { PermitAction, type WorkStartInit } from '@tuplet/proto/contract';
+import test, { type ExecutionContext } from 'ava';
+import { BareWorker } from '../../../../test/contract/bare-worker.ts';
+import { startSecured } from '../../../../test/gateway/secured.ts';
+import { tuple } from '../../../../test/router/bench.ts';
+
+/** A space with a quota of 2 MB and one job. `user` returns a function that starts its workers. */
+async function setUp(t: ExecutionContext) {
+  const node = await startSecured(t);
+  await node.admin.admin.createSpace('jobs', { maxBytes: 2e6 });
+  const space = node.admin.space('jobs');
+  await space.write(['job', 0]);
+  const user = async (name: string, rights: readonly Right[] = ['take', 'write']) => {
+    const token = await node.user(name, rights, 'jobs*');
+    return (start: WorkStartInit = {}) => new BareWorker(t, node.address, start, token);
+  };
+  return { admin: node.admin.admin, space, user };
+}
+
+test('the results of a worker need the right to write [10.8]', async (t) => {
+  const { space, user } = await setUp(t);
+  const worker = (await user('taker', ['take']))();
+  const outcome = { kind: 'complete', value: { results: [{ tuple: tuple('done') }] } } as const;
+  t.is(await worker.settle(await worker.job(), outcome), 'PERMISSION_DENIED');
+  t.is(await space.count(['done']), 0);
+  t.is(await space.count(['job', m.rest], { states: ['claimed'] }), 0);
+});
+
+test('a permit needs the right to take in the space of its limit [10.8]', async (t) => {
+  const { admin, user } = await setUp(t);
+  for (const name of ['limits', 'jobs/limits'])
+    await admin.createSpace(name, { takeLimits: [{ tag: 'mail', atOnce: 1 }] });
+  const worker = (await user('taker', ['take']))();
+  const { claim } = await worker.job();
+  for (const action of [PermitAction.ACQUIRE, PermitAction.KEEP, PermitAction.RELEASE]) {
+    t.is(await worker.permit({ claim, action, limit: 'mail', number: 1 }), 'PERMISSION_DENIED');
+    t.is(await worker.permit({ claim, action, limit: 'jobs/mail', number: 2 }), undefined);
+  }
+});
+
+test('a worker can neither resume nor end the session of another user [10.9]', async (t) => {
+  const { user } = await setUp(t);
+  const [alice, bob] = [await user('alice'), await user('bob')];
+  const worker = alice();
+  const job = await worker.job();
+  for (const running of [[], [job]]) {
+    const thief = bob({ lastSessionId: job.sessionId, running });
+    thief.send({ quit: true });
+    await thief.ended;
+  }
+  t.is(await worker.settle(job), undefined);
+});
