@@ -5,7 +5,7 @@ import {
   ServerInterceptingCall,
   type ServerInterceptor,
 } from '@grpc/grpc-js';
-import { TupleSpaceService } from '@tuplet/proto/contract';
+import { TupleSpaceService, WorkerService } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
 import { nameBytesMax } from '../../base/limits.ts';
 import type { GrpcCall } from '../../node/peer-connections/raw-grpc-calls.ts';
@@ -67,7 +67,8 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
 const healthService = '/grpc.health.v1.Health/';
 
 const rightsChanged = 'the credentials or rights of this client have changed: connect again';
-const exchangePath = TupleSpaceService.methods.exchange.path;
+/** The streams with any number of requests. */
+const duplexPaths = [TupleSpaceService.methods.exchange.path, WorkerService.methods.work.path];
 
 /** Runs the gate for every call before its request is read. `failed` logs an internal error. */
 export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): ServerInterceptor {
@@ -75,7 +76,7 @@ export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): S
   return (method, call) =>
     method.path.startsWith(healthService)
       ? (call as unknown as ServerInterceptingCall)
-      : new GuardedCall(call, method.path === exchangePath, gate, failed);
+      : new GuardedCall(call, duplexPaths.includes(method.path), gate, failed);
 }
 
 /**
@@ -84,7 +85,7 @@ export function gateInterceptor(gate: Gate, failed: (error: unknown) => void): S
  */
 class GuardedCall extends ServerInterceptingCall {
   readonly #call: GrpcCall;
-  readonly #isExchange: boolean;
+  readonly #isDuplex: boolean;
   readonly #gate: Gate;
   readonly #failed: (error: unknown) => void;
   #release: Cancel | undefined;
@@ -93,10 +94,10 @@ class GuardedCall extends ServerInterceptingCall {
   #isHalfClosed = false;
   #isOver = false;
 
-  constructor(call: GrpcCall, isExchange: boolean, gate: Gate, failed: (error: unknown) => void) {
+  constructor(call: GrpcCall, isDuplex: boolean, gate: Gate, failed: (error: unknown) => void) {
     super(call);
     this.#call = call;
-    this.#isExchange = isExchange;
+    this.#isDuplex = isDuplex;
     this.#gate = gate;
     this.#failed = failed;
   }
@@ -163,9 +164,9 @@ class GuardedCall extends ServerInterceptingCall {
     this.#release = admission.follow(() => this.#end(listener, rightsChanged));
     if (caller.owner === undefined) return undefined;
     const { account } = caller.owner;
-    const use = this.#isExchange ? 'connections' : 'waits';
+    const use = this.#isDuplex ? 'connections' : 'waits';
     // Any other stream may be a completion. The router rejects waiting calls at the normal limit.
-    const rejection = account.rejection(use, this.#isExchange ? 'normal' : 'high');
+    const rejection = account.rejection(use, this.#isDuplex ? 'normal' : 'high');
     if (rejection !== undefined || innerCall(this.#call).stream.destroyed) return rejection;
     this.#meter = new StreamMeter(account, use, this.#call, metadata);
     this.#meter.onFull = ({ message }) => this.#end(listener, message);

@@ -6,7 +6,7 @@ import type { Slices } from '../../base/time-slices.ts';
 import type { Failure } from './failure.ts';
 
 /**
- * `connections`: connections, Exchange streams and sessions. `waits`: waiting calls and all other streams.
+ * `connections`: connections, sessions, Exchange and Work. `waits`: waiting calls and all other streams.
  * `requests`: calls that do not wait, and messages that are being received. `answers`: answers and events
  * that the client has not read. `upkeep`: keep-alives and receipts.
  */

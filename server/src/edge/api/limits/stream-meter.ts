@@ -60,7 +60,7 @@ export class StreamMeter {
   /** Called if the account has no room for data that waits. The stream must then end. */
   onFull: (why: Failure) => void = () => undefined;
 
-  /** `use`: `connections` for an Exchange, otherwise `waits`. The stream must be open. */
+  /** `use`: `connections` for Exchange and Work, otherwise `waits`. The stream must be open. */
   constructor(account: Account, use: Use, call: GrpcCall, metadata: Metadata) {
     this.account = account;
     this.#use = use;

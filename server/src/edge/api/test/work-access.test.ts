@@ -52,3 +52,13 @@ test('a worker can neither resume nor end the session of another user [10.9]', a
   }
   t.is(await worker.settle(job), undefined);
 });
+
+test('the messages of a worker leave its account when they are handled [10.14]', async (t) => {
+  const { user } = await setUp(t);
+  const worker = (await user('alice'))();
+  const job = await worker.job();
+  await worker.settle(job);
+  const outcome = { kind: 'fail', value: { reason: 'x'.repeat(1e6) } } as const;
+  for (let sentMb = 0; sentMb < 40; sentMb += 1)
+    t.is(await Promise.race([worker.settle(job, outcome), worker.ended]), 'CLAIM_LOST');
+});
