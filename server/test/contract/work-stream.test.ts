@@ -1,6 +1,6 @@
 /** The stream `Work`, without an SDK (semantics §14). */
 import { status } from '@grpc/grpc-js';
-import { t as m, metaOf, type Space, type TupleState } from '@tuplet/client';
+import { t as m, metaOf, type Space, type TupleState, templateBytes } from '@tuplet/client';
 import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
 import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contract';
 import test from 'ava';
@@ -187,4 +187,19 @@ test('very many small results end neither the stream nor the other jobs [14.4]',
   await Promise.race([worker.done, space.read(job, { states: ['dead'], waitMs: 60_000 })]);
   await Promise.all([worker.close(), worker.done]);
   t.deepEqual([await count(space, 'dead'), await space.count([true])], [1, 72_000]);
+});
+
+test('two claims of one job keep two slots on a new stream [14.1, 14.3]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(1));
+  const old = new BareWorker(t, node.address, { concurrency: 2 });
+  const lost = await old.job();
+  await old.settle(lost, { kind: 'release', value: {} });
+  const running = [lost, await old.job()];
+  old.cut();
+  const template = templateBytes(['next']);
+  await space.writeMany([['next'], ['next']]);
+  const next = new BareWorker(t, node.address, { concurrency: 3, running, template });
+  await next.job();
+  t.is(await space.count(['next'], { states: ['ready'] }), 1);
 });

@@ -2,7 +2,6 @@
 import { durationMsMax, durationOfMs, manyMax } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { unreachable } from '../../base/assert.ts';
-import type { TupleId } from '../../base/ids.ts';
 import type { PermitRequest } from '../../node/router/request.ts';
 import { claimName } from '../../node/workers/assigned-jobs.ts';
 import {
@@ -32,6 +31,8 @@ import { statusOf } from './status.ts';
 const concurrencyMax = 4_096;
 /** Maximum number of earlier streams whose jobs a worker can still have. The node renews a session for each. */
 const inheritedSessionsMax = 1_024;
+/** The node counts on from the highest id, and must stay within the exact integers. */
+const batchIdMax = 2 ** 52;
 /** The longest wait for a batch, in ms: one day. */
 const batchWaitMsMax = 86_400_000;
 
@@ -70,13 +71,14 @@ export function decodeRunning({ running }: contract.WorkStart): readonly Assignm
   for (const [at, { claim, sessionId, sequence, batchSize, batchId }] of running.entries()) {
     const { tuple, revision } = claimKeyOf(claim, `running[${at}].claim`);
     checkCount(`running[${at}].batch_size`, batchSize, manyMax);
+    checkCount(`running[${at}].batch_id`, batchId, batchIdMax);
     jobs.set(claimName({ tuple, revision }), {
       tuple,
       revision,
       session: positive(sessionId, `running[${at}].session_id`),
       sequence: positive(sequence, `running[${at}].sequence`),
       batchSize,
-      batchId: (batchId as TupleId) || tuple,
+      batchId,
     });
   }
   return [...jobs.values()];
@@ -136,14 +138,14 @@ export function encodeResponse(messages: readonly ToWorker[]): Buffer {
         response.sessionId = message.session;
         break;
       case 'job': {
-        const { tuple, session: sessionId, sequence, batchSize, batchId } = message.assignment;
+        const { session: sessionId, sequence, batchSize, batchId } = message.assignment;
         response.jobs.push({
           claim: version(message.assignment),
           tuple: stored(message.stored),
           batchSize,
           sessionId,
           sequence,
-          batchId: batchId === tuple ? 0 : batchId,
+          batchId,
         });
         break;
       }

@@ -1,5 +1,5 @@
 /** What a worker and its node say to each other. `work.proto` describes the fields. */
-import type { Sequence, SessionId, TupleId } from '../../base/ids.ts';
+import type { Sequence, SessionId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
@@ -28,7 +28,8 @@ export interface TakenClaim extends ClaimKey {
 /** All that another node needs to continue a job. */
 export interface Assignment extends TakenClaim {
   readonly batchSize: number;
-  readonly batchId: TupleId;
+  /** Differs for each batch that the worker has. 0: the job runs alone. */
+  readonly batchId: number;
 }
 
 export interface SettleReport {

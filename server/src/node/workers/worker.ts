@@ -53,6 +53,8 @@ export class Worker {
   readonly #settlements: Settlements;
   readonly #permits: StepPermits;
   #state: State = 'working';
+  /** The highest id of a batch so far. */
+  #batchId = 0;
   #ping = 0;
   #pong = 0;
   /** Regular pings since the last pong. Unlike a time, this does not count a pause of the node. */
@@ -90,7 +92,8 @@ export class Worker {
   /** `running`: the jobs from earlier streams, each of them once. */
   start(lastSession: SessionId | undefined, running: readonly Assignment[]): void {
     this.#sessions.inherit(lastSession, running);
-    for (const batch of groupBy(running, ({ batchId }) => batchId).values())
+    for (const { batchId } of running) this.#batchId = Math.max(this.#batchId, batchId);
+    for (const batch of groupBy(running, (job) => job.batchId || job).values())
       this.#jobs.add(batch, undefined);
     this.#checkAlive();
     watchForStrandedJobs(this.#context);
@@ -144,7 +147,7 @@ export class Worker {
   }
 
   #assign(jobs: readonly ClaimedJob[]): void {
-    const batchId = (jobs[0] as ClaimedJob).tuple;
+    const batchId = jobs.length > 1 ? ++this.#batchId : 0;
     const assignments = jobs.map(({ tuple, revision, session, sequence, stored }) => {
       const assignment = { tuple, revision, session, sequence, batchSize: jobs.length, batchId };
       this.#context.ports.send({ kind: 'job', assignment, stored });
