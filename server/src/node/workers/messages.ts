@@ -5,8 +5,11 @@ import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
 import type { ClaimRequest, PermitRequest, SettleItem } from '../router/request.ts';
 
-/** Maximum number of jobs of a worker, and of its permits. All jobs must fit into one `start`. */
-export const workerJobsMax = 65_536;
+/**
+ * Maximum number of jobs of a worker, and of its permits. All jobs must fit into one `start`, where each
+ * has 8 of the 131,072 fields of a request.
+ */
+export const workerJobsMax = 16_000;
 
 export interface WorkerOptions {
   readonly space: { readonly name: string };

@@ -1,0 +1,15 @@
+import { WorkRequest } from '@tuplet/proto/contract';
+import test from 'ava';
+import { workerJobsMax } from '../../../node/workers/messages.ts';
+import { decodeRunning } from '../work-codec.ts';
+
+test('a worker can name as many jobs as it can have [14.3]', (t) => {
+  const job = { sessionId: 1, sequence: 1, batchSize: 1_000 };
+  const running = Array.from({ length: workerJobsMax }, (_, at) => ({
+    ...job,
+    claim: { tupleId: at + 1, revision: 1 },
+    batchId: 1 + Math.floor(at / job.batchSize),
+  }));
+  const { start } = WorkRequest.decode(WorkRequest.encode({ start: { running } }), 'reject');
+  t.is(start && decodeRunning(start).length, workerJobsMax);
+});
