@@ -203,3 +203,17 @@ test('two claims of one job keep two slots on a new stream [14.1, 14.3]', async 
   await next.job();
   t.is(await space.count(['next'], { states: ['ready'] }), 1);
 });
+
+test('a job that never arrived also returns from a session before the last one [14.3]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(2));
+  const old = new BareWorker(t, node.address, { concurrency: 2 });
+  old.answersPings = false;
+  const [kept] = [await old.job(), await old.job()];
+  // This stream has opened its session, but has reached no partition of the jobs.
+  const short = new BareWorker(t, node.address, { template: templateBytes(['none']) });
+  const lastSessionId = await short.first(({ sessionId }) => sessionId);
+  const next = new BareWorker(t, node.address, { lastSessionId, running: [kept] });
+  await next.settle(kept);
+  t.is((await next.job()).tuple?.failures, 0);
+});

@@ -49,6 +49,11 @@ export class WorkerContext {
     return this.ports.clock.monotonicMs();
   }
 
+  /** Whether the stream has ended. */
+  get isClosed(): boolean {
+    return this.#timers === undefined;
+  }
+
   /** Where the jobs can be. Undefined if this node does not know the space, or the template is invalid. */
   target(): (Target & { readonly isFair: boolean }) | undefined {
     const space = this.ports.spaces.resolve(this.options.space);

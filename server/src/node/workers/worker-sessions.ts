@@ -39,6 +39,14 @@ interface Session {
   state: 'open' | 'renewing' | 'closing';
 }
 
+/** A session of an earlier stream, with the claims that the worker still has in each partition. */
+interface Inherited {
+  readonly session: Session;
+  readonly claims: ReadonlyMap<PartitionId, readonly TakenClaim[]>;
+}
+
+type Done = (isConfirmed: boolean) => void;
+
 export class WorkerSessions {
   readonly #context: WorkerContext;
   readonly #sessions = new Map<SessionId, Session>();
@@ -110,17 +118,12 @@ export class WorkerSessions {
     if (lastSession !== undefined && !bySession.has(lastSession)) bySession.set(lastSession, []);
     const partitions =
       this.#context.target()?.partitions ?? partitionIds(this.#context.ports.spaces.partitions);
-    for (const [id, claims] of bySession) {
-      const session = this.#add(id, claims.length);
-      // For an older session, an earlier node has done this.
-      if (id !== lastSession) continue;
-      const byPartition = groupBy(claims, ({ tuple }) => partitionOf(tuple));
-      for (const partition of partitions)
-        this.#sendReceipts(session, byPartition.get(partition) ?? [], () => {
-          const returned = [{ sequence: firstSequence, partition }];
-          this.#acknowledge(session, { lowWatermark: lastSequence, returned });
-        });
-    }
+    // Older sessions too, because the last stream may have ended before it had closed their takes.
+    const inherited = Array.from(bySession, ([id, claims]) => ({
+      session: this.#add(id, claims.length + partitions.length),
+      claims: groupBy(claims, ({ tuple }) => partitionOf(tuple)),
+    }));
+    for (const partition of partitions) this.#closeTakes(partition, [...inherited]);
     this.renew();
   }
 
@@ -143,6 +146,22 @@ export class WorkerSessions {
     const session = this.#current;
     this.#current = 'retired';
     if (typeof session !== 'string') this.#release(session);
+  }
+
+  /** Handles one session at a time, the last one first, so that many of them cause no burst of calls. */
+  #closeTakes(partition: PartitionId, left: Inherited[]): void {
+    const last = left.pop();
+    if (last === undefined || this.#context.isClosed) return;
+    const { session, claims } = last;
+    const next = (): void => {
+      this.#release(session);
+      this.#closeTakes(partition, left);
+    };
+    this.#sendReceipts(session, claims.get(partition) ?? [], (isConfirmed) => {
+      const returned = [{ sequence: firstSequence, partition }];
+      if (isConfirmed) this.#acknowledge(session, { lowWatermark: lastSequence, returned }, next);
+      else next();
+    });
   }
 
   #open(): void {
@@ -189,19 +208,20 @@ export class WorkerSessions {
   }
 
   /** The claims must be in one partition, so that an answer confirms all receipts of its request. */
-  #sendReceipts(session: Session, claims: readonly TakenClaim[], done?: () => void): void {
+  #sendReceipts(session: Session, claims: readonly TakenClaim[], done?: Done): void {
     if (claims.length === 0) {
-      done?.();
+      done?.(true);
       return;
     }
     const receipts = claims.slice(0, manyMax).map(({ sequence, tuple }) => ({ sequence, tuple }));
-    this.#acknowledge(session, { receipts }, () => {
+    this.#acknowledge(session, { receipts }, (isConfirmed) => {
+      if (!isConfirmed) return done?.(false);
       for (const receipt of receipts) received(session, receipt);
       this.#sendReceipts(session, claims.slice(manyMax), done);
     });
   }
 
-  #acknowledge(session: Session, parts: Partial<AcknowledgeRequest>, done?: () => void): void {
+  #acknowledge(session: Session, parts: Partial<AcknowledgeRequest>, done?: Done): void {
     const request: AcknowledgeRequest = {
       kind: 'acknowledge',
       session: session.id,
@@ -212,7 +232,7 @@ export class WorkerSessions {
     };
     session.uses += 1;
     this.#context.retry(request, (answer) => {
-      if (answer.kind === 'received') done?.();
+      done?.(answer.kind === 'received');
       this.#release(session);
     });
   }
