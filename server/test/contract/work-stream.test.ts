@@ -217,3 +217,16 @@ test('a job that never arrived also returns from a session before the last one [
   await next.settle(kept);
   t.is((await next.job()).tuple?.failures, 0);
 });
+
+test('a worker that names a future session only loses its stream [14.3]', async (t) => {
+  const { node } = await startHouse(t, { partitions: 1 });
+  const last = await new BareWorker(t, node.address).first(({ sessionId }) => sessionId);
+  const running = Array.from({ length: 100 }, (_, at) => ({
+    claim: { tupleId: last + at, revision: 1 },
+    sessionId: last + 1 + at,
+    sequence: 1,
+  }));
+  const worker = new BareWorker(t, node.address, { concurrency: 101, running });
+  const opened = worker.first(({ sessionId }) => sessionId);
+  t.like(await Promise.race([worker.ended, opened]), { code: status.UNAVAILABLE });
+});

@@ -170,6 +170,8 @@ export class WorkerSessions {
     this.#current = 'opening';
     ports.call({ kind: 'open-session', leaseMs: options.leaseMs, name: options.name }, (answer) => {
       if (answer.kind !== 'session-opened') return this.#notOpened(answer as Failure);
+      // The worker has named this session before it existed, for example in another cluster.
+      if (this.#sessions.has(answer.session)) return ports.end(sessionLost);
       const session = this.#add(answer.session, 1);
       if (this.#current === 'retired') return this.#release(session);
       this.#current = session;
