@@ -94,12 +94,18 @@ export function decodeReport({ id, kind, batchFailed }: contract.Report): Report
   if (kind === null) reject('REQUEST_INVALID', 'kind', 'missing; set `settle` or `permit`');
   if (kind.kind === 'permit') return { kind: 'permit', id, request: decodePermit(kind.value) };
   try {
-    return { kind: 'settle', id, item: settleItemOf(kind.value, ''), hasBatchFailed: batchFailed };
+    const item = settleItemOf(id === 0 ? withOwnMemory(kind.value) : kind.value, '');
+    return { kind: 'settle', id, item, hasBatchFailed: batchFailed };
   } catch (error) {
     const { claim, outcome } = kind.value;
     if (!(error instanceof RejectedError) || outcome === null || !endsClaim(outcome)) throw error;
     return rejectedEnd({ id, item: claimKeyOf(claim, 'claim') }, error.failure);
   }
+}
+
+/** A report without an id can wait for room for hours, and must not keep its whole message in memory. */
+function withOwnMemory(item: contract.SettleItem): contract.SettleItem {
+  return contract.SettleItem.decode(contract.SettleItem.encode(item).slice());
 }
 
 const permitActions = new Map<contract.PermitAction, PermitRequest['action']>([

@@ -1,7 +1,7 @@
-import { WorkRequest } from '@tuplet/proto/contract';
+import { Report, WorkRequest } from '@tuplet/proto/contract';
 import test from 'ava';
 import { workerJobsMax } from '../../../node/workers/messages.ts';
-import { decodeRunning } from '../work-codec.ts';
+import { decodeReport, decodeRunning } from '../work-codec.ts';
 
 test('a worker can name as many jobs as it can have [14.3]', (t) => {
   const job = { sessionId: 1, sequence: 1, batchSize: 1_000 };
@@ -12,4 +12,13 @@ test('a worker can name as many jobs as it can have [14.3]', (t) => {
   }));
   const { start } = WorkRequest.decode(WorkRequest.encode({ start: { running } }), 'reject');
   t.is(start && decodeRunning(start).length, workerJobsMax);
+});
+
+test('a report without an id shares no memory with its message [10.14]', (t) => {
+  const outcome = { kind: 'complete', value: { results: [{ tuple: Uint8Array.of(7) }] } } as const;
+  const value = { claim: { tupleId: 1, revision: 1 }, outcome };
+  const message = Report.encode({ kind: { kind: 'settle', value } });
+  const report = decodeReport(Report.decode(message));
+  message.fill(0);
+  t.like(report, { item: { outcome: { results: [{ bytes: Uint8Array.of(7) }] } } });
 });
