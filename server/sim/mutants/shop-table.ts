@@ -4,6 +4,7 @@ import type { Mutant } from './table.ts';
 export const partition = 'server/dist/src/core/partition';
 export const life: string = `${partition}/jobs/job-life.js`;
 export const leader = 'server/dist/src/core/partition-leader';
+const workers = 'server/dist/src/node/workers';
 
 /** Runs in the partition world, whose leaders change and send snapshots. */
 export function one(name: string, file: string, find: string, replace: string): Mutant {
@@ -116,4 +117,30 @@ export const shopMutants: readonly Mutant[] = [
     'this.#spaces.get(command.space)?.remove(command) === true',
     'true',
   ),
+  one(
+    'a new stream does not renew the sessions of its jobs',
+    `${workers}/worker-sessions.js`,
+    'this.renew();',
+    '',
+  ),
+  one(
+    'a pong confirms jobs that were sent after its ping',
+    `${workers}/worker.js`,
+    ' || job.ping > ping',
+    '',
+  ),
+  one(
+    'a new stream sends no receipts for its jobs',
+    `${workers}/worker-sessions.js`,
+    'claims.get(partition) ?? []',
+    '[]',
+  ),
+  one(
+    'a new stream does not return the jobs that never arrived',
+    `${workers}/worker-sessions.js`,
+    '{ lowWatermark: lastSequence, returned }',
+    '{ returned }',
+  ),
+  one('resumed jobs share one slot', `${workers}/worker.js`, 'job.batchId || job', '0'),
+  one('the takes of a lost stream stay open', `${workers}/fetcher.js`, 'take.cancel();', ';'),
 ];
