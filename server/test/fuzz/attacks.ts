@@ -10,6 +10,7 @@ import { any, template, tuple } from '../router/bench.ts';
 
 const { methods } = contract.TupleSpaceService;
 const { openSession, closeSession } = contract.SessionService.methods;
+const { work } = contract.WorkerService.methods;
 export const space = { name: 'hostile' };
 const callMs = 2_000;
 const hour = { seconds: 3_600, nanos: 0 };
@@ -25,6 +26,32 @@ const emptyItems = frame(
   Buffer.alloc(3_500_000, methods.writeMany.request.encode({ items: [{}] })),
 );
 const bomb = frame(gzipSync(largest), 1);
+/** Jobs that do not exist, in as many sessions as a worker can name. */
+const invented = Array.from({ length: 16_000 }, (_, at) => ({
+  claim: { tupleId: 2 ** 44 + 1e9 + at, revision: 1 },
+  sessionId: 2 ** 44 + 1e9 + (at % 1_024),
+  sequence: 1,
+}));
+const idleStart = workStart({});
+const resumingStart = workStart({ running: invented });
+const pongs = Buffer.concat([
+  workStart({ running: invented.slice(0, 1_024) }),
+  ...Array.from({ length: 1_000 }, () => frame(work.request.encode({ pong: 1 }))),
+]);
+const invalidEnd = {
+  kind: 'complete',
+  value: { results: [{ tuple: Uint8Array.of(255) }] },
+} as const;
+const invalidReports = frame(
+  work.request.encode({
+    reports: invented
+      .slice(0, 1_000)
+      .map(({ claim }) => ({
+        id: 1,
+        kind: { kind: 'settle', value: { claim, outcome: invalidEnd } },
+      })),
+  }),
+);
 
 /** A client that reads no answers and closes no streams. Only `bare` behaves well. */
 export class Attacker {
@@ -145,11 +172,35 @@ export const attacks: Readonly<Record<string, (attacker: Attacker) => unknown>> 
     for (let each = 0; each < 20; each += 1)
       it.open(methods.write, { 'grpc-encoding': 'gzip' }).write(bomb);
   },
+  idleWorkers: (it) => {
+    for (let each = 0; each < 20; each += 1) it.open(work).write(idleStart);
+  },
+  inventedJobs: (it) => it.open(work).write(resumingStart),
+  manyPongs: (it) => it.open(work).write(pongs),
+  unreadReplies: (it) => {
+    const stream = it.open(work);
+    stream.write(idleStart);
+    for (let each = 0; each < 20; each += 1) stream.write(invalidReports);
+  },
+  /** The jobs leave the space, but wait for their workers or for their batches. */
+  async unreadJobs(it) {
+    const batches = it.random.chance(1, 2) && { claim: { batch: 1_000 }, batchWait: hour };
+    it.open(work).write(workStart({ template: template('job', any), concurrency: 8, ...batches }));
+    const job = { space, tuple: tuple('job', large) };
+    const { written } = await it.bare.call(methods.write, job, callMs);
+    await it.bare.call(methods.cancel, { space, tupleId: written?.tupleId ?? 0 }, callMs);
+  },
 };
 
 /** Writes the large tuple that several attacks ask for. */
 export async function prepare(bare: BareClient): Promise<void> {
   await bare.call(methods.write, { space, tuple: tuple('counter', 0, large) });
+}
+
+/** The first message of a worker. By default, it matches no jobs. */
+export function workStart(more: contract.WorkStartInit): Buffer {
+  const start = { space: space.name, template: template(any, 'none'), lease: hour, ...more };
+  return frame(work.request.encode({ start }));
 }
 
 function inSession(sessionId: number, sequence: number): contract.OperationIdInit {

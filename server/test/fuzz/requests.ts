@@ -44,14 +44,17 @@ function call<Request, Init, Response, ResponseInit>(
   method: Method<Request, Init, Response, ResponseInit>,
   make: (random: Prng) => Init,
 ): Send {
-  return async ({ random, bare }) => {
-    let request = make(random);
-    while (random.chance(1, 4)) {
-      const changed = mutated(request, random);
-      if (bytesOf(changed) <= requestBytesMax) request = changed;
-    }
-    return bare.call(method, request, callMs);
-  };
+  return async ({ random, bare }) =>
+    bare.call(method, sometimesMutated(make(random), random), callMs);
+}
+
+function sometimesMutated<Init>(valid: Init, random: Prng): Init {
+  let request = valid;
+  while (random.chance(1, 4)) {
+    const changed = mutated(request, random);
+    if (bytesOf(changed) <= requestBytesMax) request = changed;
+  }
+  return request;
 }
 
 /** The approximate size of a message. */
@@ -105,19 +108,46 @@ function settingsOf(random: Prng): contract.SpaceSettingsInit {
   };
 }
 
-/** Claims a tuple, lets others join the claim, and then ends it in a random way. */
-const claimed: Send = async (caller) => {
-  const { random, bare } = caller;
-  const space = spaceOf(random);
-  const template = templateBytes(random);
-  const timeout = duration(random) ?? { seconds: 10, nanos: 0 };
-  const claim = {
-    timeout,
+const timeoutOf = (random: Prng) => duration(random) ?? { seconds: 10, nanos: 0 };
+
+function claimOptions(random: Prng): contract.ClaimOptionsInit {
+  return {
+    timeout: timeoutOf(random),
     errorsMax: number(random),
     crashesMax: number(random),
     canEnd: random.chance(1, 2),
     deadline: duration(random),
   };
+}
+
+/** Ends or continues the first of these claims in a random way. */
+function settleItem(random: Prng, versions: readonly contract.TupleVersion[]) {
+  const template = templateBytes(random);
+  const some = () => versions.filter(() => random.chance(1, 2));
+  const replacing = () => {
+    const replaces = random.chance(1, 2) ? random.pick(versions).tupleId : 0;
+    return { ...itemOf(random), replaces };
+  };
+  const retryIn = duration(random);
+  const outcome = random.pick<NonNullable<contract.SettleRequestInit['outcome']>>([
+    { kind: 'complete', value: { results: [replacing(), replacing()], trace: traceOf(random) } },
+    { kind: 'fail', value: { reason: String(value(random)), retryIn, final: random.chance(1, 3) } },
+    { kind: 'release', value: { retryIn } },
+    { kind: 'extend', value: timeoutOf(random) },
+    { kind: 'step', value: { name: 'x', result: encodeValue(value(random)) } },
+    { kind: 'step', value: { name: 'y', result: encodeValue(value(random)).subarray(1) } },
+    { kind: 'begin', value: 'x' },
+    { kind: 'wait', value: { name: 'z', template, count: number(random), timeout: retryIn } },
+  ]);
+  return { claim: versions[0], outcome, joined: some(), returned: some() };
+}
+
+/** Claims a tuple, lets others join the claim, and then ends it in a random way. */
+const claimed: Send = async (caller) => {
+  const { random, bare } = caller;
+  const space = spaceOf(random);
+  const template = templateBytes(random);
+  const claim = claimOptions(random);
   const wait = { seconds: 0, nanos: 0 };
   const { found } = await bare.call(methods.take, { space, template, wait, claim }, callMs);
   if (found === null) return;
@@ -138,24 +168,43 @@ const claimed: Send = async (caller) => {
       callMs,
     );
   }
-  const some = () => versions.filter(() => random.chance(1, 2));
-  const replacing = () => {
-    const replaces = random.chance(1, 2) ? random.pick(versions).tupleId : 0;
-    return { ...itemOf(random), replaces };
-  };
-  const retryIn = duration(random);
-  const outcome = random.pick<NonNullable<contract.SettleRequestInit['outcome']>>([
-    { kind: 'complete', value: { results: [replacing(), replacing()], trace: traceOf(random) } },
-    { kind: 'fail', value: { reason: String(value(random)), retryIn, final: random.chance(1, 3) } },
-    { kind: 'release', value: { retryIn } },
-    { kind: 'extend', value: timeout },
-    { kind: 'step', value: { name: 'x', result: encodeValue(value(random)) } },
-    { kind: 'step', value: { name: 'y', result: encodeValue(value(random)).subarray(1) } },
-    { kind: 'begin', value: 'x' },
-    { kind: 'wait', value: { name: 'z', template, count: number(random), timeout: retryIn } },
-  ]);
-  const ended = { space, claim: version, outcome, joined: some(), returned: some() };
+  const ended = { space, ...settleItem(random, versions) };
   await call(methods.settle, () => ended)(caller);
+};
+
+/** The last jobs of all workers. Any stream can name them. */
+let assignments: readonly contract.Assignment[] = [];
+
+function reportOf(random: Prng, { claim }: contract.Assignment): contract.ReportInit {
+  const action = random.below(4) as contract.PermitAction;
+  const limit = random.pick(['job', 'a', 'a/job']);
+  const kind: contract.ReportKindInit =
+    claim === null || random.chance(1, 4)
+      ? { kind: 'permit', value: { claim, action, limit, number: random.below(3) } }
+      : { kind: 'settle', value: settleItem(random, [claim]) };
+  return { id: random.below(3), kind, batchFailed: random.chance(1, 4) };
+}
+
+/** A worker that resumes and reports its own jobs and those of others, until its deadline. */
+const worked: Send = async ({ random, bare }) => {
+  const some = () => assignments.filter(() => random.chance(1, 4));
+  const batch = random.chance(1, 3) ? number(random) : 0;
+  const start = {
+    ...{ space: spaceOf(random).name, template: templateBytes(random), lease: duration(random) },
+    ...{ concurrency: number(random), claim: { ...claimOptions(random), batch } },
+    ...{ batchWait: batch > 0 ? duration(random) : null },
+    ...{ lastSessionId: some()[0]?.sessionId ?? number(random), running: some() },
+  };
+  const stream = bare.work(random.pick([200, callMs]));
+  const send = (request: contract.WorkRequestInit) =>
+    stream.write(sometimesMutated(request, random));
+  // Usually only one part is invalid, so that the stream begins.
+  send({ start: random.chance(1, 4) ? start : { ...start, concurrency: 4, claim: { batch } } });
+  for await (const { jobs, ping } of stream as AsyncIterable<contract.WorkResponse>) {
+    assignments = [...assignments, ...jobs.map((job) => ({ ...job, tuple: null }))].slice(-8);
+    const reports = [...jobs.slice(0, 4), ...some()].map((job) => reportOf(random, job));
+    send({ reports, pong: ping, drain: random.chance(1, 20), quit: random.chance(1, 20) });
+  }
 };
 
 /** A schedule through the SDK, which then waits until a server has started it. */
@@ -229,6 +278,7 @@ export const sends: Readonly<Record<string, Send>> = {
     trace: traceOf(random),
   })),
   claim: claimed,
+  work: worked,
   take: call(methods.take, searchOf),
   readById: call(methods.read, (random) => ({
     ...{ space: spaceOf(random), template: templateBytes(random), states, wait: { seconds: 0 } },

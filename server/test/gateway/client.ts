@@ -113,6 +113,17 @@ export class BareClient {
     return new ExchangeClient(stream);
   }
 
+  work(deadlineMs: number): ClientDuplexStream<contract.WorkRequestInit, contract.WorkResponse> {
+    const { path, request, response } = contract.WorkerService.methods.work;
+    return this.#client.makeBidiStreamRequest(
+      path,
+      serializer(request),
+      (bytes: Buffer) => response.decode(bytes),
+      this.#metadata,
+      { deadline: Date.now() + deadlineMs },
+    );
+  }
+
   notify(request: contract.NotifyRequestInit): NotifyClient {
     const stream = this.#client.makeServerStreamRequest(
       methods.notify.path,

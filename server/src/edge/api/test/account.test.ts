@@ -68,6 +68,8 @@ const hoards = [
   'connections',
   'halfMessages',
   'bombs',
+  'idleWorkers',
+  'inventedJobs',
 ];
 
 for (const name of hoards)
