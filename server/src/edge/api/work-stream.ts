@@ -9,6 +9,7 @@ import type { SessionId } from '../../base/ids.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import type { Answer, Request } from '../../node/router/request.ts';
+import type { Use } from '../../node/router/user-account.ts';
 import { interruptionIn } from '../../node/workers/assigned-jobs.ts';
 import type { ToWorker } from '../../node/workers/messages.ts';
 import { shuttingDown, Worker } from '../../node/workers/worker.ts';
@@ -42,6 +43,8 @@ const writesMax = 2;
 const queuedMax = 16_384;
 /** Size of an error or a warning, in bytes. */
 const textBytes = 2_048;
+/** A stream can hold this many bytes even if its account is full. So small jobs can still end. */
+const smallBytesMax = 16_384;
 /** At a shutdown, running jobs have this many ms to end. That saves those of workers that do not resume. */
 const leaveMsMax = 1_000;
 
@@ -220,9 +223,19 @@ export class WorkStream {
   #advance(): void {
     this.#worker?.advance();
     if (this.#isGone) return;
+    const bytes = this.#worker?.bytes ?? 0;
+    if (bytes > this.#accountBytes) this.#checkRoom('waits', bytes);
+    this.#account(bytes);
+    if (this.#queue.size > 0) this.#checkRoom('answers', this.#unsentBytes);
     while (this.#queue.size > 0 && this.#writes < writesMax) this.#write();
-    this.#account(this.#worker?.bytes ?? 0);
     if (this.#stream.isPaused() && !this.#mustPause) this.#stream.resume();
+  }
+
+  /** Semantics 10.14: throws RejectedError if this stream holds much in an account that is overdrawn. */
+  #checkRoom(use: Use, bytes: number): void {
+    if (bytes <= smallBytesMax) return;
+    const rejection = this.#stream.caller?.owner?.account.rejection(use, 'high');
+    if (rejection !== undefined) throw new RejectedError(rejection);
   }
 
   get #mustPause(): boolean {

@@ -2,6 +2,7 @@
 import { errorRow, manyMax } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import { type PartitionId, partitionOf } from '../../base/ids.ts';
+import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
@@ -71,6 +72,11 @@ export class Fetcher {
     this.#sizes = sizes;
     this.#host = host;
     this.#batchSize = context.options.claim.batch ?? 1;
+  }
+
+  /** Size of the jobs of the incomplete batch, in bytes. */
+  get bytes(): number {
+    return this.#batch.reduce((sum, { stored }) => sum + contentBytes(stored), 0);
   }
 
   /** Begins takes for the free slots. */

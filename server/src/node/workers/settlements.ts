@@ -42,6 +42,8 @@ interface Settlement {
 export class Settlements {
   /** Approximate memory of the open reports, in bytes. */
   bytes = 0;
+  /** The part of those without an id. The others only last as long as their calls. */
+  keptBytes = 0;
   /** False once the worker is ending. */
   waitsForRoom = true;
   readonly #context: WorkerContext;
@@ -109,8 +111,14 @@ export class Settlements {
   }
 
   #add(settlement: Settlement): void {
-    this.bytes += memoryBytes(settlement.report.item);
+    this.#count(settlement.report, 1);
     this.#unsent.push(settlement);
+  }
+
+  #count({ id, item }: SettleReport, by: 1 | -1): void {
+    const bytes = by * memoryBytes(item);
+    this.bytes += bytes;
+    if (id === 0) this.keptBytes += bytes;
   }
 
   #send(settlements: readonly Settlement[]): void {
@@ -189,7 +197,7 @@ export class Settlements {
       this.#context.after(pauseMs, () => this.#unsent.push(settlement));
       return;
     }
-    this.bytes -= memoryBytes(report.item);
+    this.#count(report, -1);
     if (pauseMs === undefined) this.#add({ ...settlement, report: rejectedEnd(report, failure) });
     else
       this.#context.ports.send({ kind: 'reply', id: report.id, error: failure, resendMs: pauseMs });
@@ -197,7 +205,7 @@ export class Settlements {
 
   #finish({ report, job, unassigned }: Settlement, failure: Failure | undefined): void {
     const { id, item, rejection } = report;
-    this.bytes -= memoryBytes(item);
+    this.#count(report, -1);
     if (unassigned !== undefined) this.#sessions.ended(unassigned);
     else if (job !== undefined && endsClaim(item.outcome) && this.#jobs.remove(job))
       this.#sessions.ended(job.assignment);

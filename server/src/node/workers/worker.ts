@@ -78,10 +78,11 @@ export class Worker {
     });
   }
 
-  /** Approximate memory of the worker in this node, in bytes. */
+  /** Approximate memory of the worker in this node, in bytes. The router counts its calls. */
   get bytes(): number {
     const entries = this.#jobs.count + this.#permits.count + this.#sessions.count;
-    return this.#context.options.template.length + entries * entryBytes + this.#settlements.bytes;
+    const contents = this.#settlements.keptBytes + this.#fetcher.bytes;
+    return this.#context.options.template.length + entries * entryBytes + contents;
   }
 
   /** Whether further messages of the worker must wait. */

@@ -1,5 +1,6 @@
 /** The account that limits what a node holds for a user. */
 import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
 import { setImmediate as turn } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { t as field } from '@tuplet/client';
@@ -13,6 +14,7 @@ import {
   frame,
   prepare,
   space,
+  workStart,
 } from '../../../../test/fuzz/attacks.ts';
 import { BareClient } from '../../../../test/gateway/client.ts';
 import { type SecuredNode, startSecured } from '../../../../test/gateway/secured.ts';
@@ -211,3 +213,25 @@ test.serial('a compressed request counts with its real size while it waits [10.1
   while (bytes() < 130_000 || bytes() > mebibyte) await turn();
   t.false(rejected.has('thrifty'));
 });
+
+test.serial(
+  'workers that read nothing get no more jobs than fit into their account [10.14]',
+  async (t) => {
+    const node = await limitedNode(t);
+    const token = await node.user('deaf', rights, space.name);
+    const attacker = new Attacker(new Prng(1), new BareClient(node.address), node.address, token);
+    t.teardown(() => attacker.close());
+    const start = workStart({ template: template('job', any) });
+    const streams = Array.from({ length: 30 }, () =>
+      attacker.open(contract.WorkerService.methods.work),
+    );
+    for (const stream of streams) stream.write(start);
+    await Promise.all(streams.map((stream) => once(stream, 'response')));
+    const jobs = node.admin.space(space.name);
+    for (const _ of streams) {
+      await jobs.write(['job', new Uint8Array(900_000)]);
+      await jobs.cancel(['job', field.rest]);
+    }
+    t.true(Number(counted.get('deaf')) < 32 * mebibyte, `${counted.get('deaf')} bytes`);
+  },
+);
