@@ -6,6 +6,7 @@ import { Fifo, manyMax } from '@tuplet/proto';
 import { WorkRequest } from '@tuplet/proto/contract';
 import type { Cancel } from '../../base/environment.ts';
 import type { SessionId } from '../../base/ids.ts';
+import type { Slices } from '../../base/time-slices.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { Failure } from '../../node/router/failure.ts';
 import type { Answer, Request } from '../../node/router/request.ts';
@@ -116,6 +117,11 @@ export class WorkStream {
     return receiverOf(this.#stream.caller, this.#peer);
   }
 
+  /** The streams of a user share a slice of each turn. */
+  get #slices(): Slices | undefined {
+    return this.#stream.caller?.owner?.account.slices;
+  }
+
   #guard(run: () => void): void {
     try {
       run();
@@ -182,7 +188,7 @@ export class WorkStream {
     let hasReturned = false;
     const listener = (answer: Answer, tag: number, tookMs: number): void => {
       if (!hasReturned) {
-        clock.soon(() => listener(answer, tag, tookMs));
+        (this.#slices ?? clock).soon(() => listener(answer, tag, tookMs));
         return;
       }
       meters?.of(method)?.answered(answer, tookMs);
@@ -214,10 +220,12 @@ export class WorkStream {
   #wake(): void {
     if (this.#isAwake) return;
     this.#isAwake = true;
-    this.#ports.soon(() => {
+    const advance = (): void => {
       this.#isAwake = false;
       this.#guard(() => this.#advance());
-    });
+    };
+    const slices = this.#slices;
+    this.#ports.soon(slices === undefined ? advance : () => slices.now(advance));
   }
 
   #advance(): void {
