@@ -161,9 +161,12 @@ export class WorkStream {
     const { caller, clientName = '' } = this.#stream;
     const { clock, router, limits, unsent } = this.#ports;
     const options = decodeOptions(start, clientName);
+    // The watches of running jobs can fill the account, and must not keep other jobs from continuing.
+    const priority = start.running.length > 0 ? 'high' : 'normal';
     const rejection = this.#ports.isLeaving()
       ? shuttingDown
-      : (caller?.rejectionOf('work', options.space) ?? caller?.owner?.account.rejection('waits'));
+      : (caller?.rejectionOf('work', options.space) ??
+        caller?.owner?.account.rejection('waits', priority));
     if (rejection !== undefined) throw new RejectedError(rejection);
     this.#client = clientText(caller, this.#peer, clientName);
     this.#worker = new Worker(options, {

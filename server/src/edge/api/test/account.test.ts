@@ -7,6 +7,7 @@ import { t as field } from '@tuplet/client';
 import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
+import { BareWorker } from '../../../../test/contract/bare-worker.ts';
 import {
   Attacker,
   allEvents,
@@ -235,3 +236,16 @@ test.serial(
     t.true(Number(counted.get('deaf')) < 32 * mebibyte, `${counted.get('deaf')} bytes`);
   },
 );
+
+test.serial('a worker can resume while waiting calls fill its account [10.14, 14.3]', async (t) => {
+  const node = await limitedNode(t);
+  const token = await node.user('waiter', rights, space.name);
+  await node.admin.space(space.name).write(['job']);
+  const job = await new BareWorker(t, node.address, { space: space.name }, token).job();
+  const attacker = new Attacker(new Prng(1), new BareClient(node.address), node.address, token);
+  t.teardown(() => attacker.close());
+  for (let each = 0; each < 2; each += 1) attacks['waitingCalls']?.(attacker);
+  while (!rejected.has('waiter')) await turn();
+  const next = new BareWorker(t, node.address, { space: space.name, running: [job] }, token);
+  t.is(await Promise.race([next.settle(job), next.ended]), undefined);
+});
