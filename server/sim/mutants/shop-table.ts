@@ -138,8 +138,8 @@ export const shopMutants: readonly Mutant[] = [
   one(
     'a new stream does not return the jobs that never arrived',
     `${workers}/worker-sessions.js`,
-    '{ lowWatermark: lastSequence, returned }',
-    '{ returned }',
+    '{ lowWatermark: lastSequence, partition }',
+    '{ partition }',
   ),
   one('resumed jobs share one slot', `${workers}/worker.js`, 'job.batchId || job', '0'),
   one('the takes of a lost stream stay open', `${workers}/fetcher.js`, 'take.cancel();', ';'),

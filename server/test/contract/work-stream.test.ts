@@ -230,3 +230,19 @@ test('a worker that names a future session only loses its stream [14.3]', async 
   const opened = worker.first(({ sessionId }) => sessionId);
   t.like(await Promise.race([worker.ended, opened]), { code: status.UNAVAILABLE });
 });
+
+test('a new stream keeps a job of a spread queue whose rule has several tags [14.3]', async (t) => {
+  const { node, client } = await startHouse(t);
+  const rules = [{ tags: ['job', 'other'], spread: 64, fields: [1] }];
+  await client.admin.createSpace('spread', { rules });
+  for (const tuple of jobs(4)) {
+    await client.space('spread').write(tuple);
+    const old = new BareWorker(t, node.address, { space: 'spread' });
+    old.answersPings = false;
+    const kept = await old.job();
+    const start = { space: 'spread', lastSessionId: kept.sessionId, running: [kept] };
+    const next = new BareWorker(t, node.address, start);
+    next.send({ drain: true });
+    t.is(await next.settle(kept), undefined);
+  }
+});

@@ -251,6 +251,8 @@ function acknowledge(
   number: CallId,
   request: AcknowledgeRequest,
 ): Call | Failure {
+  if (request.partition !== undefined)
+    return new AcknowledgeCall(maker.ports, number, [request.partition], request);
   const { spaces } = maker;
   const partitions = new Set<PartitionId>();
   for (const [position, { tuple }] of request.receipts.entries()) {

@@ -281,6 +281,8 @@ export interface AcknowledgeRequest {
   readonly receipts: readonly Receipt[];
   /** Takes whose tuples the client did not get. */
   readonly returned: readonly ReturnedTake[];
+  /** Without receipts and returned takes: raises the low watermark only here. Absent: everywhere. */
+  readonly partition?: PartitionId;
   /** Whether leaders can log this together with the next change. */
   readonly canWait?: boolean;
 }

@@ -158,8 +158,7 @@ export class WorkerSessions {
       this.#closeTakes(partition, left);
     };
     this.#sendReceipts(session, claims.get(partition) ?? [], (isConfirmed) => {
-      const returned = [{ sequence: firstSequence, partition }];
-      if (isConfirmed) this.#acknowledge(session, { lowWatermark: lastSequence, returned }, next);
+      if (isConfirmed) this.#acknowledge(session, { lowWatermark: lastSequence, partition }, next);
       else next();
     });
   }
