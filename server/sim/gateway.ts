@@ -43,8 +43,8 @@ const passingCodes: readonly number[] = [GrpcCode.UNAVAILABLE, GrpcCode.RESOURCE
 export interface WorkWatch {
   /** The node has handled a message of the worker. */
   handled(bytes: Uint8Array): void;
-  /** The node begins a call. Can return a listener for its answer. */
-  called(request: Request): ((answer: Answer) => void) | undefined;
+  /** The node begins a call. Returns a listener for its answer. */
+  called(request: Request): (answer: Answer) => void;
 }
 
 /** What a gateway needs. */
@@ -188,7 +188,7 @@ export class SimGateway {
         this.#workerCalls += 1;
         return router.call(request, (answer, tag, tookMs) => {
           this.#workerCalls -= 1;
-          answered?.(answer);
+          answered(answer);
           listener(answer, tag, tookMs);
         });
       },

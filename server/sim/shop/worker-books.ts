@@ -44,24 +44,26 @@ export class WorkerBooks {
   watchStream(needed: () => readonly number[]): WorkWatch {
     const { record, scheduler } = this.#place;
     const renewing = new Set<number>();
-    let hasQuit = false;
+    // After a quit, or if it cannot release jobs, a node closes their sessions.
+    let mayGiveUp = false;
     return {
       handled: (bytes) => {
         const { start, pong, quit } = WorkRequest.decode(bytes);
-        hasQuit ||= quit;
+        mayGiveUp ||= quit;
         if (start === null && pong === 0) return;
         for (const session of needed())
           if (!renewing.has(session)) record.say('resumes', `session ${session} is not renewed`);
       },
       called: (request) => {
-        if (!hasQuit) this.#called(request);
-        if (request.kind === 'take') return (answer) => this.#taken(request, answer);
-        if (request.kind !== 'keep-session') return undefined;
         const sentMs = scheduler.nowMs;
-        renewing.add(request.session);
-        return ({ kind }) => {
+        if (!mayGiveUp) this.#called(request);
+        if (request.kind === 'keep-session') renewing.add(request.session);
+        return (answer) => {
+          mayGiveUp ||= 'reason' in answer && answer.reason === 'DISK_FULL';
+          if (request.kind === 'take') this.#taken(request, answer);
+          if (request.kind !== 'keep-session') return;
           renewing.delete(request.session);
-          if (kind === 'session-kept') this.#renewedMs.set(request.session, sentMs);
+          if (answer.kind === 'session-kept') this.#renewedMs.set(request.session, sentMs);
         };
       },
     };

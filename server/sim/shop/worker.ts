@@ -25,6 +25,8 @@ export class SimWorker {
   /** The jobs whose end has no reply yet, by the id of that report. */
   readonly #jobs = new Map<number, Job>();
   #link: Link | undefined;
+  /** A batch that continues in the next message. */
+  #batch: contract.Assignment[] = [];
   #session = 0;
   #reports = 0;
   #isDraining = false;
@@ -60,6 +62,7 @@ export class SimWorker {
 
   end(how: 'drain' | 'quit' | 'die'): void {
     this.#isDraining = true;
+    if (how === 'quit') for (const job of this.#running) this.#books.reported(job.assignment);
     if (how !== 'die') this.#send({ [how]: true });
     if (how !== 'drain') this.process.kill();
   }
@@ -84,6 +87,7 @@ export class SimWorker {
     );
     const link: Link = this.#random.pick(gateways).connectWorker(this.process, events, watch);
     this.#link = link;
+    this.#batch = [];
     const jobs = [...this.#jobs.values()];
     const running = jobs.map(({ assignment }) => ({ ...assignment, tuple: null }));
     this.#send({
@@ -106,9 +110,8 @@ export class SimWorker {
   #receive(bytes: Uint8Array): void {
     const { sessionId, jobs, replies, ping } = contract.WorkResponse.decode(bytes);
     this.#session = sessionId || this.#session;
-    // These jobs are so small that a batch is never split.
-    for (const left = [...jobs]; left[0] !== undefined; )
-      this.#run(left.splice(0, left[0].batchSize));
+    for (const job of jobs)
+      if (this.#batch.push(job) === job.batchSize) this.#run(this.#batch.splice(0));
     for (const reply of replies) this.#replied(reply);
     // Meanwhile, the node sends further jobs that this pong must not confirm.
     const link = this.#link;
