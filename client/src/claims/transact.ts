@@ -3,6 +3,7 @@
  * step, and gives up if it has to wait too long.
  */
 
+import { ReadRequest } from '@tuplet/proto/contract';
 import {
   busyMsMax,
   type CallOptions,
@@ -102,8 +103,11 @@ export async function transact<Result>(
   }
 }
 
+/** All SDKs sort by these bytes. Otherwise their transactions could wait for each other. */
 function lockingOrder(templates: readonly unknown[]): number[] {
-  const keys = templates.map((template) => templateBytes(template as Template));
+  const keys = templates.map((template) =>
+    ReadRequest.encode({ template: templateBytes(template as Template) }),
+  );
   return [...keys.keys()].sort((a, b) =>
     Buffer.compare(keys[a] as Uint8Array, keys[b] as Uint8Array),
   );
