@@ -152,7 +152,7 @@ export class Outcomes {
     if (session !== undefined && isSessionOver(error)) {
       this.#parts.sessions.giveUp(session, nowMs, error);
       if (operation.stage === 'backing-off') this.fail(operation, error);
-    } else if (error.reason === staleReason) this.#refreshStale(operation, error);
+    } else if (error.reason === staleReason) this.#retryStale(operation, error, nowMs);
     else if (error.reason === 'CLOSED_OPERATION' && operation.kind.handsOver) {
       // It was handed a tuple, but the answer was lost, and the claim has timed out since then.
       operation.mayHaveActed = true;
@@ -230,19 +230,25 @@ export class Outcomes {
     return Math.max(error.retryAfterMs ?? 0, backOffMs(operation.failures, this.#parts.random));
   }
 
-  /**
-   * Looks up the space again, and retries at once. If the retry fails as well, waits before the
-   * next one. The node that answered may have a newer map than the others.
-   */
-  #refreshStale(operation: Operation, stale: TupletError): void {
+  /** Retries at once. After a second failure it pauses, because nodes can have different maps. */
+  #retryStale(operation: Operation, stale: TupletError, nowMs: number): void {
+    if (operation.failures > 0) this.#backOff(operation, stale, nowMs);
+    else {
+      operation.failures += 1;
+      this.#resend(operation);
+    }
+  }
+
+  /** Replaces a stale map at the last moment, because each new space makes it stale again. */
+  #resend(operation: Operation): void {
+    if (operation.lastError?.reason !== staleReason) {
+      this.#parts.sender.again(operation);
+      return;
+    }
     this.#refresh(operation, () => {
       // The name may now belong to another space.
       operation.partition = undefined;
-      if (operation.failures > 0) this.#backOff(operation, stale, this.#parts.clock.nowMs());
-      else {
-        operation.failures += 1;
-        this.#parts.sender.again(operation);
-      }
+      this.#parts.sender.again(operation);
     });
   }
 
@@ -265,7 +271,7 @@ export class Outcomes {
       this.#parts.lanes.place(operation);
       this.#parts.wantFlush();
     };
-    if (operation.sends > 0) this.#parts.sender.again(operation);
+    if (operation.sends > 0) this.#resend(operation);
     else if (operation.space.isKnown === false) this.#refresh(operation, place);
     else place();
   }

@@ -135,6 +135,25 @@ test('a stale epoch is refreshed at once the first time, and after a pause from 
   t.is(write.told.kind, 'written');
 });
 
+test('a call succeeds although the map changes during each of its pauses', (t) => {
+  const world = makeWorld();
+  world.run(writing(['warm', 0]));
+  const begunMs = world.clock.nowMs();
+  let lookedUpMs = begunMs;
+  const refresh = (done: (error: undefined) => void): void => {
+    lookedUpMs = world.clock.nowMs();
+    done(undefined);
+  };
+  world.server.instead = (call) => {
+    const isFresh = lookedUpMs > begunMs && lookedUpMs === world.clock.nowMs();
+    if (call.name !== 'write' || isFresh) return undefined;
+    return reply(call.callId, 2, status(9, 'STALE_MAP'));
+  };
+  const write = world.run(inSpace({ ...testSpace, refresh }, writing(['a', 1])));
+  world.clock.advance(5_000);
+  t.is(write.told.kind, 'written');
+});
+
 /** A space that is looked up with the first call. `answer` completes the lookup. */
 function unknownSpace() {
   let answers: ((error: TupletError | undefined) => void)[] = [];
