@@ -17,33 +17,33 @@ export class ClaimRecorder {
   constructor(journal: Journal, process: string, asked: ArgumentsJson) {
     this.#journal = journal;
     this.#process = process;
-    this.#asked = asked;
+    this.#asked = { ...asked, isAssigned: true };
   }
 
   /**
    * The handler must await this call before it works. In the history each claim has its own session,
-   * which ends when the SDK reports the claim as lost.
+   * which ends when the SDK reports the claim as lost, or its end fails.
    */
   async handed(claim: Claim<unknown>): Promise<void> {
-    this.#watchEnd(claim);
+    const rejected = new AbortController();
+    this.#watchEnd(claim, () => rejected.abort());
     await afterTurn();
     if (claim.signal.aborted || this.#journal.heldUpMs > 0) return;
     const { recorder } = this.#journal;
     const id = recorder.invoke(this.#process, 'claim', this.#asked, this.#begunNs);
     recorder.complete(id, 'ok', { found: [foundJson(claim.tuple)] }, id);
-    claim.signal.addEventListener('abort', () => recorder.end(this.#process, 'lost', id));
+    for (const { signal } of [claim, rejected])
+      signal.addEventListener('abort', () => recorder.end(this.#process, 'lost', id));
   }
 
   /** The handler or the SDK's worker ends the claim; both call these methods. */
-  #watchEnd(claim: Claim<unknown>): void {
+  #watchEnd(claim: Claim<unknown>, onRejected: () => void): void {
     const version = { id: claim.id, revision: claim.token };
     const { space = '' } = this.#asked;
     const { recorder } = this.#journal;
     const complete = claim.complete.bind(claim);
     const fail = claim.fail.bind(claim);
     const release = claim.release.bind(claim);
-    let completion: number | undefined;
-    let isInDoubt = false;
     const invoke = (operation: string, asked: ArgumentsJson): number =>
       recorder.invoke(this.#process, operation, { space, version, ...asked });
     const answered = async (id: number, call: Promise<void>): Promise<void> => {
@@ -51,18 +51,15 @@ export class ClaimRecorder {
         await call;
         recorder.complete(id, 'ok', {});
       } catch (cause) {
-        const { definite, retryable, reason } = TupletError.from(cause);
-        isInDoubt ||= !definite;
-        // The worker repeats a completion. At most one of the calls takes effect, so they are one operation.
-        if (!retryable || id !== completion) {
-          recorder.complete(id, isInDoubt ? 'unknown' : 'failed', { reason });
-        }
+        const { definite, reason } = TupletError.from(cause);
+        recorder.complete(id, definite ? 'failed' : 'unknown', { reason });
+        onRejected();
         throw cause;
       }
     };
     claim.complete = (results = [], options) => {
-      completion ??= invoke('complete', { tuples: results.map(tupleJson) });
-      return answered(completion, complete(results, options));
+      const id = invoke('complete', { tuples: results.map(tupleJson) });
+      return answered(id, complete(results, options));
     };
     claim.fail = (reason, options) =>
       answered(invoke('fail', retryOf(options)), fail(reason, options));

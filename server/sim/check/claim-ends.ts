@@ -49,6 +49,7 @@ export function claimLostAt(history: History, claimer: Operation): number {
     sessionEndOf(history, claimer),
     history.claimEnds.get(claimer.session ?? 0) ?? never,
   );
+  if (claimer.arguments.isAssigned && end !== never) return claimer.invoked;
   return mayHaveEnded(history, claimer, end);
 }
 

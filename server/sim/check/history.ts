@@ -66,6 +66,8 @@ export interface ArgumentsJson {
   readonly observer?: boolean;
   readonly from?: 'all';
   readonly session?: boolean;
+  /** The claim came from the stream Work, so its process learns of a loss only afterwards (14.3). */
+  readonly isAssigned?: boolean;
 }
 
 /** The result. */
