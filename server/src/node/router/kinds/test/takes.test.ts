@@ -182,7 +182,7 @@ test('C5: a cancel is answered at once while waiting, and after MISS while accep
   offer(late, one, 7);
   late.take.cancel();
   receive(late, one, { kind: 'result', result });
-  t.deepEqual(late.answers, [found]);
+  t.deepEqual(late.answers, [{ ...found, declined: [] }]);
 });
 
 test('C5: STOP ends the take, and the other partitions are notified', (t) => {

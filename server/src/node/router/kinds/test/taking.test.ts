@@ -394,7 +394,7 @@ test('a take whose space is dropped while it accepts still gets its tuple', (t) 
   bench.drop('jobs');
   t.deepEqual(answers, []);
   bench.reply(call, 1, { kind: 'result', result: handed });
-  t.deepEqual(answers, [{ kind: 'found', tuples, delivery: undefined }]);
+  t.deepEqual(answers, [{ kind: 'found', tuples, delivery: undefined, declined: [] }]);
 });
 
 test('a waiting take ends when its space is dropped, and its waiters are removed', (t) => {
