@@ -77,6 +77,7 @@ export class SimGateway {
   readonly #unlisten: readonly Cancel[];
   readonly #onBug: (error: unknown) => void;
   readonly #workers = new Set<WorkStream>();
+  readonly #hasLostQuorum: (() => boolean) | undefined;
   #workerCalls = 0;
   #isLeaving = false;
 
@@ -136,6 +137,7 @@ export class SimGateway {
       ...this.#workers,
       ...this.#notifications,
     ];
+    this.#hasLostQuorum = options.hasLostQuorum;
     if (options.hasLostQuorum !== undefined)
       watchQuorum(clock, options.hasLostQuorum, waiting, () => undefined);
   }
@@ -164,6 +166,7 @@ export class SimGateway {
         router: this.#watchedRouter(watch),
         workers: this.#workers,
         isLeaving: () => this.#isLeaving,
+        hasLostQuorum: this.#hasLostQuorum,
         clock,
         soon: clock.soon,
         failed: this.#onBug,

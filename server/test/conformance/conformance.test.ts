@@ -98,3 +98,21 @@ test('each handler runs once while three nodes restart in turn, and then all are
     await client.call('close');
   }
 });
+
+test('a worker that reaches only a node without quorum counts as offline [14.3]', async (t) => {
+  const cluster = await ServerCluster.start(3, { arguments: ['--partitions=1'] });
+  t.teardown(() => cluster.dispose());
+  const running = await Promise.all(
+    sdks.map(async ({ name, driver }) => {
+      const options = { url: cluster.url(), space: 'default' };
+      const client = await new Remote(driver, []).create('connect', options);
+      await client.call('write', { tuple: [name] });
+      const worker = await client.create('worker', { template: [name], offlineTimeoutMs: 4_000 });
+      return { client, run: await worker.run() };
+    }),
+  );
+  await Promise.all(cluster.nodes.slice(0, 2).map((each) => each.kill()));
+  for (const { run } of running) t.truthy(await run.next('interrupted'));
+  for (const { run } of running) run.return([]);
+  await Promise.all(running.map(({ client }) => client.call('close')));
+});

@@ -186,6 +186,7 @@ export class Gateway {
           ...exchange,
           workers: this.#workers,
           isLeaving: () => !port.server.listening,
+          hasLostQuorum: options.hasLostQuorum,
         }),
       ],
       // Disables the channelz counters of grpc-js, which nothing reads.

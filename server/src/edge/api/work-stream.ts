@@ -36,6 +36,7 @@ export interface WorkPorts extends Omit<ExchangePorts, 'router' | 'topology' | '
   readonly workers: Set<WorkStream>;
   /** Whether the node is shutting down. */
   isLeaving(): boolean;
+  readonly hasLostQuorum: (() => boolean) | undefined;
 }
 
 /** Maximum number of messages that the connection has not accepted yet. */
@@ -161,6 +162,8 @@ export class WorkStream {
     const { caller, clientName = '' } = this.#stream;
     const { clock, router, limits, unsent } = this.#ports;
     const options = decodeOptions(start, clientName);
+    // Pings would tell the worker that it is online, while the other nodes give its jobs away.
+    if (this.#ports.hasLostQuorum?.()) throw new RejectedError(noQuorum);
     // The watches of running jobs can fill the account, and must not keep other jobs from continuing.
     const priority = start.running.length > 0 ? 'high' : 'normal';
     const rejection = this.#ports.isLeaving()
