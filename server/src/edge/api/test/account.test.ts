@@ -244,7 +244,7 @@ test.serial('a worker can resume while waiting calls fill its account [10.14, 14
   const job = await new BareWorker(t, node.address, { space: space.name }, token).job();
   const attacker = new Attacker(new Prng(1), new BareClient(node.address), node.address, token);
   t.teardown(() => attacker.close());
-  for (let each = 0; each < 2; each += 1) attacks['waitingCalls']?.(attacker);
+  for (let each = 0; each < 4; each += 1) attacks['waitingCalls']?.(attacker);
   while (!rejected.has('waiter')) await turn();
   const next = new BareWorker(t, node.address, { space: space.name, running: [job] }, token);
   t.is(await Promise.race([next.settle(job), next.ended]), undefined);
