@@ -1,37 +1,26 @@
 """Fixtures: one server for all tests, and an empty space for each."""
 
 import os
-import re
 import subprocess
 import sys
-import time
 import uuid
 
 import pytest
-from support import CHECKOUT, admin
+from support import CHECKOUT
 
 import tuplet
+import tuplet.sync
+import tuplet.testing
 
 
 @pytest.fixture(scope="session")
-def server(tmp_path_factory):
+def server():
     """The URL in TUPLET_TEST_SERVER, or that of a new server of this checkout."""
     if url := os.environ.get("TUPLET_TEST_SERVER"):
         yield url
         return
-    folder = tmp_path_factory.mktemp("server")
-    log = folder / "log"
-    options = ["--listen=127.0.0.1:0", "--partitions=4", f"--data={folder / 'data'}"]
-    command = ["node", CHECKOUT / "server/bin/tuplet.js", "serve", *options]
-    with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out) as process:
-        try:
-            while not (serving := re.search(r"serving .*?(127\.0\.0\.1:\d+)\D", log.read_text())):
-                if process.poll() is not None:
-                    pytest.exit(f"run `npm ci && npm run build` in the checkout\n{log.read_text()}")
-                time.sleep(0.05)
-            yield f"tuplet://{serving[1]}"
-        finally:
-            process.kill()
+    with tuplet.testing.server(["node", CHECKOUT / "server/bin/tuplet.js"]) as url:
+        yield url
 
 
 @pytest.fixture(scope="module")
@@ -41,13 +30,14 @@ def create_space(server):
 
     def create(name=None, **quotas):
         name = name or f"test-{uuid.uuid4()}"
-        admin(server, "CreateSpace", name=name, settings={"quotas": quotas})
+        client.admin.create_space(name, **quotas)
         names.append(name)
         return name
 
-    yield create
-    for name in names:
-        admin(server, "DropSpace", name=name)
+    with tuplet.sync.connect(server) as client:
+        yield create
+        for name in names:
+            client.admin.drop_space(name)
 
 
 @pytest.fixture

@@ -254,10 +254,7 @@ def test_a_claim_has_no_timeout_and_the_loss_of_its_session_breaks_the_connectio
         simple.get(timeout=WAIT)
         job = stored(link, queue, "TUPLE_STATE_CLAIMED").job
         assert not job.HasField("due")
-        close = simple.channel._session._call(
-            "SessionService/CloseSession", session_id=job.session_id
-        )
-        link.wait(close)
+        link.wait(link.client._call("CloseSession", session_id=job.session_id))
         with pytest.raises(ConnectionError, match="claim_timeout"):
             simple.get(timeout=WAIT)
 

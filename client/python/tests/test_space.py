@@ -5,7 +5,6 @@ import signal
 from datetime import timedelta
 
 import pytest
-from support import admin
 
 import tuplet
 from tuplet import _notify
@@ -19,9 +18,7 @@ async def test_a_cancelled_take_loses_no_tuple(space):
         await space.write(("n", n))
         take.cancel()
         missing += (await asyncio.gather(take, return_exceptions=True))[0] != ("n", n)
-    # If an answer was on its way, its tuple is claimed for up to 10 s. So are received tuples, until
-    # their receipts have arrived.
-    while await space.count(("n", int), states=["ready", "claimed"]) != missing:
+    while await space.count(("n", int), states=["ready"]) != missing:
         await asyncio.sleep(0.05)
 
 
@@ -31,13 +28,6 @@ async def test_a_write_replaces_a_job_that_waits(space):
         await space.write(("index", "a", version), delay=delay, replaces=("index", "a", int))
     assert await space.take(("index", str, int), wait=0) == ("index", "a", 2)
     assert await space.count(("index", str, int), states=["ready", "delayed"]) == 1
-
-
-async def test_events_arrive_in_order(space):
-    events = await space.notify(("event", int), kinds=["written"])
-    for n in range(5):
-        await space.write(("event", n), lease=timedelta(seconds=5))
-    assert [(await anext(events)).tuple[1] for _ in range(5)] == list(range(5))
 
 
 async def test_a_notification_begins_again_with_all_tuples_if_it_missed_events(space, monkeypatch):
@@ -63,18 +53,18 @@ async def test_a_notification_begins_again_with_all_tuples_if_it_missed_events(s
 
 
 async def test_finished_jobs_are_in_the_history(client, create_space):
-    shop = client.space(create_space(keep_done={"seconds": 86_400}))
+    shop = client.space(create_space(keep_done=86_400))
     for number in range(3):
         await shop.write(("order", number, {"customer": f"c{number}"}))
-        await shop.take(("order", number, dict))
-    newest = await shop.history(("order", ...), since=timedelta(days=1), limit=2)
+        await (await shop.claim(("order", number, dict))).complete()
+    newest = await shop.jobs.history(("order", ...), since=timedelta(days=1), limit=2)
     assert [job.tuple[1] for job in newest] == [2, 1], newest
-    [job] = await shop.history(containing="c0", outcomes=["completed"])
+    [job] = await shop.jobs.history(containing="c0", outcomes=["completed"])
     assert job.tuple == ("order", 0, {"customer": "c0"}), job
     assert job.written_at <= job.attempts[0].started_at <= job.ended_at, job
-    assert await shop.history(until=job.ended_at) == []
-    assert await shop.remove_history(("order", 1, ...)) == 1
-    assert [job.tuple[1] for job in await shop.history()] == [2, 0]
+    assert await shop.jobs.history(until=job.ended_at) == []
+    assert await shop.jobs.remove_history(("order", 1, ...)) == 1
+    assert [job.tuple[1] for job in await shop.jobs.history()] == [2, 0]
 
 
 async def test_an_error_says_what_to_do(client):
@@ -89,10 +79,8 @@ async def test_a_paused_program_gets_no_tuple_that_another_one_has_taken(server,
     program = f"""
 import asyncio, tuplet
 
-tuplet._space._RECEIPT_SECONDS = 3
-
 async def main():
-    async with tuplet.connect({server!r}) as client:
+    async with tuplet.connect({server!r}, session_lease=3) as client:
         print(await client.space({space.name!r}).take(("n", int)))
 
 asyncio.run(main())
@@ -100,13 +88,45 @@ asyncio.run(main())
     paused = python("-c", program)
     while not any(
         calls.space == space.name
-        for calls in admin(server, "DescribeCluster", with_waiting=True).waiting
+        for calls in (await space._client._call("DescribeCluster", with_waiting=True)).waiting
     ):
         await asyncio.sleep(0.05)
     paused.send_signal(signal.SIGSTOP)
     await space.write(("n", 1))
-    assert await space.read(("n", 1), states=["claimed"], wait=60)
-    await space.take(("n", 1))  # When the claim of the paused program has timed out.
+    assert await space.read(("n", 1), states=["handed"], wait=60)
+    await space.take(("n", 1))  # When the session of the paused program has ended.
     paused.send_signal(signal.SIGCONT)
     await space.write(("n", 2))
     assert paused.stdout.read() == "('n', 2)\n"
+
+
+async def test_a_second_change_of_a_tuple_begins_with_the_first(space):
+    await space.write_many([("order",), ("stock", "A", 5), ("stock", "B", 5)])
+    claim = await space.claim(("order",))
+
+    def sell(sku):
+        return claim.update(("stock", sku, int), lambda old: (*old[:2], old[2] - 1))
+
+    await sell("B")
+    claim.undo()
+    assert [old[2] for old in await asyncio.gather(sell("A"), sell("A"))] == [5, 4]
+    await claim.complete()
+    assert sorted(await space.read_many((...,))) == [("stock", "A", 3), ("stock", "B", 5)]
+
+
+async def test_a_job_cannot_complete_with_half_of_its_changes(space):
+    await space.write_many([("order",), ("seat",)])
+    claim = await space.claim(("order",))
+    await claim.take(("seat",))
+    with pytest.raises(tuplet.TupletError, match="TUPLE_MISSING"):
+        await claim.update(("account",), tuple, wait=0)
+    with pytest.raises(tuplet.TupletError, match="CHANGE_FAILED"):
+        await claim.complete()
+
+
+async def test_write_many_says_which_tuples_are_written(client, create_space):
+    small = client.space(create_space(max_tuples=2))
+    with pytest.raises(tuplet.TupletError) as raised:
+        await small.write_many([(tag,) for tag in "abcdefghhh"])
+    assert len(raised.value.outcomes) == 10
+    assert raised.value.outcomes.count(None) == await small.count()

@@ -34,8 +34,8 @@ async def test_a_retry_skips_finished_steps(space):
 
 
 async def test_steps_share_a_limit(client, space, create_space):
-    payments = {"tag": {"string_value": "payments"}, "at_once": 1}
-    daily = {"tag": {"string_value": "daily"}, "max": 1, "period": {"seconds": 86_400}}
+    payments = {"tag": "payments", "at_once": 1}
+    daily = {"tag": "daily", "max": 1, "per": 86_400}
     create_space("limits", take_limits=[payments, daily])
     running, counts, hidden = [], [], []
 
@@ -116,3 +116,39 @@ async def test_a_failed_step_is_repeated_before_others_begin(space):
         *((0, "hotel"), (0, "lunch")),
         *((1, "hotel"), (1, "dinner"), (1, "flight"), (1, "stay")),
     ], ran
+
+
+async def test_a_step_of_a_batch_is_stored_with_each_job(space):
+    calls = []
+
+    def double(tuples, keys):
+        calls.append(len(set(keys)))
+        return [2 * n for _, n in tuples]
+
+    def handle(batch):
+        results = batch.step("double", double)
+        if len(batch) > 1:
+            raise RuntimeError("too many")
+        return [[("doubled", batch[0].tuple[1], *results)]]
+
+    await space.write_many([("n", n) for n in range(3)])
+    async with space.worker(("n", int), handle, batch=3):
+        for n in range(3):
+            assert await space.take(("doubled", n, int)) == ("doubled", n, 2 * n)
+    assert calls == [3]
+
+
+async def test_a_handler_cannot_catch_its_sleep(space):
+    caught = []
+
+    def handle(claim):
+        try:
+            claim.sleep("a moment", 0.01)
+        except Exception as error:
+            caught.append(error)
+        return [("woken", claim.failures, *claim.steps)]
+
+    async with space.worker(("sleep",), handle):
+        await space.write(("sleep",))
+        assert await space.take(("woken", ...)) == ("woken", 0, "a moment")
+    assert caught == []

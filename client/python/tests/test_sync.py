@@ -1,6 +1,8 @@
 """The calls for programs without asyncio."""
 
 import multiprocessing
+import os
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 
@@ -36,3 +38,38 @@ def test_a_fork_loses_no_calls(server, create_space):
             assert child.exitcode == 0
         for write in writes:
             write.result()
+
+
+def test_functions_run_in_the_thread_of_their_caller(server, create_space):
+    def handle(claim):
+        is_same = claim.step("ask", lambda key: threading.get_ident()) == threading.get_ident()
+        worker.close()
+        return [("handled", is_same)]
+
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        events = space.notify(("handled", bool))
+        worker = space.worker(("job",), handle)
+        space.write(("job",))
+        worker.wait()
+        assert next(events).tuple == ("handled", True)
+        space.transact([("handled", bool)], lambda old: [("thread", threading.get_ident())])
+        claim = space.claim(("thread", int))
+        assert claim.tuple[1] == threading.get_ident()
+        claim.complete()
+        assert space.count() == 0
+
+
+def test_a_handler_can_fork(server, create_space):
+    def handle(claim):
+        child = multiprocessing.get_context("fork").Process(target=os._exit, args=[0])
+        child.start()
+        child.join(30)
+        child.kill()
+        return [("forked", child.exitcode, claim.failures)]
+
+    with tuplet.sync.connect(server) as client:
+        space = client.space(create_space())
+        space.write_many([("fork",)] * 40)
+        with space.worker(("fork",), handle):
+            assert [space.take(("forked", ...)) for _ in range(40)] == [("forked", 0, 0)] * 40

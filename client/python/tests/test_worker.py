@@ -1,6 +1,7 @@
 """Workers: failures, lost claims, and how they stop."""
 
 import asyncio
+import functools
 import sys
 import time
 
@@ -8,7 +9,7 @@ import pytest
 
 import tuplet
 import tuplet.sync
-from tuplet import _worker
+from tuplet import _stream
 from tuplet._values import template_of
 
 
@@ -122,27 +123,19 @@ async def test_results_that_cannot_be_stored_are_not_retried(space):
             await asyncio.sleep(0.05)
 
 
-async def test_a_blocked_event_loop_keeps_its_claims(space):
-    async def block(claim):
-        time.sleep(3)
-        return [("blocked", claim.failures)]
-
-    # Each attempt takes longer than its timeout, so none would have a result. Usually the first one
-    # has, unless this machine suspends the process for a second.
-    async with space.worker(("block",), block, claim_timeout=1):
-        await space.write(("block",))
-        assert await space.take(("blocked", int))
-
-
-async def test_a_worker_that_hangs_loses_its_claim(space, monkeypatch):
+async def test_a_worker_that_hangs_loses_its_claim(server, space, monkeypatch):
     async def hang(claim):
-        time.sleep(0 if claim.failures else 2.5)
-        return [("hung", claim.failures)]
+        with tuplet.sync.connect(server) as other:
+            other.space(space.name).take(("hang",))
+        returned.set()
+        return [("hung", 1)]
 
-    monkeypatch.setattr(_worker, "_STALL_SECONDS", 0.5)
-    async with space.worker(("hang",), hang, claim_timeout=1):
-        await space.write(("hang",))
-        assert (await space.take(("hung", int)))[1] > 0
+    returned = asyncio.Event()
+    monkeypatch.setattr(_stream, "_STALL_SECONDS", 0.5)
+    async with tuplet.connect(server, session_lease=1) as client:
+        async with client.space(space.name).worker(("hang",), hang):
+            await space.write(("hang",))
+            await returned.wait()
     assert await space.count(("hung", int)) == 0
 
 
@@ -165,32 +158,6 @@ async def test_a_cancelled_tuple_cancels_its_handler(space):
     assert (error.reason, error.message) == ("TUPLE_CANCELLED", "obsolete"), error
 
 
-async def test_a_stopped_job_is_dead_and_its_worker_continues(space):
-    lost = []
-
-    async def stop(claim):
-        await space._call("Cancel", tuple_id=claim.id, stop={"reason": "enough"})
-        try:
-            await asyncio.sleep(60)
-        finally:
-            lost.append(claim.lost)
-
-    def stop_plain(claim):
-        space._client._run(space._call("Cancel", tuple_id=claim.id, stop={})).result()
-        while not claim.lost:
-            time.sleep(0.01)
-        lost.append(claim.lost)
-
-    # With this timeout, only the worker can end the claims.
-    for handler in (stop, stop_plain):
-        async with space.worker((handler.__name__, int), handler, claim_timeout=3600):
-            for number in range(2):
-                await space.write((handler.__name__, number))
-                assert await space.read((handler.__name__, number), states=["dead"], wait=50)
-    assert {error.reason for error in lost} == {"TUPLE_STOPPED"}, lost
-    assert [error.message for error in lost] == 2 * ["enough"] + 2 * ["the job was stopped"], lost
-
-
 async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
     def handle(claim):
         def charge(_key):
@@ -208,7 +175,7 @@ async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
     assert [step.name for step in found.found.job.steps] == ["charge"]
 
 
-async def test_a_stopped_worker_returns_its_tuple(space):
+async def test_a_cancelled_worker_returns_its_tuple(space):
     started = asyncio.Event()
 
     async def work(claim):
@@ -220,3 +187,39 @@ async def test_a_stopped_worker_returns_its_tuple(space):
     await started.wait()
     await asyncio.gather(asyncio.wait_for(worker, 0.1), return_exceptions=True)
     assert await space.take(("unfinished",), wait=20)
+
+
+async def _send(claim):
+    return [("sent", await claim.step("send", lambda key: asyncio.sleep(0, "ok")))]
+
+
+@functools.wraps(_send)
+def _decorated(claim):
+    return _send(claim)
+
+
+async def _without_await(claim):
+    return _send(claim)
+
+
+async def _generator(claim):
+    yield (await _send(claim))[0]
+
+
+class _Sender:
+    async def __call__(self, claim):
+        return await _send(claim)
+
+
+def _async_step(claim):
+    return [("sent", claim.step("send", lambda key: asyncio.sleep(0, "ok")))]
+
+
+@pytest.mark.parametrize(
+    "handler",
+    [lambda claim: _send(claim), _decorated, _without_await, _generator, _Sender(), _async_step],
+)
+async def test_a_function_is_awaited_however_it_is_wrapped(space, handler):
+    async with space.worker(("mail",), handler):
+        await space.write(("mail",))
+        assert await space.take(("sent", str), wait=30) == ("sent", "ok")

@@ -11,11 +11,12 @@ import os
 # Without this, gRPC loses calls if the process forks. It reads the setting when it is imported.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "1")
 
-from ._claim import Claim, Failure
+from ._claim import Batch, Claim
 from ._client import Client
 from ._contract import TupletError
-from ._history import Attempt, FinishedJob
-from ._notify import Event
+from ._failure import Failure
+from ._jobs import Attempt, FinishedJob, Schedule
+from ._notify import Event, Reader
 from ._space import Space
 from ._values import Matcher, Timestamp
 from ._worker import Worker
@@ -26,12 +27,15 @@ Claim.__module__ = Failure.__module__ = TupletError.__module__ = __name__
 
 __all__ = [
     "Attempt",
+    "Batch",
     "Claim",
     "Client",
     "Event",
     "Failure",
     "FinishedJob",
     "Matcher",
+    "Reader",
+    "Schedule",
     "Space",
     "Timestamp",
     "TupletError",

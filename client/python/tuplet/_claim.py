@@ -1,71 +1,42 @@
-"""What a handler can do with its claimed tuple: run steps, save progress, and fail."""
+"""What a program can do with a claimed tuple: run steps, wait, change other tuples, and end it."""
 
 from __future__ import annotations
 
 import asyncio
-import builtins
-import inspect
-import logging
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any, TypeVar, overload
-from urllib.parse import quote
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
 from . import _traces
-from ._contract import TupletError
-from ._limits import Permit
-from ._values import Seconds, plain, plain_tuple, seconds_of, value_of
+from ._contract import FULL, TupletError, log, names, new_id
+from ._failure import Failure, Postponed, Suspended
+from ._joined import BUSY_SECONDS, Joined
+from ._steps import Step, Steps, run_step
+from ._threads import block, blocking, resolved
+from ._values import Fields, Seconds, duration_of, plain_tuple, template_of, tuple_of, version_of
 
 if TYPE_CHECKING:
     from ._space import Space
+    from ._worker import Worker
 
 T = TypeVar("T")
 
-log = logging.getLogger("tuplet")
-# With these errors, the results of a handler have no room. They are sent again after a pause.
-FULL = {"SPACE_FULL", "DISK_FULL", "MEMORY_FULL"}
+_LOST = {"CLAIM_LOST", "TUPLE_CANCELLED", "TUPLE_STOPPED"}
 _FULL_PAUSE_SECONDS = 1
+# The servers remember a request id for 5 minutes. A later retry could repeat a change.
+_SETTLE_SECONDS = 240
 
 
-class Failure(Exception):
-    """Raise it in a handler to say how its tuple is retried.
+class Ending(NamedTuple):
+    """Why a job ends early. The cause is `stopped`, `failed` or `late`."""
 
-    Other exceptions have the same effect as `Failure(text)`: the tuple is delayed by 1 s after the
-    first failure, and twice as long after each further one, up to 5 minutes. After 10 errors it is
-    dead: workers no longer get it.
-
-    Args:
-        reason: a text for operators, up to 500 characters.
-        retry: False if a retry would not help. The tuple is then dead at once.
-        retry_in: delay of the next attempt.
-    """
-
-    def __init__(self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None) -> None:
-        # The servers store only valid Unicode, but for example a file name can contain other text.
-        super().__init__(str(reason).encode(errors="replace").decode())
-        if seconds_of(retry_in or 0) < 0:
-            raise ValueError(f"retry_in must not be negative, got {retry_in}")
-        self.retry = retry
-        self.retry_in = retry_in
-
-
-def failure_of(error: Any) -> Failure:
-    """The Failure that has the same effect as an exception."""
-    # A TaskGroup raises a group, also if only one task has failed.
-    while isinstance(error, getattr(builtins, "BaseExceptionGroup", ())):
-        parts: Any = error.exceptions  # type: ignore[union-attr]
-        error = next((each for each in parts if isinstance(each, Failure)), parts[0])
-    if isinstance(error, Failure):
-        return error
-    try:
-        text = f": {error}"
-    except Exception:  # Its `__str__` is wrong.
-        text = ""
-    return Failure(type(error).__name__ + text)
+    cause: str
+    reason: str
 
 
 class Claim:
-    """A claimed tuple. It stays in the space until the handler has returned.
+    """A claimed tuple. It stays in the space until the claim is completed.
 
     Plain handlers get a `tuplet.sync.Claim`, whose methods are called without `await`.
 
@@ -74,37 +45,46 @@ class Claim:
         id: its id, which operators see.
         token: a fencing token: each claim of the tuple has a higher one than the claim before. So
             other systems can reject a worker that has lost its claim.
-        failures: how many earlier claims have failed, by an exception or a crash.
+        failures: how many earlier claims have failed: `errors` and `crashes`.
         reasons: why, the last 5, oldest first.
+        ending: in `on_dead`, why the job ends early.
         lost: set if the claim has ended too early, so that its results will be rejected. If its
             tuple was cancelled, `lost.reason` is TUPLE_CANCELLED, and `lost.message` says why.
-            If its job was stopped, the reason is TUPLE_STOPPED, and the job will be dead.
+            If its job was stopped, the reason is TUPLE_STOPPED.
     """
 
-    def __init__(self, space: Space, stored: Any, is_stopping: Callable[[], bool]) -> None:
+    def __init__(self, space: Space, stored: Any, worker: Worker | None = None) -> None:
         self.tuple: tuple[Any, ...] = plain_tuple(stored.tuple)
         self.id: int = stored.tuple_id
         self.token: int = stored.revision
         self.failures: int = stored.failures
-        self.reasons: list[str] = list(stored.job.reasons)
+        self.crashes: int = (job := stored.job).crashes
+        self.errors = self.failures - self.crashes
+        self.reasons: list[str] = list(job.reasons)
+        self.ending: Ending | None = None
+        if job.HasField("ending"):
+            self.ending = Ending(names("EndingCause")[job.ending.cause], job.ending.reason)
         self.lost: TupletError | None = None
         self._space = space
         self._stored = stored
+        self._version = version_of(stored)
+        self._worker = worker
+        self._joined = Joined(self)
+        self._on_lost: Callable[[], None] = lambda: None
+        self._is_alone = True
         self._has_ended = False
-        # The stored steps, and those that this handler has begun.
-        self._steps = {step.name: step for step in stored.job.steps}
-        self._begun: set[str] = set()
-        # The exceptions of steps that have failed, and have not succeeded since.
-        self._failed: dict[str, BaseException] = {}
+        self._postponed: Postponed | None = None
+        # Why a result could not be stored. Running the handler again would not help.
+        self._rejection: Exception | None = None
         # The context of the span `claim`. None without traces.
         self._attempt: Any = None
         if space._is_traced():
             self._attempt = _traces.claimed(space.name, stored, self.tuple[0])
-        # The numbers of unfinished steps, and of those among them that wait for a limit.
-        self._open = self._waiting = 0
-        self._is_stopping = is_stopping
-        # Set if a step cannot wait for its limit. The tuple then returns after so many seconds.
-        self._postponed: float | None = None
+
+    @property
+    def steps(self) -> Mapping[str, Step]:
+        """The steps of earlier attempts, by name. In `on_dead`, these are the steps to undo."""
+        return self._steps.earlier
 
     @overload
     async def step(
@@ -131,51 +111,58 @@ class Claim:
                 back as a list. The steps of a claim can store 256 KiB together.
             limit: the step waits until this limit allows another call, for all workers together.
                 `payments` is the take limit of this tag in the space `limits`, and `shop/payments`
-                the one in `shop/limits`.
+                the one in `shop/limits`. Only in a worker.
         """
-        if not 1 <= len(name) <= 200:
-            raise ValueError(f"the name of a step needs 1 to 200 characters, got {name!r}")
-        self._check()
-        if name in self._begun:
-            raise ValueError(f"this handler has already run step {name!r}; use another name")
-        known = self._steps.get(name)
-        if known:
-            self._begun.add(name)
-            return plain(known.result) if known.HasField("result") else None
-        if self._failed and name not in self._failed:
-            other, error = next(iter(self._failed.items()))
-            raise TupletError(
-                "STEP_FAILED",
-                f"step {name!r} cannot begin, because step {other!r} has failed and will be "
-                f"repeated: {failure_of(error)}",
-            )
-        self._begun.add(name)
-        # The SDK for TypeScript makes the same key.
-        written, quoted = self._stored.written_at.ToMilliseconds(), quote(name, safe="!*'()")
-        first = self._stored.original_id or self.id
-        self._open += 1
-        try:
-            with Permit(self) as permit:
-                if limit is not None:
-                    await self._wait(permit.wait(limit))
-                with self._span_of(name):
-                    result = run(f"{first}-{written}-{quoted}")
-                    if inspect.isawaitable(result):
-                        result = await result
-            value = None if result is None else value_of(result)
-            # Also after a stop of the job: then a later worker can undo the step.
-            if self.lost is None or self.lost.reason != "TUPLE_STOPPED" or self._has_ended:
-                self._check()
-            step = {"name": name} if value is None else {"name": name, "result": value}
-            await self._wait(self._when_room(lambda: self._space._store_step(self._stored, step)))
-        except BaseException as error:
-            self._begun.discard(name)
-            self._failed[name] = error
-            raise
-        finally:
-            self._open -= 1
-        self._failed.pop(name, None)
-        return None if value is None else plain(value)
+
+        async def run_one(_: object, keys: list[str]) -> list[Any]:
+            return [await resolved(run(keys[0]))]
+
+        self._check_alone()
+        return (await run_step([self], name, run_one, limit))[0]
+
+    async def sleep(self, name: str, seconds: Seconds) -> None:
+        """A step that pauses the job without a worker.
+
+        The handler ends here, with a BaseException. Later, any worker runs it again from its start,
+        and skips the finished steps and this one. So put all effects before it into steps.
+        """
+        await self._wait(name, timeout=duration_of(seconds))
+
+    async def wait_for(
+        self,
+        name: str,
+        template: Sequence[Any],
+        *,
+        count: int | None = None,
+        timeout: Seconds | None = None,
+    ) -> Any:
+        """Like `sleep`, but waits for a match, takes it, and returns it in each later attempt.
+
+        With `count`, takes that many at once, and returns a list. After `timeout`, returns None.
+        """
+        if count == 0:
+            return []
+        wait = {"template": template_of(template), "count": count, "timeout": duration_of(timeout)}
+        found = await self._wait(name, **wait)
+        return found[0] if found and count is None else found
+
+    async def update(
+        self, template: Sequence[Any], change: Callable[[Any], Any], *, wait: Seconds = BUSY_SECONDS
+    ) -> Fields:
+        """Changes another tuple if this work is completed. Returns the tuple as it was.
+
+        `change` gets the tuple, and returns the new one. Until the claim ends, no other call can take
+        or change it. Raises TUPLE_BUSY or TUPLE_MISSING if there is no free match within `wait`.
+        """
+        return await self._joined.update(template, change, wait)
+
+    async def take(self, template: Sequence[Any], *, wait: Seconds | None = None) -> Any:
+        """Like `update`, but removes the tuple. With `wait`, returns None if there is no match."""
+        return await self._joined.take(template, wait)
+
+    def undo(self) -> None:
+        """Takes back all changes of `update` and `take`."""
+        self._joined.undo()
 
     async def save(self, fields: Sequence[Any]) -> None:
         """Saves progress: replaces the content of the claimed tuple.
@@ -183,24 +170,115 @@ class Claim:
         The claim continues, and `tuple` stays as it is. If the work is retried, the handler gets the
         new content. The first field, and those of a routing rule or take limit, must stay the same.
         """
-        self._check()
-        await self._wait(self._when_room(lambda: self._space._replace(self._stored, fields)))
-
-    async def _when_room(self, call: Callable[[], Awaitable[None]]) -> None:
-        """Repeats a call until there is room for its data, or until the worker stops."""
         has_warned = False
         while True:
+            self._check()
             try:
-                return await call()
+                with self._storing():
+                    return await self._space._replace(self._version, fields)
             except TupletError as error:
-                if error.reason not in FULL or self._is_stopping() or self.lost:
+                if error.reason not in FULL or not self._worker or self._worker._stream.is_draining:
                     raise
                 if not has_warned:
                     log.warning("the results of tuple %d wait for room: %s", self.id, error)
                 has_warned = True
             await asyncio.sleep(_FULL_PAUSE_SECONDS)
 
-    def _span_of(self, step: str | None = None) -> AbstractContextManager[None]:
+    async def complete(self, results: Iterable[Sequence[Any]] = ()) -> None:
+        """Removes the tuple, and writes up to 10,000 results, all or nothing."""
+        self._check()
+        await self._confirm(self._complete(results))
+
+    async def fail(
+        self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None
+    ) -> None:
+        """Returns the tuple, and counts an error: see Failure."""
+        await self._confirm(
+            self._end(fail=Failure(reason, retry=retry, retry_in=retry_in)._fields())
+        )
+
+    async def release(self, *, retry_in: Seconds | None = None) -> None:
+        """Returns the tuple without counting a failure."""
+        await self._confirm(self._end(release={"retry_in": duration_of(retry_in)}))
+
+    async def _wait(self, name: str, **wait: Any) -> Any:
+        self._check_alone()
+        if not self._steps.begin(name):
+            return self.steps[name].result
+        self._steps.waits += 1
+        await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
+        if not self._worker or self._steps.running or self._steps.waits > 1:
+            raise ValueError("a job can only wait in a worker, and while no other step runs")
+        await self._confirm(self._end(wait={"name": name, **wait}))
+        raise Suspended
+
+    def _complete(self, results: Iterable[Sequence[Any]]) -> asyncio.Future[Any]:
+        with self._storing():
+            items = [{"tuple": tuple_of(each)} for each in results]
+            trace = _traces.carried(self._attempt) if items and self._attempt else None
+            joined = self._joined.complete(items)
+            return self._end(complete={"results": items, "trace": trace}, **joined)
+
+    def _end(self, batch_failed: bool = False, **outcome: Any) -> asyncio.Future[Any]:
+        """Sends the end of the claim. The result is its error, or None."""
+        if self._has_ended:
+            self._check()
+        outcome.setdefault("joined", [version_of(each) for each in self._joined.claimed])
+        if self._worker:
+            report = {"settle": {"claim": self._version, **outcome}, "batch_failed": batch_failed}
+            reply = self._worker._stream.report((self.id, self.token), **report)
+            self._has_ended = True
+            return reply
+        self._has_ended = True
+        return asyncio.wrap_future(self._space._client._finish(self._settle(outcome, is_end=True)))
+
+    async def _continue(self, **outcome: Any) -> None:
+        if not self._can_store:
+            self._check()
+        if self._worker:
+            await self._confirm(
+                self._worker._stream.report(settle={"claim": self._version, **outcome})
+            )
+        else:
+            await self._confirm(self._settle(outcome, is_end=False))
+
+    async def _settle(self, outcome: dict[str, Any], is_end: bool) -> Any:
+        """Sends what a worker would report. Returns the error, or None."""
+        failure, request = None, {"operation": new_id(), "claim": self._version, **outcome}
+        try:
+            await self._space._call("Settle", timeout=_SETTLE_SECONDS, **request)
+        except TupletError as error:
+            failure = error
+        if is_end and failure and failure.reason not in _LOST:
+            self._has_ended = False  # The program can still end it in another way.
+        elif is_end:
+            self._space._client._sessions.forget(self._stored)
+        return failure
+
+    async def _confirm(self, reply: Awaitable[TupletError | None]) -> None:
+        if error := await asyncio.shield(reply):
+            if error.reason in _LOST and not self.lost:
+                self.lost = error
+            raise error
+
+    @contextmanager
+    def _storing(self) -> Iterator[None]:
+        try:
+            yield
+        except Exception as error:
+            self._rejection = error
+            raise
+
+    @cached_property
+    def _steps(self) -> Steps:
+        return Steps(self._stored)
+
+    @property
+    def _can_store(self) -> bool:
+        """Steps can store their results also after a stop, so that `on_dead` can undo them."""
+        return not self._has_ended and (self.lost is None or self.lost.reason == "TUPLE_STOPPED")
+
+    def _span(self, step: str | None = None) -> AbstractContextManager[None]:
         """The span of a step, or of the handler."""
         if self._attempt is None:
             return nullcontext()
@@ -209,34 +287,64 @@ class Claim:
         return _traces.processing(self._space.name, self._stored, self.tuple[0], self._attempt)
 
     def _check(self) -> None:
-        if self.lost or self._has_ended:
-            raise self.lost or TupletError("CLAIM_LOST", "the handler of this claim has ended")
+        if self.lost or self._postponed or self._has_ended:
+            raise self.lost or self._postponed or TupletError("CLAIM_LOST", "the claim has ended")
 
-    async def _wait(self, work: Coroutine[Any, Any, None]) -> None:
-        await work
+    def _check_alone(self) -> None:
+        if not self._is_alone:
+            self._postponed = Postponed("a job with steps of its own runs alone", batch_max=1)
+        self._check()
 
 
-class SyncClaim(Claim):
+class Batch(tuple[Claim, ...]):
+    """The claims of a batch."""
+
+    async def step(
+        self, name: str, run: Callable[[list[Any], list[str]], Any], *, limit: str | None = None
+    ) -> list[Any]:
+        """Like `Claim.step`, with one call for the whole batch. Returns the results of all jobs.
+
+        `run` gets the tuples that have not finished this step, and their keys. It returns a result
+        for each, which is stored with that job. A `limit` counts the call once.
+        """
+        try:
+            return await run_step(self, name, run, limit)
+        except TupletError as error:
+            if error.reason in _LOST and any(claim.lost for claim in self):
+                raise Postponed("a job of the batch was stopped or lost") from error
+            raise
+
+
+class SyncClaim:
     """A claimed tuple: see `tuplet.Claim`."""
 
-    def step(  # type: ignore[override]
-        self, name: str, run: Callable[[str], T], *, limit: str | None = None
-    ) -> T:
-        return _result_of(super().step(name, run, limit=limit))
+    def __init__(self, claim: Claim) -> None:
+        self._inner = claim
 
-    def save(self, fields: Sequence[Any]) -> None:  # type: ignore[override]
-        _result_of(super().save(fields))
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_inner"), name)
 
-    async def _wait(self, work: Coroutine[Any, Any, None]) -> None:
-        self._space._client._run(work).result()
+    step: Callable[..., Any] = blocking(Claim.step)
+    sleep = blocking(Claim.sleep)
+    wait_for = blocking(Claim.wait_for)
+    update = blocking(Claim.update)
+    take = blocking(Claim.take)
+    save = blocking(Claim.save)
+    complete = blocking(Claim.complete)
+    fail = blocking(Claim.fail)
+    release = blocking(Claim.release)
+
+    def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
+        self._space._client._check_open()
+        loop = (self._worker or self._space._client)._loop
+        # A plain function, such as a lambda, has passed this claim to an async one.
+        if asyncio._get_running_loop() is loop:
+            return method(*args, **options)
+        return block(partial(asyncio.run_coroutine_threadsafe, loop=loop), method, *args, **options)
 
 
-def _result_of(work: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine of a SyncClaim. It never waits, except in `_wait`, which blocks."""
-    try:
-        work.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    work.close()
-    raise TypeError("a step can only be async if the handler is async")
+class SyncBatch(tuple[SyncClaim, ...]):
+    """The claims of a batch: see `tuplet.Batch`."""
+
+    def step(self, name: str, run: Callable[..., Any], *, limit: str | None = None) -> Any:
+        return self[0]._block(Batch(each._inner for each in self).step, name, run, limit=limit)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import functools
 import itertools
-import logging
 import math
 import os
 import random
 import re
+import socket
 import threading
 import time
 import weakref
@@ -21,13 +21,15 @@ from typing import Any, TypeVar
 
 import grpc
 
-from ._contract import TupletError, error_of, message, pause_after
+from ._admin import Admin
+from ._contract import TupletError, check_size, error_of, log, message, paths, pause_after
+from ._session import Sessions
 from ._space import Space
+from ._threads import wait_all
 from ._values import Seconds, seconds_of
+from ._worker import Worker
 
 T = TypeVar("T")
-
-log = logging.getLogger("tuplet")
 
 _CONNECT_SECONDS = 10
 # A client that still waits for a server after this time says so.
@@ -38,8 +40,6 @@ _CLOSE_SECONDS = 5
 _TIMEOUT_MAX = 240
 # A server ends a call at once if its deadline is more than 24 days away.
 _DEADLINE_MAX = 20 * 86_400
-# Far above this size, gRPC rejects a request with an error that looks like a lost connection.
-_REQUEST_BYTES_MAX = 3_670_016
 # After these errors, another server may answer.
 _UNFIT = {"CONNECTION_LOST", "NO_LEADER", "SHUTTING_DOWN"}
 _OPTIONS = [
@@ -71,8 +71,11 @@ def _watch_forks() -> None:
     since the first connection was made. This one comes later, so that it runs first.
     """
     paused: list[Client] = []
+    # The end of one fork must not resume the clients during another.
+    forking = threading.Lock()
 
     def before() -> None:
+        forking.acquire()
         paused[:] = [client for client in _clients if not client._closed]
         for client in paused:
             client._pause()
@@ -80,10 +83,12 @@ def _watch_forks() -> None:
     def after_in_parent() -> None:
         for client in paused:
             client._forked.set()
+        forking.release()
 
     def after_in_child() -> None:
         for client in paused:
             client._closed = "the client belongs to the parent process"
+        forking.release()
 
     os.register_at_fork(
         before=before, after_in_parent=after_in_parent, after_in_child=after_in_child
@@ -110,6 +115,7 @@ class Client:
         expose_token: whether to send the token without encryption, even to other machines.
         timeout: a call fails after this time, retries included, up to 240 s. The time that it waits
             for a tuple does not count.
+        session_lease: if this process dies, others get its jobs after this time, 1 s to 1 h.
         traces: whether to write spans, and to keep traces beside tuples, if the program has an SDK
             of OpenTelemetry.
     """
@@ -124,6 +130,7 @@ class Client:
         key: str | Path | None = None,
         expose_token: bool = False,
         timeout: Seconds = 30,
+        session_lease: Seconds = 10,
         traces: bool = True,
     ) -> None:
         env = os.environ.get
@@ -139,6 +146,9 @@ class Client:
         self._timeout = seconds_of(timeout)
         if not 0 < self._timeout <= _TIMEOUT_MAX:
             raise ValueError(f"timeout must be from 0 to {_TIMEOUT_MAX} s, got {timeout}")
+        self._lease = seconds_of(session_lease)
+        if not 1 <= self._lease <= 3_600:
+            raise ValueError(f"session_lease must be from 1 to 3600 s, got {session_lease}")
         options: list[tuple[str, object]] = [*_OPTIONS]
         connect = grpc.insecure_channel
         if parts[1]:
@@ -156,22 +166,23 @@ class Client:
             raise ValueError(f"use tuplets://… with a token, or others can read it; got {url!r}")
         # Clients that start together begin with different servers.
         self._server = random.randrange(len(self._addresses))
+        self._connect = functools.partial(connect, options=options)
         # A connection carries up to 1,024 calls, so those that wait have one of their own.
-        self._channels = [
-            [connect(each, options=options) for _ in "12"] for each in self._addresses
-        ]
+        self._channels = [[self._connect(each) for _ in "12"] for each in self._addresses]
+        self._name = f"{socket.gethostname()[:100]}:{os.getpid()}"
         self._traces = traces
-        self._workers: set[asyncio.Task[None]] = set()
+        self.admin = Admin(self)
+        self._workers: set[Worker] = set()
+        self._sessions = Sessions(self, self._lease)
         self._settling: set[Future[None]] = set()
-        # The ends of takes whose tuples the program already has.
-        self._taking: set[Future[None]] = set()
-        # This thread keeps the claims of workers while the program blocks its event loop.
+        # This thread keeps the sessions while the program blocks its event loop.
         self._loop = asyncio.new_event_loop()
         # Why the client cannot be used.
         self._closed = ""
         self._end = self._loop.create_future()
         threading.Thread(target=self._serve, daemon=True).start()
         self._forked = threading.Event()
+        self._forked.set()
         _clients.add(self)
         _watch_forks()
 
@@ -181,9 +192,13 @@ class Client:
         self._forked.clear()
 
         def pause() -> None:
+            streams = [worker._stream.pause() for worker in self._workers.copy()]
             # The ends of these calls wake the threads of gRPC, which else notice a fork after a second.
-            for channel in itertools.chain(*self._channels):
+            # Without a reference, they would be cancelled too early.
+            _calls = [
                 channel.unary_unary("/grpc.health.v1.Health/Watch").future(b"", _WAKE_SECONDS)
+                for channel in itertools.chain(*self._channels, *streams)
+            ]
             paused.set()
             self._forked.wait()
 
@@ -193,14 +208,6 @@ class Client:
     def space(self, name: str) -> Space:
         """Returns a space. Sends no request: if it does not exist, its calls raise TupletError."""
         return Space(self, name)
-
-    async def _taken(self) -> None:
-        """Waits until the servers have removed what this program has taken, so that it is not read."""
-        if taking := [asyncio.wrap_future(each) for each in tuple(self._taking)]:
-            done, _ = await asyncio.wait(taking, timeout=self._timeout)
-            for each in done:
-                if not each.cancelled():
-                    each.exception()  # `take` has reported it.
 
     async def __aenter__(self) -> Client:
         text, addresses = "still connecting; check that a server runs at %s", self._addresses
@@ -226,15 +233,14 @@ class Client:
         return self.__aenter__().__await__()
 
     async def close(self) -> None:
-        """Closes the client. Cancels its workers. Calls that still wait raise CLIENT_CLOSED."""
+        """Closes the client. Interrupts its workers. Calls that still wait raise CLIENT_CLOSED."""
         if self._closed:
             return
-        for worker in self._workers:
-            worker.cancel()
-        await asyncio.gather(*self._workers, return_exceptions=True)
-        if self._settling:
-            settling = [asyncio.wrap_future(each) for each in tuple(self._settling)]
-            await asyncio.wait(settling, timeout=_CLOSE_SECONDS)
+        if workers := tuple(self._workers):
+            for worker in workers:
+                worker._abort()
+            await asyncio.wait([worker._task for worker in workers], timeout=_CLOSE_SECONDS)
+        await wait_all([self._run(self._sessions.close(self._settling))], _CLOSE_SECONDS)
         self._closed = "the client was closed"
         self._loop.call_soon_threadsafe(self._end.set_result, None)
         for channel in itertools.chain(*self._channels):
@@ -247,31 +253,44 @@ class Client:
         self._check_open()
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
+    def _finish(self, work: Coroutine[Any, Any, None]) -> Future[None]:
+        """Like `_run`, for work that `close` waits for."""
+        running = self._run(work)
+        self._settling.add(running)
+        running.add_done_callback(self._settling.discard)
+        return running
+
+    async def _call(self, method: str, **fields: Any) -> Any:
+        """Calls a method with the fields of its request, and the options of `_send`."""
+        names = fields.keys() & {"wait", "timeout", "resend", "check"}
+        options = {name: fields.pop(name) for name in names}
+        request = message(f"tuplet.v1.{method}Request")(**fields)
+        answer = message(f"tuplet.v1.{method}Response")
+        return await self._send(paths[method], request, answer, **options)
+
     async def _send(
         self,
         path: str,
         request: Any,
         answer: Any,
         *,
-        wait: float | None = 0,
-        timeout: float | None = None,
-        unwanted: Callable[[Any], None] | None = None,
+        wait: Seconds | None = 0,
+        timeout: Seconds | None = None,
+        check: Callable[[Any], TupletError | None] = lambda _: None,
         resend: bool = True,
     ) -> Any:
         """Sends a request until there is an answer, and returns it.
 
         Args:
             answer: the class of the answer.
-            wait: how long the server waits for a match, in seconds. None: without a limit.
+            wait: how long the server waits for a match. None: without a limit.
             timeout: how long the call can take in addition to that. Default: that of the client.
-            unwanted: called with the answer if the caller is cancelled before it receives it.
+            check: returns the error that an answer contains.
             resend: False to raise the first error.
         """
-        if (size := request.ByteSize()) > _REQUEST_BYTES_MAX:
-            text = f"the request has {size} bytes, but the limit is {_REQUEST_BYTES_MAX}"
-            raise TupletError("REQUEST_TOO_LARGE", text)
-        until = math.inf if wait is None else time.monotonic() + wait
-        end = until + (self._timeout if timeout is None else timeout)
+        check_size(request.ByteSize())
+        until = math.inf if wait is None else time.monotonic() + seconds_of(wait)
+        end = until + (self._timeout if timeout is None else min(seconds_of(timeout), _TIMEOUT_MAX))
         # In Settle, `wait` is an outcome instead.
         field = request.DESCRIPTOR.fields_by_name.get("wait")
         can_wait = field is not None and field.message_type.name == "Duration"
@@ -294,19 +313,19 @@ class Client:
             try:
                 await asyncio.wrap_future(ended)
             except asyncio.CancelledError:
-                if not call.cancel() and unwanted and call.code() is grpc.StatusCode.OK:
-                    unwanted(call.result())
+                call.cancel()
                 raise
-            if call.code() is grpc.StatusCode.OK:
+            is_ok = call.code() is grpc.StatusCode.OK
+            if (error := check(call.result()) if is_ok else self._failed(call, server)) is None:
                 return call.result()
-            error = self._failed(call, server)
             # An earlier attempt may have succeeded.
             definite = error.definite = error.definite and definite
             if not (error.retryable and resend):
                 raise error
             pause = pause_after(failures, error)
             if time.monotonic() + pause >= end:
-                raise TupletError("DEADLINE", f"gave up: {error.message}", error.fix, definite)
+                late = TupletError("DEADLINE", f"gave up: {error.message}", error.fix, definite)
+                raise error if error.outcomes else late
             await asyncio.sleep(pause)
 
     def _serve(self) -> None:
@@ -325,10 +344,10 @@ class Client:
         if self._closed:
             raise TupletError("CLIENT_CLOSED", self._closed, "Use another client.")
 
-    def _failed(self, call: Any, server: int) -> TupletError:
+    def _failed(self, call: Any, server: int, is_unfit: bool = False) -> TupletError:
         """The error of a call. After some errors, the next calls go to another server."""
         error = error_of(call, self._addresses[server])
-        if error.reason in _UNFIT and self._server == server:
+        if (is_unfit or error.reason in _UNFIT) and self._server == server:
             self._server = (server + 1) % len(self._addresses)
         return error
 

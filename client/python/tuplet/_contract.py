@@ -4,13 +4,23 @@ from __future__ import annotations
 
 import functools
 import json
+import logging
 import random
+import uuid
 from importlib.resources import files
 from typing import Any
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory
 
+log = logging.getLogger("tuplet")
+# With these errors, data has no room. A worker sends it again after a pause.
+FULL = {"SPACE_FULL", "DISK_FULL", "MEMORY_FULL"}
+# Far above this size, gRPC rejects a request with an error that looks like a lost connection.
+REQUEST_BYTES_MAX = 3_670_016
+
+# The path of each method, by its name.
+paths: dict[str, str] = {}
 # A pool of its own conflicts with no other package that contains google.rpc. And unlike generated
 # classes, descriptors work with every version of protobuf.
 _pool = descriptor_pool.DescriptorPool()
@@ -19,6 +29,9 @@ for _file in json_format.ParseDict(
     json.loads(_package.joinpath("contract.json").read_bytes()), descriptor_pb2.FileDescriptorSet()
 ).file:
     _pool.AddSerializedFile(_file.SerializeToString())
+    for _service in _file.service:
+        for _method in _service.method:
+            paths[_method.name] = f"/{_file.package}.{_service.name}/{_method.name}"
 _errors = {row["reason"]: row for row in json.loads(_package.joinpath("errors.json").read_bytes())}
 
 
@@ -53,6 +66,7 @@ class TupletError(Exception):
         retryable: whether the same call can succeed later. The client has already retried it.
         message: what has failed.
         fix: what to do.
+        outcomes: if `write_many` has failed in part: the error of each tuple, or None if it is written.
     """
 
     def __init__(self, reason: str, message: str, fix: str = "", definite: bool = True) -> None:
@@ -64,20 +78,26 @@ class TupletError(Exception):
         self.message = message
         self.fix: str = fix or row.get("action", "")
         self.retry_after = 0.0
+        self.outcomes: list[TupletError | None] = []
         super().__init__(f"{reason}: {message}. {self.fix}")
+
+
+def status_error(status: Any) -> TupletError:
+    """The error in a Status message."""
+    info, retry = message("google.rpc.ErrorInfo")(), message("google.rpc.RetryInfo")()
+    for detail in status.details:
+        detail.Unpack(info) or detail.Unpack(retry)
+    # Only a server that is older than this package does not know a part of its requests.
+    is_older = info.reason in ("UNKNOWN_FIELD", "ENUM_UNKNOWN")
+    error = TupletError("NEEDS_UPGRADE" if is_older else info.reason, status.message)
+    error.retry_after = retry.retry_delay.ToTimedelta().total_seconds()
+    return error
 
 
 def error_of(call: Any, address: str) -> TupletError:
     """The error of a failed gRPC call."""
     details = dict(call.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
-    info, retry = message("google.rpc.ErrorInfo")(), message("google.rpc.RetryInfo")()
-    for detail in message("google.rpc.Status").FromString(details).details:
-        detail.Unpack(info) or detail.Unpack(retry)
-    if info.reason:
-        # Only a server that is older than this package does not know a part of its requests.
-        is_older = info.reason in ("UNKNOWN_FIELD", "ENUM_UNKNOWN")
-        error = TupletError("NEEDS_UPGRADE" if is_older else info.reason, call.details())
-        error.retry_after = retry.retry_delay.ToTimedelta().total_seconds()
+    if (error := status_error(message("google.rpc.Status").FromString(details))).reason:
         return error
     # Without a reason, the error comes from gRPC, a proxy or another service.
     is_late = call.code() is grpc.StatusCode.DEADLINE_EXCEEDED
@@ -85,7 +105,18 @@ def error_of(call: Any, address: str) -> TupletError:
     return TupletError("CONNECTION_LOST", text, f"Check that a Tuplet server runs at {address}.")
 
 
-def pause_after(failures: int, error: TupletError) -> float:
+def pause_after(failures: int, error: TupletError | None = None) -> float:
     """How long to wait after this many earlier failures, in seconds: 25 ms, doubled up to 2 s."""
     pause = min(0.025 * 2 ** min(failures, 16), 2)
-    return max(pause * random.uniform(0.5, 1), error.retry_after)
+    return max(pause * random.uniform(0.5, 1), error.retry_after if error else 0)
+
+
+def check_size(size: int) -> None:
+    if size > REQUEST_BYTES_MAX:
+        text = f"the request has {size} bytes, but the limit is {REQUEST_BYTES_MAX}"
+        raise TupletError("REQUEST_TOO_LARGE", text)
+
+
+def new_id() -> dict[str, Any]:
+    """Identifies a change, so that a retry does not repeat it."""
+    return {"request_id": uuid.uuid4().bytes}

@@ -1,10 +1,10 @@
-"""Notifications: streams of events that continue after a lost connection."""
+"""Notifications: streams of events that continue after a lost connection, and named readers."""
 
 from __future__ import annotations
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import aclosing
 from dataclasses import dataclass
@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from ._contract import TupletError, message, names, pause_after
-from ._values import Fields, plain_tuple
+from ._contract import TupletError, message, names, number, pause_after
+from ._values import Fields, plain_tuple, template_of
 
 if TYPE_CHECKING:
     from ._client import Client
+    from ._space import Space
 
 
 @dataclass(frozen=True)
@@ -35,6 +36,46 @@ class Event:
     """Why the work has failed, if the kind is `failed` or `dead`."""
     at: datetime
     """When it happened, by the clock of the servers."""
+
+
+@dataclass(frozen=True)
+class Reader:
+    """A named reader, with about how many of its events are not done, and whether it has lost some."""
+
+    name: str
+    kinds: list[str]
+    events: int
+    is_overflowed: bool
+
+
+class Readers:
+    """`space.readers`. The servers keep the events of a reader until a worker has handled them."""
+
+    def __init__(self, space: Space) -> None:
+        self._space = space
+
+    async def create(
+        self, name: str, template: Sequence[Any] | None = None, *, kinds: Iterable[str] = ()
+    ) -> None:
+        """Creates a reader, unless it exists. For `kinds`, see `Space.notify`.
+
+        Each later event becomes the job `("tuplet/event", name, kind, tuple, old, details)`.
+        """
+        encoded = None if template is None else template_of(template)
+        numbers = [number("EventKind", kind) for kind in kinds]
+        await self._space._call("CreateReader", name=name, template=encoded, kinds=numbers)
+
+    async def list(self) -> Sequence[Reader]:
+        """Returns the readers, sorted by name."""
+        kinds = names("EventKind")
+        return [
+            Reader(each.name, [kinds[kind] for kind in each.kinds], each.events, each.overflowed)
+            for each in (await self._space._call("ListReaders")).readers
+        ]
+
+    async def delete(self, name: str) -> bool:
+        """Removes a reader and its events. Returns whether it existed."""
+        return bool((await self._space._call("RemoveReader", name=name)).found)
 
 
 async def events_of(client: Client, request: Any) -> AsyncGenerator[Any, None]:

@@ -2,41 +2,31 @@
 
 from __future__ import annotations
 
-import logging
-import time
-import uuid
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from concurrent.futures import Future
-from datetime import datetime, timedelta
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from . import _traces
-from ._contract import TupletError, message, number
-from ._history import FinishedJob, finished_job, time_of
-from ._notify import Event, events_of
+from ._claim import Claim
+from ._contract import TupletError, message, new_id, number, status_error
+from ._jobs import Jobs, Schedules
+from ._joined import BUSY_SECONDS, transact
+from ._notify import Event, Readers, events_of
 from ._values import (
     Fields,
     Seconds,
     duration_of,
+    limit_of,
     plain_tuple,
     seconds_of,
-    shown,
+    states_of,
     template_of,
     tuple_of,
-    value_of,
 )
-from ._worker import Handler, Worker
+from ._worker import Worker
 
 if TYPE_CHECKING:
     from ._client import Client
-
-log = logging.getLogger("tuplet")
-_NO_LIMIT = 0xFFFF_FFFF
-# If a client dies before it has confirmed the receipt of a tuple, another one can take the tuple after
-# this time. After a longer outage of all servers, the same client can get the tuple again.
-_RECEIPT_SECONDS = 120
-# The servers remember a request id for 5 minutes. A later retry could repeat a change.
-_SETTLE_SECONDS = 240
 
 
 class Space:
@@ -55,6 +45,9 @@ class Space:
     def __init__(self, client: Client, name: str) -> None:
         self.name = name
         self._client = client
+        self.jobs = Jobs(self)
+        self.schedules = Schedules(self)
+        self.readers = Readers(self)
 
     async def write(
         self,
@@ -63,6 +56,7 @@ class Space:
         lease: Seconds | None = None,
         delay: Seconds = 0,
         replaces: Sequence[Any] | None = None,
+        timeout: Seconds | None = None,
     ) -> None:
         """Writes a tuple. When this returns, the tuple is on disk on a majority of replicas.
 
@@ -71,16 +65,24 @@ class Space:
             delay: the tuple can be read and taken only after this time.
             replaces: a template that matches the new tuple. In the same step, the write removes the
                 matches that do not run, and waits for one that does. With `delay`, this debounces a job.
+            timeout: limits this call. Default: that of the client.
         """
         item: dict[str, Any] = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
         if replaces is not None:
             item["replaces"] = template_of(replaces)
         item["delay"] = duration_of(delay or None)
-        if not self._is_traced():
-            await self._write(**item)
-            return
-        with _traces.writing(self.name, next(iter(fields), None)) as trace:
-            await self._write(trace=trace, **item)
+        with self._writing(fields) as trace:
+            await self._call("Write", operation=new_id(), timeout=timeout, trace=trace, **item)
+
+    async def write_many(
+        self, tuples: Sequence[Sequence[Any]], *, lease: Seconds | None = None, delay: Seconds = 0
+    ) -> None:
+        """Writes 1 to 1,000 tuples. Those of one partition are written together or not at all."""
+        times = {"lease": duration_of(lease), "delay": duration_of(delay or None)}
+        items = [{"tuple": tuple_of(each), **times} for each in tuples]
+        with self._writing(next(iter(tuples), ())) as trace:
+            request = {"operation": new_id(), "items": items, "trace": trace}
+            await self._call("WriteMany", check=_partial_error, **request)
 
     async def read(
         self, template: Sequence[Any], *, wait: Seconds | None = 0, states: Iterable[str] = ()
@@ -92,10 +94,16 @@ class Space:
             states: which tuples to search: `ready`, `claimed`, `delayed`, `queued`, `dead` or
                 `handed`. Default: `ready` and `claimed`.
         """
-        request = {"template": template_of(template), "states": _states(states)}
-        await self._client._taken()
+        request = {"template": template_of(template), "states": states_of(states)}
         answer = await self._call("Read", wait=wait, **request)
         return plain_tuple(answer.found.tuple) if answer.HasField("found") else None
+
+    async def read_many(
+        self, template: Sequence[Any], *, max: int = 1_000, states: Iterable[str] = ()
+    ) -> list[Fields]:
+        """Returns up to `max` matching tuples, at most 1,000. If there are fewer, no others match."""
+        request = {"template": template_of(template), "states": states_of(states), "max": max}
+        return [plain_tuple(each.tuple) for each in (await self._call("ReadMany", **request)).found]
 
     @overload
     async def take(self, template: Sequence[Any]) -> Fields: ...
@@ -109,125 +117,49 @@ class Space:
         Args:
             wait: return None if there is no match within this time. Default: no limit.
         """
-        began = time.monotonic()
-        limits = {"timeout": duration_of(_RECEIPT_SECONDS), "crashes_max": _NO_LIMIT}
-        found = await self._claim(template_of(template), wait, **limits)
-        if found is None:
-            return None
-        if time.monotonic() - began > _RECEIPT_SECONDS / 2:
-            # If this process was paused in the meantime, another one may have the tuple.
-            try:
-                await self._end(found, _RECEIPT_SECONDS, extend=duration_of(_RECEIPT_SECONDS))
-            except TupletError as error:
-                if error.reason != "CLAIM_LOST":
-                    raise
-                waited = time.monotonic() - began
-                left = None if wait is None else max(0, seconds_of(wait) - waited)
-                return await self.take(template, wait=left)
-        fields = plain_tuple(found.tuple)
+        found = await self._take(template_of(template), wait)
+        return plain_tuple(found.tuple) if found else None
 
-        def check(settled: Future[None]) -> None:
-            if not settled.cancelled() and (error := settled.exception()):
-                log.warning("another client may also take %s: %s", shown(found.tuple_id, fields), error)
+    async def claim(
+        self,
+        template: Sequence[Any],
+        *,
+        wait: Seconds | None = None,
+        claim_timeout: Seconds | None = None,
+        max_errors: int | None = None,
+        max_crashes: int | None = None,
+    ) -> Claim | None:
+        """Like `take`, but the tuple returns unless you complete its claim. Options: see `worker`."""
+        options = _claim_options(claim_timeout, max_errors, max_crashes)
+        found = await self._take(template_of(template), wait, claim=options)
+        return Claim(self, found) if found else None
 
-        # This is sent now, but the program need not wait for the answer.
-        settled = self._settle(found, complete={})
-        self._client._taking.add(settled)
-        settled.add_done_callback(self._client._taking.discard)
-        settled.add_done_callback(check)
-        return fields
+    async def transact(
+        self, templates: Sequence[Any], change: Callable[..., Any], *, wait: Seconds = BUSY_SECONDS
+    ) -> Any:
+        """Changes several tuples, all or nothing. Returns what `change` has returned.
+
+        `change` gets a match of each template as its arguments. It returns what each becomes: a
+        tuple, or None to remove it. Further tuples are written. Raises TUPLE_BUSY or TUPLE_MISSING
+        if a template has no free match within `wait`.
+        """
+        return await transact(self, templates, change, seconds_of(wait))
+
+    async def cancel(
+        self, template: Sequence[Any], *, reason: str = "", states: Iterable[str] = ()
+    ) -> int:
+        """Removes all matches, by default in any state, and returns their number.
+
+        Their handlers are interrupted. After an error, some may be removed: call it again.
+        """
+        return await self.jobs._change(
+            template, states=states_of(states), cancel={"reason": reason}
+        )
 
     async def count(self, template: Sequence[Any] = (...,), *, states: Iterable[str] = ()) -> int:
         """Returns the number of matching tuples, by default in all `states` but "handed"."""
-        request = {"template": template_of(template), "states": _states(states)}
-        await self._client._taken()
+        request = {"template": template_of(template), "states": states_of(states)}
         return int((await self._call("Count", **request)).count)
-
-    async def history(
-        self,
-        template: Sequence[Any] = (...,),
-        *,
-        since: datetime | timedelta | None = None,
-        until: datetime | timedelta | None = None,
-        outcomes: Iterable[str] = (),
-        containing: Any = ...,
-        limit: int = 100,
-    ) -> list[FinishedJob]:
-        """Returns the newest matching jobs that have ended. The space must keep them (`--keep-done`).
-
-            for job in await space.history(("order", 17, ...), since=timedelta(days=7)):
-                print(job.ended_at, job.outcome, job.reason)
-
-        Args:
-            since: only jobs that ended at this time or later. A timedelta says how long ago.
-            until: only jobs that ended before this time.
-            outcomes: see `FinishedJob`. Default: all. If a Python program takes a tuple, it is
-                `completed`.
-            containing: only tuples with this value in any field, list or dict.
-            limit: the maximum number of jobs. If the list is shorter, no others match.
-        """
-        if limit < 1:
-            raise ValueError(f"limit must be at least 1, got {limit}")
-        request = self._search(template, since, until, outcomes, containing)
-        await self._client._taken()
-        jobs: list[FinishedJob] = []
-        while True:
-            request.max = min(limit - len(jobs), 1000)
-            page = await self._client._send(
-                "/tuplet.v1.HistoryService/SearchHistory",
-                request,
-                message("tuplet.v1.SearchHistoryResponse"),
-            )
-            jobs += map(finished_job, page.jobs)
-            if not page.cursor or len(jobs) >= limit:
-                return jobs
-            request.cursor = page.cursor
-
-    async def remove_history(
-        self,
-        template: Sequence[Any],
-        *,
-        since: datetime | timedelta | None = None,
-        until: datetime | timedelta | None = None,
-        outcomes: Iterable[str] = (),
-        containing: Any = ...,
-    ) -> int:
-        """Removes all jobs that `history` would find, and returns their number.
-
-        The number can be too low after a lost connection. After an error, some jobs may be removed:
-        call it again.
-        """
-        search = self._search(template, since, until, outcomes, containing)
-        request = message("tuplet.v1.RemoveHistoryRequest")(search=search)
-        await self._client._taken()
-        count = 0
-        while True:
-            page = await self._client._send(
-                "/tuplet.v1.HistoryService/RemoveHistory",
-                request,
-                message("tuplet.v1.RemoveHistoryResponse"),
-            )
-            count += int(page.count)
-            if not page.cursor:
-                return count
-            request.search.cursor = page.cursor
-
-    def _search(
-        self,
-        template: Sequence[Any],
-        since: datetime | timedelta | None,
-        until: datetime | timedelta | None,
-        outcomes: Iterable[str],
-        containing: Any,
-    ) -> Any:
-        return message("tuplet.v1.SearchHistoryRequest")(
-            space={"name": self.name},
-            template=template_of(template),
-            since=time_of(since),
-            until=time_of(until),
-            outcomes=[number("JobOutcome", outcome) for outcome in outcomes],
-            containing=[] if containing is ... else [value_of(containing)],
-        )
 
     async def notify(
         self,
@@ -245,8 +177,7 @@ class Space:
 
         Args:
             kinds: `written`, `taken`, `returned`, `replaced`, `expired`, `cancelled`, `claimed`,
-                `completed`, `failed`, `dead` or `ready`. Default: all. If a Python program takes a
-                tuple, this is `claimed` and `completed`.
+                `completed`, `failed`, `dead` or `ready`. Default: all.
             start: `now` sends only new events, and `oldest` first those that the servers keep, usually
                 of 10 minutes. `all` first sends the tuples that are in the space as `present`, then
                 `synced`, and then events. After a long interruption it begins again with
@@ -265,10 +196,18 @@ class Space:
     def worker(
         self,
         template: Sequence[Any],
-        handler: Handler,
+        handler: Callable[[Any], Any],
         *,
         concurrency: int = 1,
-        claim_timeout: Seconds = 30,
+        claim_timeout: Seconds | None = None,
+        max_errors: int | None = None,
+        max_crashes: int | None = None,
+        deadline: Seconds | None = None,
+        on_dead: Callable[[Any], Any] | None = None,
+        on_failure: Callable[[BaseException, Claim], object] | None = None,
+        batch: int | None = None,
+        batch_wait: Seconds | None = None,
+        offline_timeout: Seconds = 60,
     ) -> Worker:
         """Starts a worker: claims matching tuples, and calls the handler for each.
 
@@ -287,81 +226,70 @@ class Space:
             handler: an async function, or a plain one, which runs in a thread. If the claim is lost,
                 an async handler is cancelled, and a plain one can check `claim.lost`.
             concurrency: how many handlers can run at the same time.
-            claim_timeout: after a crash, another worker gets the tuple within this time. While a
-                handler runs, its claim is extended.
+            claim_timeout: a handler that takes longer loses its job, which counts as a crash.
+            max_errors, max_crashes: a job is dead after this many, by default 10 and 30. 0: never.
+            deadline: a job is stopped if it is not done this long after it was written.
+            on_dead: runs instead of the handler for a job that would be dead, and can undo its
+                `claim.steps`. Give it to all workers of these jobs.
+            on_failure: gets the exception and the claim of each failure. Default: logs a warning.
+            batch: the handler gets a Batch of up to this many jobs. It returns None, or for each job
+                its results or an exception. If it raises one, they are retried in smaller batches.
+            batch_wait: how long the first job of a batch waits for further ones.
+            offline_timeout: handlers are interrupted if no node was reachable for this long.
         """
-        return Worker(self, template_of(template), handler, concurrency, seconds_of(claim_timeout))
+        self._client._check_open()
+        for function in (handler, on_dead or handler):
+            if not callable(function):
+                raise TypeError(f"a handler must be a function, got {function!r}")
+        options = _claim_options(claim_timeout, max_errors, max_crashes)
+        options.update(can_end=on_dead is not None, deadline=duration_of(deadline), batch=batch)
+        start = message("tuplet.v1.WorkStart")(
+            space=self.name,
+            template=template_of(template),
+            concurrency=concurrency,
+            claim=options,
+            batch_wait=duration_of(batch_wait),
+            lease=duration_of(self._client._lease),
+        )
+        return Worker(self, start, seconds_of(offline_timeout), handler, on_dead, on_failure)
 
     def _is_traced(self) -> bool:
         return self._client._traces and _traces.is_on()
 
-    async def _write(self, **fields: Any) -> None:
-        """Writes a tuple without a span."""
-        await self._call("Write", operation=_new_id(), **fields)
+    def _writing(self, fields: Sequence[Any]) -> AbstractContextManager[Any]:
+        tag = next(iter(fields), None)
+        return _traces.writing(self.name, tag) if self._is_traced() else nullcontext()
 
-    async def _claim(self, template: Any, wait: Seconds | None, **claim: Any) -> Any:
-        """Claims a tuple. Returns None if there is no match in time."""
+    async def _take(self, template: Any, wait: Seconds | None, **claim: Any) -> Any:
+        """Takes or claims a StoredTuple. Returns None if there is no match in time."""
+        request = {"space": {"name": self.name}, "template": template, "max": 1, **claim}
+        return next(iter(await self._client._sessions.take(wait, **request)), None)
 
-        def give_back(answer: Any) -> None:
-            if answer.HasField("found"):
-                self._settle(answer.found, release={})
-
-        answer = await self._call(
-            "Take", wait=wait, unwanted=give_back, template=template, claim=claim
-        )
-        return answer.found if answer.HasField("found") else None
-
-    def _settle(self, claimed: Any, **outcome: Any) -> Future[None]:
-        """Ends the claim of a StoredTuple, in the client's thread."""
-        settled = self._client._run(self._end(claimed, _SETTLE_SECONDS, **outcome))
-        self._client._settling.add(settled)
-        settled.add_done_callback(self._client._settling.discard)
-        return settled
-
-    async def _end(self, claimed: Any, timeout: float, **outcome: Any) -> None:
-        """Ends or extends the claim of a StoredTuple."""
-        claim = {"tuple_id": claimed.tuple_id, "revision": claimed.revision}
-        await self._call("Settle", timeout=timeout, operation=_new_id(), claim=claim, **outcome)
-
-    async def _store_step(self, claimed: Any, step: dict[str, Any]) -> None:
-        """Stores a step of the work on a claimed StoredTuple."""
-        await self._end(claimed, _SETTLE_SECONDS, step=step)
-
-    async def _replace(self, claimed: Any, fields: Sequence[Any]) -> None:
-        """Replaces the content of a claimed StoredTuple."""
-        claim = {"tuple_id": claimed.tuple_id, "revision": claimed.revision}
+    async def _replace(self, claim: Any, fields: Sequence[Any]) -> None:
+        """Replaces the content of a claimed tuple."""
         try:
-            await self._call("Replace", operation=_new_id(), claim=claim, tuple=tuple_of(fields))
+            await self._call("Replace", operation=new_id(), claim=claim, tuple=tuple_of(fields))
         except TupletError as error:
             if error.reason in ("ROUTE_CHANGES", "GROUP_CHANGES"):
                 fix = "Keep these fields, or return the new tuple as a result of the handler."
                 raise TupletError(error.reason, error.message, fix) from None
             raise
 
-    async def _call(
-        self,
-        method: str,
-        *,
-        wait: Seconds | None = 0,
-        timeout: float | None = None,
-        unwanted: Callable[[Any], None] | None = None,
-        **fields: Any,
-    ) -> Any:
-        request = message(f"tuplet.v1.{method}Request")(space={"name": self.name}, **fields)
-        return await self._client._send(
-            f"/tuplet.v1.TupleSpaceService/{method}",
-            request,
-            message(f"tuplet.v1.{method}Response"),
-            wait=None if wait is None else seconds_of(wait),
-            timeout=timeout,
-            unwanted=unwanted,
-        )
+    async def _call(self, method: str, **request: Any) -> Any:
+        return await self._client._call(method, space={"name": self.name}, **request)
 
 
-def _new_id() -> dict[str, bytes]:
-    """Identifies a change, so that a retry does not repeat it."""
-    return {"request_id": uuid.uuid4().bytes}
+def _claim_options(timeout: Seconds | None, errors: int | None, crashes: int | None) -> Any:
+    limits = {"errors_max": limit_of(errors), "crashes_max": limit_of(crashes)}
+    return {"timeout": duration_of(timeout), **limits}
 
 
-def _states(states: Iterable[str]) -> list[int]:
-    return [number("TupleState", state) for state in states]
+def _partial_error(answer: Any) -> TupletError | None:
+    """The error of a WriteMany. A retry with the same id writes only the missing tuples."""
+    errors = [status_error(one.error) if one.HasField("error") else None for one in answer.outcomes]
+    if (first := next(filter(None, errors), None)) is None:
+        return None
+    is_definite = all(each and each.definite for each in errors)
+    error = TupletError(first.reason, first.message, definite=is_definite)
+    error.outcomes, error.retry_after = errors, first.retry_after
+    return error

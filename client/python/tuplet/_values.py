@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta, timezone
 from typing import Any, Union
 
-from ._contract import message, number
+from ._contract import message, names, number
 
 Matcher = message("tuplet.v1.Matcher")
 Template = message("tuplet.v1.Template")
@@ -132,6 +132,48 @@ def _matcher_of(field: object) -> Any:
     if field is ...:
         raise TypeError("... must be the last field of a template; use Any for a single field")
     return Matcher(actual=value_of(field))
+
+
+def matches(template: Any, content: Any) -> bool | None:
+    """Whether a result of `template_of` matches a Tuple. None if that depends on a `Matcher`."""
+    pattern, is_known = template.alternatives[0], True
+    more = len(content.fields) - len(pattern.matchers)
+    if more < 0 or (more > 0 and not pattern.rest):
+        return False
+    for matcher, value in zip(pattern.matchers, content.fields):
+        kind, formal = matcher.WhichOneof("kind"), names("Kind")[matcher.formal]
+        if kind == "actual" and _key(matcher.actual) != _key(value):
+            return False
+        types = ("int", "float") if formal == "number" else formal
+        if kind == "formal" and not value.WhichOneof("kind").startswith(types):
+            return False
+        is_known &= kind in ("actual", "formal", "any")
+    return is_known or None
+
+
+def _key(value: Any) -> Any:
+    """Equal for values that are equal to the servers: 1 is 1.0 but not True, and NaN is NaN."""
+    kind = value.WhichOneof("kind")
+    content = getattr(value, kind)
+    if kind == "list_value":
+        return [_key(each) for each in content.values]
+    if kind == "record_value":
+        return {name: _key(each) for name, each in content.entries.items()}
+    return kind.replace("float", "int"), content if content == content else "NaN"
+
+
+def version_of(stored: Any) -> dict[str, int]:
+    """The TupleVersion of a StoredTuple."""
+    return {"tuple_id": stored.tuple_id, "revision": stored.revision}
+
+
+def states_of(states: Iterable[str]) -> list[int]:
+    return [number("TupleState", state) for state in states]
+
+
+def limit_of(count: int | None) -> int | None:
+    """Encodes a limit for errors or crashes. 0: no limit. None: the default."""
+    return 0xFFFF_FFFF if count == 0 else count
 
 
 def seconds_of(span: Seconds) -> float:

@@ -1,33 +1,245 @@
-"""Workers claim tuples, call a function for each, and write its results."""
+"""Workers run a handler for each job that their node sends, and report how it has ended."""
 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import inspect
-import logging
-import threading
-from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator, Sequence
+import random
+from collections.abc import AsyncIterator, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, Union
+from contextlib import nullcontext
+from typing import TYPE_CHECKING, Any
 
-from . import _traces
-from ._claim import FULL, Claim, Failure, SyncClaim, failure_of
-from ._contract import TupletError
-from ._values import duration_of, shown, tuple_of
+from ._claim import Batch, Claim, SyncBatch, SyncClaim
+from ._contract import FULL, TupletError, log
+from ._failure import POSTPONE_SECONDS, Failure, Postponed, Suspended, cause_of, failure_of
+from ._stream import WorkStream, key_of
+from ._threads import guarded, resolved
+from ._values import duration_of, shown
 
 if TYPE_CHECKING:
     from ._space import Space
 
-Results = Union[Iterable[Sequence[object]], None]
-Handler = Union[Callable[[Claim], Awaitable[Results]], Callable[[SyncClaim], Results]]
+# A handler loses its slot this long after its claim. A worker that ends waits as long for it.
+_HANG_SECONDS = 5
+# In a handler: its worker.
+_current: contextvars.ContextVar[Worker | None] = contextvars.ContextVar("worker", default=None)
 
-log = logging.getLogger("tuplet")
-# Most handlers end before this. The claims of the others are watched and extended.
-_WATCH_AFTER_SECONDS = 0.1
-# A worker whose event loop is blocked for longer loses its claims.
-_STALL_SECONDS = 60
-# If a worker stops before there is room for its results, the work is repeated after this pause.
-_FULL_RETRY_SECONDS = 5
+
+class Worker:
+    """A running worker: see `Space.worker`.
+
+    `await worker` waits until it has ended, and raises TupletError if it cannot continue. If this
+    is cancelled, running handlers are interrupted, and other workers get their jobs at once.
+    """
+
+    def __init__(
+        self, space: Space, start: Any, offline: float, handler: Any, on_dead: Any, on_failure: Any
+    ) -> None:
+        self._space = space
+        self._options = start
+        self._handler, self._on_dead, self._on_failure = handler, on_dead, on_failure or _warn
+        self._loop = asyncio.get_running_loop()
+        self._slots = asyncio.Semaphore(start.concurrency)
+        self._threads = ThreadPoolExecutor(start.concurrency, "tuplet-handler")
+        self._claims: dict[tuple[int, int], Claim] = {}
+        self._tasks: set[asyncio.Future[Any]] = set()
+        self._stream = WorkStream(space._client, self, start, offline)
+        self._task = self._loop.create_task(self._run())
+        space._client._workers.add(self)
+
+    def close(self) -> Worker:
+        """Claims no more jobs. Await the result to wait for the running ones, except in a handler.
+
+        You can also pass this method to `loop.add_signal_handler`.
+        """
+        self._stream.drain()
+        return self
+
+    def __await__(self) -> Generator[Any, None, None]:
+        if _current.get() is not self:
+            yield from self._task.__await__()
+
+    async def __aenter__(self) -> Worker:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def _run(self) -> None:
+        stream, idle_seconds = self._stream, 0
+        try:
+            # Without a node, the last results cannot be stored. After a lease, the worker gives up.
+            while not stream.ended.done() and idle_seconds <= self._space._client._lease:
+                await asyncio.wait([stream.ended], timeout=1)
+                idle_seconds = idle_seconds + 1 if stream.is_draining and not self._claims else 0
+            if stream.ended.done() and (error := stream.ended.result()):
+                raise error
+            # Handlers that have ended their claims themselves can still run.
+            while self._claims and stream.is_draining and self in self._space._client._workers:
+                await asyncio.wait(self._tasks, timeout=1)
+        finally:
+            self._abort()
+            await asyncio.wait([stream.ended, *self._tasks], timeout=_HANG_SECONDS)
+            self._threads.shutdown(wait=False)
+
+    def _abort(self) -> None:
+        self._space._client._workers.discard(self)
+        self._stream.close()
+        self._interrupt(TupletError("CLIENT_CLOSED", "the worker has ended"))
+
+    def _interrupt(self, why: TupletError, key: tuple[int, int] | None = None) -> None:
+        """Interrupts the work on one job, or on all."""
+        for claim in [self._claims.get(key)] if key else self._claims.values():
+            if claim and not claim._has_ended and claim._can_store:
+                claim.lost = why
+                claim._on_lost()
+
+    def _start(self, jobs: list[Any]) -> None:
+        claims = [Claim(self._space, stored, self) for stored in jobs]
+        self._claims.update((key_of(claim._stored), claim) for claim in claims)
+        self._spawn(self._work(claims))
+
+    def _spawn(self, work: Any) -> None:
+        task = self._loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _work(self, claims: list[Claim]) -> None:
+        """Runs the handler for a job or a batch, and `on_dead` for each job that is ending."""
+        groups = [[each] for each in claims if each.ending]
+        groups.append([each for each in claims if not each.ending])
+        try:
+            async with self._slots:
+                for group in groups:
+                    for claim in group:
+                        if claim.lost or self._stream.is_draining:
+                            claim._end(release={"unstarted": True})
+                    if group := [claim for claim in group if not claim._has_ended]:
+                        await self._handle(group)
+        finally:
+            for claim in claims:
+                del self._claims[key_of(claim._stored)]
+
+    async def _handle(self, claims: list[Claim]) -> None:
+        """Calls a handler, and reports the end of each job."""
+        ended: asyncio.Future[Any] = self._loop.create_future()
+        # The handler's task, while it can be cancelled. A thread cannot be.
+        cancellable: list[Any] = []
+
+        async def call() -> None:
+            try:
+                outcomes: Any = await self._call(claims, cancellable)
+            except BaseException as error:
+                outcomes = cause_of(error)
+            if not ended.done():
+                ended.set_result(outcomes)
+
+        def abandon() -> None:
+            if not ended.done():
+                error = TupletError("CLAIM_LOST", "the claim has ended, but its handler still runs")
+                self._report(error, claims[0])
+                ended.set_result(error)
+                self._threads = ThreadPoolExecutor(self._options.concurrency, "tuplet-handler")
+
+        def on_lost() -> None:
+            if cancellable and all(each.lost or each._has_ended for each in claims):
+                cancellable[0].cancel()
+            if not any(each._can_store for each in claims):
+                self._loop.call_later(_HANG_SECONDS, abandon)
+
+        for claim in claims:
+            claim._on_lost, claim._is_alone = on_lost, len(claims) == 1
+        self._spawn(call())
+        outcomes = await ended
+        has_raised = isinstance(outcomes, BaseException)
+        for at, claim in enumerate(claims):
+            if claim._postponed or claim.lost:
+                await claim._steps.finish()
+            self._end(claim, outcomes if has_raised else outcomes[at], has_raised)
+        if cancellable and isinstance(outcomes, (KeyboardInterrupt, SystemExit)):
+            self._loop.call_soon(_raise, outcomes)  # This ends the program.
+
+    async def _call(self, claims: list[Claim], cancellable: list[Any]) -> list[Any]:
+        """Calls a handler, and returns the results or the exception of each job."""
+        _current.set(self)
+        first = claims[0]
+        handler = self._on_dead if first.ending else self._handler
+        is_batch = self._options.claim.batch and not first.ending
+        with first._span() if len(claims) == 1 else nullcontext():
+            if inspect.iscoroutinefunction(handler):
+                results: Any = handler(Batch(claims) if is_batch else first)
+            else:
+                job = SyncBatch(map(SyncClaim, claims)) if is_batch else SyncClaim(first)
+                call: Any = contextvars.copy_context().run, guarded, lambda: _whole(handler(job))
+                results = await self._loop.run_in_executor(self._threads, *call)
+            if inspect.isawaitable(results) or isinstance(results, AsyncIterator):
+                cancellable.append(asyncio.current_task())
+                if any(each.lost for each in claims):
+                    first._on_lost()
+            results = await _finished(results)
+            if not is_batch or results is None:
+                return [results] * len(claims)
+            if not isinstance(results, (list, tuple)) or len(results) != len(claims):
+                raise TypeError(f"return a list with an outcome for each of the {len(claims)} jobs")
+            if any(map(inspect.isawaitable, results)):
+                cancellable.append(asyncio.current_task())
+                return await asyncio.gather(*map(_finished, results), return_exceptions=True)
+            return list(results)
+
+    def _end(self, claim: Claim, outcome: Any, is_shared: bool = False) -> None:
+        """Reports the results or the exception of a job. `is_shared`: its whole batch has raised it."""
+        # Also if the handler has caught this exception: the step has neither failed nor run.
+        outcome = claim._postponed or outcome
+        error = outcome if isinstance(outcome, BaseException) else None
+        reason = error.reason if isinstance(error, TupletError) else ""
+        if claim._has_ended:
+            if error and not isinstance(error, Suspended) and not claim.lost:
+                self._report(error, claim)
+        elif claim.lost:
+            if claim.lost.reason == "CLAIM_LOST" and error is None:
+                self._report(claim.lost, claim)
+            claim._end(release={})
+        elif error is None:
+            try:
+                reply = claim._complete(() if outcome is None else outcome)
+                reply.add_done_callback(lambda _: self._completed(claim, reply.result()))
+            except Exception as rejected:
+                self._end(claim, rejected)
+        elif isinstance(error, Postponed):
+            claim._end(release=error.release)
+        elif reason == "TUPLE_BUSY":
+            # The pause is random, so that two jobs do not wait for each other again.
+            claim._end(release={"retry_in": duration_of(random.random())})
+        elif reason in FULL and error is claim._rejection:
+            claim._end(release={"retry_in": duration_of(POSTPONE_SECONDS)})
+        else:
+            self._report(error, claim)
+            failure = failure_of(error)
+            is_invalid = not isinstance(error, TupletError) or error.code == "INVALID_ARGUMENT"
+            if error is claim._rejection and is_invalid:
+                failure = Failure(f"the results can never be stored: {failure}", retry=False)
+            is_pause = failure.retry and failure.retry_in is not None
+            claim._end(is_shared and not claim._is_alone and not is_pause, fail=failure._fields())
+
+    def _completed(self, claim: Claim, error: TupletError | None) -> None:
+        if error is None or error.reason in ("TUPLE_STOPPED", "TUPLE_CANCELLED"):
+            return
+        # If the end was repeated, its first sending has probably completed the job.
+        if error.definite or error.reason != "CLAIM_LOST":
+            self._report(error, claim)
+
+    def _report(self, error: BaseException, claim: Claim) -> None:
+        async def call() -> None:
+            _current.set(self)
+            await resolved(self._on_failure(error, claim))
+
+        self._spawn(call())
+
+
+def _raise(error: BaseException) -> None:
+    raise error
 
 
 def _whole(results: Any) -> Any:
@@ -35,176 +247,14 @@ def _whole(results: Any) -> Any:
     return list(results) if isinstance(results, Iterator) else results
 
 
-# Futures treat some exceptions specially, such as StopIteration. So these functions return them.
-def _ended(handler: Callable[[Any], Any], claim: Claim) -> tuple[Any, BaseException | None]:
-    """Runs a plain handler. Returns its results, and its exception."""
-    try:
-        with claim._span_of():
-            return _whole(handler(claim)), None
-    except BaseException as error:
-        return None, error
+async def _finished(results: Any) -> Any:
+    if isinstance(results := await resolved(results), AsyncIterator):
+        return [each async for each in results]
+    return _whole(results)
 
 
-async def _awaited(handler: Callable[[Any], Any], claim: Claim) -> tuple[Any, BaseException | None]:
-    """Runs an async handler. Returns its results, and its exception."""
-    try:
-        with claim._span_of():
-            return _whole(await handler(claim)), None
-    except BaseException as error:
-        return None, error
-
-
-class Worker:
-    """A running worker: see `Space.worker`.
-
-    `await worker` waits until it has stopped, and raises TupletError if it cannot continue. If this
-    is cancelled, running async handlers are cancelled, and other workers get their tuples at once.
-    """
-
-    def __init__(
-        self, space: Space, template: Any, handler: Handler, concurrency: int, timeout: float
-    ) -> None:
-        self._space = space
-        self._template = template
-        self._handler: Callable[[Any], Any] = handler
-        self._is_async = any(map(inspect.iscoroutinefunction, (handler, type(handler).__call__)))
-        self._timeout = timeout
-        self._threads = ThreadPoolExecutor(concurrency, "tuplet-handler")
-        self._stopping = False
-        self._idle: set[Any] = set()
-        self._task = asyncio.ensure_future(self._run(concurrency))
-        space._client._workers.add(self._task)
-        self._task.add_done_callback(space._client._workers.discard)
-
-    def stop(self) -> Worker:
-        """Claims no more tuples. Await the result to wait for the running handlers.
-
-        You can also pass this method to `loop.add_signal_handler`.
-        """
-        self._stopping = True
-        for task in self._idle:
-            task.cancel()
-        return self
-
-    def __await__(self) -> Generator[Any, None, None]:
-        return self._task.__await__()
-
-    async def __aenter__(self) -> Worker:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.stop()
-
-    async def _run(self, concurrency: int) -> None:
-        tasks = [asyncio.ensure_future(self._work()) for _ in range(concurrency)]
-        try:
-            await asyncio.gather(*tasks)
-        finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
-            self._threads.shutdown(wait=False)
-
-    async def _work(self) -> None:
-        """Handles one tuple after the other."""
-        task = asyncio.current_task()
-        while not self._stopping:
-            self._idle.add(task)
-            try:
-                timeout = duration_of(self._timeout)
-                stored = await self._space._claim(self._template, None, timeout=timeout)
-            except asyncio.CancelledError:
-                if self._stopping:
-                    return
-                raise
-            finally:
-                self._idle.discard(task)
-            await self._handle(stored)
-
-    async def _handle(self, stored: Any) -> None:
-        claim = (Claim if self._is_async else SyncClaim)(self._space, stored, lambda: self._stopping)
-        loop = asyncio.get_running_loop()
-        running: asyncio.Future[Any] = (
-            asyncio.ensure_future(_awaited(self._handler, claim))
-            if self._is_async
-            else loop.run_in_executor(self._threads, _ended, self._handler, claim)
-        )
-        keeping = self._space._client._run(self._keep(claim, stored, running))
-        try:
-            await asyncio.wait([running])
-            claim._has_ended = True
-            if (lost := claim.lost) is None:
-                await self._settle(stored, claim, running)
-        except asyncio.CancelledError:
-            if not running.done():
-                claim.lost = TupletError("CANCELLED", "the worker was cancelled")
-                running.cancel()
-                await asyncio.wait([running])
-                self._space._settle(stored, release={})
-            raise
-        except TupletError as error:
-            lost = error
-        finally:
-            keeping.cancel()
-        if lost and lost.reason == "TUPLE_STOPPED":
-            self._space._settle(stored, fail={"reason": lost.message, "final": True})
-        elif lost and lost.reason != "TUPLE_CANCELLED":
-            log.warning("the work on %s has no effect: %s", shown(claim.id, claim.tuple), lost)
-
-    async def _settle(self, stored: Any, claim: Claim, running: asyncio.Future[Any]) -> None:
-        """Ends the claim with the results of the handler, or with its exception."""
-
-        async def settle(**outcome: Any) -> None:
-            # If the worker is cancelled, this continues in the client's thread.
-            await asyncio.shield(asyncio.wrap_future(self._space._settle(stored, **outcome)))
-
-        # Also if the handler has caught the exception: the step has neither failed nor run.
-        if claim._postponed is not None:
-            return await settle(release={"retry_in": duration_of(claim._postponed or None)})
-        job = shown(claim.id, claim.tuple)
-        error: BaseException | None
-        results, error = running.result()
-        if error is None:
-            try:
-                items = [{"tuple": tuple_of(each)} for each in results or ()]
-                trace = _traces.carried(claim._attempt) if items and claim._attempt else None
-                completion = {"results": items, "trace": trace}
-                return await claim._when_room(lambda: settle(complete=completion))
-            except Exception as rejected:
-                if isinstance(rejected, TupletError) and rejected.reason in FULL:
-                    log.warning("the work on %s is repeated: %s", job, rejected)
-                    return await settle(release={"retry_in": duration_of(_FULL_RETRY_SECONDS)})
-                if isinstance(rejected, TupletError) and rejected.code != "INVALID_ARGUMENT":
-                    raise
-                error = Failure(f"the results can never be stored: {rejected}", retry=False)
-        # A Failure without a cause is expected, so its traceback does not help.
-        cause = error if not isinstance(error, Failure) or error.__cause__ else None
-        failure = failure_of(error)
-        log.warning("a worker failed to process %s: %s", job, failure, exc_info=cause)
-        retry_in, final = duration_of(failure.retry_in), not failure.retry
-        failed = {"reason": str(failure), "retry_in": retry_in, "final": final}
-        if self._is_async and isinstance(error, (KeyboardInterrupt, SystemExit)):
-            # The program ends. `Client.close` waits until this is sent.
-            self._space._settle(stored, fail=failed)
-            raise error
-        await settle(fail=failed)
-
-    async def _keep(self, claim: Claim, stored: Any, running: asyncio.Future[Any]) -> None:
-        """Watches and extends a claim until it has ended. Runs in the client's thread."""
-        part, stalled = self._timeout / 3, 0.0
-        version = {"tuple_id": stored.tuple_id, "revision": stored.revision}
-        loop = running.get_loop()
-        try:
-            await asyncio.sleep(_WATCH_AFTER_SECONDS)
-            while stalled < _STALL_SECONDS:
-                turned = threading.Event()
-                loop.call_soon_threadsafe(turned.set)
-                # The answer comes after `part` if the claim still exists.
-                await self._space._call("WatchClaim", wait=part, timeout=part, claim=version)
-                await self._space._end(stored, part, extend=duration_of(self._timeout))
-                stalled = 0 if turned.is_set() else stalled + part
-            raise TupletError("CLAIM_LOST", "the event loop is blocked")
-        except TupletError as error:
-            claim.lost = error
-            if self._is_async:
-                loop.call_soon_threadsafe(running.cancel)
+def _warn(error: BaseException, claim: Claim) -> None:
+    # A Failure without a cause is expected, so its traceback does not help.
+    cause = error if not isinstance(error, Failure) or error.__cause__ else None
+    job = shown(claim.id, claim.tuple)
+    log.warning("a worker failed to process %s: %s", job, failure_of(error), exc_info=cause)

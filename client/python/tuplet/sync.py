@@ -4,31 +4,45 @@ with tuplet.sync.connect("tuplet://127.0.0.1:7447") as client:
     client.space("default").write(("order", 17, {"sku": "A"}))
 """
 
-import functools
-from collections.abc import Callable, Coroutine
-from typing import Any, Concatenate, ParamSpec, TypeVar
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from typing import Any
 
 import tuplet
+from tuplet import _admin, _jobs, _notify
+from tuplet._claim import SyncBatch as Batch
 from tuplet._claim import SyncClaim as Claim
-
-P = ParamSpec("P")
-T = TypeVar("T")
+from tuplet._threads import block, blocking, resolved
 
 
-class Client:
+class _Blocking:
+    """Runs the methods of an async object in the client's thread."""
+
+    def __init__(self, client: tuplet.Client, inner: Any) -> None:
+        self._client, self._inner = client, inner
+
+    def _block(self, method: Any, /, *args: Any, **options: Any) -> Any:
+        if asyncio._get_running_loop() is self._client._loop:
+            raise RuntimeError("an async handler cannot call tuplet.sync; use tuplet.connect")
+        return block(self._client._run, method, *args, **options)
+
+
+class Client(_Blocking):
     """Connects to a cluster, with the arguments of `tuplet.connect`."""
 
     def __init__(self, url: str | None = None, **options: Any) -> None:
         self._client = tuplet.Client(url, **options)
-        self._wait(self._client.__aenter__())
+        self.admin = Admin(self._client, self._client.admin)
+        self._block(self._client.__aenter__)
 
     def space(self, name: str) -> "Space":
         """Returns a space."""
-        return Space(self, name)
+        return Space(self._client, self._client.space(name))
 
     def close(self) -> None:
         """Closes the client."""
-        self._client._closed or self._wait(self._client.close())
+        self._client._closed or self._block(self._client.close)
 
     def __enter__(self) -> "Client":
         return self
@@ -36,41 +50,92 @@ class Client:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _wait(self, work: Coroutine[Any, Any, T]) -> T:
-        running = self._client._run(work)
-        try:
-            return running.result()
-        except BaseException:
-            running.cancel()  # For example after Ctrl+C.
-            raise
 
-
-def _blocking(
-    method: Callable[Concatenate[tuplet.Space, P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate["Space", P], T]:
-    def call(self: "Space", /, *args: P.args, **options: P.kwargs) -> T:
-        return self._client._wait(method(self._space, *args, **options))
-
-    functools.update_wrapper(call, method)
-    return call
-
-
-class Space:
+class Space(_Blocking):
     """A tuple space: see `tuplet.Space`."""
 
-    def __init__(self, client: Client, name: str) -> None:
-        self._client = client
-        self._space = client._client.space(name)
+    def __init__(self, client: tuplet.Client, space: tuplet.Space) -> None:
+        super().__init__(client, space)
+        self.jobs = Jobs(client, space.jobs)
+        self.schedules = Schedules(client, space.schedules)
+        self.readers = Readers(client, space.readers)
 
-    write = _blocking(tuplet.Space.write)
-    read = _blocking(tuplet.Space.read)
-    take = _blocking(tuplet.Space.take)
-    count = _blocking(tuplet.Space.count)
-    history = _blocking(tuplet.Space.history)
-    remove_history = _blocking(tuplet.Space.remove_history)
+    write = blocking(tuplet.Space.write)
+    write_many = blocking(tuplet.Space.write_many)
+    read = blocking(tuplet.Space.read)
+    read_many = blocking(tuplet.Space.read_many)
+    take = blocking(tuplet.Space.take)
+    count = blocking(tuplet.Space.count)
+    cancel = blocking(tuplet.Space.cancel)
+    transact = blocking(tuplet.Space.transact)
+
+    def claim(self, template: Sequence[Any], **options: Any) -> Claim | None:
+        claim = self._block(self._inner.claim, template, **options)
+        return Claim(claim) if claim else None
+
+    def notify(self, template: Sequence[Any] = (...,), **options: Any) -> Iterator[tuplet.Event]:
+        events = self._block(self._inner.notify, template, **options)
+        return iter(lambda: self._block(resolved, anext(events)), None)
+
+    def worker(
+        self, template: Sequence[Any], handler: Callable[..., Any], **options: Any
+    ) -> "Worker":
+        async def start() -> Any:
+            return self._inner.worker(template, handler, **options)
+
+        if on_failure := options.get("on_failure"):
+            options["on_failure"] = partial(asyncio.to_thread, on_failure)
+        return Worker(self._client, self._block(start))
+
+
+class Worker(_Blocking):
+    """A worker that runs in the background: see `tuplet.Worker`."""
+
+    def wait(self) -> None:
+        """Waits until it has ended. Raises TupletError if it cannot continue."""
+
+        async def wait() -> None:
+            await asyncio.shield(self._inner)  # After Ctrl+C, `close` can still finish the jobs.
+
+        self._client._closed or self._block(wait)
+
+    def close(self) -> None:
+        """Claims no more jobs, and waits for the running ones, except in a handler."""
+        self._inner.close()
+        self.wait()
+
+    def __enter__(self) -> "Worker":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Admin(_Blocking):
+    create_space = blocking(_admin.Admin.create_space)
+    drop_space = blocking(_admin.Admin.drop_space)
+
+
+class Jobs(_Blocking):
+    stop = blocking(_jobs.Jobs.stop)
+    redrive = blocking(_jobs.Jobs.redrive)
+    history = blocking(_jobs.Jobs.history)
+    remove_history = blocking(_jobs.Jobs.remove_history)
+
+
+class Schedules(_Blocking):
+    set = blocking(_jobs.Schedules.set)
+    list = blocking(_jobs.Schedules.list)
+    delete = blocking(_jobs.Schedules.delete)
+
+
+class Readers(_Blocking):
+    create = blocking(_notify.Readers.create)
+    list = blocking(_notify.Readers.list)
+    delete = blocking(_notify.Readers.delete)
 
 
 connect = Client
 Claim.__name__, Claim.__module__ = "Claim", __name__
 
-__all__ = ["Claim", "Client", "Space", "connect"]
+__all__ = ["Batch", "Claim", "Client", "Space", "Worker", "connect"]

@@ -44,7 +44,7 @@ async def main():
     global space
     async with tuplet.connect(url) as client:
         space = client.space("default")
-        workers = [space.worker(("ship", str), ship, claim_timeout=10 if hangs else 60)]
+        workers = [space.worker(("ship", str), ship)]
         if not hangs:
             workers.append(space.worker(("shipped", str), mail))
         await asyncio.gather(*workers)

@@ -24,9 +24,9 @@ def square(claim):
 
 
 async def main():
-    async with tuplet.connect(url) as client:
+    async with tuplet.connect(url, session_lease=3) as client:
         space = client.space("default")
-        worker = space.worker(("square", int), square, claim_timeout=3)
+        worker = space.worker(("square", int), square)
         for n in range(jobs):
             await space.write(("square", n + 1))
         await worker

@@ -15,8 +15,7 @@ from kombu.exceptions import EncodeError
 from kombu.utils.encoding import bytes_to_str
 
 from .._client import masked
-from .._contract import TupletError
-from .._space import _new_id
+from .._contract import TupletError, new_id
 from .._values import Matcher, duration_of, plain_tuple, template_of, tuple_of, value_of
 from ._chord import Chord, is_too_large
 from ._link import Link, link_to, remove
@@ -103,7 +102,7 @@ class Backend(KeyValueStoreBackend):
             # Celery acknowledges a task even if it cannot store the result.
             return self.link.wait(self.link.patient._call(method, **request))
 
-        while not call("WriteIfAbsent", operation=_new_id(), absent=old, **new).HasField("written"):
+        while not call("WriteIfAbsent", operation=new_id(), absent=old, **new).HasField("written"):
             found = call("Read", template=old).found
             if not found.tuple_id:
                 continue
@@ -111,7 +110,7 @@ class Backend(KeyValueStoreBackend):
                 return
             version = {"tuple_id": found.tuple_id, "revision": found.revision}
             try:
-                if call("Replace", operation=_new_id(), version=version, **new).HasField("written"):
+                if call("Replace", operation=new_id(), version=version, **new).HasField("written"):
                     return
             except TupletError as error:
                 if error.reason != "REVISION_CHANGED":

@@ -25,9 +25,8 @@ from celery.result import ResultSet, allow_join_result, result_from_tuple
 from celery.states import EXCEPTION_STATES, FAILURE, PROPAGATE_STATES
 from celery.utils.functional import _regen
 
-from .._contract import TupletError
-from .._space import _NO_LIMIT, _new_id
-from .._values import duration_of, template_of, tuple_of
+from .._contract import TupletError, new_id
+from .._values import duration_of, limit_of, template_of, tuple_of, version_of
 from ._link import MANY_MAX, each_tuple, held, log
 
 if TYPE_CHECKING:
@@ -47,6 +46,11 @@ _ending: ContextVar[tuple[str, ...]] = ContextVar("ending", default=())
 
 def is_too_large(error: TupletError) -> bool:
     return error.reason in ("TUPLE_TOO_LARGE", "REQUEST_TOO_LARGE")
+
+
+async def _settle(space: Any, claimed: Any, **outcome: Any) -> None:
+    request = {"operation": new_id(), "claim": version_of(claimed), **outcome}
+    await space._call("Settle", timeout=_CLAIM_SECONDS, **request)
 
 
 class Chord:
@@ -105,9 +109,10 @@ class Chord:
         # If another task has the claim, it may die. So this one waits until the chord has ended.
         while self._is_complete():
             template = template_of((*self._key, "size", int))
-            limits = {"timeout": duration_of(_CLAIM_SECONDS), "crashes_max": _NO_LIMIT}
-            if claimed := self._wait(space._claim(template, 0.2, **limits)):
-                self._end(claimed, maybe_signature(request.chord, app=backend.app))
+            limits = {"timeout": duration_of(_CLAIM_SECONDS), "crashes_max": limit_of(0)}
+            answer = self._wait(space._call("Take", wait=0.2, template=template, claim=limits))
+            if answer.HasField("found"):
+                self._end(answer.found, maybe_signature(request.chord, app=backend.app))
 
     def _has_ended(self) -> bool:
         return bool(self._wait(self._link.patient.read((*self._key, "ended"))))
@@ -139,7 +144,7 @@ class Chord:
             finally:
                 held.reset(holding)
             tasks.append({"tuple": ended, "lease": duration_of(_ENDED_SECONDS)})
-            self._wait(space._end(claimed, _CLAIM_SECONDS, complete={"results": tasks}))
+            self._wait(_settle(space, claimed, complete={"results": tasks}))
 
         try:
             try:
@@ -163,7 +168,7 @@ class Chord:
             await asyncio.sleep(_CLAIM_SECONDS / 5)
             with suppress(TupletError):
                 extend = duration_of(_CLAIM_SECONDS)
-                await self._link.hasty._end(claimed, _CLAIM_SECONDS, extend=extend)
+                await _settle(self._link.hasty, claimed, extend=extend)
 
     def _results(self) -> list[Any]:
         """The argument of the callback. Raises ChordError if a task has failed."""
@@ -197,9 +202,7 @@ class Chord:
         item = {"tuple": tuple_of((*self._key, *name, *content))}
         item["lease"] = duration_of(max(_OPEN_SECONDS, self._backend.expires or 0))
         absent = template_of((*self._key, *name, ...))
-        answer = self._wait(
-            space._call("WriteIfAbsent", operation=_new_id(), absent=absent, **item)
-        )
+        answer = self._wait(space._call("WriteIfAbsent", operation=new_id(), absent=absent, **item))
         return bool(answer.HasField("written"))
 
     def _clear(self, space: Any) -> None:

@@ -77,13 +77,6 @@ class Link:
     def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:
         return self.client._run(work)
 
-    def finish(self, work: Coroutine[Any, Any, None]) -> Future[None]:
-        """Starts work for which the process waits a few seconds when it exits."""
-        running = self.start(work)
-        self.client._settling.add(running)
-        running.add_done_callback(self.client._settling.discard)
-        return running
-
     def wait(self, work: Coroutine[Any, Any, T]) -> T:
         running = self.start(work)
         try:

@@ -24,11 +24,10 @@ from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 
 from .._client import masked
-from .._contract import TupletError, pause_after
-from .._space import _new_id
+from .._contract import TupletError, new_id, pause_after
+from .._session import Sessions
 from .._values import Matcher, Template, duration_of, plain_tuple, template_of, tuple_of, value_of
 from ._link import MANY_MAX, Link, each_tuple, held, link_to, log, remove
-from ._session import Session
 
 _BINDING = "celery/binding"
 # A matcher accepts up to 256 values.
@@ -71,7 +70,9 @@ class Channel(virtual.Channel):
             raise ValueError(f"claim_timeout must be 1 to 3600 seconds, got {self.claim_timeout}")
         self._link = connection.link
         self._post = connection.post
-        self._session = Session(self._link, self.claim_timeout, self._on_lost)
+        self._sessions = Sessions(self._link.client, self.claim_timeout, self._on_lost)
+        # A cancelled take returns its messages before the next one begins.
+        self._taking = asyncio.Lock()
         # The claimed messages, by delivery tag.
         self._claims: dict[str, Any] = {}
         # Identifies the call that waits for the next messages.
@@ -96,13 +97,13 @@ class Channel(virtual.Channel):
         super().close()  # Returns the messages that are not acknowledged.
         if not self._link.is_closed:
             self._unbind(lambda _: True)
-            self._link.finish(self._close())
+            self._link.client._finish(self._close(self._link.client._settling.copy()))
 
-    async def _close(self) -> None:
-        # In this thread, no further message can arrive in between.
-        for tag in tuple(self._claims):
-            self._settle(tag, release={})
-        await self._session.close()
+    async def _close(self, pending: set[Future[None]]) -> None:
+        # A message that is still claimed when the session ends would count a crash.
+        async with self._taking:
+            released = [self._settle(tag, release={}) for tag in tuple(self._claims)]
+            await self._sessions.close({*pending, *filter(None, released)})
 
     def _on_lost(self) -> None:
         if self._claims:
@@ -136,7 +137,7 @@ class Channel(virtual.Channel):
             items.append(item)
             return
         # Kombu does not retry this error. Its retries could double the message, and ours cannot.
-        self._wait(self._link.space._call("Write", operation=_new_id(), **item), OperationalError)
+        self._wait(self._link.space._call("Write", operation=new_id(), **item), OperationalError)
 
     def _put_fanout(self, exchange: str, message: Any, routing_key: str, **_: Any) -> None:
         for queue in {queue for _, _, queue in self.get_table(exchange)}:
@@ -169,7 +170,9 @@ class Channel(virtual.Channel):
         levels = [(names, level, str, str, str) for level in range(self.max_priority, -1, -1)]
         alternatives = [template_of(level).alternatives[0] for level in levels]
         template = Template(alternatives=alternatives, prefer_first=True)
-        found = await self._session.claim(template, most, wait)
+        request = {"space": {"name": self._link.hasty.name}, "template": template, "max": most}
+        async with self._taking:
+            found = await self._sessions.take(None if wait else 0, claim={}, **request)
         claims = {f"{stored.tuple_id}-{stored.revision}": stored for stored in found}
         self._claims.update(claims)
         return list(claims)
@@ -213,7 +216,7 @@ class Channel(virtual.Channel):
 
     def _get(self, queue: str, timeout: float | None = None) -> dict[str, Any]:
         if self._waiting is not None:
-            self._listen_again()  # A session has one take at a time.
+            self._listen_again()  # A channel has one take at a time.
         while tags := self._wait(self._claim([queue], 1, wait=False)):
             if message := self._message(tags[0])[1]:
                 return message
@@ -265,7 +268,15 @@ class Channel(virtual.Channel):
         stored = self._claims.pop(tag, None)
         if not stored or self._link.is_closed:
             return None
-        return self._session.settle(stored, **outcome)
+        return self._link.client._finish(self._end(stored, outcome))
+
+    async def _end(self, stored: Any, outcome: dict[str, Any]) -> None:
+        claim = {"tuple_id": stored.tuple_id, "revision": stored.revision}
+        try:
+            await self._link.patient._call("Settle", operation=new_id(), claim=claim, **outcome)
+        except TupletError as error:
+            log.warning("another worker may run the same task: %s", error)
+        self._sessions.forget(stored)
 
     # Queues
 
@@ -282,7 +293,7 @@ class Channel(virtual.Channel):
     def _queue_bind(self, exchange: str, routing_key: str, pattern: str, queue: str) -> None:
         is_temporary = queue in self._temporary
         binding = (_BINDING, exchange, routing_key or "", pattern or "", queue, is_temporary)
-        call = partial(self._link.space._call, operation=_new_id(), tuple=tuple_of(binding))
+        call = partial(self._link.space._call, operation=new_id(), tuple=tuple_of(binding))
         try:
             if is_temporary:
                 answer = self._wait(call("Write", lease=duration_of(self.claim_timeout)))

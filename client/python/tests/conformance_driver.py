@@ -1,0 +1,211 @@
+"""The driver of the Python SDK. See client/conformance/README.md."""
+
+import asyncio
+import json
+import os
+import re
+import sys
+import time
+from contextlib import ExitStack, suppress
+from types import SimpleNamespace
+from typing import Any
+
+import tuplet
+import tuplet.testing
+
+# These arguments have the same names in the SDK, in snake case and in seconds.
+OPTIONS = """sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs retry
+    concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit""".split()
+
+# What each command has created, and its task.
+objects, tasks = {}, {}
+# The commands of each run.
+runs = []
+
+
+class Command(dict):
+    __getattr__ = dict.get
+
+    @property
+    def options(self):
+        options = {}
+        for key in OPTIONS:
+            if (value := self.get(key)) is not None:
+                name = re.sub("([A-Z])", r"_\1", key.removesuffix("Ms")).lower()
+                options[name] = value / 1000 if key.endswith("Ms") else value
+        return options
+
+    @property
+    def template(self):
+        return template_of(self["template"])
+
+
+def template_of(fields):
+    return [{"?": Any, "...": ...}.get(field, field) for field in fields]
+
+
+def emit(**message):
+    print(json.dumps(message, default=str), flush=True)
+
+
+async def start_server(c, _):
+    stack = ExitStack()
+    objects[c.id] = SimpleNamespace(close=lambda: asyncio.to_thread(stack.close))
+    return await asyncio.to_thread(stack.enter_context, tuplet.testing.server())
+
+
+async def connect(c, _):
+    client = await tuplet.connect(c.url, **c.options)
+    space = client.space(c.space)
+    objects[c.id] = SimpleNamespace(admin=client.admin, space=space, close=client.close)
+
+
+async def abort(c, _):
+    tasks[c.on].cancel()
+
+
+async def block(c, _):
+    time.sleep(c.ms / 1000)
+
+
+async def history(c, on):
+    jobs = await on.space.jobs.history(c.template)
+    return [{"tuple": job.tuple, "outcome": job.outcome} for job in jobs]
+
+
+async def transact(c, on):
+    found = []
+
+    def change(*tuples):
+        found.extend(tuples)
+        if c.results is None:
+            raise RuntimeError("no results")
+        return c.results
+
+    await on.space.transact(list(map(template_of, c.templates)), change, **c.options)
+    return found
+
+
+async def names(group):
+    return [each.name for each in await group.list()]
+
+
+async def notify(c, on):
+    async def forward(events):
+        with suppress(tuplet.TupletError):
+            async for event in events:
+                emit(event="notified", of=c.id, kind=event.kind, tuple=event.tuple)
+
+    objects[c.id] = asyncio.create_task(forward(await on.space.notify(c.template)))
+
+
+async def claim(c, on):
+    claimed = objects[c.id] = await on.space.claim(c.template, **c.options)
+    return claimed and claimed.tuple
+
+
+async def worker(c, on):
+    async def handle(work):
+        if not c.batch:
+            return await serve([work], event="handler", of=c.id)
+        outcomes = await serve(work, event="handler", of=c.id)
+        return outcomes and [Exception(one) if isinstance(one, str) else one for one in outcomes]
+
+    async def on_dead(claim):
+        return await serve([claim], event="dead", of=c.id, reason=claim.ending.reason)
+
+    def on_failure(error, _):
+        emit(event="failure", of=c.id, message=str(error))
+
+    listeners = {"on_dead": on_dead if c.onDead else None, "on_failure": on_failure}
+    objects[c.id] = on.space.worker(c.template, handle, **listeners, **c.options)
+
+
+def step(c, claim):
+    return claim.step(
+        c.name, lambda key: serve([claim], event="step", of=c.id, key=key), **c.options
+    )
+
+
+OPERATIONS = {
+    "startServer": start_server,
+    "connect": connect,
+    "close": lambda c, on: on.close(),
+    "abort": abort,
+    "createSpace": lambda c, on: on.admin.create_space(c.name, **c.options),
+    "dropSpace": lambda c, on: on.admin.drop_space(c.name),
+    "write": lambda c, on: on.space.write(c.tuple, **c.options),
+    "writeMany": lambda c, on: on.space.write_many(c.tuples),
+    "read": lambda c, on: on.space.read(c.template, **c.options),
+    "take": lambda c, on: on.space.take(c.template, **c.options),
+    "readMany": lambda c, on: on.space.read_many(c.template),
+    "count": lambda c, on: on.space.count(c.template),
+    "cancel": lambda c, on: on.space.cancel(c.template),
+    "jobs.redrive": lambda c, on: on.space.jobs.redrive(c.template),
+    "jobs.stop": lambda c, on: on.space.jobs.stop(c.template, c.reason),
+    "jobs.history": history,
+    "transact": transact,
+    "schedules.set": lambda c, on: on.space.schedules.set(
+        c.name, c.cron or c.everyMs / 1000, c.tuple
+    ),
+    "schedules.list": lambda c, on: names(on.space.schedules),
+    "schedules.delete": lambda c, on: on.space.schedules.delete(c.name),
+    "readers.create": lambda c, on: on.space.readers.create(c.name, c.template, kinds=c.kinds),
+    "readers.list": lambda c, on: names(on.space.readers),
+    "readers.delete": lambda c, on: on.space.readers.delete(c.name),
+    "notify": notify,
+    "claim": claim,
+    "worker": worker,
+    "done": lambda c, worker: worker,
+    "claim.complete": lambda c, claim: claim.complete(c.results or ()),
+    "claim.fail": lambda c, claim: claim.fail(c.reason, **c.options),
+    "claim.release": lambda c, claim: claim.release(),
+    "claim.save": lambda c, claim: claim.save(c.tuple),
+    "claim.take": lambda c, claim: claim.take(c.template),
+    "claim.update": lambda c, claim: claim.update(c.template, lambda _: c.tuple),
+    "claim.step": step,
+    "claim.sleep": lambda c, claim: claim.sleep(c.name, c.ms / 1000),
+    "claim.waitFor": lambda c, claim: claim.wait_for(c.name, c.template, **c.options),
+    "block": block,
+}
+
+
+async def serve(claims, **event):
+    """A run: prints its event, and executes its commands."""
+    run, commands = len(runs), asyncio.Queue()
+    runs.append(commands)
+    jobs = [{"tuple": one.tuple, "errors": one.errors, "crashes": one.crashes} for one in claims]
+    emit(**event, run=run, jobs=jobs)
+    while True:
+        try:
+            c = await commands.get()
+        except asyncio.CancelledError:
+            emit(event="interrupted", run=run)
+            continue
+        if c.op == "return":
+            return c.value
+        if c.op == "throw":
+            raise tuplet.Failure(c.message, **c.options) if c.options else Exception(c.message)
+        await execute(c, claims[0])
+
+
+async def execute(c, claim=None):
+    try:
+        emit(id=c.id, value=await OPERATIONS[c.op](c, objects.get(c.on, claim)))
+    except BaseException as error:
+        emit(id=c.id, error={"reason": getattr(error, "reason", None), "message": repr(error)})
+        if claim:
+            raise
+
+
+async def main():
+    while line := await asyncio.to_thread(sys.stdin.readline):
+        c = Command(json.loads(line))
+        if c.run is None:
+            tasks[c.id] = asyncio.create_task(execute(c))
+        else:
+            runs[c.run].put_nowait(c)
+    os._exit(0)  # Runs ignore the cancellation with which asyncio would end them.
+
+
+asyncio.run(main())

@@ -1,0 +1,256 @@
+"""Stops and retries jobs, searches finished ones, and manages the schedules that write new ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import TYPE_CHECKING, Any
+
+from ._contract import names, number
+from ._values import (
+    Fields,
+    Seconds,
+    duration_of,
+    plain,
+    plain_tuple,
+    template_of,
+    tuple_of,
+    value_of,
+)
+
+if TYPE_CHECKING:
+    from ._space import Space
+
+# One call can change millions of jobs.
+_CHANGE_SECONDS = 300
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """A claim of a finished job.
+
+    Attributes:
+        failed_at: None if the claim lasted until the end of the job.
+        worker: the address and user of the client. None without the right to observe the space.
+        reason: why it failed.
+    """
+
+    started_at: datetime
+    failed_at: datetime | None
+    worker: str | None
+    reason: str | None
+
+
+@dataclass(frozen=True)
+class FinishedJob:
+    """A finished job.
+
+    Attributes:
+        outcome: `completed`, `taken`, `failed`, `stopped`, `dead`, `cancelled` or `expired`.
+        reason: why it failed, or was stopped or cancelled.
+        attempts: the last 10, the oldest first: the claims that failed, and the claim at its end.
+        steps: the results of its finished steps, by name.
+    """
+
+    id: int
+    tuple: Fields
+    outcome: str
+    written_at: datetime
+    ended_at: datetime
+    reason: str | None
+    attempts: list[Attempt]
+    steps: dict[str, Any]
+
+
+class Jobs:
+    """`space.jobs`. After an error, a call may have changed some jobs: call it again."""
+
+    def __init__(self, space: Space) -> None:
+        self._space = space
+
+    async def stop(self, template: Sequence[Any], reason: str) -> int:
+        """Ends all matching jobs early, and returns their number.
+
+        They can write no more results. Each goes to `on_dead`, or is dead if its worker has none.
+        """
+        return await self._change(template, stop={"reason": reason})
+
+    async def redrive(self, template: Sequence[Any], *, retry_in: Seconds | None = None) -> int:
+        """Gives new attempts to matches that are dead or wait for a retry. Returns their number."""
+        return await self._change(template, retry={"retry_in": duration_of(retry_in)})
+
+    async def history(
+        self,
+        template: Sequence[Any] = (...,),
+        *,
+        since: datetime | timedelta | None = None,
+        until: datetime | timedelta | None = None,
+        outcomes: Iterable[str] = (),
+        containing: Any = ...,
+        limit: int = 100,
+    ) -> list[FinishedJob]:
+        """Returns the newest matching jobs that have ended. The space must keep them (`--keep-done`).
+
+            for job in await space.jobs.history(("order", 17, ...), since=timedelta(days=7)):
+                print(job.ended_at, job.outcome, job.reason)
+
+        Args:
+            since: only jobs that ended at this time or later. A timedelta says how long ago.
+            until: only jobs that ended before this time.
+            outcomes: see `FinishedJob`. Default: all.
+            containing: only tuples with this value in any field, list or dict.
+            limit: the maximum number of jobs. If the list is shorter, no others match.
+        """
+        if limit < 1:
+            raise ValueError(f"limit must be at least 1, got {limit}")
+        request = self._search(template, since, until, outcomes, containing)
+        jobs: list[FinishedJob] = []
+        while True:
+            request["max"] = min(limit - len(jobs), 1000)
+            page = await self._space._client._call("SearchHistory", **request)
+            jobs += map(finished_job, page.jobs)
+            if not page.cursor or len(jobs) >= limit:
+                return jobs
+            request["cursor"] = page.cursor
+
+    async def remove_history(
+        self,
+        template: Sequence[Any],
+        *,
+        since: datetime | timedelta | None = None,
+        until: datetime | timedelta | None = None,
+        outcomes: Iterable[str] = (),
+        containing: Any = ...,
+    ) -> int:
+        """Removes all jobs that `history` would find, and returns their number.
+
+        The number can be too low after a lost connection. After an error, some jobs may be removed:
+        call it again.
+        """
+        search = self._search(template, since, until, outcomes, containing)
+        count = 0
+        while True:
+            page = await self._space._client._call("RemoveHistory", search=search)
+            count += int(page.count)
+            if not page.cursor:
+                return count
+            search["cursor"] = page.cursor
+
+    def _search(
+        self,
+        template: Sequence[Any],
+        since: datetime | timedelta | None,
+        until: datetime | timedelta | None,
+        outcomes: Iterable[str],
+        containing: Any,
+    ) -> Any:
+        return dict(
+            space={"name": self._space.name},
+            template=template_of(template),
+            since=time_of(since),
+            until=time_of(until),
+            outcomes=[number("JobOutcome", outcome) for outcome in outcomes],
+            containing=[] if containing is ... else [value_of(containing)],
+        )
+
+    async def _change(self, template: Sequence[Any], **change: Any) -> int:
+        request = {"template": template_of(template), "wait": _CHANGE_SECONDS, **change}
+        return int((await self._space._call("ChangeJobs", **request)).count)
+
+
+@dataclass(frozen=True)
+class Schedule:
+    """A schedule: see `Schedules.set`. `next` is its next run, or None if it is paused."""
+
+    name: str
+    when: str | timedelta
+    time_zone: str
+    tuple: Fields
+    next: datetime | None
+
+
+class Schedules:
+    """`space.schedules`. The servers run them, also while no client is connected."""
+
+    def __init__(self, space: Space) -> None:
+        self._space = space
+
+    async def set(
+        self,
+        name: str,
+        when: str | Seconds,
+        fields: Sequence[Any],
+        *,
+        time_zone: str = "",
+        paused: bool | None = None,
+    ) -> datetime | None:
+        """Creates or changes a schedule that writes a tuple. Returns the time of its next run.
+
+        `when` is an interval, or a cron expression such as `0 9 * * 1`, by default in UTC. A run is
+        skipped while the tuple of the last one is still in the space.
+        """
+        request: Any = {"cron": when} if isinstance(when, str) else {"every": duration_of(when)}
+        request.update(name=name, tuple=tuple_of(fields), time_zone=time_zone, paused=paused)
+        answer = await self._space._call("SetSchedule", **request)
+        return _datetime(answer.next) if answer.HasField("next") else None
+
+    async def list(self) -> Sequence[Schedule]:
+        """Returns up to 1,000 schedules."""
+        template = ("tuplet/schedule", str, int, Any, str, list, Any)
+        states = ["ready", "handed", "claimed", "delayed", "queued"]
+        rows, newest = await self._space.read_many(template, states=states), {}
+        # While it is changed, a schedule has several versions.
+        for _, name, _, when, zone, fields, due in sorted(rows, key=lambda row: row[1:3]):
+            if due is not None:
+                when = when if isinstance(when, str) else timedelta(milliseconds=when)
+                newest[name] = Schedule(name, when, zone, tuple(fields), due or None)
+        return list(newest.values())
+
+    async def delete(self, name: str) -> bool:
+        """Removes a schedule. Returns whether it existed."""
+        return bool((await self._space._call("DeleteSchedule", name=name)).found)
+
+
+def finished_job(job: Any) -> FinishedJob:
+    return FinishedJob(
+        id=job.tuple.tuple_id,
+        tuple=plain_tuple(job.tuple.tuple),
+        outcome=names("JobOutcome")[job.outcome],
+        written_at=_datetime(job.tuple.written_at),
+        ended_at=_datetime(job.ended_at),
+        reason=job.reason or None,
+        attempts=[
+            Attempt(
+                started_at=_datetime(each.started_at),
+                failed_at=_datetime(each.failed_at) if each.HasField("failed_at") else None,
+                worker=each.worker or None,
+                reason=each.reason or None,
+            )
+            for each in job.attempts
+        ],
+        steps={
+            step.name: plain(step.result) if step.HasField("result") else None
+            for step in job.steps
+            if not step.name.startswith("tuplet/")
+        },
+    )
+
+
+def time_of(time: datetime | timedelta | None) -> dict[str, int] | None:
+    """The fields of a Timestamp message. A timedelta says how long ago."""
+    if time is None:
+        return None
+    if isinstance(time, timedelta):
+        time = datetime.now(timezone.utc) - time
+    if not isinstance(time, datetime) or time.utcoffset() is None:
+        raise TypeError(f"expected a timedelta, or a datetime with a time zone, got {time!r}")
+    return {
+        "seconds": int(time.replace(microsecond=0).timestamp()),
+        "nanos": time.microsecond * 1000,
+    }
+
+
+def _datetime(timestamp: Any) -> datetime:
+    time: datetime = timestamp.ToDatetime()
+    return time.replace(tzinfo=timezone.utc)

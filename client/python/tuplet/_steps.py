@@ -1,0 +1,157 @@
+"""Runs the steps of jobs, and skips those of earlier attempts (semantics 5.20, 5.21 and 5.28)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, NamedTuple
+from urllib.parse import quote
+
+from ._contract import TupletError, log
+from ._failure import POSTPONE_SECONDS, Postponed, failure_of
+from ._threads import resolved
+from ._values import duration_of, plain, plain_tuple, shown, value_of
+
+if TYPE_CHECKING:
+    from ._claim import Claim
+
+# The claims whose step has called the current code.
+stepping: ContextVar[Sequence[Claim]] = ContextVar("stepping", default=())
+# A job that returns to the space waits this long for its running steps.
+_FINISH_SECONDS = 60
+
+
+class Step(NamedTuple):
+    """A step of an earlier attempt. If it is not done, it has begun, and may have had its effect."""
+
+    is_done: bool
+    result: Any
+    key: str
+
+
+class Steps:
+    """The steps of one claim."""
+
+    def __init__(self, stored: Any) -> None:
+        self._stored = stored
+        self.earlier = {name: Step(False, None, self.key(name)) for name in stored.job.begun_steps}
+        for step in stored.job.steps:
+            tuples = [plain_tuple(each) for each in step.tuples] or None
+            result = plain(step.result) if step.HasField("result") else tuples
+            self.earlier[step.name] = Step(True, result, self.key(step.name))
+        self.begun: set[str] = set()
+        self.running: set[asyncio.Future[None]] = set()
+        self.waits = 0
+        # The exceptions of steps that have failed, and have not succeeded since.
+        self.failed: dict[str, BaseException] = {}
+
+    def key(self, name: str) -> str:
+        # All SDKs make the same key.
+        written, quoted = self._stored.written_at.ToMilliseconds(), quote(name, safe="!*'()")
+        return f"{self._stored.original_id or self._stored.tuple_id}-{written}-{quoted}"
+
+    def begin(self, name: str) -> bool:
+        """Returns whether the step must run. Raises an error if it cannot."""
+        if not 1 <= len(name) <= 200:
+            raise ValueError(f"the name of a step needs 1 to 200 characters, got {name!r}")
+        if name in self.begun:
+            raise ValueError(f"this handler has already run step {name!r}; use another name")
+        is_done = name in self.earlier and self.earlier[name].is_done
+        if not is_done and self.failed and name not in self.failed:
+            other, error = next(iter(self.failed.items()))
+            raise TupletError(
+                "STEP_FAILED",
+                f"step {name!r} cannot begin, because step {other!r} has failed and will be "
+                f"repeated: {failure_of(error)}",
+            )
+        self.begun.add(name)
+        return not is_done
+
+    async def finish(self) -> None:
+        """Waits until the running steps have stored their results."""
+        if self.running:
+            await asyncio.wait(self.running, timeout=_FINISH_SECONDS)
+
+
+async def run_step(claims: Sequence[Claim], name: str, run: Any, limit: str | None) -> list[Any]:
+    """Returns the result of a step for each job. Calls `run(tuples, keys)` for those without one."""
+    for claim in claims:
+        claim._check()
+    due = [claim for claim in claims if claim._steps.begin(name)]
+    ended = asyncio.get_running_loop().create_future()
+    for claim in due:
+        claim._steps.running.add(ended)
+    try:
+        values = await _call(due, name, run, limit) if due else []
+        storing = asyncio.ensure_future(_all(map(_store, due, [name] * len(due), values)))
+        try:
+            results = dict(zip(due, await asyncio.shield(storing)))
+        except asyncio.CancelledError:
+            await storing  # After a stop, `on_dead` needs the result.
+            raise
+    except BaseException as error:
+        for claim in due:
+            claim._steps.begun.discard(name)
+            claim._steps.failed[name] = error
+        raise
+    finally:
+        ended.set_result(None)
+        for claim in due:
+            claim._steps.running.discard(ended)
+    return [results[each] if each in results else each.steps[name].result for each in claims]
+
+
+async def _call(claims: list[Claim], name: str, run: Any, limit: str | None) -> Sequence[Any]:
+    first, worker = claims[0], claims[0]._worker
+    async with AsyncExitStack() as stack:
+        # The permit comes first, or `on_dead` would believe that a waiting step has begun.
+        if limit is not None:
+            if worker is None:
+                raise ValueError("a step with a limit needs a worker; use space.worker")
+            permit = worker._stream.permit(first._version, limit)
+            if error := await stack.enter_async_context(permit):
+                _postpone(claims, limit, error)
+        options = worker and not first.ending and worker._options.claim
+        if options and (options.can_end or options.HasField("deadline")):
+            await _all(claim._continue(begin=name) for claim in claims)
+        for claim in claims:
+            claim._check()
+        stack.enter_context(first._span(name))
+        stack.callback(stepping.reset, stepping.set(claims))
+        keys = [claim._steps.key(name) for claim in claims]
+        values = await resolved(run([claim.tuple for claim in claims], keys))
+    if not isinstance(values, (list, tuple)) or len(values) != len(claims):
+        raise TypeError(f"return a list with a result for each of the step's {len(claims)} jobs")
+    return values
+
+
+def _postpone(claims: list[Claim], limit: str, error: TupletError) -> None:
+    """A failure would let all jobs die, although the mistake is not theirs."""
+    claims[0]._check()
+    pause = None if error.reason == "CANCELLED" else POSTPONE_SECONDS
+    postponed = Postponed(f"cannot use the limit {limit}: {error}", retry_in=duration_of(pause))
+    if pause:
+        log.warning("%s is postponed: %s", shown(claims[0].id, claims[0].tuple), postponed)
+    for claim in claims:
+        claim._postponed = postponed
+    raise postponed
+
+
+async def _store(claim: Claim, name: str, result: Any) -> Any:
+    with claim._storing():
+        value = None if result is None else value_of(result)
+        await claim._continue(step={"name": name, "result": value})
+    claim._steps.failed.pop(name, None)
+    # The first attempt gets the same result as a retry.
+    return None if value is None else plain(value)
+
+
+async def _all(calls: Any) -> list[Any]:
+    """Like `gather`, but raises an error only when all calls have ended."""
+    results = await asyncio.gather(*calls, return_exceptions=True)
+    for each in results:
+        if isinstance(each, BaseException):
+            raise each
+    return results

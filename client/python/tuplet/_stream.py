@@ -1,0 +1,290 @@
+"""The Work stream of a worker. Its thread answers pings and reconnects, also while handlers block."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import math
+import threading
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from queue import SimpleQueue
+from typing import TYPE_CHECKING, Any
+
+import grpc
+
+from ._contract import (
+    FULL,
+    REQUEST_BYTES_MAX,
+    TupletError,
+    check_size,
+    log,
+    message,
+    pause_after,
+    status_error,
+)
+
+if TYPE_CHECKING:
+    from ._client import Client
+    from ._worker import Worker
+
+Request, Response = message("tuplet.v1.WorkRequest"), message("tuplet.v1.WorkResponse")
+_REPORTS_MAX = 1_000
+# A worker whose event loop is blocked for longer hangs, and loses its jobs.
+_STALL_SECONDS = 60
+_CHECK_SECONDS = 0.25
+# A line may only be slow, so each silence doubles the allowed time, until a stream is healthy.
+_PATIENCE_MAX = 8
+_HEALTHY_PINGS = 4
+# Time for the thread to begin a read. gRPC does not tell when it has.
+_READ_SECONDS = 0.02
+
+
+def key_of(claim: Any) -> tuple[int, int]:
+    """Identifies the claim of a TupleVersion or a StoredTuple."""
+    return claim.tuple_id, claim.revision
+
+
+@dataclass
+class _Report:
+    request: bytes
+    reply: asyncio.Future[TupletError | None]
+    ends: tuple[int, int] | None
+    # Whether an earlier sending may have had its effect.
+    is_in_doubt: bool = False
+    has_warned: bool = False
+
+
+class WorkStream:
+    """Gets jobs and sends reports, over one stream after the other. Use it in the worker's loop."""
+
+    def __init__(self, client: Client, worker: Worker, start: Any, offline_timeout: float) -> None:
+        self._client = client
+        self._worker = worker
+        self._start = start
+        self._offline_timeout = offline_timeout
+        self._loop = asyncio.get_running_loop()
+        self.ended: asyncio.Future[Exception | None] = self._loop.create_future()
+        self._ids = itertools.count(1)
+        # Protects what a new stream repeats: the outbox, reports, permits and flags.
+        self._lock = threading.Lock()
+        # Encoded requests for the current stream. None closes it.
+        self._outbox: SimpleQueue[bytes | None] = SimpleQueue()
+        self._reports: dict[int, _Report] = {}
+        # The KEEP of each permit, by the id of its ACQUIRE.
+        self._permits: dict[int, bytes] = {}
+        self.is_draining = self._is_closed = False
+        self._jobs: dict[tuple[int, int], Any] = {}
+        self._has_warned = False
+        self._patience = 1
+        self._channel: Any = None
+        self._call: Any = None
+        # Since when the stream is silent, no node is reachable, and a message waits for the loop.
+        self._heard_at = self._lost_at = self._posted_at = math.inf
+        threading.Thread(target=self._run, name="tuplet-worker", daemon=True).start()
+
+    def report(self, ends: tuple[int, int] | None = None, **fields: Any) -> asyncio.Future[Any]:
+        """Sends a report until it has a final reply. The result is its error, or None."""
+        number, reply = fields.setdefault("id", next(self._ids)), self._loop.create_future()
+        request = Request(reports=[fields]).SerializeToString()
+        check_size(len(request))
+        with self._lock:
+            if self._is_closed:
+                reply.set_result(TupletError("CLIENT_CLOSED", "the worker has ended"))
+            else:
+                self._reports[number] = _Report(request, reply, ends)
+                self._outbox.put(request)
+        return reply
+
+    @asynccontextmanager
+    async def permit(self, claim: Any, limit: str) -> AsyncIterator[TupletError | None]:
+        """Waits for the permit of a step, and holds it. Yields the error if there is none."""
+        number = next(self._ids)
+        permit = {"claim": claim, "limit": limit, "number": number % 2**32}
+        keep = Request(reports=[{"permit": {**permit, "action": "PERMIT_ACTION_KEEP"}}])
+        reply = self.report(id=number, permit={**permit, "action": "PERMIT_ACTION_ACQUIRE"})
+        with self._lock:
+            self._permits[number] = keep.SerializeToString()
+        try:
+            yield await reply
+        finally:
+            with self._lock:
+                del self._permits[number]
+                self._reports.pop(number, None)
+            self.report(permit={**permit, "action": "PERMIT_ACTION_RELEASE"})
+
+    def drain(self) -> None:
+        """Asks for no further jobs. Can be called in any thread."""
+        with self._lock:
+            self.is_draining = True
+            self._outbox.put(Request(drain=True).SerializeToString())
+
+    def close(self) -> None:
+        """Ends the stream after the reports so far. Unfinished jobs count a crash."""
+        with self._lock:
+            self._is_closed = True
+            self._outbox.put(Request(quit=True).SerializeToString())
+
+    def pause(self) -> list[Any]:
+        """Before a fork: waits until the thread has begun its read. Returns the connection."""
+        time.sleep(_READ_SECONDS)
+        # This call needs the lock that a beginning read holds.
+        return [self._channel] if self._call and self._call.is_active() else []
+
+    def _run(self) -> None:
+        failure, failures = None, 0
+        try:
+            self._client._run(self._watch())
+            while error := self._read():
+                if not error.retryable:
+                    raise error
+                failures = failures + 1 if self._lost_at < math.inf else 0
+                self._lost_at = min(self._lost_at, time.monotonic())
+                time.sleep(min(1, pause_after(failures, error)))
+        except Exception as error:
+            failure = None if self._is_closed else error
+        self.close()
+        self._post(self._end, failure)
+
+    def _read(self) -> TupletError | None:
+        """Opens a stream, and reads it to its end. Returns its error."""
+        with self._lock:
+            if self._is_closed:
+                return None
+            outbox = self._outbox = SimpleQueue()
+            first = Request(start=self._start, drain=self.is_draining)
+            for job in self._jobs.values():
+                first.start.running.append(job)
+                first.start.running[-1].ClearField("tuple")
+            outbox.put(first.SerializeToString())
+            for report in self._reports.values():
+                report.is_in_doubt = True
+                outbox.put(report.request)
+            for number in self._permits.keys() - self._reports.keys():
+                outbox.put(self._permits[number])
+        # This thread must not enter gRPC while a handler forks, or the child would hang.
+        server, forked = self._client._server, self._client._forked
+        forked.wait()
+        # A new connection, because the last one may be the reason for the silence.
+        with self._client._connect(self._client._addresses[server]) as channel:
+            self._channel = channel
+            work = channel.stream_stream("/tuplet.v1.WorkerService/Work", None, Response.FromString)
+            metadata = [*self._client._metadata(), ("client-name-bin", self._client._name.encode())]
+            call = self._call = work(_merged(outbox), metadata=metadata)
+            self._heard_at = time.monotonic()
+            batch: list[Any] = []
+            try:
+                for response in call:
+                    self._receive(response, batch)
+                    forked.wait()
+            except grpc.RpcError:
+                if call.code() is grpc.StatusCode.UNIMPLEMENTED and not self._has_warned:
+                    self._has_warned = True
+                    log.warning("a node is too old for this worker; upgrade the servers")
+                return self._client._failed(call, server, is_unfit=True)
+            finally:
+                self._heard_at = math.inf
+                outbox.put(None)
+                forked.wait()
+        return None
+
+    def _receive(self, response: Any, batch: list[Any]) -> None:
+        """Notes what the next stream must know, and passes the rest to the event loop."""
+        while time.monotonic() - self._posted_at > _STALL_SECONDS and not self._is_closed:
+            time.sleep(_CHECK_SECONDS)
+        now = time.monotonic()
+        self._heard_at, self._lost_at = now, math.inf
+        self._start.last_session_id = response.session_id or self._start.last_session_id
+        batches = []
+        for job in response.jobs:
+            batch.append(job)
+            if len(batch) >= job.batch_size:
+                self._jobs.update((key_of(each.claim), each) for each in batch)
+                batches.append([each.tuple for each in batch])
+                batch.clear()
+        replies = [final for reply in response.replies if (final := self._replied(reply))]
+        if response.ping:
+            self._outbox.put(Request(pong=response.ping).SerializeToString())
+        if response.ping >= _HEALTHY_PINGS:
+            self._patience = 1
+        self._posted_at = min(self._posted_at, now)
+        self._post(self._deliver, response, batches, replies)
+
+    def _replied(self, reply: Any) -> tuple[_Report, TupletError | None] | None:
+        """Returns the report of a reply and its error, unless it is sent again."""
+        if (report := self._reports.get(reply.id)) is None:
+            return None
+        error = status_error(reply.error) if reply.HasField("error") else None
+        if error and reply.HasField("resend_in"):
+            report.is_in_doubt |= not error.definite
+            if error.reason in FULL and not report.has_warned:
+                report.has_warned = True
+                log.warning("the results of a job wait for room: %s", error)
+            pause = reply.resend_in.ToTimedelta().total_seconds()
+            self._post(self._loop.call_later, pause, self._resend, reply.id, self._outbox)
+            return None
+        self._reports.pop(reply.id, None)
+        if report.ends:
+            self._jobs.pop(report.ends, None)
+        if error and report.is_in_doubt:
+            error.definite = False
+        return report, error
+
+    def _resend(self, number: int, outbox: SimpleQueue[bytes | None]) -> None:
+        if report := self._reports.get(number):
+            outbox.put(report.request)
+
+    def _deliver(self, response: Any, batches: list[Any], replies: list[Any]) -> None:
+        self._posted_at = math.inf
+        for batch in () if self._is_closed else batches:
+            self._worker._start(batch)
+        for each in response.interruptions:
+            self._worker._interrupt(status_error(each.why), key_of(each.claim))
+        for report, error in replies:
+            if not report.reply.done():
+                report.reply.set_result(error)
+        for text in response.warnings:
+            log.warning("%s", text)
+
+    def _end(self, failure: Exception | None) -> None:
+        error = TupletError("CLIENT_CLOSED", "the worker has ended")
+        self._deliver(Response(), [], [(each, error) for each in self._reports.values()])
+        self.ended.set_result(failure)
+
+    def _post(self, function: Callable[..., object], *args: Any) -> None:
+        try:
+            self._loop.call_soon_threadsafe(function, *args)
+        except RuntimeError:  # The program has closed its event loop.
+            self.close()
+
+    async def _watch(self) -> None:
+        """Notices a silent node and a long outage. Runs in the client's thread."""
+        silence_max = min(5, max(2, self._client._lease / 2))
+        with suppress(asyncio.CancelledError):
+            while not self.ended.done():
+                await asyncio.sleep(_CHECK_SECONDS)
+                if time.monotonic() - self._heard_at > self._patience * silence_max:
+                    self._patience = min(2 * self._patience, _PATIENCE_MAX)
+                    self._call.cancel()
+                if time.monotonic() - self._lost_at > self._offline_timeout:
+                    text = f"no node was reachable for {self._offline_timeout} s (offline_timeout)"
+                    self._post(self._worker._interrupt, TupletError("CLAIM_LOST", text))
+        if self._call:
+            self._call.cancel()
+
+
+def _merged(outbox: SimpleQueue[bytes | None]) -> Iterator[bytes]:
+    """Joins the requests that are ready together. In protobuf, concatenation merges messages."""
+    parts: list[bytes] = []
+    size = 0
+    for request in iter(outbox.get, None):
+        if len(parts) == _REPORTS_MAX or size + len(request) > REQUEST_BYTES_MAX:
+            yield b"".join(parts)
+            parts, size = [], 0
+        parts.append(request)
+        size += len(request)
+        if outbox.empty():
+            yield b"".join(parts)
+            parts, size = [], 0

@@ -1,0 +1,78 @@
+"""Lets threads call coroutines, and coroutines wait for threads."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import functools
+import inspect
+from collections.abc import Callable, Coroutine, Iterable
+from concurrent.futures import Future
+from queue import SimpleQueue
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+async def wait_all(futures: Iterable[Future[Any]], seconds: float | None = None) -> None:
+    """Waits for futures of another thread. Neither raises their errors nor cancels them."""
+    if waiting := [asyncio.wrap_future(each) for each in futures if not each.done()]:
+        await asyncio.wait([asyncio.gather(*waiting, return_exceptions=True)], timeout=seconds)
+
+
+async def resolved(value: Any) -> Any:
+    """What a function has returned. Only this shows whether a lambda or a decorator is async."""
+    while inspect.isawaitable(value):
+        value = await value
+    return value
+
+
+def guarded(function: Callable[..., T], *args: Any) -> T:
+    """Calls a function for a future of asyncio, which cannot carry StopIteration."""
+    try:
+        return function(*args)
+    except StopIteration as error:
+        raise RuntimeError("the function raised StopIteration") from error
+
+
+def blocking(
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Any, P], T]:
+    """Makes a method that calls an async one of `self._inner` through `self._block`."""
+
+    def call(self: Any, /, *args: P.args, **options: P.kwargs) -> T:
+        result: T = self._block(functools.partial(method, self._inner), *args, **options)
+        return result
+
+    functools.update_wrapper(call, method)
+    return call
+
+
+def block(start: Callable[[Any], Future[Any]], method: Any, /, *args: Any, **options: Any) -> Any:
+    """Runs an async method in the event loop of `start`, and returns its result.
+
+    Functions among the arguments run in the calling thread, which may own a database connection.
+    """
+    calls: SimpleQueue[Any] = SimpleQueue()
+
+    async def call_here(*call: Any) -> Any:
+        result: Future[Any] = Future()
+        result.set_running_or_notify_cancel()
+        calls.put((result, contextvars.copy_context(), call))
+        return await asyncio.wrap_future(result)
+
+    def passed(value: Any) -> Any:
+        return functools.partial(call_here, value) if callable(value) else value
+
+    running = start(method(*map(passed, args), **{k: passed(v) for k, v in options.items()}))
+    running.add_done_callback(lambda _: calls.put(None))
+    try:
+        for result, context, call in iter(calls.get, None):
+            try:
+                result.set_result(context.run(guarded, *call))
+            except Exception as error:
+                result.set_exception(error)
+        return running.result()
+    finally:
+        running.cancel()  # For example after Ctrl+C.

@@ -1,0 +1,33 @@
+"""A server for tests."""
+
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+_START_SECONDS = 60
+
+
+@contextmanager
+def server(command: Sequence[str | Path] = ("tuplet",)) -> Iterator[str]:
+    """Runs an empty server on a free port, and yields its URL. `command` starts the `tuplet` program."""
+    if not (program := shutil.which(command[0])):
+        raise FileNotFoundError(f"cannot find {command[0]}; add it to the PATH, or pass `command`")
+    with tempfile.TemporaryDirectory(prefix="tuplet-") as folder:
+        log, end = Path(folder, "log"), time.monotonic() + _START_SECONDS
+        options = ["serve", "--listen=127.0.0.1:0", "--partitions=4", f"--data={folder}/data"]
+        with log.open("w") as out:
+            process = subprocess.Popen([program, *command[1:], *options], stdout=out, stderr=out)
+        try:
+            while not (serving := re.search(r"serving .*?(127\.0\.0\.1:\d+)\D", log.read_text())):
+                if process.poll() is not None or time.monotonic() > end:
+                    raise RuntimeError(f"the server did not start:\n{log.read_text()}")
+                time.sleep(0.05)
+            yield f"tuplet://{serving[1]}"
+        finally:
+            process.terminate()
+            process.wait()
