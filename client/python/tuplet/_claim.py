@@ -24,6 +24,7 @@ T = TypeVar("T")
 
 _LOST = {"CLAIM_LOST", "TUPLE_CANCELLED", "TUPLE_STOPPED"}
 _FULL_PAUSE_SECONDS = 1
+_RESULTS_MAX = 10_000
 # The servers remember a request id for 5 minutes. A later retry could repeat a change.
 _SETTLE_SECONDS = 240
 
@@ -217,6 +218,9 @@ class Claim:
             items = [{"tuple": tuple_of(each)} for each in results]
             trace = _traces.carried(self._attempt) if items and self._attempt else None
             joined = self._joined.complete(items)
+            if len(items) > _RESULTS_MAX:
+                text = f"the job has {len(items)} results, but the limit is {_RESULTS_MAX}"
+                raise TupletError("REQUEST_TOO_LARGE", text)
             return self._end(complete={"results": items, "trace": trace}, **joined)
 
     def _end(self, batch_failed: bool = False, **outcome: Any) -> asyncio.Future[Any]:

@@ -15,16 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from ._contract import (
-    FULL,
-    REQUEST_BYTES_MAX,
-    TupletError,
-    check_size,
-    log,
-    message,
-    pause_after,
-    status_error,
-)
+from ._contract import FULL, TupletError, check_size, log, message, pause_after, status_error
 
 if TYPE_CHECKING:
     from ._client import Client
@@ -32,6 +23,8 @@ if TYPE_CHECKING:
 
 Request, Response = message("tuplet.v1.WorkRequest"), message("tuplet.v1.WorkResponse")
 _REPORTS_MAX = 1_000
+# A node decodes at most 131,072 fields in a message, and each has two bytes or more.
+_MERGED_BYTES_MAX = 262_144
 # A worker whose event loop is blocked for longer hangs, and loses its jobs.
 _STALL_SECONDS = 60
 _CHECK_SECONDS = 0.25
@@ -280,7 +273,7 @@ def _merged(outbox: SimpleQueue[bytes | None]) -> Iterator[bytes]:
     parts: list[bytes] = []
     size = 0
     for request in iter(outbox.get, None):
-        if len(parts) == _REPORTS_MAX or size + len(request) > REQUEST_BYTES_MAX:
+        if len(parts) == _REPORTS_MAX or (parts and size + len(request) > _MERGED_BYTES_MAX):
             yield b"".join(parts)
             parts, size = [], 0
         parts.append(request)
