@@ -44,12 +44,10 @@ const invalidEnd = {
 } as const;
 const invalidReports = frame(
   work.request.encode({
-    reports: invented
-      .slice(0, 1_000)
-      .map(({ claim }) => ({
-        id: 1,
-        kind: { kind: 'settle', value: { claim, outcome: invalidEnd } },
-      })),
+    reports: invented.slice(0, 1_000).map(({ claim }) => ({
+      id: 1,
+      kind: { kind: 'settle', value: { claim, outcome: invalidEnd } },
+    })),
   }),
 );
 

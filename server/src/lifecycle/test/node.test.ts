@@ -107,7 +107,8 @@ async function hasWaiters(client: BareClient): Promise<boolean> {
   return partitions.some(({ waiters }) => waiters > 1);
 }
 
-test('a node closes in time if its disk answers, and its waiting calls end', async (t) => {
+// Serial: other tests can block the event loop for longer than a cancelled take waits for its partition.
+test.serial('a node closes in time if its disk answers, and its waiting calls end', async (t) => {
   const node = await startNode({ disk: new MemoryDisk(), listen: '127.0.0.1:0', partitions: 1 });
   const client = new BareClient(node.address);
   const taking = client.begin(methods.take, { space, template: template('job', 1) });

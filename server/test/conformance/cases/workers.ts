@@ -57,8 +57,13 @@ export const workerFeatures: Features = {
 
     async '`close` waits for the running handler, and starts no other'(t, f) {
       const { worker, run } = await f.startJob({ concurrency: 2 });
+      const wantsJob = async (): Promise<boolean> => {
+        const { waiting } = await f.admin.describeCluster({ withWaiting: true });
+        return waiting.some(({ space }) => space === f.name);
+      };
+      await f.until(wantsJob, true);
       const closing = worker.send('close');
-      await allowMistake();
+      await f.until(wantsJob, false);
       await f.space.write(['job', 2]);
       await allowMistake();
       t.deepEqual([...closing.received('answer'), ...run.received('interrupted')], []);
