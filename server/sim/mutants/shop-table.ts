@@ -124,10 +124,10 @@ export const shopMutants: readonly Mutant[] = [
     '',
   ),
   one(
-    'a pong confirms jobs that were sent after its ping',
+    'a job gets its receipt without a pong',
     `${workers}/worker.js`,
-    ' || job.ping > ping',
-    '',
+    'this.#jobs.add(assignments, this.#ping + 1);',
+    'this.#jobs.add(assignments, undefined); this.#sessions.confirm(assignments);',
   ),
   one(
     'a new stream sends no receipts for its jobs',
