@@ -7,9 +7,9 @@ import { type Assignment, workerJobsMax } from './messages.ts';
 import type { WorkerContext } from './worker-context.ts';
 
 /** Only a job that runs for this many ms is watched, because that needs a call. */
-const watchAfterMs = 50;
+export const watchAfterMs = 50;
 /** A partition answers the watch of a stopped job at once. It is repeated after this many ms. */
-const watchAgainMs = 1_000;
+export const watchAgainMs = 1_000;
 /** Maximum number of watches that begin in one tick. */
 const watchesPerTickMax = 1_024;
 /** So many ended jobs, beyond twice the concurrency, can wait for their partitions. */
@@ -145,20 +145,16 @@ export class AssignedJobs {
 
   /** Begins the watches that are due. */
   tick(): void {
-    const { nowMs, options, ports } = this.#context;
+    const { nowMs } = this.#context;
     let left = watchesPerTickMax;
     for (const job of this.#jobs.values()) {
       if (typeof job.watch !== 'number' || job.watch > nowMs) continue;
       if (job.state !== 'running' || isLost(job)) continue;
-      const { tuple, revision } = job.assignment;
-      job.watch = ports.call(
-        { kind: 'watch-claim', space: options.space, tuple, revision, waitMs: Infinity },
-        (answer) => {
-          job.watch = this.#context.nowMs + watchAgainMs;
-          const why = interruptionIn(answer);
-          if (why !== undefined) this.interrupt(job, why);
-        },
-      );
+      job.watch = this.#context.watch(job.assignment, Infinity, (answer) => {
+        job.watch = this.#context.nowMs + watchAgainMs;
+        const why = interruptionIn(answer);
+        if (why !== undefined) this.interrupt(job, why);
+      });
       left -= 1;
       if (left === 0) return;
     }

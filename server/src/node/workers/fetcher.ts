@@ -2,14 +2,14 @@
 import { errorRow, manyMax } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import { type PartitionId, partitionOf } from '../../base/ids.ts';
-import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
 import type { Answer } from '../router/request.ts';
 import { Backlogs } from './backlogs.ts';
 import type { BatchSizes } from './batch-sizes.ts';
-import type { TakenClaim } from './messages.ts';
+import type { ClaimedJob } from './messages.ts';
+import { WaitingBatch } from './waiting-batch.ts';
 import { retryPauseMs, type WorkerContext } from './worker-context.ts';
 import { sessionLost, type WorkerSessions } from './worker-sessions.ts';
 
@@ -17,10 +17,6 @@ import { sessionLost, type WorkerSessions } from './worker-sessions.ts';
 const takesMax = 4;
 /** If a take has no answer this many ms after its wait, other partitions can fill its slots. */
 const lateMs = 1_000;
-
-export interface ClaimedJob extends TakenClaim {
-  readonly stored: StoredTuple;
-}
 
 interface FetcherHost {
   /** How many more jobs, or batches, the worker can run. */
@@ -55,9 +51,7 @@ export class Fetcher {
   readonly #takes = new Set<Take>();
   #target: ReturnType<WorkerContext['target']>;
   #isBackingOff = false;
-  /** The jobs of the next batch, and when they stop waiting for further ones. */
-  #batch: ClaimedJob[] = [];
-  #batchDueMs = 0;
+  readonly #batch: WaitingBatch;
   /** How many jobs this batch can have. Until it has one, the size of the last batch is a good guess. */
   #batchSize: number;
 
@@ -71,12 +65,13 @@ export class Fetcher {
     this.#sessions = sessions;
     this.#sizes = sizes;
     this.#host = host;
+    this.#batch = new WaitingBatch(context, (job) => host.release([job]));
     this.#batchSize = context.options.claim.batch ?? 1;
   }
 
   /** Size of the jobs of the incomplete batch, in bytes. */
   get bytes(): number {
-    return this.#batch.reduce((sum, { stored }) => sum + contentBytes(stored), 0);
+    return this.#batch.bytes;
   }
 
   /** Begins takes for the free slots. */
@@ -92,7 +87,7 @@ export class Fetcher {
   /** Ends the waiting takes, and returns the jobs of an incomplete batch. */
   withdraw(): void {
     for (const take of this.#takes) take.cancel();
-    this.#host.release(this.#batch.splice(0));
+    this.#host.release(this.#batch.clear());
   }
 
   /** Call it from time to time, because the rules of the space can change. */
@@ -114,9 +109,8 @@ export class Fetcher {
     const isExclusive = claim.batch !== undefined || (count > 1 && partition === undefined);
     const share = isExclusive ? free : Math.ceil(free / (takesMax - this.#takes.size));
     const max =
-      claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.length;
-    const longestMs = this.#batch.length === 0 ? Infinity : Math.max(0, this.#batchDueMs - nowMs);
-    const waitMs = partition === undefined ? longestMs : 0;
+      claim.batch === undefined ? Math.min(share, manyMax) : this.#batchSize - this.#batch.size;
+    const waitMs = partition === undefined ? this.#batch.leftMs : 0;
     const operation = this.#sessions.beginTake();
     const cancelTimer =
       waitMs < Infinity
@@ -194,27 +188,23 @@ export class Fetcher {
 
   #collect(jobs: ClaimedJob[]): void {
     const batch = this.#batch;
-    if (batch.length === 0) {
-      this.#batchDueMs = this.#context.nowMs + this.#context.options.batchWaitMs;
-      this.#batchSize = manyMax;
-    }
+    if (batch.size === 0) this.#batchSize = manyMax;
     let count = 0;
     for (const { stored } of jobs) {
       this.#batchSize = Math.min(this.#batchSize, this.#sizes.allowedFor(stored));
-      if (batch.length + count >= this.#batchSize) break;
+      if (batch.size + count >= this.#batchSize) break;
       count += 1;
     }
     this.#host.release(jobs.splice(count));
-    batch.push(...jobs);
+    for (const job of jobs) batch.add(job);
     const isEnding = jobs.some(({ stored }) => stored.job?.stopReason !== undefined);
     // If a take is still open, these jobs come from a late one, and nothing would end their wait.
     const canGrow = this.#takes.size === 0 && this.#host.free() > 0;
-    if (batch.length >= this.#batchSize || isEnding || !canGrow) this.#assignBatch();
+    if (batch.size >= this.#batchSize || isEnding || !canGrow) this.#assignBatch();
   }
 
   #assignBatch(): void {
-    const batch = this.#batch;
-    this.#batch = [];
+    const batch = this.#batch.clear();
     if (this.#host.free() === 0) this.#host.release(batch);
     else if (batch.length > 0) this.#host.assign(batch);
   }

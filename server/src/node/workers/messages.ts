@@ -64,3 +64,8 @@ export type ToWorker =
     }
   | { readonly kind: 'warning'; readonly text: string }
   | { readonly kind: 'ping'; readonly number: number };
+
+/** A job that the node has claimed, and not yet given to the worker. */
+export interface ClaimedJob extends TakenClaim {
+  readonly stored: StoredTuple;
+}

@@ -166,7 +166,7 @@ export class Settlements {
   /** Finds out why a claim has ended, or why its job was stopped. */
   #explain(settlement: Settlement, isLost: boolean, isStopped: boolean): void {
     const { report, job } = settlement;
-    const { tuple, revision, outcome } = report.item;
+    const { outcome } = report.item;
     const fits = (why: Failure | undefined): why is Failure =>
       why?.reason === (isStopped ? 'TUPLE_STOPPED' : 'TUPLE_CANCELLED');
     const explained = (known: Failure | undefined): void => {
@@ -175,13 +175,8 @@ export class Settlements {
       if (job !== undefined) this.#jobs.interrupt(job, why);
       this.#finish(settlement, isLost || outcome.kind === 'begin' ? why : undefined);
     };
-    const { options, ports } = this.#context;
     if (job === undefined || fits(job.interruption)) explained(job?.interruption);
-    else
-      ports.call(
-        { kind: 'watch-claim', space: options.space, tuple, revision, waitMs: 0 },
-        (answer) => explained(interruptionIn(answer)),
-      );
+    else this.#context.watch(report.item, 0, (answer) => explained(interruptionIn(answer)));
   }
 
   #rejected(settlement: Settlement, failure: Failure): void {

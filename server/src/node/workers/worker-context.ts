@@ -1,6 +1,7 @@
 /** What the parts of a worker share: its options, its calls to the router, and its stream. */
 import { errorRow } from '@tuplet/proto';
 import type { Cancel, Clock } from '../../base/environment.ts';
+import type { ClaimKey } from '../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
 import type { Answer, Request } from '../router/request.ts';
 import type { SpaceDirectory, Target } from '../router/routing.ts';
@@ -77,6 +78,12 @@ export class WorkerContext {
       timers.delete(cancel);
       cancel();
     };
+  }
+
+  /** Waits up to `waitMs` until a claim ends, or its job is stopped. */
+  watch({ tuple, revision }: ClaimKey, waitMs: number, answered: (answer: Answer) => void): Cancel {
+    const { space } = this.options;
+    return this.ports.call({ kind: 'watch-claim', space, tuple, revision, waitMs }, answered);
   }
 
   /** Repeats a call until its answer is final, or the stream has ended. */

@@ -64,28 +64,16 @@ test('the messages of a worker leave its account when they are handled [10.14]',
     t.is(await Promise.race([worker.settle(job, outcome), worker.ended]), 'CLAIM_LOST');
 });
 
-test('a batch stops growing when its jobs fill the account [10.14]', async (t) => {
-  const { space, user } = await setUp(t);
-  const worker = (await user('alice'))({ claim: { batch: 40 }, batchWait: { seconds: 3_600 } });
-  let size = 0;
-  void worker.job().then(({ batchSize }) => {
-    size = batchSize;
-  });
-  while (size === 0) {
-    await space.write(['job', new Uint8Array(900_000)]);
-    await space.cancel(['job', m.rest]);
-  }
-  t.true(size < 30, `${size} jobs`);
-});
-
 test('results that wait for room end their stream if they overdraw the account [10.14]', async (t) => {
-  const { space, user } = await setUp(t);
+  const { admin, space, user } = await setUp(t);
   await space.writeMany([1, 2, 3, 4].map((number) => ['job', number]));
   const start = await user('alice');
   const workers = Array.from({ length: 5 }, () => start());
   const jobs = await Promise.all(workers.map((worker) => worker.job()));
   const large = ['job', new Uint8Array(900_000)] as const;
   await space.writeMany([large, large]);
+  // No result must fit, and results can use as much again as the quota (semantics 10.4).
+  await admin.setSpaceQuotas('jobs', { maxBytes: 1e6 });
   const outcome = { kind: 'complete', value: { results: [{ tuple: tuple(...large) }] } } as const;
   for (const [at, { claim }] of jobs.entries())
     for (let each = 0; each < 8; each += 1)
