@@ -1,4 +1,4 @@
-"""Creates and drops spaces."""
+"""Creates and drops spaces, and encodes their settings."""
 
 from __future__ import annotations
 

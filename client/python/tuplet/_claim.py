@@ -183,6 +183,8 @@ class Claim:
                 if not has_warned:
                     log.warning("the results of tuple %d wait for room: %s", self.id, error)
                 has_warned = True
+            if seconds := self._worker._options.claim.timeout.ToTimedelta().total_seconds():
+                await self._continue(extend=duration_of(seconds + _FULL_PAUSE_SECONDS))
             await asyncio.sleep(_FULL_PAUSE_SECONDS)
 
     async def complete(self, results: Iterable[Sequence[Any]] = ()) -> None:

@@ -1,4 +1,4 @@
-"""The Work stream of a worker. Its thread answers pings and reconnects, also while handlers block."""
+"""Carries the jobs and reports of a worker, and continues at another node after a failure. Its thread answers pings and reconnects, also while handlers block."""
 
 from __future__ import annotations
 

@@ -108,16 +108,17 @@ class Worker:
 
     async def _work(self, claims: list[Claim]) -> None:
         """Runs the handler for a job or a batch, and `on_dead` for each job that is ending."""
-        groups = [[each] for each in claims if each.ending]
-        groups.append([each for each in claims if not each.ending])
         try:
             async with self._slots:
-                for group in groups:
-                    for claim in group:
-                        if claim.lost or self._stream.is_draining:
-                            claim._end(release={"unstarted": True})
-                    if group := [claim for claim in group if not claim._has_ended]:
-                        await self._handle(group)
+                for claim in claims:
+                    if claim.lost or self._stream.is_draining:
+                        claim._end(release={"unstarted": True})
+                wanted = [each for each in claims if not each._has_ended]
+                usual = [each for each in wanted if not each.ending]
+                groups = [usual, *([each] for each in wanted if each.ending)]
+                # They run at the same time, because all their timeouts have begun.
+                runs = [self._handle(group) for group in groups if group]
+                await (runs[0] if len(runs) == 1 else asyncio.gather(*runs))
         finally:
             for claim in claims:
                 del self._claims[key_of(claim._stored)]

@@ -1,4 +1,4 @@
-"""A server for tests."""
+"""Starts a real server in a temporary folder, for the tests of a program."""
 
 import re
 import shutil

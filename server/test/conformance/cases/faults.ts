@@ -231,5 +231,21 @@ export const faultFeatures: Features = {
       await f.expect([large, large, large]);
       t.is(worker.received('handler').length, 1);
     },
+
+    async '`save` waits for room, also for longer than `claimTimeoutMs`'(_, f) {
+      const large = ['job', 'x'.repeat(1_000)];
+      const filler = [...large, 'filler'];
+      await f.space.writeMany([filler, filler]);
+      const client = await f.connect();
+      await f.space.write(job);
+      await f.admin.setSpaceQuotas(f.name, { maxBytes: 1_100 });
+      const worker = await client.create('worker', { template, claimTimeoutMs: 8_000 });
+      const run = await worker.run();
+      const saving = run.send('claim.save', { tuple: large });
+      await pause(9_000);
+      await f.space.cancel(filler);
+      await saving.value();
+      await f.finishOnlyRun(worker, run);
+    },
   },
 };

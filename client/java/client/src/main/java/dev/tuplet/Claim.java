@@ -232,6 +232,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
       } catch (TupletException error) {
         // A worker waits for room. Otherwise its handler would run again.
         if (!error.isFull() || worker == null || !worker.isRunning()) throw error;
+        var options = worker.options.start.getClaim();
+        var timeout = Values.duration(options.getTimeout()).plusMillis(RETRY_MS);
+        if (options.hasTimeout()) send(SettleItem.newBuilder().setExtend(Values.duration(timeout)));
         LockSupport.parkNanos(RETRY_MS * 1_000_000);
       }
     }
