@@ -32,7 +32,7 @@ function clientWith({ isAwake, historyEnds }: Speeds): Client {
       position: 'start',
       [Symbol.asyncIterator]: () => ({ next: () => aborted(options) }),
     }),
-    history: () => ({ pages: () => [page] }),
+    jobs: { history: () => ({ pages: () => [page] }) },
   };
   const described = { name: 'shop', keepDone: historyEnds === undefined ? undefined : '1d' };
   const admin = { listSpaces: async () => [described], describeSpace: async () => described };
