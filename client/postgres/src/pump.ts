@@ -83,8 +83,8 @@ class Pump {
   }
 
   async run(): Promise<void> {
-    const { table, onFailure } = this.#options;
-    const { database, signal, retry } = this.#run;
+    const { table } = this.#options;
+    const { database, retry } = this.#run;
     const columns = 'id bigint generated always as identity primary key, tuple jsonb not null';
     await retry(async () => {
       await prepare(database, table, () => columns);
@@ -97,14 +97,34 @@ class Pump {
       this.#head = [tag, String(rows[0]?.['name']), String(rows[0]?.['id'])];
       await this.#space.writeIfAbsent([...this.#head, []], [...this.#head, t.any]);
     });
-    if (signal.aborted) return;
-    const list = [...this.#head, t.any] as const;
-    const worker = this.#space.worker(list, ([, , , ids], claim) => this.#move(ids, claim), {
-      maxErrors: 0, // keep trying
-      ...(onFailure && { onFailure }),
-    });
-    signal.addEventListener('abort', () => worker.close());
-    await worker.done;
+    for (let isOpen = true; isOpen; ) isOpen = (await retry(() => this.#claimAndMove())) ?? false;
+  }
+
+  /**
+   * Resolves with false if the client is closed. This is no worker, whose job would be dead after the first
+   * rejected row.
+   */
+  async #claimAndMove(): Promise<boolean> {
+    const { signal } = this.#run;
+    let claim: Claim | undefined;
+    try {
+      claim = await this.#space.claim([...this.#head, t.any], { maxErrors: 0, signal });
+      await this.#move(claim.tuple[this.#head.length], claim);
+    } catch (error) {
+      const reason = error instanceof TupletError ? error.reason : undefined;
+      if (reason === 'CLIENT_CLOSED') return false;
+      // The list shows what was written, also if the claim has ended meanwhile.
+      if (reason !== 'CLAIM_LOST' && !claim?.isLost) throw error;
+    } finally {
+      if (claim?.isSettled === false) await this.#release(claim);
+    }
+    return true;
+  }
+
+  /** Retries, because no pump could work while the claim lasts. Never rejects. */
+  async #release(claim: Claim): Promise<void> {
+    const release = (): Promise<void> => claim.release();
+    await release().catch(() => this.#run.retry(release).catch(() => {}));
   }
 
   /** Writes the next rows, as soon as there are some. `written` are the ids of the last ones. */
@@ -122,7 +142,6 @@ class Pump {
       if (isWritten) return;
       if (rows.length === 0) await pause(idleMs, signal);
     }
-    await claim.release();
   }
 
   /** Deletes the rows that are in the space, and returns the next ones. */
