@@ -214,8 +214,12 @@ test.serial('readers, schedules and ending jobs of the SDK of 0.8.0 continue', a
   await using client = await connect(url);
   const space = client.space('default');
   const orders: unknown[] = [];
-  for await (const { tuple } of space.notify(undefined, billing))
-    if (tuple[0] === 'order' && orders.push(tuple[1]) === 2) break;
+  await space.readers.create(billing.name, undefined, { kinds: billing.kinds });
+  while (orders.length < 2) {
+    const event = await space.take(['tuplet/event', billing.name, f.any, f.any, f.rest]);
+    const [tag, id] = event[3] as unknown[];
+    if (tag === 'order') orders.push(id);
+  }
   t.deepEqual(orders, [2, 3]);
   const [{ next } = {}] = await space.schedules.list();
   t.deepEqual(await space.schedules.set('report', { every: 3_600_000 }, ['report']), next);
