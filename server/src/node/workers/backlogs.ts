@@ -24,6 +24,10 @@ export class Backlogs {
   #turn = 0;
   #refreshedTurn = 0;
   #refreshedMs = 0;
+  /** The most backlogs that a take has shown. */
+  #peak = 0;
+  /** Whether the last take from all partitions has raised the peak. Further offers may have come too late. */
+  #isDiscovering = false;
 
   /**
    * Returns the partition with the oldest job, or undefined to ask all `count` partitions. `takesTurns`: the
@@ -45,6 +49,8 @@ export class Backlogs {
     this.#backlogs = new Set(partitions);
     this.#refreshedTurn = this.#turn;
     this.#refreshedMs = nowMs;
+    this.#isDiscovering = partitions.length > this.#peak;
+    this.#peak = Math.max(this.#peak, partitions.length);
   }
 
   served(partition: PartitionId, writtenAtMs: number): void {
@@ -59,7 +65,7 @@ export class Backlogs {
   #mustRefresh(count: number, nowMs: number): boolean {
     const { size } = this.#backlogs;
     const turns = this.#turn - this.#refreshedTurn;
-    const isStale = turns > size && nowMs - this.#refreshedMs >= refreshMs;
+    const isStale = turns > size && (this.#isDiscovering || nowMs - this.#refreshedMs >= refreshMs);
     return size < count && (isStale || turns > roundsMax * count);
   }
 
