@@ -15,8 +15,6 @@ import { WorkerSessions } from './worker-sessions.ts';
 /** A worker that misses two pings still has half of its lease to reach another node. */
 const pingsPerLease = 4;
 const pingMsMax = 2_500;
-/** A repeated pong renews the lease only after this many ms, because each session needs a call. */
-const renewMsMin = 50;
 /**
  * Jobs of this size are followed by a ping, in bytes, because their receipts wait for the pong. With
  * `jobBytes`, a session stays far below its limits for takes and bytes without a receipt (semantics 4.17).
@@ -59,7 +57,6 @@ export class Worker {
   #batchId = 0;
   #ping = 0;
   #pong = 0;
-  #renewedMs = -Infinity;
   /** Regular pings since the last pong. Unlike a time, this does not count a pause of the node. */
   #unanswered = 0;
   #unconfirmedBytes = 0;
@@ -112,9 +109,6 @@ export class Worker {
   pong(number: number): void {
     const ping = Math.min(number, this.#ping);
     this.#unanswered = 0;
-    const { nowMs } = this.#context;
-    if (ping <= this.#pong && nowMs < this.#renewedMs + renewMsMin) return;
-    this.#renewedMs = nowMs;
     this.#sessions.renew();
     const confirmed: Assignment[] = [];
     for (const job of ping > this.#pong ? this.#jobs.all() : []) {
