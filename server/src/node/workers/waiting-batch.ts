@@ -43,10 +43,11 @@ export class WaitingBatch {
 
   /** Removes all jobs, and returns them. */
   clear(): ClaimedJob[] {
-    const jobs = [...this.#jobs.keys()];
-    for (const cancel of this.#jobs.values()) cancel();
+    const jobs = new Map(this.#jobs);
+    // First, because a watch that is cancelled can answer at once.
     this.#jobs.clear();
-    return jobs;
+    for (const cancel of jobs.values()) cancel();
+    return [...jobs.keys()];
   }
 
   #watchAfter(ms: number, job: ClaimedJob): void {
