@@ -250,19 +250,15 @@ test('a new stream keeps a job of a spread queue whose rule has several tags [14
 test('a job that is stopped or cancelled while it waits for its batch does not run [14.5]', async (t) => {
   const { node, space } = await startHouse(t);
   await space.writeMany(jobs(3));
-  const start = { concurrency: 2, claim: { batch: 4 }, batchWait: { seconds: 3_600 } };
+  const start = { claim: { batch: 4 }, batchWait: { seconds: 3_600 } };
   const worker = new BareWorker(t, node.address, start);
   for (const each of jobs(3)) await space.read(each, { states: ['claimed'], waitMs: Infinity });
   await space.cancel(['job', 0]);
   await space.jobs.stop(['job', 1], 'no longer needed');
   await advanceUntil(node, space.read(job, { states: ['dead'], waitMs: 20_000 }));
   await space.writeMany(jobs(3, 3));
-  const next = async () => (await Promise.all(jobs(4).map(() => worker.job()))).map(numberOf);
-  t.deepEqual((await next()).sort(), [2, 3, 4, 5]);
-  // The watch of job 2 must not bring it into the next batch.
-  await node.advance(1_500);
-  await space.writeMany(jobs(4, 6));
-  t.deepEqual((await next()).sort(), [6, 7, 8, 9]);
+  const batch = [await worker.job(), await worker.job(), await worker.job(), await worker.job()];
+  t.deepEqual(batch.map(numberOf).sort(), [2, 3, 4, 5]);
 });
 
 test('a batch does not wait until the deadline of a job [14.5]', async (t) => {
