@@ -1,5 +1,4 @@
 /** The rights and the account of a worker's user. */
-import { status } from '@grpc/grpc-js';
 import { t as m, type Right } from '@tuplet/client';
 import { PermitAction, type WorkStartInit } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
@@ -75,9 +74,14 @@ test('results that wait for room end their stream if they overdraw the account [
   // No result must fit, and results can use as much again as the quota (semantics 10.4).
   await admin.setSpaceQuotas('jobs', { maxBytes: 1e6 });
   const outcome = { kind: 'complete', value: { results: [{ tuple: tuple(...large) }] } } as const;
-  for (const [at, { claim }] of jobs.entries())
-    for (let each = 0; each < 8; each += 1)
-      workers[at]?.send({ reports: [{ kind: { kind: 'settle', value: { claim, outcome } } }] });
-  const { code } = await Promise.race(workers.map(({ ended }) => ended));
-  t.is(code, status.RESOURCE_EXHAUSTED);
+  const ended = Promise.race(workers.map((worker) => worker.ended));
+  const extend = { kind: 'extend', value: { seconds: 3_600 } } as const;
+  for (const [at, job] of jobs.entries())
+    for (let each = 0; each < 8; each += 1) {
+      const value = { claim: job.claim, outcome };
+      workers[at]?.send({ reports: [{ kind: { kind: 'settle', value } }] });
+      // Waits until the node has read the report. A burst would exceed the limit for requests first.
+      await Promise.race([workers[at]?.settle(job, extend), ended]);
+    }
+  t.regex((await ended).details, /of user alice use \d+ bytes/);
 });
