@@ -101,7 +101,7 @@ class Pump {
   }
 
   /**
-   * Resolves with false if the client is closed. This is no worker, whose job would be dead after the first
+   * Resolves with false if the client is closed. It uses a plain claim: a worker would give up at the first
    * rejected row.
    */
   async #claimAndMove(): Promise<boolean> {
