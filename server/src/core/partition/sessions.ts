@@ -313,10 +313,8 @@ export class Sessions {
     this.beforeChange?.(known);
     const handed = record.handed.toSpliced(at, 1);
     known.bytes -= bytes;
-    known.operations.set(
-      sequence,
-      handed.length === 0 ? closedOperation : { ...record, handed, bytes: record.bytes - bytes },
-    );
+    const rest = { handed, change: undefined, bytes: record.bytes - bytes };
+    known.operations.set(sequence, handed.length === 0 ? closedOperation : rest);
     return true;
   }
 

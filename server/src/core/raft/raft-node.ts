@@ -354,7 +354,7 @@ export class RaftNode extends RaftState {
     this.#writtenTerm = term;
     this.#writtenVote = vote;
     const hardState = { term, vote, commit: log.committed };
-    const write = { ...log.takeUnwritten(), hardState, answers };
+    const write = Object.assign(log.takeUnwritten(), { hardState, answers });
     this.#writes.push(write);
     return write;
   }

@@ -12,7 +12,7 @@ import type { Failure } from '../../node/router/failure.ts';
 import type { Answer, Request } from '../../node/router/request.ts';
 import type { Use } from '../../node/router/user-account.ts';
 import { interruptionIn } from '../../node/workers/assigned-jobs.ts';
-import type { ToWorker } from '../../node/workers/messages.ts';
+import { detached, type ToWorker } from '../../node/workers/messages.ts';
 import { shuttingDown, Worker } from '../../node/workers/worker.ts';
 import type { MethodName } from '../access/method-rights.ts';
 import { clientText } from './authenticate.ts';
@@ -219,7 +219,8 @@ export class WorkStream {
 
   #send(message: ToWorker): void {
     if (this.#isGone || !isWanted(message)) return;
-    this.#queue.push(message);
+    const waits = message.kind === 'job' && this.#writes >= writesMax;
+    this.#queue.push(waits ? detached(message) : message);
     this.#countUnsent(sizeOf(message));
   }
 

@@ -70,6 +70,8 @@ export class RoutedSpace {
   /** All partitions. One shared array, because every waiting call keeps a reference. */
   readonly #partitions: readonly PartitionId[];
   readonly #offsets: FieldOffsets = new FieldOffsets();
+  /** Those of templates with several slots. Finding them costs more than the rest of a take. */
+  readonly #spreadTargets = new WeakMap<Template, Target>();
 
   constructor(record: SpaceRecord, partitionCount: number) {
     this.id = record.id;
@@ -124,6 +126,8 @@ export class RoutedSpace {
   target(template: Uint8Array, field: string, lasts = false): Target | Failure {
     const compiled = templates.compiled({ bytes: template, start: 0, end: template.length }, lasts);
     if (isProblem(compiled)) return rejectedArgument(compiled, field);
+    const known = this.#spreadTargets.get(compiled);
+    if (known !== undefined) return known;
     const where = this.#routing.slotsOfTemplate(compiled);
     if (where.kind === 'pinned') {
       const slot = where.slot as Slot;
@@ -133,7 +137,9 @@ export class RoutedSpace {
       where.kind === 'all' || where.slots.length === 0
         ? this.#partitions
         : this.#partitionsOf(where.slots);
-    return { template: compiled, slot: undefined, partitions };
+    const target = { template: compiled, slot: undefined, partitions };
+    if (lasts && where.kind === 'slots') this.#spreadTargets.set(compiled, target);
+    return target;
   }
 
   /** The slots in which a template can match. Undefined: all. */

@@ -31,6 +31,7 @@ export interface Slot {
 type JobState = 'running' | 'reported' | 'blocked';
 
 export interface AssignedJob {
+  readonly name: string;
   readonly assignment: Assignment;
   readonly slot: Slot;
   state: JobState;
@@ -103,6 +104,7 @@ export class AssignedJobs {
     if (this.lacksRoom && this.#used >= options.concurrency) this.#spare = slot;
     for (const assignment of assignments) {
       const job: AssignedJob = {
+        name: claimName(assignment),
         assignment,
         slot,
         state: 'running',
@@ -113,7 +115,7 @@ export class AssignedJobs {
         roomDueMs: 0,
         extendedMs: undefined,
       };
-      this.#jobs.set(claimName(assignment), job);
+      this.#jobs.set(job.name, job);
       slot.jobs.add(job);
       this.#count(job, 1);
     }
@@ -129,7 +131,7 @@ export class AssignedJobs {
   /** Returns false if the job was already removed. */
   remove(job: AssignedJob): boolean {
     if (!job.slot.jobs.delete(job)) return false;
-    this.#jobs.delete(claimName(job.assignment));
+    this.#jobs.delete(job.name);
     this.#count(job, -1);
     if (typeof job.watch !== 'number') job.watch();
     return true;

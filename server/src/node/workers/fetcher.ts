@@ -8,7 +8,7 @@ import { type Failure, isFailure } from '../router/failure.ts';
 import type { Answer } from '../router/request.ts';
 import { Backlogs } from './backlogs.ts';
 import type { BatchSizes } from './batch-sizes.ts';
-import type { ClaimedJob } from './messages.ts';
+import { type ClaimedJob, detached } from './messages.ts';
 import { WaitingBatch } from './waiting-batch.ts';
 import { retryPauseMs, type WorkerContext } from './worker-context.ts';
 import { sessionLost, type WorkerSessions } from './worker-sessions.ts';
@@ -153,10 +153,8 @@ export class Fetcher {
       const backlogs = tuples.length < take.max ? declined : [...declined, partitionOf(id)];
       this.#backlogs.refreshed(backlogs, this.#context.nowMs);
     }
-    const jobs = tuples.map((found): ClaimedJob => {
-      // The job can wait for its batch or for the connection, and must not keep a shared buffer.
-      const stored = { ...found, bytes: found.bytes.slice() };
-      return { tuple: found.id, revision: found.revision, session, sequence, stored };
+    const jobs = tuples.map((stored): ClaimedJob => {
+      return { tuple: stored.id, revision: stored.revision, session, sequence, stored };
     });
     // Semantics 10.4: the next take prefers jobs that make room.
     if (this.#host.lacksRoom() && !take.lackedRoom) this.#host.release(jobs);
@@ -199,7 +197,7 @@ export class Fetcher {
       count += 1;
     }
     this.#host.release(jobs.splice(count));
-    for (const job of jobs) batch.add(job);
+    for (const job of jobs) batch.add(detached(job));
     const isEnding = jobs.some(({ stored }) => stored.job?.stopReason !== undefined);
     // If a take is still open, these jobs come from a late one, and nothing would end their wait.
     const canGrow = this.#takes.size === 0 && this.#host.free() > 0;

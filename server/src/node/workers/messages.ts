@@ -69,3 +69,8 @@ export type ToWorker =
 export interface ClaimedJob extends TakenClaim {
   readonly stored: StoredTuple;
 }
+
+/** A copy for a job that must wait. The original would keep a large, shared buffer in memory. */
+export function detached<Job extends { readonly stored: StoredTuple }>(job: Job): Job {
+  return { ...job, stored: { ...job.stored, bytes: job.stored.bytes.slice() } };
+}

@@ -89,7 +89,8 @@ export function changeCall(
   const oneOutcome =
     kind === 'settle' && !request.many ? request.items[0]?.outcome.kind : undefined;
   return new MutationCall(ports, number, {
-    ...plan,
+    partition: plan.partition,
+    change: plan.change,
     operation,
     settled: (outcome) => {
       const answer: Answer = isFailure(outcome) ? outcome : answerOf(kind, outcome, plan.partition);
