@@ -1,5 +1,5 @@
 /** `TupletError`, the only error of the SDK: its properties, reasons and codes. */
-import { type ErrorReason, shortMessage } from '@tuplet/proto';
+import { type ErrorReason, errorRow, shortMessage } from '@tuplet/proto';
 import type { Written } from './tuples/written.ts';
 
 /** The result for one tuple of `writeMany`. */
@@ -42,28 +42,14 @@ export function codeOf(number: number): Code {
 export type Reason = ErrorReason | Code | 'CLIENT_CLOSED' | 'ANSWER_UNREADABLE';
 
 /** The properties of a new TupletError. */
-export interface TupletErrorInfo {
-  /** See `TupletError.reason`. */
-  readonly reason: Reason;
-  /** See `TupletError.code`. */
-  readonly code: Code;
-  /** See `TupletError.definite`. */
-  readonly definite: boolean;
-  /** See `TupletError.retryable`. */
-  readonly retryable: boolean;
-  /** A readable description. */
-  readonly message: string;
-  /** See `TupletError.field`. */
-  readonly field?: string | undefined;
-  /** See `TupletError.retryAfterMs`. */
-  readonly retryAfterMs?: number | undefined;
-  /** See `TupletError.operation`. */
-  readonly operation?: string | undefined;
-  /** See `TupletError.outcomes`. */
-  readonly outcomes?: readonly WriteOutcome[] | undefined;
-  /** The error that caused this one. */
-  readonly cause?: unknown;
-}
+export type TupletErrorInfo = Pick<
+  TupletError,
+  'reason' | 'code' | 'definite' | 'retryable' | 'message' | 'cause'
+> & {
+  readonly [Name in 'field' | 'retryAfterMs' | 'operation' | 'outcomes']?:
+    | TupletError[Name]
+    | undefined;
+};
 
 /**
  * The only error that the SDK rejects with. Check `reason`, not the message.
@@ -119,26 +105,12 @@ export class TupletError extends Error {
   /** Returns a TupletError unchanged. Wraps any other error: it is a bug in this client. */
   static from(error: unknown): TupletError {
     if (error instanceof TupletError) return error;
-    return new TupletError({
-      reason: 'INTERNAL',
-      code: 'INTERNAL',
-      definite: false,
-      retryable: false,
-      message: String(error),
-      cause: error,
-    });
+    return errorFor('INTERNAL', String(error), { cause: error });
   }
 
   /** The program aborted the call before the client sent anything. */
   static cancelled(cause: unknown): TupletError {
-    return new TupletError({
-      reason: 'CANCELLED',
-      code: 'CANCELLED',
-      definite: true,
-      retryable: false,
-      message: 'cancelled by the caller',
-      cause,
-    });
+    return errorFor('CANCELLED', 'cancelled by the caller', { definite: true, cause });
   }
 
   /** The same error with `definite: false`, because an earlier attempt may have succeeded. */
@@ -167,6 +139,16 @@ export class TupletError extends Error {
     const { message, cause } = this;
     return new TupletError({ ...this, message, cause, ...changes });
   }
+}
+
+/** Creates an error with the properties that errors.json has for its reason, unless `info` has others. */
+export function errorFor(
+  reason: ErrorReason,
+  message: string,
+  info?: Partial<TupletErrorInfo>,
+): TupletError {
+  const { code, definite, retryable } = errorRow(reason);
+  return new TupletError({ reason, code: code as Code, definite, retryable, message, ...info });
 }
 
 /** Returns the message of anything that a program can throw. */
