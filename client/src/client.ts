@@ -193,8 +193,6 @@ class GrpcTuplet implements Client, SpaceHost {
   readonly heartbeatThread: HeartbeatThread;
   readonly onUnconfirmed: ConnectOptions['onUnconfirmed'];
   readonly exactValues: boolean;
-  readonly unsent = new Set<() => void>();
-  readonly soon: (run: () => void) => void;
   readonly #pool: Pool;
   readonly #isTraced: boolean;
   readonly #spaces = new Map<string, SpaceAddress>();
@@ -212,7 +210,6 @@ class GrpcTuplet implements Client, SpaceHost {
     this.#pool = pool;
     this.#onStatus = onStatus;
     this.heartbeatThread = pool.heartbeatThread;
-    this.soon = pool.soon;
     this.onUnconfirmed = onUnconfirmed;
     this.exactValues = exactValues;
     this.#isTraced = traces;
@@ -272,7 +269,6 @@ class GrpcTuplet implements Client, SpaceHost {
   }
 
   close(): Promise<void> {
-    for (const send of this.unsent) send();
     this.#closing ??= this.#pool.close();
     this.statusChanged();
     return this.#closing;

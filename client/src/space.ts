@@ -1,26 +1,26 @@
 /** A space: adds claims, workers, transactions and streams to the operations on tuples. */
 
 import { manyMax } from '@tuplet/proto';
-import { callerOf, failed, type Method, rejected, thrown } from './calls/caller.ts';
+import { callerOf, type Method, rejected, thrown } from './calls/caller.ts';
 import { SpaceCopies } from './calls/copies.ts';
 import {
   type ClaimOptions,
   checkedCount,
   checkOptions,
+  claimChecks,
   countChecks,
   type ReadOptions,
   timeoutOf,
   type WaitOptions,
   waitChecks,
 } from './calls/options.ts';
+import { prepare } from './calls/request-fields.ts';
 import type { SpaceAddress } from './calls/space-address.ts';
 import { SpaceCalls, type SpaceHost } from './calls/space-calls.ts';
-import type { ActiveClaim } from './claims/active-claim.ts';
 import type { Claim } from './claims/claim.ts';
 import { ClaimCalls } from './claims/claim-calls.ts';
 import { type Change, transact } from './claims/transact.ts';
 import { clientClosed } from './engine/reasons.ts';
-import { TupletError } from './error.ts';
 import type { EventKind, SyncKind } from './events/event.ts';
 import { SpaceReaders } from './events/named-readers.ts';
 import { type KindFrom, type Listing, type NotifyOptions, Subscription } from './events/notify.ts';
@@ -28,7 +28,6 @@ import { followedView, type View, type ViewOptions, viewChecks } from './events/
 import { SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
 import { TupleOperations } from './tuple-operations.ts';
-import { PreparedTemplate, type Template } from './tuples/template.ts';
 import type {
   AnyTuple,
   Fitting,
@@ -104,7 +103,9 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends TupleOpe
     options: ClaimOptions,
   ): Promise<Claim<Found<Tuple, From>, ResultFor<Tuple>> | undefined>;
   claim(template: unknown, options?: ClaimOptions): Promise<unknown> {
-    return this.#claims.claim(methods.claim, template, options);
+    return this.#calls.run(methods.claim, options, claimChecks, () =>
+      this.#claims.claim(template, options),
+    );
   }
 
   /**
@@ -116,12 +117,10 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends TupleOpe
     max: number,
     options?: ClaimOptions,
   ): Promise<Claim<Found<Tuple, From>, ResultFor<Tuple>>[]> {
-    try {
+    return this.#calls.run(methods.claimMany, options, claimChecks, () => {
       checkedCount('max', max ?? 0, [1, manyMax]);
-    } catch (error) {
-      return rejected(error, methods.claimMany);
-    }
-    return this.#claims.claim(methods.claimMany, template, options, max);
+      return this.#claims.claimMany(template, max, options) as Promise<never>;
+    });
   }
 
   /**
@@ -145,23 +144,14 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends TupleOpe
     change: Change<Tuple, Templates>,
     options?: WaitOptions,
   ): Promise<readonly (ResultFor<Tuple> | null)[]>;
-  async transact(
+  transact(
     templates: readonly unknown[],
     change: (tuples: never) => unknown,
     options?: WaitOptions,
   ): Promise<unknown> {
-    try {
-      checkOptions(options, waitChecks);
-      const calls = {
-        claim: (template: unknown, its: ClaimOptions): Promise<ActiveClaim | undefined> =>
-          this.#claims.claim(methods.claim, template, its),
-        exists: this.#claims.exists,
-      };
-      return await transact(calls, templates, change as never, options);
-    } catch (error) {
-      if (!(error instanceof TupletError)) throw error;
-      return failed(error, methods.transact);
-    }
+    return this.#calls.run(methods.transact, options, waitChecks, () =>
+      transact(this.#claims, templates, change as never, options),
+    );
   }
 
   /**
@@ -189,7 +179,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends TupleOpe
     options: WorkerOptions<Found<Tuple, From>, ResultFor<Tuple>> & BatchOptions<Size> = {},
   ): Worker {
     try {
-      const prepared = new PreparedTemplate(template as Template);
+      const prepared = prepare(template);
       const source = {
         name: this.name,
         space: this.#claims,
@@ -276,8 +266,7 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends TupleOpe
     listing?: Listing,
   ): Subscription<unknown, EventKind | SyncKind> {
     try {
-      const prepared =
-        template === undefined ? undefined : new PreparedTemplate(template as Template);
+      const prepared = template === undefined ? undefined : prepare(template);
       const { notifyHost } = this.#host;
       const caller = callerOf(method);
       return new Subscription(notifyHost, this.name, prepared, options, caller, listing);

@@ -1,49 +1,51 @@
 /** The methods of a space that write, read, take and change tuples with a single call. */
 import { encodeValue, type Float } from '@tuplet/proto';
 import type { ReplaceRequestInit } from '@tuplet/proto/contract';
-import { type ReadAnswer, WriteManyCall } from './calls/call.ts';
-import { callerOf, rejected } from './calls/caller.ts';
+import { callerOf } from './calls/caller.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
   type CancelOptions,
   callChecks,
+  cancelChecks,
+  cancelManyChecks,
   checkedLease,
-  checkOptions,
   checkTuples,
+  countChecks,
   type ManyOptions,
+  manyChecks,
   type ReadOneOptions,
   type ReadOptions,
   type ReplaceOptions,
+  readChecks,
+  readOneChecks,
   replaceChecks,
   type WaitOptions,
   type WriteIfAbsentOptions,
   type WriteManyOptions,
   type WriteOptions,
+  waitChecks,
   writeChecks,
   writeIfAbsentChecks,
   writeManyChecks,
 } from './calls/options.ts';
-import { toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
+import { prepare, toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
 import type { SpaceCalls } from './calls/space-calls.ts';
 import { writeOnceAbsent } from './calls/write-if-absent.ts';
 import { Subscription } from './events/notify.ts';
-import { cancel } from './jobs/change-jobs.ts';
+import { cancel, isTemplate } from './jobs/change-jobs.ts';
 import {
   idOf,
   isVersion,
   metaOf,
   type Renewed,
   type Replaced,
-  readIncremented,
-  readRenewed,
-  readReplaced,
-  readSureWrite,
-  readWriteAnswer,
   type TupleReference,
+  timestampOf,
+  toWritten,
+  tupleOf,
 } from './tuples/answers.ts';
 import type { IncrementedTuple } from './tuples/matched.ts';
-import { PreparedTemplate, type Template } from './tuples/template.ts';
 import type {
   AnyTuple,
   Cancelled,
@@ -60,6 +62,9 @@ import type { Written } from './tuples/written.ts';
 
 /** After these events, a template may match nothing. */
 const removalKinds = ['taken', 'replaced', 'expired', 'cancelled', 'completed'] as const;
+
+const readManyChecks = { ...readChecks, ...manyChecks };
+const takeManyChecks = { ...waitChecks, ...manyChecks };
 
 /** The part of `Space` that has no claims and no streams. */
 export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
@@ -87,21 +92,17 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     const Fields extends readonly unknown[],
     const From extends TemplateFor<Tuple> = TemplateFor<Tuple>,
   >(tuple: TupleFor<Tuple, Fields>, options?: WriteOptions<From>): Promise<Written> {
-    try {
-      checkOptions(options, writeChecks);
+    return this.#calls.run(methods.write, options, writeChecks, () => {
       const { leaseMs, delayMs, replaces, maxDelayMs } = options ?? {};
-      const old = replaces === undefined ? undefined : new PreparedTemplate(replaces as Template);
       const request = {
         tuple: tupleBytes(tuple),
         lease: toDuration(leaseMs),
         delay: toDuration(delayMs),
-        replaces: old?.encode(),
+        replaces: replaces === undefined ? undefined : prepare(replaces).encode(),
         delayMax: toDuration(maxDelayMs),
       };
-      return this.#calls.send('write', methods.write, request, readSureWrite, options);
-    } catch (error) {
-      return rejected(error, methods.write);
-    }
+      return this.#calls.send('write', request, options, ({ written }) => toWritten(written));
+    });
   }
 
   /**
@@ -119,15 +120,10 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     tuples: TuplesFor<Tuple, Tuples>,
     options?: WriteManyOptions,
   ): Promise<readonly Written[]> {
-    try {
-      checkOptions(options, writeManyChecks);
+    return this.#calls.run(methods.writeMany, options, writeManyChecks, () => {
       checkTuples('tuples', tuples);
-      const items = toWriteItems(tuples as readonly unknown[], options);
-      const input = this.#calls.input('writeMany', methods.writeMany, { items }, options);
-      return this.#calls.start(new WriteManyCall(input), options?.signal);
-    } catch (error) {
-      return rejected(error, methods.writeMany);
-    }
+      return this.#calls.writeMany(toWriteItems(tuples as readonly unknown[], options), options);
+    });
   }
 
   /**
@@ -151,37 +147,25 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     absent: Fitting<Tuple, From>,
     options?: WriteIfAbsentOptions,
   ): Promise<Written | undefined> {
-    const method = methods.writeIfAbsent;
-    try {
-      checkOptions(options, writeIfAbsentChecks);
-      const waitMs = options?.waitMs ?? 0;
-      const template = new PreparedTemplate(absent as Template);
+    return this.#calls.run(methods.writeIfAbsent, options, writeIfAbsentChecks, () => {
+      const template = prepare(absent);
       const request = {
         tuple: tupleBytes(tuple),
         lease: toDuration(options?.leaseMs),
         absent: template.encode(),
         delay: toDuration(options?.delayMs),
       };
-      const attempt = (left: CallOptions | undefined): Promise<Written | undefined> =>
-        this.#calls.send('writeIfAbsent', method, { ...request }, readWriteAnswer, left);
-      if (waitMs === 0) return attempt(options);
-      const signal = options?.signal;
-      const kinds = { kinds: removalKinds, ...(signal === undefined ? {} : { signal }) };
-      const caller = callerOf(method);
-      const removals = (): Subscription<unknown> =>
-        new Subscription(
-          this.#calls.host.notifyHost,
-          this.#calls.spaceName,
-          template,
-          kinds,
-          caller,
+      const attempt = (left?: CallOptions): Promise<Written | undefined> =>
+        this.#calls.send('writeIfAbsent', { ...request }, left, ({ written }) =>
+          written ? toWritten(written) : undefined,
         );
-      return writeOnceAbsent(attempt, removals, waitMs, options).catch((error) =>
-        rejected(error, method),
-      );
-    } catch (error) {
-      return rejected(error, method);
-    }
+      if (!options?.waitMs) return attempt(options);
+      const { host, spaceName } = this.#calls;
+      const kinds = { kinds: removalKinds, ...(options.signal && { signal: options.signal }) };
+      const caller = callerOf(methods.writeIfAbsent);
+      const removals = () => new Subscription(host.notifyHost, spaceName, template, kinds, caller);
+      return writeOnceAbsent(attempt, removals, options.waitMs, options);
+    });
   }
 
   /**
@@ -195,7 +179,9 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     template: Fitting<Tuple, From>,
     options?: ReadOneOptions,
   ): Promise<Found<Tuple, From> | undefined> {
-    return this.#calls.find('read', methods.read, template, options);
+    return this.#calls.run(methods.read, options, readOneChecks, () =>
+      this.#calls.find('read', template, options),
+    );
   }
 
   /**
@@ -224,7 +210,9 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     options: WaitOptions,
   ): Promise<Found<Tuple, From> | undefined>;
   take(template: unknown, options?: WaitOptions): Promise<unknown> {
-    return this.#calls.find('take', methods.take, template, options);
+    return this.#calls.run(methods.take, options, waitChecks, () =>
+      this.#calls.find('take', template, options, true),
+    );
   }
 
   /** Removes and returns a matching tuple. Resolves with undefined if there is none now. */
@@ -232,7 +220,9 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     template: Fitting<Tuple, From>,
     options?: CallOptions,
   ): Promise<Found<Tuple, From> | undefined> {
-    return this.#calls.find('takeIfExists', methods.takeIfExists, template, options);
+    return this.#calls.run(methods.takeIfExists, options, callChecks, () =>
+      this.#calls.find('take', template, options),
+    );
   }
 
   /**
@@ -247,7 +237,9 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     template: Fitting<Tuple, From>,
     options?: ReadOptions & ManyOptions,
   ): Promise<Found<Tuple, From>[]> {
-    return this.#calls.find('readMany', methods.readMany, template, options);
+    return this.#calls.run(methods.readMany, options, readManyChecks, () =>
+      this.#calls.find('readMany', template, options),
+    );
   }
 
   /**
@@ -258,7 +250,9 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     template: Fitting<Tuple, From>,
     options?: WaitOptions & ManyOptions,
   ): Promise<Found<Tuple, From>[]> {
-    return this.#calls.find('takeMany', methods.takeMany, template, options);
+    return this.#calls.run(methods.takeMany, options, takeManyChecks, () =>
+      this.#calls.find('takeMany', template, options),
+    );
   }
 
   /**
@@ -275,23 +269,23 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     tuple: TupleFor<Tuple, Fields>,
     options?: ReplaceOptions,
   ): Promise<Replaced<ReplacedBy<Tuple, From>> | undefined> {
-    type Result = Replaced<ReplacedBy<Tuple, From>> | undefined;
-    let template: PreparedTemplate | undefined;
-    const encode = (): ReplaceRequestInit => {
+    return this.#calls.run(methods.replace, options, replaceChecks, () => {
       const version = isVersion(target) ? target : metaOf(target as readonly unknown[]);
       // Of a tuple that was read, the template only says which types the old fields have.
-      if (!isVersion(target)) template = new PreparedTemplate(target as Template);
-      return {
+      const template = isVersion(target) ? undefined : prepare(target);
+      const request: ReplaceRequestInit = {
         target: version
           ? { kind: 'version', value: { tupleId: version.id, revision: version.revision } }
           : template && { kind: 'template', value: template.encode() },
         tuple: tupleBytes(tuple),
         lease: toDuration(options?.leaseMs),
       };
-    };
-    const read: ReadAnswer<Result> = (bytes, start, end) =>
-      readReplaced(bytes, start, end, this.#calls.converter(template)) as Result;
-    return this.#calls.plain('replace', methods.replace, encode, read, options, replaceChecks);
+      return this.#calls.send('replace', request, options, ({ written, replaced }) => {
+        if (written === null) return undefined;
+        const old = tupleOf(replaced, this.#calls.converter(template));
+        return { written: toWritten(written), replaced: old as ReplacedBy<Tuple, From> };
+      });
+    });
   }
 
   /**
@@ -306,18 +300,14 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     delta: number | bigint | Float = 1,
     options?: CallOptions,
   ): Promise<IncrementedTuple<From> | undefined> {
-    try {
-      checkOptions(options, callChecks);
-      const prepared = new PreparedTemplate(template as Template);
+    return this.#calls.run(methods.increment, options, callChecks, () => {
+      const prepared = prepare(template);
       const request = { template: prepared.encode(), field, delta: encodeValue(delta) };
       const converter = this.#calls.converter(prepared.incremented(field));
-      type Result = IncrementedTuple<From> | undefined;
-      const read = (bytes: Uint8Array, start: number, end: number): Result =>
-        readIncremented(bytes, start, end, converter) as Result;
-      return this.#calls.send('increment', methods.increment, request, read, options);
-    } catch (error) {
-      return rejected(error, methods.increment);
-    }
+      return this.#calls.send('increment', request, options, ({ found }) =>
+        found ? (tupleOf(found, converter) as IncrementedTuple<From>) : undefined,
+      );
+    });
   }
 
   /**
@@ -328,7 +318,9 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     template?: Fitting<Tuple, From>,
     options?: CallOptions & Omit<ReadOptions, 'waitMs'>,
   ): Promise<number> {
-    return this.#calls.count(methods.count, template, options);
+    return this.#calls.run(methods.count, options, countChecks, () =>
+      this.#calls.count(template, options),
+    );
   }
 
   /**
@@ -340,11 +332,12 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     leaseMs?: number,
     options?: CallOptions,
   ): Promise<Renewed | undefined> {
-    const encode = () => ({
-      tupleId: idOf(tuple),
-      lease: toDuration(checkedLease('leaseMs', leaseMs)),
+    return this.#calls.run(methods.renew, options, callChecks, () => {
+      const request = { tupleId: idOf(tuple), lease: toDuration(checkedLease('leaseMs', leaseMs)) };
+      return this.#calls.send('renew', request, options, ({ renewed, leaseEnd }) =>
+        renewed ? { leaseEnd: timestampOf(leaseEnd) } : undefined,
+      );
     });
-    return this.#calls.plain('renew', methods.renew, encode, readRenewed, options, callChecks);
   }
 
   /**
@@ -371,7 +364,10 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     options?: CancelOptions,
   ): Promise<boolean>;
   cancel(target: unknown, options?: CancelManyOptions): Promise<unknown> {
-    return cancel(this.#calls, methods.cancel, target, options);
+    const checks = isTemplate(target) ? cancelManyChecks : cancelChecks;
+    return this.#calls.run<unknown, CancelOptions>(methods.cancel, options, checks, () =>
+      cancel(this.#calls, target, options),
+    );
   }
 }
 

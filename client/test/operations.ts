@@ -1,14 +1,7 @@
 import { encodeTemplate, encodeTuple, type MatcherSpec, type Value } from '@tuplet/proto';
-import type { OperationName } from '../src/engine/calls.ts';
-import {
-  callKinds,
-  type Decoded,
-  Operation,
-  type SpaceReference,
-  type TupletError,
-} from '../src/engine/index.ts';
-import { nothingHanded } from '../src/engine/operation.ts';
-import { fieldsOf, numberIn } from './exchange-codec.ts';
+import { Operation, type SpaceReference, type TupletError } from '../src/engine/index.ts';
+import type { CallName, Responses } from '../src/engine/operation.ts';
+import { toList } from '../src/engine/operation.ts';
 
 /** A space that never changes. */
 export const testSpace: SpaceReference = {
@@ -29,26 +22,20 @@ export type Told =
 export class TestOperation extends Operation {
   told: Told = { kind: 'waiting' };
   /** Decodes the answer; throws if the test wants it to be unreadable. */
-  decodes: (bytes: Uint8Array) => void = () => {};
+  decodes: () => void = () => {};
   onTold: () => void = () => {};
   /** Received tuples that may be delivered again. */
   unconfirmedIds: readonly number[] = [];
   #ids: readonly number[] = [];
 
-  override decode(bytes: Uint8Array, start: number, end: number): Decoded {
-    const content = bytes.slice(start, end);
-    this.decodes(content);
-    const fields = fieldsOf(content);
-    if (!this.kind.canWait) return nothingHanded;
-    if (numberIn(fields, 1) === 3) return 'cancelled';
-    this.#ids = (fields.get(2) ?? []).map((each) =>
-      numberIn(fieldsOf(typeof each === 'number' ? new Uint8Array() : each), 2),
-    );
-    return this.kind.handsOver ? this.#ids : nothingHanded;
+  override read(response: Responses[CallName]): undefined {
+    this.decodes();
+    if (this.effect === 'writes') return;
+    this.#ids = toList((response as Responses['take']).found).map(({ tupleId }) => tupleId);
   }
 
   override succeed(): void {
-    if (!this.kind.canWait) this.#tell({ kind: 'written' });
+    if (this.effect === 'writes') this.#tell({ kind: 'written' });
     else if (this.#ids.length === 0) this.#tell({ kind: 'nothing' });
     else this.#tell({ kind: 'found', ids: this.#ids });
   }
@@ -76,9 +63,9 @@ export class TestOperation extends Operation {
 /** A write of a tuple. */
 export function writing(fields: readonly Value[], timeoutMs: number = 30_000): TestOperation {
   return new TestOperation({
-    kind: callKinds.write,
+    name: 'write',
     space: testSpace,
-    request: { kind: 'write', value: { tuple: encodeTuple(fields) } },
+    request: { tuple: encodeTuple(fields) },
     waitMs: 0,
     timeoutMs,
   });
@@ -86,19 +73,16 @@ export function writing(fields: readonly Value[], timeoutMs: number = 30_000): T
 
 /** A read, take or claim of a tuple with this tag and any second field. */
 export function asking(
-  name: OperationName & ('read' | 'take' | 'claim'),
+  name: 'read' | 'take' | 'claim',
   tag: string,
   times: { readonly waitMs?: number; readonly timeoutMs?: number } = {},
   space: SpaceReference = testSpace,
 ): TestOperation {
   const matchers: MatcherSpec[] = [{ kind: 'actual', value: tag }, { kind: 'any' }];
   return new TestOperation({
-    kind: callKinds[name],
+    name: name === 'read' ? name : 'take',
     space,
-    request: {
-      kind: name === 'read' ? name : 'take',
-      value: { template: encodeTemplate([{ matchers }]) },
-    },
+    request: { template: encodeTemplate([{ matchers }]), claim: name === 'claim' ? {} : null },
     waitMs: times.waitMs ?? Number.POSITIVE_INFINITY,
     timeoutMs: times.timeoutMs ?? Number.POSITIVE_INFINITY,
   });

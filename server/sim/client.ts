@@ -3,20 +3,18 @@
  * its operations and their results.
  */
 import {
-  type CallKind,
-  callKinds,
-  type Decoded,
+  type CallName,
   Engine,
   Operation,
   type OperationInput,
   Placement,
-  Replies,
+  type Responses,
   type SpaceReference,
   TupletError,
   WriteOutcomes,
 } from '@tuplet/client/engine';
 import { DecodeError, Routing } from '@tuplet/proto';
-import { type CallRequestInit, TupleSpaceService } from '@tuplet/proto/contract';
+import { ExchangeResponse, TupleSpaceService } from '@tuplet/proto/contract';
 import { unreachable } from '../src/base/assert.ts';
 import type { Random } from '../src/base/environment.ts';
 import {
@@ -53,30 +51,30 @@ export type Settling = 'complete' | 'fail' | 'release' | 'extend' | 'step';
 /** All operations, including those of workers. */
 export type AnyAsked = Asked | 'claim' | 'claim-many' | Settling;
 
-const kindOf: Readonly<Record<AnyAsked, CallKind>> = {
-  write: callKinds.write,
-  'write-many': callKinds.writeMany,
-  'write-if-absent': callKinds.writeIfAbsent,
-  read: callKinds.read,
-  take: callKinds.take,
-  'read-many': callKinds.readMany,
-  'take-many': callKinds.takeMany,
-  replace: callKinds.replace,
-  increment: callKinds.increment,
-  count: callKinds.count,
-  renew: callKinds.renew,
-  cancel: callKinds.cancel,
-  claim: callKinds.claim,
-  'claim-many': callKinds.claimMany,
-  complete: callKinds.settleMany,
-  fail: callKinds.settleMany,
-  release: callKinds.settleMany,
-  extend: callKinds.settleMany,
-  step: callKinds.settleMany,
+const kindOf: Readonly<Record<AnyAsked, CallName & keyof typeof TupleSpaceService.methods>> = {
+  write: 'write',
+  'write-many': 'writeMany',
+  'write-if-absent': 'writeIfAbsent',
+  read: 'read',
+  take: 'take',
+  'read-many': 'readMany',
+  'take-many': 'takeMany',
+  replace: 'replace',
+  increment: 'increment',
+  count: 'count',
+  renew: 'renew',
+  cancel: 'cancel',
+  claim: 'take',
+  'claim-many': 'takeMany',
+  complete: 'settleMany',
+  fail: 'settleMany',
+  release: 'settleMany',
+  extend: 'settleMany',
+  step: 'settleMany',
 };
 
 function isSettling(operation: AnyAsked): operation is Settling {
-  return kindOf[operation] === callKinds.settleMany;
+  return kindOf[operation] === 'settleMany';
 }
 
 /** Writes a claim as field `first`, and its outcome as one of the next four. */
@@ -198,16 +196,16 @@ class RecordedOperation extends Operation {
     if (name === 'write-many') this.#outcomes = new WriteOutcomes(this);
   }
 
-  decode(bytes: Uint8Array, start: number, end: number): Decoded {
-    if (this.#outcomes !== undefined) return this.#outcomes.hear(bytes, start, end) ?? [];
+  read(response: Responses[CallName]): TupletError | undefined {
+    if (this.#outcomes !== undefined) return this.#outcomes.add(response as Responses['writeMany']);
+    const bytes = TupleSpaceService.methods[kindOf[this.#name]].response.encode(response as never);
     try {
-      this.#answer = answerOf(this.#name, bytes, start, end);
+      this.#answer = answerOf(this.#name, bytes, 0, bytes.length);
     } catch (error) {
       if (error instanceof DecodeError) throw error;
       throw new DecodeError({ reason: 'MALFORMED_MESSAGE', field: '', message: String(error) });
     }
-    if (this.#answer.outcome === 'cancelled') return 'cancelled';
-    return this.kind.handsOver ? (this.#answer.result.found ?? []).map(({ id }) => id) : [];
+    return undefined;
   }
 
   succeed(): void {
@@ -301,7 +299,7 @@ export class SimClient {
           const address = this.#partitions > 0 ? told : undefined;
           const link = this.#net.connect(address ?? this.#address(), {
             message: (bytes) => {
-              if (new Replies(bytes).count() >= repliesHalvedMin) onHalved();
+              if (ExchangeResponse.decode(bytes).replies.length >= repliesHalvedMin) onHalved();
               swept(() => events.message(bytes))();
             },
             drained: () => events.drained(),
@@ -329,12 +327,12 @@ export class SimClient {
     const id = this.#recorder.invoke(this.process.name, name, asked);
     const body = isSettling(name) ? settleManyBody(name, asked) : bodyOf(name, asked);
     const kind = kindOf[name];
-    const value = TupleSpaceService.methods[kind.name].request.decode(body.finish(), 'reject');
+    const value = TupleSpaceService.methods[kind].request.decode(body.finish(), 'reject');
     const waitMs = asked.waitMs === null ? Number.POSITIVE_INFINITY : (asked.waitMs ?? 0);
     const input = {
-      kind,
+      name: kind,
       space: this.#space(asked.space ?? ''),
-      request: { kind: kind.name, value } as CallRequestInit,
+      request: value,
       waitMs,
       timeoutMs,
     };
@@ -342,8 +340,8 @@ export class SimClient {
       this.#open.delete(ended);
       const session = ended.session?.id;
       this.#recorder.complete(id, outcome, result, session);
-      if (ended.kind.handsOver && outcome === 'ok') this.#unconfirmed.add(ended);
-      else if (ended.kind.handsOver && outcome !== 'unknown' && session !== undefined) {
+      if (ended.effect === 'takes' && outcome === 'ok') this.#unconfirmed.add(ended);
+      else if (ended.effect === 'takes' && outcome !== 'unknown' && session !== undefined) {
         this.#onClosed(session, ended.sequence);
       }
       if (name.startsWith('claim')) this.#hold(ended, result.found ?? []);
@@ -382,7 +380,7 @@ export class SimClient {
   kill(): void {
     this.process.kill();
     for (const { session, unreceived } of this.#unconfirmed)
-      if (session?.hasLapsed === true && unreceived.length > 0) this.#recordLost(session.id);
+      if (session?.state === 'lapsed' && unreceived.length > 0) this.#recordLost(session.id);
     this.#recorder.end(this.process.name, 'killed');
   }
 
@@ -431,9 +429,9 @@ export class SimClient {
   #sweep(): void {
     for (const operation of this.#unconfirmed) {
       const { session, stage, unreceived } = operation;
-      if (session?.hasLapsed === true && !this.#lapsedNs.has(session.id))
+      if (session?.state === 'lapsed' && !this.#lapsedNs.has(session.id))
         this.#lapsedNs.set(session.id, this.#recorder.nowNs);
-      if (stage !== 'settled') continue;
+      if (stage !== 'ended') continue;
       this.#unconfirmed.delete(operation);
       if (unreceived.length > 0 && session !== undefined) this.#recordLost(session.id);
     }

@@ -1,18 +1,11 @@
 /** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
 import { encodeValue, manyMax } from '@tuplet/proto';
-import {
-  CancelResponse,
-  type EndingCause,
-  type StoredTupleInit,
-  WriteItem,
-} from '@tuplet/proto/contract';
+import { type EndingCause, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
 import type { WriteOutcome } from '../error.ts';
 import { TupletError } from '../error.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
-import { WriteManyCall } from './call.ts';
-import { rejected } from './caller.ts';
-import { type CallOptions, callChecks, checkOptions, stateNumbers } from './options.ts';
+import { type CallOptions, callChecks, stateNumbers } from './options.ts';
 import { tupleBytes } from './request-fields.ts';
 import type { SpaceCalls } from './space-calls.ts';
 
@@ -48,23 +41,20 @@ export class SpaceCopies {
    * of their originals, in this order. Only administrators can do this, and quotas do not apply.
    * Resolves with an outcome for each copy. If one has failed, so have the later ones of its partition.
    */
-  async write(copies: readonly Copy[], options?: CallOptions): Promise<readonly WriteOutcome[]> {
-    const method = methods.write;
-    let encoded: readonly Uint8Array[];
-    try {
-      checkOptions(options, callChecks);
-      encoded = copies.map(encodeCopy);
-    } catch (error) {
-      return rejected(error, method);
-    }
+  write(copies: readonly Copy[], options?: CallOptions): Promise<readonly WriteOutcome[]> {
+    return this.#calls.run(methods.write, options, callChecks, () =>
+      this.#write(copies.map(encodeCopy), options),
+    );
+  }
+
+  async #write(copies: readonly Uint8Array[], options?: CallOptions): Promise<WriteOutcome[]> {
     const outcomes: WriteOutcome[] = [];
     // One call follows the other, because a retry would change the order.
-    for (const batch of batchesOf(encoded)) {
+    for (const batch of batchesOf(copies)) {
       // Unlike the arguments, the encoded copies cannot have changed in the meantime.
       const items = batch.map((item) => WriteItem.decode(item));
-      const input = this.#calls.input('writeMany', method, { items }, options);
       try {
-        const all = await this.#calls.start(new WriteManyCall(input), options?.signal);
+        const all = await this.#calls.writeMany(items, options);
         outcomes.push(...all.map((written) => ({ kind: 'written', written }) as const));
       } catch (cause) {
         const error = TupletError.from(cause);
@@ -78,10 +68,10 @@ export class SpaceCopies {
 
   /** Removes a copy whose original has ended. Unlike `cancel`, this adds nothing to the history. */
   delete(id: number, options?: CallOptions): Promise<boolean> {
-    const encode = () => ({ tupleId: id, isCopy: true });
-    const read = (bytes: Uint8Array, start: number, end: number): boolean =>
-      CancelResponse.decodeRun(bytes, start, end).cancelled;
-    return this.#calls.plain('cancel', methods.delete, encode, read, options, callChecks);
+    const request = { tupleId: id, isCopy: true };
+    return this.#calls.run(methods.delete, options, callChecks, () =>
+      this.#calls.send('cancel', request, options, ({ cancelled }) => cancelled),
+    );
   }
 }
 

@@ -1,7 +1,7 @@
 /** The options of calls, and their validation. Times are in milliseconds. */
 import { inspect } from 'node:util';
 import { durationMsMax, manyMax, mostSimilar, noFailureLimit } from '@tuplet/proto';
-import { TupletError } from '../error.ts';
+import { errorFor } from '../error.ts';
 
 /** Default timeout of calls that do not wait, in ms, including retries. */
 const timeoutDefaultMs = 30_000;
@@ -242,14 +242,8 @@ export const manyChecks: Checks<ManyOptions> = {
 
 /** Throws INVALID_ARGUMENT for an option. `wanted` describes the valid values. */
 export function rejectOption(field: string, value: unknown, wanted: string): never {
-  throw new TupletError({
-    reason: 'VALUE_OUT_OF_RANGE',
-    code: 'INVALID_ARGUMENT',
-    definite: true,
-    retryable: false,
-    message: `${field} must be ${wanted}, got ${shown(value)}`,
-    field,
-  });
+  const message = `${field} must be ${wanted}, got ${shown(value)}`;
+  throw errorFor('VALUE_OUT_OF_RANGE', message, { field });
 }
 
 /** Rejects anything but a list of tuples. Passing a single tuple is a common mistake. */
@@ -287,14 +281,7 @@ export function checkOptions<Options extends object>(
 function rejectName(name: string, known: readonly string[]): never {
   const similar = mostSimilar(name, known);
   const advice = similar === undefined ? `use ${known.join(', ')}` : `did you mean ${similar}?`;
-  throw new TupletError({
-    reason: 'REQUEST_INVALID',
-    code: 'INVALID_ARGUMENT',
-    definite: true,
-    retryable: false,
-    message: `unknown option ${name}: ${advice}`,
-    field: name,
-  });
+  throw errorFor('REQUEST_INVALID', `unknown option ${name}: ${advice}`, { field: name });
 }
 
 /** Accepts an AbortSignal, also from another library. */
@@ -372,25 +359,6 @@ function eachWith(check: (name: string, ms: number | undefined) => unknown) {
   return (name: string, times: number | readonly (number | undefined)[]): void => {
     for (const ms of Array.isArray(times) ? times : [times]) check(name, ms);
   };
-}
-
-/** Returns a function that gives the lease and the delay of the tuple at a position. */
-export function timesOfEach(
-  options: WriteManyOptions | undefined,
-  count: number,
-): (at: number) => { readonly leaseMs: number | undefined; readonly delayMs: number | undefined } {
-  const { leaseMs, delayMs } = options ?? {};
-  for (const [name, times] of options === undefined ? [] : Object.entries({ leaseMs, delayMs }))
-    if (Array.isArray(times) && times.length !== count)
-      rejectOption(name, times, `one number, or a list with one for each of the ${count} tuples`);
-  return (at) => ({ leaseMs: timeAt(leaseMs, at), delayMs: timeAt(delayMs, at) });
-}
-
-function timeAt(
-  times: number | readonly (number | undefined)[] | undefined,
-  at: number,
-): number | undefined {
-  return typeof times === 'object' ? times[at] : times;
 }
 
 /** Accepts undefined or a time in ms that fits into the contract. */

@@ -2,9 +2,12 @@
 
 import { durationOfMs, limits, type SecondsAndNanos, Writer, writeTuple } from '@tuplet/proto';
 import type { WriteItemInit } from '@tuplet/proto/contract';
+import type { Template } from '../tuples/template.ts';
+import { PreparedTemplate } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 import { invalidArgument, toStoredFields } from '../tuples/value.ts';
-import { timesOfEach, type WriteManyOptions } from './options.ts';
+import type { WriteManyOptions } from './options.ts';
+import { rejectOption } from './options.ts';
 
 /** Small tuples share a buffer of this size, because one for each would cost more than encoding them. */
 const slabBytes = 65_536;
@@ -32,11 +35,23 @@ export function toWriteItems(
   tuples: readonly unknown[],
   options: WriteManyOptions | undefined,
 ): WriteItemInit[] {
-  const times = timesOfEach(options, tuples.length);
-  return tuples.map((tuple, at) => {
-    const { leaseMs, delayMs } = times(at);
-    return { tuple: tupleBytes(tuple), lease: toDuration(leaseMs), delay: toDuration(delayMs) };
-  });
+  const timeAt = (name: 'leaseMs' | 'delayMs', at: number): SecondsAndNanos | undefined => {
+    const times = options?.[name];
+    if (typeof times !== 'object') return toDuration(times);
+    if (times.length === tuples.length) return toDuration(times[at]);
+    const wanted = `one number, or a list with one for each of the ${tuples.length} tuples`;
+    return rejectOption(name, times, wanted);
+  };
+  return tuples.map((tuple, at) => ({
+    tuple: tupleBytes(tuple),
+    lease: timeAt('leaseMs', at),
+    delay: timeAt('delayMs', at),
+  }));
+}
+
+/** Checks a template of the program. Throws if it is invalid. */
+export function prepare(template: unknown): PreparedTemplate {
+  return new PreparedTemplate(template as Template);
 }
 
 /** Converts encoding errors to INVALID_ARGUMENT. */

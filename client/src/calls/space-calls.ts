@@ -1,56 +1,38 @@
-/** Checks the options of reads, takes, writes and counts, then encodes and sends the calls. */
+/** Runs the public methods of a space, and sends their calls. */
+
 import { manyMax } from '@tuplet/proto';
-import { type CallRequestInit, CountResponse } from '@tuplet/proto/contract';
-import { readSettled, Settler } from '../claims/settler.ts';
-import { callKinds, type OperationName, type OperationRequests } from '../engine/calls.ts';
+import type { WriteItemInit } from '@tuplet/proto/contract';
 import type { Engine } from '../engine/engine.ts';
-import type { Operation } from '../engine/operation.ts';
+import type { CallName, Operation, Requests } from '../engine/operation.ts';
+import { TupletError } from '../error.ts';
 import type { NotifyHost } from '../events/notify.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
 import { Traces } from '../tracing/traces.ts';
-import { asStored } from '../tuples/answers.ts';
-import { type Converter, PreparedTemplate, type Template } from '../tuples/template.ts';
-import {
-  type Call,
-  type CallInput,
-  FindCall,
-  PlainCall,
-  type ReadAnswer,
-  type UnconfirmedListener,
-} from './call.ts';
-import { type Method, rejected } from './caller.ts';
+import { asStored, tupleOf } from '../tuples/answers.ts';
+import type { Converter } from '../tuples/template.ts';
+import type { Written } from '../tuples/written.ts';
+import { Call, type ReadResponse, type UnconfirmedListener, WriteManyCall } from './call.ts';
+import { callerOf, failed, type Method, rejected } from './caller.ts';
 import {
   type CallOptions,
   type Checks,
-  callChecks,
   checkedCount,
   checkOptions,
-  countChecks,
   type ManyOptions,
-  manyChecks,
   numbersOf,
   type ReadOneOptions,
   type ReadOptions,
-  readChecks,
-  readOneChecks,
   stateNumbers,
   timeoutOf,
-  waitChecks,
 } from './options.ts';
+import { prepare } from './request-fields.ts';
 import type { SpaceAddress } from './space-address.ts';
 
-/** How `find` reads or takes tuples. */
-type Find = 'read' | 'readMany' | 'take' | 'takeIfExists' | 'takeMany';
-/** The call and option checks of each method. `waits`: whether it waits by default. */
-const finds: Readonly<
-  Record<Find, { kind: Find & OperationName; checks: object; waits: boolean }>
-> = {
-  read: { kind: 'read', checks: readOneChecks, waits: false },
-  readMany: { kind: 'readMany', checks: { ...readChecks, ...manyChecks }, waits: false },
-  take: { kind: 'take', checks: waitChecks, waits: true },
-  takeIfExists: { kind: 'take', checks: callChecks, waits: false },
-  takeMany: { kind: 'takeMany', checks: { ...waitChecks, ...manyChecks }, waits: false },
-};
+/**
+ * How many more calls to unknown spaces remember their caller. That is expensive, but the first
+ * calls of a program fail most often, and their promises may not be awaited.
+ */
+let rememberedCallers = 100;
 
 /** Functions of the client that a space uses. */
 export interface SpaceHost {
@@ -60,21 +42,14 @@ export interface SpaceHost {
   /** Keeps claims while a handler blocks the event loop. */
   readonly heartbeatThread: HeartbeatThread;
   readonly onUnconfirmed: UnconfirmedListener | undefined;
-  /** See Settler. */
-  readonly unsent: Set<() => void>;
-  /** See Pool. */
-  readonly soon: (run: () => void) => void;
   /** See ConnectOptions. */
   readonly exactValues: boolean;
   /** Whether `close` was called. */
   readonly isClosed: boolean;
 }
 
-/** Sends calls. `method` is the public method that the program has called: errors contain it. */
 export class SpaceCalls {
   readonly host: SpaceHost;
-  /** Ends and extends claims. Its callers must add their method to errors. */
-  readonly settler: Settler;
   readonly traces: Traces;
   readonly #address: SpaceAddress;
 
@@ -82,100 +57,79 @@ export class SpaceCalls {
     this.host = host;
     this.#address = address;
     this.traces = new Traces(address, isTraced);
-    this.settler = new Settler((items, options) => {
-      const { settle } = Settler.prototype;
-      return this.send('settleMany', settle, { items }, readSettled, options);
-    }, host);
   }
 
   get spaceName(): string {
     return this.#address.name;
   }
 
-  /** Checks the options, and sends a call that never waits. */
-  plain<Name extends OperationName, Result, Options extends CallOptions>(
-    name: Name,
+  /** Checks the options of a public method, runs its body, and adds its name and caller to errors. */
+  run<Result, Options extends object>(
     method: Method,
-    encode: () => OperationRequests[Name],
-    read: ReadAnswer<Result>,
     options: Options | undefined,
     checks: Checks<Options>,
+    body: () => Promise<Result>,
   ): Promise<Result> {
     try {
       checkOptions(options, checks);
-      return this.send(name, method, encode(), read, options);
+      const from = !this.#address.isKnown && rememberedCallers-- > 0 ? callerOf(method) : method;
+      // Other errors come from a function of the program.
+      return body().catch((error) =>
+        error instanceof TupletError ? failed(error, from) : Promise.reject(error),
+      );
     } catch (error) {
       return rejected(error, method);
     }
   }
 
-  /** Sends a call that never waits. */
-  send<Name extends OperationName, Result>(
+  /** Sends a call that waits for up to `waitMs`. Throws EncodeError. */
+  send<Name extends CallName, Result>(
     name: Name,
-    method: Method,
-    value: OperationRequests[Name],
-    read: ReadAnswer<Result>,
+    request: Requests[Name],
     options: CallOptions | undefined,
-  ): Promise<Result> {
-    const call = new PlainCall(this.input(name, method, value, options), read);
-    return this.start(call, options?.signal);
-  }
-
-  /** The arguments of a call, which waits for up to `waitMs`. */
-  input<Name extends OperationName>(
-    name: Name,
-    method: Method,
-    value: OperationRequests[Name],
-    options: CallOptions | undefined,
+    read: ReadResponse<Name, Result>,
     waitMs = 0,
-  ): CallInput {
+  ): Promise<Result> {
     const timeoutMs = timeoutOf(options, waitMs);
-    const kind = callKinds[name];
-    const request = { kind: kind.name, value } as CallRequestInit;
-    return { kind, method, space: this.#address, request, waitMs, timeoutMs };
+    const call = new Call({ name, request, space: this.#address, waitMs, timeoutMs }, read);
+    return this.#start(call, options?.signal);
   }
 
-  /** Reads or takes tuples. With `isExact`, it returns values as they are stored. */
+  writeMany(items: readonly WriteItemInit[], options?: CallOptions): Promise<readonly Written[]> {
+    const [space, timeoutMs] = [this.#address, timeoutOf(options)];
+    const call = new WriteManyCall({ name: 'writeMany', request: { items }, space, timeoutMs });
+    return this.#start(call, options?.signal);
+  }
+
+  /** Reads or takes tuples. `waits`: whether it waits by default. */
   find<Result>(
-    name: Find,
-    method: Method,
+    name: 'read' | 'readMany' | 'take' | 'takeMany',
     template: unknown,
     options: (ReadOneOptions & ManyOptions) | undefined,
-    isExact = false,
+    waits: boolean = options?.min !== undefined,
   ): Promise<Result> {
-    const { kind, checks, waits } = finds[name];
-    try {
-      checkOptions(options, checks as Checks<ReadOptions & ManyOptions>);
-      const isWaiting = waits || options?.min !== undefined;
-      const waitMs = options?.waitMs ?? (isWaiting ? Number.POSITIVE_INFINITY : 0);
-      const prepared = new PreparedTemplate(template as Template);
-      const converter = isExact ? asStored : this.converter(prepared);
-      const isMany = 'max' in checks;
-      const { max = manyMax, min, failed, id: tupleId } = options ?? {};
-      if (isMany) checkedCount('min', min, [1, max]);
-      const states = numbersOf('states', options?.states, stateNumbers);
-      const request = { template: prepared.encode(), max, min, states, failed, tupleId };
-      const input = this.input(kind, method, request, options, waitMs);
-      const pick = isMany ? 'many' : waitMs === Number.POSITIVE_INFINITY ? 'one' : 'maybe';
-      const call = new FindCall<Result>(input, converter, pick, this.host.onUnconfirmed);
-      return this.start(call, options?.signal);
-    } catch (error) {
-      return rejected(error, method);
-    }
+    const { max = manyMax, min, failed, id: tupleId } = options ?? {};
+    const waitMs = options?.waitMs ?? (waits ? Number.POSITIVE_INFINITY : 0);
+    checkedCount('min', min, [1, max]);
+    const prepared = prepare(template);
+    const converter = this.converter(prepared);
+    const states = numbersOf('states', options?.states, stateNumbers);
+    const request = { template: prepared.encode(), max, min, states, failed, tupleId };
+    const read: ReadResponse<typeof name, unknown> = ({ found }) => {
+      if (found && 'length' in found) return found.map((stored) => tupleOf(stored, converter));
+      return found || waitMs === Number.POSITIVE_INFINITY ? tupleOf(found, converter) : undefined;
+    };
+    return this.send(name, request, options, read, waitMs) as Promise<Result>;
   }
 
   /** Counts matching tuples, or all tuples without a template. */
-  count(
-    method: Method,
-    template: unknown,
-    options: (CallOptions & Omit<ReadOptions, 'waitMs'>) | undefined,
-  ): Promise<number> {
-    const encode = () => ({
-      template: template === undefined ? null : new PreparedTemplate(template as Template).encode(),
+  count(template: unknown, options: Omit<ReadOptions, 'waitMs'> | undefined): Promise<number> {
+    const request = {
+      template: template === undefined ? null : prepare(template).encode(),
       states: numbersOf('states', options?.states, stateNumbers),
       failed: options?.failed,
-    });
-    return this.plain('count', method, encode, readCount, options, countChecks);
+    };
+    return this.send('count', request, options, ({ count }) => count);
   }
 
   /** Converts the values of answers to the types of the template. */
@@ -183,17 +137,10 @@ export class SpaceCalls {
     return this.host.exactValues ? asStored : template;
   }
 
-  start<Result>(call: Call<Result>, signal: AbortSignal | undefined): Promise<Result> {
-    if (call.kind.writes && this.traces.isOn) return this.#startTraced(call, signal);
-    return call.startOn(this.host.engineFor(call), signal);
+  #start<Result>(call: Call<Result>, signal: AbortSignal | undefined): Promise<Result> {
+    // The signal of a claim reports its loss.
+    if (!call.claims) call.onUnconfirmed = this.host.onUnconfirmed;
+    const start = (): Promise<Result> => call.startOn(this.host.engineFor(call), signal);
+    return call.effect === 'writes' && this.traces.isOn ? this.traces.write(call, start) : start();
   }
-
-  #startTraced<Result>(call: Call<Result>, signal: AbortSignal | undefined): Promise<Result> {
-    const engine = this.host.engineFor(call);
-    return this.traces.write(call, () => call.startOn(engine, signal));
-  }
-}
-
-function readCount(bytes: Uint8Array, start: number, end: number): number {
-  return CountResponse.decodeRun(bytes, start, end).count;
 }

@@ -1,8 +1,11 @@
-import { isSessionOver } from '../engine/client-sessions.ts';
+import { readStatus } from '@tuplet/proto';
+import type { WriteManyResponse } from '@tuplet/proto/contract';
 import type { Operation } from '../engine/operation.ts';
+import { isSessionOver } from '../engine/session.ts';
+import { errorOf } from '../engine/status.ts';
 import type { WriteOutcome } from '../error.ts';
 import { TupletError } from '../error.ts';
-import { readOutcomes } from '../tuples/answers.ts';
+import { toWritten } from '../tuples/answers.ts';
 import type { Written } from '../tuples/written.ts';
 
 /**
@@ -20,23 +23,46 @@ export class WriteOutcomes {
   }
 
   /** Adds the answer to the newest attempt. Returns an error if another attempt can help. */
-  hear(bytes: Uint8Array, start: number, end: number): TupletError | undefined {
+  add(response: WriteManyResponse): TupletError | undefined {
     const { sends, mayHaveActed, actedBefore } = this.#operation;
     const before = this.#after(sends - 1);
     const isFirst = !mayHaveActed && !actedBefore;
-    this.#outcomes = readOutcomes(bytes, start, end).map((outcome, at) => {
+    this.#outcomes = response.outcomes.map(toOutcome).map((outcome, at) => {
       const earlier = before[at];
       if (earlier?.kind === 'written') return earlier;
       const isSure = earlier === undefined ? isFirst : earlier.error.definite;
       return isSure ? outcome : inDoubt(outcome);
     });
     this.#answered = sends;
-    return worthAnother(this.#outcomes);
+    const errors = errorsIn(this.#outcomes);
+    const stale = errors.find(({ reason }) => reason === 'STALE_MAP');
+    return errors.find(isSessionOver) ?? stale ?? errors.find(({ retryable }) => retryable);
   }
 
   /** The known outcomes. Undefined if no attempt was answered. */
   get known(): WriteOutcome[] | undefined {
     return this.#answered === 0 ? undefined : this.#after(this.#operation.sends);
+  }
+
+  get written(): Written[] {
+    return this.#outcomes.flatMap((each) => (each.kind === 'written' ? [each.written] : []));
+  }
+
+  /** The error for the program, if an answer says that some tuples were not written. */
+  get error(): TupletError | undefined {
+    const outcomes = this.known ?? [];
+    const errors = errorsIn(outcomes);
+    const [first] = errors;
+    if (first === undefined) return undefined;
+    // If some tuples were written, the same call would write them again.
+    const count = outcomes.length - errors.length;
+    return new TupletError({
+      ...first,
+      definite: count === 0 && errors.every(({ definite }) => definite),
+      retryable: count === 0 && first.retryable,
+      message: `wrote ${count} of ${outcomes.length} tuples (see outcomes): ${first.message}`,
+      outcomes,
+    });
   }
 
   /**
@@ -48,21 +74,9 @@ export class WriteOutcomes {
   }
 }
 
-/** Returns what was written, or the error for the caller if some tuples were not. */
-export function resultOf(outcomes: readonly WriteOutcome[]): readonly Written[] | TupletError {
-  const written = outcomes.flatMap((each) => (each.kind === 'written' ? [each.written] : []));
-  const errors = outcomes.flatMap((each) => (each.kind === 'failed' ? [each.error] : []));
-  const [first] = errors;
-  if (first === undefined) return written;
-  // If some tuples were written, the same call would write them again.
-  const isNothing = written.length === 0;
-  return new TupletError({
-    ...first,
-    definite: isNothing && errors.every(({ definite }) => definite),
-    retryable: isNothing && first.retryable,
-    message: `wrote ${written.length} of ${outcomes.length} tuples (see outcomes): ${first.message}`,
-    outcomes,
-  });
+function toOutcome({ kind }: WriteManyResponse['outcomes'][number]): WriteOutcome {
+  if (kind?.kind === 'error') return { kind: 'failed', error: errorOf(readStatus(kind.value)) };
+  return { kind: 'written', written: toWritten(kind?.value ?? null) };
 }
 
 function inDoubt(outcome: WriteOutcome): WriteOutcome {
@@ -70,12 +84,6 @@ function inDoubt(outcome: WriteOutcome): WriteOutcome {
   return { kind: 'failed', error: outcome.error.asIndefinite() };
 }
 
-/** Returns the error that decides how to retry. */
-function worthAnother(outcomes: WriteOutcome[]): TupletError | undefined {
-  const errors = outcomes.flatMap((each) => (each.kind === 'failed' ? [each.error] : []));
-  return (
-    errors.find(isSessionOver) ??
-    errors.find(({ reason }) => reason === 'STALE_MAP') ??
-    errors.find(({ retryable }) => retryable)
-  );
+function errorsIn(outcomes: readonly WriteOutcome[]): TupletError[] {
+  return outcomes.flatMap((each) => (each.kind === 'failed' ? [each.error] : []));
 }

@@ -19,15 +19,15 @@ import {
   type WriteManyOptions,
   writeManyChecks,
 } from '../calls/options.ts';
-import { toDuration, toWriteItems } from '../calls/request-fields.ts';
-import { cannotWait, claimLost, inStep, tooLarge } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
+import { prepare, toDuration, toWriteItems } from '../calls/request-fields.ts';
+import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
+import { errorFor, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
-import type { Traces } from '../tracing/traces.ts';
 import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
-import { PreparedTemplate, type Template } from '../tuples/template.ts';
+import type { PreparedTemplate } from '../tuples/template.ts';
 import type { Claim, WaitForOptions } from './claim.ts';
-import { type ClaimKey, type ClaimLink, shortReason, toVersion } from './claim-link.ts';
+import type { ClaimCalls } from './claim-calls.ts';
+import { type ClaimLink, shortReason, toVersion } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { encoded, JoinedTuples } from './joined-tuples.ts';
 import {
@@ -55,17 +55,6 @@ const movedMessage =
 
 type Outcome = NonNullable<SettleItemInit['outcome']>;
 
-/** What a claim needs from its space. */
-export interface ClaimSpace {
-  readonly traces: Traces;
-  /** Claims a tuple that joins this claim. Resolves with undefined if there is none in time. */
-  join(template: unknown, anchor: ClaimKey, options: WaitOptions): Promise<ActiveClaim | undefined>;
-  /** Whether there is a matching tuple, which other claims may have. */
-  exists(template: unknown, options: CallOptions): Promise<boolean>;
-  /** Replaces the content of the claimed tuple. */
-  replace(claim: ClaimKey, tuple: unknown, options?: CallOptions): Promise<unknown>;
-}
-
 export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly tuple: unknown[];
   readonly id: number;
@@ -75,7 +64,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly crashes: number;
   readonly reasons: readonly string[];
   readonly ending: Ending | undefined;
-  readonly #space: ClaimSpace;
+  readonly #space: ClaimCalls;
   readonly #link: ClaimLink;
   #isSettled = false;
   #interruption: Failure | TupletError | undefined;
@@ -84,7 +73,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   #joined: JoinedTuples<ActiveClaim> | undefined;
   #steps: Steps | undefined;
 
-  constructor(tuple: unknown[], space: ClaimSpace, link: ClaimLink) {
+  constructor(tuple: unknown[], space: ClaimCalls, link: ClaimLink) {
     const { id = 0, revision = 0, failures = 0, job } = metaOf(tuple) ?? {};
     this.tuple = tuple;
     this.id = id;
@@ -160,7 +149,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     this.#joined ??= new JoinedTuples<ActiveClaim>(this, {
       exists: (template, options) => this.#space.exists(template, options),
       join: async (template, options) => {
-        const joined = await this.#space.join(template, this, options);
+        const joined = await this.#space.claim(template, options, this);
         // The claim may have ended meanwhile.
         if (this.isLost || this.#isSettled) joined?.interrupt(claimLost());
         return joined;
@@ -275,7 +264,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     let prepared: PreparedTemplate;
     try {
       checkOptions(options, waitForChecks);
-      prepared = new PreparedTemplate(template as Template);
+      prepared = prepare(template);
     } catch (error) {
       return rejected(error, methods.waitFor);
     }
@@ -315,8 +304,10 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
 
   async save(tuple: unknown, options?: CallOptions): Promise<void> {
     if (this.#isSettled || this.isLost) return failed(claimLost(), methods.save);
-    const replace = (): Promise<unknown> => this.#space.replace(this, tuple, options);
     try {
+      checkOptions(options, callChecks);
+      const bytes = encoded(tuple);
+      const replace = (): Promise<void> => this.#space.replace(this, bytes, options);
       await (this.#link.worker?.whenRoom(replace) ?? replace());
     } catch (error) {
       const failure = this.#learn(error);
@@ -413,6 +404,12 @@ const methods: ActiveClaim = ActiveClaim.prototype;
 /** Whether a call failed because the claim has ended. Dropping a space ends all its claims. */
 export function hasEnded({ reason }: TupletError): boolean {
   return reason === 'CLAIM_LOST' || reason === 'TUPLE_CANCELLED' || reason === 'SPACE_NOT_FOUND';
+}
+
+function inStep(): TupletError {
+  const message =
+    'a step cannot take or update tuples, because a retry skips it: call claim.take and claim.update outside of steps';
+  return errorFor('REQUEST_INVALID', message);
 }
 
 function requiredMs(ms: number, leastMs: number): number {

@@ -6,7 +6,7 @@ import {
   isProblem,
   matchTuple,
 } from '@tuplet/proto';
-import { failed, type Method } from '../calls/caller.ts';
+import { failed, type Method, rejected } from '../calls/caller.ts';
 import {
   busyMsMax,
   type CallOptions,
@@ -16,12 +16,16 @@ import {
   type WaitOptions,
   waitChecks,
 } from '../calls/options.ts';
-import { checked, tupleBytes } from '../calls/request-fields.ts';
+import { checked, prepare, tupleBytes } from '../calls/request-fields.ts';
 import { timeLeft, waitFor } from '../calls/time-left.ts';
-import { changeFailed, changeRuns, claimLost, hasAlready, noneJoined } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
+import { claimLost, noneJoined } from '../engine/reasons.ts';
+import { errorFor, messageOf, TupletError } from '../error.ts';
 import { valuesOf } from '../tuples/answers.ts';
-import { PreparedTemplate, type Template } from '../tuples/template.ts';
+
+const stillRuns =
+  'claim.update or claim.take is still running: wait for it before the function returns';
+const hasAlready =
+  'this job or transaction already has the tuple: take or update it only once, and use other templates for other tuples';
 
 /** The claim of a tuple. */
 interface Claimed {
@@ -95,7 +99,7 @@ export class JoinedTuples<Joined extends Claimed> {
     return this.#run(async () => {
       // Rejects if no tuple matches, so that the program cannot miss a skipped update.
       const found = (await this.#find(method, template, options, true)) as Found;
-      const prepared = new PreparedTemplate(template as Template);
+      const prepared = prepare(template);
       let { tuple, kept } = found;
       for (;;) {
         const next = await change(valuesOf(kept.bytes, prepared) as never);
@@ -156,16 +160,20 @@ export class JoinedTuples<Joined extends Claimed> {
    * Returns the changes that `complete` sends. Throws if the program has probably made a mistake.
    */
   changes(results: readonly unknown[]): Changes<Joined> {
-    // `changeRuns` reports these calls, so they must not also be unhandled rejections.
+    // The error reports these calls, so they must not also be unhandled rejections.
     for (const { promise } of this.#running) promise?.catch(() => undefined);
-    if (this.#running.size > 0) throw changeRuns();
+    if (this.#running.size > 0) throw errorFor('CHANGE_FAILED', stillRuns);
     const isUnchanged = ({ id }: Claimed): boolean => {
       const kept = this.#kept.get(id);
       return kept !== undefined && Buffer.compare(kept.old, kept.bytes) === 0;
     };
     const returned = [this.#owner, ...this.joined].filter(isUnchanged);
     const joined = this.joined.filter((each) => !isUnchanged(each));
-    if (this.#failure !== undefined && joined.length > 0) throw changeFailed(this.#failure.error);
+    if (this.#failure !== undefined && joined.length > 0) {
+      const cause = this.#failure.error;
+      const message = `a change of another tuple has failed, and it is not clear whether the others should remain: ${messageOf(cause)}; let the error end the function, or call claim.undo() to take all of them back`;
+      throw errorFor('CHANGE_FAILED', message, { cause });
+    }
     const changed: [number, Uint8Array][] = [];
     for (const [id, { old, bytes }] of this.#kept)
       if (Buffer.compare(old, bytes) !== 0) changed.push([id, bytes]);
@@ -224,7 +232,7 @@ export class JoinedTuples<Joined extends Claimed> {
     try {
       return await finding;
     } catch (error) {
-      return failed(TupletError.from(error), method);
+      return rejected(error, method);
     }
   }
 
@@ -232,7 +240,7 @@ export class JoinedTuples<Joined extends Claimed> {
   #updated(template: unknown): Found | undefined {
     for (const [id, kept] of this.#kept)
       if (isMatch(template, kept.bytes)) {
-        const tuple = valuesOf(kept.bytes, new PreparedTemplate(template as Template));
+        const tuple = valuesOf(kept.bytes, prepare(template));
         return { id, tuple, kept };
       }
     return undefined;
@@ -253,7 +261,8 @@ export class JoinedTuples<Joined extends Claimed> {
   /** Why a tuple could not join for `waitMs`. */
   async busy(template: unknown, waitMs: number, options: CallOptions): Promise<TupletError> {
     const own = [this.#owner, ...this.joined];
-    if (own.some(({ tuple }) => isMatch(template, encoded(tuple)))) return hasAlready();
+    if (own.some(({ tuple }) => isMatch(template, encoded(tuple))))
+      return errorFor('REQUEST_INVALID', hasAlready);
     return noneJoined(shown(template), await this.#calls.exists(template, options), waitMs);
   }
 }
@@ -264,7 +273,7 @@ export function encoded(tuple: unknown): Uint8Array {
 }
 
 function isMatch(template: unknown, tuple: Uint8Array): boolean {
-  const { specs } = new PreparedTemplate(template as Template);
+  const { specs } = prepare(template);
   const compiled = compileTemplate(encodeTemplate(specs));
   return !isProblem(compiled) && matchTuple(compiled, tuple, new FieldOffsets().scan(tuple));
 }

@@ -1,26 +1,18 @@
 /** The link of a claim without a worker. It ends with the session of its take, or with its timeout. */
 import { clearTimeout, setTimeout } from 'node:timers';
 import { msOfDuration, type SecondsAndNanos, timerMsMax } from '@tuplet/proto';
-import type { SettleItemInit } from '@tuplet/proto/contract';
+import type { SettleItemInit, SettleManyResponse } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import { claimLost, jobStopped } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
-import { TupletError } from '../error.ts';
-import { ActiveClaim, type ClaimSpace, hasEnded } from './active-claim.ts';
-import type { ClaimKey, ClaimLink } from './claim-link.ts';
-import type { Settler } from './settler.ts';
+import { ActiveClaim, hasEnded } from './active-claim.ts';
+import type { ClaimCalls } from './claim-calls.ts';
+import type { ClaimLink } from './claim-link.ts';
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
 const watchAfterMs = 100;
 /** The server answers a watch of a stopped job at once. It is repeated after this many ms. */
 const stoppedWatchMs = 1_000;
-
-/** What such a claim needs from its space. */
-export interface SessionSpace extends ClaimSpace {
-  readonly settler: Settler;
-  /** Waits up to `waitMs` until a claim has ended. Resolves with the reason, and never rejects. */
-  watch(claim: ClaimKey, waitMs: number, signal?: AbortSignal): Promise<TupletError | undefined>;
-}
 
 /** The take that has claimed a tuple. */
 interface Take {
@@ -33,7 +25,7 @@ export class SessionLink implements ClaimLink {
   readonly claim: ActiveClaim;
   readonly hasTimeout: boolean;
   readonly worker = undefined;
-  readonly #space: SessionSpace;
+  readonly #space: ClaimCalls;
   readonly #take: Take;
   readonly #lose = (): void => this.claim.interrupt(claimLost());
   /** Undefined until the claim is watched. */
@@ -42,7 +34,7 @@ export class SessionLink implements ClaimLink {
   #endMs = Number.POSITIVE_INFINITY;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(tuple: unknown[], space: SessionSpace, take: Take) {
+  constructor(tuple: unknown[], space: ClaimCalls, take: Take) {
     this.claim = new ActiveClaim(tuple, space, this);
     this.hasTimeout = take.claimTimeoutMs !== undefined;
     this.#space = space;
@@ -53,7 +45,7 @@ export class SessionLink implements ClaimLink {
 
   settle(item: SettleItemInit, options?: CallOptions): Promise<void> {
     const { outcome } = item;
-    const answer = this.#explained(this.#space.settler.settle(item, options), item);
+    const answer = this.#explained(this.#space.settle(item, options), item);
     if (outcome?.kind !== 'extend') return answer;
     return this.#extended(answer, msOfDuration(outcome.value as SecondsAndNanos));
   }
@@ -62,7 +54,7 @@ export class SessionLink implements ClaimLink {
     if (this.#unwatch !== undefined || this.#hasEnded) return;
     const watching = new AbortController();
     const timer = setTimeout(async () => {
-      const why = await this.#space.watch(this.claim, Number.POSITIVE_INFINITY, watching.signal);
+      const why = await this.#space.watch(this.claim, Infinity, { signal: watching.signal });
       // The claim may have ended because the program has settled it.
       if (why !== undefined && hasEnded(why) && !this.claim.isSettled) this.claim.interrupt(why);
       if (why?.reason !== 'TUPLE_STOPPED') return;
@@ -90,17 +82,17 @@ export class SessionLink implements ClaimLink {
   }
 
   /** The answer only says that the claim has ended or its job is stopped. A watch knows why. */
-  async #explained(isStopped: Promise<boolean>, { outcome }: SettleItemInit): Promise<void> {
-    try {
-      if ((await isStopped) && outcome?.kind === 'step' && this.claim.interruption === undefined) {
-        const why = await this.#space.watch(this.claim, 0);
-        this.claim.interrupt(why?.reason === 'TUPLE_STOPPED' ? why : jobStopped());
-      }
-    } catch (error) {
-      if (TupletError.from(error).reason !== 'CLAIM_LOST' || this.claim.isLost) throw error;
-      const why = await this.#space.watch(this.claim, 0);
-      throw why?.reason === 'TUPLE_CANCELLED' ? why : error;
+  async #explained(answer: Promise<SettleManyResponse>, item: SettleItemInit): Promise<void> {
+    const { lost, stopped } = await answer;
+    const { claim } = this;
+    if (lost.length > 0) {
+      if (stopped.length > 0) throw jobStopped();
+      const why = claim.isLost ? undefined : await this.#space.watch(claim, 0);
+      throw why?.reason === 'TUPLE_CANCELLED' ? why : claimLost();
     }
+    if (stopped.length === 0 || item.outcome?.kind !== 'step' || claim.interruption) return;
+    const why = await this.#space.watch(claim, 0);
+    claim.interrupt(why?.reason === 'TUPLE_STOPPED' ? why : jobStopped());
   }
 
   async #extended(answer: Promise<void>, ms: number): Promise<void> {

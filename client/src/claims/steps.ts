@@ -6,7 +6,8 @@ import { decodeValue, encodeValue } from '@tuplet/proto';
 import type { StepInit } from '@tuplet/proto/contract';
 import { failed, type Method } from '../calls/caller.ts';
 import { type Checks, rejectOption } from '../calls/options.ts';
-import { cannotWait, stepBlocked, stepRepeated } from '../engine/reasons.ts';
+import { cannotWait } from '../engine/reasons.ts';
+import { errorFor, messageOf } from '../error.ts';
 import type { Step, TupleMeta } from '../tuples/answers.ts';
 import type { ReadBack } from '../tuples/matched.ts';
 import {
@@ -100,12 +101,18 @@ export class Steps {
   begin(name: string): Step | undefined {
     if (typeof name !== 'string' || name.length < 1 || name.length > stepNameMax)
       rejectOption('name', name, `a text of 1 to ${stepNameMax} characters`);
-    if (this.#begun.has(name)) throw stepRepeated(name);
+    if (this.#begun.has(name)) {
+      const message = `this handler has already run step ${JSON.stringify(name)}: give each step its own name, for example with the id of its item`;
+      throw errorFor('REQUEST_INVALID', message);
+    }
     const stored = this.#stored.get(name);
     const [before] = this.#failed;
     // The failed step can still succeed in a retry, so no other step may compensate for it.
-    if (stored === undefined && before !== undefined && !this.#failed.has(name))
-      throw stepBlocked(name, ...before);
+    if (stored === undefined && before !== undefined && !this.#failed.has(name)) {
+      const [other, cause] = [JSON.stringify(before[0]), before[1]];
+      const message = `step ${JSON.stringify(name)} cannot begin, because step ${other} has failed and will be repeated: ${messageOf(cause)}; to continue without ${other}, let its function return the failure instead of throwing it`;
+      throw errorFor('STEP_FAILED', message, { cause });
+    }
     this.#begun.add(name);
     return stored;
   }

@@ -4,14 +4,8 @@
  */
 
 import { ReadRequest } from '@tuplet/proto/contract';
-import {
-  busyMsMax,
-  type CallOptions,
-  type ClaimOptions,
-  rejectOption,
-  shown,
-  type WaitOptions,
-} from '../calls/options.ts';
+import { busyMsMax, rejectOption, shown, type WaitOptions } from '../calls/options.ts';
+import { checked } from '../calls/request-fields.ts';
 import { timeLeft } from '../calls/time-left.ts';
 import { noneJoined } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
@@ -19,7 +13,7 @@ import { ignoreTraceOf } from '../tracing/traces.ts';
 import { metaOf } from '../tuples/answers.ts';
 import { type Template, templateBytes } from '../tuples/template.ts';
 import type { Found, ResultFor, TemplateFor } from '../tuples/typed.ts';
-import type { ActiveClaim } from './active-claim.ts';
+import type { ClaimCalls } from './claim-calls.ts';
 import { encoded } from './joined-tuples.ts';
 
 /** The server accepts so many tuples that join a claim, and the claim itself has one. */
@@ -48,10 +42,7 @@ type Changed<Tuple, Templates extends readonly unknown[]> = readonly [
  * take their tuples in the order of the encoded templates, so that they do not wait for each other.
  */
 export async function transact<Result>(
-  calls: {
-    readonly claim: (template: unknown, options: ClaimOptions) => Promise<ActiveClaim | undefined>;
-    readonly exists: (template: unknown, options: CallOptions) => Promise<boolean>;
-  },
+  calls: ClaimCalls,
   templates: readonly unknown[],
   change: (tuples: readonly unknown[]) => readonly Result[] | Promise<readonly Result[]>,
   options: WaitOptions = {},
@@ -61,7 +52,7 @@ export async function transact<Result>(
   const { waitMs = busyMsMax, ...callOptions } = options;
   const left = timeLeft(callOptions);
   const endMs = performance.now() + waitMs;
-  const [first = 0, ...others] = lockingOrder(templates);
+  const [first = 0, ...others] = checked(() => lockingOrder(templates));
   const claim = await calls.claim(templates[first], { ...left(), waitMs, maxErrors: 0 });
   if (claim === undefined)
     throw noneJoined(shown(templates[first]), await calls.exists(templates[first], left()), waitMs);

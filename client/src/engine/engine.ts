@@ -1,18 +1,14 @@
+/** Accepts the operations of a client, sends what is due in one flush for each turn, and closes. */
 import { limits } from '@tuplet/proto';
-import type { TupletError } from '../error.ts';
-import { Alarm } from './alarm.ts';
-import { isSurelyUndone } from './certainty.ts';
-import { ClientSessions } from './client-sessions.ts';
-import { envelopeBytesMax } from './envelope.ts';
-import type { EngineEnvironment } from './environment.ts';
-import { Lanes } from './lanes.ts';
-import type { LinkOwner } from './link.ts';
+import { errorFor, type TupletError } from '../error.ts';
+import type { Cancel, EngineClock, EngineEnvironment } from './environment.ts';
+import { Lane, type LaneHost, openPerLaneMax } from './lane.ts';
 import { lateMs, suspectMs } from './link.ts';
 import { Links } from './links.ts';
-import type { Operation } from './operation.ts';
+import { envelopeBytesMax, type Operation } from './operation.ts';
 import { Outcomes } from './outcomes.ts';
-import * as reasons from './reasons.ts';
-import { Sender } from './sender.ts';
+import { cancelled, clientClosed, closedWhileWaiting, timedOut, tooLarge } from './reasons.ts';
+import type { Session } from './session.ts';
 
 /**
  * Messages with at least this many replies are handled in two halves, so that client and server
@@ -27,6 +23,14 @@ const repliesHalvedDefault = 48;
 const closeSilentMs = 2_000;
 /** `close` gives up after this many ms. By then, open calls have timed out by default. */
 const closeTimeoutMs = 30_000;
+/** Maximum number and size of the operations that wait to be sent. */
+const queuedMaxDefault = 65_536;
+const queuedBytesMax = 67_108_864;
+/**
+ * A write without a session is not resent later than this after its first sending, in ms. Its partition
+ * remembers it for 2 minutes even if it is busy, and usually for 5 (semantics 4.16).
+ */
+const sessionlessRepeatMs = 100_000;
 
 export interface EngineOptions {
   /** Session lease in ms, 1,000 to 3,600,000. Default: 10,000. */
@@ -49,98 +53,75 @@ export interface Lease {
   readonly oldestClaim: object | undefined;
 }
 
-/**
- * Accepts, cancels and times out the operations of a client, and connects the parts that send and
- * answer them. It is synchronous. You can call `start`, `cancel` and `close` at any time, even from
- * an operation's `succeed` or `fail`.
- */
+interface Closing {
+  /** If no server sends anything until then, `close` gives up. */
+  silentAtMs: number;
+  /** When it gives up even if servers still answer. */
+  readonly endMs: number;
+  readonly done: () => void;
+}
+
+/** It is synchronous. You can call its methods at any time, even from an operation's `succeed` or `fail`. */
 export class Engine {
-  readonly #environment: EngineEnvironment;
-  readonly #lanes: Lanes;
+  readonly #clock: EngineClock;
   readonly #links: Links;
-  readonly #sessions: ClientSessions;
-  readonly #alarm: Alarm;
-  readonly #receiptAlarm: Alarm;
-  readonly #sender: Sender;
   readonly #outcomes: Outcomes;
-  #flushAsked = false;
+  readonly #sessions = new Set<Session>();
+  /**
+   * They send in this order. Each has its own limit and session, so that waiting takes can neither delay
+   * a write nor hold back its low watermark.
+   */
+  readonly #lanes: readonly [sessions: Lane, reads: Lane, changes: Lane, waits: Lane, takes: Lane];
+  readonly #queued = { count: 0, bytes: 0 };
+  readonly #queuedMax: number;
+  #state: 'open' | Closing | 'closed' = 'open';
+  #isAwake = false;
+  /** Calls `#flush`. */
+  #timer: { readonly atMs: number; readonly cancel: Cancel } | undefined;
   /** Whether code outside the engine needs the topology. Then one link always stays open. */
   #learns = false;
-  #state: 'open' | 'draining' | 'closed' = 'open';
-  /** If no server sends anything until then, `close` gives up. */
-  #closeByMs = Number.POSITIVE_INFINITY;
-  /** When `close` gives up even if servers still answer. */
-  #closeEndMs = Number.POSITIVE_INFINITY;
-  #closed: (() => void)[] = [];
 
   constructor(environment: EngineEnvironment, options: EngineOptions = {}) {
-    const { clock, random } = environment;
-    const { leaseMs = limits.sessionLeaseMsDefault, name = '' } = options;
-    const wantFlush = (): void => this.#wantFlush();
-    this.#environment = environment;
-    this.#lanes = new Lanes(options.queuedMax);
-    this.#alarm = new Alarm(clock, () => this.#ring());
-    this.#receiptAlarm = new Alarm(clock, () => this.#flush(clock.nowMs()));
-    const linkOwner: LinkOwner = {
-      arriving: (nowMs) => {
-        this.#sessions.leaveOver(nowMs);
-        if (this.#state === 'draining' && this.#lanes.underWay > 0)
-          this.#closeByMs = nowMs + closeSilentMs;
-      },
-      answered: (operation, reply, bytes, nowMs) =>
-        this.#outcomes.answered(operation, reply, bytes, nowMs),
-      lost: (operation, error) => this.#outcomes.lost(operation, error),
-      topology: (_link, _message, nowMs) => {
-        // A server may be suspected now, so set the timer for its check.
-        this.#alarm.by(this.#links.nextWatchMs(), nowMs);
-        wantFlush();
-      },
-      broken: (_link, error, nowMs) => this.#broken(error, nowMs),
-      writable: wantFlush,
-    };
-    const halvedMin = options.repliesHalvedMin ?? repliesHalvedDefault;
-    this.#links = new Links(environment, linkOwner, halvedMin);
-    this.#sessions = new ClientSessions(
-      this.#links,
-      random,
-      { leaseMs, name },
-      {
-        lapsed: (operations) => this.#outcomes.lapsed(operations),
-        ended: (operations, cause) => this.#outcomes.ended(operations, cause),
-        received: (operation) => this.#outcomes.settle(operation),
-        rejected: (lane, error) => this.#outcomes.reject(lane, error),
-        wantFlush,
-        wakeBy: (atMs) => this.#alarm.by(atMs, clock.nowMs()),
-        leaseLeftMs: environment.leaseLeftMs ?? (() => 0),
-      },
-    );
-    const shared = {
-      clock,
-      random,
-      lanes: this.#lanes,
-      links: this.#links,
+    const wake = (atMs?: number): void => (atMs === undefined ? this.#wake() : this.#wakeAt(atMs));
+    const isClosing = (): boolean => this.#state !== 'open';
+    const outcomes = new Outcomes({ ...environment, wake, isClosing });
+    this.#clock = environment.clock;
+    this.#queuedMax = options.queuedMax ?? queuedMaxDefault;
+    this.#outcomes = outcomes;
+    this.#links = new Links({
+      ...environment,
+      wake,
+      repliesHalvedMin: options.repliesHalvedMin ?? repliesHalvedDefault,
+      arriving: (nowMs) => this.#arriving(nowMs),
+      answered: (operation, response, bytes) => outcomes.answered(operation, response, bytes),
+      broken: (error, operations) => this.#broken(error, operations),
+    });
+    const host: LaneHost = {
+      ...environment,
+      wake,
+      leaseMs: options.leaseMs ?? limits.sessionLeaseMsDefault,
+      name: options.name ?? '',
       sessions: this.#sessions,
-      alarm: this.#alarm,
-      receiptAlarm: this.#receiptAlarm,
-      wantFlush,
+      queued: this.#queued,
+      start: (call, pauseMs) => this.#begin(call, pauseMs),
+      leaderOf: (partition) => this.#links.leaderOf(partition),
+      received: (operation) => outcomes.end(operation),
+      evict: (operations, cause) => outcomes.evict(operations, cause),
+      reject: (lane, error) => this.#reject(lane, error),
     };
-    this.#sender = new Sender({ ...shared, requestId: environment.requestId });
-    const isOpen = (): boolean => this.#state === 'open';
-    this.#outcomes = new Outcomes({ ...shared, sender: this.#sender, isOpen });
+    this.#lanes = [new Lane(host), new Lane(host), new Lane(host), new Lane(host), new Lane(host)];
   }
 
-  /**
-   * Number of operations that are not finished: they wait to be sent, for their answer, or for the
-   * confirmation of their receipts.
-   */
+  /** Number of the program's operations that have not ended, including those with unconfirmed receipts. */
   get underWay(): number {
-    return this.#lanes.underWay;
+    const [, ...lanes] = this.#lanes;
+    return lanes.reduce((sum, { operations }) => sum + operations.size, 0);
   }
 
   /** The leases of all open sessions. */
   leases(): Lease[] {
-    const nowMs = this.#environment.clock.nowMs();
-    const renewed = [...this.#sessions].filter(({ hasLapsed }) => !hasLapsed);
+    const nowMs = this.#clock.nowMs();
+    const renewed = [...this.#sessions].filter(({ state }) => state !== 'lapsed');
     return renewed.map(({ id, leaseMs, expiresAtMs, claims }) => {
       const [oldestClaim] = claims;
       return { session: id, leaseMs, leftMs: expiresAtMs - nowMs, oldestClaim };
@@ -150,228 +131,169 @@ export class Engine {
   /** False if the operation would have to wait for calls that can wait without a limit. */
   hasRoomFor(operation: Operation): boolean {
     if (operation.waitMs === 0 || this.#state !== 'open') return true;
-    return this.#lanes.hasRoomFor(operation);
+    return this.#laneFor(operation).operations.size < openPerLaneMax;
   }
 
   /** Starts an operation. If the engine rejects it, the operation fails at once. */
   start(operation: Operation): void {
-    const rejection = this.#rejectionOf(operation);
-    if (rejection !== undefined) {
-      operation.fail(rejection);
-      return;
-    }
-    const nowMs = this.#environment.clock.nowMs();
-    operation.waitEndMs = nowMs + operation.waitMs;
-    operation.deadlineMs = nowMs + operation.timeoutMs;
-    this.#lanes.add(operation);
-    if (operation.stage !== 'queued') this.#outcomes.again(operation);
-    this.#alarm.by(operation.deadlineMs, nowMs);
-    this.#wantFlush();
+    const rejection = this.#rejection(operation);
+    if (rejection === undefined) this.#begin(operation);
+    else operation.fail(rejection);
+  }
+
+  /** Cancels an operation because of `cause`. A take that was sent can still succeed. */
+  cancel(operation: Operation, cause?: unknown): void {
+    if (operation.lane === undefined) return;
+    this.#outcomes.cancel(operation, (definite) => cancelled(definite, cause));
   }
 
   /** Renews all sessions now. */
   renew(): void {
-    this.#sessions.renew(this.#environment.clock.nowMs());
-    this.#wantFlush();
+    for (const session of this.#sessions) session.renew();
   }
 
   /** From now on, keeps the topology up to date for calls that do not use the engine. */
   learn(): void {
-    if (this.#state !== 'open') return;
+    if (!this.#learns) this.#wake();
     this.#learns = true;
-    const nowMs = this.#environment.clock.nowMs();
-    this.#keepLink(nowMs);
-    this.#alarm.by(this.#nextAtMs(nowMs), nowMs);
   }
 
-  #keepLink(nowMs: number): void {
-    if (!this.#learns || this.#state !== 'open' || this.#links.isUp) return;
-    this.#links.open(nowMs);
-    this.#wantFlush();
-  }
-
-  #rejectionOf(operation: Operation): TupletError | undefined {
-    if (this.#state !== 'open') return reasons.clientClosed(true);
-    const bytes = operation.requestBytes;
+  #rejection({ requestBytes }: Operation): TupletError | undefined {
+    const { count, bytes } = this.#queued;
     const bytesMax = limits.messageBytesMax - envelopeBytesMax;
-    if (bytes > bytesMax) return reasons.requestTooLarge(bytes, bytesMax);
-    const fullness = this.#lanes.fullness(bytes);
-    return fullness === undefined ? undefined : reasons.clientBusy(fullness);
+    if (this.#state !== 'open') return clientClosed(true);
+    if (requestBytes > bytesMax) return tooLarge(requestBytes, bytesMax, 'bytes');
+    if (count < this.#queuedMax && bytes + requestBytes <= queuedBytesMax) return undefined;
+    const message = `${count} calls with ${bytes} bytes wait to be sent, limit ${this.#queuedMax} calls or ${queuedBytesMax} bytes`;
+    return errorFor('TOO_MANY_IN_FLIGHT', message);
   }
+
+  #begin(operation: Operation, pauseMs?: number): void {
+    if (this.#state === 'closed') return;
+    this.#laneFor(operation).add(operation);
+    this.#outcomes.begin(operation, pauseMs);
+  }
+
+  #laneFor({ space, needsIdentity, waitMs }: Operation): Lane {
+    const [sessions, reads, changes, waits, takes] = this.#lanes;
+    if (space === undefined) return sessions;
+    if (needsIdentity) return waitMs > 0 ? takes : changes;
+    return waitMs > 0 ? waits : reads;
+  }
+
+  #operations(): Operation[] {
+    return this.#lanes.flatMap(({ operations }) => operations.values());
+  }
+
+  // Sending
 
   /**
-   * Cancels an operation because of `cause`. If it is a take that was already sent, the server's
-   * answer decides: "cancelled" or the tuple. Any other operation fails at once.
+   * A flush is urgent only once for each received message. So if many events of a turn each start a call,
+   * these calls share a message, and the event loop still reads its sockets.
    */
-  cancel(operation: Operation, cause?: unknown): void {
-    this.#outcomes.cancel(operation, (definite) => reasons.cancelled(definite, cause));
+  #wake(): void {
+    if (this.#isAwake) return;
+    this.#isAwake = true;
+    this.#clock.soon(this.#flush, () => this.#links.isHeard);
   }
 
-  /**
-   * Closes the engine, then calls `done`. Waiting calls end with CLIENT_CLOSED, all others are
-   * completed. Received tuples are acknowledged, and the sessions are closed. This continues while
-   * servers answer, because they may be busy, but not longer than `closeTimeoutMs`.
-   */
-  close(done: () => void): void {
-    if (this.#state === 'closed') {
-      done();
-      return;
-    }
-    this.#closed.push(done);
-    if (this.#state === 'draining') return;
-    this.#state = 'draining';
-    const nowMs = this.#environment.clock.nowMs();
-    this.#closeByMs = nowMs + closeSilentMs;
-    this.#closeEndMs = nowMs + closeTimeoutMs;
-    this.#alarm.by(this.#closeByMs, nowMs);
-    this.#sessions.hurryReceipts();
-    for (const lane of this.#lanes.all) {
-      for (const operation of lane.operations()) {
-        if (operation.stage === 'settled' || operation.waitMs === 0) continue;
-        const { closedWhileWaiting } = reasons;
-        if (operation.sends > 0) this.#outcomes.cancel(operation, closedWhileWaiting);
-        else this.#outcomes.fail(operation, closedWhileWaiting(isSurelyUndone(operation)));
-      }
-    }
-    this.#wantFlush();
+  #wakeAt(atMs: number): void {
+    if (atMs >= (this.#timer?.atMs ?? Number.POSITIVE_INFINITY)) return;
+    this.#timer?.cancel();
+    const cancel = this.#clock.after(Math.max(0, atMs - this.#clock.nowMs()), () => {
+      this.#timer = undefined;
+      this.#flush();
+    });
+    this.#timer = { atMs, cancel };
   }
 
-  // Turns
-
-  #wantFlush(): void {
-    if (this.#flushAsked || this.#state === 'closed') return;
-    this.#flushAsked = true;
-    this.#environment.clock.soon(this.#flushNow, this.#mayHurry);
-  }
-
-  readonly #flushNow = (): void => {
-    this.#flushAsked = false;
-    this.#flush(this.#environment.clock.nowMs());
-    // Allow only one urgent batch for each received message, even if the batch was empty. Otherwise
-    // the event loop would never read the sockets.
-    this.#links.batchDone();
+  readonly #flush = (): void => {
+    const nowMs = this.#clock.nowMs();
+    for (const session of this.#sessions) session.checkLease(nowMs);
+    if (typeof this.#state === 'object') this.#drain(this.#state, nowMs);
+    if (this.#state === 'closed') return;
+    // A closing engine must notice a session that ends here. An open one sends all that they start.
+    this.#isAwake = this.#state === 'open';
+    for (const session of this.#sessions) this.#wakeAt(session.flush(nowMs));
+    this.#isAwake = false;
+    for (const lane of this.#lanes) this.#send(lane, nowMs);
+    if (this.#learns && this.#state === 'open' && !this.#links.isUp) this.#links.connect(nowMs);
+    this.#wakeAt(this.#links.flush(nowMs));
   };
 
-  /**
-   * Whether new calls can be sent before the end of the turn. False while the server has not
-   * answered the last batch. So if many events of a turn each start a call, these calls share one
-   * or two batches.
-   */
-  readonly #mayHurry = (): boolean => this.isHeard;
-
-  /** Whether a message has arrived, and the calls that follow from it are not sent yet. */
-  get isHeard(): boolean {
-    return this.#links.isHeard;
-  }
-
-  #flush(nowMs: number): void {
-    if (this.#state === 'closed') return;
-    this.#sessions.leaveOver(nowMs);
-    this.#outcomes.leaveForgotten(nowMs);
-    if (this.#state === 'draining' && !this.#lanes.areQueued) {
-      const isQuiet = this.#lanes.all.every((lane) => lane.open.size === 0);
-      for (const session of this.#sessions) {
-        session.retiring = true;
-        // Claims stay valid while calls are open, so that the program can still complete them.
-        if (isQuiet) session.loseClaims();
-      }
-      if (isQuiet && this.#sessions.size === 0) {
-        this.#finish();
-        return;
-      }
-    }
-    this.#sender.flush(nowMs);
-  }
-
-  #broken(error: TupletError, nowMs: number): void {
-    this.#sessions.renew(nowMs);
-    if (!error.retryable && !this.#links.isUp) {
-      for (const lane of this.#lanes.all) this.#outcomes.reject(lane, error);
-    }
-    if (this.#sessions.size > 0 || this.#learns) this.#alarm.by(this.#links.retryAtMs, nowMs);
-    this.#wantFlush();
-  }
-
-  // Time
-
-  #ring(): void {
-    const nowMs = this.#environment.clock.nowMs();
-    if (this.#isCloseLate(nowMs)) {
-      this.#finish();
-      return;
-    }
-    this.#sessions.leaveOver(nowMs);
-    this.#sessions.repeatReceipts(nowMs);
-    for (const lane of this.#lanes.all) {
-      for (const operation of lane.operations()) this.#poll(operation, nowMs);
-      // Remove settled operations here. Usually they are removed when the lane sends, but a full
-      // lane sends nothing.
-      lane.queue.keep(({ stage }) => stage === 'queued');
-    }
-    this.#links.watch(nowMs);
-    this.#keepLink(nowMs);
-    this.#flush(nowMs);
-    if (this.#state === 'closed') return;
-    this.#alarm.by(this.#nextAtMs(nowMs), nowMs);
-  }
-
-  #poll(operation: Operation, nowMs: number): void {
-    if (operation.stage === 'settled') return;
-    if (operation.deadlineMs <= nowMs) this.#outcomes.late(operation);
-    else if (operation.stage === 'backing-off' && operation.retryAtMs <= nowMs) {
-      this.#outcomes.again(operation);
+  #send(lane: Lane, nowMs: number): void {
+    for (let operation = lane.next(); operation !== undefined; operation = lane.next()) {
+      const { requestId, mayHaveActed, sentMs, lastError } = operation;
+      if (requestId !== undefined && mayHaveActed && nowMs - sentMs > sessionlessRepeatMs)
+        this.#outcomes.fail(operation, timedOut(false, Math.round(nowMs - sentMs), lastError));
+      else if (!this.#links.send(operation, nowMs)) return;
     }
   }
 
-  #nextAtMs(nowMs: number): number {
-    const links = this.#links;
-    const closeAtMs = Math.min(this.#closeByMs, this.#closeEndMs);
-    let atMs = Math.min(this.#sessions.nextAtMs(nowMs), closeAtMs, links.nextWatchMs());
-    const wantsLink = this.#learns || this.#sender.wantsToSend(nowMs);
-    if (!links.isUp && links.retryAtMs > nowMs && wantsLink) {
-      atMs = Math.min(atMs, links.retryAtMs);
-    }
-    for (const lane of this.#lanes.all) {
-      if (lane.queue.size > 0 && lane.openAtMs > nowMs) atMs = Math.min(atMs, lane.openAtMs);
-      for (const operation of lane.operations()) {
-        atMs = Math.min(atMs, operation.deadlineMs);
-        if (operation.stage === 'backing-off') atMs = Math.min(atMs, operation.retryAtMs);
-      }
-    }
-    return Math.max(atMs, nowMs);
+  // Events of links
+
+  #arriving(nowMs: number): void {
+    for (const session of this.#sessions) session.checkLease(nowMs);
+    if (typeof this.#state === 'object' && this.underWay > 0)
+      this.#state.silentAtMs = nowMs + closeSilentMs;
+  }
+
+  #broken(error: TupletError, operations: readonly Operation[]): void {
+    for (const operation of operations) this.#outcomes.lost(operation, error);
+    if (!error.retryable && !this.#links.isUp)
+      for (const lane of this.#lanes) this.#reject(lane, error);
+    this.renew();
+    this.#wake();
+  }
+
+  #reject(lane: Lane, error: TupletError): void {
+    for (const operation of lane.operations.values())
+      if (operation.stage === 'queued') this.#outcomes.giveUp(operation, error);
   }
 
   // Closing
 
-  /** Whether `close` gives up. */
-  #isCloseLate(nowMs: number): boolean {
-    if (nowMs < this.#closeByMs || nowMs >= this.#closeEndMs) return nowMs >= this.#closeEndMs;
+  /**
+   * Closes the engine, then calls `done`. Call it once. Waiting calls end with CLIENT_CLOSED, all others
+   * are completed. Received tuples are acknowledged, and the sessions are closed.
+   */
+  close(done: () => void): void {
+    const nowMs = this.#clock.nowMs();
+    this.#state = { silentAtMs: nowMs + closeSilentMs, endMs: nowMs + closeTimeoutMs, done };
+    for (const operation of this.#operations())
+      if (operation.waitMs > 0) this.#outcomes.cancel(operation, closedWhileWaiting);
+    this.#wake();
+  }
+
+  #drain(closing: Closing, nowMs: number): void {
+    const isQuiet = this.underWay === 0;
+    for (const session of this.#sessions) {
+      if (this.#queued.count === 0) session.retire();
+      // Claims stay valid while calls are open, so that the program can still complete them.
+      if (isQuiet) session.loseClaims();
+    }
     // If this process itself was suspended, first read the messages that have arrived since.
-    const wasSuspended = nowMs - this.#closeByMs > lateMs;
-    if (!wasSuspended && !this.#owesReceipts) return true;
-    this.#closeByMs = nowMs + suspectMs;
-    return false;
+    const overdueMs = nowMs - closing.silentAtMs;
+    if (overdueMs > lateMs || (overdueMs >= 0 && this.#owesReceipts))
+      closing.silentAtMs = nowMs + suspectMs;
+    const endMs = Math.min(closing.silentAtMs, closing.endMs);
+    if (nowMs >= endMs || (isQuiet && this.#sessions.size === 0)) this.#finish(closing);
+    else this.#wakeAt(endMs);
   }
 
   /** Whether the program has taken tuples that the server would give to another client. */
   get #owesReceipts(): boolean {
-    const isOwed = ({ stage, kind }: Operation): boolean => stage === 'unconfirmed' && !kind.claims;
-    return this.#lanes.all.some((lane) => lane.open.values().some(isOwed));
+    return this.#operations().some(({ stage, claims }) => stage === 'unconfirmed' && !claims);
   }
 
-  #finish(): void {
-    for (const lane of this.#lanes.all) {
-      for (const operation of lane.operations()) {
-        this.#outcomes.fail(operation, reasons.clientClosed(isSurelyUndone(operation)));
-      }
-    }
-    for (const session of this.#sessions) session.loseClaims();
+  #finish({ done }: Closing): void {
     this.#state = 'closed';
-    this.#alarm.stop();
-    this.#receiptAlarm.stop();
+    // The calls of sessions come last, because their failure would end other calls with another error.
+    for (const operation of this.#operations().reverse())
+      this.#outcomes.giveUp(operation, clientClosed(true));
+    for (const session of this.#sessions) session.end();
+    this.#timer?.cancel();
     this.#links.close();
-    const closed = this.#closed;
-    this.#closed = [];
-    for (const done of closed) done();
+    done();
   }
 }

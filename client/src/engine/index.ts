@@ -3,7 +3,5 @@
 export { Placement } from '../calls/placement.ts';
 export { WriteOutcomes } from '../calls/write-outcomes.ts';
 export { TupletError } from '../error.ts';
-export { type CallKind, callKinds } from './calls.ts';
 export { Engine } from './engine.ts';
-export { type Decoded, Operation, type OperationInput, type SpaceReference } from './operation.ts';
-export { Replies } from './replies.ts';
+export * from './operation.ts';

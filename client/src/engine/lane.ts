@@ -1,72 +1,154 @@
-import { Fifo, NumberMap } from '@tuplet/proto';
-import type { TupletError } from '../error.ts';
+/** Queues the operations of one type, limits how many are open, and gives each change its identity. */
+import { durationOfMs, Fifo, msOfDuration, NumberMap } from '@tuplet/proto';
+import { TupletError } from '../error.ts';
+import { backOffMs } from './back-off.ts';
 import type { Operation } from './operation.ts';
-import type { Session } from './session.ts';
+import { Session, SessionCall, type SessionHost } from './session.ts';
 
 /**
- * Maximum number of open operations in a lane, and of sequence numbers that a session can use
- * above its low watermark. Equal to the server's limit for a session (semantics 4.17). Four full
- * lanes reach the server's limit of 16,384 calls per connection. Further operations wait or use
- * another session. If they can wait for a tuple, they use another connection (`pool.ts`).
+ * Maximum number of open operations in a lane, and of sequence numbers that a session can use above its
+ * low watermark (semantics 4.17). Four full lanes reach the server's limit of calls on a connection.
  */
 export const openPerLaneMax = 4_096;
-
 /**
- * The open operations of one type: reads or changes, each with or without waiting. Each lane has
- * its own limit, so that 4,096 waiting takes cannot delay a write. The two lanes for changes have
- * separate sessions, so that a waiting take does not hold back the low watermark of the writes.
+ * How many writes of a connection go without a session. Each costs one log entry, while a session costs
+ * up to six, and the first write must wait for three of them. The results of many writes would not fit
+ * into the memory that partitions have for them (semantics 4.16).
  */
+const sessionlessMax = 16;
+
+/** Functions of the engine that a lane uses. */
+export interface LaneHost extends SessionHost {
+  /** The lease and the name of new sessions. */
+  readonly leaseMs: number;
+  readonly name: string;
+  /** The operations that no lane has opened yet, and their size. */
+  readonly queued: { count: number; bytes: number };
+  /** Fails the operations of this lane that wait to be sent. */
+  reject(lane: Lane, error: TupletError): void;
+}
+
 export class Lane {
-  /** Whether its operations need a session. */
-  readonly mutates: boolean;
-  /**
-   * Operations that were not yet sent in the current session, in order. The queue skips cancelled
-   * ones.
-   */
-  readonly queue: Fifo<Operation> = new Fifo();
-  /** New operations whose space is being looked up, by number. */
-  readonly unplaced: NumberMap<Operation> = new NumberMap();
-  /** Operations that must be resent, in this order. */
-  readonly due: Fifo<Operation> = new Fifo();
-  /** Operations that were sent and have no result, by number. */
-  readonly open: NumberMap<Operation> = new NumberMap();
-  /** Number of operations that were sent without a session. */
-  aloneCount = 0;
+  /** Those that have not ended, by number. */
+  readonly operations: NumberMap<Operation> = new NumberMap();
+  /** The last OpenSession, unless it has succeeded. */
+  opening: Operation | undefined;
+  readonly #host: LaneHost;
+  /** The operations in the stages with these names, and some that have left them since. */
+  readonly #queued = new Fifo<Operation>();
+  readonly #due = new Fifo<Operation>();
+  #added = 0;
+  #open = 0;
+  #sessionless = 0;
   /** The session for new operations. */
-  session: Session | undefined;
-  /** Whether an OpenSession call has no answer yet. */
-  opening = false;
-  /** When the next OpenSession can be sent. */
-  openAtMs = 0;
-  /** Number of failed OpenSession calls in a row. */
-  openFailures = 0;
-  /** Why the last OpenSession failed. Undefined if it succeeded. */
-  openError: TupletError | undefined;
-  /** Number of sessions in a row that have ended within their first lease. */
-  shortSessions = 0;
+  #session: Session | undefined;
 
-  constructor(mutates: boolean) {
-    this.mutates = mutates;
+  constructor(host: LaneHost) {
+    this.#host = host;
   }
 
-  /** Returns all operations without a result, as a new array. */
-  operations(): Operation[] {
-    const queued = this.queue.items().filter(({ stage }) => stage === 'queued');
-    return [...queued, ...this.unplaced.values(), ...this.open.values()];
+  add(operation: Operation): void {
+    this.#added += 1;
+    operation.lane = this;
+    operation.number = this.#added;
+    this.operations.set(this.#added, operation);
+    this.#countQueued(operation, 1);
   }
 
-  /** Number of operations without a result. Includes cancelled ones that are still in the queue. */
-  get size(): number {
-    return this.queue.size + this.unplaced.size + this.open.size;
+  /** Sends an operation as soon as possible. If it is open, it keeps its identity. */
+  enqueue(operation: Operation): void {
+    operation.stage = operation.isOpen ? 'due' : 'queued';
+    (operation.isOpen ? this.#due : this.#queued).push(operation);
+    this.#host.wake();
   }
 
-  /** Whether another operation can be sent. */
-  hasRoom(): boolean {
-    return this.open.size < openPerLaneMax;
+  /** Queues closed operations in front of the others, because they are older. */
+  enqueueFirst(operations: readonly Operation[]): void {
+    for (const operation of operations) operation.stage = 'queued';
+    this.#queued.pushFront(operations);
   }
 
-  /** Whether there are operations to send, if there is a session. */
-  wantsToSend(): boolean {
-    return this.due.size > 0 || (this.queue.size > 0 && this.hasRoom());
+  /** Ends the attempt and the identity of an operation. For `returned`, see `Session.leave`. */
+  close(operation: Operation, returned?: () => void): void {
+    if (!operation.isOpen) return;
+    operation.link?.forget(operation);
+    operation.session?.leave(operation, returned);
+    operation.isOpen = false;
+    this.#open -= 1;
+    this.#countQueued(operation, 1);
+    if (this.#queued.size > 0) this.#host.wake();
   }
+
+  remove(operation: Operation): void {
+    this.close(operation);
+    operation.stage = 'ended';
+    this.operations.delete(operation.number);
+    this.#countQueued(operation, -1);
+    // A full lane sends nothing, so it would keep the operations that have timed out in its queue.
+    if (this.#queued.size > 2 * (this.operations.size - this.#open))
+      this.#queued.keep(({ stage }) => stage === 'queued');
+  }
+
+  /** The operation to send next, if any. */
+  next(): Operation | undefined {
+    const due = firstIn(this.#due, 'due');
+    if (due !== undefined || this.#open >= openPerLaneMax) return due;
+    const operation = firstIn(this.#queued, 'queued');
+    if (operation === undefined || !this.#identify(operation)) return undefined;
+    this.#queued.shift();
+    this.#countQueued(operation, -1);
+    this.#open += 1;
+    operation.isOpen = true;
+    operation.stage = 'due';
+    this.#due.push(operation);
+    return operation;
+  }
+
+  #countQueued({ requestBytes, space }: Operation, by: 1 | -1): void {
+    if (space === undefined) return;
+    this.#host.queued.count += by;
+    this.#host.queued.bytes += by * requestBytes;
+  }
+
+  /** Returns false if the operation must wait for a session. */
+  #identify(operation: Operation): boolean {
+    if (!operation.needsIdentity) return true;
+    const session = this.#session;
+    const { requestId } = this.#host;
+    const isEarly = session === undefined && this.#sessionless < sessionlessMax;
+    if (isEarly && operation.effect === 'writes' && requestId !== undefined) {
+      this.#sessionless += 1;
+      operation.requestId = requestId();
+      return true;
+    }
+    // An old operation, such as a waiting take, holds the low watermark back.
+    if (session && session.nextSequence - session.lowWatermark >= openPerLaneMax) session.retire();
+    if (session?.state === 'open') session.enter(operation);
+    else if (this.opening === undefined || this.opening.stage === 'ended')
+      this.#openSession(operation);
+    return session?.state === 'open';
+  }
+
+  #openSession({ failures }: Operation): void {
+    const host = this.#host;
+    const request = { lease: durationOfMs(Math.ceil(host.leaseMs)), name: host.name };
+    const input = { name: 'openSession', request, timeoutMs: host.leaseMs } as const;
+    const call: Operation = new SessionCall(input, 0, (outcome) => {
+      if (!(outcome instanceof TupletError)) {
+        const leaseMs = outcome.lease ? msOfDuration(outcome.lease) : 0;
+        this.#session = new Session(host, outcome.sessionId, leaseMs, call.sentMs);
+        this.opening = undefined;
+      } else if (!outcome.retryable) host.reject(this, outcome);
+      host.wake();
+    });
+    call.lastError = this.opening?.lastError;
+    this.opening = call;
+    // The operation may lose one session after the other.
+    host.start(call, failures > 1 ? backOffMs(failures, host.random) : 0);
+  }
+}
+
+function firstIn(queue: Fifo<Operation>, stage: Operation['stage']): Operation | undefined {
+  while (queue.size > 0 && queue.first()?.stage !== stage) queue.shift();
+  return queue.first();
 }

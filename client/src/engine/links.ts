@@ -1,253 +1,182 @@
-import type { Topology as TopologyMessage } from '@tuplet/proto/contract';
-import type { ConnectChannel, EngineEnvironment } from './environment.ts';
-import { Link, type LinkOwner, type LinkParts } from './link.ts';
-import { otherCluster } from './reasons.ts';
-import { Topology } from './topology.ts';
+/**
+ * Chooses the link for each call: one goes to any server that answers, and there is one to each other node
+ * that leads a partition in use. Nodes forward calls, so a wrong choice costs only one more network trip.
+ */
+import type { Topology } from '@tuplet/proto/contract';
+import { errorFor, type TupletError } from '../error.ts';
+import { backOffMs } from './back-off.ts';
+import { Link, type LinkHost, suspectMs } from './link.ts';
+import type { Operation } from './operation.ts';
 
-/**
- * If the wrong node has answered at an address, the client tries the address again after this
- * many ms.
- */
-const misledMs = 60_000;
-/**
- * A new connection to any server must receive something within this many ms, or the client tries
- * another server. Enough for a handshake on a slow network.
- */
+/** A new connection to any server must receive something within this many ms. */
 const openMs = 5_000;
 /**
  * The same for a certain node, in ms. Longer, because other nodes forward the calls meanwhile, and a
  * busy server would have to begin the handshake again. Servers allow 15 s for a handshake.
  */
 const openNodeMs = 15_000;
-/** The client closes the stream to a node this many ms after its last call. */
+/** These times double after each failure, at most this often: a busy server also accepts closed connections. */
+const openDoublingsMax = 2;
+/** If the wrong node has answered at an address, the client tries it again after this many ms. */
+const misledMs = 60_000;
+/** The client closes the link to a node this many ms after its last call. */
 const idleMs = 60_000;
 
-/** A link to a node that leads partitions. */
-interface NodeLink {
-  readonly address: string;
-  readonly link: Link;
+/** An address that the client connects to, again and again. */
+interface Endpoint {
+  /** Undefined: any server. */
+  readonly address: string | undefined;
+  link?: Link | undefined;
+  /** What the server of this link has reported last. A new node knows only a few others. */
+  topology?: Topology | undefined;
+  failures: number;
+  retryAtMs: number;
 }
 
-/**
- * Chooses the stream for each call: the _first_ one goes to any server that answers, and there is
- * one to each other node that leads a partition in use.
- *
- * Any stream can be used for any call, because nodes forward calls. A wrong choice costs only one
- * more network trip. The stream to a node is used after its server has confirmed its node number.
- */
 export class Links {
-  readonly #parts: Omit<LinkParts, 'connect' | 'openMs'>;
-  readonly #connect: ConnectChannel;
-  readonly #learned: (addresses: readonly string[]) => void;
-  readonly #first: Link;
-  readonly #nodes = new Map<number, NodeLink>();
-  readonly #topology = new Topology();
-  /**
-   * For each node, an address where another node has answered. The client does not use it for a
-   * while, because the name may belong to several nodes.
-   */
-  readonly #misleading = new Map<number, { readonly address: string; readonly untilMs: number }>();
+  readonly #host: Omit<LinkHost, 'topology'>;
+  readonly #any: Endpoint = { address: undefined, failures: 0, retryAtMs: 0 };
+  /** By address. */
+  readonly #endpoints = new Map([[this.#any.address, this.#any]]);
+  /** The nodes and leaders of the cluster. This can be out of date. */
+  readonly #addresses = new Map<number, string>();
+  readonly #leaders = new Map<number, Topology['leaders'][number]>();
+  #clusterId: string | undefined;
 
-  constructor(environment: EngineEnvironment, owner: LinkOwner, halvedMin: number) {
-    const { clock, random } = environment;
-    this.#connect = environment.connect;
-    this.#learned = environment.learned ?? (() => {});
-    const linkOwner: LinkOwner = {
-      ...owner,
-      topology: (link, message, nowMs) => {
-        this.#heard(link, message, nowMs);
-        owner.topology(link, message, nowMs);
-      },
-      broken: (link, error, nowMs) => {
-        // If the first connection to a node fails, that does not mean that a node was lost.
-        if (link !== this.#first && link.node === 0) return;
-        if (link.node !== 0) this.#topology.left(link.node);
-        owner.broken(link, error, nowMs);
-      },
-    };
-    this.#parts = { clock, random, owner: linkOwner, halvedMin, numbers: { next: 1 } };
-    this.#first = new Link({ ...this.#parts, openMs, connect: (events) => this.#connect(events) });
-  }
-
-  *[Symbol.iterator](): IterableIterator<Link> {
-    yield this.#first;
-    for (const { link } of this.#nodes.values()) yield link;
-  }
-
-  /** Whether there is only the first link. */
-  get isSingle(): boolean {
-    return this.#nodes.size === 0;
-  }
-
-  /** Whether calls must be routed by partition. */
-  get isSpread(): boolean {
-    return this.#topology.isSpread;
+  constructor(host: Omit<LinkHost, 'topology'>) {
+    this.#host = host;
   }
 
   /** Returns the node that leads a partition. 0 if unknown. */
   leaderOf(partition: number): number {
-    return this.#topology.leaderOf(partition);
+    return this.#leaders.get(partition)?.node ?? 0;
   }
 
-  /** Whether any link has a channel. */
+  /** Whether there is any link. */
   get isUp(): boolean {
-    for (const link of this) if (link.isUp) return true;
-    return false;
+    return [...this.#endpoints.values()].some(({ link }) => link !== undefined);
   }
 
-  /** Opens the first link. It asks its server for the topology. */
-  open(nowMs: number): void {
-    this.#first.ready(nowMs);
-  }
-
-  /** If there is no connection, when the next one can be opened. */
-  get retryAtMs(): number {
-    return this.#first.retryAtMs;
-  }
-
-  /**
-   * Whether a message has arrived and no other link must get an answer soon. Then there is no
-   * reason to delay the next batch.
-   */
+  /** Whether a message has arrived, and no other link expects one soon. Then a flush should not wait. */
   get isHeard(): boolean {
     let isHeard = false;
-    for (const link of this) {
-      if (link.isHeard && !isHeard) isHeard = true;
-      else if (link.isHeard || link.owesPrompt) return false;
+    for (const { link } of this.#endpoints.values()) {
+      if (link?.isHeard && !isHeard) isHeard = true;
+      else if (link?.isHeard || link?.owesPrompt) return false;
     }
     return isHeard;
   }
 
-  /** Whether a link has something to send and can send it. */
-  get wantsToSend(): boolean {
-    for (const link of this) {
-      if (link.isWritable && (link.outbox.isDue || link.endCalls.length > 0)) return true;
+  /** Sends an operation to its leader, or else to any node. Returns false if no link has room. */
+  send(operation: Operation, nowMs: number): boolean {
+    if (this.#addresses.size > 1) {
+      operation.partition ??= operation.space?.partitionOf(operation.request) ?? 0;
+      if (this.#reach(this.leaderOf(operation.partition), nowMs)?.send(operation, nowMs))
+        return true;
     }
-    return false;
+    for (const { link } of this.#endpoints.values())
+      if (link?.node && link.send(operation, nowMs)) return true;
+    // If there are links and they are full, another one would not help.
+    return this.#clusterId === undefined && this.connect(nowMs)?.send(operation, nowMs) === true;
   }
 
-  /**
-   * Returns a link with room for a call of this size: if possible the one to the partition's
-   * leader, otherwise any other. Undefined if no link can accept it now. Partition 0 means any.
-   */
-  room(partition: number, bytes: number, nowMs: number): Link | undefined {
-    if (this.isSingle && !this.isSpread) {
-      const first = this.#first;
-      return first.ready(nowMs) && first.outbox.room(bytes) ? first : undefined;
-    }
-    for (;;) {
-      const link = this.#toLeader(partition, nowMs) ?? this.#any(nowMs);
-      // A link without room is no longer writable.
-      if (link === undefined || link.outbox.room(bytes)) return link;
-    }
-  }
-
-  #toLeader(partition: number, nowMs: number): Link | undefined {
-    if (partition === 0 || !this.#topology.isSpread) return undefined;
-    const node = this.#topology.leaderOf(partition);
-    if (node === 0) return undefined;
-    const link = this.#to(node);
-    if (link === undefined) this.#dial(node, nowMs);
-    return link?.isWritable === true ? link : undefined;
-  }
-
-  /** Returns the link to a node, if the node has confirmed its number. */
-  #to(node: number): Link | undefined {
-    if (this.#first.node === node) return this.#first;
-    const link = this.#nodes.get(node)?.link;
+  /** Returns the link to a node once that has confirmed its number. Until then, connects to it. */
+  #reach(node: number, nowMs: number): Link | undefined {
+    const address = this.#addresses.get(node);
+    if (address === undefined) return undefined;
+    if (this.#any.link?.node === node) return this.#any.link;
+    if (!this.#endpoints.has(address))
+      this.#endpoints.set(address, { address, failures: 0, retryAtMs: 0 });
+    const link = this.connect(nowMs, this.#endpoints.get(address));
     return link?.node === node ? link : undefined;
   }
 
-  #any(nowMs: number): Link | undefined {
-    let isHeard = false;
-    for (const link of this) {
-      if (link.node === 0) continue;
-      if (link.isWritable) return link;
-      isHeard = true;
-    }
-    // If there are other links and they are full, do not open the first one as well.
-    return !isHeard && this.#first.ready(nowMs) ? this.#first : undefined;
+  /** Returns the link of an endpoint. Opens one if the pause after the last one is over. */
+  connect(nowMs: number, endpoint: Endpoint = this.#any): Link | undefined {
+    if (endpoint.link !== undefined || nowMs < endpoint.retryAtMs) return endpoint.link;
+    const link: Link = new Link({
+      ...this.#host,
+      topology: (message) => this.#learn(endpoint, link, message),
+      broken: (error, operations) => this.#broken(endpoint, error, operations),
+    });
+    endpoint.link = link;
+    const factor = 2 ** Math.min(endpoint.failures, openDoublingsMax);
+    link.open(endpoint.address, nowMs, factor * (endpoint === this.#any ? openMs : openNodeMs));
+    return link;
   }
 
-  /** Opens a link to a node. It is used for calls when the node has confirmed its number. */
-  #dial(node: number, nowMs: number): void {
-    const address = this.#topology.addresses.get(node);
-    const met = this.#misleading.get(node);
-    if (address === undefined || (met?.address === address && nowMs < met.untilMs)) return;
-    let known = this.#nodes.get(node);
-    if (known?.link.isUp) return;
-    if (known?.address !== address) {
-      const link = new Link({
-        ...this.#parts,
-        openMs: openNodeMs,
-        connect: (events) => this.#connect(events, address),
-      });
-      known = { address, link };
-      this.#nodes.set(node, known);
-    }
-    known.link.ready(nowMs);
-  }
-
-  #heard(link: Link, message: TopologyMessage, nowMs: number): void {
-    const { clusterId } = this.#topology;
-    const isOther = clusterId !== '' && message.clusterId !== clusterId;
-    if (link !== this.#first && (isOther || this.#nodes.get(message.node)?.link !== link)) {
-      this.#mislead(link);
+  #learn(endpoint: Endpoint, link: Link, topology: Topology): void {
+    const nowMs = this.#host.clock.nowMs();
+    const isForeign = topology.clusterId !== (this.#clusterId ?? topology.clusterId);
+    const isDialed = endpoint !== this.#any && link.node === 0;
+    if (isForeign || (isDialed && this.#addresses.get(topology.node) !== endpoint.address)) {
+      link.drop(errorFor('CONNECTION_LOST', 'the server belongs to a different cluster'));
+      if (isDialed) endpoint.retryAtMs = nowMs + misledMs;
       return;
     }
-    if (isOther) {
-      link.drop(otherCluster());
-      return;
+    link.node = topology.node;
+    endpoint.topology = topology;
+    endpoint.failures = 0;
+    for (const leader of topology.leaders) {
+      const known = this.#leaders.get(leader.partition);
+      // Messages can arrive out of order, so the highest epoch counts, whichever node reports it.
+      if (known !== undefined && known.epoch >= leader.epoch) continue;
+      this.#leaders.set(leader.partition, leader);
+      if (known === undefined || known.node === leader.node) continue;
+      // The old leader may have failed.
+      for (const { link: old } of this.#endpoints.values())
+        if (old?.node === known.node && old.isBusy) old.probe(nowMs, suspectMs);
     }
-    link.node = message.node;
-    for (const loser of this.#topology.heard(message)) this.#to(loser)?.suspect(nowMs);
-    this.#learned([...this.#topology.addresses.values()]);
+    this.#mergeTopologies();
+    this.#host.learned?.([...this.#addresses.values()]);
+    this.#host.wake();
   }
 
-  /** Another node has answered at the address of this node. No calls were sent to it. */
-  #mislead(link: Link): void {
-    for (const [node, known] of this.#nodes) {
-      if (known.link !== link) continue;
-      const untilMs = this.#parts.clock.nowMs() + misledMs;
-      this.#misleading.set(node, { address: known.address, untilMs });
-      this.#nodes.delete(node);
+  #mergeTopologies(): void {
+    this.#clusterId = undefined;
+    this.#addresses.clear();
+    for (const { topology } of this.#endpoints.values()) {
+      this.#clusterId ??= topology?.clusterId;
+      for (const { node, address } of topology?.nodes ?? []) this.#addresses.set(node, address);
     }
-    link.close();
+    // Without a link, the next server can belong to another cluster.
+    if (this.#clusterId === undefined) this.#leaders.clear();
   }
 
-  /** Sends all waiting messages. */
-  finish(): void {
-    for (const link of this) if (link.isWritable) link.outbox.finish();
+  #broken(endpoint: Endpoint, error: TupletError, operations: readonly Operation[]): void {
+    const { clock, random } = this.#host;
+    const wasUsed = endpoint === this.#any || endpoint.topology !== undefined;
+    endpoint.link = undefined;
+    endpoint.topology = undefined;
+    endpoint.failures += 1;
+    endpoint.retryAtMs = clock.nowMs() + backOffMs(endpoint.failures, random);
+    this.#mergeTopologies();
+    if (wasUsed) this.#host.broken(error, operations);
+    else this.#host.wake();
   }
 
-  /** A batch is complete on all links. */
-  batchDone(): void {
-    for (const link of this) link.batchDone();
-  }
-
-  /** Checks silent servers, and closes links that are no longer needed. */
-  watch(nowMs: number): void {
-    for (const [node, { link }] of this.#nodes) {
-      const isGone = !this.#topology.addresses.has(node);
-      if (link.isBusy || (!isGone && nowMs < link.usedAtMs + idleMs)) continue;
-      if (link.node !== 0) this.#topology.left(link.node);
-      link.close();
-      this.#nodes.delete(node);
+  /** Sends the waiting messages, checks silent servers, and closes unused links. Returns when to call it next. */
+  flush(nowMs: number): number {
+    let nextMs = this.#any.retryAtMs > nowMs ? this.#any.retryAtMs : Number.POSITIVE_INFINITY;
+    for (const endpoint of this.#endpoints.values()) {
+      endpoint.link?.watch(nowMs);
+      const { link, address, retryAtMs } = endpoint;
+      link?.flush();
+      nextMs = Math.min(nextMs, link?.watchAtMs ?? nextMs);
+      if (address === undefined || link?.isBusy) continue;
+      const hasLeft = link !== undefined && link.node !== 0 && !this.#addresses.has(link.node);
+      const idleAtMs = (link?.usedMs ?? retryAtMs) + idleMs;
+      if (!hasLeft && nowMs < idleAtMs) nextMs = Math.min(nextMs, idleAtMs);
+      else {
+        link?.close();
+        this.#endpoints.delete(address);
+        this.#mergeTopologies();
+      }
     }
-    for (const link of this) link.watch(nowMs);
-  }
-
-  /** When to call `watch` next. */
-  nextWatchMs(): number {
-    let atMs = this.#first.nextWatchMs();
-    for (const { link } of this.#nodes.values()) {
-      atMs = Math.min(atMs, link.nextWatchMs());
-      if (!link.isBusy) atMs = Math.min(atMs, link.usedAtMs + idleMs);
-    }
-    return atMs;
+    return nextMs;
   }
 
   close(): void {
-    for (const link of this) link.close();
+    for (const { link } of this.#endpoints.values()) link?.close();
   }
 }

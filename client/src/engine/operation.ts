@@ -1,134 +1,176 @@
-import type { CallRequestInit, SpaceRefInit, TraceContextInit } from '@tuplet/proto/contract';
+/** A call as the engine sees it: its request, what a repetition can do, and how far it has come. */
+import { durationMsMax, durationOfMs, Writer } from '@tuplet/proto';
+import type { StoredTuple } from '@tuplet/proto/contract';
+import {
+  Call,
+  type CallRequestInit,
+  type OperationIdInit,
+  type ReplyResponse,
+  type SpaceRefInit,
+  type TakeRequestInit,
+  type TraceContextInit,
+} from '@tuplet/proto/contract';
 import type { TupletError } from '../error.ts';
-import type { CallKind } from './calls.ts';
-import { encodedBytes } from './envelope.ts';
+import type { Cancel } from './environment.ts';
 import type { Lane } from './lane.ts';
 import type { Link } from './link.ts';
 import type { Session } from './session.ts';
 
+/** The request and the response of each call, by its name in the contract. */
+export type Requests = { [Each in CallRequestInit as Each['kind']]: Each['value'] };
+export type Responses = { [Each in ReplyResponse as Each['kind']]: Each['value'] };
+export type CallName = keyof Requests & keyof Responses;
+
+/**
+ * What a call does, which decides how it is retried.
+ *
+ * - `reads`: changes nothing.
+ * - `sets`: a change that can be repeated without harm.
+ * - `changes`: needs a session, so that its partition recognizes a repetition (K1).
+ * - `writes`: the same, but a request id can replace the session (semantics 4.16).
+ * - `takes`: gets tuples, which the client must acknowledge or return (K2, K3).
+ */
+type Effect = 'reads' | 'sets' | 'changes' | 'writes' | 'takes';
+
+const effects: Readonly<Record<CallName, Effect>> = {
+  read: 'reads',
+  readMany: 'reads',
+  count: 'reads',
+  watchClaim: 'reads',
+  listReaders: 'reads',
+  changeJobs: 'sets',
+  setSchedule: 'sets',
+  deleteSchedule: 'sets',
+  createReader: 'sets',
+  removeReader: 'sets',
+  openSession: 'sets',
+  keepSession: 'sets',
+  closeSession: 'sets',
+  acknowledge: 'sets',
+  replace: 'changes',
+  increment: 'changes',
+  renew: 'changes',
+  cancel: 'changes',
+  settle: 'changes',
+  settleMany: 'changes',
+  write: 'writes',
+  writeMany: 'writes',
+  writeIfAbsent: 'writes',
+  take: 'takes',
+  takeMany: 'takes',
+};
+
 /** The space of an operation. All operations in a space share this object. */
 export interface SpaceReference {
-  /** How requests name the space. `refresh` replaces it. */
+  /** How requests name the space. */
   readonly reference: SpaceRefInit;
-  /**
-   * False until the first `refresh` is complete. Before that, the engine sends no calls to the
-   * space. Undefined means known.
-   */
+  /** False until `refresh` has found the space. New calls wait for that. */
   readonly isKnown?: boolean;
-  /**
-   * Looks up the space, replaces `reference` and calls `done` once. The engine calls this if the
-   * space is not known yet, or if the server reports that the map version is out of date. The
-   * operation waits, and its timeout continues. After a retryable error, the engine calls this
-   * again later.
-   */
+  /** Looks up the space, replaces `reference` and calls `done` once. */
   refresh(done: (error: TupletError | undefined) => void): void;
-  /**
-   * Returns the partition of a request. 0 if it is unknown or there can be several. A wrong
-   * partition only costs an extra network trip. Called only if the cluster has several nodes.
-   */
+  /** Returns the partition of a request. 0 if it is unknown or there can be several. */
   partitionOf(request: CallRequestInit): number;
 }
 
-/**
- * The result of decoding an answer: `cancelled`, the ids of the taken tuples, or an error. The
- * error means that a part of the operation has failed, and that a retry can help.
- */
-export type Decoded = 'cancelled' | readonly number[] | TupletError;
-
-/** The result for answers without taken tuples. */
-export const nothingHanded: readonly number[] = [];
-
-/**
- * The state of an operation. `queued`: not yet sent in a session. `sent`: waits for the answer.
- * `due`: must be resent. `backing-off`: waits until `retryAtMs`, or until its tuples are returned.
- * `refreshing`: its space is being looked up. `unconfirmed`: the program has the tuples, but the
- * server has not confirmed their receipts. `settled`: finished.
- */
-type Stage =
-  | 'new'
-  | 'queued'
-  | 'sent'
-  | 'due'
-  | 'backing-off'
-  | 'refreshing'
-  | 'unconfirmed'
-  | 'settled';
-
-export interface OperationInput {
-  readonly kind: CallKind;
-  readonly space: SpaceReference;
-  /** Belongs to the operation: the engine sets its space, identity and wait each time that it sends it. */
-  readonly request: CallRequestInit;
-  /**
-   * How long to wait for a match, in ms. 0 to return at once, Infinity for no limit. Ignored by
-   * calls that never wait.
-   */
-  readonly waitMs: number;
+export interface OperationInput<Name extends CallName = CallName> {
+  readonly name: Name;
+  /** Belongs to the operation, which sets its space, identity and wait for each attempt. */
+  readonly request: Requests[Name];
+  /** Undefined for the calls that keep sessions. */
+  readonly space?: SpaceReference | undefined;
+  /** How long the server can wait, in ms. Infinity for no limit. Default: 0. */
+  readonly waitMs?: number;
   /** The call fails after this many ms, including retries. Infinity for no limit. */
   readonly timeoutMs: number;
 }
 
 /**
- * A call of the program as the engine sees it: its request, its state and its timeout. A subclass
- * decodes the answer and returns the result. The engine calls `succeed` or `fail` exactly once for
- * each operation.
+ * `refreshing`: its space is being looked up. `queued`: waits for room in its lane, or for a session.
+ * `due`: waits for a link. `sent`: waits for the answer. `paused`: waits until `retryAtMs`.
+ * `unconfirmed`: the program has the tuples, but the server has not confirmed their receipts.
  */
-export abstract class Operation {
-  readonly kind: CallKind;
-  readonly space: SpaceReference;
+type Stage = 'refreshing' | 'queued' | 'due' | 'sent' | 'paused' | 'unconfirmed' | 'ended';
+
+/** These fields have the same names in all requests. A codec ignores those that its request lacks. */
+type Envelope = { -readonly [Name in 'space' | 'operation' | 'wait']?: TakeRequestInit[Name] };
+/** Maximum size of these fields, in bytes. */
+export const envelopeBytesMax = 256;
+
+/** A subclass reads the answer. The engine calls `succeed` or `fail` exactly once. */
+export abstract class Operation<Name extends CallName = CallName> {
+  readonly effect: Effect;
+  readonly space: SpaceReference | undefined;
   readonly request: CallRequestInit;
-  /** The size of the encoded request, without the fields that the engine sets. */
+  /** The size of the encoded request, without its envelope. */
   requestBytes: number;
   readonly waitMs: number;
   readonly timeoutMs: number;
 
   // Only the engine changes the following fields.
-  stage: Stage = 'new';
+  stage: Stage = 'paused';
   lane: Lane | undefined;
-  /** Number of the operation. Sorted by `start`. */
+  /** Its position among the operations of its lane. */
   number = 0;
-  /** Session of the operation, from when it is first sent there. Reads have none. */
+  /** Whether it counts towards the limit of its lane. A change then has its identity. */
+  isOpen = false;
   session: Session | undefined;
-  /** Sequence number. Invariant: never used for another operation of the session. */
+  /** Invariant: never used for another operation of the session. */
   sequence = 0;
   /** Identifies a write without a session. */
   requestId: Uint8Array | undefined;
-  /** Time of the earliest attempt that may have had an effect. */
-  firstSentMs = 0;
-  /** How often it was sent under this sequence number. */
+  /** How often it was sent with this identity. */
   sends = 0;
-  /** Number of its latest call. 0 if that was answered or lost. */
-  callId = 0;
-  /** The link of its latest call. */
+  /** When it was last sent. Once it may have had an effect, a write keeps the time of that attempt. */
+  sentMs = 0;
+  /** The link and the number of its latest attempt. */
   link: Link | undefined;
-  /** Partition of the operation. 0 if unknown or several. Undefined until it was looked up. */
+  callId = 0;
+  /** 0 if unknown or several. Undefined until it was looked up. */
   partition: number | undefined;
-  waitEndMs: number = Number.POSITIVE_INFINITY;
-  deadlineMs: number = Number.POSITIVE_INFINITY;
-  retryAtMs = 0;
+  waitEndMs = 0;
+  deadlineMs = 0;
+  retryAtMs: number = Number.POSITIVE_INFINITY;
+  cancelTimer: Cancel | undefined;
   failures = 0;
-  /** How many servers were silent when they should have answered this operation. */
+  /** How many servers were silent when they should have answered it. */
   silences = 0;
-  /** Whether it may have had an effect under this sequence number. */
+  /** Whether an attempt with this identity has ended with an unknown outcome. */
   mayHaveActed = false;
-  /**
-   * Whether it may have had an effect under an earlier sequence number. If it took a tuple, the tuple
-   * returns to the space, but until then it is invisible to other clients.
-   */
+  /** The same for an earlier identity. A tuple that it took is invisible until it has returned. */
   actedBefore = false;
   lastError: TupletError | undefined;
+  /** Set while a cancelled take waits for its answer. */
   cancelError: TupletError | undefined;
   /** Tuples that the program has received, but whose receipts are not confirmed. */
-  unreceived: readonly number[] = nothingHanded;
+  unreceived: readonly number[] = [];
 
   /** Throws EncodeError if the request is invalid. */
-  constructor(input: OperationInput) {
-    this.kind = input.kind;
-    this.space = input.space;
-    this.request = input.request;
-    this.requestBytes = encodedBytes(input.request);
-    this.waitMs = input.kind.canWait ? input.waitMs : 0;
-    this.timeoutMs = input.timeoutMs;
+  constructor({ name, request, space, waitMs = 0, timeoutMs }: OperationInput<Name>) {
+    this.effect = effects[name];
+    this.space = space;
+    this.request = { kind: name, value: request } as CallRequestInit;
+    this.requestBytes = encodedBytes(this.request);
+    this.waitMs = waitMs;
+    this.timeoutMs = timeoutMs;
+  }
+
+  get needsIdentity(): boolean {
+    return this.effect !== 'reads' && this.effect !== 'sets';
+  }
+
+  /** Whether it is a take that claims its tuples. */
+  get claims(): boolean {
+    return this.effect === 'takes' && Boolean((this.request.value as TakeRequestInit).claim);
+  }
+
+  /** Whether it may have had an effect with this identity, or may still have one. */
+  get mayAct(): boolean {
+    return this.effect !== 'reads' && (this.mayHaveActed || this.stage === 'sent');
+  }
+
+  /** Whether it certainly had no effect. Then an error is definite. */
+  get isUndone(): boolean {
+    return !this.actedBefore && !this.mayAct;
   }
 
   /** Adds a trace to a request that writes. Only before the operation starts. */
@@ -137,21 +179,62 @@ export abstract class Operation {
     this.requestBytes = encodedBytes(this.request);
   }
 
+  /** Begins an attempt, and returns its request. */
+  attempt(nowMs: number): CallRequestInit {
+    this.stage = 'sent';
+    this.sends += 1;
+    if (this.effect !== 'writes' || !this.mayHaveActed) this.sentMs = nowMs;
+    const envelope = this.request.value as Envelope;
+    const waitMs = Math.max(0, this.waitEndMs - nowMs);
+    envelope.space = this.space?.reference;
+    envelope.operation = this.#identity();
+    // Without this field, the wait has no limit.
+    envelope.wait = waitMs < durationMsMax ? durationOfMs(Math.ceil(waitMs)) : undefined;
+    return this.request;
+  }
+
+  #identity(): OperationIdInit | undefined {
+    const { session, sequence, requestId } = this;
+    if (session === undefined)
+      return requestId && { kind: { kind: 'requestId', value: requestId } };
+    const value = { sessionId: session.id, sequence, lowWatermark: session.lowWatermark };
+    return { kind: { kind: 'session', value } };
+  }
+
   /**
-   * Decodes the answer and stores it for `succeed`. The engine calls this before it acknowledges
-   * the tuples. If it throws DecodeError, nothing is acknowledged.
+   * Reads the answer, and stores the result for `succeed`. Returns an error if a part of the operation
+   * has failed, and a retry can help. If it throws DecodeError, no tuple is acknowledged.
    */
-  abstract decode(bytes: Uint8Array, start: number, end: number): Decoded;
+  abstract read(response: Responses[Name]): TupletError | undefined;
 
   /** Returns the stored result to the program. Must not throw. */
   abstract succeed(): void;
+
+  /** Must not throw. */
+  abstract fail(error: TupletError): void;
 
   /**
    * The session has ended before the receipts of these tuples were confirmed. The program has them,
    * but other clients may get them as well. Must not throw.
    */
   unconfirmed(_tupleIds: readonly number[]): void {}
+}
 
-  /** Fails the call. Must not throw. */
-  abstract fail(error: TupletError): void;
+/** The tuples of a response with one or many. */
+export function toList(found: readonly StoredTuple[] | StoredTuple | null): readonly StoredTuple[] {
+  if (found === null) return [];
+  return 'length' in found ? found : [found];
+}
+
+let scratch = new Writer();
+/** A larger buffer is not kept for the next request. In bytes. */
+const scratchBytesMax = 1_048_576;
+
+/** Throws EncodeError, so a request that has a size can be sent. */
+function encodedBytes(request: CallRequestInit): number {
+  const writer = scratch;
+  writer.reset();
+  Call.write(writer, { callId: 0, request });
+  if (writer.bytes.length > scratchBytesMax) scratch = new Writer();
+  return writer.position;
 }

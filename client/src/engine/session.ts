@@ -1,171 +1,323 @@
-import { NumberMap } from '@tuplet/proto';
-import { openPerLaneMax } from './lane.ts';
-import type { Operation } from './operation.ts';
-import { Receipts } from './receipts.ts';
+/** A session of this client: its lease, its sequence numbers, and the receipts that it owes. */
+import { manyMax, NumberMap, partitionOfId } from '@tuplet/proto';
+import type { Receipt, ReturnedTake } from '@tuplet/proto/contract';
+import { TupletError } from '../error.ts';
+import type { EngineEnvironment } from './environment.ts';
+import { type CallName, Operation, type OperationInput, type Responses } from './operation.ts';
 
-/** The server's answer to a request for a new session or a longer lease. */
-interface SessionGrant {
-  readonly id: number;
-  readonly leaseMs: number;
-  /** When the request was sent. The lease starts then (S4). */
-  readonly sentAtMs: number;
+/** Number of keep-alives per lease. Two can be lost. */
+export const keepsPerLease = 3;
+/**
+ * A receipt waits this many ms for another call. Most programs soon take the next tuple, and a
+ * message less saves client and server a fifth of their work for a take.
+ */
+const receiptWaitMs = 10;
+/** The receipt of a claimed tuple waits this many ms. Most claims end earlier, and then need none. */
+const claimReceiptMs = 100;
+/** An Acknowledge is repeated after this many ms. The time doubles, because a server may only be slow. */
+const repeatMs = 1_000;
+const repeatMsMax = 16_000;
+
+/** A call that the engine makes for a session. It is routed and retried like those of the program. */
+export class SessionCall<Name extends CallName> extends Operation<Name> {
+  readonly #done: (outcome: Responses[Name] | TupletError) => void;
+  #response: Responses[Name] | undefined;
+
+  constructor(
+    input: OperationInput<Name>,
+    partition: number,
+    done: (outcome: Responses[Name] | TupletError) => void,
+  ) {
+    super(input);
+    this.partition = partition;
+    this.#done = done;
+  }
+
+  override read(response: Responses[Name]): undefined {
+    this.#response = response;
+  }
+
+  override succeed(): void {
+    this.#done(this.#response as Responses[Name]);
+  }
+
+  override fail(error: TupletError): void {
+    this.#done(error);
+  }
+}
+
+/** Functions of the engine that a session uses. */
+export interface SessionHost extends EngineEnvironment {
+  /** The sessions that have not ended. */
+  readonly sessions: Set<Session>;
+  start(call: Operation, pauseMs?: number): void;
+  /** Requests a flush at the end of the turn, or at the latest at `atMs`. */
+  wake(atMs?: number): void;
+  /** Returns the node that leads a partition. 0 if unknown. */
+  leaderOf(partition: number): number;
+  /** All tuples of the operation are confirmed. */
+  received(operation: Operation): void;
+  /** These operations cannot continue in their session. */
+  evict(operations: readonly Operation[], cause?: TupletError): void;
+}
+
+/** What an Acknowledge tells a server. */
+interface Acknowledgement {
+  readonly receipts?: readonly Receipt[];
+  readonly returned?: readonly ReturnedTake[];
 }
 
 /**
- * A session of this client, with its lease, sequence numbers and low watermark. Invariant: every
- * sequence number below the low watermark is closed. The one at the low watermark is open, or not
- * used yet.
+ * `retired`: new operations use another session, and this one closes when nothing needs it. `lapsed`: the
+ * lease was over by this client's clock. The server may still know the session, so the client only sends
+ * what it owes: receipts, returned takes and changes without an answer (S4).
  */
+type State = 'open' | 'retired' | 'closing' | 'lapsed' | 'ended';
+
 export class Session {
   readonly id: number;
-  /** Open operations by sequence number. */
-  readonly open: NumberMap<Operation> = new NumberMap();
-  /**
-   * For each open claim of this session, a function to call when the session ends. It must not
-   * throw.
-   */
-  readonly claims: Set<() => void> = new Set();
-  /** Receipts that are not confirmed yet. */
-  readonly receipts: Receipts = new Receipts();
-  /** When the session was requested. */
-  readonly openedAtMs: number;
-  leaseMs: number;
-  /** After this time, the client returns no tuples of the session (S4). */
+  readonly leaseMs: number;
+  state: State = 'open';
+  /** The lease begins when its request is sent, not when the answer arrives (S4). */
   expiresAtMs: number;
-  /**
-   * Whether the lease was over once by this client's clock. The server may still know the session,
-   * so the client only sends what it owes: receipts, returned takes and changes without an answer.
-   */
-  hasLapsed = false;
-  /** When to send the next keep-alive. */
-  keepDueMs: number;
-  /** When the newest keep-alive without an answer was sent. Undefined if all are answered. */
-  keepSentAtMs: number | undefined;
-  /**
-   * Whether new operations use another session. This one is closed when nothing needs it any more.
-   */
-  retiring = false;
-  /** Whether a CloseSession call has no answer yet. */
-  closing = false;
-  /**
-   * Takes whose tuples must return to the space, by sequence number, and what to do then. The server
-   * has not confirmed that yet.
-   */
-  readonly returning: Map<number, { readonly partition: number; done(): void }> = new Map();
-  /** When to tell the server about them. */
-  returnsDueMs: number = Number.POSITIVE_INFINITY;
-  /**
-   * Whether a partition may keep a large result of this session, because it has an old low
-   * watermark.
-   */
+  /** For each open claim, a function to call when the session ends. It must not throw. */
+  readonly claims: Set<() => void> = new Set();
+  /** Whether a partition may keep a large result, because it has an old low watermark. */
   hasLargeResult = false;
-  readonly #received: (operation: Operation) => void;
-  #next = 1;
-  #lowWatermark = 1;
+  /** The lowest open sequence number, or the next one if none is open. */
+  lowWatermark = 1;
+  nextSequence = 1;
+  readonly #host: SessionHost;
+  readonly #operations = new NumberMap<Operation>();
+  /** By sequence number: the takes whose return is not confirmed yet, and what to do then. */
+  readonly #returning = new Map<number, (() => void) | undefined>();
+  /** What the next flush acknowledges. */
+  readonly #unsentTakes: Operation[] = [];
+  readonly #unsentReturns: ReturnedTake[] = [];
+  /** Takes that have claimed tuples, and when to acknowledge them. */
+  readonly #unsentClaims: Operation[] = [];
+  #claimsAtMs = Number.POSITIVE_INFINITY;
+  #keepAtMs: number;
+  #lastKeep: Operation | undefined;
 
-  /** `received` is called when all tuples of an operation are confirmed. */
-  constructor(
-    grant: SessionGrant,
-    keepsPerLease: number,
-    received: (operation: Operation) => void,
-  ) {
-    this.#received = received;
-    this.id = grant.id;
-    this.openedAtMs = grant.sentAtMs;
-    this.leaseMs = grant.leaseMs;
-    this.expiresAtMs = grant.sentAtMs + grant.leaseMs;
-    this.keepDueMs = grant.sentAtMs + grant.leaseMs / keepsPerLease;
+  constructor(host: SessionHost, id: number, leaseMs: number, sentMs: number) {
+    this.#host = host;
+    this.id = id;
+    this.leaseMs = leaseMs;
+    this.expiresAtMs = sentMs + leaseMs;
+    this.#keepAtMs = sentMs + leaseMs / keepsPerLease;
+    host.sessions.add(this);
   }
 
-  /** The lowest open sequence number, or the next one if none is open. */
-  get lowWatermark(): number {
-    return this.#lowWatermark;
+  /** Starts the calls that are due. Returns when to call it next. */
+  flush(nowMs: number): number {
+    if (this.#keepAtMs <= nowMs) this.#keep(nowMs);
+    if (this.#claimsAtMs <= nowMs) {
+      this.#unsentTakes.push(...this.#unsentClaims.splice(0));
+      this.#claimsAtMs = Number.POSITIVE_INFINITY;
+    }
+    if (this.#unsentTakes.length + this.#unsentReturns.length > 0) this.#sendAcknowledgements();
+    if (this.#operations.size + this.claims.size === 0) this.#closeIfUnused();
+    const lapsesAtMs = this.state === 'lapsed' ? Number.POSITIVE_INFINITY : this.expiresAtMs;
+    return Math.min(this.#keepAtMs, this.#claimsAtMs, lapsesAtMs);
+  }
+
+  // The lease
+
+  /** S4: call it before anything is sent, and before the program gets a tuple. */
+  checkLease(nowMs: number): void {
+    if (nowMs < this.expiresAtMs || this.state === 'lapsed') return;
+    // This thread may have been blocked while the heartbeat thread renewed the session.
+    this.expiresAtMs = nowMs + (this.#host.leaseLeftMs?.(this.id) ?? 0);
+    if (nowMs < this.expiresAtMs) return;
+    this.state = 'lapsed';
+    const stays = ({ stage, effect, mayAct }: Operation): boolean =>
+      stage === 'unconfirmed' || (mayAct && effect !== 'takes');
+    this.#host.evict(this.#operations.values().filter((operation) => !stays(operation)));
+    this.loseClaims();
+  }
+
+  /** Sends a keep-alive with the next flush. */
+  renew(): void {
+    this.#keepAtMs = 0;
+    this.#host.wake();
+  }
+
+  #keep(nowMs: number): void {
+    this.#keepAtMs = nowMs + this.leaseMs / keepsPerLease;
+    // The last one still waits for a connection.
+    if (this.#lastKeep?.stage === 'due' || this.#lastKeep?.stage === 'queued') return;
+    const call = this.#callHome('keepSession', (outcome) => {
+      if (!(outcome instanceof TupletError))
+        this.expiresAtMs = Math.max(this.expiresAtMs, call.sentMs + this.leaseMs);
+      // If the client itself is rejected, no server will confirm what a lapsed session owes.
+      else if (isSessionOver(outcome) || (this.state === 'lapsed' && !outcome.retryable))
+        this.end(outcome);
+      else if (outcome.retryable && call === this.#lastKeep) this.renew();
+    });
+    this.#lastKeep = call;
+    if (!this.hasLargeResult || this.#operations.size > 0) return;
+    this.hasLargeResult = false;
+    // An empty Acknowledge sends the low watermark to all partitions.
+    this.#acknowledge(0, {});
+  }
+
+  #callHome(name: 'keepSession' | 'closeSession', done: (outcome: unknown) => void): Operation {
+    const input = { name, request: { sessionId: this.id }, timeoutMs: this.leaseMs };
+    const call = new SessionCall(input, partitionOfId(this.id), done);
+    this.#host.start(call);
+    return call;
+  }
+
+  // Sequence numbers
+
+  enter(operation: Operation): void {
+    operation.session = this;
+    operation.sequence = this.nextSequence;
+    this.#operations.set(this.nextSequence, operation);
+    this.nextSequence += 1;
   }
 
   /**
-   * Whether the session has no free sequence numbers, because an old operation, such as a waiting
-   * take, holds the low watermark back. Partitions count every number above the low watermark, even
-   * if its operation is answered.
+   * Closes an operation. K3: a take may have got tuples without an answer. They return to the space, and
+   * then `returned` is called.
    */
-  get isSpent(): boolean {
-    return this.#next - this.#lowWatermark >= openPerLaneMax;
+  leave(operation: Operation, returned?: () => void): void {
+    const { sequence, space, request } = operation;
+    this.#operations.delete(sequence);
+    if (operation.effect === 'takes' && operation.mayAct) {
+      this.#returning.set(sequence, returned);
+      this.#unsentReturns.push({ sequence, partition: space?.partitionOf(request) ?? 0 });
+      this.#host.wake();
+    }
+    this.#raiseLowWatermark();
   }
 
-  /** Whether nothing needs the session any more, so that it can be closed. */
-  get isDone(): boolean {
-    if (this.hasLapsed && this.returning.size > 0) return false;
-    return this.retiring && this.open.size === 0 && this.claims.size === 0;
+  #raiseLowWatermark(): void {
+    while (this.lowWatermark < this.nextSequence && !this.#isOpen(this.lowWatermark))
+      this.lowWatermark += 1;
+    if (this.state !== 'open') this.#host.wake();
   }
 
-  /** The session has ended, or will end soon. Its claims end as well. */
+  #isOpen(sequence: number): boolean {
+    return this.#operations.has(sequence) || this.#returning.has(sequence);
+  }
+
+  // Receipts
+
+  /** K2: the program has got the tuples of a take. It stays open until their receipts are confirmed. */
+  handedOut(take: Operation, nowMs: number): void {
+    if (take.claims && this.state === 'open') {
+      this.#unsentClaims.push(take);
+      this.#claimsAtMs = Math.min(this.#claimsAtMs, nowMs + claimReceiptMs);
+      this.#host.wake(this.#claimsAtMs);
+    } else {
+      this.#unsentTakes.push(take);
+      this.#host.wake(this.state === 'open' ? nowMs + receiptWaitMs : undefined);
+    }
+  }
+
+  /** The server has confirmed the receipt of a tuple, or the end of its claim. */
+  received(sequence: number, tupleId: number): void {
+    const take = this.#operations.get(sequence);
+    if (take?.stage !== 'unconfirmed') return;
+    take.unreceived = take.unreceived.filter((id) => id !== tupleId);
+    if (take.unreceived.length === 0) this.#host.received(take);
+  }
+
+  #sendAcknowledgements(): void {
+    const unsent: Receipt[] = [];
+    for (const { sequence, unreceived } of new Set(this.#unsentTakes.splice(0)))
+      for (const tupleId of unreceived) unsent.push({ sequence, tupleId });
+    const leader = ({ tupleId }: Receipt): number => this.#host.leaderOf(partitionOfId(tupleId));
+    for (const receipts of batches(unsent, leader))
+      this.#acknowledge(partitionOfId(receipts[0].tupleId), { receipts });
+    // The server answers only when all partitions of a call have, and these takes wait for the answer.
+    for (const returned of batches(this.#unsentReturns.splice(0), ({ partition }) => partition))
+      this.#acknowledge(returned[0].partition, { returned });
+  }
+
+  /** Repeats the call until everything in it is confirmed. */
+  #acknowledge(partition: number, owed: Acknowledgement, timeoutMs = repeatMs, pauseMs = 0): void {
+    const { receipts = [], returned = [] } = owed;
+    // The server must not delay an answer that a take or the end of the session waits for.
+    const canWait = receipts.length > 0 && this.state === 'open';
+    const { id: sessionId, lowWatermark } = this;
+    const request = { sessionId, lowWatermark, receipts, returned, canWait };
+    const done = (outcome: Responses['acknowledge'] | TupletError): void => {
+      if (!(outcome instanceof TupletError)) this.#confirm(outcome);
+      else if (isSessionOver(outcome)) this.end(outcome);
+      const rest = {
+        receipts: receipts.filter(({ sequence }) => this.#isOpen(sequence)),
+        returned: returned.filter(({ sequence }) => this.#isOpen(sequence)),
+      };
+      if (rest.receipts.length + rest.returned.length === 0) return;
+      const isLate = outcome instanceof TupletError && outcome.reason === 'DEADLINE';
+      const nextMs = Math.min(2 * timeoutMs, repeatMsMax);
+      this.#acknowledge(partition, rest, nextMs, isLate ? 0 : repeatMs);
+    };
+    const call = new SessionCall({ name: 'acknowledge', request, timeoutMs }, partition, done);
+    this.#host.start(call, pauseMs);
+  }
+
+  #confirm({ received, returned }: Responses['acknowledge']): void {
+    for (const { sequence } of returned) this.#returned(sequence);
+    // A session that has ended gets the same answer, although its tuples have returned (4.18).
+    if (this.#host.clock.nowMs() >= this.expiresAtMs) return;
+    for (const { sequence, tupleId } of received) this.received(sequence, tupleId);
+  }
+
+  #returned(sequence: number): void {
+    this.#returning.get(sequence)?.();
+    this.#returning.delete(sequence);
+    this.#raiseLowWatermark();
+  }
+
+  // The end
+
+  /** Also sends all receipts again, because the server may hold them back. */
+  retire(): void {
+    if (this.state !== 'open') return;
+    this.state = 'retired';
+    this.#unsentTakes.push(...this.#operations.values());
+  }
+
+  #closeIfUnused(): void {
+    // The server ends it a lease later. Until then, handlers can still complete their lost claims.
+    if (this.state === 'lapsed' && this.#returning.size === 0) this.end();
+    if (this.state !== 'retired') return;
+    this.state = 'closing';
+    this.#callHome('closeSession', () => this.end());
+  }
+
+  /** Forgets the session. The server returns the tuples of its takes and claims. */
+  end(cause?: TupletError): void {
+    if (!this.#host.sessions.delete(this)) return;
+    this.state = 'ended';
+    this.#host.evict(this.#operations.values(), cause);
+    this.loseClaims();
+    for (const sequence of this.#returning.keys()) this.#returned(sequence);
+  }
+
   loseClaims(): void {
     const lost = [...this.claims];
     this.claims.clear();
     for (const lose of lost) lose();
   }
+}
 
-  /** Gives the operation its sequence number. */
-  enter(operation: Operation): void {
-    operation.session = this;
-    operation.sequence = this.#next;
-    this.open.set(this.#next, operation);
-    this.#next += 1;
-  }
+export function isSessionOver(error: TupletError): boolean {
+  return error.reason === 'SESSION_EXPIRED';
+}
 
-  /** Closes a sequence number. The low watermark rises when all lower ones are closed. */
-  leave(sequence: number): void {
-    this.open.delete(sequence);
-    while (this.#lowWatermark < this.#next && !this.#isOpen(this.#lowWatermark))
-      this.#lowWatermark += 1;
+/** Groups items with the same key, as many as fit into a call. */
+function* batches<Item>(items: Item[], key: (item: Item) => number): Iterable<[Item, ...Item[]]> {
+  const open = new Map<number, [Item, ...Item[]]>();
+  for (const item of items) {
+    const batch = open.get(key(item));
+    if (batch?.length === manyMax) yield batch;
+    if (batch === undefined || batch.length === manyMax) open.set(key(item), [item]);
+    else batch.push(item);
   }
-
-  #isOpen(sequence: number): boolean {
-    return this.open.has(sequence) || this.returning.has(sequence);
-  }
-
-  /** K3: returns the tuples that a take may have got. Calls `done` when the server confirms that. */
-  giveBack(sequence: number, partition: number, done: () => void): void {
-    this.returning.set(sequence, { partition, done });
-    this.open.delete(sequence);
-    this.returnsDueMs = 0;
-  }
-
-  /** The server has returned the tuples of this take. */
-  gaveBack(sequence: number): void {
-    const take = this.returning.get(sequence);
-    this.returning.delete(sequence);
-    this.leave(sequence);
-    take?.done();
-  }
-
-  /** The session has ended, so the server returns the tuples of all its takes. */
-  gaveBackAll(): void {
-    for (const sequence of [...this.returning.keys()]) this.gaveBack(sequence);
-  }
-
-  /**
-   * The server knows that this client has received a tuple: it has confirmed the receipt, or the
-   * end of the claim.
-   */
-  received(sequence: number, tupleId: number): void {
-    const operation = this.open.get(sequence);
-    if (operation?.stage !== 'unconfirmed') return;
-    operation.unreceived = operation.unreceived.filter((id) => id !== tupleId);
-    if (operation.unreceived.length === 0) this.#received(operation);
-  }
-
-  /**
-   * Handles the answer to a keep-alive. The new lease starts at the time when the request was sent.
-   */
-  kept(sentAtMs: number, leaseMs: number): void {
-    if (this.keepSentAtMs !== undefined && sentAtMs >= this.keepSentAtMs) {
-      this.keepSentAtMs = undefined;
-    }
-    this.leaseMs = leaseMs;
-    this.expiresAtMs = Math.max(this.expiresAtMs, sentAtMs + leaseMs);
-  }
-
-  isOver(nowMs: number): boolean {
-    return nowMs >= this.expiresAtMs;
-  }
+  yield* open.values();
 }

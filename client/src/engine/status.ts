@@ -1,6 +1,6 @@
 /** Converts the errors of servers to TupletErrors (semantics §10). */
-import { decodeStatus, errorRow, type ReceivedFailure } from '@tuplet/proto';
-import { type Code, codeOf, type Reason, TupletError } from '../error.ts';
+import { errorRow, type ReceivedFailure } from '@tuplet/proto';
+import { type Code, codeOf, errorFor, type Reason, TupletError } from '../error.ts';
 
 /**
  * Errors with these codes prove that nothing has happened. Used for reasons that are not in
@@ -50,24 +50,6 @@ export function errorOf(failure: ReceivedFailure): TupletError {
 
 /** The server is too old for a call or an option. `why` is its own message. */
 export function olderServer(why: string): TupletError {
-  return new TupletError({
-    reason: 'NEEDS_UPGRADE',
-    code: 'FAILED_PRECONDITION',
-    definite: true,
-    retryable: false,
-    message: `the server is older than this program and does not know this call or an option of it: upgrade all servers, then run \`tuplet cluster upgrade\` (${why})`,
-  });
-}
-
-/** Decodes a google.rpc.Status and converts it to an error. */
-export function errorIn(bytes: Uint8Array, start: number, end: number): TupletError {
-  const failure = decodeStatus(bytes.subarray(start, end));
-  if (failure !== undefined) return errorOf(failure);
-  return new TupletError({
-    reason: 'ANSWER_UNREADABLE',
-    code: 'INTERNAL',
-    definite: false,
-    retryable: false,
-    message: 'cannot read the error in the answer',
-  });
+  const message = `the server is older than this program and does not know this call or an option of it: upgrade all servers, then run \`tuplet cluster upgrade\` (${why})`;
+  return errorFor('NEEDS_UPGRADE', message);
 }

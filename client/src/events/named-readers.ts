@@ -1,15 +1,14 @@
 /** Named readers (semantics §12). The servers write a job for each event, and workers handle them. */
-import { ListReadersResponse, RemoveReaderResponse } from '@tuplet/proto/contract';
-import type { ReadAnswer } from '../calls/call.ts';
+import type { ListReadersResponse } from '@tuplet/proto/contract';
 import {
   type CallOptions,
   type Checks,
   callChecks,
+  checkText,
   numbersOf,
-  rejectOption,
 } from '../calls/options.ts';
+import { prepare } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
-import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { AnyTuple, Fitting, TemplateFor } from '../tuples/typed.ts';
 import { type EventKind, kindNumbers } from './event.ts';
 
@@ -61,36 +60,28 @@ export class SpaceReaders<Tuple extends readonly unknown[] = AnyTuple> {
     template?: Fitting<Tuple, From>,
     options?: ReaderOptions,
   ): Promise<void> {
-    const encode = () => {
-      checkName(name);
+    return this.#calls.run(methods.create, options, readerChecks, () => {
+      checkText('name', name);
       const kinds = numbersOf('kinds', options?.kinds, kindNumbers);
-      const prepared = template && new PreparedTemplate(template as Template);
-      return { name, template: prepared?.encode(), kinds };
-    };
-    return this.#calls.plain(
-      'createReader',
-      methods.create,
-      encode,
-      () => {},
-      options,
-      readerChecks,
-    );
+      const request = { name, template: template && prepare(template).encode(), kinds };
+      return this.#calls.send('createReader', request, options, () => {});
+    });
   }
 
   /** Returns the named readers of the space, and how far behind they are. */
   list(options?: CallOptions): Promise<ReaderDescription[]> {
     const names = Object.keys(kindNumbers) as EventKind[];
-    const read: ReadAnswer<ReaderDescription[]> = (...answer) =>
-      ListReadersResponse.decodeRun(...answer).readers.map(
-        ({ name, template, kinds, events, overflowed }) => ({
-          name,
-          template: template?.slice(),
-          kinds: names.filter((kind) => kinds.includes(kindNumbers[kind])),
-          events,
-          isOverflowed: overflowed,
-        }),
-      );
-    return this.#calls.plain('listReaders', methods.list, () => ({}), read, options, callChecks);
+    const read = ({ readers }: ListReadersResponse): ReaderDescription[] =>
+      readers.map(({ name, template, kinds, events, overflowed }) => ({
+        name,
+        template: template?.slice(),
+        kinds: names.filter((kind) => kinds.includes(kindNumbers[kind])),
+        events,
+        isOverflowed: overflowed,
+      }));
+    return this.#calls.run(methods.list, options, callChecks, () =>
+      this.#calls.send('listReaders', {}, options, read),
+    );
   }
 
   /**
@@ -98,19 +89,12 @@ export class SpaceReaders<Tuple extends readonly unknown[] = AnyTuple> {
    * reader with this name.
    */
   delete(name: string, options?: CallOptions): Promise<boolean> {
-    const encode = () => {
-      checkName(name);
-      return { name };
-    };
-    const read: ReadAnswer<boolean> = (...answer) =>
-      RemoveReaderResponse.decodeRun(...answer).found;
-    return this.#calls.plain('removeReader', methods.delete, encode, read, options, callChecks);
+    return this.#calls.run(methods.delete, options, callChecks, () => {
+      checkText('name', name);
+      return this.#calls.send('removeReader', { name }, options, ({ found }) => found);
+    });
   }
 }
 
 /** The public methods. Errors contain their names. */
 const methods: SpaceReaders = SpaceReaders.prototype;
-
-function checkName(name: unknown): void {
-  if (typeof name !== 'string') rejectOption('name', name, 'a string such as "billing"');
-}

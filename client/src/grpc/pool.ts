@@ -99,14 +99,6 @@ export class Pool implements WorkerHost {
     return at(this.#connections, 0);
   }
 
-  /**
-   * Calls `run` just before the next batch of calls is sent. Use it to combine what several events
-   * add at the same time.
-   */
-  readonly soon = (run: () => void): void => {
-    this.#clock.soon(run, () => this.#engines.some(({ isHeard }) => isHeard));
-  };
-
   openWork(events: WorkEvents): WorkChannel {
     if (this.#isClosed) throw clientClosed(true);
     return this.first().openWork(events);

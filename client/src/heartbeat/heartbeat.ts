@@ -1,7 +1,7 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { Worker } from 'node:worker_threads';
-import { keepsPerLease } from '../engine/client-sessions.ts';
 import type { Lease } from '../engine/engine.ts';
+import { keepsPerLease } from '../engine/session.ts';
 import type { Security } from '../grpc/security.ts';
 import { HeartbeatMemory } from './shared-memory.ts';
 

@@ -1,22 +1,14 @@
 /** Cancels, stops and redrives jobs of other clients, one by one or all that match a template. */
-import {
-  type CancelRequestInit,
-  CancelResponse,
-  type ChangeJobsRequestInit,
-  ChangeJobsResponse,
-  type ClaimCancellationInit,
+import type {
+  CancelRequestInit,
+  ChangeJobsRequestInit,
+  ClaimCancellationInit,
 } from '@tuplet/proto/contract';
-import { PlainCall } from '../calls/call.ts';
-import { callerOf, failed, type Method, thrown } from '../calls/caller.ts';
+import { callerOf, thrown } from '../calls/caller.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
-  type CancelOptions,
-  type Checks,
   callChecks,
-  cancelChecks,
-  cancelManyChecks,
-  checkOptions,
   checkText,
   numbersOf,
   type RedriveOptions,
@@ -25,7 +17,7 @@ import {
   type SelectOptions,
   stateNumbers,
 } from '../calls/options.ts';
-import { toDuration } from '../calls/request-fields.ts';
+import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { shortReason } from '../claims/claim-link.ts';
 import { TupletError } from '../error.ts';
@@ -88,11 +80,12 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
     options?: CallOptions,
   ): Promise<boolean>;
   stop(target: unknown, reason: string, options?: CallOptions): Promise<unknown> {
-    const method = methods.stop;
-    const one = () => ({ stop: toCancellation(reason) });
-    const all = () => ({ kind: 'stop', value: toCancellation(reason) }) as const;
-    if (isTemplate(target)) return changeAll(this.#calls, method, target, all, options, callChecks);
-    return changeOne(this.#calls, method, target, one, options, callChecks);
+    return this.#calls.run(methods.stop, options, callChecks, (): Promise<unknown> => {
+      const stop = toCancellation(reason);
+      return isTemplate(target)
+        ? changeAll(this.#calls, target, { kind: 'stop', value: stop }, options)
+        : changeOne(this.#calls, target, { stop }, options);
+    });
   }
 
   /**
@@ -115,26 +108,17 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
     tuple: Pick<TupleMeta, 'id' | 'revision' | 'state'>,
     options?: RetryOptions,
   ): Promise<boolean>;
-  async redrive(target: unknown, options?: RedriveOptions): Promise<number | boolean> {
-    const method = methods.redrive;
-    if (!isVersion<TupleMeta>(target)) {
-      const all = () =>
-        ({ kind: 'retry', value: { retryIn: toDuration(options?.retryInMs) } }) as const;
-      return await changeAll(this.#calls, method, target, all, options, redriveChecks);
-    }
-    try {
-      checkOptions(options, redriveChecks);
-      // A redrive is sent as a release, which would end a worker's claim of the tuple.
-      if (target.state !== 'dead' && target.state !== 'delayed') return false;
-      const claim = { tupleId: target.id, revision: target.revision };
+  redrive(target: unknown, options?: RedriveOptions): Promise<unknown> {
+    return this.#calls.run(methods.redrive, options, redriveChecks, (): Promise<unknown> => {
       const value = { retryIn: toDuration(options?.retryInMs) };
-      await this.#calls.settler.settle({ claim, outcome: { kind: 'release', value } }, options);
-      return true;
-    } catch (error) {
-      const failure = TupletError.from(error);
-      // Another client has changed the tuple, or it has not failed.
-      return failure.reason === 'CLAIM_LOST' ? false : failed(failure, method);
-    }
+      if (!isVersion<TupleMeta>(target))
+        return changeAll(this.#calls, target, { kind: 'retry', value }, options);
+      // A redrive is sent as a release, which would end a worker's claim of the tuple.
+      if (target.state !== 'dead' && target.state !== 'delayed') return Promise.resolve(false);
+      const claim = { tupleId: target.id, revision: target.revision };
+      const items = [{ claim, outcome: { kind: 'release', value } }] as const;
+      return this.#calls.send('settleMany', { items }, options, ({ lost }) => lost.length === 0);
+    });
   }
 
   /**
@@ -174,23 +158,21 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
 const methods: SpaceJobs = SpaceJobs.prototype;
 
 /** See `Space.cancel`. Resolves with a number for a template, and with a boolean for one tuple. */
-export async function cancel(
+export function cancel(
   calls: SpaceCalls,
-  method: Method,
   target: unknown,
-  options: CancelManyOptions | undefined,
-): Promise<number | boolean> {
-  const reason = options?.reason ?? '';
-  const one = () => ({ claim: toCancellation(reason) });
-  const all = () => ({ kind: 'cancel', value: toCancellation(reason) }) as const;
+  options?: CancelManyOptions,
+): Promise<unknown> {
+  const claim = toCancellation(options?.reason ?? '');
   if (isTemplate(target))
-    return await changeAll(calls, method, target, all, options, cancelManyChecks);
+    return changeAll(calls, target, { kind: 'cancel', value: claim }, options);
+  const evenIfClaimed = (): Promise<boolean> => changeOne(calls, target, { claim }, options);
+  if (options?.reason) return evenIfClaimed();
   // A request that can remove a claimed tuple always records a reason in the history.
-  if (reason === '' && (await changeOne(calls, method, target, () => ({}), options))) return true;
-  return await changeOne(calls, method, target, one, options);
+  return changeOne(calls, target, {}, options).then((isDone) => isDone || evenIfClaimed());
 }
 
-function isTemplate(target: unknown): target is Template {
+export function isTemplate(target: unknown): target is Template {
   return target instanceof Union || (Array.isArray(target) && !metaOf(target));
 }
 
@@ -201,47 +183,28 @@ function toCancellation(reason: string): ClaimCancellationInit {
 
 function changeOne(
   calls: SpaceCalls,
-  method: Method,
   tuple: unknown,
-  change: () => CancelRequestInit,
-  options: CancelOptions | undefined,
-  checks: Checks<CallOptions> = cancelChecks,
+  change: CancelRequestInit,
+  options: CallOptions | undefined,
 ): Promise<boolean> {
-  const encode = () => ({ tupleId: idOf(tuple as TupleReference), ...change() });
-  const read = (bytes: Uint8Array, start: number, end: number): boolean =>
-    CancelResponse.decodeRun(bytes, start, end).cancelled;
-  return calls.plain('cancel', method, encode, read, options, checks);
+  const request = { tupleId: idOf(tuple as TupleReference), ...change };
+  return calls.send('cancel', request, options, ({ cancelled }) => cancelled);
 }
 
-async function changeAll(
+function changeAll(
   calls: SpaceCalls,
-  method: Method,
   template: unknown,
-  change: () => ChangeJobsRequestInit['change'],
+  change: ChangeJobsRequestInit['change'],
   options: SelectOptions | undefined,
-  checks: Checks<CallOptions>,
 ): Promise<number> {
-  let isSent = false;
-  try {
-    checkOptions(options, checks);
-    const { states, signal, timeoutMs = timeoutDefaultMs } = options ?? {};
-    // To the server, no states mean all.
-    if (states?.length === 0) return 0;
-    const request = {
-      template: new PreparedTemplate(template as Template).encode(),
-      states: numbersOf('states', states, stateNumbers),
-      change: change(),
-    };
-    const input = calls.input('changeJobs', method, request, { timeoutMs }, Infinity);
-    isSent = signal?.aborted !== true;
-    return await calls.start(new PlainCall(input, readCount), signal);
-  } catch (error) {
-    const failure = TupletError.from(error);
-    const isRejected = !isSent || rejectedCodes.has(failure.code);
-    return failed(isRejected ? failure : failure.asIndefinite(), method);
-  }
-}
-
-function readCount(bytes: Uint8Array, start: number, end: number): number {
-  return ChangeJobsResponse.decodeRun(bytes, start, end).count;
+  // To the server, no states mean all.
+  if (options?.states?.length === 0) return Promise.resolve(0);
+  if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
+  const states = numbersOf('states', options?.states, stateNumbers);
+  const request = { template: prepare(template).encode(), states, change };
+  const timed = { ...options, timeoutMs: options?.timeoutMs ?? timeoutDefaultMs };
+  const counted = calls.send('changeJobs', request, timed, ({ count }) => count, Infinity);
+  return counted.catch((error: TupletError) => {
+    throw rejectedCodes.has(error.code) ? error : error.asIndefinite();
+  });
 }

@@ -1,19 +1,13 @@
 /** Sets, lists and removes schedules (semantics §11). The servers run them. */
-import { durationOfMs, manyMax, scheduleTag, type Timestamp } from '@tuplet/proto';
-import {
-  DeleteScheduleResponse,
-  type SetScheduleRequestInit,
-  SetScheduleResponse,
-} from '@tuplet/proto/contract';
-import type { ReadAnswer } from '../calls/call.ts';
-import { rejected } from '../calls/caller.ts';
+import { durationOfMs, scheduleTag, type Timestamp } from '@tuplet/proto';
+import type { SetScheduleRequestInit } from '@tuplet/proto/contract';
 import {
   type CallOptions,
   type Checks,
   callChecks,
   checkedDuration,
   checkFlag,
-  checkOptions,
+  checkText,
   checkTuples,
   rejectOption,
 } from '../calls/options.ts';
@@ -94,15 +88,16 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
     tuple: TupleFor<Tuple, Fields>,
     options?: ScheduleOptions,
   ): Promise<Timestamp | undefined> {
-    const encode = (): SetScheduleRequestInit => {
+    return this.#calls.run(methods.set, options, scheduleChecks, () => {
       const every = typeof when === 'object' ? when?.every : undefined;
       if (typeof when !== 'string' && typeof every !== 'number')
         rejectOption('when', when, 'a cron expression such as "0 9 * * 1", or { every: 60_000 }');
       checkedDuration('every', every);
       checkTuples('tuple', [tuple]);
       const { timeZone, paused, ifSame } = options ?? {};
-      return {
-        name: checkedName(name),
+      checkText('name', name);
+      const request: SetScheduleRequestInit = {
+        name,
         when:
           typeof when === 'string'
             ? { kind: 'cron', value: when }
@@ -112,40 +107,28 @@ export class SpaceSchedules<Tuple extends readonly unknown[] = AnyTuple> {
         change: paused === undefined ? null : { kind: 'paused', value: paused },
         ifSame,
       };
-    };
-    const read: ReadAnswer<Timestamp | undefined> = (...answer) =>
-      timestampOf(SetScheduleResponse.decodeRun(...answer).next);
-    return this.#calls.plain('setSchedule', methods.set, encode, read, options, scheduleChecks);
+      return this.#calls.send('setSchedule', request, options, ({ next }) => timestampOf(next));
+    });
   }
 
   /** Returns the schedules of the space, up to 1,000. */
   list(options?: CallOptions): Promise<Schedule<ReturnedFor<Tuple>>[]> {
-    const found = readSchedules(this.#calls, options) as Promise<Schedule<ReturnedFor<Tuple>>[]>;
-    return found.catch((error) => rejected(error, methods.list));
+    return this.#calls.run(methods.list, options, callChecks, () =>
+      readSchedules(this.#calls, options),
+    );
   }
 
   /** Removes a schedule. Resolves with false if there is none with this name. */
   delete(name: string, options?: CallOptions): Promise<boolean> {
-    const read: ReadAnswer<boolean> = (...answer) =>
-      DeleteScheduleResponse.decodeRun(...answer).found;
-    return this.#calls.plain(
-      'deleteSchedule',
-      methods.delete,
-      () => ({ name: checkedName(name) }),
-      read,
-      options,
-      callChecks,
-    );
+    return this.#calls.run(methods.delete, options, callChecks, () => {
+      checkText('name', name);
+      return this.#calls.send('deleteSchedule', { name }, options, ({ found }) => found);
+    });
   }
 }
 
 /** The public methods. Errors contain their names. */
 const methods: SpaceSchedules = SpaceSchedules.prototype;
-
-function checkedName(name: string): string {
-  if (typeof name !== 'string') rejectOption('name', name, 'a string such as "sales"');
-  return name;
-}
 
 /** The tuple of a schedule. While it is changed, a schedule has several versions. */
 type Row = [
@@ -158,23 +141,13 @@ type Row = [
   next: unknown,
 ];
 
-async function readSchedules(calls: SpaceCalls, options?: CallOptions): Promise<Schedule[]> {
-  checkOptions(options, callChecks);
-  const template = [
-    scheduleTag,
-    t.string,
-    t.int,
-    t.any,
-    t.string,
-    t.list(t.rest),
-    t.not(null),
-  ] as const;
+async function readSchedules<Tuple>(
+  calls: SpaceCalls,
+  options?: CallOptions,
+): Promise<Schedule<Tuple>[]> {
+  const template = [scheduleTag, t.string, t.int, t.any, t.string, t.list(t.rest), t.not(null)];
   const states = ['ready', 'handed', 'claimed', 'delayed', 'queued'] as const;
-  const rows = await calls.find<Row[]>('readMany', methods.list, template, {
-    ...options,
-    states,
-    max: manyMax,
-  });
+  const rows = await calls.find<Row[]>('readMany', template, { ...options, states });
   const newest = new Map<string, Row>();
   for (const row of rows) {
     const [, name, version] = row;
@@ -184,7 +157,7 @@ async function readSchedules(calls: SpaceCalls, options?: CallOptions): Promise<
     name,
     when: typeof when === 'string' ? when : { every: Number(when) },
     timeZone,
-    tuple,
+    tuple: tuple as Tuple,
     next: next === false ? undefined : (next as Timestamp),
   }));
 }

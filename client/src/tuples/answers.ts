@@ -7,26 +7,17 @@ import {
   decodeValue,
   limits,
   malformed,
-  readStatus,
   type SecondsAndNanos,
   type Value as StoredValue,
   Timestamp,
 } from '@tuplet/proto';
-import {
-  IncrementResponse,
-  type Job as JobMessage,
-  Outcome,
-  RenewResponse,
-  ReplaceResponse,
-  type StoredTuple,
-  TakeManyResponse,
-  WriteManyResponse,
-  WriteResponse,
-  type Written as WrittenMessage,
+import type {
+  Job as JobMessage,
+  StoredTuple,
+  Written as WrittenMessage,
 } from '@tuplet/proto/contract';
 import { stateNumbers, type TupleState } from '../calls/options.ts';
-import { errorOf } from '../engine/status.ts';
-import { TupletError, type WriteOutcome } from '../error.ts';
+import { errorFor } from '../error.ts';
 import type { Converter } from './template.ts';
 import type { TupleVersion } from './typed.ts';
 import { fromStored, type Value } from './value.ts';
@@ -131,13 +122,6 @@ export interface Step {
   readonly tuples?: Value[][] | undefined;
 }
 
-/** The result of a read or a take. */
-export interface Found {
-  readonly isCancelled: boolean;
-  readonly tuples: readonly Value[][];
-  readonly ids: readonly number[];
-}
-
 const bounds = { tupleBytesMax: limits.storedBytesMax };
 const stateNames = Object.keys(stateNumbers) as TupleState[];
 
@@ -182,14 +166,8 @@ export function idOf(tuple: TupleReference): number {
   if (typeof tuple === 'number') return tuple;
   const meta: { readonly id: number } | undefined = isTuple(tuple) ? metaOf(tuple) : tuple;
   if (typeof meta?.id === 'number') return meta.id;
-  throw new TupletError({
-    reason: 'VALUE_OUT_OF_RANGE',
-    code: 'INVALID_ARGUMENT',
-    definite: true,
-    retryable: false,
-    message: 'must be a tuple that this SDK returned, or the id of a tuple',
-    field: 'tuple_id',
-  });
+  const message = 'must be a tuple that this SDK returned, or the id of a tuple';
+  throw errorFor('VALUE_OUT_OF_RANGE', message, { field: 'tuple_id' });
 }
 
 export function isVersion<Version = TupleVersion>(target: unknown): target is Version {
@@ -255,8 +233,8 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
 }
 
 /** Decodes the values of a stored tuple and attaches its metadata. */
-export function tupleOf(stored: StoredTuple, converter: Converter | undefined): Value[] {
-  if (stored.tuple === null) throw malformed('a tuple in the answer has no fields');
+export function tupleOf(stored: StoredTuple | null, converter: Converter | undefined): Value[] {
+  if (!stored?.tuple) throw malformed('a tuple in the answer has no fields');
   return withMeta(valuesOf(stored.tuple, converter), stored, converter === asStored);
 }
 
@@ -279,55 +257,10 @@ export function withMeta(values: Value[], stored: StoredTuple, isExact = false):
   return values;
 }
 
-/**
- * Decodes the answer of a read or take. Both use the same field numbers, and a
- * single tuple is encoded like a list with one element.
- */
-export function readFound(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  template: Converter | undefined,
-): Found {
-  const { outcome, found } = TakeManyResponse.decodeRun(bytes, start, end);
-  return {
-    isCancelled: outcome === Outcome.CANCELLED,
-    tuples: found.map((stored) => tupleOf(stored, template)),
-    ids: found.map((stored) => stored.tupleId),
-  };
-}
-
-function writtenOf(message: WrittenMessage): Written {
+export function toWritten(message: WrittenMessage | null): Written {
+  if (message === null) throw malformed('the answer does not describe the written tuple');
   const { tupleId, partition, revision, leaseEnd } = message;
   return { id: tupleId, partition, revision, leaseEnd: timestampOf(leaseEnd) };
-}
-
-/** Decodes the answer of Write or WriteIfAbsent. Undefined if nothing was written. */
-export function readWriteAnswer(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): Written | undefined {
-  const { written } = WriteResponse.decodeRun(bytes, start, end);
-  return written === null ? undefined : writtenOf(written);
-}
-
-/** Decodes the answer of Write. */
-export function readSureWrite(bytes: Uint8Array, start: number, end: number): Written {
-  const written = readWriteAnswer(bytes, start, end);
-  if (written === undefined)
-    throw malformed('the answer to a write does not describe the written tuple');
-  return written;
-}
-
-/** Decodes the answer to one attempt of WriteMany. */
-export function readOutcomes(bytes: Uint8Array, start: number, end: number): WriteOutcome[] {
-  const { outcomes } = WriteManyResponse.decodeRun(bytes, start, end);
-  return outcomes.map(({ kind }) => {
-    if (kind === null) throw malformed('a tuple of a batch has neither a result nor an error');
-    if (kind.kind === 'written') return { kind: 'written', written: writtenOf(kind.value) };
-    return { kind: 'failed', error: errorOf(readStatus(kind.value)) };
-  });
 }
 
 /** The result of `replace`. */
@@ -338,38 +271,8 @@ export interface Replaced<Tuple> {
   readonly replaced: Tuple;
 }
 
-/** Decodes the answer of Replace. Undefined if nothing matched. */
-export function readReplaced(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  template: Converter | undefined,
-): Replaced<Value[]> | undefined {
-  const { written, replaced } = ReplaceResponse.decodeRun(bytes, start, end);
-  if (written === null) return undefined;
-  if (replaced === null) throw malformed('the answer to a replace does not contain the old tuple');
-  return { written: writtenOf(written), replaced: tupleOf(replaced, template) };
-}
-
-/** Decodes the answer of Increment. Undefined if nothing matched. */
-export function readIncremented(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  converter: Converter,
-): Value[] | undefined {
-  const { found } = IncrementResponse.decodeRun(bytes, start, end);
-  return found === null ? undefined : tupleOf(found, converter);
-}
-
 /** The result of `renew`. */
 export interface Renewed {
   /** When the tuple now expires. Undefined if never. */
   readonly leaseEnd: Timestamp | undefined;
-}
-
-/** Decodes the answer of Renew. Undefined if the tuple no longer exists. */
-export function readRenewed(bytes: Uint8Array, start: number, end: number): Renewed | undefined {
-  const { renewed, leaseEnd } = RenewResponse.decodeRun(bytes, start, end);
-  return renewed ? { leaseEnd: timestampOf(leaseEnd) } : undefined;
 }

@@ -2,8 +2,9 @@
 import { type Assignment, PermitAction, type SettleItemInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
 import { timeLeft, waitFor } from '../calls/time-left.ts';
-import { ActiveClaim, type ClaimSpace, hasEnded } from '../claims/active-claim.ts';
+import { ActiveClaim, hasEnded } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
+import type { ClaimCalls } from '../claims/claim-calls.ts';
 import type { ClaimLink, ClaimWorker } from '../claims/claim-link.ts';
 import { BatchFailure, Failure, Interruption, Postponement } from '../claims/failure.ts';
 import { claimLost } from '../engine/reasons.ts';
@@ -37,7 +38,7 @@ export type Return = PromiseSettledResult<unknown>;
 /** What a job needs from its worker. */
 export interface JobOwner {
   readonly stream: ResumingStream;
-  readonly space: ClaimSpace;
+  readonly space: ClaimCalls;
   readonly options: Pick<WorkerOptions<never>, 'claimTimeoutMs' | 'deadlineMs' | 'onDead'>;
   /** Aborts when the worker is closed. */
   readonly closing: AbortSignal;

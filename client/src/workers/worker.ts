@@ -14,7 +14,8 @@ import {
   rejectOption,
 } from '../calls/options.ts';
 import { toDuration } from '../calls/request-fields.ts';
-import type { ActiveClaim, ClaimSpace } from '../claims/active-claim.ts';
+import type { ActiveClaim } from '../claims/active-claim.ts';
+import type { ClaimCalls } from '../claims/claim-calls.ts';
 import { toClaimOptions } from '../claims/claim-calls.ts';
 import { BatchFailure, Postponement } from '../claims/failure.ts';
 import type { Lease } from '../engine/engine.ts';
@@ -82,7 +83,7 @@ export interface WorkerHost extends StreamHost {
 /** The jobs that a worker gets. */
 interface JobSource {
   readonly name: string;
-  readonly space: ClaimSpace;
+  readonly space: ClaimCalls;
   readonly template: PreparedTemplate;
   readonly converter: Converter;
   /** The program's call that started the worker. */

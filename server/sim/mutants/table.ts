@@ -63,7 +63,7 @@ const returning: readonly Mutant[] = [
   one(
     'a client takes again without returning the take that got no answer',
     clientSession,
-    'this.returnsDueMs = 0;',
+    'this.#unsentReturns.push({ sequence, partition: space?.partitionOf(request) ?? 0 });',
     '',
     'contended',
   ),
@@ -163,7 +163,7 @@ const sessionEnds: readonly Mutant[] = [
   one(
     'a client delivers tuples of a lost session',
     'client/dist/src/engine/link.js',
-    'owner.arriving(nowMs);',
+    'this.#host.arriving(this.#host.clock.nowMs());',
     '',
     'sessions',
   ),
@@ -198,9 +198,9 @@ const receipts: readonly Mutant[] = [
   ),
   one(
     'a receipt is not repeated after a lost connection',
-    'client/dist/src/engine/receipts.js',
-    'if (this.#drop(batch))\n            this.#pending.push(...batch.receipts);',
-    'this.#drop(batch);',
+    clientOutcomes,
+    "if (operation.stage !== 'sent')",
+    "if (operation.request.value.receipts?.length > 0) return this.end(operation); if (operation.stage !== 'sent')",
     'pinned',
   ),
   one(
@@ -213,7 +213,7 @@ const receipts: readonly Mutant[] = [
     'the low watermark passes an unconfirmed receipt',
     clientOutcomes,
     "operation.stage = 'unconfirmed';",
-    "operation.stage = 'unconfirmed'; session.leave(sequence);",
+    "operation.stage = 'unconfirmed'; session.leave(operation);",
   ),
   {
     // The low watermark of this client never passes a tuple that was handed over. This mutant's

@@ -3,7 +3,6 @@ import test from 'ava';
 import { reply, status } from '../../../test/exchange-codec.ts';
 import { testSpace, writing } from '../../../test/operations.ts';
 import { makeWorld, type World } from '../../../test/world.ts';
-import { callKinds } from '../../engine/calls.ts';
 import type { SpaceReference } from '../../engine/operation.ts';
 import type { TupletError, WriteOutcome } from '../../error.ts';
 import { WriteManyCall } from '../call.ts';
@@ -33,9 +32,7 @@ function start(
     if (said === undefined) return true;
     return reply(callId, 4, WriteManyResponse.encode({ outcomes: said.map(outcome) }));
   };
-  const request = { kind: 'writeMany', value: {} } as const;
-  const method = writing;
-  const input = { kind: callKinds.writeMany, method, space, request, waitMs: 0, timeoutMs: 30_000 };
+  const input = { name: 'writeMany', space, request: {}, timeoutMs: 30_000 } as const;
   const promise = new WriteManyCall(input).startOn(world.engine, undefined);
   world.clock.settle();
   return promise.then(

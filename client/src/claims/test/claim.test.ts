@@ -1,16 +1,16 @@
 import test from 'ava';
-import { claimLost } from '../../engine/reasons.ts';
 import type { Session } from '../../engine/session.ts';
-import { SessionLink, type SessionSpace } from '../session-link.ts';
+import type { ClaimCalls } from '../claim-calls.ts';
+import { SessionLink } from '../session-link.ts';
 
 test('a session needs no claim that has joined a lost one', async (t) => {
   const claims = new Set<() => void>();
   const take = { session: { claims } as Session, sequence: 1, claimTimeoutMs: undefined };
   const space = {
-    settler: { settle: () => Promise.reject(claimLost()) },
+    settle: () => Promise.resolve({ lost: [0], stopped: [] }),
     watch: () => Promise.resolve(undefined),
-    join: () => Promise.resolve(new SessionLink([2], space, take).claim),
-  } as unknown as SessionSpace;
+    claim: () => Promise.resolve(new SessionLink([2], space, take).claim),
+  } as unknown as ClaimCalls;
   const { claim } = new SessionLink([1], space, take);
   await claim.take([2]);
   t.is(claims.size, 2);

@@ -338,7 +338,7 @@ test('the client refreshes a stale map before it resends the call', (t) => {
   const write = writing(['a', 1]);
   Object.defineProperty(write, 'space', {
     value: {
-      reference: write.space.reference,
+      reference: testSpace.reference,
       refresh: (done: (error: undefined) => void) => {
         refreshed = done;
       },

@@ -7,7 +7,7 @@ import { writtenAs } from '../../../test/fake-server.ts';
 import { asking, TestOperation, testSpace, writing } from '../../../test/operations.ts';
 import { makeWorld } from '../../../test/world.ts';
 import { TupletError } from '../../error.ts';
-import type { SpaceReference } from '../operation.ts';
+import type { CallName, Requests, SpaceReference } from '../operation.ts';
 
 test('the first call that needs a session opens one; a read does not', (t) => {
   const world = makeWorld();
@@ -179,8 +179,14 @@ function unknownSpace() {
 }
 
 function inSpace(space: SpaceReference, operation: TestOperation): TestOperation {
-  const { kind, request, waitMs, timeoutMs } = operation;
-  return new TestOperation({ kind, request, waitMs, timeoutMs, space });
+  const { request, waitMs, timeoutMs } = operation;
+  return new TestOperation({
+    name: request.kind as CallName,
+    request: request.value as Requests[CallName],
+    waitMs,
+    timeoutMs,
+    space,
+  });
 }
 
 test('the space lookup counts towards the timeout of the first call, which sends nothing before', (t) => {
@@ -290,9 +296,9 @@ test('a request that exceeds the message limit is rejected as a whole [1.20]', (
   const world = makeWorld();
   const bytes = new Uint8Array(3_670_016);
   const operation = new TestOperation({
-    kind: writing(['a']).kind,
+    name: 'write',
     space: testSpace,
-    request: { kind: 'write', value: { tuple: bytes } },
+    request: { tuple: bytes },
     waitMs: 0,
     timeoutMs: 1_000,
   });
@@ -367,10 +373,10 @@ test('K2: a receipt is sent with the next batch and repeated until it is confirm
   t.is(world.server.named('acknowledge').length, 0, 'the program may soon take another tuple');
   world.run(writing(['b', 1]));
   t.is(world.server.named('acknowledge').length, 1);
-  world.clock.advance(2_500);
-  t.is(world.server.named('acknowledge').length, 3);
+  world.clock.advance(3_000);
+  t.is(world.server.named('acknowledge').length, 3, 'after 1 s, and 2 s later');
   world.server.instead = () => undefined;
-  world.clock.advance(1_000);
+  world.clock.advance(4_000);
   t.deepEqual(world.server.received, [id]);
   const count = world.server.named('acknowledge').length;
   world.clock.advance(5_000);

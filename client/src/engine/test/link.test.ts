@@ -84,16 +84,15 @@ test('the second half is processed before the next message and before the end of
   t.is(other.world.server.named('write').length, 49, 'the client resends nothing');
 });
 
-test('if the next message reveals damage in a second half, both are dropped and the connection closes', (t) => {
+test('a damaged message fails the calls of its connection, which closes', (t) => {
   const { world, writes, replies } = unanswered(50);
   const next = replies.splice(48);
   replies[40]?.fill(0xff, 2);
   world.server.last.answer(Buffer.concat(replies));
   world.clock.turn();
   world.server.last.deliver(Buffer.concat(next));
-  t.is(written(writes), 40);
   world.clock.settle();
-  t.is(writes.filter((write) => write.reason === 'ANSWER_UNREADABLE').length, 10);
+  t.is(writes.filter((write) => write.reason === 'ANSWER_UNREADABLE').length, 50);
   world.server.instead = () => undefined;
   const later = writing(['later', 1]);
   world.engine.start(later);
@@ -103,28 +102,17 @@ test('if the next message reveals damage in a second half, both are dropped and 
   t.is(later.told.kind, 'written');
 });
 
-test('replies before a damaged part of the message are processed', (t) => {
-  const { world, writes, replies } = unanswered(3);
-  const message = Buffer.concat([...replies, Uint8Array.of(0x0a, 0xff)]);
-  world.server.last.answer(message);
-  world.clock.settle();
-  t.is(written(writes), 3);
-});
-
-test('damage in the second half fails only the calls that it would have answered', (t) => {
-  const { world, writes, replies } = unanswered(48);
-  const damaged = replies[40];
-  damaged?.fill(0xff, 2);
-  world.server.instead = () => undefined;
-  world.server.last.answer(Buffer.concat(replies));
-  world.clock.turn();
-  t.is(written(writes), 24);
-  world.clock.settle();
-  t.is(written(writes), 40);
-  t.deepEqual(
-    writes.slice(40).map((write) => write.reason),
-    Array(8).fill('ANSWER_UNREADABLE'),
-  );
+test('a silent server is left even if each call times out before a probe is due', (t) => {
+  const world = makeWorld();
+  world.run(asking('read', 'a', { waitMs: 0 }));
+  const silent = world.server.last;
+  world.server.instead = () => true;
+  world.server.topology = () => undefined;
+  for (let calls = 0; calls < 10; calls += 1) {
+    world.run(asking('read', 'a', { waitMs: 0, timeoutMs: 200 }));
+    world.clock.advance(200);
+  }
+  t.false(silent.isOpen);
 });
 
 test('S4: the second half delivers nothing once its session is over', (t) => {

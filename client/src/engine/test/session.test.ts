@@ -596,7 +596,7 @@ test('an unused session stays open until its claims have ended [5.4]', (t) => {
     lost += 1;
   };
   session?.claims.add(claim);
-  if (session !== undefined) session.retiring = true;
+  session?.retire();
   world.clock.advance(3 * leaseMs);
   t.is(world.server.sessions.size, 1);
   session?.claims.delete(claim);

@@ -2,7 +2,7 @@ import { Call, TakeRequest } from '@tuplet/proto/contract';
 import test from 'ava';
 import fc from 'fast-check';
 import { asking } from '../../../test/operations.ts';
-import { setEnvelope } from '../envelope.ts';
+import type { SessionHost } from '../session.ts';
 import { Session } from '../session.ts';
 
 const id = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat());
@@ -12,12 +12,12 @@ test('a take is encoded as the contract says, for all numbers and waits', (t) =>
     id,
     fc.oneof(fc.nat({ max: 10_000_000 }), fc.constant(Number.POSITIVE_INFINITY)),
     (sessionId, waitMs) => {
-      const session = new Session({ id: sessionId, leaseMs: 10_000, sentAtMs: 0 }, 3, () => {});
+      const session = new Session({ sessions: new Set() } as SessionHost, sessionId, 10_000, 0);
       const take = asking('take', 'job', { waitMs });
       session.enter(take);
       take.waitEndMs = 500 + waitMs;
       const { template } = take.request.value as TakeRequest;
-      setEnvelope(take, 500);
+      take.attempt(500);
       const call = Call.decode(Call.encode({ request: take.request }));
       const finite = Number.isFinite(waitMs);
       t.deepEqual(call.request, {
