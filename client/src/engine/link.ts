@@ -1,11 +1,13 @@
 /** One Exchange stream: combines calls into messages, finds the call of each reply, and probes a silent server. */
-import { DecodeError, limits, NumberMap, Writer } from '@tuplet/proto';
+import { DecodeError, limits, NumberMap, Reader, Writer } from '@tuplet/proto';
 import {
+  EndCall,
   ExchangeRequest,
-  ExchangeResponse,
-  type Reply,
+  type ExchangeResponse,
+  ExchangeResponseField,
+  Reply,
   type ReplyResponse,
-  type Topology,
+  Topology,
 } from '@tuplet/proto/contract';
 import { errorFor, type TupletError } from '../error.ts';
 import type { Channel, EngineEnvironment } from './environment.ts';
@@ -175,10 +177,9 @@ export class Link {
     this.#host.clock.soon(() => this.#secondHalf?.());
   }
 
-  /** Tuples stay encoded, so an unreadable one fails only its own call. */
   #decode(bytes: Uint8Array): ExchangeResponse | undefined {
     try {
-      return ExchangeResponse.decode(bytes);
+      return decodeMessage(bytes);
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
       this.drop(answerUnreadable(error));
@@ -258,5 +259,30 @@ export class Link {
   close(): void {
     this.#state = 'closed';
     this.#channel?.close();
+  }
+}
+
+/** Decodes each reply by itself, so that a value of a newer server fails only its own call. */
+function decodeMessage(bytes: Uint8Array): ExchangeResponse {
+  const replies: Reply[] = [];
+  let topology: Topology | null = null;
+  for (const reader = new Reader(bytes); reader.position < reader.end; ) {
+    const tag = reader.tag();
+    const field = tag >>> 3;
+    if (field === ExchangeResponseField.replies)
+      replies.push(decodeReply(reader.lengthDelimited()));
+    else if (field === ExchangeResponseField.topology)
+      topology = Topology.decode(reader.lengthDelimited());
+    else reader.skip(tag);
+  }
+  return { replies, topology };
+}
+
+function decodeReply(bytes: Uint8Array): Reply {
+  try {
+    return Reply.decode(bytes);
+  } catch {
+    // EndCall has the same `call_id`, and no other field.
+    return { callId: EndCall.decode(bytes).callId, response: null };
   }
 }

@@ -244,7 +244,8 @@ function read(operation: Operation, response: ReplyResponse | null): TupletError
   try {
     if (response?.kind === 'error') return errorOf(readStatus(response.value));
     const { kind } = operation.request;
-    if (response?.kind !== kind) throw malformed(`the reply to ${kind} is ${response?.kind}`);
+    if (response?.kind !== kind)
+      throw malformed(`this SDK does not understand the reply to ${kind}`);
     // The other parts have succeeded. In another session, a retry would repeat them.
     return operation.read(response.value)?.asIndefinite();
   } catch (error) {

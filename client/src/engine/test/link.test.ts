@@ -102,6 +102,15 @@ test('a damaged message fails the calls of its connection, which closes', (t) =>
   t.is(later.told.kind, 'written');
 });
 
+test('a reply with an unknown value fails only its own call [1.18]', (t) => {
+  const { world, writes, replies } = unanswered(1);
+  const read = world.run(asking('read', 'none'));
+  const unknownOutcome = reply(read.callId, 6, message([[1, 99]]));
+  world.server.last.deliver(Buffer.concat([unknownOutcome, ...replies]));
+  t.is(read.reason, 'ANSWER_UNREADABLE');
+  t.is(written(writes), 1);
+});
+
 test('a silent server is left even if each call times out before a probe is due', (t) => {
   const world = makeWorld();
   world.run(asking('read', 'a', { waitMs: 0 }));
