@@ -2,11 +2,11 @@
 
 import { randomBytes } from 'node:crypto';
 import { hostname } from 'node:os';
+import { limits } from '@tuplet/proto';
 import { Admin } from './admin/admin.ts';
 import { failed, thrown } from './calls/caller.ts';
 import {
   type Checks,
-  checkedCount,
   checkedFunction,
   checkedMs,
   checkedName,
@@ -17,19 +17,25 @@ import {
 import { checked } from './calls/request-fields.ts';
 import { SpaceAddress } from './calls/space-address.ts';
 import type { SpaceHost } from './calls/space-calls.ts';
-import type { Engine } from './engine/engine.ts';
-import type { EngineRandom } from './engine/environment.ts';
+import { Engine } from './engine/engine.ts';
 import type { Operation } from './engine/operation.ts';
 import { TupletError } from './error.ts';
 import type { NotifyHost } from './events/notify.ts';
 import { defaultUrl, serversOf } from './grpc/address.ts';
-import type { Connection } from './grpc/connection.ts';
+import type { CallEvents } from './grpc/call.ts';
+import { nodeClock, random } from './grpc/clock.ts';
+import type { Connection, WorkChannel } from './grpc/connection.ts';
 import { pause } from './grpc/pause.ts';
-import { connectionsMax, Pool } from './grpc/pool.ts';
-import { type SecurityOptions, securityChecks, securityOf } from './grpc/security.ts';
-import type { HeartbeatThread } from './heartbeat/heartbeat.ts';
+import {
+  type Security,
+  type SecurityOptions,
+  securityChecks,
+  securityOf,
+} from './grpc/security.ts';
+import { HeartbeatThread } from './heartbeat/heartbeat.ts';
 import { Space } from './space.ts';
 import type { AnyTuple } from './tuples/typed.ts';
+import type { StreamWorker, WorkerHost } from './workers/worker.ts';
 import type { Worker } from './workers/worker-options.ts';
 
 /** Options of `connect`. */
@@ -49,22 +55,11 @@ export interface ConnectOptions extends SecurityOptions {
    */
   readonly name?: string;
   /**
-   * Number of connections to each node, 1 to 64. Default: 1. Use more if the encryption or flow
-   * control of a single connection limits your throughput. The client opens more by itself if more
-   * than 4,096 takes or more than 4,096 reads wait at the same time.
-   */
-  readonly connections?: number;
-  /**
    * How long `connect` waits for a server, for example while it restarts, in ms, at least 1.
    * Infinity means no limit. Default: 10,000. If `connect` still waits after a second, it calls
    * `onStatus` with the reason. Without `onStatus`, it prints a process warning.
    */
   readonly connectTimeoutMs?: number;
-  /**
-   * Maximum number of calls that the client queues for each connection, at least 1. Default:
-   * 65,536. Further calls reject with TOO_MANY_IN_FLIGHT.
-   */
-  readonly queuedMax?: number;
   /**
    * Whether calls return values exactly as they are stored, for programs that copy or show tuples.
    * Default: false.
@@ -148,22 +143,10 @@ export interface Client extends AsyncDisposable {
  * than two heartbeats.
  */
 const silentMsMax = 12_000;
-/** `connect` says why it waits after this many ms. */
-const quietMs = 1_000;
+/** Enough for 262,144 waiting takes and as many reads. */
+const enginesMax = 64;
 /** Maximum number of spaces whose ids a client caches. */
 const spacesMax = 1_000;
-
-/** Random numbers that spread retries over time. They need not be cryptographic. */
-function jitter(): EngineRandom {
-  let state = randomBytes(4).readUInt32LE();
-  return {
-    uint32: () => {
-      state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
-      return state;
-    },
-  };
-}
-
 /** Maximum length of a client's name in bytes, as on the server. */
 const nameBytesMax = 128;
 
@@ -174,12 +157,7 @@ const connectChecks: Checks<ConnectOptions> = {
     if (typeof text !== 'string' || Buffer.byteLength(text) > nameBytesMax)
       rejectOption(name, text, `a string of up to ${nameBytesMax} bytes`);
   },
-  connections: (name, count) => checkedCount(name, count, [1, connectionsMax]),
   connectTimeoutMs: (name, ms) => checkedMs(name, ms, [1, Number.POSITIVE_INFINITY]),
-  queuedMax: (name, count) => {
-    if (!(typeof count === 'number' && count >= 1))
-      rejectOption(name, count, 'a number of calls, 1 or more');
-  },
   exactValues: checkFlag,
   traces: checkFlag,
   onUnconfirmed: checkedFunction,
@@ -187,35 +165,53 @@ const connectChecks: Checks<ConnectOptions> = {
   onWorker: checkedFunction,
 };
 
-class GrpcTuplet implements Client, SpaceHost {
+class GrpcTuplet implements Client, SpaceHost, WorkerHost {
   readonly admin: Admin;
   readonly notifyHost: NotifyHost;
   readonly heartbeatThread: HeartbeatThread;
   readonly onUnconfirmed: ConnectOptions['onUnconfirmed'];
+  readonly onWorker: ConnectOptions['onWorker'];
   readonly exactValues: boolean;
-  readonly #pool: Pool;
-  readonly #isTraced: boolean;
+  readonly leaseMs: number;
+  readonly random = random;
+  readonly workers = new Set<StreamWorker>();
+  readonly #options: ConnectOptions & { readonly name: string };
+  readonly #clock = nodeClock();
+  /** The first connection and its engine. Most clients need no others. */
+  readonly #connection: Connection;
+  readonly #engine: Engine;
+  readonly #engines = new Map<Engine, Connection>();
   readonly #spaces = new Map<string, SpaceAddress>();
-  readonly #onStatus: ConnectOptions['onStatus'];
   #lastState: ClientStatus['state'];
   #closing: Promise<void> | undefined;
 
+  /** `lastState`: the state that `onStatus` knows. */
   constructor(
-    pool: Pool,
-    { onUnconfirmed, onStatus, exactValues = false, traces = true }: ConnectOptions,
-    random: EngineRandom,
+    connection: Connection,
+    security: Security,
+    options: ConnectOptions & { readonly name: string },
     lastState: ClientStatus['state'],
   ) {
+    const { exactValues = false, sessionLeaseMs = limits.sessionLeaseMsDefault } = options;
+    this.#options = options;
     this.#lastState = lastState;
-    this.#pool = pool;
-    this.#onStatus = onStatus;
-    this.heartbeatThread = pool.heartbeatThread;
-    this.onUnconfirmed = onUnconfirmed;
+    this.onUnconfirmed = options.onUnconfirmed;
+    this.onWorker = options.onWorker;
     this.exactValues = exactValues;
-    this.#isTraced = traces;
+    this.leaseMs = sessionLeaseMs;
+    this.heartbeatThread = new HeartbeatThread({
+      leaseMs: sessionLeaseMs,
+      security,
+      addresses: () => connection.addresses,
+      leases: () => [...this.#engines.keys(), ...this.workers].flatMap((each) => each.leases()),
+    });
+    this.#connection = connection;
+    this.#engine = this.#addEngine(connection);
+    connection.onChange = () => this.#reportStatus();
+    this.#reportStatus();
     this.admin = new Admin(
-      (path, request, call) => pool.first().unary(path, request, call),
-      (path, request, address) => pool.first().openStream(path, request, { address }),
+      (path, request, call) => this.#direct().unary(path, request, call),
+      (path, request, address) => this.#direct().openStream(path, request, { address }),
     );
     const client = this;
     this.notifyHost = {
@@ -224,7 +220,7 @@ class GrpcTuplet implements Client, SpaceHost {
       get isClosed() {
         return client.isClosed;
       },
-      openStream: (path, request) => pool.first().openStream(path, request, { silentMsMax }),
+      openStream: (path, request) => this.#direct().openStream(path, request, { silentMsMax }),
       pause,
       spaceRef: async (name, isStale, signal) => {
         const address = this.#address(name);
@@ -240,38 +236,79 @@ class GrpcTuplet implements Client, SpaceHost {
 
   space<Tuple extends readonly unknown[]>(name: string): Space<Tuple> {
     try {
-      return new Space(this, this.#pool, this.#address(checkedName(name)), this.#isTraced);
+      return new Space(this, this, this.#address(checkedName(name)), this.#options.traces ?? true);
     } catch (error) {
       throw thrown(error, this.space);
     }
   }
 
   status(): ClientStatus {
-    const open = this.#pool.isConnected() ? 'connected' : 'connecting';
-    return { state: this.isClosed ? 'closed' : open, address: this.#pool.address };
+    const open = this.#connection.isConnected() ? 'connected' : 'connecting';
+    return { state: this.isClosed ? 'closed' : open, address: this.#connection.address };
   }
 
   renewSessions(): void {
-    this.#pool.renew();
+    for (const engine of this.#engines.keys()) engine.renew();
+    for (const { stream } of this.workers) stream.pong();
   }
 
   /** Reports the status if it has changed. */
-  statusChanged(): void {
+  #reportStatus(): void {
     const status = this.status();
     if (status.state === this.#lastState) return;
     this.#lastState = status.state;
     // Call it later, because an error of the listener must not reach grpc-js.
-    queueMicrotask(() => this.#onStatus?.(status));
+    queueMicrotask(() => this.#options.onStatus?.(status));
   }
 
+  /** The connection for calls outside the engines. They need the engine to learn of other nodes. */
+  #direct(): Connection {
+    this.#engine.learn();
+    return this.#connection;
+  }
+
+  openWork(events: CallEvents): WorkChannel {
+    return this.#direct().openWork(events);
+  }
+
+  /**
+   * A server limits the waiting calls on a connection, so further ones get a new connection. They must
+   * not be queued: the waiting calls may need a tuple that is only written after a queued call.
+   */
   engineFor(call: Operation): Engine {
-    return this.#pool.engineFor(call);
+    for (const engine of this.#engines.keys()) if (engine.hasRoomFor(call)) return engine;
+    if (this.#engines.size >= enginesMax) return this.#engine;
+    return this.#addEngine(this.#connection.fork());
+  }
+
+  #addEngine(connection: Connection): Engine {
+    const environment = {
+      clock: this.#clock,
+      random,
+      connect: connection.exchange,
+      learned: connection.learned,
+      requestId: () => randomBytes(16),
+      leaseLeftMs: this.heartbeatThread.leaseLeftMs,
+    };
+    const engine = new Engine(environment, { leaseMs: this.leaseMs, name: this.#options.name });
+    this.#engines.set(engine, connection);
+    return engine;
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#pool.close();
-    this.statusChanged();
+    this.#closing ??= this.#close();
+    this.#reportStatus();
     return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    this.heartbeatThread.close();
+    this.#connection.leave();
+    await Promise.all([
+      ...[...this.workers].map((worker) => worker.disconnect()),
+      ...[...this.#engines.keys()].map((engine) => new Promise<void>((done) => engine.close(done))),
+    ]);
+    for (const connection of this.#engines.values()) connection.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -321,53 +358,25 @@ export function connect(url?: string, options: ConnectOptions = {}): Promise<Cli
   );
 }
 
-function defaultName(): string {
-  return `${hostname().slice(0, 100)}:${process.pid}`;
-}
-
 async function open(url: string, options: ConnectOptions): Promise<Client> {
   checkOptions(options, connectChecks);
   const servers = serversOf(url);
-  const { addresses } = servers;
   const security = securityOf(options, servers);
-  const { connections: count = 1, connectTimeoutMs = 10_000 } = options;
-  const { sessionLeaseMs: leaseMs, name = defaultName(), queuedMax, onWorker } = options;
+  const { connectTimeoutMs = 10_000, name = `${hostname().slice(0, 100)}:${process.pid}` } =
+    options;
   // Load grpc-js only here, because that takes longer than running most commands that need no
   // server.
-  const { Connection, Dialer } = await import('./grpc/connection.ts');
+  const { Connection, Dialer, firstServer } = await import('./grpc/connection.ts');
   const dialer = checked(() => new Dialer(security, name));
-  const random = jitter();
-  let client: GrpcTuplet | undefined;
   // Clients that start together begin with different servers.
-  const start = random.uint32() % addresses.length;
-  const dial = (index: number): Connection => {
-    const first = (start + index) % addresses.length;
-    const inTurn = [...addresses.slice(first), ...addresses.slice(0, first)];
-    return new Connection(inTurn, dialer, random, () => client?.statusChanged());
-  };
-  const engine = {
-    ...(leaseMs === undefined ? {} : { leaseMs }),
-    name,
-    ...(queuedMax === undefined ? {} : { queuedMax }),
-  };
-  const pool = new Pool({ count, dial, addresses, security, engine, random, onWorker });
+  const start = random.uint32() % servers.addresses.length;
+  const addresses = [...servers.addresses.slice(start), ...servers.addresses.slice(0, start)];
   let state: ClientStatus['state'] = 'connected';
-  const tell = (): void => {
+  const first = await firstServer(addresses, dialer, connectTimeoutMs, (address, reason) => {
     state = 'connecting';
-    const { address, blocker: reason } = pool;
     if (options.onStatus !== undefined) options.onStatus({ state, address, reason });
     else process.emitWarning(`still connecting to ${address}: ${reason}`, 'TupletWarning');
-  };
-  const told = connectTimeoutMs > quietMs ? setTimeout(tell, quietMs) : undefined;
-  try {
-    await pool.ready(connectTimeoutMs);
-  } catch (error) {
-    await pool.close();
-    throw error;
-  } finally {
-    clearTimeout(told);
-  }
-  client = new GrpcTuplet(pool, options, random, state);
-  client.statusChanged();
-  return client;
+  });
+  const connection = new Connection(addresses, dialer, first);
+  return new GrpcTuplet(connection, security, { ...options, name }, state);
 }

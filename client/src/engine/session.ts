@@ -6,7 +6,7 @@ import type { EngineEnvironment } from './environment.ts';
 import { type CallName, Operation, type OperationInput, type Responses } from './operation.ts';
 
 /** Number of keep-alives per lease. Two can be lost. */
-export const keepsPerLease = 3;
+const keepsPerLease = 3;
 /**
  * A receipt waits this many ms for another call. Most programs soon take the next tuple, and a
  * message less saves client and server a fifth of their work for a take.

@@ -1,5 +1,5 @@
 /** Parses the URL of a cluster, such as `tuplet://host:port`, and sets the default port. */
-import { TupletError } from '../error.ts';
+import { errorFor } from '../error.ts';
 
 /** The default port of servers. */
 const portDefault = 7447;
@@ -28,17 +28,11 @@ export function serversOf(url: string): Servers {
   const addresses = hosts.map(addressOf);
   const valid = addresses.filter((address) => address !== undefined);
   if (valid.length > 0 && valid.length === addresses.length)
-    return { addresses: valid, isEncrypted: match?.[1] === 's' };
+    return { addresses: [...new Set(valid)], isEncrypted: match?.[1] === 's' };
   // It can be the URL of another server, such as Redis, with a password.
   const shown = String(url).replace(/^(\w+:\/\/)?.*@/, '$1**@');
-  throw new TupletError({
-    reason: 'REQUEST_INVALID',
-    code: 'INVALID_ARGUMENT',
-    definite: true,
-    retryable: false,
-    message: `url must be tuplet://host[:port][,host[:port]…], or tuplets://… for TLS, got ${shown}`,
-    field: 'url',
-  });
+  const message = `url must be tuplet://host[:port][,host[:port]…], or tuplets://… for TLS, got ${shown}`;
+  throw errorFor('REQUEST_INVALID', message, { field: 'url' });
 }
 
 function addressOf(host: string): string | undefined {

@@ -1,9 +1,9 @@
-/** The clock of the engine, which also counts the time when the machine sleeps. */
+/** Time and random numbers in Node.js. */
 
 import { uptime } from 'node:os';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
-import type { EngineClock } from '../engine/environment.ts';
+import type { EngineClock, EngineRandom } from '../engine/environment.ts';
 
 /**
  * If monotonic time and the wall clock differ by more than this many ms, the wall clock has jumped.
@@ -60,10 +60,11 @@ export function nodeClock(
   };
 }
 
-/**
- * The same clock, but no work is urgent. For clients that use several connections in turn: the
- * calls that follow from an answer go to all connections, and each would send its own small batch.
- */
-export function patientClock(clock: EngineClock): EngineClock {
-  return { ...clock, soon: (run) => clock.soon(run) };
+/** A clock that all threads of a process share, in ms. It stops while the machine sleeps. */
+export function sharedMs(): number {
+  const [seconds, nanos] = process.hrtime();
+  return seconds * 1_000 + nanos / 1_000_000;
 }
+
+/** Spreads retries over time. */
+export const random: EngineRandom = { uint32: () => Math.floor(Math.random() * 2 ** 32) };

@@ -1,115 +1,92 @@
-/**
- * Chooses the server for a client, changes to another one after a failure, and sends unary calls
- * and streams.
- */
+/** Sends the calls of a client to its current server, and changes to the next one after a failure. */
 
-import { clearTimeout, setTimeout } from 'node:timers';
+import { setTimeout } from 'node:timers';
 import { connectivityState } from '@grpc/grpc-js';
 import type { UnaryCall } from '../admin/admin.ts';
 import { backOffMs } from '../engine/back-off.ts';
-import type { Channel, ChannelEvents, EngineRandom } from '../engine/environment.ts';
-import { clientClosed } from '../engine/reasons.ts';
-import { TupletError } from '../error.ts';
+import type { Channel, ChannelEvents } from '../engine/environment.ts';
+import { clientClosed, streamsFull } from '../engine/reasons.ts';
+import { errorFor, TupletError } from '../error.ts';
 import type { ServerStream } from '../events/notify.ts';
-import type { DialedClient } from './dialed-client.ts';
+import { type CallEvents, type GrpcCall, serverStream } from './call.ts';
+import { random } from './clock.ts';
+import { type DialedClient, handshakeMs } from './dialed-client.ts';
 import type { Dialer } from './dialer.ts';
-import { errorOfCall } from './errors.ts';
-import {
-  asBuffer,
-  openExchange,
-  openWork,
-  plainBytes,
-  type WorkChannel,
-  type WorkEvents,
-} from './exchange.ts';
+import { streamEnded } from './errors.ts';
 import { pause } from './pause.ts';
-import { type Answered, firstOf, fixes, noAnswer, startHint, whyNot } from './probe.ts';
-import { connectionLost, lost, messagesOf, once, type UnaryRequest } from './single-calls.ts';
-import { StreamClients } from './stream-clients.ts';
 
+// `connect` loads everything that needs grpc-js with this file.
 export { Dialer } from './dialer.ts';
+export { firstServer } from './first-server.ts';
 
-/**
- * After these errors another server may work better: this one is unreachable, shutting down or cut
- * off.
- */
+const { CONNECTING, READY, TRANSIENT_FAILURE } = connectivityState;
+const exchangePath = '/tuplet.v1.TupleSpaceService/Exchange';
+const workPath = '/tuplet.v1.WorkerService/Work';
+
+/** The errors of a server that is unreachable, shutting down or cut off. */
 const betterElsewhere: ReadonlySet<string> = new Set([
-  connectionLost,
+  'CONNECTION_LOST',
   'SHUTTING_DOWN',
   'NO_LEADER',
   'AUTHENTICATION_UNAVAILABLE',
 ]);
-/**
- * Maximum timeout of a unary call to one server if there are others, in ms. Each server answers
- * within 11 s.
- */
+/** Timeout of a unary call to one server if there are others. Each server answers within 11 s. */
 const unaryTryMs = 12_000;
-/**
- * If a server has not answered a new client for this many ms, the client also tries the next one. It
- * doubles when all have been tried, because all servers may be busy.
- */
-const dialMs = 1_000;
-/** The same for a server that has accepted the TCP connection: it is probably only busy. */
-const acceptedMs = 3_000;
-/** Servers end a handshake after this many ms, so there is no use in waiting for longer. */
-const handshakeMs = 15_000;
-/** Pause between two attempts of `ready`, in ms. */
-const retryMs = 100;
+/** HTTP/2 servers and proxies should allow this many (RFC 9113 §6.5.2). Tuplet allows 1,024. */
+const streamsPerConnectionMax = 100;
+/** They use 100 connections. A node accepts 4,096 connections from all clients together. */
+const streamsMax = 10_000;
+
+/** The stream of a worker. */
+export interface WorkChannel {
+  send(bytes: Uint8Array): void;
+  /** Cancels the stream. `closed` is not called. `isSilent`: the next stream should use another server. */
+  close(isSilent: boolean): void;
+}
 
 /**
- * An HTTP/2 connection to one of several servers. If the server is lost, it uses the next one:
- * first the addresses in the URL, then the nodes that the cluster has reported. Server streams and
- * the Exchange streams to specific nodes have their own connections.
+ * The connection to one of several servers. Unary calls and the Exchange stream use the `home`
+ * client. Other streams have further clients, which close with their last call. So does the home
+ * client when the next server has replaced it.
  */
 export class Connection {
+  /** First the addresses in the URL, then the nodes that the cluster has reported. */
+  addresses: readonly string[];
+  /** Called when the result of `isConnected` may have changed. */
+  onChange: (() => void) | undefined;
   readonly #seeds: readonly string[];
-  /** All addresses: first those in the URL, then the other nodes. */
-  #addresses: readonly string[];
   readonly #dialer: Dialer;
-  readonly #random: EngineRandom;
-  #at = 0;
-  #client: DialedClient;
+  #home: DialedClient;
+  /** All clients. The value is the home client for whose server a client carries streams. */
+  readonly #clients = new Map<DialedClient, DialedClient | undefined>();
   /**
-   * Clients whose servers have not answered yet, by address. They continue while the next server is
-   * tried. A busy server would otherwise have to begin the handshake again, and become slower.
+   * Former home clients whose handshakes continue while the next server is tried, by address. A busy
+   * server would otherwise have to begin again, and become slower.
    */
   readonly #begun = new Map<string, DialedClient>();
-  /** Ends `ready`. */
-  readonly #closing = new AbortController();
-  readonly #streamClients = new StreamClients();
-  /**
-   * The open unary calls and server streams. The key is a function that ends the call as if its
-   * connection had broken. The value is the gRPC client of the call.
-   */
-  readonly #open = new Map<() => void, DialedClient | undefined>();
-  #isLeaving = false;
-  #isClosed = false;
+  #state: 'open' | 'closing' | 'closed' = 'open';
   #isConnected = false;
-  #blocker = 'no server has answered yet';
-  readonly #changed: () => void;
 
-  /**
-   * Needs at least one address, and tries the first one first. Calls `changed` when the result of
-   * `isConnected` may have changed.
-   */
-  constructor(
-    addresses: readonly string[],
-    dialer: Dialer,
-    random: EngineRandom,
-    changed: () => void,
-  ) {
-    this.#changed = changed;
-    this.#seeds = addresses;
-    this.#addresses = addresses;
+  /** `seeds`: the addresses in the URL. */
+  constructor(seeds: readonly string[], dialer: Dialer, home: DialedClient) {
+    this.addresses = seeds;
+    this.#seeds = seeds;
     this.#dialer = dialer;
-    this.#random = random;
-    this.#client = this.#dialer.dial(this.#addresses[this.#at] ?? '');
-    this.#watch(this.#client);
+    this.#home = home;
+    this.#clients.set(home, undefined);
+    this.#watch(home);
+  }
+
+  /** Returns another connection, which begins with the same server. */
+  fork(): Connection {
+    const other = new Connection(this.#seeds, this.#dialer, this.#dialer.dial(this.address));
+    other.addresses = this.addresses;
+    return other;
   }
 
   /** The address of the current server. */
   get address(): string {
-    return this.#addresses[this.#at] ?? '';
+    return this.#home.address;
   }
 
   /**
@@ -117,367 +94,189 @@ export class Connection {
    * while it was idle, this starts an attempt.
    */
   isConnected(): boolean {
-    if (!this.#isClosed) this.#client.getChannel().getConnectivityState(true);
+    if (this.#state === 'open') this.#home.getChannel().getConnectivityState(true);
     return this.#isConnected;
   }
 
   #watch(client: DialedClient): void {
-    if (client !== this.#client || this.#isClosed) return;
-    const channel = client.getChannel();
-    const state = channel.getConnectivityState(false);
-    const { READY, TRANSIENT_FAILURE } = connectivityState;
+    if (client !== this.#home || client.isClosed) return;
+    const { state } = client;
     if (state === READY || state === TRANSIENT_FAILURE) {
       this.#isConnected = state === READY;
-      this.#changed();
+      this.onChange?.();
     }
-    channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => this.#watch(client));
+    const again = (): void => this.#watch(client);
+    client.getChannel().watchConnectivityState(state, Number.POSITIVE_INFINITY, again);
   }
 
-  /** Adds nodes that the client can use if the current server is lost. */
-  readonly learned = (addresses: readonly string[]): void => {
-    const current = this.#addresses[this.#at] ?? '';
-    // Always keep the addresses in the URL.
-    const others = addresses.filter((address) => this.#dialer.mayDial(address));
-    this.#addresses = [...new Set([...this.#seeds, ...others])];
-    this.#at = Math.max(0, this.#addresses.indexOf(current));
-    // A server has answered.
-    this.#hangUpOthers();
+  /** A server has answered with the nodes of its cluster. */
+  readonly learned = (nodes: readonly string[]): void => {
+    const usable = nodes.filter((address) => this.#dialer.mayDial(address));
+    this.addresses = [...new Set([...this.#seeds, ...usable])];
+    for (const client of this.#begun.values()) client.hangUp();
+    this.#begun.clear();
   };
 
-  /** Ends the attempts to connect to other servers. */
-  #hangUpOthers(): void {
-    const others = [...this.#begun.values()];
-    this.#begun.clear();
-    for (const client of others) {
-      client.hangUp();
-      this.#gone(client);
-    }
-  }
-
-  /** A gRPC client has lost its server. New calls use the next server. */
-  #lost(client: DialedClient | undefined): void {
-    // With a single address, grpc-js reconnects by itself.
-    if (this.#addresses.length > 1) this.#next(client);
-  }
-
-  /** `isNew`: the server has not answered this client yet, and may still do so. */
-  #next(client: DialedClient | undefined, isNew = false): void {
-    if (client !== this.#client || this.#isClosed) return;
-    const { CONNECTING, READY, IDLE } = connectivityState;
-    const state = client.getChannel().getConnectivityState(false);
-    const isBegun = state === CONNECTING || isNew;
-    if (isBegun) this.#begun.set(this.address, client);
-    this.#at = (this.#at + 1) % this.#addresses.length;
-    this.#client = this.#begunAt(this.address) ?? this.#dialer.dial(this.address);
-    this.#watch(this.#client);
-    if (isBegun) return;
-    // Calls that are still open can end normally.
-    if (state === READY || state === IDLE) client.close();
-    else client.hangUp();
-  }
-
-  /** Returns the client that is still connecting to an address, unless that takes too long. */
-  #begunAt(address: string): DialedClient | undefined {
-    const client = this.#begun.get(address);
-    this.#begun.delete(address);
-    if (client === undefined || performance.now() - client.dialedMs < handshakeMs) return client;
-    client.hangUp();
-    return undefined;
-  }
-
-  /** A server has answered this client first. */
-  #use(client: DialedClient): void {
-    for (const [address, its] of this.#begun) {
-      if (its !== client) continue;
-      this.#begun.set(this.address, this.#client);
-      this.#begun.delete(address);
-      this.#at = this.#addresses.indexOf(address);
-      this.#client = client;
-      this.#watch(client);
-    }
-    this.#hangUpOthers();
-  }
-
-  /** The server is silent. Moves its open calls to another server. */
-  #gone(client: DialedClient): void {
-    if (this.#isLeaving) return;
-    for (const [giveUp, its] of [...this.#open]) if (its === client) giveUp();
-  }
-
-  /** Why `ready` still waits. */
-  get blocker(): string {
-    return this.#blocker;
-  }
-
-  /**
-   * Resolves when a Tuplet server has answered. Rejects with CONNECTION_LOST after `timeoutMs`, or
-   * as soon as every address has failed in a way that waiting does not fix.
-   */
-  async ready(timeoutMs: number): Promise<void> {
-    const untilMs = performance.now() + timeoutMs;
-    const over = new AbortController();
-    const signal = AbortSignal.any([over.signal, this.#closing.signal]);
-    /** The servers that have not answered yet. */
-    const asked = new Map<DialedClient, Promise<Answered>>();
-    /** How many addresses in a row have failed for good. */
-    let hopeless = 0;
-    /** What the current server had sent at the last check. */
-    let bytesReceived = 0;
-    try {
-      for (let failures = 0; ; failures += 1) {
-        const client = this.#client;
-        const leftMs = untilMs - performance.now();
-        const { length } = this.#addresses;
-        const call = { metadata: this.#dialer.metadata(), timeoutMs: leftMs, signal };
-        if (!asked.has(client))
-          asked.set(
-            client,
-            whyNot(client, call).then((why) => ({ client, why })),
-          );
-        // The random factor spreads clients that start together.
-        const roundMs = dialMs * 2 ** Math.floor(failures / length);
-        const tryMs = length === 1 ? leftMs : roundMs * (1 + this.#random.uint32() / 2 ** 33);
-        const timeLimitMs = Math.min(tryMs, leftMs);
-        const answered = await firstOf(asked.values(), timeLimitMs, signal);
-        if (this.#isClosed) throw clientClosed(true);
-        const { why } = answered;
-        if (why === undefined) {
-          this.#use(answered.client ?? client);
-          return;
-        }
-        const fix = fixes.find(([reason]) => reason.test(why))?.[1];
-        // The last attempt can be too short for an answer. Then the error before it says more.
-        if (why !== noAnswer || failures === 0 || timeLimitMs >= dialMs)
-          this.#blocker = `${why}; ${fix ?? startHint}`;
-        hopeless = fix === undefined ? 0 : hopeless + 1;
-        const isHopeless = hopeless >= length;
-        if (isHopeless || performance.now() + retryMs >= untilMs) {
-          const addresses = this.#seeds.join(', ');
-          const within = isHopeless ? '' : ` within ${timeoutMs} ms`;
-          throw new TupletError({
-            reason: connectionLost,
-            code: 'UNAVAILABLE',
-            definite: true,
-            retryable: true,
-            message: `no connection${within} to ${addresses}: ${this.#blocker}`,
-          });
-        }
-        if (answered.client === undefined) {
-          // While the handshake makes progress, another one would only add to the load.
-          const isMore = client.bytesReceived > bytesReceived;
-          bytesReceived = isMore ? client.bytesReceived : 0;
-          const isBusy = client.isAccepted && performance.now() - client.dialedMs < acceptedMs;
-          if (length > 1 && !isMore && !isBusy) this.#next(client, true);
-        } else {
-          asked.delete(answered.client);
-          this.#failed(answered.client);
-          await pause(retryMs);
-        }
-      }
-    } finally {
-      over.abort();
-    }
-  }
-
-  /** A client that `ready` has asked could not connect. */
-  #failed(client: DialedClient): void {
-    this.#lost(client);
-    for (const [address, its] of this.#begun) {
-      if (its !== client) continue;
-      client.hangUp();
-      this.#begun.delete(address);
-    }
-  }
-
-  /** Opens an Exchange stream to any server, or to the one at an address. */
-  readonly exchange = (events: ChannelEvents, address?: string): Channel =>
-    address === undefined ? this.#exchange(events) : this.#exchangeWith(address, events);
-
-  /** Opens an Exchange stream to one node on its own connection, which closes with the stream. */
-  #exchangeWith(address: string, events: ChannelEvents): Channel {
-    if (!this.#dialer.mayDial(address)) return unusable(events);
+  #dial(address: string, home?: DialedClient): DialedClient {
+    for (const each of this.#clients.keys()) if (each.isClosed) this.#clients.delete(each);
     const client = this.#dialer.dial(address);
-    const stream = openExchange(client.getChannel(), this.#dialer.metadata(), {
-      ...events,
-      closed: (error) => {
-        client.hangUp();
-        events.closed(error);
-      },
-    });
-    return {
-      send: (bytes) => stream.send(bytes),
-      bytesReceived: () => client.bytesReceived,
-      close: () => {
-        stream.close();
-        client.hangUp();
-      },
-    };
-  }
-
-  #exchange(events: ChannelEvents): Channel {
-    const client = this.#client;
-    const stream = openExchange(client.getChannel(), this.#dialer.metadata(), {
-      ...events,
-      closed: (error) => {
-        this.#lost(client);
-        // A server that rejects the credentials still answers the open calls. A client that stays
-        // in use reconnects by itself.
-        if (error.reason !== 'UNAUTHENTICATED' && client !== this.#client) this.#gone(client);
-        events.closed(error);
-      },
-    });
-    return {
-      send: (bytes) => stream.send(bytes),
-      bytesReceived: () => client.bytesReceived,
-      // The engine closes the stream because its server is silent. The connection may be broken
-      // without being closed.
-      close: () => {
-        stream.close();
-        if (!this.#isLeaving) this.#next(client);
-        this.#gone(client);
-      },
-    };
-  }
-
-  /** Opens the stream of a worker, to any server. */
-  openWork(events: WorkEvents): WorkChannel {
-    const home = this.#client;
-    const from = this.#streamClients.acquire(home, () => this.#dialer.dial(this.address));
-    const stream = openWork(from.client.getChannel(), this.#dialer.metadata(), {
-      message: events.message,
-      closed: (error) => {
-        this.#streamClients.release(from);
-        if (error?.retryable || error?.reason === 'NEEDS_UPGRADE') this.#lost(home);
-        events.closed(error);
-      },
-    });
-    return {
-      send: (bytes) => stream.send(bytes),
-      close: (isSilent) => {
-        stream.close(isSilent);
-        this.#streamClients.release(from);
-        if (isSilent) this.#next(home);
-      },
-    };
-  }
-
-  /** Sends a unary call. Retries it until `timeoutMs` is over if the error is retryable. */
-  async unary(
-    path: string,
-    request: Uint8Array,
-    options: Parameters<UnaryCall>[2],
-  ): Promise<Uint8Array> {
-    const untilMs = performance.now() + options.timeoutMs;
-    // A read can be repeated safely, so leave time to ask another server.
-    const tryMs = options.mutates ? unaryTryMs : Math.min(unaryTryMs, options.timeoutMs / 2);
-    let mayHaveActed = false;
-    for (let failures = 1; ; failures += 1) {
-      if (this.#isClosed) throw clientClosed(!mayHaveActed);
-      const client = this.#client;
-      const leftMs = untilMs - performance.now();
-      const isLast = this.#addresses.length === 1 || leftMs <= tryMs;
-      const metadata = this.#dialer.metadata();
-      const call = { path, request, metadata, signal: options.signal };
-      try {
-        return await this.#once(client, { ...call, timeoutMs: isLast ? leftMs : tryMs });
-      } catch (error) {
-        if (this.#isClosed) throw clientClosed(!mayHaveActed && !options.mutates);
-        const cause = TupletError.from(error);
-        const isSilent = !isLast && cause.code === 'DEADLINE_EXCEEDED';
-        const failure = isSilent ? lost('the server has not answered', cause) : cause;
-        if (betterElsewhere.has(failure.reason)) this.#lost(client);
-        mayHaveActed ||= options.mutates && !failure.definite;
-        const pauseMs = Math.max(failure.retryAfterMs ?? 0, backOffMs(failures, this.#random));
-        if (!failure.retryable || performance.now() + pauseMs >= untilMs)
-          throw mayHaveActed ? failure.asIndefinite() : failure.asDefinite();
-        await pause(pauseMs, options.signal);
-      }
-    }
-  }
-
-  /** Sends a unary call once. Also ends if the client switches to another server. */
-  async #once(client: DialedClient, what: UnaryRequest): Promise<Uint8Array> {
-    let giveUp: () => void = () => undefined;
-    const gone = new Promise<never>((_resolve, reject) => {
-      giveUp = () => reject(lost('lost the connection to the server'));
-    });
-    this.#open.set(giveUp, client);
-    try {
-      return await Promise.race([once(client, what), gone]);
-    } finally {
-      this.#open.delete(giveUp);
-    }
+    this.#clients.set(client, home);
+    return client;
   }
 
   /**
-   * Opens a server stream, from any server or from the one at an address. Reads only as fast as the
-   * caller iterates. If no message arrives for `silentMsMax` while the loop waits, the server
-   * counts as lost.
+   * A call has failed. If `client` is still the home client, new calls use the next server. With a
+   * single address, grpc-js reconnects by itself, unless the connection is silent without being closed.
    */
+  #moveOn(client: DialedClient, isSilent = false): void {
+    const { addresses } = this;
+    if (client !== this.#home || this.#state === 'closed') return;
+    if (addresses.length === 1 && addresses[0] === client.address && !isSilent) return;
+    if (client.state === CONNECTING) this.#begun.set(client.address, client);
+    else client.drain();
+    const next = addresses[(addresses.indexOf(client.address) + 1) % addresses.length] ?? '';
+    const begun = this.#begun.get(next);
+    this.#begun.delete(next);
+    if (begun !== undefined && begun.ageMs >= handshakeMs) begun.hangUp();
+    this.#home = begun === undefined || begun.isClosed ? this.#dial(next) : begun;
+    this.#watch(this.#home);
+  }
+
+  /** Exchange notices a lost server first, and ends its other calls. Workers decide for themselves. */
+  #abortCalls(home: DialedClient): void {
+    if (this.#state !== 'open') return;
+    for (const [client, its] of this.#clients) {
+      if (client !== home && its !== home) continue;
+      for (const [call, path] of client.calls) if (path !== workPath) call.abort();
+    }
+  }
+
+  /** Opens an Exchange stream to the current server, or to the one at an address. */
+  readonly exchange = (events: ChannelEvents, address?: string): Channel => {
+    if (address !== undefined && !this.#dialer.mayDial(address)) return unusable(events);
+    const client = address === undefined ? this.#home : this.#dial(address);
+    const call = client.call(exchangePath, {
+      ...events,
+      closed: (error = streamEnded()) => {
+        this.#moveOn(client);
+        // A server that rejects the credentials still answers the open calls.
+        if (error.reason !== 'UNAUTHENTICATED' && client !== this.#home) this.#abortCalls(client);
+        events.closed(error);
+      },
+    });
+    if (address !== undefined) client.drain();
+    return {
+      send: (bytes) => call.send(bytes),
+      bytesReceived: () => client.bytesReceived,
+      // The engine closes the stream of the current server if that is silent.
+      close: () => {
+        call.close();
+        this.#moveOn(client, true);
+        this.#abortCalls(client);
+      },
+    };
+  };
+
+  /**
+   * Starts a long call beside the home client, where it could block other calls: HTTP/2 servers limit
+   * the streams of a connection, and grpc-js queues further ones without an error.
+   */
+  #stream(path: string, events: CallEvents, address?: string): GrpcCall {
+    if (this.#state === 'closed') throw clientClosed(true);
+    let streams = 0;
+    let shared: DialedClient | undefined;
+    for (const [client, home] of this.#clients) {
+      if (home === undefined || client.isClosed) continue;
+      streams += client.calls.size;
+      if (home === this.#home && client.calls.size < streamsPerConnectionMax) shared ??= client;
+    }
+    if (streams >= streamsMax) throw streamsFull(streamsMax);
+    const client =
+      address === undefined
+        ? (shared ?? this.#dial(this.address, this.#home))
+        : this.#dial(address);
+    const call = client.call(path, events);
+    client.drain();
+    // grpc-js waits for a connection without a limit. Once it is open, keep-alives check it.
+    if (client.state !== READY)
+      setTimeout(() => client.state === CONNECTING && call.abort(), handshakeMs).unref();
+    return call;
+  }
+
+  /** Opens the stream of a worker. */
+  openWork({ message, closed }: CallEvents): WorkChannel {
+    if (this.#state !== 'open') throw clientClosed(true);
+    const home = this.#home;
+    const call = this.#stream(workPath, {
+      message,
+      closed: (error) => {
+        if (error?.retryable || error?.reason === 'NEEDS_UPGRADE') this.#moveOn(home);
+        closed(error);
+      },
+    });
+    return {
+      send: (bytes) => call.send(bytes),
+      close: (isSilent) => {
+        call.close();
+        if (isSilent) this.#moveOn(home, true);
+      },
+    };
+  }
+
+  /** Opens a `serverStream`, from the current server or from the one at an address. */
   openStream(
     path: string,
     request: Uint8Array,
     options: { readonly address?: string | undefined; readonly silentMsMax?: number } = {},
   ): ServerStream {
-    if (this.#isClosed) throw clientClosed(true);
     const { address, silentMsMax } = options;
-    const home = address === undefined ? this.#client : undefined;
-    const present = this.#addresses[this.#at] ?? '';
-    const from = this.#streamClients.acquire(home, () => this.#dialer.dial(address ?? present));
-    const call = from.client.makeServerStreamRequest(
-      path,
-      asBuffer,
-      plainBytes,
-      request,
-      this.#dialer.metadata(),
-    );
-    let isCancelled = false;
-    // Cancels the gRPC call. The caller must see a broken connection instead.
-    const giveUp = (): void => call.cancel();
-    this.#open.set(giveUp, home);
-    // grpc-js waits for a connection without a limit. Once it is open, keep-alives check it. If its
-    // server is lost, the Exchange notices it earlier.
-    const opening = setTimeout(() => {
-      const state = from.client.getChannel().getConnectivityState(false);
-      if (state !== connectivityState.READY) giveUp();
-    }, handshakeMs);
-    call.on('status', () => {
-      clearTimeout(opening);
-      this.#open.delete(giveUp);
-      this.#streamClients.release(from);
-    });
-    // Ignore errors outside of the iteration, for example after `cancel`.
-    call.on('error', (error) => {
-      if (!isCancelled && betterElsewhere.has(errorOfCall(error).reason)) this.#lost(home);
-    });
-    return {
-      cancel: () => {
-        isCancelled = true;
-        call.cancel();
-      },
-      [Symbol.asyncIterator]: () =>
-        messagesOf(call, {
-          isCancelled: () => isCancelled,
-          errorOf: (error) => (this.#isClosed ? clientClosed(false) : errorOfCall(error)),
-          giveUp,
-          silentMsMax,
-        }),
+    const home = this.#home;
+    const start = (events: CallEvents): GrpcCall => {
+      const closed = (error?: TupletError): void => {
+        if (address === undefined && error && betterElsewhere.has(error.reason)) this.#moveOn(home);
+        events.closed(error && this.#state === 'closed' ? clientClosed(false) : error);
+      };
+      return this.#stream(path, { ...events, closed }, address);
     };
+    return serverStream(start, request, silentMsMax);
   }
+
+  /** Sends a unary call. Retries it until `timeoutMs` is over if the error is retryable. */
+  readonly unary: UnaryCall = async (path, request, { timeoutMs, signal, mutates }) => {
+    const untilMs = performance.now() + timeoutMs;
+    // A read can be repeated safely, so leave time to ask another server.
+    const tryMs = mutates ? unaryTryMs : Math.min(unaryTryMs, timeoutMs / 2);
+    let mayHaveActed = false;
+    for (let failures = 1; !this.#home.isClosed; failures += 1) {
+      const home = this.#home;
+      const leftMs = untilMs - performance.now();
+      const isLast = this.addresses.length === 1 || leftMs <= tryMs;
+      try {
+        return await home.unary(path, request, isLast ? leftMs : tryMs, signal);
+      } catch (error) {
+        const failure = TupletError.from(error);
+        mayHaveActed ||= mutates && !failure.definite;
+        if (this.#state === 'closed') break;
+        const isSilent = !isLast && failure.code === 'DEADLINE_EXCEEDED';
+        if (isSilent || betterElsewhere.has(failure.reason)) this.#moveOn(home);
+        const pauseMs = Math.max(failure.retryAfterMs ?? 0, backOffMs(failures, random));
+        if (!failure.retryable || performance.now() + pauseMs >= untilMs)
+          throw mayHaveActed ? failure.asIndefinite() : failure.asDefinite();
+        await pause(pauseMs, signal);
+      }
+    }
+    throw clientClosed(!mayHaveActed);
+  };
 
   /** Call this before `close`. Streams that end after it do not affect other calls. */
   leave(): void {
-    this.#isLeaving = true;
+    this.#state = 'closing';
   }
 
   /** Closes the connection. Open calls fail. */
   close(): void {
-    this.#isClosed = true;
-    this.#closing.abort();
-    // grpc-js does not end the open calls of a closed client.
-    for (const giveUp of [...this.#open.keys()]) giveUp();
-    this.#hangUpOthers();
-    this.#client.hangUp();
+    this.#state = 'closed';
+    for (const client of this.#clients.keys()) client.hangUp();
   }
 }
 
@@ -486,7 +285,7 @@ export class Connection {
  * encryption. Other nodes forward its calls.
  */
 function unusable(events: ChannelEvents): Channel {
-  const error = lost('the connection would not be encrypted');
+  const error = errorFor('CONNECTION_LOST', 'the connection would not be encrypted');
   const timer = setImmediate(() => events.closed(error));
   return { send: () => false, close: () => clearImmediate(timer) };
 }

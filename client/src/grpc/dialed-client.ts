@@ -1,13 +1,48 @@
+/** The connection to one address, and what grpc-js needs to be able to end it at once. */
 import type { Socket } from 'node:net';
 import { setImmediate } from 'node:timers';
 import {
   type ChannelCredentials,
   type ChannelOptions,
+  type connectivityState,
   experimental,
   Client as GrpcClient,
+  type Metadata,
 } from '@grpc/grpc-js';
-import { deferCallEnds } from '@tuplet/proto';
-import { channelOptions } from './channel.ts';
+import { deferCallEnds, timerMsMax } from '@tuplet/proto';
+import { onAbort } from '../calls/on-abort.ts';
+import { TupletError } from '../error.ts';
+import { type CallEvents, GrpcCall } from './call.ts';
+import { streamEnded } from './errors.ts';
+
+/** Servers end a handshake after this many ms, so there is no use in waiting for longer. */
+export const handshakeMs = 15_000;
+
+/**
+ * How gRPC keeps the connections to servers alive, how soon it reconnects, and which messages it
+ * accepts. Times are in ms.
+ */
+const channelOptions: ChannelOptions = {
+  // Each client needs its own TCP connection. By default grpc-js shares one per process.
+  'grpc.use_local_subchannel_pool': 1,
+  // Statistics that the client does not use.
+  'grpc.enable_channelz': 0,
+  'grpc.keepalive_time_ms': 20_000,
+  'grpc.keepalive_timeout_ms': 5_000,
+  'grpc.keepalive_permit_without_calls': 1,
+  // An unanswered DNS query for the service config (TXT record) would keep the process running.
+  'grpc.service_config_disable_resolution': 1,
+  // Look up names again soon, because a server can get a new address.
+  'grpc.dns_min_time_between_resolutions_ms': 1_000,
+  'grpc.initial_reconnect_backoff_ms': 50,
+  'grpc.min_reconnect_backoff_ms': 50,
+  'grpc.max_reconnect_backoff_ms': 1_000,
+  // Answers contain at most 3.5 MiB (semantics 1.20).
+  'grpc.max_receive_message_length': 4_194_304,
+  // Lets the server send a whole answer at once. With the default window of 64 KiB it would need
+  // sixty round trips, and would seem silent.
+  'grpc-node.flow_control_window': 4_194_304,
+};
 
 type ResolverParts = Parameters<typeof experimental.createResolver>;
 
@@ -73,19 +108,30 @@ experimental.registerResolver(scheme, EndableResolver);
  * first used.
  */
 export class DialedClient extends GrpcClient {
-  /** When it was created, by the monotonic clock. */
-  readonly dialedMs: number = performance.now();
+  readonly address: string;
+  /** The open calls, with their paths. */
+  readonly calls: Map<GrpcCall, string> = new Map();
+  readonly #dialedMs = performance.now();
+  readonly #metadata: () => Metadata;
   readonly #sockets: Sockets;
   /** The last connection, below TLS. */
   #connection: Socket | undefined;
+  #use: 'open' | 'draining' | 'closed' = 'open';
 
-  constructor(address: string, credentials: ChannelCredentials, options: ChannelOptions = {}) {
+  constructor(
+    address: string,
+    credentials: ChannelCredentials,
+    metadata: () => Metadata,
+    options: ChannelOptions = {},
+  ) {
     const sockets: Sockets = new Map();
     super(`${scheme}:${address}`, credentials, {
       ...channelOptions,
       ...options,
       [socketsOption]: sockets,
     });
+    this.address = address;
+    this.#metadata = metadata;
     this.#sockets = sockets;
     deferCallEnds(this.getChannel(), setImmediate);
     // Called when the client connects. By then, this object exists.
@@ -101,6 +147,18 @@ export class DialedClient extends GrpcClient {
     };
   }
 
+  get state(): connectivityState {
+    return this.getChannel().getConnectivityState(false);
+  }
+
+  get ageMs(): number {
+    return performance.now() - this.#dialedMs;
+  }
+
+  get isClosed(): boolean {
+    return this.#use === 'closed';
+  }
+
   /** Whether the server's computer has accepted a connection. */
   get isAccepted(): boolean {
     return this.#connection !== undefined;
@@ -111,11 +169,56 @@ export class DialedClient extends GrpcClient {
     return this.#connection?.bytesRead ?? 0;
   }
 
-  /**
-   * Closes the client and all its sockets, even if they are still connecting. `close` would let open
-   * calls finish.
-   */
+  call(path: string, events: CallEvents, timeoutMs: number = Number.POSITIVE_INFINITY): GrpcCall {
+    // grpc-js cannot handle a timeout of more than 24 days.
+    const deadline = timeoutMs > timerMsMax ? Number.POSITIVE_INFINITY : Date.now() + timeoutMs;
+    const inner = this.getChannel().createCall(path, deadline, null, null, null);
+    const call = new GrpcCall(inner, this.#metadata(), events, () => {
+      this.calls.delete(call);
+      if (this.#use === 'draining') this.drain();
+    });
+    this.calls.set(call, path);
+    return call;
+  }
+
+  /** Sends a unary call once. */
+  unary(
+    path: string,
+    request: Uint8Array,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<Uint8Array> {
+    if (signal?.aborted) return Promise.reject(TupletError.cancelled(signal.reason));
+    return new Promise((resolve, reject) => {
+      let answer: Uint8Array | undefined;
+      const events: CallEvents = {
+        message: (bytes) => {
+          answer = bytes;
+        },
+        closed: (error) => {
+          unlisten?.();
+          if (signal?.aborted) reject(TupletError.cancelled(signal.reason).asIndefinite());
+          else if (error === undefined && answer !== undefined) resolve(answer);
+          else reject(error ?? streamEnded());
+        },
+      };
+      const call = this.call(path, events, timeoutMs);
+      const unlisten = signal && onAbort(signal, () => call.abort());
+      call.sendOnly(request);
+    });
+  }
+
+  /** Hangs up as soon as no call is open. */
+  drain(): void {
+    if (this.calls.size === 0) this.hangUp();
+    else this.#use = 'draining';
+  }
+
+  /** Ends all calls and sockets, even if they are still connecting. `close` ends neither. */
   hangUp(): void {
+    if (this.isClosed) return;
+    this.#use = 'closed';
+    for (const call of this.calls.keys()) call.abort();
     this.close();
     for (const socket of this.#sockets.values()) socket.abort();
   }

@@ -3,7 +3,7 @@ import { isIP } from 'node:net';
 import { checkServerIdentity, createSecureContext, type SecureContext } from 'node:tls';
 import { ChannelCredentials, Metadata } from '@grpc/grpc-js';
 import { looksSecret } from '@tuplet/proto';
-import { TupletError } from '../error.ts';
+import { errorFor, messageOf } from '../error.ts';
 import { DialedClient } from './dialed-client.ts';
 import { type FileSource, hostOf, isToken, mayDial, type Security } from './security.ts';
 
@@ -36,25 +36,26 @@ export class Dialer {
   dial(address: string): DialedClient {
     const secureContext = this.#secureContext();
     if (secureContext === undefined)
-      return new DialedClient(address, ChannelCredentials.createInsecure());
+      return new DialedClient(address, ChannelCredentials.createInsecure(), this.metadata);
     const name = this.#security.tls?.serverName ?? hostOf(address);
     const credentials = ChannelCredentials.createFromSecureContext(secureContext, {
       checkServerIdentity: (_host, certificate) => checkServerIdentity(name, certificate),
     });
     // TLS does not allow an IP address here, and Node.js would print a warning.
     const requested = isIP(name) === 0 ? name : 'ip-address.invalid';
-    return new DialedClient(address, credentials, { 'grpc.ssl_target_name_override': requested });
+    const options = { 'grpc.ssl_target_name_override': requested };
+    return new DialedClient(address, credentials, this.metadata, options);
   }
 
   /** Returns the metadata of a call: the name and the token of the client, if it has them. */
-  metadata(): Metadata {
+  readonly metadata = (): Metadata => {
     const metadata = new Metadata();
     // gRPC allows non-ASCII values only for keys that end in `-bin`.
     if (this.#name !== '') metadata.set('client-name-bin', Buffer.from(this.#name));
     const { token } = this.#security;
     if (token !== undefined) metadata.set('authorization', `Bearer ${this.#currentToken(token)}`);
     return metadata;
-  }
+  };
 
   /** Calls are few, because most requests share a stream. So each one reads the file again. */
   #currentToken(token: string | FileSource): string {
@@ -93,7 +94,10 @@ function tokenIn(file: string): string {
   const setting = '--token-file, TUPLET_TOKEN_FILE or the SDK option token';
   const token = contentOf({ file }, setting).toString().trim().split(/\s*\n/, 1)[0] ?? '';
   if (isToken(token)) return token;
-  throw invalid(`${file} must contain a token, without spaces, in its first non-empty line`);
+  throw errorFor(
+    'REQUEST_INVALID',
+    `${file} must contain a token, without spaces, in its first non-empty line`,
+  );
 }
 
 type Source = Uint8Array | string | FileSource | undefined;
@@ -107,18 +111,14 @@ function contentOf(source: Uint8Array | string | FileSource, setting: string): B
   if (!isFile(source)) return Buffer.from(source);
   try {
     return readFileSync(source.file);
-  } catch (error) {
+  } catch (cause) {
     // The error quotes the path. Some programs get the secret itself instead of a path.
     if (looksSecret(source.file))
-      throw invalid(
+      throw errorFor(
+        'REQUEST_INVALID',
         `expected the path of a file in ${setting}, got a text that looks like a token or a key`,
       );
-    const why = error instanceof Error ? error.message : String(error);
-    throw invalid(`cannot read the file in ${setting}: ${why}`, error);
+    const message = `cannot read the file in ${setting}: ${messageOf(cause)}`;
+    throw errorFor('REQUEST_INVALID', message, { cause });
   }
-}
-
-function invalid(message: string, cause?: unknown): TupletError {
-  const info = { code: 'INVALID_ARGUMENT', definite: true, retryable: false } as const;
-  return new TupletError({ ...info, reason: 'REQUEST_INVALID', message, cause });
 }

@@ -1,102 +1,79 @@
 /**
  * The thread that renews the client's sessions while the event loop of the main thread is blocked
- * (`heartbeat.ts`). It has its own connection during that time. To need little memory, it loads only
+ * (`heartbeat.ts`). It has its own connections during that time. To need little memory, it loads only
  * grpc-js, the contract and a few small files.
  */
 import { parentPort, workerData } from 'node:worker_threads';
+import { msOfDuration } from '@tuplet/proto';
 import { SessionService } from '@tuplet/proto/contract';
+import { sharedMs } from '../grpc/clock.ts';
 import type { DialedClient } from '../grpc/dialed-client.ts';
 import { Dialer } from '../grpc/dialer.ts';
-import type { Security } from '../grpc/security.ts';
-import { HeartbeatMemory, type KeptSession, sharedMs } from './shared-memory.ts';
+import type { Beat, HeartbeatInput, KeptSession, Renewal } from './heartbeat.ts';
 
-/** The thread's input at the start. Later it gets new lists of addresses as messages. */
-export interface HeartbeatInput {
-  readonly memory: SharedArrayBuffer;
-  readonly addresses: readonly string[];
-  readonly security: Security;
-  /** How often the thread checks the main thread, and how often that reports, in ms. */
-  readonly tickMs: number;
-  readonly keepsPerLease: number;
-}
-
-const { keepSession } = SessionService.methods;
-
-const input = workerData as HeartbeatInput;
-const memory = new HeartbeatMemory(input.memory);
-const dialer = new Dialer(input.security);
-let addresses = input.addresses.filter((address) => dialer.mayDial(address));
-/** Index of the server that has answered last. */
-let best = 0;
+const { path, request, response } = SessionService.methods.keepSession;
+const { security, tickMs, renewals } = workerData as HeartbeatInput;
+const dialer = new Dialer(security);
 /** The connections, by address. */
 const clients = new Map<string, DialedClient>();
 /** Sessions whose renewal has no answer yet. */
 const asked = new Map<number, { requests: number; nextAtMs: number }>();
+let beat: Beat = { atMs: 0, stallTimeoutMs: 0, addresses: [], sessions: [] };
+/** Index of the server that has answered last. */
+let best = 0;
 
 function poll(): void {
   const nowMs = sharedMs();
-  const isBlocked = nowMs - memory.turnedAtMs > 2 * input.tickMs;
-  if (!isBlocked || nowMs >= memory.stallsAtMs) {
-    hangUp();
+  const blockedMs = nowMs - beat.atMs;
+  if (blockedMs <= 2 * tickMs || blockedMs >= beat.stallTimeoutMs) {
+    for (const client of clients.values()) client.hangUp();
+    clients.clear();
+    asked.clear();
     return;
   }
-  for (const each of memory.sessions()) {
-    const dueAtMs = each.endsAtMs - each.leaseMs * (1 - 1 / input.keepsPerLease);
-    // S4: an expired session stays expired.
-    if (nowMs >= dueAtMs && nowMs < each.endsAtMs) renew(each, nowMs);
+  for (const kept of beat.sessions) {
+    // Renew after a third of the lease, like the engine. An expired session stays expired (S4).
+    const leftMs = kept.endsAtMs - nowMs;
+    if (leftMs > 0 && leftMs <= (kept.leaseMs * 2) / 3) void renew(kept, nowMs);
   }
-}
-
-function hangUp(): void {
-  for (const client of clients.values()) client.hangUp();
-  clients.clear();
-  asked.clear();
 }
 
 /**
  * Asks a server to renew a session. If there is no answer within a fifth of the lease, also asks
  * the next one. The first server may only be slow, so its answer still counts.
  */
-function renew(kept: KeptSession, nowMs: number): void {
-  const last = asked.get(kept.session) ?? { requests: 0, nextAtMs: nowMs };
+async function renew({ session, leaseMs }: KeptSession, nowMs: number): Promise<void> {
+  const last = asked.get(session) ?? { requests: 0, nextAtMs: nowMs };
   if (nowMs < last.nextAtMs) return;
-  const asking = { requests: last.requests + 1, nextAtMs: nowMs + kept.leaseMs / 5 };
-  asked.set(kept.session, asking);
-  const server = (best + last.requests) % addresses.length;
-  const sent = { atMs: sharedMs(), atWallMs: Date.now() };
-  clientOf(addresses[server] ?? '').makeUnaryRequest(
-    keepSession.path,
-    requestOf,
-    leaseMsOf,
-    kept.session,
-    dialer.metadata(),
-    { deadline: sent.atWallMs + kept.leaseMs },
-    (error, leaseMs) => {
-      if (error === null && leaseMs !== undefined) {
-        best = server;
-        asked.delete(kept.session);
-        memory.renewed(kept, sent, leaseMs);
-      } else asking.nextAtMs = 0;
-    },
-  );
-}
-
-function clientOf(address: string): DialedClient {
+  const asking = { requests: last.requests + 1, nextAtMs: nowMs + leaseMs / 5 };
+  asked.set(session, asking);
+  const server = (best + last.requests) % beat.addresses.length;
+  const address = beat.addresses[server] ?? '';
   const client = clients.get(address) ?? dialer.dial(address);
   clients.set(address, client);
-  return client;
+  const wallMs = Date.now();
+  try {
+    const answer = await client.unary(path, request.encode({ sessionId: session }), leaseMs);
+    const { lease } = response.decode(answer);
+    const grantedMs = lease ? msOfDuration(lease) : 0;
+    best = server;
+    asked.delete(session);
+    // The lease starts when the request was sent (S4).
+    renewed({ session, endsAtMs: nowMs + grantedMs, endsAtWallMs: wallMs + grantedMs });
+  } catch {
+    asking.nextAtMs = 0;
+  }
 }
 
-function requestOf(sessionId: number): Buffer {
-  return Buffer.from(keepSession.request.encode({ sessionId }));
+function renewed(renewal: Renewal): void {
+  const kept = beat.sessions.find(({ session }) => session === renewal.session);
+  // A slow server may answer an earlier request later. Keep the longer lease.
+  if (kept === undefined || kept.endsAtMs >= renewal.endsAtMs) return;
+  kept.endsAtMs = renewal.endsAtMs;
+  renewals.postMessage(renewal);
 }
 
-function leaseMsOf(answer: Buffer): number {
-  const { lease } = keepSession.response.decode(answer);
-  return lease ? lease.seconds * 1_000 + lease.nanos / 1_000_000 : 0;
-}
-
-parentPort?.on('message', (learned: readonly string[]) => {
-  addresses = learned.filter((address) => dialer.mayDial(address));
+parentPort?.on('message', (next: Beat) => {
+  beat = next;
 });
-setInterval(poll, input.tickMs);
+setInterval(poll, tickMs);

@@ -1,9 +1,11 @@
+/** The main thread's side of the heartbeat thread, and the messages between the two. */
 import { clearTimeout, setTimeout } from 'node:timers';
-import type { Worker } from 'node:worker_threads';
+// biome-ignore lint/style/useNodejsImportProtocol: webpack only finds the thread's file with this name
+import { MessageChannel, type MessagePort, receiveMessageOnPort, Worker } from 'worker_threads';
 import type { Lease } from '../engine/engine.ts';
-import { keepsPerLease } from '../engine/session.ts';
+import { messageOf } from '../error.ts';
+import { jumpMs, sharedMs } from '../grpc/clock.ts';
 import type { Security } from '../grpc/security.ts';
-import { HeartbeatMemory } from './shared-memory.ts';
 
 /** How often the two threads check each other, in ms. Shorter if the lease is under 10 s. */
 const heartbeatTickMs = 1_000;
@@ -12,12 +14,42 @@ const heartbeatMomentMs = 50;
 /** Default time after which a blocked event loop counts as hung, in ms. */
 const stallTimeoutDefaultMs = 60_000;
 
+/** The thread's input at the start. */
+export interface HeartbeatInput {
+  readonly security: Security;
+  readonly tickMs: number;
+  /** Gets each `Renewal`. The main thread can read this port without its event loop. */
+  readonly renewals: MessagePort;
+}
+
+/** Says that the event loop runs, and what to renew if it is blocked next. Times are by `sharedMs`. */
+export interface Beat {
+  readonly atMs: number;
+  readonly stallTimeoutMs: number;
+  readonly addresses: readonly string[];
+  readonly sessions: readonly KeptSession[];
+}
+
+export interface KeptSession {
+  readonly session: number;
+  readonly leaseMs: number;
+  endsAtMs: number;
+}
+
+/** A lease that the thread has renewed. */
+export interface Renewal {
+  readonly session: number;
+  readonly endsAtMs: number;
+  /** The shared clock stops while the machine sleeps, but the lease does not. */
+  readonly endsAtWallMs: number;
+}
+
 /** Functions of the client that the heartbeat thread uses. */
 interface HeartbeatHost {
   /** The session lease that the client requests. */
   readonly leaseMs: number;
   readonly security: Security;
-  /** The addresses of the servers, the best ones first. */
+  /** The addresses to which the token can be sent, the best ones first. */
   addresses(): readonly string[];
   /** The leases of all sessions. */
   leases(): readonly Lease[];
@@ -35,11 +67,11 @@ interface HeartbeatHost {
 export class HeartbeatThread {
   readonly #host: HeartbeatHost;
   readonly #tickMs: number;
-  readonly #memory = new HeartbeatMemory();
+  /** The last renewal of each session. */
+  readonly #renewed = new Map<number, Renewal>();
+  #renewals: MessagePort | undefined;
   #thread: Worker | undefined;
-  #state: 'idle' | 'started' | 'closed' = 'idle';
-  /** Resolves when the thread can work without the event loop. */
-  #started: Promise<void> | undefined;
+  #isClosed = false;
   /** Calls `#poll` regularly. Undefined while there are no claims. */
   #timer: NodeJS.Timeout | undefined;
   /** The leases when `#poll` last ran. */
@@ -52,13 +84,31 @@ export class HeartbeatThread {
     this.#tickMs = Math.min(heartbeatTickMs, host.leaseMs / 10);
   }
 
-  /**
-   * Starts the thread if it is not running. After the promise has resolved, the program can block
-   * the event loop. Never rejects.
-   */
-  start(): Promise<void> {
-    this.#started ??= this.#start();
-    return this.#started;
+  /** Starts the thread if it is not running. Then the program can block the event loop. */
+  start(): void {
+    if (this.#thread !== undefined || this.#isClosed) return;
+    const { port1, port2: renewals } = new MessageChannel();
+    const { security } = this.#host;
+    const options = {
+      name: 'tuplet-heartbeat',
+      workerData: { security, tickMs: this.#tickMs, renewals } satisfies HeartbeatInput,
+      transferList: [renewals],
+      // Do not load modules that the program preloads, such as instrumentation.
+      execArgv: [],
+    };
+    try {
+      // Bundlers recognize this expression. A CommonJS bundle has no import.meta.url.
+      this.#thread =
+        import.meta.url === undefined
+          ? new Worker(`${__dirname}/heartbeat-thread.js`, options)
+          : new Worker(new URL('./heartbeat-thread.js', import.meta.url), options);
+      this.#thread.on('error', (error) => this.#failed(error));
+      this.#thread.unref();
+      this.#renewals = port1;
+      this.#poll();
+    } catch (error) {
+      this.#failed(error);
+    }
   }
 
   /** Call this for each new claim. For `stallTimeoutMs` see ClaimOptions. */
@@ -79,59 +129,51 @@ export class HeartbeatThread {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     const last = this.#leases;
-    this.#leases = this.#state === 'closed' ? [] : this.#host.leases();
+    this.#leases = this.#isClosed ? [] : this.#host.leases();
     if (this.#leases.every(({ oldestClaim }) => oldestClaim === undefined)) {
       this.#leases = [];
       this.#stallTimeoutMs = 0;
     }
-    this.#memory.turned(this.#leases, this.#stallTimeoutMs);
+    this.#thread?.postMessage(this.#beat());
     if (this.#leases.length === 0) return;
+    const pauseMs = this.#thread === undefined ? heartbeatMomentMs : this.#tickMs;
+    this.#timer = setTimeout(() => this.#poll(), pauseMs).unref();
     const hasLasted = ({ oldestClaim }: Lease): boolean =>
       oldestClaim !== undefined && last.some((each) => each.oldestClaim === oldestClaim);
-    if (this.#state === 'idle' && this.#leases.some(hasLasted)) void this.start();
-    const pauseMs = this.#state === 'idle' ? heartbeatMomentMs : this.#tickMs;
-    this.#timer = setTimeout(() => this.#poll(), pauseMs).unref();
+    if (this.#leases.some(hasLasted)) this.start();
   }
 
-  async #start(): Promise<void> {
-    if (this.#state === 'closed') return;
-    this.#state = 'started';
-    try {
-      // Imported here because it takes a millisecond, and most programs do not need it.
-      const { startHeartbeatThread } = await import('./start-thread.ts');
-      if (this.#state !== 'started') return;
-      this.#thread = startHeartbeatThread({
-        memory: this.#memory.buffer,
-        addresses: this.#host.addresses(),
-        security: this.#host.security,
-        tickMs: this.#tickMs,
-        keepsPerLease,
-      });
-      this.#thread.on('error', (error) => this.#failed(error));
-    } catch (error) {
-      this.#failed(error);
-    }
+  #beat(): Beat {
+    const atMs = sharedMs();
+    for (const [id, { endsAtMs }] of this.#renewed) if (endsAtMs < atMs) this.#renewed.delete(id);
+    const sessions = this.#leases.map(({ session, leaseMs, leftMs }) => {
+      return { session, leaseMs, endsAtMs: atMs + Math.max(leftMs, this.leaseLeftMs(session)) };
+    });
+    const addresses = this.#host.addresses();
+    return { atMs, stallTimeoutMs: this.#stallTimeoutMs, addresses, sessions };
   }
 
   #failed(error: unknown): void {
     this.close();
-    const why = error instanceof Error ? error.message : String(error);
     process.emitWarning(
-      `cannot keep claims while a handler blocks the event loop: ${why}. If you use a bundler, see "Bundlers" in the README of @tuplet/client`,
+      `cannot keep claims while a handler blocks the event loop: ${messageOf(error)}. If you use a bundler, see "Bundlers" in the README of @tuplet/client`,
       'TupletWarning',
     );
   }
 
   /** Returns the remaining time of a lease that the thread has renewed, otherwise 0. */
-  readonly leaseLeftMs = (session: number): number => this.#memory.leaseLeftMs(session);
-
-  /** The addresses of the servers have changed. */
-  moved(): void {
-    this.#thread?.postMessage(this.#host.addresses());
-  }
+  readonly leaseLeftMs = (session: number): number => {
+    while (this.#renewals !== undefined) {
+      const next: Renewal | undefined = receiveMessageOnPort(this.#renewals)?.message;
+      if (next === undefined) break;
+      this.#renewed.set(next.session, next);
+    }
+    const { endsAtMs = 0, endsAtWallMs = 0 } = this.#renewed.get(session) ?? {};
+    return Math.max(0, Math.min(endsAtMs - sharedMs(), endsAtWallMs + jumpMs - Date.now()));
+  };
 
   close(): void {
-    this.#state = 'closed';
+    this.#isClosed = true;
     clearTimeout(this.#timer);
     void this.#thread?.terminate();
     this.#thread = undefined;

@@ -238,11 +238,6 @@ test('an invalid option is rejected with its name, limit and value', async (t) =
   };
   const wrong = (options: object) => () => connect(fake.url, options);
   await rejected(
-    wrong({ connections: 65 }),
-    'connections',
-    /^connect: connections must be .*1 to 64, got 65$/,
-  );
-  await rejected(
     wrong({ sessionLeaseMs: 999 }),
     'sessionLeaseMs',
     /from 1000 to 3600000, got 999$/,

@@ -17,7 +17,8 @@ import type { EngineRandom } from '../engine/environment.ts';
 import { clientClosed, endUnknown, tooLarge } from '../engine/reasons.ts';
 import { errorOf } from '../engine/status.ts';
 import { TupletError } from '../error.ts';
-import type { WorkChannel, WorkEvents } from '../grpc/exchange.ts';
+import type { CallEvents } from '../grpc/call.ts';
+import type { WorkChannel } from '../grpc/connection.ts';
 
 /** A node that has missed two pings is silent. These are the bounds of that time, in ms. */
 const silenceMsMin = 2_000;
@@ -35,7 +36,7 @@ const sharedBytesMax = 262_144;
 export interface StreamHost {
   readonly leaseMs: number;
   readonly random: EngineRandom;
-  openWork(events: WorkEvents): WorkChannel;
+  openWork(events: CallEvents): WorkChannel;
 }
 
 /** The worker of a stream. */

@@ -166,7 +166,8 @@ export class StreamWorker implements Worker {
     host.workers.add(this);
     const allowed = host.onWorker?.(this);
     // The first handler may block the event loop at once.
-    void Promise.all([host.heartbeatThread.start(), allowed]).then(() => this.stream.open());
+    host.heartbeatThread.start();
+    void Promise.resolve(allowed).then(() => this.stream.open());
   }
 
   async close(): Promise<void> {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { nodeClock, patientClock } from '../clock.ts';
+import { nodeClock } from '../clock.ts';
 
 test('urgent work runs after the promises of its event, other work at the end of the turn', async (t) => {
   const clock = nodeClock();
@@ -47,22 +47,6 @@ test('urgency is decided after the promises of an event have run', async (t) => 
     });
   });
   t.deepEqual(order, ['sent']);
-});
-
-test('a patient clock treats no work as urgent', async (t) => {
-  const clock = patientClock(nodeClock());
-  const order: string[] = [];
-  await new Promise<void>((resolve) => {
-    setImmediate(() => order.push('end of the turn'));
-    clock.soon(
-      () => {
-        order.push('sent');
-        resolve();
-      },
-      () => true,
-    );
-  });
-  t.deepEqual(order, ['end of the turn', 'sent']);
 });
 
 test('sleep counts as elapsed time, but a wall clock that is set does not', (t) => {

@@ -1,24 +1,23 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect as connectSocket, createServer, type Socket } from 'node:net';
-import { status as codes, credentials, Metadata } from '@grpc/grpc-js';
+import { status as codes, credentials } from '@grpc/grpc-js';
 import { DescribeSpaceRequest, NotifyResponse } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { startFrozen } from '../../../test/frozen-server.ts';
 import { failWith, type GrpcFake, startGrpcFake } from '../../../test/grpc-server.ts';
 import { TupletError } from '../../error.ts';
-import { Connection, Dialer } from '../connection.ts';
+import { Connection, Dialer, firstServer } from '../connection.ts';
 import { DialedClient } from '../dialed-client.ts';
-import { openExchange } from '../exchange.ts';
 
 const path = '/tuplet.v1.TupleSpaceService/Notify';
 const nobody = { message: () => {}, drained: () => {}, closed: () => {} };
+const dialer = new Dialer({ tls: undefined });
+const quiet = (): void => {};
 
 async function start(t: ExecutionContext, count = 2) {
   const fakes = [await startGrpcFake(), await startGrpcFake()] as const;
   const addresses = fakes.slice(0, count).map(({ url }) => url.replace('tuplet://', ''));
-  const random = { uint32: () => 0 };
-  const dialer = new Dialer({ tls: undefined });
-  const connection = new Connection(addresses, dialer, random, () => {});
+  const connection = new Connection(addresses, dialer, dialer.dial(addresses[0] ?? ''));
   t.teardown(() => {
     connection.close();
     for (const fake of fakes) fake.stop();
@@ -170,29 +169,26 @@ test('a client continues a handshake that has begun while it tries the next serv
     await startGate(t, fakes[0]?.url ?? ''),
     await startGate(t, fakes[1]?.url ?? ''),
   ];
-  const random = { uint32: () => 0 };
-  const dialer = new Dialer({ tls: undefined });
-  const connection = new Connection([first.address, second.address], dialer, random, () => {});
-  t.teardown(() => connection.close());
   const beganMs = performance.now();
-  const ready = connection.ready(60_000);
+  const ready = firstServer([first.address, second.address], dialer, 60_000, quiet);
   while (second.accepted === 0) await new Promise(setImmediate);
   t.true(performance.now() - beganMs >= 3_000, 'a server that accepts connections gets more time');
   first.open();
-  await ready;
+  const client = await ready;
+  client.hangUp();
   t.deepEqual([first.accepted, second.accepted], [1, 1]);
-  t.is(connection.address, first.address);
+  t.is(client.address, first.address);
 });
 
 test('the bytes with which a server confirms a large message are counted', async (t) => {
   const fake = await startGrpcFake();
   t.teardown(() => fake.stop());
-  const client = new DialedClient(fake.url.replace('tuplet://', ''), credentials.createInsecure());
+  const client = dialer.dial(fake.url.replace('tuplet://', ''));
   t.teardown(() => client.hangUp());
   await new Promise((resolve) => client.waitForReady(Number.POSITIVE_INFINITY, resolve));
   const before = client.bytesReceived;
   t.true(before > 0);
-  const channel = openExchange(client.getChannel(), new Metadata(), nobody);
+  const channel = client.call('/tuplet.v1.TupleSpaceService/Exchange', nobody);
   // An unknown field, so that there is no answer.
   const bytes = new Uint8Array(1_000_000);
   new DataView(bytes.buffer).setUint32(0, 0xfa_7f_bc_84);
@@ -207,10 +203,7 @@ test('a client with TLS says that the server has none, and ends at once', async 
   const fake = await startGrpcFake();
   t.teardown(() => fake.stop());
   const address = fake.url.replace('tuplet://', '');
-  const random = { uint32: () => 0 };
-  const connection = new Connection([address], new Dialer({ tls: {} }), random, () => {});
-  t.teardown(() => connection.close());
-  t.like(await t.throwsAsync(connection.ready(60_000)), {
+  t.like(await t.throwsAsync(firstServer([address], new Dialer({ tls: {} }), 60_000, quiet)), {
     reason: 'CONNECTION_LOST',
     message: `no connection to ${address}: wrong version number; the server does not use TLS: begin the URL with tuplet://`,
   });
@@ -224,16 +217,14 @@ for (const [what, tls, isCutOff] of [
   ['is cut off', undefined, true],
   ['does not answer the TLS handshake', {}, false],
 ] as const)
-  test.serial(`closing ends the attempt to connect to a server that ${what}`, async (t) => {
+  test.serial(`a timeout ends the attempt to connect to a server that ${what}`, async (t) => {
     const frozen = await startFrozen();
     t.teardown(() => frozen.stop());
     if (isCutOff) await frozen.cutOff();
     const before = sockets();
-    const random = { uint32: () => 0 };
-    const connection = new Connection([frozen.address], new Dialer({ tls }), random, () => {});
-    await t.throwsAsync(connection.ready(100));
-    t.is(sockets(), before + 1);
-    connection.close();
+    const failed = t.throwsAsync(firstServer([frozen.address], new Dialer({ tls }), 1_000, quiet));
+    while (sockets() <= before) await new Promise(setImmediate);
+    await failed;
     while (sockets() > before) await new Promise(setImmediate);
     t.pass();
   });
@@ -249,10 +240,15 @@ test('a client that keeps trying to connect leaves no listeners behind', async (
   t.teardown(() => server.close());
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   const { port } = server.address() as AddressInfo;
-  const client = new DialedClient(`127.0.0.1:${port}`, credentials.createInsecure(), {
-    'grpc.initial_reconnect_backoff_ms': 1,
-    'grpc.max_reconnect_backoff_ms': 1,
-  });
+  const client = new DialedClient(
+    `127.0.0.1:${port}`,
+    credentials.createInsecure(),
+    dialer.metadata,
+    {
+      'grpc.initial_reconnect_backoff_ms': 1,
+      'grpc.max_reconnect_backoff_ms': 1,
+    },
+  );
   t.teardown(() => client.hangUp());
   client.waitForReady(Number.POSITIVE_INFINITY, () => undefined);
   for (let attempts = 0; attempts < 20; attempts += 1) await once(server, 'connection');
@@ -269,16 +265,12 @@ async function freePort(): Promise<number> {
 }
 
 test('a connection that was given up does not keep trying, unlike others', async (t) => {
-  const random = { uint32: () => 0 };
-  const dialer = new Dialer({ tls: undefined });
   const ports = [await freePort(), await freePort()] as const;
-  const [over, other] = ports.map(
-    (port) => new Connection([`127.0.0.1:${port}`], dialer, random, () => {}),
-  ) as [Connection, Connection];
-  t.teardown(() => other.close());
-  void other.ready(60_000).catch(() => undefined);
-  t.like(await t.throwsAsync(over.ready(200)), { reason: 'CONNECTION_LOST' });
-  over.close();
+  const other = dialer.dial(`127.0.0.1:${ports[1]}`);
+  t.teardown(() => other.hangUp());
+  other.waitForReady(Number.POSITIVE_INFINITY, quiet);
+  const over = firstServer([`127.0.0.1:${ports[0]}`], dialer, 200, quiet);
+  t.like(await t.throwsAsync(over), { reason: 'CONNECTION_LOST' });
   const attempts = new Map<number, number>();
   await new Promise<void>((resolve) => {
     for (const port of ports) {
@@ -301,7 +293,7 @@ test('a failed call that only reads is always definite', async (t) => {
   const request = DescribeSpaceRequest.encode({ name: 'nobody' });
   const ask = (timeoutMs: number, signal?: AbortSignal) =>
     connection.unary(describe, request, { timeoutMs, signal, mutates: false });
-  await connection.ready(10_000);
+  t.like(await t.throwsAsync(ask(10_000)), { reason: 'SPACE_NOT_FOUND' });
   fakes[0].stop();
   t.like(await t.throwsAsync(ask(200)), { definite: true });
   const cancelled = await t.throwsAsync(ask(30_000, AbortSignal.timeout(20)));
@@ -324,3 +316,34 @@ test('a read with a short timeout still asks another server if the first one is 
     message: 'no server answered in time',
   });
 });
+
+test('an Exchange stream that the server ends normally counts as lost', async (t) => {
+  const { fakes, connection } = await start(t);
+  const end = new Promise((closed) => connection.exchange({ ...nobody, closed }));
+  while (fakes[0].space.connections.length === 0) await new Promise(setImmediate);
+  fakes[0].breakAll(codes.OK);
+  t.like(await end, { reason: 'CONNECTION_LOST', message: 'the server ended the stream' });
+});
+
+test.serial(
+  'up to 10,000 streams share connections, which close with their last stream',
+  async (t) => {
+    const dialed: DialedClient[] = [];
+    const counting = new Dialer({ tls: undefined });
+    counting.dial = (address) => {
+      const client = dialer.dial(address);
+      dialed.push(client);
+      return client;
+    };
+    const connection = new Connection(['127.0.0.1:1'], counting, dialer.dial('127.0.0.1:1'));
+    t.teardown(() => connection.close());
+    const open = () => connection.openStream(path, new Uint8Array());
+    const streams = Array.from({ length: 10_000 }, open);
+    t.is(dialed.length, 100);
+    const error = t.throws(open, { message: /already has 10000 open notify streams: end some/ });
+    t.like(error, { reason: 'TOO_MANY_IN_FLIGHT', definite: true, retryable: false });
+    for (const stream of streams) stream.cancel();
+    while (!dialed.every(({ isClosed }) => isClosed)) await new Promise(setImmediate);
+    t.notThrows(open);
+  },
+);

@@ -1,8 +1,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
-import { ChannelCredentials } from '@grpc/grpc-js';
 import test from 'ava';
-import { DialedClient } from '../dialed-client.ts';
+import { Dialer } from '../dialer.ts';
 
 test('a client that is closed before its address is resolved never connects', async (t) => {
   let connections = 0;
@@ -13,7 +12,7 @@ test('a client that is closed before its address is resolved never connects', as
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => server.close());
   const { port } = server.address() as AddressInfo;
-  const client = new DialedClient(`127.0.0.1:${port}`, ChannelCredentials.createInsecure());
+  const client = new Dialer({ tls: undefined }).dial(`127.0.0.1:${port}`);
   client.getChannel().getConnectivityState(true);
   client.close();
   // grpc-js reports the address in the next turn, and would then connect.

@@ -1,6 +1,7 @@
+import { Server, ServerCredentials, type sendUnaryData } from '@grpc/grpc-js';
+import { SessionService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { HeartbeatThread } from '../heartbeat.ts';
-import { HeartbeatMemory } from '../shared-memory.ts';
 
 // Serial, because both tests count the threads of this process.
 test.serial(
@@ -52,44 +53,53 @@ test.serial(
     t.teardown(() => process.off('worker', count));
     const heartbeatThread = new HeartbeatThread(host);
     t.teardown(() => heartbeatThread.close());
-    await Promise.all([heartbeatThread.start(), heartbeatThread.start()]);
+    heartbeatThread.start();
+    heartbeatThread.start();
     const closed = new HeartbeatThread(host);
     closed.close();
-    await closed.start();
+    closed.start();
     await new Promise(setImmediate);
     t.is(threads.length, 1);
   },
 );
 
-test('the main thread learns which leases the other thread has renewed', (t) => {
-  const main = new HeartbeatMemory();
-  const thread = new HeartbeatMemory(main.buffer);
-  main.turned(
-    [
-      { session: 7, leaseMs: 10_000, leftMs: 4_000, oldestClaim: undefined },
-      { session: 2 ** 53 - 1, leaseMs: 10_000, leftMs: 3_000, oldestClaim: undefined },
+test('the main thread learns which leases the other thread has renewed', async (t) => {
+  const { path, response } = SessionService.methods.keepSession;
+  const server = new Server();
+  t.teardown(() => server.forceShutdown());
+  const keep = (_: unknown, answer: sendUnaryData<Uint8Array>): void =>
+    answer(null, response.encode({ lease: { seconds: 600, nanos: 0 } }));
+  server.register(path, keep, (bytes: Uint8Array) => Buffer.from(bytes), String, 'unary');
+  const port = await new Promise((resolve) =>
+    server.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (_, at) => resolve(at)),
+  );
+  const lease = { leaseMs: 600_000, oldestClaim: {} };
+  const heartbeatThread = new HeartbeatThread({
+    leaseMs: 100,
+    security: { tls: undefined },
+    addresses: () => ['127.0.0.1:1', `127.0.0.1:${port}`],
+    leases: () => [
+      { ...lease, session: 6, leftMs: 0 },
+      { ...lease, session: 7, leftMs: 300_000 },
     ],
-    60_000,
-  );
-  const [first, second] = thread.sessions();
-  t.deepEqual([first?.session, second?.session], [7, 2 ** 53 - 1]);
-  t.is(main.leaseLeftMs(7), 0);
-  if (first === undefined) return;
-  const sent = { atMs: first.endsAtMs - 4_000, atWallMs: Date.now() };
-  thread.renewed(first, sent, 10_000);
-  const leftMs = main.leaseLeftMs(7);
-  t.true(leftMs > 5_000 && leftMs <= 10_000, `${leftMs}`);
-  t.is(main.leaseLeftMs(2 ** 53 - 1), 0);
-  t.is(thread.sessions()[0]?.endsAtMs, first.endsAtMs + 6_000);
-  thread.renewed(first, { ...sent, atMs: sent.atMs - 3_000 }, 10_000);
-  t.is(
-    thread.sessions()[0]?.endsAtMs,
-    first.endsAtMs + 6_000,
-    'a late answer to an earlier request does not shorten the lease',
-  );
-  // The machine has slept for a minute since then: only the wall clock shows it.
-  if (second !== undefined) {
-    thread.renewed(second, { ...sent, atWallMs: Date.now() - 60_000 }, 10_000);
-    t.is(main.leaseLeftMs(second.session), 0);
-  }
+  });
+  t.teardown(() => heartbeatThread.close());
+  // The server needs this event loop. So the beats only look old, as if it were blocked.
+  const { hrtime } = process;
+  const { now } = Date;
+  t.teardown(() => {
+    Object.assign(process, { hrtime });
+    Object.assign(Date, { now });
+  });
+  const frozen = hrtime();
+  Object.assign(process, { hrtime: () => frozen });
+  heartbeatThread.claimed(7);
+  while (heartbeatThread.leaseLeftMs(7) === 0) await new Promise(setImmediate);
+  Object.assign(process, { hrtime });
+  const leftMs = heartbeatThread.leaseLeftMs(7);
+  t.true(leftMs > 300_000 && leftMs <= 600_000, `${leftMs}`);
+  t.is(heartbeatThread.leaseLeftMs(6), 0, 'an expired session stays expired');
+  // The machine has slept for an hour since then: only the wall clock shows it.
+  Object.assign(Date, { now: () => now() + 3_600_000 });
+  t.is(heartbeatThread.leaseLeftMs(7), 0);
 });

@@ -11,8 +11,8 @@ import {
 } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { callerOf } from '../../calls/caller.ts';
+import type { CallEvents } from '../../grpc/call.ts';
 import { streamEnded } from '../../grpc/errors.ts';
-import type { WorkEvents } from '../../grpc/exchange.ts';
 import { t as m, PreparedTemplate } from '../../tuples/template.ts';
 import { StreamWorker, type WorkerHost } from '../worker.ts';
 import type { Handler, WorkerOptions } from '../worker-options.ts';
@@ -31,7 +31,7 @@ class FakeNode {
   /** The reports that `next` has not returned yet. */
   readonly reports: Report[] = [];
   readonly failures: unknown[] = [];
-  events: WorkEvents | undefined;
+  events: CallEvents | undefined;
 
   constructor(t: ExecutionContext, handler: Handler<unknown[]>, options: object = {}) {
     const send = (bytes: Uint8Array): void => {

@@ -71,8 +71,6 @@ export const timers: Readonly<Record<string, unknown>> = {
 
 Object.assign(globalThis, timers, {
   Buffer,
-  // Only the heartbeat thread would share this memory, and it never starts here.
-  SharedArrayBuffer: ArrayBuffer,
   process: {
     pid: 1,
     argv: [],

@@ -1,5 +1,4 @@
 /** The parts of the client of grpc-js that the SDK and the nodes use, on a `Wire`. */
-import { EventEmitter } from 'node:events';
 import { GrpcCode } from '@tuplet/proto';
 import {
   type CallFrame,
@@ -106,7 +105,7 @@ export class WireChannel {
     this.#watchers.push(changed);
   }
 
-  createCall(path: string): ClientCall {
+  createCall(path: string, deadline: number): ClientCall {
     this.#lastCall += 1;
     const id = this.#lastCall;
     const send = (frame: CallFrame): void => {
@@ -114,7 +113,12 @@ export class WireChannel {
       if (this.#wire === undefined) this.#unsent.push([id, frame]);
       else sendFrame(this.#wire, id, frame);
     };
-    const call = new ClientCall(path, send, () => this.#calls.delete(id));
+    const late = (): void => call.cancelWithStatus(GrpcCode.DEADLINE_EXCEEDED, 'Deadline exceeded');
+    const timer = Number.isFinite(deadline) ? setTimeout(late, deadline - Date.now()) : undefined;
+    const call = new ClientCall(path, send, () => {
+      clearTimeout(timer);
+      this.#calls.delete(id);
+    });
     this.#calls.set(id, call);
     void this.#connect();
     return call;
@@ -155,59 +159,6 @@ export class WireChannel {
   }
 }
 
-type Request = readonly [
-  path: string,
-  serialize: unknown,
-  deserialize: (bytes: Buffer) => Uint8Array,
-  request: Uint8Array,
-  metadata: CallMetadata,
-];
-
-/** The answers to one request. Emits `status`, and `error` before it if the call has failed. */
-class Answers extends EventEmitter {
-  readonly received: Uint8Array[] = [];
-  readonly #call: ClientCall;
-  #end: { readonly error: Error | null } | undefined;
-  #wake: (() => void) | undefined;
-
-  constructor(channel: WireChannel, [path, , deserialize, request, metadata]: Request) {
-    super();
-    this.#call = channel.createCall(path);
-    this.#call.start(metadata, {
-      onReceiveMessage: (bytes) => {
-        this.received.push(deserialize(bytes));
-        this.#call.startRead();
-        this.#wake?.();
-      },
-      onReceiveStatus: (status) => {
-        const isOk = status.code === GrpcCode.OK;
-        const error = isOk ? null : Object.assign(new Error(status.details), status);
-        this.#end = { error };
-        if (!isOk && this.listenerCount('error') > 0) this.emit('error', error);
-        this.emit('status', error);
-        this.#wake?.();
-      },
-    });
-    this.#call.sendMessageWithContext({}, request);
-    this.#call.halfClose();
-    this.#call.startRead();
-  }
-
-  cancel(code: number = GrpcCode.CANCELLED, details = 'Cancelled on client'): void {
-    this.#call.cancelWithStatus(code, details);
-  }
-
-  async *[Symbol.asyncIterator](): AsyncGenerator<Uint8Array> {
-    while (this.received.length > 0 || this.#end === undefined) {
-      if (this.received.length > 0) yield* this.received.splice(0);
-      else await new Promise<void>((resolve) => (this.#wake = resolve));
-    }
-    if (this.#end.error !== null) throw this.#end.error;
-  }
-}
-
-type Answered = (error: Error | null, answer?: Uint8Array) => void;
-
 /** Stands for `Client`. */
 export class WireClient {
   readonly #channel: WireChannel;
@@ -222,20 +173,5 @@ export class WireClient {
 
   close(): void {
     this.#channel.close();
-  }
-
-  makeServerStreamRequest(...request: Request): Answers {
-    return new Answers(this.#channel, request);
-  }
-
-  makeUnaryRequest(...all: [...Request, { readonly deadline: number }, Answered]): Answers {
-    const [path, serialize, deserialize, request, metadata, { deadline }, answered] = all;
-    const answers = new Answers(this.#channel, [path, serialize, deserialize, request, metadata]);
-    const late = (): void => answers.cancel(GrpcCode.DEADLINE_EXCEEDED, 'Deadline exceeded');
-    const timer = Number.isFinite(deadline) ? setTimeout(late, deadline - Date.now()) : undefined;
-    return answers.on('status', (error) => {
-      clearTimeout(timer);
-      answered(error, answers.received[0]);
-    });
   }
 }

@@ -95,8 +95,8 @@ const modules: Readonly<Record<string, object>> = {
       heap_size_limit: gibibyte,
     }),
   },
-  // The heartbeat thread needs shared memory, which only pages with special headers get.
-  worker_threads: { Worker: inert },
+  // The heartbeat thread never starts here.
+  worker_threads: { Worker: inert, MessageChannel: inert, receiveMessageOnPort: nothing },
   zlib: { crc32 },
   '@grpc/grpc-js': {
     status: {

@@ -2,13 +2,13 @@ import { Buffer } from 'node:buffer';
 import { type ChannelInterface, Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import test from 'ava';
 import type { TupletError } from '../../error.ts';
-import { openExchange } from '../exchange.ts';
+import { type CallEvents, GrpcCall, serverStream } from '../call.ts';
 
-type GrpcCall = ReturnType<ChannelInterface['createCall']>;
-type Listener = Parameters<GrpcCall['start']>[1];
+type RawCall = ReturnType<ChannelInterface['createCall']>;
+type Listener = Parameters<RawCall['start']>[1];
 
 /** A gRPC call that accepts messages when the test says so. */
-class FakeCall implements GrpcCall {
+class FakeCall implements RawCall {
   listener: Listener | undefined;
   readonly sent: number[] = [];
   reads = 0;
@@ -48,19 +48,19 @@ class FakeCall implements GrpcCall {
 
 function open() {
   const call = new FakeCall();
-  const heard: { messages: Uint8Array[]; drained: number; closed: TupletError[] } = {
+  const heard: { messages: Uint8Array[]; drained: number; closed: (TupletError | undefined)[] } = {
     messages: [],
     drained: 0,
     closed: [],
   };
-  const channel = openExchange({ createCall: () => call }, new Metadata(), {
+  const events: CallEvents = {
     message: (bytes) => heard.messages.push(bytes),
     drained: () => {
       heard.drained += 1;
     },
     closed: (error) => heard.closed.push(error),
-  });
-  return { call, heard, channel };
+  };
+  return { call, heard, channel: new GrpcCall(call, new Metadata(), events, () => {}) };
 }
 
 const ended = (code: status, details: string): StatusObject => ({
@@ -123,7 +123,7 @@ test('the end of the call closes the channel once, with the reason from its stat
   t.false(broken.channel.send(Uint8Array.of(1)));
   const finished = open();
   finished.call.listener?.onReceiveStatus(ended(status.OK, ''));
-  t.like(finished.heard.closed[0], { reason: 'CONNECTION_LOST', retryable: true });
+  t.deepEqual(finished.heard.closed, [undefined]);
 });
 
 test('events of a closed channel are ignored', (t) => {
@@ -137,4 +137,22 @@ test('events of a closed channel are ignored', (t) => {
   call.listener?.onReceiveStatus(ended(status.CANCELLED, 'closed by the client'));
   t.deepEqual(call.sent, [1]);
   t.deepEqual(heard, { messages: [], drained: 0, closed: [] });
+});
+
+test('a server stream reads only a few messages ahead, and returns them before its error', async (t) => {
+  const call = new FakeCall();
+  const start = (events: CallEvents) => new GrpcCall(call, new Metadata(), events, () => {});
+  const messages = serverStream(start, new Uint8Array())[Symbol.asyncIterator]();
+  let sent = 0;
+  const fill = (): void => {
+    while (sent < Math.min(call.reads, 100)) call.listener?.onReceiveMessage(Buffer.of(sent++));
+  };
+  fill();
+  t.is(sent, 16);
+  const results = Array.from({ length: 32 }, () => messages.next());
+  await new Promise(setImmediate);
+  fill();
+  call.listener?.onReceiveStatus(ended(status.UNAVAILABLE, 'connection dropped'));
+  for (const [index, each] of results.entries()) t.is((await each).value[0], index);
+  await t.throwsAsync(messages.next(), { message: 'connection dropped' });
 });
