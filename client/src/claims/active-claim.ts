@@ -23,10 +23,11 @@ import { prepare, toDuration, toWriteItems } from '../calls/request-fields.ts';
 import { cannotWait, claimLost, tooLarge } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
+import type { Traces } from '../tracing/traces.ts';
 import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import type { Claim, WaitForOptions } from './claim.ts';
-import type { ClaimCalls } from './claim-calls.ts';
+import type { ClaimKey } from './claim-link.ts';
 import { type ClaimLink, shortReason, toVersion } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { encoded, JoinedTuples } from './joined-tuples.ts';
@@ -55,6 +56,14 @@ const movedMessage =
 
 type Outcome = NonNullable<SettleItemInit['outcome']>;
 
+/** What a claim needs from its space. See ClaimCalls. */
+export interface ClaimSpace {
+  readonly traces: Traces;
+  claim(template: unknown, wait: WaitOptions, anchor: ClaimKey): Promise<ActiveClaim | undefined>;
+  exists(template: unknown, options: CallOptions): Promise<boolean>;
+  replace(claim: ClaimKey, tuple: Uint8Array, options?: CallOptions): Promise<void>;
+}
+
 export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly tuple: unknown[];
   readonly id: number;
@@ -64,7 +73,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   readonly crashes: number;
   readonly reasons: readonly string[];
   readonly ending: Ending | undefined;
-  readonly #space: ClaimCalls;
+  readonly #space: ClaimSpace;
   readonly #link: ClaimLink;
   #isSettled = false;
   #interruption: Failure | TupletError | undefined;
@@ -73,7 +82,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   #joined: JoinedTuples<ActiveClaim> | undefined;
   #steps: Steps | undefined;
 
-  constructor(tuple: unknown[], space: ClaimCalls, link: ClaimLink) {
+  constructor(tuple: unknown[], space: ClaimSpace, link: ClaimLink) {
     const { id = 0, revision = 0, failures = 0, job } = metaOf(tuple) ?? {};
     this.tuple = tuple;
     this.id = id;

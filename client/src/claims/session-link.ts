@@ -5,14 +5,21 @@ import type { SettleItemInit, SettleManyResponse } from '@tuplet/proto/contract'
 import type { CallOptions } from '../calls/options.ts';
 import { claimLost, jobStopped } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
+import type { TupletError } from '../error.ts';
+import type { ClaimSpace } from './active-claim.ts';
 import { ActiveClaim, hasEnded } from './active-claim.ts';
-import type { ClaimCalls } from './claim-calls.ts';
-import type { ClaimLink } from './claim-link.ts';
+import type { ClaimKey, ClaimLink } from './claim-link.ts';
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */
 const watchAfterMs = 100;
 /** The server answers a watch of a stopped job at once. It is repeated after this many ms. */
 const stoppedWatchMs = 1_000;
+
+/** What such a claim needs from its space. See ClaimCalls. */
+interface SessionSpace extends ClaimSpace {
+  settle(item: SettleItemInit, options?: CallOptions): Promise<SettleManyResponse>;
+  watch(claim: ClaimKey, waitMs: number, options?: CallOptions): Promise<TupletError | undefined>;
+}
 
 /** The take that has claimed a tuple. */
 interface Take {
@@ -25,7 +32,7 @@ export class SessionLink implements ClaimLink {
   readonly claim: ActiveClaim;
   readonly hasTimeout: boolean;
   readonly worker = undefined;
-  readonly #space: ClaimCalls;
+  readonly #space: SessionSpace;
   readonly #take: Take;
   readonly #lose = (): void => this.claim.interrupt(claimLost());
   /** Undefined until the claim is watched. */
@@ -34,7 +41,7 @@ export class SessionLink implements ClaimLink {
   #endMs = Number.POSITIVE_INFINITY;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(tuple: unknown[], space: ClaimCalls, take: Take) {
+  constructor(tuple: unknown[], space: SessionSpace, take: Take) {
     this.claim = new ActiveClaim(tuple, space, this);
     this.hasTimeout = take.claimTimeoutMs !== undefined;
     this.#space = space;
