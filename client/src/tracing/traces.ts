@@ -22,12 +22,12 @@ import {
   SpanStatusCode,
   trace,
 } from '@opentelemetry/api';
-import { isTraceparent, scheduleTag } from '@tuplet/proto';
+import { decodeValue, isTraceparent, isTracestate, Reader, scheduleTag } from '@tuplet/proto';
+import type { CallRequestInit } from '@tuplet/proto/contract';
 import type { Call } from '../calls/call.ts';
 import type { SpaceAddress } from '../calls/space-address.ts';
 import { TupletError } from '../error.ts';
 import { metaOf, type Trace } from '../tuples/answers.ts';
-import { storableTrace, tagOf, tagsOf } from './trace-field.ts';
 
 /**
  * After so many jobs in a chain, or claims of one job, a new trace begins. Otherwise work that never
@@ -36,6 +36,8 @@ import { storableTrace, tagOf, tagsOf } from './trace-field.ts';
 const chainMax = 100;
 /** The member of the tracestate that counts the jobs in a chain. */
 const chainKey = 'tuplet';
+/** A larger first field is data rather than a tag. In bytes. */
+const tagBytesMax = 128;
 
 /** All copies of the API share this object. Only an SDK of OpenTelemetry creates it. */
 const registry = Symbol.for('opentelemetry.js.api.1');
@@ -164,7 +166,13 @@ export class Traces {
     const flags = (span.traceFlags & 0xff).toString(16).padStart(2, '0');
     const traceparent = `00-${span.traceId}-${span.spanId}-${flags}`.toLowerCase();
     if (!isTraceparent(traceparent)) return undefined;
-    return storableTrace({ traceparent, tracestate: span.traceState?.serialize() ?? '' });
+    // Leave out the members that servers would reject (semantics 5.30).
+    let tracestate = '';
+    for (const member of span.traceState?.serialize().split(',') ?? []) {
+      const longer = tracestate === '' ? member : `${tracestate},${member}`;
+      if (isTracestate(longer)) tracestate = longer;
+    }
+    return { traceparent, tracestate };
   }
 }
 
@@ -248,4 +256,23 @@ function linksTo(job: Job): Link[] {
 
 function tagOfJob({ tuple }: Job): string | undefined {
   return tagOf((tuple as readonly unknown[])[0]);
+}
+
+/** The tags of the tuples in a request that writes. Undefined for a tuple without one. */
+function tagsOf({ value }: CallRequestInit): (string | undefined)[] {
+  const items = 'items' in value ? (value.items ?? []) : [value];
+  return items.map((item) => {
+    if (!('tuple' in item && item.tuple)) return undefined;
+    // Decode only the first field, because the others can be large.
+    const reader = new Reader(item.tuple);
+    reader.tag();
+    const first = reader.lengthDelimited();
+    return first.length > 0 && first.length <= tagBytesMax ? tagOf(decodeValue(first)) : undefined;
+  });
+}
+
+/** The first field of a tuple, if it is a tag. */
+export function tagOf(field: unknown): string | undefined {
+  const isTag = typeof field === 'string' && Buffer.byteLength(field) <= tagBytesMax - 2;
+  return isTag ? field : undefined;
 }

@@ -10,7 +10,7 @@ import { BatchFailure, Failure, Interruption, Postponement } from '../claims/fai
 import { claimLost } from '../engine/reasons.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
-import { tagOf } from '../tracing/trace-field.ts';
+import { tagOf } from '../tracing/traces.ts';
 import type { ResumingStream } from './resuming-stream.ts';
 import type { WorkerOptions } from './worker-options.ts';
 
