@@ -1,7 +1,7 @@
 /** Converts JavaScript values to stored ones and back, and rejects those that cannot be stored. */
 import { isDate, isUint8Array } from 'node:util/types';
 import { EncodeError, Float, limits, type Value as StoredValue, Timestamp } from '@tuplet/proto';
-import { TupletError } from '../error.ts';
+import { errorFor, TupletError } from '../error.ts';
 
 /**
  * A value in a result. An int is a `number` up to ±(2^53−1), and a `bigint` beyond. A float is a
@@ -71,7 +71,7 @@ export function toStored(value: Writable, depth = 0): StoredValue {
   if (depth >= limits.valueDepthMax) {
     reject('NESTED_TOO_DEEP', `value nests deeper than ${limits.valueDepthMax} levels`);
   }
-  if (isList(value)) return value.map((element) => toStored(element, depth + 1));
+  if (Array.isArray(value)) return value.map((element) => toStored(element, depth + 1));
   rejectInstance(value);
   const entries = new Map<string, StoredValue>();
   for (const [key, inner] of Object.entries(value))
@@ -98,22 +98,11 @@ function rejectInstance(value: object): void {
   reject('VALUE_WITHOUT_KIND', `cannot store an instance of ${name}; use a plain object`);
 }
 
-function isList(value: object): value is readonly Writable[] {
-  return Array.isArray(value);
-}
-
 /** Converts the fields of a tuple for @tuplet/proto. Returns the same array if nothing changes. */
 export function toStoredFields(fields: readonly Writable[]): readonly StoredValue[] {
   // Without this check, a string would count as a list of its characters.
   if (!Array.isArray(fields)) reject('VALUE_WITHOUT_KIND', 'a tuple must be a list of values');
-  for (let i = 0; i < fields.length; i += 1) {
-    const field = fields[i];
-    if (typeof field === 'object' && field !== null) return convertFields(fields);
-  }
-  return fields as readonly StoredValue[];
-}
-
-function convertFields(fields: readonly Writable[]): readonly StoredValue[] {
+  if (fields.every((field) => typeof field !== 'object')) return fields;
   return fields.map((field, index) => {
     try {
       return toStored(field);
@@ -137,17 +126,10 @@ export function fromStored(value: StoredValue, isExact = false): Value {
     return (value as readonly StoredValue[]).map((inner) => fromStored(inner, isExact));
   const record: Record<string, Value> = {};
   for (const [key, inner] of value as ReadonlyMap<string, StoredValue>) {
-    if (key !== '__proto__') record[key] = fromStored(inner, isExact);
-    else {
-      // An assignment to `__proto__` would set the prototype.
-      const own = {
-        value: fromStored(inner, isExact),
-        enumerable: true,
-        writable: true,
-        configurable: true,
-      };
-      Object.defineProperty(record, key, own);
-    }
+    // Without a property of this name, the assignment would set the prototype.
+    if (key === '__proto__')
+      Object.defineProperty(record, key, { enumerable: true, writable: true, configurable: true });
+    record[key] = fromStored(inner, isExact);
   }
   return record;
 }
@@ -155,13 +137,10 @@ export function fromStored(value: StoredValue, isExact = false): Value {
 /** Returns the error for invalid arguments. The client has sent nothing. */
 export function invalidArgument(error: unknown): TupletError {
   if (error instanceof TupletError) return error;
-  const info = { code: 'INVALID_ARGUMENT', definite: true, retryable: false } as const;
-  if (error instanceof EncodeError) {
-    const { reason, field } = error.problem;
-    const { message } = error;
-    return new TupletError({ ...info, reason, message, field: field === '' ? undefined : field });
-  }
+  if (error instanceof EncodeError)
+    return errorFor(error.problem.reason, error.message, {
+      field: error.problem.field || undefined,
+    });
   // An argument has the wrong type, or a getter in it has thrown.
-  const message = `invalid argument: ${error}`;
-  return new TupletError({ ...info, reason: 'REQUEST_INVALID', message, cause: error });
+  return errorFor('REQUEST_INVALID', `invalid argument: ${error}`, { cause: error });
 }
