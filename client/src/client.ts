@@ -221,6 +221,7 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
         return client.isClosed;
       },
       openStream: (path, request) => this.#direct().openStream(path, request, { silentMsMax }),
+      unary: (path, request, call) => this.#direct().unary(path, request, call),
       pause,
       spaceRef: async (name, isStale, signal) => {
         const address = this.#address(name);

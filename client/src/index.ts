@@ -10,26 +10,11 @@ export {
 } from './admin/access.ts';
 export type {
   Admin,
-  ClusterSnapshot,
   DescribeClusterOptions,
   ReadGroupOptions,
   ReadNodeOptions,
 } from './admin/admin.ts';
-export type {
-  CallDurations,
-  ClusterDescription,
-  ClusterGroup,
-  ClusterNode,
-  ClusterReplica,
-  NodeAlarm,
-  NodeState,
-  ReplicaRole,
-  SessionClient,
-  SpaceLoad,
-  TagLoad,
-  WaitingCalls,
-} from './admin/cluster.ts';
-export type { NodeDescription, PartitionSearch, PartitionStatus } from './admin/node.ts';
+export type * from './admin/cluster.ts';
 export type {
   FairRule,
   QuotaChange,
@@ -119,22 +104,7 @@ export type {
   Union,
 } from './tuples/matched.ts';
 export { type Matchers, type Template, t, templateBytes } from './tuples/template.ts';
-export type {
-  AnyTuple,
-  Cancelled,
-  Fitting,
-  Found,
-  ReplacedBy,
-  ResultFor,
-  ReturnedFor,
-  Single,
-  Storable,
-  TemplateFor,
-  TupleFor,
-  TuplesFor,
-  TupleVersion,
-  WritableTuple,
-} from './tuples/typed.ts';
+export type * from './tuples/typed.ts';
 export { float, type Value, type Writable } from './tuples/value.ts';
 export type { Written } from './tuples/written.ts';
 export type { BatchHandler, BatchSteps, Outcome } from './workers/batch.ts';

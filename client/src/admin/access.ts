@@ -3,39 +3,23 @@
  * them.
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { malformed, rights as rightNumbers, Timestamp } from '@tuplet/proto';
-import {
-  type Access as AccessMessage,
-  DescribeAccessResponse,
-  SetAccessRequest,
-} from '@tuplet/proto/contract';
-import {
-  type Checks,
-  checkFlag,
-  checkOptions,
-  numbersOf,
-  rejectOption,
-  unchecked,
-} from '../calls/options.ts';
+import { rights as rightNumbers, Timestamp } from '@tuplet/proto';
+import type * as contract from '@tuplet/proto/contract';
+import { nameOf, required } from '../calls/answer-fields.ts';
+import { checkFlag, listOf, numbersOf, unchecked } from '../calls/options.ts';
 import { timestampOf } from '../tuples/answers.ts';
 
 /** What a client can do with the tuples of a space. */
 export type Right = keyof typeof rightNumbers;
 
 /** A named set of rights. */
-export interface Role {
-  readonly name: string;
-  /** True if clients with this role can do everything, including administration. */
-  readonly admin: boolean;
+export interface Role extends Omit<contract.Role, 'grants'> {
   readonly grants: readonly {
     /** The name of a space, or a prefix followed by `*`. */
     readonly spaces: string;
     readonly rights: readonly Right[];
   }[];
 }
-
-const roleChecks: Checks<Role> = { name: unchecked, admin: checkFlag, grants: unchecked };
-const grantChecks: Checks<Role['grants'][number]> = { spaces: unchecked, rights: unchecked };
 
 /** A token without its secret, as the server stores it. */
 export interface AccessToken {
@@ -46,21 +30,10 @@ export interface AccessToken {
   readonly expiresAt?: Timestamp | undefined;
 }
 
-export interface User {
-  /** Name of the user. Clients are recognized by this name in a certificate or JSON Web Token. */
-  readonly name: string;
-  readonly roles: readonly string[];
+/** Clients are also recognized by the name of their user in a certificate or JSON Web Token. */
+export interface User extends Omit<contract.User, 'tokens'> {
   readonly tokens: readonly AccessToken[];
 }
-
-const userChecks: Checks<User> = { name: unchecked, roles: unchecked, tokens: unchecked };
-const tokenChecks: Checks<AccessToken & ReturnType<typeof createToken>> = {
-  // Programs may pass the whole result of `createToken`. Only its hash is sent.
-  token: unchecked,
-  hash: unchecked,
-  createdAt: unchecked,
-  expiresAt: unchecked,
-};
 
 export interface Access {
   readonly roles: readonly Role[];
@@ -74,75 +47,52 @@ export function createToken(): { readonly token: string; readonly hash: Uint8Arr
   return { token, hash: createHash('sha256').update(token).digest() };
 }
 
-/** Decodes the answer of DescribeAccess. */
-export function accessOf(answer: Uint8Array): {
-  readonly access: Access;
-  readonly revision: number;
-} {
-  const { access, revision } = DescribeAccessResponse.decode(answer);
-  const { roles, users } = access ?? { roles: [], users: [] };
+export function accessOf({ roles, users }: contract.Access): Access {
+  const rightOf = (number: number): Right => required(nameOf(rightNumbers, number), 'right');
   return {
-    revision,
-    access: {
-      roles: roles.map(({ name, admin, grants }) => ({
-        name,
-        admin,
-        grants: grants.map(({ spaces, rights }) => ({ spaces, rights: rights.map(rightOf) })),
-      })),
-      users: users.map(({ name, roles: its, tokens }) => ({
-        name,
-        roles: its,
-        tokens: tokens.map(({ hash, createdAt, expiresAt }) => ({
-          hash,
-          createdAt: timestampOf(createdAt),
-          expiresAt: timestampOf(expiresAt),
-        })),
-      })),
-    },
-  };
-}
-
-/** Encodes the request of SetAccess. */
-export function setAccessRequest(wanted: Access, revision: number): Uint8Array {
-  const given = Object(wanted) as Partial<Access>;
-  if (!Array.isArray(given.roles) || !Array.isArray(given.users))
-    return rejectOption('access', wanted, 'an object with the lists roles and users');
-  const { roles, users } = wanted;
-  // Otherwise a token with a misspelled `expiresAt` would never expire.
-  for (const role of roles) {
-    checkOptions(role, roleChecks, 'role');
-    for (const grant of role.grants) checkOptions(grant, grantChecks, 'grant');
-  }
-  for (const user of users) {
-    checkOptions(user, userChecks, 'user');
-    for (const token of user.tokens) checkOptions(token, tokenChecks, 'token');
-  }
-  const access = {
-    roles: roles.map((role) => ({
+    roles: roles.map(({ grants, ...role }) => ({
       ...role,
-      grants: role.grants.map(({ spaces, rights }) => ({
-        spaces,
-        rights: numbersOf('rights', rights, rightNumbers),
-      })),
+      grants: grants.map(({ spaces, rights }) => ({ spaces, rights: rights.map(rightOf) })),
     })),
     users: users.map(({ tokens, ...user }) => ({
       ...user,
       tokens: tokens.map(({ hash, createdAt, expiresAt }) => ({
         hash,
-        createdAt: createdAt ?? Timestamp.fromMilliseconds(Date.now()),
-        expiresAt,
+        createdAt: timestampOf(createdAt),
+        expiresAt: timestampOf(expiresAt),
       })),
     })),
   };
-  return SetAccessRequest.encode({ access, revision });
 }
 
-function rightOf(
-  number: AccessMessage['roles'][number]['grants'][number]['rights'][number],
-): Right {
-  const right = (Object.keys(rightNumbers) as Right[]).find(
-    (name) => rightNumbers[name] === number,
-  );
-  if (right === undefined) throw malformed('a role has a right that this version does not know');
-  return right;
+const checkGrants = listOf('grant', { spaces: unchecked, rights: unchecked });
+const checkRoles = listOf<Role>('role', { name: unchecked, admin: checkFlag, grants: checkGrants });
+/** Without this check, a token with a misspelled `expiresAt` would never expire. */
+const checkTokens = listOf<AccessToken & ReturnType<typeof createToken>>('token', {
+  // Programs may pass the whole result of `createToken`. Only its hash is sent.
+  token: unchecked,
+  hash: unchecked,
+  createdAt: unchecked,
+  expiresAt: unchecked,
+});
+const checkUsers = listOf<User>('user', { name: unchecked, roles: unchecked, tokens: checkTokens });
+
+/** Checks and converts the roles and users of a program. */
+export function accessMessage(access: Access): contract.AccessInit {
+  checkRoles('roles', access?.roles);
+  checkUsers('users', access.users);
+  const now = Timestamp.fromMilliseconds(Date.now());
+  return {
+    roles: access.roles.map(({ grants, ...role }) => ({
+      ...role,
+      grants: grants.map(({ spaces, rights }) => ({
+        spaces,
+        rights: numbersOf('rights', rights, rightNumbers),
+      })),
+    })),
+    users: access.users.map(({ tokens, ...user }) => ({
+      ...user,
+      tokens: tokens.map((token) => ({ ...token, createdAt: token.createdAt ?? now })),
+    })),
+  };
 }

@@ -4,37 +4,11 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import { type Codec, encodeValue, malformed } from '@tuplet/proto';
-import {
-  AcceptLossRequest,
-  CreateSpaceRequest,
-  CreateSpaceResponse,
-  DescribeAccessRequest,
-  DescribeClusterRequest,
-  DescribeNodeRequest,
-  DescribeNodeResponse,
-  DescribeSpaceRequest,
-  DescribeSpaceResponse,
-  DropSpaceRequest,
-  ExplainTakeRequest,
-  ExplainTakeResponse,
-  ListSpacesRequest,
-  ListSpacesResponse,
-  ReadDiagnosticsRequest,
-  ReadDiagnosticsResponse,
-  ReadGroupRequest,
-  ReadGroupResponse,
-  SetLevelRequest,
-  SetLevelResponse,
-  SetNodeStateRequest,
-  SetSpaceQuotasRequest,
-  SnapshotClusterRequest,
-  SnapshotClusterResponse,
-  type SpaceDescription as SpaceMessage,
-  TransferLeadershipRequest,
-} from '@tuplet/proto/contract';
-import { failed, type Method } from '../calls/caller.ts';
-import { onAbort } from '../calls/on-abort.ts';
+import { msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
+import * as contract from '@tuplet/proto/contract';
+import { nameOf, numbersByName, required } from '../calls/answer-fields.ts';
+import { rejected } from '../calls/caller.ts';
+import { readStream, type ServerStream, type UnaryCall } from '../calls/grpc-calls.ts';
 import {
   type CallOptions,
   type Checks,
@@ -42,66 +16,45 @@ import {
   checkedName,
   checkFlag,
   checkOptions,
-  failureLimit,
-  rejectOption,
+  checkText,
   timeoutOf,
   unchecked,
 } from '../calls/options.ts';
 import { timeLeft } from '../calls/time-left.ts';
 import { TupletError } from '../error.ts';
-import type { ServerStream } from '../events/notify.ts';
 import { pause } from '../grpc/pause.ts';
 import { type Template, templateBytes } from '../tuples/template.ts';
-import { invalidArgument } from '../tuples/value.ts';
-import { type Access, accessOf, setAccessRequest } from './access.ts';
+import { type Access, accessMessage, accessOf } from './access.ts';
+import type * as cluster from './cluster.ts';
 import {
-  type ClusterDescription,
-  type ClusterNode,
-  changedNodeOf,
-  clusterOf,
-  type NodeState,
-  wireStateOf,
-} from './cluster.ts';
-import type { NodeDescription, PartitionSearch } from './node.ts';
-import {
+  checkExisting,
   descriptionOf,
-  differenceOf,
-  keptBy,
   type QuotaChange,
-  quotaChangeChecks,
-  quotasMessage,
+  quotaChangeMessage,
   type SpaceDescription,
   type SpaceSettings,
-  settingsChecks,
-  storedRule,
-  warnOfQuotas,
+  settingsMessage,
 } from './space-settings.ts';
 
-const service = '/tuplet.v1.AdminService/';
-/** The methods that make a unary call. Their names in the contract begin with a capital letter. */
-type MethodName = Exclude<keyof Admin, StreamName | 'changeAccess'>;
-type StreamName = 'readGroup' | 'snapshotCluster' | 'readDiagnostics';
+/** The calls of the contract. Each has a method of Admin with the same name. */
+type Calls = typeof contract.AdminService.methods;
+type Request<Name extends keyof Calls> = Parameters<Calls[Name]['request']['encode']>[0];
+type Answer<Name extends keyof Calls> = ReturnType<Calls[Name]['response']['decode']>;
+
+/** The unary calls that change nothing. */
+const readOnlyCalls = /^(describe|list|explain)/;
+const stateNumbers = numbersByName(contract.NodeState);
+const roleNumbers = numbersByName(contract.ReplicaRole);
+
+/** `changeAccess` tries this often, with this pause between two tries, in ms. */
+const accessTriesMax = 50;
+const accessPauseMs = 50;
 
 /** A space, with the number of partitions of the cluster. */
 interface RoutedSpaceDescription extends SpaceDescription {
   /** Number of partitions, 1 to 256. */
   readonly partitions: number;
 }
-
-/** Sends a unary call, and retries it until `timeoutMs` is over. */
-export type UnaryCall = (
-  path: string,
-  request: Uint8Array,
-  options: {
-    readonly timeoutMs: number;
-    readonly signal: AbortSignal | undefined;
-    /**
-     * Whether the call changes something. Then an error is definite only if no earlier attempt can
-     * have succeeded.
-     */
-    readonly mutates: boolean;
-  },
-) => Promise<Uint8Array>;
 
 /** Opens a server stream, from any node or from the one at the given address. */
 type OpenStream = (path: string, request: Uint8Array, address: string | undefined) => ServerStream;
@@ -116,12 +69,7 @@ export interface ReadNodeOptions {
   /** Aborts the stream. The loop then rejects with CANCELLED. */
   readonly signal?: AbortSignal;
 }
-const readNodeChecks: Checks<ReadNodeOptions> = {
-  address: (name, address) => {
-    if (typeof address !== 'string') rejectOption(name, address, 'host:port');
-  },
-  signal: callChecks.signal,
-};
+const readNodeChecks: Checks<ReadNodeOptions> = { address: checkText, signal: callChecks.signal };
 
 /** Options of `readGroup`. */
 export interface ReadGroupOptions extends ReadNodeOptions {
@@ -129,13 +77,6 @@ export interface ReadGroupOptions extends ReadNodeOptions {
   readonly snapshot?: number;
 }
 const readGroupChecks: Checks<ReadGroupOptions> = { ...readNodeChecks, snapshot: unchecked };
-/** A snapshot of all partitions at one instant. */
-export interface ClusterSnapshot {
-  /** Number of the snapshot, for `readGroup`. */
-  readonly snapshot: number;
-  /** The node that has each partition. The first is for partition 1. */
-  readonly nodes: readonly number[];
-}
 
 /** Options of `describeCluster`. */
 export interface DescribeClusterOptions extends CallOptions {
@@ -177,68 +118,33 @@ export class Admin {
     settings: SpaceSettings = {},
     options?: CallOptions,
   ): Promise<SpaceDescription> {
-    const request = (): Uint8Array => {
-      checkOptions(settings, settingsChecks, 'settings');
-      const { like, together, tupleBytesMax, maxErrors } = settings;
-      const quotas = quotasMessage(settings);
-      const rules = settings.rules?.map(storedRule).map(({ tag, moreTags = [], ...rule }) => ({
-        ...rule,
-        tag: encodeValue(tag),
-        moreTags: moreTags.map((each) => encodeValue(each)),
-      }));
-      const requestId = randomBytes(16);
-      return CreateSpaceRequest.encode({
-        name: checkedName(name),
-        settings: {
-          rules,
-          like,
-          together,
-          tupleBytesMax,
-          errorsMax: failureLimit(maxErrors),
-          quotas,
-        },
-        requestId,
-      });
-    };
+    const request = () => ({
+      name: checkedName(name),
+      settings: settingsMessage(settings),
+      requestId: randomBytes(16),
+    });
     const left = timeLeft(options);
     try {
-      const answer = await this.#change('createSpace', request, options);
-      return oneSpace(CreateSpaceResponse, answer);
+      return descriptionOf(await this.#call('createSpace', request, options));
     } catch (error) {
-      if (
-        Object(settings).ifNotExists !== true ||
-        TupletError.from(error).reason !== 'SPACE_EXISTS'
-      )
-        throw error;
+      const failure = TupletError.from(error);
+      if (failure.reason !== 'SPACE_EXISTS' || !settings.ifNotExists) throw error;
       const space = await this.describeSpace(name, left());
-      const difference = differenceOf(settings, space);
-      if (difference === undefined) {
-        warnOfQuotas(settings, space);
-        return space;
-      }
-      throw new TupletError({
-        reason: 'SPACE_EXISTS',
-        code: 'ALREADY_EXISTS',
-        definite: true,
-        retryable: false,
-        message: `createSpace: space ${name} exists with ${difference}, and this cannot change later: use another name, or leave the setting out`,
-      });
+      checkExisting(space, settings, failure);
+      return space;
     }
   }
 
   /** Lists the spaces in which the client has a right, sorted by name. Administrators see all. */
   async listSpaces(options?: CallOptions): Promise<SpaceDescription[]> {
-    const answer = await this.#call('listSpaces', () => ListSpacesRequest.encode({}), options);
-    const { spaces, mapEpoch } = ListSpacesResponse.decode(answer);
-    return spaces.map((space) => descriptionOf(space, mapEpoch));
+    const { spaces, mapEpoch } = await this.#call('listSpaces', () => ({}), options);
+    return spaces.map((space) => descriptionOf({ space, mapEpoch }));
   }
 
   /** Describes a space. Rejects with SPACE_NOT_FOUND if it does not exist. */
   async describeSpace(name: string, options?: CallOptions): Promise<RoutedSpaceDescription> {
-    const request = (): Uint8Array => DescribeSpaceRequest.encode({ name: checkedName(name) });
-    const answer = await this.#call('describeSpace', request, options);
-    const { partitions } = DescribeSpaceResponse.decode(answer);
-    return { ...oneSpace(DescribeSpaceResponse, answer), partitions };
+    const answer = await this.#call('describeSpace', () => ({ name: checkedName(name) }), options);
+    return { ...descriptionOf(answer), partitions: answer.partitions };
   }
 
   /**
@@ -253,43 +159,29 @@ export class Admin {
    * ```
    */
   async setSpaceQuotas(name: string, quotas: QuotaChange, options?: CallOptions): Promise<void> {
-    const request = (): Uint8Array => {
-      checkOptions(quotas, quotaChangeChecks, 'quotas');
-      return SetSpaceQuotasRequest.encode({
-        name: checkedName(name),
-        quotas: quotasMessage(quotas),
-        kept: keptBy(quotas),
-      });
-    };
-    await this.#change('setSpaceQuotas', request, options);
+    const request = () => ({ name: checkedName(name), ...quotaChangeMessage(quotas) });
+    await this.#call('setSpaceQuotas', request, options);
   }
 
   /** Deletes a space and all its tuples. */
   async dropSpace(name: string, options?: CallOptions): Promise<void> {
-    const request = (): Uint8Array =>
-      DropSpaceRequest.encode({ name: checkedName(name), requestId: randomBytes(16) });
-    await this.#change('dropSpace', request, options);
+    const request = () => ({ name: checkedName(name), requestId: randomBytes(16) });
+    await this.#call('dropSpace', request, options);
   }
 
   /** Describes the node that answers. */
-  async describeNode(options?: CallOptions): Promise<NodeDescription> {
-    const answer = await this.#call('describeNode', () => DescribeNodeRequest.encode({}), options);
-    const { uptime, ...node } = DescribeNodeResponse.decode(answer);
-    const uptimeMs = uptime === null ? 0 : uptime.seconds * 1_000 + uptime.nanos / 1_000_000;
-    return { ...node, uptimeMs };
+  async describeNode(options?: CallOptions): Promise<cluster.NodeDescription> {
+    const { uptime, ...node } = await this.#call('describeNode', () => ({}), options);
+    return { ...node, uptimeMs: toMs(uptime) ?? 0 };
   }
 
   /**
    * Describes the cluster. Lacks data of nodes that the answering node cannot reach, and of spaces
    * that the client has no right to observe.
    */
-  async describeCluster(options?: DescribeClusterOptions): Promise<ClusterDescription> {
-    const request = (): Uint8Array => {
-      const { withSpaces, withWaiting, sessions } = options ?? {};
-      return DescribeClusterRequest.encode({ withSpaces, withWaiting, sessions });
-    };
-    const checks = describeClusterChecks;
-    return clusterOf(await this.#call('describeCluster', request, options, { checks }));
+  async describeCluster(options?: DescribeClusterOptions): Promise<cluster.ClusterDescription> {
+    const request = () => options ?? {};
+    return clusterOf(await this.#call('describeCluster', request, options, describeClusterChecks));
   }
 
   /**
@@ -300,11 +192,9 @@ export class Admin {
     space: string,
     template: Template,
     options?: CallOptions,
-  ): Promise<readonly PartitionSearch[]> {
-    const request = (): Uint8Array =>
-      ExplainTakeRequest.encode({ space: checkedName(space), template: templateBytes(template) });
-    const answer = await this.#call('explainTake', request, options);
-    return ExplainTakeResponse.decode(answer).searches;
+  ): Promise<readonly cluster.PartitionSearch[]> {
+    const request = () => ({ space: checkedName(space), template: templateBytes(template) });
+    return (await this.#call('explainTake', request, options)).searches;
   }
 
   /**
@@ -312,10 +202,14 @@ export class Admin {
    * NODE_NOT_FOUND or NODE_REMOVED, with NODE_REACHABLE if you set a reachable node to `gone`, and
    * with NODE_NOT_EMPTY if you set a node with replicas to `removed`.
    */
-  async setNodeState(node: number, state: NodeState, options?: CallOptions): Promise<ClusterNode> {
-    const request = (): Uint8Array =>
-      SetNodeStateRequest.encode({ node, state: wireStateOf(state) });
-    return changedNodeOf(await this.#change('setNodeState', request, options));
+  async setNodeState(
+    node: number,
+    state: cluster.NodeState,
+    options?: CallOptions,
+  ): Promise<cluster.ClusterNode> {
+    const request = () => ({ node, state: stateNumbers[state] });
+    const answer = await this.#call('setNodeState', request, options);
+    return nodeOf(required(answer.node, 'node'));
   }
 
   /**
@@ -325,21 +219,19 @@ export class Admin {
    * with LEVEL_UNSUPPORTED if a node does not support it.
    */
   async setLevel(level = 0, options?: CallOptions): Promise<number> {
-    const request = (): Uint8Array => SetLevelRequest.encode({ level });
-    return SetLevelResponse.decode(await this.#change('setLevel', request, options)).level;
+    return (await this.#call('setLevel', () => ({ level }), options)).level;
   }
 
   /**
    * Makes a node the leader of a group. Group 0 is the cluster map. Resolves when the node leads.
    */
   async transferLeadership(group: number, node: number, options?: CallOptions): Promise<void> {
-    const request = (): Uint8Array => TransferLeadershipRequest.encode({ group, node });
-    await this.#change('transferLeadership', request, options);
+    await this.#call('transferLeadership', () => ({ group, node }), options);
   }
 
   /** Accepts that tuples were lost in damaged files. Until then, backups fail. */
   async acceptLoss(options?: CallOptions): Promise<void> {
-    await this.#change('acceptLoss', () => AcceptLossRequest.encode({}), options);
+    await this.#call('acceptLoss', () => ({}), options);
   }
 
   /**
@@ -351,10 +243,8 @@ export class Admin {
     group: number,
     options: ReadGroupOptions = {},
   ): AsyncGenerator<Uint8Array, void, undefined> {
-    const { snapshot = 0 } = options;
-    const request = (): Uint8Array => ReadGroupRequest.encode({ group, snapshot });
-    const decode = (message: Uint8Array): Uint8Array => ReadGroupResponse.decode(message).chunk;
-    yield* this.#read('readGroup', request, decode, options, readGroupChecks);
+    const request = { group, snapshot: options.snapshot };
+    yield* this.#read('readGroup', request, ({ chunk }) => chunk, options, readGroupChecks);
   }
 
   /**
@@ -364,11 +254,8 @@ export class Admin {
    */
   async *snapshotCluster(
     options: ReadNodeOptions = {},
-  ): AsyncGenerator<ClusterSnapshot, void, undefined> {
-    const request = (): Uint8Array => SnapshotClusterRequest.encode({});
-    const decode = (message: Uint8Array): ClusterSnapshot =>
-      SnapshotClusterResponse.decode(message);
-    yield* this.#read('snapshotCluster', request, decode, options);
+  ): AsyncGenerator<cluster.ClusterSnapshot, void, undefined> {
+    yield* this.#read('snapshotCluster', {}, (snapshot) => snapshot, options);
   }
 
   /**
@@ -378,44 +265,15 @@ export class Admin {
   async *readDiagnostics(
     options: ReadNodeOptions = {},
   ): AsyncGenerator<{ readonly name: string; readonly text: string }, void, undefined> {
-    const request = (): Uint8Array => ReadDiagnosticsRequest.encode({});
-    const decode = (message: Uint8Array): ReadDiagnosticsResponse =>
-      ReadDiagnosticsResponse.decode(message);
-    yield* this.#read('readDiagnostics', request, decode, options);
-  }
-
-  async *#read<Part>(
-    method: StreamName,
-    request: () => Uint8Array,
-    decode: (message: Uint8Array) => Part,
-    options: ReadNodeOptions,
-    checks: Checks<ReadNodeOptions> = readNodeChecks,
-  ): AsyncGenerator<Part, void, undefined> {
-    let stream: ServerStream | undefined;
-    let unlisten: (() => void) | undefined;
-    try {
-      checkOptions(options, checks);
-      const { address, signal } = options;
-      const bytes = request();
-      if (signal?.aborted) throw TupletError.cancelled(signal.reason);
-      stream = this.#openStream(pathOf(method), bytes, address);
-      unlisten = signal === undefined ? undefined : onAbort(signal, () => stream?.cancel());
-      for await (const message of stream) yield decode(message);
-      if (signal?.aborted) throw TupletError.cancelled(signal.reason);
-    } catch (error) {
-      await failed(invalidArgument(error), methods[method]);
-    } finally {
-      unlisten?.();
-      stream?.cancel();
-    }
+    yield* this.#read('readDiagnostics', {}, (file) => file, options);
   }
 
   /** Returns all roles and users with their revision. Rejects with NO_LEADER without a quorum. */
   async describeAccess(
     options?: CallOptions,
   ): Promise<{ readonly access: Access; readonly revision: number }> {
-    const request = (): Uint8Array => DescribeAccessRequest.encode({});
-    return accessOf(await this.#call('describeAccess', request, options));
+    const { access, revision } = await this.#call('describeAccess', () => ({}), options);
+    return { revision, access: accessOf(access ?? { roles: [], users: [] }) };
   }
 
   /**
@@ -424,7 +282,7 @@ export class Admin {
    * not valid.
    */
   async setAccess(access: Access, revision: number, options?: CallOptions): Promise<void> {
-    await this.#change('setAccess', () => setAccessRequest(access, revision), options);
+    await this.#call('setAccess', () => ({ access: accessMessage(access), revision }), options);
   }
 
   /**
@@ -447,46 +305,72 @@ export class Admin {
     }
   }
 
-  #change(
-    method: MethodName,
-    request: () => Uint8Array,
+  /** `message` is a function, so that invalid arguments fail the call like any other error. */
+  async #call<Name extends keyof Calls>(
+    name: Name,
+    message: () => Request<Name>,
     options: CallOptions | undefined,
-  ): Promise<Uint8Array> {
-    return this.#call(method, request, options, { mutates: true });
-  }
-
-  async #call(
-    method: MethodName,
-    request: () => Uint8Array,
-    options: CallOptions | undefined,
-    { mutates = false, checks = callChecks } = {},
-  ): Promise<Uint8Array> {
+    checks = callChecks,
+  ): Promise<Answer<Name>> {
+    const { path, request, response } = contract.AdminService.methods[name];
+    let answer: Uint8Array;
     try {
       checkOptions(options, checks);
+      const mutates = !readOnlyCalls.test(name);
       const call = { timeoutMs: timeoutOf(options), signal: options?.signal, mutates };
-      return await this.#unary(pathOf(method), request(), call);
+      answer = await this.#unary(path, request.encode(message() as never), call);
     } catch (error) {
-      return failed(invalidArgument(error), methods[method]);
+      return rejected(error, Admin.prototype[name]);
+    }
+    return response.decode(answer) as Answer<Name>;
+  }
+
+  async *#read<Name extends keyof Calls, Part>(
+    name: Name,
+    message: Request<Name>,
+    partOf: (answer: Answer<Name>) => Part,
+    options: ReadNodeOptions,
+    checks = readNodeChecks,
+  ): AsyncGenerator<Part, void, undefined> {
+    const { path, request, response } = contract.AdminService.methods[name];
+    try {
+      checkOptions(options, checks);
+      const { address, signal } = options;
+      const encoded = request.encode(message as never);
+      const open = () => this.#openStream(path, encoded, address);
+      for await (const bytes of readStream(open, signal))
+        yield partOf(response.decode(bytes) as Answer<Name>);
+    } catch (error) {
+      await rejected(error, Admin.prototype[name]);
     }
   }
 }
 
-/** The public methods. Errors contain their names. */
-const methods: { readonly [Name in MethodName | StreamName]: Method } = Admin.prototype;
-
-/** `changeAccess` tries this often, with this pause between two tries, in ms. */
-const accessTriesMax = 50;
-const accessPauseMs = 50;
-
-function pathOf(method: string): string {
-  return `${service}${method.charAt(0).toUpperCase()}${method.slice(1)}`;
+function clusterOf(answer: contract.DescribeClusterResponse): cluster.ClusterDescription {
+  const { nodes, groups, spaces, waiting, ...others } = answer;
+  return {
+    ...others,
+    nodes: nodes.map(nodeOf),
+    groups: groups.map((group) => ({
+      ...group,
+      leader: group.leader || undefined,
+      replicas: group.replicas.map((each) => ({ ...each, role: nameOf(roleNumbers, each.role) })),
+    })),
+    waiting: waiting.map(({ oldest, ...calls }) => ({ ...calls, oldestMs: toMs(oldest) ?? 0 })),
+    spaces: spaces.map((load) => ({ ...withAge(load), tags: load.tags.map(withAge) })),
+  };
 }
 
-function oneSpace(
-  codec: Codec<{ readonly space: SpaceMessage | null; readonly mapEpoch: number }, never>,
-  answer: Uint8Array,
-): SpaceDescription {
-  const { space, mapEpoch } = codec.decode(answer);
-  if (space === null) throw malformed('the answer does not contain the space');
-  return descriptionOf(space, mapEpoch);
+function nodeOf({ uptime, ...node }: contract.ClusterNode): cluster.ClusterNode {
+  const state = required(nameOf(stateNumbers, node.state), 'state');
+  return { ...node, state, uptimeMs: toMs(uptime) };
+}
+
+function withAge<Load extends contract.SpaceLoad | contract.TagLoad>(load: Load) {
+  const { oldestReady, ...counts } = load;
+  return { ...counts, oldestReadyMs: toMs(oldestReady) };
+}
+
+function toMs(duration: SecondsAndNanos | null): number | undefined {
+  return duration === null ? undefined : msOfDuration(duration);
 }

@@ -8,38 +8,35 @@ import {
   durationMsMax,
   durationOfMs,
   encodeValue,
-  keyOf,
   limits,
   msOfDuration,
   msOfText,
   noFailureLimit,
   type RoutingRule as StoredRule,
   type Timestamp,
-  tagsOfRule,
 } from '@tuplet/proto';
-import type {
-  KeptQuotas,
-  SpaceQuotasInit as QuotasMessage,
-  SpaceDescription as SpaceMessage,
-  TakeLimit as TakeLimitMessage,
-} from '@tuplet/proto/contract';
+import * as contract from '@tuplet/proto/contract';
+import { required } from '../calls/answer-fields.ts';
 import {
   type Checks,
   checkedCount,
   checkedDuration,
-  checkedName,
   checkFailures,
   checkFlag,
   checkOptions,
+  checkText,
+  failureLimit,
+  listOf,
   rejectOption,
   shown,
   unchecked,
 } from '../calls/options.ts';
+import type { TupletError } from '../error.ts';
 import { timestampOf } from '../tuples/answers.ts';
 import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
 
 /** Spreads the tuples of one or more tags over several slots (semantics 6.3). */
-export interface RoutingRule {
+export interface RoutingRule extends Pick<contract.RoutingRule, 'spread' | 'fields'> {
   /** The first field of the tuples that the rule applies to. */
   readonly tag?: Writable;
   /**
@@ -47,10 +44,6 @@ export interface RoutingRule {
    * partition, whatever their tag, and `ordered` applies to all of them together.
    */
   readonly tags?: readonly Writable[];
-  /** Number of slots, 2 to 4,096. In a space with `together` it has no effect, and can be 1. */
-  readonly spread: number;
-  /** Positions of the 1 to 8 fields that determine the slot, each from 1 to 63. */
-  readonly fields: readonly number[];
   /**
    * Whether tuples with equal values in `fields` are handed out one at a time, the oldest first.
    * Default: false.
@@ -60,9 +53,7 @@ export interface RoutingRule {
 
 const ruleChecks: Checks<RoutingRule> = {
   tag: unchecked,
-  tags: (name, tags: readonly Writable[]) => {
-    if (!Array.isArray(tags) || tags.length === 0) rejectOption(name, tags, 'a list of tags');
-  },
+  tags: unchecked,
   spread: unchecked,
   fields: unchecked,
   ordered: checkFlag,
@@ -73,7 +64,7 @@ const ruleChecks: Checks<RoutingRule> = {
  * stay queued: `take`, `claim` and workers wait for them. Set `atOnce`, or `max` and `perMs`, or all of
  * them.
  */
-export interface TakeLimit {
+export interface TakeLimit extends Partial<Pick<contract.TakeLimit, 'fields' | 'atOnce' | 'max'>> {
   /** The first field of the tuples that the limit applies to. */
   readonly tag?: Writable;
   /**
@@ -81,23 +72,13 @@ export interface TakeLimit {
    * one routing rule must name all these tags.
    */
   readonly tags?: readonly Writable[];
-  /**
-   * Positions of up to 8 fields, each from 1 to 63. Tuples with different values in these fields have
-   * separate limits. If a routing rule spreads the tag, include its fields. Default: all tuples with
-   * the tag share one limit.
-   */
-  readonly fields?: readonly number[];
-  /** Number of tuples that clients can have at the same time. Default: no limit. */
-  readonly atOnce?: number;
-  /** Number of tuples that can be taken within any `perMs`. Default: no limit. */
-  readonly max?: number;
   /** The period for `max` in ms, from 1 to 100 years. */
   readonly perMs?: number;
 }
 
 const takeLimitChecks: Checks<TakeLimit> = {
   tag: unchecked,
-  tags: ruleChecks.tags,
+  tags: unchecked,
   fields: unchecked,
   atOnce: checkTakes,
   max: checkTakes,
@@ -113,21 +94,15 @@ function checkTakes(name: string, count: number): void {
  * progress (semantics 7.11). The rule never leaves a worker idle. If the tag has a take limit, its
  * `fields` must contain `by`.
  */
-export interface FairRule {
+export interface FairRule extends Pick<contract.FairRule, 'by'> {
   /** The first field of the tuples that the rule applies to. */
   readonly tag: Writable;
-  /** The position of the field that names the tenant, from 1 to 63. */
-  readonly by: number;
 }
 
 const fairChecks: Checks<FairRule> = {
   tag: unchecked,
   by: (name, by) => checkedCount(name, by, [0, limits.arityMax - 1]),
 };
-
-function fairRulesOf({ fair = [] }: SpaceQuotas): readonly FairRule[] {
-  return [fair].flat();
-}
 
 /** Limits of a space that can change. The defaults apply to a new space. */
 export interface SpaceQuotas {
@@ -165,30 +140,10 @@ const quotaChecks: Checks<SpaceQuotas> = {
   maxBytes: checkSize,
   maxWriteRate: checkSize,
   maxReaderBytes: checkSize,
-  keepDone: (_, time) => keepDoneMsOf(time),
+  keepDone: unchecked,
   maxDoneBytes: (name, size) => checkedCount(name, size, [1, Number.MAX_SAFE_INTEGER]),
-  takeLimits: (name, limits: readonly TakeLimit[]) => {
-    if (!Array.isArray(limits)) rejectOption(name, limits, 'a list of limits');
-    for (const limit of limits) {
-      checkOptions(limit, takeLimitChecks, 'limit');
-      const { tag, tags, atOnce, max, perMs } = limit;
-      if ((tag === undefined) === (tags === undefined))
-        rejectOption('limit', limit, 'an object with either tag or tags');
-      if ((max === undefined) !== (perMs === undefined) || (atOnce ?? max) === undefined)
-        rejectOption(
-          'limit',
-          limit,
-          'an object with atOnce, or with max and perMs, or all of them',
-        );
-    }
-  },
-  fair: (name, fair) => {
-    for (const rule of fairRulesOf({ fair })) {
-      if (rule?.tag === undefined || rule.by === undefined)
-        rejectOption(name, rule, "a rule such as { tag: 'job', by: 1 }");
-      checkOptions(rule, fairChecks, name);
-    }
-  },
+  takeLimits: listOf('limit', takeLimitChecks),
+  fair: unchecked,
 };
 
 /** A change of quotas: see `Admin.setSpaceQuotas`. */
@@ -196,21 +151,14 @@ export interface QuotaChange extends SpaceQuotas {
   /** True if `takeLimits` and `fair` replace the whole list, not only their tags. Default: false. */
   readonly replaceLists?: boolean;
 }
-export const quotaChangeChecks: Checks<QuotaChange> = { ...quotaChecks, replaceLists: checkFlag };
+const quotaChangeChecks: Checks<QuotaChange> = { ...quotaChecks, replaceLists: checkFlag };
 
 /** Options of `createSpace`. */
-export interface SpaceSettings extends SpaceQuotas {
+export interface SpaceSettings
+  extends SpaceQuotas,
+    Partial<Pick<contract.SpaceSettings, 'like' | 'together' | 'tupleBytesMax'>> {
   /** Routing rules, up to 64, one for each tag. Default: none. Cannot be combined with `like`. */
   readonly rules?: readonly RoutingRule[];
-  /** Use the routing rules of this space. */
-  readonly like?: string;
-  /**
-   * Keeps all tuples in one partition, so that the results of a worker appear in one step. Rules can
-   * then only order tuples, not spread them. Default: false.
-   */
-  readonly together?: boolean;
-  /** Size limit of an encoded tuple in bytes, up to 3 MiB. Default: 1 MiB. */
-  readonly tupleBytesMax?: number;
   /**
    * Number of errors after which a tuple is dead, 1 to 250. 0 means no limit. Default: 10. Crashes
    * have their own limit: see ClaimOptions.
@@ -224,17 +172,10 @@ export interface SpaceSettings extends SpaceQuotas {
    */
   readonly ifNotExists?: boolean;
 }
-export const settingsChecks: Checks<SpaceSettings> = {
+const settingsChecks: Checks<SpaceSettings> = {
   ...quotaChecks,
-  rules: (name, rules: readonly RoutingRule[]) => {
-    if (!Array.isArray(rules)) rejectOption(name, rules, 'a list of rules');
-    for (const rule of rules) {
-      checkOptions(rule, ruleChecks, 'rule');
-      if ((rule.tag === undefined) === (rule.tags === undefined))
-        rejectOption('rule', rule, 'an object with either tag or tags');
-    }
-  },
-  like: (_, name) => checkedName(name),
+  rules: listOf('rule', ruleChecks),
+  like: checkText,
   together: checkFlag,
   tupleBytesMax: checkSize,
   maxErrors: checkFailures,
@@ -248,91 +189,23 @@ interface Tagged {
 }
 
 /** A space. Quotas of 0: no limit. */
-export interface SpaceDescription extends Required<Omit<SpaceQuotas, 'keepDone' | 'maxDoneBytes'>> {
+export interface SpaceDescription
+  extends Required<Omit<SpaceQuotas, 'keepDone' | 'maxDoneBytes'>>,
+    Pick<contract.SpaceDescription, 'name' | 'id' | 'routingName'>,
+    Pick<contract.SpaceSettings, 'together' | 'tupleBytesMax'> {
   /** How long finished jobs are kept, in ms. Absent if the space has no history. */
   readonly keepDone?: number;
   /** Absent if the space has no history. */
   readonly maxDoneBytes?: number;
   readonly takeLimits: readonly (TakeLimit & Tagged)[];
   readonly fair: readonly (FairRule & { readonly tag: Value })[];
-  readonly name: string;
-  /** Id of the space. Ids are never reused. */
-  readonly id: number;
   /** Version of the cluster map that the answer is based on. */
   readonly mapEpoch: number;
-  /** The name that routing uses. It differs from `name` if the space was created with `like`. */
-  readonly routingName: string;
   /** The routing rules that apply. */
   readonly rules: readonly (RoutingRule & Tagged)[];
-  /** Whether all tuples are in one partition. */
-  readonly together: boolean;
-  /** Size limit of an encoded tuple in bytes. 0 means the default of 1 MiB. */
-  readonly tupleBytesMax: number;
   /** Number of errors after which a tuple is dead. 0 means no limit. */
   readonly maxErrors: number;
   readonly createdAt: Timestamp | undefined;
-}
-
-/** A rule in the form that is used for routing. */
-export function storedRule({ tag, tags = [tag as Writable], ...rule }: RoutingRule): StoredRule {
-  const [first = null, ...moreTags] = tags.map((each) => toStored(each));
-  return { ...rule, tag: first, moreTags };
-}
-
-/**
- * Says which setting of an existing space differs from the given ones. Undefined if none does.
- * Settings that were left out do not count.
- */
-export function differenceOf(wanted: SpaceSettings, found: SpaceDescription): string | undefined {
-  // For the size, 0 means the default.
-  const { maxErrors, together, tupleBytesMax = 0 } = wanted;
-  if (maxErrors !== undefined && maxErrors !== found.maxErrors)
-    return `maxErrors ${found.maxErrors} instead of ${maxErrors}`;
-  if (tupleBytesMax !== 0 && tupleBytesMax !== found.tupleBytesMax)
-    return `tupleBytesMax ${found.tupleBytesMax} instead of ${tupleBytesMax}`;
-  if (together !== undefined && together !== found.together)
-    return `together ${found.together} instead of ${together}`;
-  if (wanted.rules === undefined) return undefined;
-  const textOf = ({ spread, fields, ordered = false, ...tags }: StoredRule): string =>
-    JSON.stringify([
-      tagsOfRule(tags).map((tag) => String(keyOf(tag))),
-      found.together || spread,
-      fields,
-      ordered,
-    ]);
-  const [ours, theirs] = [wanted.rules, found.rules].map((rules) =>
-    rules.map((rule) => textOf(storedRule(rule))).sort(),
-  );
-  return String(ours) === String(theirs) ? undefined : 'other rules';
-}
-
-/** Warns if an existing space has other quotas or take limits than the given ones. */
-export function warnOfQuotas(wanted: SpaceQuotas, found: SpaceDescription): void {
-  const differences = (Object.keys(quotaChecks) as (keyof SpaceQuotas)[])
-    .filter((name) => wanted[name] !== undefined)
-    .filter((name) => {
-      const [ours, theirs] = [wanted, found].map((quotas) =>
-        quotasMessage({ [name]: quotas[name] || undefined }),
-      );
-      return !isDeepStrictEqual(inOrder(ours), inOrder(theirs));
-    })
-    .map((name) => `${name} ${shown(found[name])} instead of ${shown(wanted[name])}`);
-  if (differences.length === 0) return;
-  const { name } = found;
-  process.emitWarning(
-    `space ${name} exists with ${differences.join(' and ')}, and createSpace does not change it: use \`tuplet space set ${name}\` or setSpaceQuotas`,
-    'TupletWarning',
-  );
-}
-
-/** The order of take limits and fair rules does not matter, nor do fields that are absent. */
-function inOrder(quotas: QuotasMessage | undefined): unknown {
-  const limits = (quotas?.takeLimits ?? []).map(
-    ({ tag, moreTags = [], fields = [], atOnce = 0, max = 0, period }) =>
-      JSON.stringify([[tag, ...moreTags].map(String), fields, atOnce, max, period]),
-  );
-  const fair = (quotas?.fair ?? []).map(({ tag, by }) => `${tag} ${by}`);
-  return { ...quotas, takeLimits: limits.sort(), fair: fair.sort() };
 }
 
 function checkSize(name: string, size: number): void {
@@ -346,89 +219,158 @@ function keepDoneMsOf(time: string | number): number {
   return rejectOption('keepDone', time, "a time from 1 s to 100 years such as '30d', or 0");
 }
 
-/** Returns undefined if there are none. */
-export function quotasMessage(quotas: SpaceQuotas): QuotasMessage | undefined {
-  const { maxTuples: tuplesMax = 0, maxBytes: bytesMax = 0, maxWriteRate = 0 } = quotas;
-  const [writeRateMax, readerBytesMax] = [maxWriteRate, quotas.maxReaderBytes ?? 0];
-  const takeLimits = (quotas.takeLimits ?? []).map(
-    ({ tag = null, tags = [tag], perMs, ...limit }) => {
-      const [first = null, ...moreTags] = tags.map((each) => encodeValue(toStored(each)));
-      return {
-        ...limit,
-        tag: first,
-        moreTags,
-        period: perMs === undefined ? null : durationOfMs(perMs),
-      };
-    },
-  );
-  const fair = fairRulesOf(quotas).map(({ tag, by }) => ({ tag: encodeValue(toStored(tag)), by }));
-  const { keepDone: time, maxDoneBytes: doneBytesMax = 0 } = quotas;
-  const keepDone = time === undefined ? null : durationOfMs(keepDoneMsOf(time));
-  const sizes = { tuplesMax, bytesMax, writeRateMax, readerBytesMax, doneBytesMax };
-  const isEmpty = Object.values(sizes).every((size) => size === 0) && keepDone === null;
-  if (isEmpty && takeLimits.length + fair.length === 0) return undefined;
-  return { ...sizes, keepDone, takeLimits, fair };
+/** The tags of a rule or limit, as servers store them. */
+function storedTags(rule: RoutingRule | TakeLimit) {
+  if ((rule.tag === undefined) === (rule.tags === undefined))
+    rejectOption('rule', rule, 'an object with either tag or tags');
+  const { tags = [rule.tag ?? null] } = rule;
+  if (!Array.isArray(tags) || tags.length === 0) rejectOption('tags', tags, 'a list of tags');
+  const [tag = null, ...moreTags] = tags.map((each) => toStored(each));
+  return { tag, moreTags };
 }
 
-/** The quotas that a change leaves out, and the lists that it changes by tag. */
-export function keptBy(change: QuotaChange): KeptQuotas {
-  const isMerged = (list: readonly unknown[]): boolean => list.length > 0 && !change.replaceLists;
+/** A rule in the form that is used for routing. */
+export function storedRule(rule: RoutingRule): StoredRule {
+  return { ...rule, ...storedTags(rule) };
+}
+
+function withEncodedTags<Rule extends RoutingRule | TakeLimit>(rule: Rule) {
+  const { tag, moreTags } = storedTags(rule);
+  return { ...rule, tag: encodeValue(tag), moreTags: moreTags.map((each) => encodeValue(each)) };
+}
+
+/** Returns undefined if there are none. */
+function quotasMessage(quotas: SpaceQuotas): contract.SpaceQuotasInit | undefined {
+  const { keepDone, takeLimits = [], fair = [] } = quotas;
+  const message = {
+    tuplesMax: quotas.maxTuples,
+    bytesMax: quotas.maxBytes,
+    writeRateMax: quotas.maxWriteRate,
+    readerBytesMax: quotas.maxReaderBytes,
+    doneBytesMax: quotas.maxDoneBytes,
+    keepDone: keepDone === undefined ? null : durationOfMs(keepDoneMsOf(keepDone)),
+    // To the server, an incomplete limit or rule would mean: remove it.
+    takeLimits: takeLimits.map((limit) => {
+      const { atOnce, max, perMs } = limit;
+      if ((max === undefined) !== (perMs === undefined) || (atOnce ?? max) === undefined)
+        rejectOption('limit', limit, 'an object with atOnce, or with max and perMs, or all three');
+      return { ...withEncodedTags(limit), period: perMs ? durationOfMs(perMs) : null };
+    }),
+    fair: [fair].flat().map((rule) => {
+      if (rule?.tag === undefined || rule.by === undefined)
+        rejectOption('fair', rule, "a rule such as { tag: 'job', by: 1 }");
+      checkOptions(rule, fairChecks, 'fair');
+      return withEncodedTags(rule);
+    }),
+  };
+  return contract.SpaceQuotas.encode(message).length === 0 ? undefined : message;
+}
+
+/** Checks and converts the settings of a new space. */
+export function settingsMessage(settings: SpaceSettings): contract.SpaceSettingsInit {
+  checkOptions(settings, settingsChecks, 'settings');
   return {
+    ...settings,
+    rules: settings.rules?.map(withEncodedTags),
+    errorsMax: failureLimit(settings.maxErrors),
+    quotas: quotasMessage(settings),
+  };
+}
+
+/** Checks and converts a change. It keeps the quotas that it leaves out, and changes lists by tag. */
+export function quotaChangeMessage(change: QuotaChange): contract.SetSpaceQuotasRequestInit {
+  checkOptions(change, quotaChangeChecks, 'quotas');
+  const isMerged = (list: readonly unknown[]): boolean => list.length > 0 && !change.replaceLists;
+  const kept = {
     tuplesMax: change.maxTuples === undefined,
     bytesMax: change.maxBytes === undefined,
     writeRateMax: change.maxWriteRate === undefined,
     readerBytesMax: change.maxReaderBytes === undefined,
     takeLimits: change.takeLimits === undefined || isMerged(change.takeLimits),
-    fair: change.fair === undefined || isMerged(fairRulesOf(change)),
+    fair: change.fair === undefined || isMerged([change.fair].flat()),
   };
+  return { quotas: quotasMessage(change), kept };
 }
 
-function taggedOf({ tag, moreTags }: Pick<TakeLimitMessage, 'tag' | 'moreTags'>): Tagged {
-  const tags = [tag, ...moreTags].map((each) =>
-    each === null ? null : fromStored(decodeValue(each)),
-  );
-  return tags.length > 1 ? { tags } : { tag: tags[0] ?? null };
+function decodeTag(tag: Uint8Array | null): Value {
+  return tag && fromStored(decodeValue(tag));
 }
 
-function takeLimitOf(limit: TakeLimitMessage): TakeLimit & Tagged {
-  const { fields, atOnce, max, period } = limit;
+function taggedOf({ tag, moreTags }: Pick<contract.TakeLimit, 'tag' | 'moreTags'>): Tagged {
+  return moreTags.length > 0
+    ? { tags: [tag, ...moreTags].map(decodeTag) }
+    : { tag: decodeTag(tag) };
+}
+
+function settingsOf(settings: contract.SpaceSettings) {
+  const quotas = settings.quotas ?? contract.SpaceQuotas.decode(new Uint8Array());
   return {
-    ...taggedOf(limit),
-    ...(fields.length > 0 ? { fields } : {}),
-    ...(atOnce > 0 ? { atOnce } : {}),
-    ...(max > 0 && period !== null ? { max, perMs: msOfDuration(period) } : {}),
-  };
-}
-
-export function descriptionOf(message: SpaceMessage, mapEpoch: number): SpaceDescription {
-  const { name, id, settings, routingName, rules, createdAt } = message;
-  return {
-    name,
-    id,
-    mapEpoch,
-    routingName,
-    rules: rules.map(({ spread, fields, ordered, ...tags }) => ({
+    rules: settings.rules.map(({ spread, fields, ordered, ...tags }) => ({
       ...taggedOf(tags),
       spread,
       fields,
-      ...(ordered ? { ordered } : {}),
+      ...(ordered && { ordered }),
     })),
-    together: settings?.together ?? false,
-    tupleBytesMax: settings?.tupleBytesMax ?? 0,
-    maxErrors: settings?.errorsMax === noFailureLimit ? 0 : (settings?.errorsMax ?? 0),
-    maxTuples: settings?.quotas?.tuplesMax ?? 0,
-    maxBytes: settings?.quotas?.bytesMax ?? 0,
-    maxWriteRate: settings?.quotas?.writeRateMax ?? 0,
-    maxReaderBytes: settings?.quotas?.readerBytesMax ?? 0,
-    ...(settings?.quotas?.keepDone && {
-      keepDone: msOfDuration(settings.quotas.keepDone),
-      maxDoneBytes: settings.quotas.doneBytesMax,
-    }),
-    takeLimits: (settings?.quotas?.takeLimits ?? []).map(takeLimitOf),
-    fair: (settings?.quotas?.fair ?? []).map(({ tag, by }) => ({
-      tag: tag === null ? null : fromStored(decodeValue(tag)),
-      by,
+    together: settings.together,
+    tupleBytesMax: settings.tupleBytesMax,
+    maxErrors: settings.errorsMax === noFailureLimit ? 0 : settings.errorsMax,
+    maxTuples: quotas.tuplesMax,
+    maxBytes: quotas.bytesMax,
+    maxWriteRate: quotas.writeRateMax,
+    maxReaderBytes: quotas.readerBytesMax,
+    ...(quotas.keepDone && { keepDone: msOfDuration(quotas.keepDone) }),
+    ...(quotas.doneBytesMax > 0 && { maxDoneBytes: quotas.doneBytesMax }),
+    takeLimits: quotas.takeLimits.map(({ fields, atOnce, max, period, ...tags }) => ({
+      ...taggedOf(tags),
+      ...(fields.length > 0 && { fields }),
+      ...(atOnce > 0 && { atOnce }),
+      ...(max > 0 && period !== null && { max, perMs: msOfDuration(period) }),
     })),
-    createdAt: timestampOf(createdAt),
+    fair: quotas.fair.map(({ tag, by }) => ({ tag: decodeTag(tag), by })),
   };
+}
+
+export function descriptionOf({ space, mapEpoch }: contract.CreateSpaceResponse): SpaceDescription {
+  const { name, id, settings, routingName, rules, createdAt } = required(space, 'space');
+  const applied = { ...(settings ?? contract.SpaceSettings.decode(new Uint8Array())), rules };
+  const identity = { name, id, mapEpoch, routingName };
+  return { ...identity, ...settingsOf(applied), createdAt: timestampOf(createdAt) };
+}
+
+/**
+ * Compares an existing space with the settings that a program has passed. Throws `error` if one differs
+ * that cannot change, and warns of other quotas.
+ */
+export function checkExisting(
+  space: SpaceDescription,
+  given: SpaceSettings,
+  error: TupletError,
+): void {
+  // Encode and decode them, so that both sides have the same form.
+  const { encode, decode } = contract.SpaceSettings;
+  const wanted = settingsOf(decode(encode(settingsMessage(given))));
+  // For the size, 0 means the default.
+  wanted.tupleBytesMax ||= space.tupleBytesMax;
+  // The order of a list does not matter, nor does `spread` if all tuples are together.
+  const comparable = (setting: unknown = 0): unknown =>
+    Array.isArray(setting)
+      ? new Set(setting.map((rule) => (space.together ? { ...rule, spread: 1 } : rule)))
+      : setting;
+  const names = (Object.keys(wanted) as (keyof typeof wanted)[])
+    .filter((name) => given[name] !== undefined)
+    .filter((name) => !isDeepStrictEqual(comparable(wanted[name]), comparable(space[name])));
+  if (names.length === 0) return;
+  const fixed = names.filter((name) => !(name in quotaChecks));
+  const differences = (fixed.length > 0 ? fixed : names).map((name) =>
+    name === 'rules'
+      ? 'other rules'
+      : `${name} ${shown(space[name])} instead of ${shown(given[name])}`,
+  );
+  const text = `space ${space.name} exists with ${differences.join(' and ')}`;
+  if (fixed.length > 0)
+    throw error.saying(
+      `createSpace: ${text}, and this cannot change later: use another name, or leave the setting out`,
+    );
+  const fix = `use \`tuplet space set ${space.name}\` or setSpaceQuotas`;
+  process.emitWarning(`${text}, and createSpace does not change it: ${fix}`, 'TupletWarning');
 }

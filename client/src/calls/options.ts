@@ -278,6 +278,14 @@ export function checkOptions<Options extends object>(
   }
 }
 
+/** Returns the check for a list of objects. `what` is the name of one of them. */
+export function listOf<Item extends object>(what: string, checks: Checks<Item>) {
+  return (name: string, items: readonly Item[]): void => {
+    if (!Array.isArray(items)) rejectOption(name, items, `a list of ${what}s`);
+    for (const item of items) checkOptions(item, checks, what);
+  };
+}
+
 function rejectName(name: string, known: readonly string[]): never {
   const similar = mostSimilar(name, known);
   const advice = similar === undefined ? `use ${known.join(', ')}` : `did you mean ${similar}?`;

@@ -1,37 +1,25 @@
 /** The events that programs get, and how they are decoded. */
-import {
-  compileTemplate,
-  EncodeError,
-  encodeTemplate,
-  FieldOffsets,
-  isProblem,
-  matchTuple,
-  type Timestamp,
-} from '@tuplet/proto';
-import { type Event as EventMessage, JobOutcome } from '@tuplet/proto/contract';
-import { TupletError } from '../error.ts';
+import { encodeTemplate, type Timestamp } from '@tuplet/proto';
+import * as contract from '@tuplet/proto/contract';
+import { type Numbers, numbersByName, required } from '../calls/answer-fields.ts';
 import { asStored, timestampOf, tupleOf, valuesOf, withMeta } from '../tuples/answers.ts';
-import type { Converter, PreparedTemplate } from '../tuples/template.ts';
+import { type Converter, type PreparedTemplate, tupleTest } from '../tuples/template.ts';
 
+const { PRESENT, ...changes } = contract.EventKind;
 /** The kinds of events, with their numbers in the contract. */
-export const kindNumbers = {
-  written: 1,
-  taken: 2,
-  returned: 3,
-  replaced: 4,
-  expired: 5,
-  cancelled: 6,
-  claimed: 7,
-  completed: 8,
-  failed: 9,
-  dead: 10,
-  ready: 11,
-  changed: 13,
-} as const;
+export const kindNumbers: Numbers<Omit<typeof contract.EventKind, 'PRESENT'>> =
+  numbersByName(changes);
+const kindNames = new Map(
+  Object.entries({ ...kindNumbers, present: PRESENT }).map(([name, number]) => [
+    number as number,
+    name,
+  ]),
+);
 
 /**
  * What happened to a tuple. `changed` comes only if you name it and have no template: the tuple was
  * renewed or stopped, or has a further step. That event has only its metadata, and no fields.
+ * @useDeclaredType
  */
 export type EventKind = keyof typeof kindNumbers;
 
@@ -44,13 +32,7 @@ export type EventKind = keyof typeof kindNumbers;
 export type SyncKind = 'present' | 'synced' | 'restarted';
 
 /** The position of an event. */
-export interface EventPlace {
-  readonly partition: number;
-  /** Position in the partition's log. */
-  readonly revision: number;
-  /** Index among the events of that revision, starting at 0. */
-  readonly position: number;
-}
+export interface EventPlace extends Omit<contract.EventPlace, 'listed'> {}
 
 /** The fields of every event. */
 interface Happened<Kind extends EventKind | SyncKind> {
@@ -101,73 +83,41 @@ export type TupleEvent<
     ? SyncEvent<Kind>
     : MatchedEvent<Tuple, Kind>;
 
-export const present = 12;
-const kindNames = new Map<number, string>(
-  Object.entries({ ...kindNumbers, present }).map(([name, number]) => [number, name]),
-);
-
 /** Converts the events of servers for programs. */
 export class EventDecoder {
   /** Encoded at the start, because the program can change the template later. */
-  readonly template: Uint8Array | null;
+  readonly template: Uint8Array | undefined;
+  readonly #matches: (tuple: Uint8Array) => boolean;
   readonly #converter: Converter | undefined;
-  /** Compiled for the first replacement. */
-  #compiled: ReturnType<typeof compileTemplate> | undefined;
-  /** Converts the tuples of a replacement. One of them may not match the template. */
-  readonly #forms: Converter | undefined;
-  /**
-   * For each partition, the old tuple of a replacement that did not fit into one message. The next
-   * event of the partition contains the new tuple.
-   */
-  readonly #old = new Map<number, unknown[]>();
 
-  constructor(
-    { exactValues }: { readonly exactValues?: boolean },
-    template: PreparedTemplate | undefined,
-  ) {
-    this.template = template === undefined ? null : encodeTemplate(template.specs);
-    this.#converter = exactValues ? asStored : template;
-    this.#forms = exactValues ? asStored : template?.whereMatching();
+  constructor(template: PreparedTemplate | undefined, isExact = false) {
+    this.template = template && encodeTemplate(template.specs);
+    this.#matches = this.template === undefined ? () => true : tupleTest(this.template);
+    this.#converter = isExact ? asStored : template;
   }
 
-  /** Call it before the first event of a stream. */
-  begin(): void {
-    this.#old.clear();
-  }
-
-  /** Returns undefined for the first part of a replacement. */
-  eventOf(message: EventMessage): TupleEvent<unknown> | undefined {
-    if (message.tuple === null && message.old !== null && message.place !== null) {
-      this.#old.set(message.place.partition, valuesOf(message.old, this.#forms));
-      return undefined;
-    }
-    const { kind, place, tuple, old, at, reason, outcome } = message;
-    const name = kindNames.get(kind) as EventKind | 'present' | undefined;
-    if (name === undefined || place === null || tuple === null) {
-      throw TupletError.from(new TypeError('an event has no kind, position or tuple'));
-    }
-    const before = this.#old.get(place.partition);
-    this.#old.delete(place.partition);
-    const { partition, revision, position } = place;
-    const isReplaced = name === 'replaced';
-    const converter = isReplaced ? this.#forms : this.#converter;
+  eventOf(message: contract.Event): TupleEvent<unknown> {
+    const { old, at, reason, outcome } = message;
+    const kind = required(kindNames.get(message.kind), 'kind of event');
+    const { partition, revision, position } = required(message.place, 'place');
+    const stored = required(message.tuple, 'tuple');
+    const matches = kind !== 'replaced' || this.#matches(required(stored.tuple, 'tuple'));
+    const isStopped = outcome === contract.JobOutcome.STOPPED;
     return {
-      kind: name,
+      kind,
       place: { partition, revision, position },
-      tuple: name === 'changed' ? withMeta([], tuple) : tupleOf(tuple, converter),
-      old: old === null ? before : valuesOf(old, this.#forms),
+      tuple: kind === 'changed' ? withMeta([], stored) : tupleOf(stored, this.#types(matches)),
+      old: old === null ? undefined : valuesOf(old, this.#types(this.#matches(old))),
       at: timestampOf(at),
-      reason: reason === '' ? undefined : reason,
-      ...(outcome > 0 && { outcome: outcome === JobOutcome.STOPPED ? 'stopped' : 'failed' }),
-      ...(isReplaced && { matches: this.#matches(tuple.tuple ?? new Uint8Array()) }),
+      reason: reason || undefined,
+      ...(outcome > 0 && { outcome: isStopped ? 'stopped' : 'failed' }),
+      ...(kind === 'replaced' && { matches }),
     } as TupleEvent<unknown>;
   }
 
-  #matches(tuple: Uint8Array): boolean {
-    if (this.template === null) return true;
-    this.#compiled ??= compileTemplate(this.template);
-    if (isProblem(this.#compiled)) throw new EncodeError(this.#compiled);
-    return matchTuple(this.#compiled, tuple, new FieldOffsets().scan(tuple));
+  /** One tuple of a replacement may not match. It does not get the types of the template. */
+  #types(matches: boolean): Converter | undefined {
+    return matches || this.#converter === asStored ? this.#converter : undefined;
   }
 }
 

@@ -1,13 +1,8 @@
 /** Notifications (semantics §8): a stream of events that reconnects and resumes automatically. */
 
-import {
-  type Event as EventMessage,
-  NotifyRequest,
-  NotifyResponse,
-  type EventPlace as PlaceMessage,
-  type SpaceRefInit,
-} from '@tuplet/proto/contract';
+import * as contract from '@tuplet/proto/contract';
 import { blamedOn, type Caller } from '../calls/caller.ts';
+import { readStream, type ServerStream, type UnaryCall } from '../calls/grpc-calls.ts';
 import { onAbort } from '../calls/on-abort.ts';
 import {
   type Checks,
@@ -17,6 +12,7 @@ import {
   rejectOption,
   stateNumbers,
   type TupleState,
+  unchecked,
 } from '../calls/options.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
@@ -27,7 +23,6 @@ import {
   EventDecoder,
   type EventKind,
   kindNumbers,
-  present,
   type SyncKind,
   syncEvent,
   type TupleEvent,
@@ -57,22 +52,14 @@ export interface NotifyOptions<Kind extends EventKind = EventKind, From extends 
 }
 
 const notifyChecks: Checks<NotifyOptions> = {
-  kinds: (name, kinds) => numbersOf(name, kinds, kindNumbers),
-  from: (name, from) => {
-    if (from !== 'oldest' && from !== 'all' && positionIn(from) === undefined)
-      rejectOption(name, from, "'all', 'oldest', or the position of an earlier notification");
-  },
+  kinds: unchecked,
+  from: unchecked,
   signal: callChecks.signal,
 };
 
-/** A server stream. Yields messages until it ends, or rejects with TupletError. */
-export interface ServerStream extends AsyncIterable<Uint8Array> {
-  /** Ends the stream and its iteration. */
-  cancel(): void;
-}
-
-/** Functions of the client that notifications use. */
+/** Functions of the client that notifications and the history use. */
 export interface NotifyHost {
+  readonly unary: UnaryCall;
   openStream(path: string, request: Uint8Array): ServerStream;
   /** Resolves after `ms`, or when the signal aborts. */
   pause(ms: number, signal: AbortSignal): Promise<void>;
@@ -80,7 +67,7 @@ export interface NotifyHost {
    * Returns the encoded id of a space. Looks it up again if it is out of date. Rejects when the
    * signal aborts.
    */
-  spaceRef(name: string, isStale: boolean, signal: AbortSignal): Promise<SpaceRefInit>;
+  spaceRef(name: string, isStale: boolean, signal: AbortSignal): Promise<contract.SpaceRefInit>;
   readonly random: EngineRandom;
   /** See ConnectOptions. */
   readonly exactValues?: boolean;
@@ -98,7 +85,8 @@ export interface Listing {
   readonly silentMsMax?: number;
 }
 
-const path = '/tuplet.v1.TupleSpaceService/Notify';
+const { path, request, response } = contract.TupleSpaceService.methods.notify;
+const onlyPresent = [contract.EventKind.PRESENT];
 
 /**
  * A running notification. Iterate over it with `for await`. After `ready` has resolved, it misses
@@ -113,11 +101,11 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   readonly #host: NotifyHost;
   readonly #space: string;
   readonly #decoder: EventDecoder;
-  readonly #kinds: readonly ((typeof kindNumbers)[EventKind] | typeof present)[];
-  readonly #listing: Listing;
+  /** The parts of the request that are the same for each stream. */
+  readonly #filter: contract.NotifyRequestInit;
+  readonly #silentMsMax: number;
   /** Whether it began with `all`, perhaps in another process. */
   readonly #isWhole: boolean;
-  readonly #options: NotifyOptions;
   readonly #stop = new AbortController();
   readonly #events: AsyncGenerator<TupleEvent<Tuple, Kind>, undefined>;
   /**
@@ -125,26 +113,16 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
    * the loop has received it.
    */
   #first: Promise<IteratorResult<TupleEvent<Tuple, Kind>>> | undefined;
-  #stream: ServerStream | undefined;
-  #cursor: Uint8Array | undefined;
+  /** Where the next stream begins. A cursor, as soon as a server has sent one. */
+  #from: contract.NotifyRequestFromInit;
   /** For each partition, the last complete revision since the cursor. */
-  readonly #seen = new Map<number, PlaceMessage>();
+  readonly #seen = new Map<number, contract.EventPlace>();
   /** The position before the first event. Used until the loop asks for that event. */
   #beforeFirst: string | undefined;
   /** When the last message arrived, or the notification began (`performance.now`). */
   #heardMs = performance.now();
-  /** When the program asked for the next event. */
-  #askedMs = this.#heardMs;
-  /**
-   * Events of incomplete revisions. The stream cannot continue in the middle of a revision
-   * (semantics 8.5).
-   */
-  readonly #begun = new Map<number, TupleEvent<Tuple, Kind>[]>();
   #began: () => void = () => {};
-  #isStale = false;
   readonly #caller: Caller | undefined;
-  /** Whether the client was closed before the program called `notify`. */
-  readonly #isTooLate: boolean;
 
   /** Use `Space.notify`. */
   constructor(
@@ -155,37 +133,35 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     caller?: Caller,
     listing: Listing = {},
   ) {
+    checkOptions(options, notifyChecks);
     this.#host = host;
     this.#caller = caller;
-    this.#isTooLate = host.isClosed === true;
     this.#space = space;
-    this.#decoder = new EventDecoder(host, template);
-    checkOptions(options, notifyChecks);
-    this.#listing = listing;
-    this.#kinds = listing.isOnly ? [present] : numbersOf('kinds', options.kinds, kindNumbers);
-    this.#options = options;
-    const { from } = options;
-    const position = positionIn(from);
-    this.#isWhole = from === 'all' || position?.isWhole === true;
-    this.#cursor = position?.cursor;
-    for (const place of position?.seen ?? []) this.#seen.set(place.partition, place);
-    let failed: (error: unknown) => void = () => {};
+    this.#decoder = new EventDecoder(template, host.exactValues);
+    this.#filter = {
+      template: this.#decoder.template,
+      kinds: listing.isOnly ? onlyPresent : numbersOf('kinds', options.kinds, kindNumbers),
+      states: numbersOf('states', listing.states, stateNumbers),
+      failed: listing.failed,
+    };
+    this.#silentMsMax = listing.silentMsMax ?? Number.POSITIVE_INFINITY;
+    const { from, seen, isWhole } = parseFrom(options.from);
+    this.#from = from;
+    this.#isWhole = isWhole;
+    for (const place of seen) this.#seen.set(place.partition, place);
+    this.#events = this.#run(options.signal) as AsyncGenerator<TupleEvent<Tuple, Kind>, undefined>;
     this.ready = new Promise((resolve, reject) => {
       this.#began = resolve;
-      failed = reject;
+      this.#first = this.#events.next();
+      this.#first.then(({ done }) => {
+        if (done !== true) return;
+        const unbegun = new Error('the notification was ended before it started');
+        reject(this.#error(host.isClosed ? clientClosed(true) : TupletError.cancelled(unbegun)));
+      }, reject);
     });
     // If the program does not use `ready`, the loop reports the error. Avoid an unhandled
     // rejection.
     this.ready.catch(() => {});
-    this.#events = this.#run();
-    this.#first = this.#events.next();
-    // The program has ended the notification before it started. There is neither an event nor an
-    // error.
-    const unbegun = new Error('the notification was ended before it started');
-    this.#first.then(({ done }) => {
-      if (done !== true) return;
-      failed(this.#error(host.isClosed ? clientClosed(true) : TupletError.cancelled(unbegun)));
-    }, failed);
   }
 
   /**
@@ -195,7 +171,11 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
    */
   get position(): string | undefined {
     if (this.#first !== undefined && this.#beforeFirst !== undefined) return this.#beforeFirst;
-    return this.#cursor && textOf(this.#cursor, [...this.#seen.values()], this.#isWhole);
+    if (this.#from.kind !== 'cursor') return undefined;
+    // A position is the request that continues there, without the space and template.
+    const kinds = this.#isWhole ? onlyPresent : [];
+    const bytes = request.encode({ from: this.#from, seen: [...this.#seen.values()], kinds });
+    return Buffer.from(bytes).toString('base64url');
   }
 
   /** Time since the last message of a server, in ms. While connected, there is one every 5 s. */
@@ -212,7 +192,6 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
   /** Ends the notification. Leaving a `for await` loop calls this. */
   async return(): Promise<IteratorResult<TupleEvent<Tuple, Kind>>> {
     this.#stop.abort();
-    this.#stream?.cancel();
     // The generator ends by itself, and its result does not matter any more.
     this.#events.return(undefined).catch(() => {});
     return { done: true, value: undefined };
@@ -226,60 +205,44 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     await this.return();
   }
 
-  async *#run(): AsyncGenerator<TupleEvent<Tuple, Kind>, undefined> {
-    const { signal } = this.#options;
-    const abort = (): void => {
-      this.#stop.abort(signal?.reason);
-      this.#stream?.cancel();
-    };
-    if (signal?.aborted) abort();
-    const unlisten = signal === undefined ? undefined : onAbort(signal, abort);
-    let failures = 0;
+  /** Opens one stream after the other, until reconnecting cannot help. */
+  async *#run(signal: AbortSignal | undefined): AsyncGenerator<unknown, undefined> {
+    const stop = this.#stop.signal;
+    if (signal?.aborted) this.#stop.abort();
+    const unlisten = signal && onAbort(signal, () => this.#stop.abort());
+    const wasOpen = !this.#host.isClosed;
+    /** When the program asked for the next event. The time that it needs for one is no silence. */
+    let askedMs = this.#heardMs;
+    /** Why the last stream has ended. Undefined if its server has ended it, for example to shut down. */
+    let failure: TupletError | undefined;
     try {
-      while (!this.#stop.signal.aborted) {
+      for (let failures = 1; !stop.aborted; failures += 1) {
         try {
-          for await (const event of this.#connect()) {
-            failures = 0;
+          for await (const event of this.#connect(failure?.reason === 'STALE_MAP')) {
+            failures = 1;
             yield event;
-            this.#askedMs = performance.now();
+            askedMs = performance.now();
           }
-          // The server has ended the stream, for example because it is shutting down.
-          failures += 1;
-          await this.#host.pause(backOffMs(failures, this.#host.random), this.#stop.signal);
+          failure = undefined;
         } catch (error) {
-          failures += 1;
-          const failure = TupletError.from(error);
-          const isTooOld = this.#isWhole && failure.reason === 'CURSOR_COMPACTED';
-          if (!isTooOld) await this.#afterError(failure, failures);
-          else {
-            this.#cursor = undefined;
+          failure = TupletError.from(error);
+          if (stop.aborted || (failure.reason === 'CLIENT_CLOSED' && wasOpen)) break;
+          if (failure.reason === 'CURSOR_COMPACTED' && this.#isWhole) {
+            this.#from = { kind: 'all', value: {} };
             this.#seen.clear();
-            yield syncEvent('restarted') as TupleEvent<Tuple, Kind>;
+            yield syncEvent('restarted');
+            continue;
           }
+          const silentMs = performance.now() - Math.max(this.#heardMs, askedMs);
+          if (!failure.retryable || silentMs > this.#silentMsMax) throw this.#error(failure);
         }
+        const pauseMs = backOffMs(failures, this.#host.random);
+        await this.#host.pause(Math.max(failure?.retryAfterMs ?? 0, pauseMs), stop);
       }
-      if (signal?.aborted) throw this.#error(TupletError.cancelled(signal.reason));
-      return undefined;
     } finally {
-      this.#stream?.cancel();
       unlisten?.();
     }
-  }
-
-  /** Waits before the next connection. Throws the error if reconnecting cannot help. */
-  async #afterError(error: TupletError, failures: number): Promise<void> {
-    if (this.#stop.signal.aborted) return;
-    if (error.reason === 'CLIENT_CLOSED' && !this.#isTooLate) {
-      this.#stop.abort();
-      return;
-    }
-    const { silentMsMax = Number.POSITIVE_INFINITY } = this.#listing;
-    // The time that the program needs for an event does not count.
-    const silentMs = performance.now() - Math.max(this.#heardMs, this.#askedMs);
-    if (!error.retryable || silentMs > silentMsMax) throw this.#error(error);
-    this.#isStale = error.reason === 'STALE_MAP';
-    const pauseMs = Math.max(error.retryAfterMs ?? 0, backOffMs(failures, this.#host.random));
-    await this.#host.pause(pauseMs, this.#stop.signal);
+    if (signal?.aborted) throw this.#error(TupletError.cancelled(signal.reason));
   }
 
   /** Returns the error with the stack of the program's call of `notify`. */
@@ -287,91 +250,58 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     return blamedOn(this.#caller, error.during(this.#caller?.method.name ?? 'notify'));
   }
 
-  async *#connect(): AsyncGenerator<TupleEvent<Tuple, Kind>> {
-    const space = await this.#host.spaceRef(this.#space, this.#isStale, this.#stop.signal);
-    if (this.#stop.signal.aborted) return;
-    this.#isStale = false;
-    this.#begun.clear();
-    this.#decoder.begin();
-    const begin = this.#isWhole ? 'all' : this.#options.from === 'oldest' ? 'oldest' : 'now';
-    const { states, failed } = this.#listing;
-    const request = NotifyRequest.encode({
-      space,
-      template: this.#decoder.template,
-      kinds: this.#kinds,
-      from:
-        this.#cursor === undefined
-          ? { kind: begin, value: {} }
-          : { kind: 'cursor', value: this.#cursor },
-      seen: [...this.#seen.values()],
-      states: numbersOf('states', states, stateNumbers),
-      failed,
-    });
-    this.#stream = this.#host.openStream(path, request);
-    for await (const bytes of this.#stream) {
-      const { events, cursor, synced } = NotifyResponse.decode(bytes);
+  /** Yields the events of one stream, and advances the position. */
+  async *#connect(isStale: boolean): AsyncGenerator<unknown> {
+    const stop = this.#stop.signal;
+    const space = await this.#host.spaceRef(this.#space, isStale, stop);
+    const start = { ...this.#filter, space, from: this.#from, seen: [...this.#seen.values()] };
+    const open = () => this.#host.openStream(path, request.encode(start));
+    const begun = new Map<number, contract.Event[]>();
+    for await (const bytes of readStream(open, stop)) {
+      const { events, cursor, synced } = response.decode(bytes);
       this.#heardMs = performance.now();
-      for (const message of events) {
-        const whole = this.#whole(message);
-        for (const [index, event] of whole.entries()) {
-          this.#beforeFirst ??= this.position;
-          const { place } = message;
-          if (index === whole.length - 1 && place !== null) this.#seen.set(place.partition, place);
-          yield event;
-        }
+      for (const message of wholeRevisions(events, begun)) {
+        const event = this.#decoder.eventOf(message);
+        this.#beforeFirst ??= this.position;
+        if (message.last && message.place) this.#seen.set(message.place.partition, message.place);
+        yield event;
       }
       if (cursor.length === 0) continue;
       if (synced) this.#beforeFirst ??= this.position;
-      this.#cursor = new Uint8Array(cursor);
+      this.#from = { kind: 'cursor', value: new Uint8Array(cursor) };
       this.#seen.clear();
       this.#began();
-      if (synced) yield syncEvent('synced') as TupleEvent<Tuple, Kind>;
+      if (synced) yield syncEvent('synced');
     }
   }
+}
 
-  /**
-   * Returns all events of a revision when the last one has arrived. Returns an empty list before
-   * that.
-   */
-  #whole(message: EventMessage): TupleEvent<Tuple, Kind>[] {
-    const event = this.#decoder.eventOf(message) as TupleEvent<Tuple, Kind> | undefined;
-    if (event === undefined) return [];
-    const { partition = 0 } = message.place ?? {};
-    const begun = this.#begun.get(partition);
-    if (!message.last) {
-      if (begun === undefined) this.#begun.set(partition, [event]);
-      else begun.push(event);
-      return [];
-    }
-    this.#begun.delete(partition);
-    return begun === undefined ? [event] : [...begun, event];
+/**
+ * Yields the events of a revision when its last one has arrived, because a stream cannot continue in the
+ * middle of a revision (semantics 8.5). Until then they wait in `begun`, by partition.
+ */
+function* wholeRevisions(events: readonly contract.Event[], begun: Map<number, contract.Event[]>) {
+  for (const event of events) {
+    const partition = event.place?.partition ?? 0;
+    const revision = begun.get(partition) ?? [];
+    // A replacement that does not fit into one message comes in two parts, the old tuple first.
+    const firstPart = revision.at(-1)?.tuple === null ? revision.pop() : undefined;
+    revision.push(firstPart === undefined ? event : { ...event, old: firstPart.old });
+    begun.set(partition, event.last ? [] : revision);
+    if (event.last) yield* revision;
   }
 }
 
-interface Position {
-  /** The last cursor from the server. */
-  readonly cursor: Uint8Array;
-  /** The last event of each partition after the cursor. */
-  readonly seen: readonly PlaceMessage[];
-  /** Whether the notification began with `all`. */
-  readonly isWhole: boolean;
-}
-
-/** A position is the request that continues there, without the space and template. */
-function textOf(value: Uint8Array, seen: readonly PlaceMessage[], isWhole: boolean): string {
-  const kinds = isWhole ? ([present] as const) : [];
-  const request = NotifyRequest.encode({ from: { kind: 'cursor', value }, seen, kinds });
-  return Buffer.from(request).toString('base64url');
-}
-
-/** Undefined if the text is not a position. */
-function positionIn(text: unknown): Position | undefined {
-  if (typeof text !== 'string') return undefined;
+/** Reads the option `from`. Throws INVALID_ARGUMENT. */
+function parseFrom(text: string | undefined) {
+  if (text === undefined || text === 'all' || text === 'oldest')
+    return { from: { kind: text ?? 'now', value: {} }, seen: [], isWhole: text === 'all' } as const;
   try {
-    const { from, seen, kinds } = NotifyRequest.decode(Buffer.from(text, 'base64url'));
-    if (from?.kind !== 'cursor' || from.value.length === 0) return undefined;
-    return { cursor: from.value, seen, isWhole: kinds.length > 0 };
+    const { from, seen, kinds } = request.decode(Buffer.from(text, 'base64url'));
+    if (from?.kind === 'cursor' && from.value.length > 0)
+      return { from, seen, isWhole: kinds.length > 0 };
   } catch {
-    return undefined;
+    // The error below says more than that of the decoder.
   }
+  return rejectOption('from', text, "'all', 'oldest', or the position of an earlier notification");
 }

@@ -2,8 +2,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Checks, callChecks, checkedFunction } from '../calls/options.ts';
 import { clientClosed } from '../engine/reasons.ts';
-import { metaOf, type TupleMeta } from '../tuples/answers.ts';
-import type { EventKind, SyncKind, TupleEvent } from './event.ts';
+import { metaOf } from '../tuples/answers.ts';
+import type { EventKind, SyncKind } from './event.ts';
 import type { Subscription } from './notify.ts';
 
 /** Options of `view`. */
@@ -50,135 +50,83 @@ export interface View<Tuple, Key = number> extends Iterable<Tuple>, AsyncDisposa
   close(): Promise<void>;
 }
 
-type Event<Tuple> = TupleEvent<Tuple, EventKind | SyncKind>;
-
 /** After these events, the tuple is not in the space. */
 const removals: ReadonlySet<string> = new Set(['taken', 'expired', 'cancelled', 'completed']);
 
 /** Resolves with a view of these events when it is complete. */
-export async function followedView<Tuple, Key>(
+export function followedView<Tuple, Key>(
   events: Subscription<Tuple, EventKind | SyncKind>,
-  options: ViewOptions<Tuple, Key>,
+  { key: keyOf = (tuple) => idOf(tuple) as Key, onChange }: ViewOptions<Tuple, Key>,
 ): Promise<View<Tuple, Key>> {
-  const view = new FollowedView(events, options);
-  await view.begin();
-  return view;
-}
-
-class FollowedView<Tuple, Key> implements View<Tuple, Key> {
-  readonly #events: Subscription<Tuple, EventKind | SyncKind>;
-  readonly #keyOf: (tuple: Tuple) => Key;
-  readonly #onChange: ViewOptions<Tuple, Key>['onChange'];
-  readonly #byId = new Map<number, Tuple>();
-  readonly #byKey = new Map<Key, Tuple[]>();
-  /** After a restart: the tuples that did not come again. */
-  #old = new Set<number>();
-  #isReady = false;
-  done: Promise<void> = Promise.resolve();
-
-  constructor(
-    events: Subscription<Tuple, EventKind | SyncKind>,
-    { key, onChange }: ViewOptions<Tuple, Key>,
-  ) {
-    this.#events = events;
-    this.#keyOf = key ?? ((tuple) => idOf(tuple) as Key);
-    this.#onChange = onChange;
-  }
-
-  async begin(): Promise<void> {
-    while (!this.#isReady) {
-      const { done, value } = await this.#events.next();
-      if (done === true) throw clientClosed(true);
-      this.#see(value);
-    }
-    this.done = this.#follow();
-  }
-
-  get size(): number {
-    return this.#byId.size;
-  }
-
-  get ageMs(): number {
-    return this.#events.silentMs;
-  }
-
-  get(key: Key): Tuple | undefined {
-    return this.#byKey.get(key)?.[0];
-  }
-
-  getAll(key: Key): readonly Tuple[] {
-    return [...(this.#byKey.get(key) ?? [])];
-  }
-
-  [Symbol.iterator](): Iterator<Tuple> {
-    return this.#byId.values();
-  }
-
-  async close(): Promise<void> {
-    await this.#events.return();
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
-  }
-
-  async #follow(): Promise<void> {
-    for await (const event of this.#events) this.#see(event);
-  }
-
-  #see(event: Event<Tuple>): void {
-    const { kind, tuple } = event;
-    if (kind === 'restarted') {
-      this.#old = new Set(this.#byId.keys());
-      return;
-    }
-    if (tuple === undefined) {
-      for (const id of this.#old) this.#set(id, undefined);
-      this.#old.clear();
-      this.#isReady = true;
-      return;
-    }
-    const { id = 0, state } = metaIn(tuple) ?? {};
-    this.#old.delete(id);
-    const isVisible = state === 'ready' || state === 'claimed';
-    const isThere = isVisible && !removals.has(kind) && !('matches' in event && !event.matches);
-    this.#set(id, isThere ? (tuple as Tuple) : undefined);
-  }
+  const byId = new Map<number, Tuple>();
+  /** The oldest tuple first. */
+  const byKey = new Map<Key, Tuple[]>();
+  let isComplete = false;
 
   /** Stores the tuple with this id, or removes it. */
-  #set(id: number, tuple: Tuple | undefined): void {
-    const old = this.#byId.get(id);
-    if (old !== undefined) this.#remove(old);
-    if (tuple !== undefined) this.#add(tuple);
-    // Compare contents: a claim changes only the revision, and `claim.save` only the content.
-    if (this.#isReady && this.#onChange !== undefined && !isDeepStrictEqual(tuple, old))
-      this.#onChange(tuple, old);
-  }
-
-  #add(tuple: Tuple): void {
-    this.#byId.set(idOf(tuple), tuple);
-    const key = this.#keyOf(tuple);
-    const others = this.#byKey.get(key);
-    if (others === undefined) this.#byKey.set(key, [tuple]);
-    else {
-      const next = others.findIndex((other) => idOf(other) > idOf(tuple));
-      others.splice(next < 0 ? others.length : next, 0, tuple);
+  function set(id: number, tuple: Tuple | undefined): void {
+    const old = byId.get(id);
+    if (old !== undefined) {
+      const key = keyOf(old);
+      const others = byKey.get(key)?.filter((other) => other !== old) ?? [];
+      if (others.length === 0) byKey.delete(key);
+      else byKey.set(key, others);
+      byId.delete(id);
     }
+    if (tuple !== undefined) {
+      const key = keyOf(tuple);
+      const tuples = byKey.get(key) ?? [];
+      tuples.splice(tuples.findLastIndex((other) => idOf(other) < id) + 1, 0, tuple);
+      byKey.set(key, tuples);
+      byId.set(id, tuple);
+    }
+    // Compare contents: a claim changes only the revision, and `claim.save` only the content.
+    if (isComplete && onChange && !isDeepStrictEqual(tuple, old)) onChange(tuple, old);
   }
 
-  #remove(tuple: Tuple): void {
-    this.#byId.delete(idOf(tuple));
-    const key = this.#keyOf(tuple);
-    const others = this.#byKey.get(key)?.filter((other) => other !== tuple) ?? [];
-    if (others.length === 0) this.#byKey.delete(key);
-    else this.#byKey.set(key, others);
+  async function follow(onComplete: () => void): Promise<void> {
+    /** After a restart: the tuples that did not come again. */
+    let missing = new Set<number>();
+    for await (const event of events) {
+      if (event.kind === 'restarted') missing = new Set(byId.keys());
+      else if (event.kind === 'synced') {
+        for (const id of missing) set(id, undefined);
+        missing.clear();
+        isComplete = true;
+        onComplete();
+      } else {
+        const { id = 0, state } = metaOf(event.tuple as unknown[]) ?? {};
+        const isVisible = state === 'ready' || state === 'claimed';
+        const isGone = event.kind === 'replaced' ? !event.matches : removals.has(event.kind);
+        missing.delete(id);
+        set(id, isVisible && !isGone ? (event.tuple as Tuple) : undefined);
+      }
+    }
+    if (!isComplete) throw clientClosed(true);
   }
-}
 
-function metaIn(tuple: unknown): TupleMeta | undefined {
-  return metaOf(tuple as readonly unknown[] | undefined);
+  return new Promise((resolve, reject) => {
+    const close = () => events[Symbol.asyncDispose]();
+    const view: View<Tuple, Key> = {
+      get size() {
+        return byId.size;
+      },
+      get ageMs() {
+        return events.silentMs;
+      },
+      get: (key) => byKey.get(key)?.[0],
+      getAll: (key) => [...(byKey.get(key) ?? [])],
+      done: follow(() => resolve(view)).catch((error) => {
+        if (isComplete) throw error;
+        reject(error);
+      }),
+      close,
+      [Symbol.asyncDispose]: close,
+      [Symbol.iterator]: () => byId.values(),
+    };
+  });
 }
 
 function idOf(tuple: unknown): number {
-  return metaIn(tuple)?.id ?? 0;
+  return metaOf(tuple as unknown[])?.id ?? 0;
 }

@@ -3,8 +3,8 @@ import { Buffer } from 'node:buffer';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type ChannelInterface, type Metadata, status } from '@grpc/grpc-js';
 import { Fifo } from '@tuplet/proto';
+import type { ServerStream } from '../calls/grpc-calls.ts';
 import type { TupletError } from '../error.ts';
-import type { ServerStream } from '../events/notify.ts';
 import { errorOfStatus } from './errors.ts';
 
 /**

@@ -2,12 +2,11 @@
 
 import { setTimeout } from 'node:timers';
 import { connectivityState } from '@grpc/grpc-js';
-import type { UnaryCall } from '../admin/admin.ts';
+import type { ServerStream, UnaryCall } from '../calls/grpc-calls.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { Channel, ChannelEvents } from '../engine/environment.ts';
 import { clientClosed, streamsFull } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
-import type { ServerStream } from '../events/notify.ts';
 import { type CallEvents, type GrpcCall, serverStream } from './call.ts';
 import { random } from './clock.ts';
 import { type DialedClient, handshakeMs } from './dialed-client.ts';

@@ -3,19 +3,15 @@ import {
   decodeValue,
   encodeTemplate,
   encodeValue,
-  malformed,
+  type Method,
   manyMax,
   msOfText,
   type SecondsAndNanos,
   Timestamp,
   timestampOfMs,
 } from '@tuplet/proto';
-import {
-  type FinishedJob as FinishedJobMessage,
-  HistoryService,
-  JobOutcome as OutcomeNumber,
-  type SearchHistoryRequestInit,
-} from '@tuplet/proto/contract';
+import * as contract from '@tuplet/proto/contract';
+import { type Numbers, nameOf, numbersByName, required } from '../calls/answer-fields.ts';
 import { blamedOn, type Caller } from '../calls/caller.ts';
 import {
   type CallOptions,
@@ -26,36 +22,24 @@ import {
   checkText,
   numbersOf,
   rejectOption,
+  timeoutOf,
+  unchecked,
 } from '../calls/options.ts';
-import { unary } from '../calls/unary.ts';
 import { TupletError } from '../error.ts';
 import type { NotifyHost } from '../events/notify.ts';
 import { asStored, type Step, timestampOf, tupleOf } from '../tuples/answers.ts';
 import type { Converter, PreparedTemplate } from '../tuples/template.ts';
 import { fromStored, toStored, type Writable } from '../tuples/value.ts';
 
-const outcomeNumbers: Readonly<Record<JobOutcome, OutcomeNumber>> = {
-  completed: OutcomeNumber.COMPLETED,
-  taken: OutcomeNumber.TAKEN,
-  failed: OutcomeNumber.FAILED,
-  stopped: OutcomeNumber.STOPPED,
-  dead: OutcomeNumber.DEAD,
-  cancelled: OutcomeNumber.CANCELLED,
-  expired: OutcomeNumber.EXPIRED,
-};
+const { searchHistory, removeHistory } = contract.HistoryService.methods;
+const outcomeNumbers = numbersByName(contract.JobOutcome);
 
 /**
- * How a job has ended. `taken`: without a claim. `failed` and `stopped`: a worker has ended it with
- * `onDead`. A `dead` job stays in the space, so it can end again.
+ * How a job has ended: `completed`, `cancelled`, `expired`, or `taken` without a claim. `failed` and
+ * `stopped`: a worker has ended it with `onDead`. A `dead` job stays in the space, so it can end again.
+ * @useDeclaredType
  */
-export type JobOutcome =
-  | 'completed'
-  | 'taken'
-  | 'failed'
-  | 'stopped'
-  | 'dead'
-  | 'cancelled'
-  | 'expired';
+export type JobOutcome = keyof Numbers<typeof contract.JobOutcome>;
 export const jobOutcomes = Object.keys(outcomeNumbers) as readonly JobOutcome[];
 
 /** A point in time, or how long ago it was, such as `'90m'`, `'12h'` or `'7d'`. */
@@ -86,12 +70,11 @@ export interface HistoryOptions extends CallOptions {
 
 const historyChecks: Checks<HistoryOptions> = {
   ...callChecks,
-  since: timeOf,
-  until: timeOf,
-  outcomes: (name, outcomes: readonly JobOutcome[]) =>
-    numbersOf(name, checkedList(name, outcomes), outcomeNumbers),
+  since: unchecked,
+  until: unchecked,
+  outcomes: checkList,
   id: (name, id) => checkedCount(name, id, [1, Number.MAX_SAFE_INTEGER]),
-  containing: checkedList,
+  containing: checkList,
   reason: checkText,
   max: (name, max) => checkedCount(name, max, [1, Number.MAX_SAFE_INTEGER]),
   from: checkText,
@@ -145,7 +128,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
   implements AsyncIterable<FinishedJob<Tuple>>
 {
   readonly #host: NotifyHost;
-  readonly #request: SearchHistoryRequestInit;
+  readonly #request: contract.SearchHistoryRequestInit;
   readonly #options: HistoryOptions;
   readonly #converter: Converter | undefined;
   readonly #caller: Caller;
@@ -186,10 +169,7 @@ export class HistorySearch<Tuple = readonly unknown[]>
     let [cursor, left] = [from, max];
     do {
       const request = { ...this.#request, cursor, max: Math.min(left, manyMax) };
-      const { searchHistory } = HistoryService.methods;
-      const page = await this.#call((options) =>
-        unary(this.#host, searchHistory, request, options),
-      );
+      const page = await this.#call(searchHistory, request, false);
       cursor = page.cursor;
       left -= page.jobs.length;
       yield {
@@ -207,36 +187,33 @@ export class HistorySearch<Tuple = readonly unknown[]>
    */
   async remove(): Promise<number> {
     const { from = '', max } = this.#options;
-    const { removeHistory } = HistoryService.methods;
     let [cursor, count] = [from, 0];
     do {
       const search = { ...this.#request, cursor, max };
-      const page = await this.#call((options) =>
-        unary(this.#host, removeHistory, { search }, options),
-      );
+      const page = await this.#call(removeHistory, { search }, true);
       cursor = page.cursor;
       count += page.count;
     } while (cursor !== '');
     return count;
   }
 
-  #call<Page>(call: (options: CallOptions) => Promise<Page>): Promise<Page> {
-    const { signal, timeoutMs } = this.#options;
-    const options = { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) };
-    return call(options).catch((error) => {
+  async #call<Request, Page>(
+    method: Method<unknown, Request, Page, never>,
+    request: Request,
+    mutates: boolean,
+  ): Promise<Page> {
+    const options = { timeoutMs: timeoutOf(this.#options), signal: this.#options.signal, mutates };
+    try {
+      const answer = await this.#host.unary(method.path, method.request.encode(request), options);
+      return method.response.decode(answer);
+    } catch (error) {
       throw blamedOn(this.#caller, TupletError.from(error).during('history'));
-    });
+    }
   }
 }
 
-function finishedJobOf(
-  job: FinishedJobMessage,
-  converter: Converter | undefined,
-): FinishedJob<unknown> {
-  const { tuple } = job;
-  const outcome = jobOutcomes.find((name) => outcomeNumbers[name] === job.outcome);
-  if (tuple === null || outcome === undefined)
-    throw malformed('a finished job has no tuple, or an unknown outcome');
+function finishedJobOf(job: contract.FinishedJob, converter: Converter | undefined): FinishedJob {
+  const tuple = required(job.tuple, 'tuple');
   const attempts = job.attempts.map(({ startedAt, failedAt, worker, reason }) => ({
     startedAt: timeIn(startedAt),
     failedAt: timestampOf(failedAt),
@@ -251,7 +228,7 @@ function finishedJobOf(
   return {
     id: tuple.tupleId,
     tuple: tupleOf(tuple, converter),
-    outcome,
+    outcome: required(nameOf(outcomeNumbers, job.outcome), 'outcome'),
     writtenAt: timeIn(tuple.writtenAt),
     endedAt: timeIn(job.endedAt),
     reason: job.reason || undefined,
@@ -276,8 +253,7 @@ function timeOf(name: string, time: HistoryTime): SecondsAndNanos {
 }
 
 /** An empty list would mean no condition to the server, but no job to its author. */
-function checkedList<Item>(name: string, list: readonly Item[]): readonly Item[] {
+function checkList(name: string, list: unknown): void {
   if (!Array.isArray(list) || list.length === 0)
     rejectOption(name, list, 'a list with at least one element');
-  return list;
 }

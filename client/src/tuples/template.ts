@@ -5,7 +5,6 @@
  */
 
 import {
-  type Template as CompiledTemplate,
   compileTemplate,
   EncodeError,
   encodeTemplate,
@@ -27,7 +26,7 @@ import type {
   ReadBack,
   SameFamily,
 } from './matched.ts';
-import { type Convert, Matcher, type Pattern, Rest, type TemplateField, Union } from './matched.ts';
+import { type Convert, Matcher, type Pattern, Rest, Union } from './matched.ts';
 import { toStored, type Value, type Writable } from './value.ts';
 
 /** A template for `read`, `take` and other calls. */
@@ -95,44 +94,45 @@ function rejectField(field: Union<unknown> | Rest | undefined): never {
   throw new EncodeError({ reason: 'VALUE_WITHOUT_KIND', field: '', message });
 }
 
-interface CompiledPattern {
-  readonly spec: PatternSpec;
-  /** One element for each matcher. Undefined if none of them converts. */
-  readonly converts: readonly (Convert | undefined)[] | undefined;
+/** An element of a list or record that needs a conversion. */
+type Part = readonly [key: number | string, convert: Convert];
+
+/** Converts a list or record in place. */
+function convertParts(parts: readonly Part[]): Convert | undefined {
+  if (parts.length === 0) return undefined;
+  return (value) => {
+    const whole = value as Record<string, Value>;
+    for (const [key, convert] of parts) whole[key] = convert(whole[key] as Value);
+    return whole;
+  };
 }
 
-function patternOf(fields: Pattern): CompiledPattern {
-  if (!Array.isArray(fields)) {
-    const message = 'a template must be a list of values and matchers';
-    throw new EncodeError({ reason: 'PATTERN_EMPTY', field: 'template', message });
-  }
+/** Prepares the fields of a template or of `t.list`. */
+function patternOf(fields: Pattern) {
+  if (!Array.isArray(fields)) rejectTemplate('a template must be a list of values and matchers');
+  const rest = fields[fields.length - 1] instanceof Rest;
   const matchers: MatcherSpec[] = [];
-  let converts: (Convert | undefined)[] | undefined;
-  let rest = false;
-  for (let index = 0; index < fields.length; index += 1) {
-    const field = fields[index] as TemplateField;
-    if (field instanceof Rest) {
-      if (index !== fields.length - 1) {
-        const message = 't.rest must be the last field';
-        throw new EncodeError({ reason: 'PATTERN_EMPTY', field: `matchers[${index}]`, message });
-      }
-      rest = true;
-      continue;
-    }
-    const matcher = matcherOf(field);
-    matchers.push(matcher.spec);
-    if (matcher.convert === undefined) continue;
-    converts ??= [];
-    converts[index] = matcher.convert;
+  const parts: Part[] = [];
+  for (let index = 0; index < fields.length - (rest ? 1 : 0); index += 1) {
+    const { spec, convert } = matcherOf(fields[index]);
+    matchers.push(spec);
+    if (convert !== undefined) parts.push([index, convert]);
   }
-  return { spec: rest ? { matchers, rest } : { matchers }, converts };
+  return { spec: { matchers, rest }, parts, convert: convertParts(parts) };
 }
 
-function convertAll(values: Value[], converts: readonly (Convert | undefined)[]): void {
-  for (let i = 0; i < converts.length && i < values.length; i += 1) {
-    const convert = converts[i];
-    if (convert !== undefined) values[i] = convert(values[i] as Value);
-  }
+function rejectTemplate(message: string): never {
+  throw new EncodeError({ reason: 'PATTERN_EMPTY', field: 'template', message });
+}
+
+/** Returns a function that tells whether an encoded tuple matches an encoded template. */
+export function tupleTest(template: Uint8Array): (tuple: Uint8Array) => boolean {
+  let compiled: ReturnType<typeof compileTemplate> | undefined;
+  return (tuple) => {
+    compiled ??= compileTemplate(template);
+    if (isProblem(compiled)) throw new EncodeError(compiled);
+    return matchTuple(compiled, tuple, new FieldOffsets().scan(tuple));
+  };
 }
 
 /**
@@ -148,30 +148,21 @@ export class PreparedTemplate implements Converter {
   readonly specs: readonly PatternSpec[];
   /** See Union. */
   readonly prefersFirst: boolean;
-  readonly #converts: readonly (readonly (Convert | undefined)[] | undefined)[];
-  readonly #anyConverts: boolean;
-  /** The compiled alternatives. Set only if the converter must know which one has matched. */
-  #compiled: readonly CompiledTemplate[] | undefined;
+  readonly #patterns: readonly ReturnType<typeof patternOf>[];
+  /** Set only if the converter must know which alternative has matched. */
+  readonly #tests: readonly ((tuple: Uint8Array) => boolean)[] | undefined;
 
   /** Throws EncodeError if the template is invalid. */
   constructor(template: Template) {
-    this.prefersFirst = template instanceof Union && template.prefersFirst;
-    if (template instanceof Union) {
-      const compiled = template.patterns.map(patternOf);
-      this.specs = compiled.map((pattern) => pattern.spec);
-      this.#converts = compiled.map((pattern) => pattern.converts);
-      this.#anyConverts = this.#converts.some((converts) => converts !== undefined);
-      this.#compile();
-    } else {
-      const { spec, converts } = patternOf(template);
-      if (template.length === 0) {
-        const message = 'an empty template matches nothing; use [t.rest] to match any tuple';
-        throw new EncodeError({ reason: 'PATTERN_EMPTY', field: 'template', message });
-      }
-      this.specs = [spec];
-      this.#converts = [converts];
-      this.#anyConverts = converts !== undefined;
-    }
+    const isUnion = template instanceof Union;
+    this.#patterns = isUnion ? template.patterns.map(patternOf) : [patternOf(template)];
+    if (!isUnion && template.length === 0)
+      rejectTemplate('an empty template matches nothing; use [t.rest] to match any tuple');
+    this.prefersFirst = isUnion && template.prefersFirst;
+    this.specs = this.#patterns.map(({ spec }) => spec);
+    // Encode the alternatives now, because the program can change their values later.
+    if (isUnion && this.#patterns.some(({ convert }) => convert !== undefined))
+      this.#tests = this.specs.map((spec) => tupleTest(encodeTemplate([spec])));
   }
 
   /** Returns the Template message. Throws EncodeError. */
@@ -181,18 +172,8 @@ export class PreparedTemplate implements Converter {
 
   /** Converts the values of a matching tuple, in place. */
   convert(values: Value[], tuple: Uint8Array): void {
-    if (!this.#anyConverts) return;
-    this.#convertAs(this.#converts.length === 1 ? 0 : this.#alternativeOf(tuple), values);
-  }
-
-  /** Returns a converter that does not change tuples that do not match. */
-  whereMatching(): Converter {
-    this.#compile();
-    return {
-      convert: (values, tuple) => {
-        if (this.#anyConverts) this.#convertAs(this.#alternativeOf(tuple), values);
-      },
-    };
+    const alternative = this.#tests?.findIndex((matches) => matches(tuple)) ?? 0;
+    this.#patterns[alternative]?.convert?.(values);
   }
 
   /**
@@ -202,39 +183,16 @@ export class PreparedTemplate implements Converter {
   incremented(field: number): Converter {
     return {
       convert: (values) => {
-        const [spec, ...others] = this.specs;
+        const [pattern, ...others] = this.#patterns;
         if (others.length > 0) return;
-        this.#convertAs(0, values);
+        pattern?.convert?.(values);
         // After the increment, an int can be beyond ±(2^53−1). It is then decoded as a bigint.
-        const kind = spec?.matchers[field]?.kind ?? 'any';
-        if (kind === 'any' || kind === 'negation' || this.#converts[0]?.[field]) return;
+        const kind = pattern?.spec.matchers[field]?.kind ?? 'any';
+        const isConverted = pattern?.parts.some(([index]) => index === field);
+        if (kind === 'any' || kind === 'negation' || isConverted) return;
         values[field] = toNumber(values[field] as Value);
       },
     };
-  }
-
-  #convertAs(alternative: number, values: Value[]): void {
-    const converts = this.#converts[alternative];
-    if (converts !== undefined) convertAll(values, converts);
-  }
-
-  /**
-   * Compiles the alternatives now, because the program can change their values later. Does nothing
-   * if no value needs a conversion.
-   */
-  #compile(): void {
-    if (!this.#anyConverts) return;
-    this.#compiled ??= this.specs.map((spec) => {
-      const compiled = compileTemplate(encodeTemplate([spec]));
-      if (isProblem(compiled)) throw new EncodeError(compiled);
-      return compiled;
-    });
-  }
-
-  /** The index of the first alternative that matches, or -1. */
-  #alternativeOf(tuple: Uint8Array): number {
-    const offsets = new FieldOffsets().scan(tuple);
-    return this.#compiled?.findIndex((each) => matchTuple(each, tuple, offsets)) ?? -1;
   }
 }
 
@@ -258,14 +216,8 @@ export const t: Matchers = {
   timestamp: formal<Timestamp>(Kind.TIMESTAMP),
   rest: new Rest(),
   list: (...fields) => {
-    const { spec, converts } = patternOf(fields);
-    if (converts === undefined) return new Matcher({ kind: 'list', pattern: spec });
-    return new Matcher({ kind: 'list', pattern: spec }, (value) => {
-      if (!Array.isArray(value)) return value;
-      const copy: Value[] = [...value];
-      convertAll(copy, converts);
-      return copy;
-    });
+    const { spec, convert } = patternOf(fields);
+    return new Matcher({ kind: 'list', pattern: spec }, convert);
   },
   listOf: (element) => {
     const { spec, convert } = matcherOf(element);
@@ -277,16 +229,8 @@ export const t: Matchers = {
   record: (fields) => {
     const matchers = Object.entries(fields).map(([key, field]) => [key, matcherOf(field)] as const);
     const entries = new Map(matchers.map(([key, matcher]) => [key, matcher.spec]));
-    const converts = matchers.filter(([, matcher]) => matcher.convert !== undefined);
-    if (converts.length === 0) return new Matcher({ kind: 'record', entries });
-    return new Matcher({ kind: 'record', entries }, (value) => {
-      const copy: Record<string, Value> = { ...(value as Record<string, Value>) };
-      for (const [key, matcher] of converts) {
-        const inner = copy[key];
-        if (inner !== undefined && matcher.convert) copy[key] = matcher.convert(inner);
-      }
-      return copy;
-    });
+    const parts = matchers.flatMap<Part>(([key, { convert }]) => (convert ? [[key, convert]] : []));
+    return new Matcher({ kind: 'record', entries }, convertParts(parts));
   },
   between: (lower, upper) => range({ value: lower }, { value: upper }),
   atLeast: (bound) => range({ value: bound }, undefined),

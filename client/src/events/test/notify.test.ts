@@ -248,6 +248,19 @@ function replacement(old: Value[], young: Value[]): EventInit {
   return { kind: 4, place, tuple, old: encodeTuple(old), last: true };
 }
 
+test('a replacement that comes in two messages is one event [8.2]', async (t) => {
+  const { client, fake } = await start(t);
+  const whole = replacement(['x', 1], ['x', 2]);
+  fake.onNotify = [
+    (call) => {
+      call.write(NotifyResponse.encode({ events: [{ ...whole, tuple: null, last: false }] }));
+      call.write(NotifyResponse.encode({ events: [{ ...whole, old: null }] }));
+    },
+  ];
+  await using subscription = client.space('jobs').notify(['x', m.bigint]);
+  t.like((await subscription.next()).value, { old: ['x', 1n], tuple: ['x', 2n], matches: true });
+});
+
 test('if only one form of a replaced tuple matches, the other keeps its stored types [8.2]', async (t) => {
   const { client, fake } = await start(t);
   const cases: [Template, Value[], Value[], Writable[], Writable[]][] = [
@@ -298,6 +311,7 @@ test('the position does not include an event that the application has not reques
       [Symbol.asyncIterator]: () => Readable.from(messages).iterator(),
       cancel: () => {},
     }),
+    unary: () => t.fail(),
     pause: () => Promise.resolve(),
     spaceRef: () => Promise.resolve({}),
     random: { uint32: () => 0 },
@@ -385,6 +399,7 @@ test.serial(
     const streams = [first(), second()];
     const host: NotifyHost = {
       openStream: () => Object.assign(streams.shift() ?? second(), { cancel: () => {} }),
+      unary: () => t.fail(),
       pause: () => Promise.resolve(),
       spaceRef: () => Promise.resolve({}),
       random: { uint32: () => 0 },
@@ -445,4 +460,22 @@ test('a view that was cut off for too long finds out what has changed [8.14]', a
     fake.notifies.map(({ from }) => from?.kind),
     ['all', 'all'],
   );
+});
+
+test('a view whose `key` throws while it loads ends its call at the server', async (t) => {
+  t.timeout(8_000);
+  const { client, fake } = await start(t);
+  const ended = new Promise<void>((resolve) => {
+    fake.onNotify = [
+      (call) => {
+        call.on('cancelled', resolve);
+        call.write(NotifyResponse.encode({ events: presentTuples(5, 1), cursor: cursor(1) }));
+      },
+    ];
+  });
+  const key = (): never => {
+    throw new Error('no key');
+  };
+  await t.throwsAsync(client.space('jobs').view(['n', m.int], { key }), { message: /no key/ });
+  await ended;
 });
