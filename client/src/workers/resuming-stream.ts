@@ -9,6 +9,7 @@ import {
   type ReportReply,
   type StepPermitInit,
   WorkRequest,
+  type WorkRequestInit,
   WorkResponse,
   type WorkStartInit,
 } from '@tuplet/proto/contract';
@@ -31,6 +32,8 @@ const healthyPings = 4;
 const catchUpMs = 250;
 /** Reports share a message of up to this many bytes. A larger one could have more fields than a node decodes. */
 const sharedBytesMax = 262_144;
+/** A message needs up to three further bytes for `busy`. */
+const reportBytesMax = limits.messageBytesMax - 3;
 
 /** Functions of the client that a stream uses. */
 export interface StreamHost {
@@ -45,6 +48,8 @@ interface StreamOwner {
   readonly offlineTimeoutMs: number;
   /** The jobs whose end has no reply yet. */
   running(): readonly Assignment[];
+  /** How many handlers still run although they have ended their jobs. */
+  busy(): number;
   /** Gets a job, or a whole batch. */
   assigned(batch: readonly Assignment[]): void;
   interrupted(interruption: Interruption): void;
@@ -118,7 +123,7 @@ export class ResumingStream {
       lastSessionId: this.session,
       running: this.#owner.running(),
     };
-    this.#channel.send(WorkRequest.encode({ start }));
+    this.#send({ start });
   }
 
   /**
@@ -129,8 +134,7 @@ export class ResumingStream {
     const id = this.#nextId++;
     const { kind, batchFailed } = report;
     const bytes = WorkRequest.encode({ reports: [{ id, kind, batchFailed }] });
-    if (bytes.length > limits.messageBytesMax)
-      throw tooLarge(bytes.length, limits.messageBytesMax, 'bytes');
+    if (bytes.length > reportBytesMax) throw tooLarge(bytes.length, reportBytesMax, 'bytes');
     if (typeof this.#state !== 'string') return Promise.reject(this.#state);
     return new Promise((resolve, reject) => {
       const open = { bytes, endsJob, resolve, reject, onDelayed, sendings: 0, resend: undefined };
@@ -143,14 +147,14 @@ export class ResumingStream {
   pong(): void {
     if (this.#ping === 0 || this.#state === 'quitting') return;
     this.renewedMs = performance.now();
-    this.#channel?.send(WorkRequest.encode({ pong: this.#ping }));
+    this.#send({ pong: this.#ping });
   }
 
   /** Asks for no further jobs. The stream ends with the last one. */
   drain(): void {
     if (this.#state !== 'working') return;
     this.#state = 'draining';
-    if (this.#ping > 0) this.#channel?.send(WorkRequest.encode({ drain: true }));
+    if (this.#ping > 0) this.#send({ drain: true });
     else if (this.#channel === undefined && this.#owner.running().length === 0) this.#end();
   }
 
@@ -160,9 +164,19 @@ export class ResumingStream {
     this.#flush();
     this.#state = 'quitting';
     clearTimeout(this.#timer);
-    this.#channel?.send(WorkRequest.encode({ quit: true }));
+    this.#send({ quit: true });
     if (this.#channel === undefined) this.#end();
     else this.#timer = setTimeout(() => this.#end(), silenceMsMin);
+  }
+
+  /** Call it when fewer handlers are busy. */
+  sendBusy(): void {
+    if (this.#state === 'working') this.#send({});
+  }
+
+  #send(request: WorkRequestInit, reports: readonly Uint8Array[] = []): void {
+    const fields = WorkRequest.encode({ ...request, busy: this.#owner.busy() });
+    this.#channel?.send(Buffer.concat([fields, ...reports]));
   }
 
   #queue(report: OpenReport): void {
@@ -178,7 +192,7 @@ export class ResumingStream {
     let size = 0;
     for (const report of unsent) {
       if (parts.length === manyMax || (size > 0 && size + report.bytes.length > sharedBytesMax)) {
-        this.#channel?.send(Buffer.concat(parts));
+        this.#send({}, parts);
         parts = [];
         size = 0;
       }
@@ -186,7 +200,7 @@ export class ResumingStream {
       parts.push(report.bytes);
       size += report.bytes.length;
     }
-    if (size > 0) this.#channel?.send(Buffer.concat(parts));
+    if (size > 0) this.#send({}, parts);
   }
 
   #receive(bytes: Uint8Array): void {
@@ -214,10 +228,10 @@ export class ResumingStream {
     this.#unsent = [...this.#reports.values()];
     for (const permit of this.permits) {
       const value = { ...permit, action: PermitAction.KEEP };
-      this.#channel?.send(WorkRequest.encode({ reports: [{ kind: { kind: 'permit', value } }] }));
+      this.#send({ reports: [{ kind: { kind: 'permit', value } }] });
     }
     this.#flush();
-    if (this.#state === 'draining') this.#channel?.send(WorkRequest.encode({ drain: true }));
+    if (this.#state === 'draining') this.#send({ drain: true });
   }
 
   #replied({ id, error: status, resendIn }: ReportReply): void {

@@ -44,6 +44,8 @@ export interface JobOwner {
   readonly closing: AbortSignal;
   /** Tells the program of a failure. `isOwn`: the handler has not thrown it. */
   failed(error: unknown, claim: ActiveClaim, isOwn: boolean): void;
+  /** The end of the job will be sent. */
+  reported(job: WorkerJob): void;
   /** The end of the job has its reply. */
   ended(job: WorkerJob): void;
 }
@@ -82,6 +84,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
     const report = { kind: { kind: 'settle', value }, batchFailed: this.#hasBatchFailed } as const;
     const reply = this.#owner.stream.report(report, isEnd, (error) => this.#warnIfFull(error));
+    if (isEnd) this.#owner.reported(this);
     const replied = isEnd ? () => this.#owner.ended(this) : ignore;
     const over = reply.then(replied, replied);
     if ((options?.timeoutMs ?? options?.signal) === undefined) return reply;

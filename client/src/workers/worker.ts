@@ -118,10 +118,12 @@ export class StreamWorker implements Worker {
   readonly #done = deferred();
   /** The jobs whose end has no reply yet, with their runs, by the name of their claim. */
   readonly #jobs = new Map<string, readonly [WorkerJob, Run]>();
-  /** Jobs wait if a handler blocks the event loop, or continues after it has ended its claim. */
+  /** Jobs wait if a handler blocks the event loop. */
   readonly #waiting = new Fifo<Run>();
   /** With the time of their start, by the clock of `performance`. */
   readonly #running = new Map<Run, number>();
+  /** Those of them that have ended all their jobs. The node must not fill their slots. */
+  readonly #busy = new Set<Run>();
   /** Totals of the runs that have ended. See WorkerStatus. */
   readonly #totals = { handled: 0, busyMs: 0 };
   /** Number of handlers that still run although the worker no longer waits for them. */
@@ -146,6 +148,7 @@ export class StreamWorker implements Worker {
       start: toStart(source, options, host.leaseMs),
       offlineTimeoutMs: options.offlineTimeoutMs ?? offlineTimeoutMsDefault,
       running: () => Array.from(this.#jobs.values(), ([job]) => job.assignment),
+      busy: () => this.#busy.size,
       assigned: (batch) => this.#assigned(batch),
       interrupted: ({ claim, why }) =>
         this.#interrupt(claimName(claim), why ? errorOf(readStatus(why)) : claimLost()),
@@ -159,6 +162,7 @@ export class StreamWorker implements Worker {
       options,
       closing: this.#closing.signal,
       failed: (error, claim, isOwn) => this.#failed(isOwn ? this.#blamed(error) : error, claim),
+      reported: (job) => this.#reported(job),
       ended: ({ assignment }) => this.#jobs.delete(claimName(assignment.claim)),
     };
     this.done = this.#done.promise;
@@ -320,6 +324,12 @@ export class StreamWorker implements Worker {
     });
   }
 
+  #reported(job: WorkerJob): void {
+    const [, run] = this.#jobs.get(claimName(job.assignment.claim)) ?? [];
+    if (run === undefined || !this.#running.has(run)) return;
+    if (run.jobs.every((each) => each === job || each.claim.isSettled)) this.#busy.add(run);
+  }
+
   #interrupt(name: string, why: TupletError): void {
     const [job, run] = this.#jobs.get(name) ?? [];
     if (job === undefined || run === undefined) return;
@@ -368,6 +378,7 @@ export class StreamWorker implements Worker {
     const begunMs = this.#running.get(run);
     if (begunMs === undefined) return false;
     clearTimeout(run.hangTimer);
+    if (this.#busy.delete(run)) this.stream.sendBusy();
     this.#totals.handled += run.jobs.length;
     this.#totals.busyMs += performance.now() - begunMs;
     return this.#running.delete(run);

@@ -33,6 +33,17 @@ test('a job keeps its slot until the worker reports its end, also after a cancel
   t.is(await count(space, 'ready'), 1);
 });
 
+test('no job is claimed for a handler that continues after the end of its own [14.1]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.writeMany(jobs(2));
+  const worker = space.worker(job, async ([, number], claim) => {
+    await claim.complete();
+    await space.write(['claimed', Number(number), await count(space, 'claimed')]);
+  });
+  for (const number of [0, 1]) t.is((await space.take(['claimed', number, m.int]))[2], 0);
+  await worker.close();
+});
+
 test('one slow job does not stop thousands of others [14.1]', async (t) => {
   const { node, space } = await startHouse(t);
   for (let from = 0; from < 5_000; from += 1_000) await space.writeMany(jobs(1_000, from));

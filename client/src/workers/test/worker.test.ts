@@ -273,6 +273,19 @@ test('a job waits for a handler that has ended its claim, and gets none if it is
   t.deepEqual(ids, [1]);
 });
 
+test('a handler that has ended its claim is busy until it returns, also on a new stream', async (t) => {
+  let canEnd = false;
+  const node = new FakeNode(t, (_, claim) => claim.complete().then(() => until(() => canEnd)));
+  await node.assign(1);
+  await node.next();
+  node.cut();
+  await node.send({});
+  canEnd = true;
+  await until(() => node.worker.status().handled === 1);
+  const sinceEnd = node.requests.slice(node.requests.findIndex(({ reports }) => reports[0]));
+  t.regex(sinceEnd.map(({ busy }) => busy).join(''), /^1+0$/);
+});
+
 const waysToCall: Record<string, (close: () => Promise<void>) => Promise<void>> = {
   directly: (close) => turn().then(close),
   'in a race': (close) => Promise.race([turn().then(close), never()]),

@@ -134,7 +134,7 @@ export class WorkStream {
 
   #receive(bytes: Buffer): void {
     if (this.#isGone) return;
-    const { start, reports, pong, drain, quit } = WorkRequest.decode(
+    const { start, reports, pong, drain, quit, busy } = WorkRequest.decode(
       receivedBytes(bytes),
       'reject',
     );
@@ -153,6 +153,7 @@ export class WorkStream {
     if (pong > 0) worker.pong(pong);
     if (drain) worker.enter('draining');
     if (quit) worker.enter('quitting');
+    worker.setBusyHandlers(busy);
     if (this.#mustPause) this.#stream.pause();
     this.#wake();
   }

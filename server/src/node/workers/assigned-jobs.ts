@@ -50,6 +50,8 @@ export interface AssignedJob {
 }
 
 export class AssignedJobs {
+  /** Number of handlers that keep their slots although they have ended their jobs. */
+  busyHandlers = 0;
   readonly #context: WorkerContext;
   readonly #jobs = new Map<string, AssignedJob>();
   /** How many slots have a job in each state. */
@@ -72,7 +74,8 @@ export class AssignedJobs {
     const free = concurrency - this.#used;
     // Semantics 10.4: one further job can run, because it may make room.
     const isSpareFree = free === 0 || !this.#spare?.jobs.size;
-    const hasSpare = this.lacksRoom && isSpareFree && this.#slots.running < concurrency;
+    const handlers = this.#slots.running + this.busyHandlers;
+    const hasSpare = this.lacksRoom && isSpareFree && handlers < concurrency;
     return Math.min(Math.max(free, Number(hasSpare)), fitting);
   }
 
@@ -85,7 +88,7 @@ export class AssignedJobs {
   get #used(): number {
     const { running, reported, blocked } = this.#slots;
     const ahead = this.lacksRoom ? 0 : 2 * this.#context.options.concurrency + unsettledSlack;
-    return running + blocked + Math.max(0, reported - ahead);
+    return running + this.busyHandlers + blocked + Math.max(0, reported - ahead);
   }
 
   all(): Iterable<AssignedJob> {

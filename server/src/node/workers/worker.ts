@@ -105,6 +105,10 @@ export class Worker {
     else this.#permits.receive(report);
   }
 
+  setBusyHandlers(count: number): void {
+    this.#jobs.busyHandlers = count;
+  }
+
   /** X1, X2: the worker is alive, and has all jobs that were sent before this ping. */
   pong(number: number): void {
     const ping = Math.min(number, this.#ping);
