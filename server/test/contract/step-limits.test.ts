@@ -292,6 +292,33 @@ test('the wait does not use up the timeout of the claim [5.28]', async (t) => {
   t.is(await charge, 17);
 });
 
+test('a paused timeout outlasts a lost stream, and continues after the wait [14.8]', async (t) => {
+  const { node, space, occupy } = await start(t);
+  const end = await occupy();
+  await space.write(['job', 1]);
+  const options = { claim: { timeout: { seconds: 8 } } };
+  const old = new BareWorker(t, node.address, options);
+  const job = await old.job();
+  const dueMs = async () => metaOf(await space.read(['job', 1]))?.job?.due?.toMilliseconds() ?? 0;
+  const changeOf = async (ms: number) => {
+    while ((await dueMs()) === ms) await pause(10);
+  };
+  const permit = { claim: job.claim, limit: 'payments', action: PermitAction.ACQUIRE };
+  const firstMs = await dueMs();
+  void old.permit(permit);
+  await changeOf(firstMs);
+  old.cut();
+  await node.advance(30_000);
+  t.is(metaOf(await space.read(['job', 1]))?.failures, 0);
+  const pausedMs = await dueMs();
+  const next = new BareWorker(t, node.address, { ...options, running: [job] });
+  const granted = next.permit(permit);
+  await changeOf(pausedMs);
+  end();
+  t.is(await granted, undefined);
+  while ((await dueMs()) > firstMs + 60_000) await pause(10);
+});
+
 test('a limit that is not defined lets no step run, and no job fail [5.28]', async (t) => {
   const { client, space, claimed } = await start(t);
   const takeLimits = [{ tags: ['mail', 'sms'], atOnce: 1 }];

@@ -280,3 +280,20 @@ test('a batch does not wait until the deadline of a job [14.5]', async (t) => {
   await space.read(['job'], { states: ['claimed'], waitMs: Infinity });
   t.is(await worker.settle(await advanceUntil(node, worker.job())), undefined);
 });
+
+test('a batch that is full at once has only its own timeout [14.8]', async (t) => {
+  const { node, space } = await startHouse(t);
+  await space.writeMany(jobs(2));
+  const start = { claim: { batch: 2, timeout: { seconds: 5 } }, batchWait: { seconds: 3_000 } };
+  const worker = new BareWorker(t, node.address, start);
+  await worker.job();
+  await advanceUntil(
+    node,
+    worker.first(({ interruptions }) => interruptions[0]),
+  );
+  const { writtenAt, job: failed } =
+    metaOf(await space.read(job, { states: ['ready', 'delayed'] })) ?? {};
+  t.true(
+    Number(failed?.failedAt?.toMilliseconds()) - Number(writtenAt?.toMilliseconds()) < 3_000_000,
+  );
+});

@@ -114,9 +114,10 @@ export class AssignedJobs {
         interruption: undefined,
         ping,
         watch: nowMs + watchAfterMs,
-        timeoutAtMs: nowMs + (options.claim.timeoutMs ?? Infinity),
+        timeoutAtMs: nowMs + (options.claim.timeoutMs ?? Infinity) - options.batchWaitMs,
         roomDueMs: 0,
-        extendedMs: undefined,
+        // The claim of a new job includes the whole wait for its batch. That pause ends now.
+        extendedMs: ping !== undefined && options.batchWaitMs > 0 ? -Infinity : undefined,
       };
       this.#jobs.set(job.name, job);
       slot.jobs.add(job);

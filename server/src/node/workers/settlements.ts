@@ -22,6 +22,8 @@ const fullDelayMs = 5_000;
 const itemBytes = 256;
 /** How often a claim is extended while its timeout pauses, in ms. */
 const extendEveryMs = 1_000;
+/** Each of these extensions outlasts an outage of this many ms. The end of the pause takes them back. */
+const outageMsMax = 600_000;
 
 const claimLost: Failure = {
   reason: 'CLAIM_LOST',
@@ -97,7 +99,7 @@ export class Settlements {
       if (isPaused && nowMs - (job.extendedMs ?? -Infinity) < extendEveryMs) continue;
       job.extendedMs = isPaused ? nowMs : undefined;
       const leftMs = Math.max(1, Math.ceil(job.timeoutAtMs - nowMs));
-      const timeoutMs = isPaused ? leftMs + 2 * extendEveryMs : leftMs;
+      const timeoutMs = isPaused ? leftMs + outageMsMax : leftMs;
       this.#add({ report: ownReport(job.assignment, { kind: 'extend', timeoutMs }), job });
     }
   }
@@ -158,8 +160,8 @@ export class Settlements {
   }
 
   #block({ report, job }: Settlement): void {
-    if (job === undefined) return;
-    job.roomDueMs = this.#context.nowMs + 2 * fullPauseMs;
+    if (job === undefined || report.item.outcome.kind === 'extend') return;
+    job.roomDueMs = Infinity;
     if (endsClaim(report.item.outcome)) this.#jobs.setState(job, 'blocked');
   }
 
@@ -201,6 +203,9 @@ export class Settlements {
   #finish({ report, job, unassigned }: Settlement, failure: Failure | undefined): void {
     const { id, item, rejection } = report;
     this.#count(report, -1);
+    // Not at once, because a parallel step may still wait for room.
+    if (job?.roomDueMs === Infinity && item.outcome.kind !== 'extend')
+      job.roomDueMs = this.#context.nowMs + 2 * fullPauseMs;
     if (unassigned !== undefined) this.#sessions.ended(unassigned);
     else if (job !== undefined && endsClaim(item.outcome) && this.#jobs.remove(job))
       this.#sessions.ended(job.assignment);
