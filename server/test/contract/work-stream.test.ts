@@ -297,3 +297,15 @@ test('a batch that is full at once has only its own timeout [14.8]', async (t) =
     Number(failed?.failedAt?.toMilliseconds()) - Number(writtenAt?.toMilliseconds()) < 3_000_000,
   );
 });
+
+test('a busy worker does not continue in a new space with the name of its own [14.1]', async (t) => {
+  const { node, client, space } = await startHouse(t);
+  await space.writeMany(jobs(1));
+  const worker = new BareWorker(t, node.address);
+  const running = await worker.job();
+  await client.admin.dropSpace('jobs');
+  await client.admin.createSpace('jobs');
+  await space.writeMany(jobs(1));
+  worker.send({ reports: [completion(running)] });
+  t.like(await Promise.race([worker.ended, worker.job()]), { code: status.NOT_FOUND });
+});

@@ -1,6 +1,7 @@
 /** What the parts of a worker share: its options, its calls to the router, and its stream. */
 import { errorRow } from '@tuplet/proto';
 import type { Cancel, Clock } from '../../base/environment.ts';
+import type { SpaceId } from '../../base/ids.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
 import type { Answer, Request } from '../router/request.ts';
@@ -40,6 +41,7 @@ export class WorkerContext {
   readonly ports: WorkerPorts;
   /** Undefined after the end of the stream. */
   #timers: Set<Cancel> | undefined = new Set();
+  #spaceId: SpaceId | undefined;
 
   constructor(options: WorkerOptions, ports: WorkerPorts) {
     this.options = options;
@@ -62,6 +64,14 @@ export class WorkerContext {
     const target = space.target(this.options.template, 'template', true);
     const isFair = (space.record.settings.quotas?.fair?.length ?? 0) > 0;
     return isFailure(target) ? undefined : { ...target, isFair };
+  }
+
+  /** Returns an error if the space was dropped since an earlier call, even if a new one has its name. */
+  dropped(): Failure | undefined {
+    if (this.#spaceId !== undefined) return this.ports.spaces.dropped(this.#spaceId);
+    const space = this.ports.spaces.resolve(this.options.space);
+    if (!isFailure(space)) this.#spaceId = space.record.id;
+    return undefined;
   }
 
   /** Calls `run` later, unless the stream has ended by then. */

@@ -142,6 +142,8 @@ export class Worker {
   /** Does what the events of this turn have made possible. */
   advance(): void {
     const { ports } = this.#context;
+    const dropped = this.#context.dropped();
+    if (dropped !== undefined && this.#state === 'working') ports.end(dropped);
     // The ends come first, so that a job's results and the next claim share a write to the disk.
     this.#settlements.flush();
     if (!ports.isCongested()) this.#fetcher.fetch();
