@@ -1,11 +1,19 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { t as f, metaOf, type Space, Timestamp, type Writable } from '@tuplet/client';
+import {
+  t as f,
+  metaOf,
+  type Space,
+  Timestamp,
+  templateBytes,
+  type Writable,
+} from '@tuplet/client';
 import { decodeTuple, encodeTemplate } from '@tuplet/proto';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
 import { tupletProgram } from '../../src/cli/program.ts';
 import { repositoryRoot } from '../repository.ts';
+import { BareWorker } from './bare-worker.ts';
 import { advanceUntil, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
@@ -235,6 +243,9 @@ test('while its space is full, the events of a reader wait, and beyond a limit i
   const again = space.readers.create('claims', ['job', f.bytes], { kinds: ['claimed'] });
   const error = await t.throwsAsync(again, { message: /tuplet reader remove claims/ });
   t.like(error, { reason: 'READER_OVERFLOWED', retryable: false });
+  const template = templateBytes(['tuplet/event', 'claims', f.rest]);
+  const worker = new BareWorker(t, node.address, { template });
+  t.regex(await worker.first(({ warnings }) => warnings[0]), /reader claims has lost events/);
   await client.admin.setSpaceQuotas('jobs', { maxTuples: 100 });
   await node.advance(2_000);
   await write(space, 499);

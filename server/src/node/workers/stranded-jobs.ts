@@ -4,6 +4,8 @@
  *
  * Such a job becomes the oldest of its tag, so a check only reads the oldest few. Its template has the
  * same plain values as the worker's, so the partitions use the same index and search no backlog.
+ *
+ * Also warns of the jobs that a worker misses because its named reader has overflowed.
  */
 import {
   type CompiledMatcher,
@@ -12,6 +14,7 @@ import {
   decodeValue,
   encodeTemplate,
   encodeValue,
+  eventTag,
   FieldOffsets,
   Kind,
   type MatcherSpec,
@@ -22,6 +25,8 @@ import {
   type Value,
 } from '@tuplet/proto';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
+import { overflowText } from '../router/procedures/readers.ts';
+import type { Target } from '../router/routing.ts';
 import type { WorkerContext } from './worker-context.ts';
 
 const firstCheckMs = 10_000;
@@ -47,12 +52,15 @@ interface Difference {
   readonly alike: PatternSpec;
 }
 
-/** Checks until the stream ends. Finds nothing if the worker's user must not read. */
+/** Checks until the stream ends. Finds no stranded jobs if the worker's user must not read. */
 export function watchForStrandedJobs(context: WorkerContext): void {
   const warned = new Set<string>();
   const checkAgain = (): void => {
-    const template = context.target()?.template;
-    if (template !== undefined) check(context, template, warned);
+    const target = context.target();
+    if (target !== undefined) {
+      check(context, target.template, warned);
+      checkReaders(context, target, warned);
+    }
     context.after(checkEveryMs, checkAgain);
   };
   context.after(firstCheckMs, checkAgain);
@@ -99,6 +107,28 @@ function check(context: WorkerContext, template: Template, warned: Set<string>):
       }),
     );
   });
+}
+
+function checkReaders(
+  { options, ports }: WorkerContext,
+  target: Target,
+  warned: Set<string>,
+): void {
+  const { space } = options;
+  const names = target.template.alternatives.flatMap(({ matchers: [tag, name] }) =>
+    tag?.kind === 'actual' && accepts(tag, eventTag) ? [name] : [],
+  );
+  if (names.length === 0) return;
+  const warn = (reader: string): void => {
+    if (warned.has(reader) || !names.some((name) => !name || accepts(name, reader))) return;
+    warned.add(reader);
+    ports.send({ kind: 'warning', text: overflowText(space.name, reader) });
+  };
+  for (const partition of target.partitions)
+    ports.call({ kind: 'reader', space, partition, request: { kind: 'list' } }, (answer) => {
+      for (const reader of answer.kind === 'readers' ? answer.readers : [])
+        if (reader.overflowed) warn(reader.options.name);
+    });
 }
 
 function matches(template: Template, { bytes }: StoredTuple): boolean {

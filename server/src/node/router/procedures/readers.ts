@@ -38,7 +38,7 @@ export function* createReader(space: RoutedSpace, request: CreateReaderRequest):
     if (first === undefined) return tooManyReaders(space);
     const difference = differenceOf(first.options, wanted);
     if (difference !== undefined) {
-      const message = `reader ${name} exists with ${difference}: use a new name, or remove the reader and its events with ${removal(space, name)}`;
+      const message = `reader ${name} exists with ${difference}: use a new name, or remove the reader and its events with ${removal(space.record.name, name)}`;
       return { reason: 'READER_DIFFERS', message };
     }
     const created = yield* askEach(space, others(space), creation(first.options));
@@ -52,8 +52,11 @@ export function* createReader(space: RoutedSpace, request: CreateReaderRequest):
     return { reason: 'READER_NOT_FOUND', message };
   }
   if (!states.some(({ overflowed }) => overflowed)) return { kind: 'reader-created', id };
-  const message = `reader ${name} has lost events, because its space or a node was full for too long: remove it with ${removal(space, name)}, and start it again`;
-  return { reason: 'READER_OVERFLOWED', message };
+  return { reason: 'READER_OVERFLOWED', message: overflowText(space.record.name, name) };
+}
+
+export function overflowText(space: string, name: string): string {
+  return `reader ${name} has lost events, because its space or a node was full for too long: remove it with ${removal(space, name)}, and start it again`;
 }
 
 export function* listReaders(space: RoutedSpace): Procedure {
@@ -141,6 +144,6 @@ function tooManyReaders({ record: { name } }: RoutedSpace): Failure {
   return { reason: 'READERS_EXHAUSTED', message, limit: readersMax };
 }
 
-function removal({ record }: RoutedSpace, name: string): string {
-  return `\`tuplet reader remove ${name} --space ${record.name}\``;
+function removal(space: string, name: string): string {
+  return `\`tuplet reader remove ${name} --space ${space}\``;
 }
