@@ -5,9 +5,10 @@ import { shareOptions } from '@tuplet/tools/client-command';
 import { type Work, work } from '@tuplet/tools/commands/work-command';
 import { parseTemplate } from '@tuplet/tools/language/language';
 import test, { type ExecutionContext } from 'ava';
-import { startHouse } from '../contract/house.ts';
+import { type House, startHouse } from '../contract/house.ts';
 
 interface Started {
+  readonly node: House['node'];
   readonly space: Space;
   /** Like Ctrl-C. */
   readonly stop: () => void;
@@ -22,7 +23,7 @@ async function start(
   script: string,
   { firstJob, ...options }: Partial<Work> & { readonly firstJob?: number } = {},
 ): Promise<Started> {
-  const { space } = await startHouse(t);
+  const { node, space } = await startHouse(t);
   if (firstJob !== undefined) await space.write(['job', firstJob]);
   const [stopping, killing] = [new AbortController(), new AbortController()];
   const code = work(
@@ -37,7 +38,7 @@ async function start(
       ...options,
     },
   );
-  return { space, stop: () => stopping.abort(), kill: () => killing.abort(), code };
+  return { node, space, stop: () => stopping.abort(), kill: () => killing.abort(), code };
 }
 
 /** Resolves when a command has created this file. A job is claimed before its command starts. */
@@ -183,4 +184,16 @@ test('a command that does not exist stops the worker and costs no tuple', async 
   await space.write(['job', 1]);
   await t.throwsAsync(code, { message: /^cannot run \.\/none: not found/ });
   t.is(metaOf(await space.read(['job', 1]))?.failures, 0);
+});
+
+test('a command ends if no server answers for the offline timeout', async (t) => {
+  const file = `/tmp/tuplet-offline-${process.pid}`;
+  const script = `trap 'touch ${file}.ended' TERM; touch ${file}; sleep 30 & wait; touch ${file}.over`;
+  const { node, stop } = await start(t, script, { firstJob: 1, offlineTimeoutMs: 1 });
+  t.teardown(stop);
+  await created(t, file);
+  await node.close();
+  await created(t, `${file}.over`);
+  t.true(existsSync(`${file}.ended`));
+  rmSync(`${file}.ended`);
 });

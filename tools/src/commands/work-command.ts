@@ -31,6 +31,8 @@ interface WorkOptions extends ClientOptions {
   readonly maxCrashes?: number;
   /** In ms. */
   readonly exitWhenIdle?: number;
+  /** In ms. */
+  readonly offlineTimeout?: number;
 }
 
 /** A command exits with this code to have its tuple retried later: EX_TEMPFAIL of sysexits.h. */
@@ -98,6 +100,11 @@ export function addWork(program: Command): void {
       parseLimit,
     )
     .option(
+      '--offline-timeout <duration>',
+      'end the running commands if no server answers for this long (default: 60s)',
+      parseLimit,
+    )
+    .option(
       '--prefer',
       'take matches of the first template before those of the next, as in "job,urgent,...;job,..."',
     )
@@ -132,6 +139,7 @@ export function addWork(program: Command): void {
           concurrency: options.concurrency,
           timeoutMs: timeout && Math.min(timeout, timerMsMax),
           idleMs: options.exitWhenIdle && Math.min(options.exitWhenIdle, timerMsMax),
+          offlineTimeoutMs: options.offlineTimeout,
           maxErrors: options.maxErrors,
           maxCrashes: options.maxCrashes,
           hasResults: options.results === true,
@@ -149,6 +157,8 @@ export interface Work {
   readonly timeoutMs: number | undefined;
   /** Stop after this time without work. Undefined: never. */
   readonly idleMs?: number | undefined;
+  /** See WorkerOptions. */
+  readonly offlineTimeoutMs?: number | undefined;
   /** See ClaimOptions. */
   readonly maxErrors?: number | undefined;
   /** See ClaimOptions. */
@@ -168,6 +178,7 @@ export async function work(
   options: Work,
 ): Promise<number> {
   const { template, concurrency, timeoutMs = timerMsMax, idleMs, killed } = options;
+  const { maxErrors, maxCrashes, offlineTimeoutMs } = options;
   let running = 0;
   let idleTimer: NodeJS.Timeout | undefined;
   const becomeIdle = (): void => {
@@ -208,7 +219,7 @@ export async function work(
   };
   const worker = space.worker(template, (_, claim) => handle(claim as Claim), {
     concurrency,
-    ...defined({ maxErrors: options.maxErrors, maxCrashes: options.maxCrashes }),
+    ...defined({ maxErrors, maxCrashes, offlineTimeoutMs }),
     onFailure: sayFailure,
   });
   becomeIdle();
