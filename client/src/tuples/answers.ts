@@ -85,8 +85,6 @@ export interface Job {
   readonly ending: Ending | undefined;
   /** The `Claim.sleep` or `Claim.waitFor` that a delayed job is in. It lasts at most until `due`. */
   readonly wait: Wait | undefined;
-  /** The largest batch that the job can be part of, because larger ones have failed. Undefined: any. */
-  readonly batchMax: number | undefined;
   /** Set if its last worker had `onDead`. If the job is stopped, it then waits for such a worker. */
   readonly canEnd?: boolean;
   /** Set if a newer version has replaced it, and waits until it has ended. */
@@ -226,7 +224,6 @@ function jobOf(message: JobMessage, failures: number, isExact: boolean): Job {
       wait === null
         ? undefined
         : { name: wait.name, template: wait.template?.slice(), count: wait.count },
-    batchMax: message.batchMax || undefined,
     ...(message.canEnd && { canEnd: true }),
     ...(message.replaced && { replaced: true }),
   };

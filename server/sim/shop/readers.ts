@@ -105,7 +105,7 @@ export class Readers {
     const name = `billing-${this.#books.now()}`;
     const kinds = this.#random.pick([allKinds, ['written', 'cancelled', 'dead'] as const]);
     const bits = kinds.reduce((sum, kind) => sum | (1 << loggedEventKinds[kind]), 0);
-    const request = { space, name, id: 0, template: undefined, kinds: bits };
+    const request = { space, name, template: undefined, kinds: bits };
     const answer = await this.#call({ kind: 'create-reader', ...request });
     if (answer?.kind !== 'reader-created') return;
     this.#current = { name, kinds, createdAt: this.#books.now(), isRemoved: false };

@@ -2,7 +2,7 @@
 import { float, t as m, type Space, TupletError, type Writable } from '@tuplet/client';
 import { encodeTuple, FieldOffsets, partitionOfSlot, Routing } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { EmptyScope, TupleState } from '@tuplet/proto/contract';
+import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
 import { startTestNode } from '../../src/testing.ts';
 import { any, template, tuple } from '../router/bench.ts';
@@ -105,14 +105,17 @@ test('a call by id is rejected if its map is outdated, and a call by name needs 
   t.is(await countOf(bare, TupleState.READY), 3);
 });
 
-/** Whether a template is pinned, according to the scope of "nothing". */
+/** Whether a template is pinned. Only then can a read ask for a minimum. */
 async function isPinned(
   bare: Awaited<ReturnType<typeof startHouse>>['bare'],
   name: string,
   of: Uint8Array,
 ): Promise<boolean> {
-  const ask = { space: { name }, template: of, wait: ifExists };
-  return (await bare.call(methods.read, ask)).scope === EmptyScope.LINEARIZABLE;
+  const ask = { space: { name }, template: of, wait: ifExists, min: 2, max: 2 };
+  return await bare.call(methods.readMany, ask).then(
+    () => true,
+    (error) => (/to wait for 2/.test(String(error)) ? false : Promise.reject(error)),
+  );
 }
 
 test('a template is pinned by actual values in all hashed fields, never by not, range or prefix [6.8, 6.9]', async (t) => {

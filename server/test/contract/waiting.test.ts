@@ -2,7 +2,7 @@
 import { setMaxListeners } from 'node:events';
 import { t as m, metaOf, type Space, type Writable } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
-import { EmptyScope, Outcome } from '@tuplet/proto/contract';
+import { Outcome } from '@tuplet/proto/contract';
 import test from 'ava';
 import { turns } from '../gateway/start.ts';
 import { any, template, tuple } from '../router/bench.ts';
@@ -233,21 +233,6 @@ test('one written tuple wakes all matching reads and one take [3.27]', async (t)
   await turns(50);
   t.deepEqual([read, taken], [12, 1]);
   stop.abort();
-});
-
-test('"nothing" states its scope [3.28, 3.29]', async (t) => {
-  const { bare, space } = await startHouse(t);
-  await space.write(['job', 1]);
-  const scopeOf = async (of: Uint8Array): Promise<EmptyScope> => {
-    const ask = { space: jobs, template: of, wait: ifExists };
-    const read = await bare.call(methods.read, ask);
-    const taken = await bare.call(methods.take, ask);
-    t.is(read.scope, taken.scope);
-    return taken.scope;
-  };
-  t.is(await scopeOf(template('job', 2)), EmptyScope.LINEARIZABLE);
-  t.is(await scopeOf(template(any, 2)), EmptyScope.EACH_PARTITION);
-  t.is(await scopeOf(template('job', 1)), EmptyScope.UNSPECIFIED, 'found');
 });
 
 test('"nothing" for an expired match is answered after the expiry, and never before [3.28]', async (t) => {

@@ -310,7 +310,7 @@ function readerOf(message: contract.CreateReaderRequest): Request {
   const wanted = message.kinds.length > 0 ? message.kinds : [...readerKindBits.keys()];
   const kinds = wanted.reduce<number>((bits, kind) => bits | (readerKindBits.get(kind) ?? 0), 0);
   const named = { space: spaceOf(message.space), name: readerNameOf(message.name) };
-  return { kind: 'create-reader', ...named, id: message.readerId, template, kinds };
+  return { kind: 'create-reader', ...named, template, kinds };
 }
 
 function readerNameOf(name: string): string {

@@ -2,11 +2,11 @@
 
 import { durationOfMs, timestampOfMs, traceparentLength } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { EmptyScope, EndingCause, Outcome, TupleState } from '@tuplet/proto/contract';
+import { EndingCause, Outcome, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
 import { partitionOf } from '../../base/ids.ts';
 import { type Failure, isFailure } from '../../node/router/failure.ts';
-import type { ReaderSummary, EmptyScope as Scope, Success } from '../../node/router/request.ts';
+import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
@@ -38,8 +38,8 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
   switch (kind) {
     case 'read':
     case 'take': {
-      const { outcome, scope, found } = searched(answer);
-      return { kind, value: { outcome, scope, found: found[0] } };
+      const { outcome, found } = searched(answer);
+      return { kind, value: { outcome, found: found[0] } };
     }
     case 'readMany':
     case 'takeMany':
@@ -89,7 +89,8 @@ function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Su
     case 'removeReader':
       return { kind, value: { found: only(answer, 'removed').found } };
     case 'createReader':
-      return { kind, value: { readerId: only(answer, 'reader-created').id } };
+      only(answer, 'reader-created');
+      return { kind, value: {} };
     case 'listReaders':
       return {
         kind,
@@ -122,26 +123,17 @@ function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Su
 
 function searched(answer: Success): {
   readonly outcome: Outcome;
-  readonly scope: EmptyScope;
   readonly found: readonly contract.StoredTupleInit[];
 } {
   switch (answer.kind) {
     case 'found':
-      return {
-        outcome: Outcome.FOUND,
-        scope: EmptyScope.UNSPECIFIED,
-        found: answer.tuples.map(stored),
-      };
+      return { outcome: Outcome.FOUND, found: answer.tuples.map(stored) };
     case 'nothing':
-      return { outcome: Outcome.NOTHING, scope: scopeOf(answer.scope), found: [] };
+      return { outcome: Outcome.NOTHING, found: [] };
     default:
       only(answer, 'cancelled');
-      return { outcome: Outcome.CANCELLED, scope: EmptyScope.UNSPECIFIED, found: [] };
+      return { outcome: Outcome.CANCELLED, found: [] };
   }
-}
-
-function scopeOf(scope: Scope): EmptyScope {
-  return scope === 'linearizable' ? EmptyScope.LINEARIZABLE : EmptyScope.EACH_PARTITION;
 }
 
 function only<Kind extends Success['kind']>(

@@ -138,8 +138,7 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
   const only = { ...(failed && { failed }), ...(tuple && { tuple }) };
   const query = { space: space.id, template: target.template, max, min, ...only };
   const waits = request.waitMs > 0;
-  const pinned = target.slot !== undefined || tuple !== undefined;
-  return new ReadCall(maker.ports, number, { partitions, pinned, query, states, waits });
+  return new ReadCall(maker.ports, number, { partitions, query, states, waits });
 }
 
 function take({ maker, number, space }: Making, request: TakeRequest): Call | Failure {

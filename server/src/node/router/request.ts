@@ -214,7 +214,7 @@ export interface SetScheduleRequest {
   readonly isPaused: boolean | undefined;
   readonly ifSame: boolean;
 }
-export interface CreateReaderRequest extends Omit<ReaderOptions, 'owner'> {
+export interface CreateReaderRequest extends Omit<ReaderOptions, 'id' | 'owner'> {
   readonly kind: 'create-reader';
   readonly space: SpaceRef;
 }
@@ -382,9 +382,6 @@ export function shortened(text: string): string {
   return text.slice(0, reasonCharactersMax).replace(/[\uD800-\uDBFF]$/, '');
 }
 
-/** What "nothing found" guarantees (semantics 3.29). */
-export type EmptyScope = 'linearizable' | 'each-partition';
-
 /**
  * Reports whether the client got the answer of a take without a session. The gateway calls one of
  * the two methods, once.
@@ -425,14 +422,14 @@ export type Answer =
       readonly declined?: readonly PartitionId[];
     }
   /** read, take. */
-  | { readonly kind: 'nothing'; readonly scope: EmptyScope }
+  | { readonly kind: 'nothing' }
   /** read, take, watch-claim, change-jobs, permit. */
   | { readonly kind: 'cancelled' }
   /** watch-claim: the claim has not ended. */
   | { readonly kind: 'claimed' }
   /** reader. */
   | ReadersAnswer
-  | { readonly kind: 'reader-created'; readonly id: number }
+  | { readonly kind: 'reader-created' }
   | { readonly kind: 'readers-listed'; readonly readers: readonly ReaderSummary[] }
   | { readonly kind: 'permit'; readonly isGranted: boolean; readonly isHeld: boolean }
   /** set-schedule. Undefined: it is paused. */

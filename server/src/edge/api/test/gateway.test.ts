@@ -1,6 +1,6 @@
 import { GrpcCode, readStatus } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { EmptyScope, Outcome, TupleState } from '@tuplet/proto/contract';
+import { Outcome, TupleState } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { BareClient, type CallFailure } from '../../../../test/gateway/client.ts';
 import { any, template, tuple } from '../../../../test/router/bench.ts';
@@ -53,7 +53,6 @@ test('a tuple is written, read, counted and taken [3.1, 3.4, 3.13]', async (t) =
   t.is(taken.found?.tupleId, written?.tupleId);
   const again = await client.call(methods.take, ask);
   t.is(again.outcome, Outcome.NOTHING);
-  t.is(again.scope, EmptyScope.LINEARIZABLE);
 });
 
 test('a blocked take is woken by a write [3.19]', async (t) => {
@@ -73,7 +72,7 @@ test('an unpinned take that is blocked is woken by a write to any partition [6.1
     t.is((await taking.answer).outcome, Outcome.FOUND);
   }
   const nothing = await client.call(methods.take, { space, template: template(any, 1), wait: now });
-  t.is(nothing.scope, EmptyScope.EACH_PARTITION);
+  t.is(nothing.outcome, Outcome.NOTHING);
 });
 
 test('a wait ends with the normal answer "nothing" [3.18]', async (t) => {

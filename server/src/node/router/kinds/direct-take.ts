@@ -71,7 +71,7 @@ export class DirectTake implements Call {
         if (message.epoch !== this.#epoch) return;
         this.#ports.answer(
           this.#number,
-          this.#isCancelled ? { kind: 'cancelled' } : { kind: 'nothing', scope: 'linearizable' },
+          this.#isCancelled ? { kind: 'cancelled' } : { kind: 'nothing' },
         );
         return;
       case 'rejected':

@@ -170,7 +170,7 @@ export class OfferedTake implements Call {
     if (this.#isCancelled) this.#finish({ kind: 'cancelled' });
     else if (this.#rejection !== undefined) this.#finish(this.#rejection);
     else if (this.#isWaitEnded && this.#bits.every((bits) => (bits & empty) !== 0)) {
-      this.#finish({ kind: 'nothing', scope: 'each-partition' });
+      this.#finish({ kind: 'nothing' });
     } else return false;
     return true;
   }

@@ -31,7 +31,6 @@ export class ReadCall extends SearchCall {
   readonly query: Query;
   readonly #states: States;
   readonly #partitions: readonly PartitionId[];
-  readonly #pinned: boolean;
   /**
    * `collecting` and `completing` need an answer from every partition, unless enough tuples were
    * found. `waiting` and `ending` accept the first match. In `completing` and `ending` the wait has
@@ -46,11 +45,6 @@ export class ReadCall extends SearchCall {
     number: CallId,
     options: {
       readonly partitions: readonly PartitionId[];
-      /**
-       * Whether the template is pinned to one slot. An answer "nothing found" means more then
-       * (semantics 3.29).
-       */
-      readonly pinned: boolean;
       readonly query: Query;
       readonly states: States;
       /** Whether the call waits for a match. */
@@ -61,7 +55,6 @@ export class ReadCall extends SearchCall {
     this.#partitions = options.partitions;
     this.query = options.query;
     this.#states = options.states;
-    this.#pinned = options.pinned;
     const collects = options.partitions.length > 1 && options.query.max > 1;
     if (collects) this.#phase = options.waits ? 'collecting' : 'completing';
     else this.#phase = options.waits ? 'waiting' : 'ending';
@@ -98,10 +91,7 @@ export class ReadCall extends SearchCall {
     }
     if (message.kind !== 'nothing' || !isCurrent) return undefined;
     if (this.#found.length > 0) return this.#answer();
-    if (this.#phase !== 'collecting' || this.open.size > 1) {
-      const scope = this.#pinned ? 'linearizable' : 'each-partition';
-      return { kind: 'nothing', scope };
-    }
+    if (this.#phase !== 'collecting' || this.open.size > 1) return { kind: 'nothing' };
     this.#phase = 'waiting';
     for (const each of this.#partitions) this.open.set(each, undefined);
     this.start();

@@ -19,39 +19,36 @@ const firstPartition = 1 as PartitionId;
 const any: MatcherSpec = { kind: 'any' };
 const noBytes = new Uint8Array(0);
 
-/** Creates the reader in each partition that does not have it. With an id, only checks it. */
+/** Creates the reader in each partition that does not have it. */
 export function* createReader(space: RoutedSpace, request: CreateReaderRequest): Procedure {
   const { name, template, kinds } = request;
-  let { id } = request;
-  if (id === 0) {
-    const target = template && space.target(template, 'template');
-    if (target !== undefined && isFailure(target)) return target;
-    const slots = space.slotsOf(target?.template);
-    const creation =
-      (options: ReaderOptions) =>
-      (partition: PartitionId): ReaderOperation => {
-        const here = slots?.filter((slot) => space.partitionOf(slot) === partition);
-        return { kind: 'create', options, slots: here && { slots: here } };
-      };
-    const wanted = { name, id: 0, owner: undefined, template, kinds };
-    const [first] = yield* askEach(space, [firstPartition], creation(wanted));
-    if (first === undefined) return tooManyReaders(space);
-    const difference = differenceOf(first.options, wanted);
-    if (difference !== undefined) {
-      const message = `reader ${name} exists with ${difference}: use a new name, or remove the reader and its events with ${removal(space.record.name, name)}`;
-      return { reason: 'READER_DIFFERS', message };
-    }
-    const created = yield* askEach(space, others(space), creation(first.options));
-    if (created.length < others(space).length) return tooManyReaders(space);
-    id = first.options.id;
+  const target = template && space.target(template, 'template');
+  if (target !== undefined && isFailure(target)) return target;
+  const slots = space.slotsOf(target?.template);
+  const creation =
+    (options: ReaderOptions) =>
+    (partition: PartitionId): ReaderOperation => {
+      const here = slots?.filter((slot) => space.partitionOf(slot) === partition);
+      return { kind: 'create', options, slots: here && { slots: here } };
+    };
+  const wanted = { name, id: 0, owner: undefined, template, kinds };
+  const [first] = yield* askEach(space, [firstPartition], creation(wanted));
+  if (first === undefined) return tooManyReaders(space);
+  const difference = differenceOf(first.options, wanted);
+  if (difference !== undefined) {
+    const message = `reader ${name} exists with ${difference}: use a new name, or remove the reader and its events with ${removal(space.record.name, name)}`;
+    return { reason: 'READER_DIFFERS', message };
   }
+  const created = yield* askEach(space, others(space), creation(first.options));
+  if (created.length < others(space).length) return tooManyReaders(space);
+  const { id } = first.options;
   // This also shows whether the reader was removed while the other partitions created it.
   const states = (yield* listAll(space)).filter(({ options }) => options.name === name);
   if (states.filter(({ options }) => options.id === id).length < space.everywhere().length) {
     const message = `reader ${name} was removed; start it again to get the events from then on`;
     return { reason: 'READER_NOT_FOUND', message };
   }
-  if (!states.some(({ overflowed }) => overflowed)) return { kind: 'reader-created', id };
+  if (!states.some(({ overflowed }) => overflowed)) return { kind: 'reader-created' };
   return { reason: 'READER_OVERFLOWED', message: overflowText(space.record.name, name) };
 }
 

@@ -419,7 +419,7 @@ test('an increment by something other than a number is rejected before it is sen
   t.deepEqual(bench.sent(), []);
 });
 
-test('a pinned read waits at one partition, and its "nothing" is linearizable [3.28]', (t) => {
+test('a pinned read waits at one partition, whose "nothing" is the answer [3.28]', (t) => {
   const bench = new RouterBench();
   const { answers } = bench.call(read());
   const first = bench.one('read');
@@ -428,7 +428,7 @@ test('a pinned read waits at one partition, and its "nothing" is linearizable [3
   const last = bench.one('read');
   t.deepEqual([last.to, last.waitEnded], [first.to, true]);
   bench.reply(last, last.to, { kind: 'nothing' });
-  t.deepEqual(answers, [{ kind: 'nothing', scope: 'linearizable' }]);
+  t.deepEqual(answers, [{ kind: 'nothing' }]);
 });
 
 test('a call is answered within 50 ms after its wait, even if its leader does not answer [3.20]', (t) => {
@@ -468,7 +468,7 @@ test('an unpinned "nothing" needs an answer from every partition [3.29]', (t) =>
     t.deepEqual(answers, [], `after ${at} partitions`);
     bench.reply(message, to, { kind: 'nothing' });
   }
-  t.deepEqual(answers, [{ kind: 'nothing', scope: 'each-partition' }]);
+  t.deepEqual(answers, [{ kind: 'nothing' }]);
 });
 
 test('an unpinned read of many collects the tuples of all partitions, up to its maximum [3.7]', (t) => {

@@ -16,7 +16,7 @@ const two = 2 as PartitionId;
 const epoch = 5 as Term;
 const result: Result = { kind: 'handed', tuples: [] };
 const found: Answer = { kind: 'found', tuples: [], delivery: undefined };
-const nothing: Answer = { kind: 'nothing', scope: 'each-partition' };
+const nothing: Answer = { kind: 'nothing' };
 const cancelled: Answer = { kind: 'cancelled' };
 const session = 1 as Parameters<typeof operation>[0];
 
@@ -260,7 +260,7 @@ test('C4: "nothing" counts only from the latest leader, a result from any', (t) 
   receive(caller, one, { kind: 'nothing' });
   t.deepEqual(caller.answers, []);
   receive(caller, one, { kind: 'nothing' }, 6 as Term);
-  t.deepEqual(caller.answers, [{ kind: 'nothing', scope: 'linearizable' }]);
+  t.deepEqual(caller.answers, [{ kind: 'nothing' }]);
   const taken = direct();
   taken.take.newEpoch(one, 6 as Term);
   receive(taken, one, { kind: 'result', result });

@@ -50,7 +50,7 @@ test('a take without a wait says so in its first message', (t) => {
   const sent = bench.one('take');
   t.true(sent.waitEnded);
   bench.reply(sent, sent.to, { kind: 'nothing' });
-  t.deepEqual(answers, [{ kind: 'nothing', scope: 'linearizable' }]);
+  t.deepEqual(answers, [{ kind: 'nothing' }]);
 });
 
 test('a take without a wait does not fail after 50 ms, but has as much time as a write', (t) => {
