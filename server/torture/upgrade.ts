@@ -27,6 +27,7 @@ export interface UpgradeOptions extends RunningCluster {
 /**
  * Restarts one node after the other with the next version. Goes back with one of them before the level
  * is raised. Raises the level, lowers it, and restarts all nodes with the version from before.
+ * Then upgrades one node again, because the workers need the stream `Work` to finish their jobs.
  */
 export async function upgradeAndBack(options: UpgradeOptions): Promise<void> {
   const { servers, client, next, said } = options;
@@ -46,6 +47,8 @@ export async function upgradeAndBack(options: UpgradeOptions): Promise<void> {
     return late && `the data of node ${late.node} has level ${late.dataLevel}, not ${level}`;
   });
   for (const at of servers.nodes.keys()) await restart(options, at, before[at]);
+  await pause(workMs);
+  await restart(options, first, next);
 }
 
 /** Stops a node as soon as that is safe, and starts it with this version. Undefined: this build. */
