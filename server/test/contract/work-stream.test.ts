@@ -157,7 +157,7 @@ test('an invalid start ends the stream, and names its field [14.1]', async (t) =
     [{ concurrency: 4_097 }, /concurrency: must be at most 4096, got 4097/],
     [{ batchWait: { seconds: 1 } }, /batch_wait: needs/],
     [{ template: new Uint8Array() }, /template/],
-    [{ running: [{}] }, /running\[0\].claim/],
+    [{ running: [{}] }, /running.claim/],
     [{ space: 'jbos' }, /jbos/],
   ];
   for (const [start, message] of starts)

@@ -3,7 +3,6 @@ import { durationMsMax, durationOfMs, manyMax } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { unreachable } from '../../base/assert.ts';
 import type { PermitRequest } from '../../node/router/request.ts';
-import { claimName } from '../../node/workers/assigned-jobs.ts';
 import {
   type Assignment,
   type Report,
@@ -62,26 +61,24 @@ export function decodeOptions(start: contract.WorkStart, name: string): WorkerOp
   };
 }
 
-/** Returns each job once. Throws RejectedError. */
+/** Throws RejectedError. */
 export function decodeRunning({ running }: contract.WorkStart): readonly Assignment[] {
   checkCount('running', running.length, workerJobsMax, ' jobs');
   const sessions = new Set(running.map(({ sessionId }) => sessionId));
   checkCount('running', sessions.size, inheritedSessionsMax, ' sessions');
-  const jobs = new Map<string, Assignment>();
-  for (const [at, { claim, sessionId, sequence, batchSize, batchId }] of running.entries()) {
-    const { tuple, revision } = claimKeyOf(claim, `running[${at}].claim`);
-    checkCount(`running[${at}].batch_size`, batchSize, manyMax);
-    checkCount(`running[${at}].batch_id`, batchId, batchIdMax);
-    jobs.set(claimName({ tuple, revision }), {
+  return running.map(({ claim, sessionId, sequence, batchSize, batchId }) => {
+    const { tuple, revision } = claimKeyOf(claim, 'running.claim');
+    checkCount('running.batch_size', batchSize, manyMax);
+    checkCount('running.batch_id', batchId, batchIdMax);
+    return {
       tuple,
       revision,
-      session: positive(sessionId, `running[${at}].session_id`),
-      sequence: positive(sequence, `running[${at}].sequence`),
+      session: positive(sessionId, 'running.session_id'),
+      sequence: positive(sequence, 'running.sequence'),
       batchSize,
       batchId,
-    });
-  }
-  return [...jobs.values()];
+    };
+  });
 }
 
 export function checkCount(field: string, count: number, max: number, unit = ''): void {

@@ -80,6 +80,8 @@ export class WorkStream {
   #unsentBytes = 0;
   /** What the worker counts in the account of its user, in bytes. */
   #accountBytes = 0;
+  /** Number of calls without an answer. They keep the worker in memory, also after the end of the stream. */
+  #openCalls = 0;
   #isAwake = false;
   #isGone = false;
   #onGone: (() => void) | undefined;
@@ -184,6 +186,8 @@ export class WorkStream {
       end: (failure) => this.#end(failure),
     });
     this.#worker.start((start.lastSessionId as SessionId) || undefined, decodeRunning(start));
+    // At once, because further streams can begin before this one advances.
+    this.#account(this.#worker.bytes);
     return this.#worker;
   }
 
@@ -193,11 +197,13 @@ export class WorkStream {
     const { caller } = this.#stream;
     const method = methods[request.kind] ?? 'work';
     let hasReturned = false;
+    this.#openCalls += 1;
     const listener = (answer: Answer, tag: number, tookMs: number): void => {
       if (!hasReturned) {
         (this.#slices ?? clock).soon(() => listener(answer, tag, tookMs));
         return;
       }
+      this.#openCalls -= 1;
       meters?.of(method)?.answered(answer, tookMs);
       this.#guard(() => answered(answer));
       this.#wake();
@@ -238,7 +244,10 @@ export class WorkStream {
 
   #advance(): void {
     this.#worker?.advance();
-    if (this.#isGone) return;
+    if (this.#isGone) {
+      if (this.#openCalls === 0) this.#account(0);
+      return;
+    }
     const bytes = this.#worker?.bytes ?? 0;
     if (bytes > this.#accountBytes) this.#checkRoom('waits', bytes);
     this.#account(bytes);
@@ -301,7 +310,6 @@ export class WorkStream {
     this.#isGone = true;
     this.#ports.workers.delete(this);
     this.#countUnsent(-this.#unsentBytes);
-    this.#account(0);
     this.#worker?.enter('disconnected');
     this.#onGone?.();
   }

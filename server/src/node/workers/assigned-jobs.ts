@@ -99,7 +99,7 @@ export class AssignedJobs {
     return this.#jobs.get(claimName(claim));
   }
 
-  /** Adds a job, or a batch. For `ping`, see AssignedJob. */
+  /** Adds a job, or a batch, without those that the worker already has. For `ping`, see AssignedJob. */
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
@@ -119,6 +119,7 @@ export class AssignedJobs {
         // The claim of a new job includes the whole wait for its batch. That pause ends now.
         extendedMs: ping !== undefined && options.batchWaitMs > 0 ? -Infinity : undefined,
       };
+      if (this.#jobs.has(job.name)) continue;
       this.#jobs.set(job.name, job);
       slot.jobs.add(job);
       this.#count(job, 1);

@@ -23,6 +23,8 @@ import type { WorkerContext } from './worker-context.ts';
 const firstSequence = 1 as Sequence;
 /** No take has this number, so as a low watermark it closes them all. */
 const lastSequence = (2 ** 48) as Sequence;
+/** So many sessions are renewed before other streams get their turn. */
+const renewalsMax = 32;
 
 export const sessionLost: Failure = {
   reason: 'CONNECTION_LOST',
@@ -50,6 +52,8 @@ type Done = (isConfirmed: boolean) => void;
 export class WorkerSessions {
   readonly #context: WorkerContext;
   readonly #sessions = new Map<SessionId, Session>();
+  /** The sessions that `flush` must renew. */
+  readonly #due = new Set<Session>();
   /** The session for new takes. */
   #current: Session | 'opening' | 'none' | 'retired' = 'none';
 
@@ -129,8 +133,15 @@ export class WorkerSessions {
 
   /** X1: call it when the worker has shown that it is alive. */
   renew(): void {
+    for (const session of this.#sessions.values()) this.#due.add(session);
+  }
+
+  /** Sends the next renewals. */
+  flush(): void {
+    if (this.#due.size === 0) return;
     const { ports } = this.#context;
-    for (const session of this.#sessions.values()) {
+    for (const session of [...this.#due].slice(0, renewalsMax)) {
+      this.#due.delete(session);
       if (session.state !== 'open') continue;
       session.state = 'renewing';
       ports.call({ kind: 'keep-session', session: session.id }, (answer) => {
@@ -139,6 +150,7 @@ export class WorkerSessions {
         if (isLost && session === this.#current) ports.end(sessionLost);
       });
     }
+    if (this.#due.size > 0) ports.wake();
   }
 
   /** No further take will begin, so each session closes when it is unused. */

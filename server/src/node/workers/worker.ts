@@ -61,6 +61,8 @@ export class Worker {
   #unanswered = 0;
   #unconfirmedBytes = 0;
   #isTicking = false;
+  /** Watches begin in `advance`, where the streams of a user share a slice of the turn. */
+  #isWatchDue = false;
 
   constructor(options: WorkerOptions, ports: WorkerPorts) {
     const context = new WorkerContext(options, ports);
@@ -90,12 +92,13 @@ export class Worker {
     return this.#settlements.bytes > reportBytesMax;
   }
 
-  /** `running`: the jobs from earlier streams, each of them once. */
+  /** `running`: the jobs from earlier streams. */
   start(lastSession: SessionId | undefined, running: readonly Assignment[]): void {
-    this.#sessions.inherit(lastSession, running);
     for (const { batchId } of running) this.#batchId = Math.max(this.#batchId, batchId);
     for (const batch of groupBy(running, (job) => job.batchId || job).values())
       this.#jobs.add(batch, undefined);
+    const distinct = Array.from(this.#jobs.all(), (job) => job.assignment);
+    this.#sessions.inherit(lastSession, distinct);
     this.#checkAlive();
     watchForStrandedJobs(this.#context);
   }
@@ -146,7 +149,10 @@ export class Worker {
     if (dropped !== undefined && this.#state === 'working') ports.end(dropped);
     // The ends come first, so that a job's results and the next claim share a write to the disk.
     this.#settlements.flush();
+    this.#sessions.flush();
     if (!ports.isCongested()) this.#fetcher.fetch();
+    if (this.#isWatchDue && !this.#context.isClosed) this.#jobs.tick();
+    this.#isWatchDue = false;
     this.#tickLater();
     if (this.#state === 'working' || this.#settlements.bytes > 0) return;
     if (this.#state === 'quitting') this.#giveUpJobs();
@@ -202,7 +208,7 @@ export class Worker {
     const sinceMs = this.#context.nowMs;
     this.#context.after(tickMs, () => {
       this.#isTicking = false;
-      this.#jobs.tick();
+      this.#isWatchDue = true;
       this.#permits.tick(this.#state === 'draining');
       this.#settlements.pauseTimeouts(this.#context.nowMs - sinceMs);
     });

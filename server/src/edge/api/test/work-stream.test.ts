@@ -1,0 +1,69 @@
+/** What a worker that names many jobs costs its node, with a router that the test plays. */
+import { EventEmitter } from 'node:events';
+import { WorkRequest } from '@tuplet/proto/contract';
+import test from 'ava';
+import type { AnswerListener, Request } from '../../../node/router/request.ts';
+import { WorkStream } from '../work-stream.ts';
+
+function resume(sessions: readonly number[]) {
+  const ignore = (): void => {};
+  const seen = { bytes: 0, renewals: 0 };
+  const account = { rejection: ignore, add: (_: string, bytes: number) => (seen.bytes += bytes) };
+  const caller = {
+    permissions: {},
+    owner: { account },
+    rejectionOf: ignore,
+    rejectionOfCall: ignore,
+  };
+  const stream = Object.assign(new EventEmitter(), {
+    caller,
+    getPeer: () => '',
+    write: ignore,
+    isPaused: ignore,
+  });
+  const calls: AnswerListener[] = [];
+  const turns: (() => void)[] = [];
+  const call = ({ kind }: Request, listener: AnswerListener): void => {
+    if (kind === 'keep-session') seen.renewals += 1;
+    calls.push(listener);
+  };
+  const ports = {
+    router: { call, spaces: { partitions: 1, resolve: () => ({ reason: 'SPACE_NOT_FOUND' }) } },
+    clock: { monotonicMs: () => 0, after: () => ignore },
+    limits: {},
+    workers: new Set(),
+    isLeaving: () => false,
+    soon: (run: () => void) => turns.push(run),
+  };
+  new WorkStream(stream as never, ports as never).start();
+  const running = sessions.map((id) => ({
+    claim: { tupleId: id, revision: 1 },
+    sessionId: id,
+    sequence: 1,
+  }));
+  stream.emit('data', WorkRequest.encode({ start: { template: new Uint8Array(), running } }));
+  return { seen, stream, calls, turns };
+}
+
+const many = Array.from({ length: 1_000 }, (_, at) => at + 1);
+
+test('a worker counts in its account from its start until its last call has ended [10.14]', (t) => {
+  const { seen, stream, calls, turns } = resume(many);
+  t.true(seen.bytes > 1e6);
+  stream.emit('cancelled');
+  for (const run of turns.splice(0)) run();
+  t.true(seen.bytes > 1e6);
+  while (calls.length + turns.length > 0) {
+    calls.shift()?.({ reason: 'SESSION_EXPIRED', message: '' }, 0, 0);
+    turns.shift()?.();
+  }
+  t.is(seen.bytes, 0);
+});
+
+test('the sessions of a worker are renewed a few at a time [10.14]', (t) => {
+  const { seen, turns } = resume(many);
+  turns.shift()?.();
+  t.true(seen.renewals < 100);
+  for (const run of turns) run();
+  t.is(seen.renewals, many.length);
+});
