@@ -11,7 +11,7 @@ import {
 } from '../claims/steps.ts';
 import { messageOf } from '../error.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
-import { type Return, readable, type WorkerJob } from './worker-job.ts';
+import { readable, type WorkerJob } from './worker-job.ts';
 import type { Results, Returned } from './worker-options.ts';
 
 /**
@@ -61,54 +61,27 @@ export interface BatchSteps<Tuple> {
 
 type Handle = (tuples: readonly unknown[], claims: readonly unknown[], batch: object) => unknown;
 
-/** Runs the handler, and `alone` for each job that is ending. Resolves with how each job has ended. */
-export async function runBatch(
-  jobs: readonly WorkerJob[],
-  handler: Handle,
-  alone: (job: WorkerJob) => Promise<Return[]>,
-): Promise<Return[]> {
-  const usual = jobs.filter(({ claim }) => claim.ending === undefined);
-  const ending = jobs.filter(({ claim }) => claim.ending !== undefined);
-  const all = await Promise.all([
-    usual.length > 0 ? handle(usual, handler) : [],
-    ...ending.map(alone),
-  ]);
-  const returns = all.flat();
-  const byJob = new Map([...usual, ...ending].map((job, at) => [job, returns[at]]));
-  return jobs.map((job) => byJob.get(job) as Return);
-}
-
-/** Never rejects. */
-function handle(jobs: readonly WorkerJob[], handler: Handle): Promise<Return[]> {
-  return new Promise((resolve) => {
-    for (const job of jobs) {
-      job.isInBatch = jobs.length > 1;
-      // Only a job that runs alone can wait.
-      job.leave = () => resolve([{ status: 'fulfilled', value: undefined }]);
-    }
-    outcomes(jobs, handler).then(resolve, (thrown) => {
-      const error = readable(thrown);
-      const isPause = error instanceof Failure && error.retry && error.retryInMs !== undefined;
-      const isForAll = jobs.length === 1 || isPause || error instanceof Postponement;
-      const message = `a batch of ${jobs.length} jobs has failed, and is retried in smaller ones: ${messageOf(error)}`;
-      const reason = isForAll ? error : new BatchFailure(message, { cause: error });
-      resolve(jobs.map(() => ({ status: 'rejected', reason })));
-    });
-  });
-}
-
-async function outcomes(jobs: readonly WorkerJob[], handler: Handle): Promise<Return[]> {
+/** Runs the handler. Resolves with a promise of the results for each job, or rejects with the error of all. */
+export async function runBatch(jobs: readonly WorkerJob[], handler: Handle): Promise<unknown[]> {
+  for (const job of jobs) job.isInBatch = jobs.length > 1;
   // If the handler sorted these lists, its outcomes would belong to other jobs.
   const claims = Object.freeze(jobs.map(({ claim }) => claim));
   const tuples = Object.freeze(claims.map(({ tuple }) => tuple));
   const batch = { step: stepTogether.bind(undefined, jobs) };
-  const returned = (await handler(tuples, claims, batch)) ?? jobs.map(() => undefined);
-  const returns = await Promise.allSettled(
-    Array.isArray(returned) ? Array.from(returned, resultsOf) : [],
-  );
-  if (returns.length === jobs.length) return returns;
-  const wanted = `a list with one outcome for each of the ${jobs.length} jobs`;
-  return rejectOption('what the handler returns', returned, wanted);
+  try {
+    const returned = (await handler(tuples, claims, batch)) ?? jobs.map(() => undefined);
+    const results = Array.isArray(returned) ? Array.from(returned, resultsOf) : [];
+    await Promise.allSettled(results);
+    if (results.length === jobs.length) return results;
+    const wanted = `a list with one outcome for each of the ${jobs.length} jobs`;
+    return rejectOption('what the handler returns', returned, wanted);
+  } catch (thrown) {
+    const error = readable(thrown);
+    const isPause = error instanceof Failure && error.retry && error.retryInMs !== undefined;
+    if (jobs.length === 1 || isPause || error instanceof Postponement) throw error;
+    const message = `a batch of ${jobs.length} jobs has failed, and is retried in smaller ones: ${messageOf(error)}`;
+    throw new BatchFailure(message, { cause: error });
+  }
 }
 
 /** See `BatchSteps.step`. Each claim runs the step, and all of them wait for one call of `run`. */
@@ -122,37 +95,34 @@ async function stepTogether(
   checkOptions(options, stepChecks);
   const claims = jobs.map(({ claim }) => claim);
   const together = async (): Promise<unknown[]> => {
-    const begun: { readonly at: number; readonly key: string }[] = [];
+    const keys = new Map<unknown, string>();
     const each: Promise<unknown>[] = [];
     // A job either begins the step, has finished it before, or cannot begin it.
     const arrivals = claims.map(
-      (claim, at) =>
+      (claim) =>
         new Promise((arrive) => {
           const result = claim.runStep(name, async (key) => {
-            const place = begun.push({ at, key }) - 1;
+            keys.set(claim, key);
             arrive(undefined);
             // This can be called at once, before `results` exists.
             await Promise.resolve();
-            return (await results)[place];
+            return (await results).get(claim);
           });
           each.push(result);
           result.then(arrive, arrive);
         }),
     );
-    const results: Promise<readonly unknown[]> = Promise.all(arrivals).then(async () => {
-      if (begun.length === 0) return [];
-      const order = begun.toSorted((one, other) => one.at - other.at);
+    const results: Promise<Map<unknown, unknown>> = Promise.all(arrivals).then(async () => {
+      const begun = claims.filter((claim) => keys.has(claim));
+      if (begun.length === 0) return new Map();
       const all = await run(
-        order.map(({ at }) => claims[at]?.tuple),
-        order.map(({ key }) => key),
+        begun.map(({ tuple }) => tuple),
+        begun.map((claim) => keys.get(claim) as string),
       );
-      if (!Array.isArray(all) || all.length !== order.length)
-        rejectOption(
-          'what the step returns',
-          all,
-          `a list with one result for each of its ${order.length} jobs`,
-        );
-      return begun.map((job) => all[order.indexOf(job)]);
+      const wanted = `a list with one result for each of its ${begun.length} jobs`;
+      if (!Array.isArray(all) || all.length !== begun.length)
+        rejectOption('what the step returns', all, wanted);
+      return new Map(begun.map((claim, at) => [claim, all[at]]));
     });
     await Promise.allSettled([results, ...each]);
     await results;

@@ -133,6 +133,14 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     }
   }
 
+  /** Settles like `work`, or resolves when the job begins to wait. */
+  run(work: (job: WorkerJob) => unknown): Promise<unknown> {
+    return new Promise<unknown>((resolve, reject) => {
+      this.leave = () => resolve(undefined);
+      Promise.resolve(work(this)).then(resolve, reject);
+    });
+  }
+
   /** Whether the job returns to the space although it has not failed. */
   isReturning(returned: Return): boolean {
     if (this.postponement !== undefined || this.claim.interruption instanceof Failure) return true;

@@ -300,28 +300,16 @@ export class StreamWorker implements Worker {
 
   /** Resolves with how the work has ended for each job. */
   #handle(jobs: readonly WorkerJob[]): Promise<Return[]> {
-    const alone = (job: WorkerJob): Promise<Return[]> => this.#handleAlone(job);
-    return this.#options.batch === undefined
-      ? alone(jobs[0] as WorkerJob)
-      : runBatch(jobs, this.#handler, alone);
-  }
-
-  #handleAlone(job: WorkerJob): Promise<Return[]> {
-    const { claim } = job;
-    const { tuple, ending } = claim;
     const [handler, onDead] = [this.#handler, this.#options.onDead as AnyHandler | undefined];
-    return new Promise((resolve) => {
-      const returned = (value?: unknown): void => resolve([{ status: 'fulfilled', value }]);
-      const threw = (reason: unknown): void => resolve([{ status: 'rejected', reason }]);
-      job.leave = returned;
-      try {
-        const result =
-          ending && onDead ? onDead(tuple, ending.reason, claim) : handler(tuple, claim);
-        Promise.resolve(result).then(returned, threw);
-      } catch (error) {
-        threw(error);
-      }
-    });
+    const isBatch = this.#options.batch !== undefined;
+    const together = isBatch ? jobs.filter(({ claim }) => claim.ending === undefined) : [];
+    const batch = together.length > 0 ? runBatch(together, handler) : undefined;
+    const outcome = (job: WorkerJob): unknown => {
+      const { tuple, ending } = job.claim;
+      if (ending && onDead) return onDead(tuple, ending.reason, job.claim);
+      return batch?.then((all) => all[together.indexOf(job)]) ?? handler(tuple, job.claim);
+    };
+    return Promise.allSettled(jobs.map((job) => job.run(outcome)));
   }
 
   #reported(job: WorkerJob): void {
