@@ -204,10 +204,15 @@ class Round {
   async #settle(client: Client): Promise<void> {
     await this.#crew.drain(restMsMax);
     await pause(this.#sessionLeaseMs);
-    const byMs = performance.now() + restMsMax;
+    let byMs = performance.now() + restMsMax;
     const left = async (): Promise<number> =>
       (await this.#handed()) + (await jobsLeft(client)) + (await accountsInUse(client));
-    while ((await left()) > 0 && performance.now() < byMs) await pause(200);
+    // Nodes without the stream `Work` leave a backlog, so the time only runs while that does not shrink.
+    for (let least = Infinity, count = await left(); count > 0; count = await left()) {
+      if (count < least) [least, byMs] = [count, performance.now() + restMsMax];
+      if (performance.now() > byMs) break;
+      await pause(200);
+    }
     // A result in another partition appears later than the end of its job.
     let late = await undelivered(client);
     while (late.length > 0 && performance.now() < byMs) late = await undelivered(client);
@@ -281,7 +286,11 @@ class Round {
   #checkErrors(lines: readonly Line[]): void {
     const reasons = new Map<string, number>();
     for (const line of lines) {
-      const reason = line.kind === 'complete' ? line.result.reason : undefined;
+      if (line.kind !== 'complete') continue;
+      const { reason } = line.result;
+      // Semantics 14.4: the answer to the end of a job can be lost with its stream.
+      const isEnd = ['complete', 'fail', 'release'].includes(line.operation);
+      if (isEnd && reason === 'OUTCOME_UNKNOWN') continue;
       if (reason !== undefined) reasons.set(reason, (reasons.get(reason) ?? 0) + 1);
     }
     for (const [reason, count] of reasons)
