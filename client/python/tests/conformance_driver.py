@@ -37,7 +37,7 @@ class Command(dict):
 
     @property
     def template(self):
-        return template_of(self["template"])
+        return self.tupleId or template_of(self["template"])
 
 
 def template_of(fields):
@@ -66,6 +66,10 @@ async def abort(c, _):
 
 async def block(c, _):
     time.sleep(c.ms / 1000)
+
+
+async def undo(_, claim):
+    claim.undo()
 
 
 async def history(c, on):
@@ -163,10 +167,13 @@ OPERATIONS = {
     "claim.save": lambda c, claim: claim.save(c.tuple),
     "claim.take": lambda c, claim: claim.take(c.template),
     "claim.update": lambda c, claim: claim.update(c.template, lambda _: c.tuple),
+    "claim.undo": undo,
+    "claim.extend": lambda c, claim: claim.extend(c.ms / 1000),
     "claim.step": step,
     "claim.sleep": lambda c, claim: claim.sleep(c.name, c.ms / 1000),
     "claim.waitFor": lambda c, claim: claim.wait_for(c.name, c.template, **c.options),
     "block": block,
+    "pause": lambda c, _: asyncio.sleep(c.ms / 1000),
 }
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import functools
 import sys
+import threading
 import time
 
 import pytest
@@ -173,6 +174,17 @@ async def test_a_step_that_succeeds_after_a_stop_is_stored(space):
     request = {"template": template_of(("order",)), "states": ["TUPLE_STATE_DEAD"]}
     found = await space._call("Read", **request)
     assert [step.name for step in found.found.job.steps] == ["charge"]
+
+
+async def test_plain_on_dead_functions_of_a_batch_run_at_the_same_time(space):
+    both = threading.Barrier(2, timeout=20)
+
+    def undo(claim):
+        return [("undone", both.wait())]
+
+    await space.write_many([("late",)] * 2, delay=0.3)
+    async with space.worker(("late",), print, on_dead=undo, deadline=0.1, batch=2, batch_wait=60):
+        assert await space.take(("undone", 1), wait=30)
 
 
 async def test_a_cancelled_worker_returns_its_tuple(space):

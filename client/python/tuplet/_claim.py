@@ -9,7 +9,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
 from . import _traces
-from ._contract import FULL, TupletError, log, names, new_id
+from ._contract import FULL, TupletError, log, names
 from ._failure import Failure, Postponed, Suspended
 from ._joined import BUSY_SECONDS, Joined
 from ._steps import Step, Steps, run_step
@@ -54,7 +54,9 @@ class Claim:
             If its job was stopped, the reason is TUPLE_STOPPED.
     """
 
-    def __init__(self, space: Space, stored: Any, worker: Worker | None = None) -> None:
+    def __init__(
+        self, space: Space, stored: Any, options: Any, worker: Worker | None = None
+    ) -> None:
         self.tuple: tuple[Any, ...] = plain_tuple(stored.tuple)
         self.id: int = stored.tuple_id
         self.token: int = stored.revision
@@ -69,10 +71,11 @@ class Claim:
         self._space = space
         self._stored = stored
         self._version = version_of(stored)
+        self._options = options
         self._worker = worker
         self._joined = Joined(self)
-        self._on_lost: Callable[[], None] = lambda: None
-        self._is_alone = True
+        # The call of its handler. None without a worker.
+        self._run: Any = None
         self._has_ended = False
         self._postponed: Postponed | None = None
         # Why a result could not be stored. Running the handler again would not help.
@@ -183,9 +186,13 @@ class Claim:
                 if not has_warned:
                     log.warning("the results of tuple %d wait for room: %s", self.id, error)
                 has_warned = True
-            if seconds := self._worker._options.claim.timeout.ToTimedelta().total_seconds():
-                await self._continue(extend=duration_of(seconds + _FULL_PAUSE_SECONDS))
+            await self.extend(self._options.timeout.ToMilliseconds() / 1000 + _FULL_PAUSE_SECONDS)
             await asyncio.sleep(_FULL_PAUSE_SECONDS)
+
+    async def extend(self, seconds: Seconds) -> None:
+        """Lets the claim time out this long from now. Does nothing if it has no `claim_timeout`."""
+        if self._options.HasField("timeout") or not self._can_store:
+            await self._continue(extend=duration_of(seconds))
 
     async def complete(self, results: Iterable[Sequence[Any]] = ()) -> None:
         """Removes the tuple, and writes up to 10,000 results, all or nothing."""
@@ -232,32 +239,27 @@ class Claim:
         outcome.setdefault("joined", [version_of(each) for each in self._joined.claimed])
         if self._worker:
             report = {"settle": {"claim": self._version, **outcome}, "batch_failed": batch_failed}
+            self._run.before_end(self)
             reply = self._worker._stream.report((self.id, self.token), **report)
             self._has_ended = True
             return reply
         self._has_ended = True
-        return asyncio.wrap_future(self._space._client._finish(self._settle(outcome, is_end=True)))
+        return asyncio.wrap_future(self._space._client._finish(self._end_in_session(outcome)))
 
     async def _continue(self, **outcome: Any) -> None:
         if not self._can_store:
             self._check()
         if self._worker:
-            await self._confirm(
-                self._worker._stream.report(settle={"claim": self._version, **outcome})
-            )
+            reply: Any = self._worker._stream.report(settle={"claim": self._version, **outcome})
         else:
-            await self._confirm(self._settle(outcome, is_end=False))
+            reply = self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
+        await self._confirm(reply)
 
-    async def _settle(self, outcome: dict[str, Any], is_end: bool) -> Any:
-        """Sends what a worker would report. Returns the error, or None."""
-        failure, request = None, {"operation": new_id(), "claim": self._version, **outcome}
-        try:
-            await self._space._call("Settle", timeout=_SETTLE_SECONDS, **request)
-        except TupletError as error:
-            failure = error
-        if is_end and failure and failure.reason not in _LOST:
+    async def _end_in_session(self, outcome: dict[str, Any]) -> Any:
+        failure = await self._space._settle(self._stored, timeout=_SETTLE_SECONDS, **outcome)
+        if failure and failure.reason not in _LOST:
             self._has_ended = False  # The program can still end it in another way.
-        elif is_end:
+        else:
             self._space._client._sessions.forget(self._stored)
         return failure
 
@@ -297,7 +299,7 @@ class Claim:
             raise self.lost or self._postponed or TupletError("CLAIM_LOST", "the claim has ended")
 
     def _check_alone(self) -> None:
-        if not self._is_alone:
+        if self._run and len(self._run.claims) > 1:
             self._postponed = Postponed("a job with steps of its own runs alone", batch_max=1)
         self._check()
 
@@ -336,6 +338,7 @@ class SyncClaim:
     update = blocking(Claim.update)
     take = blocking(Claim.take)
     save = blocking(Claim.save)
+    extend = blocking(Claim.extend)
     complete = blocking(Claim.complete)
     fail = blocking(Claim.fail)
     release = blocking(Claim.release)

@@ -7,13 +7,14 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any
 
-from ._contract import names, number
+from ._contract import names, new_id, number
 from ._values import (
     Fields,
     Seconds,
     duration_of,
     plain,
     plain_tuple,
+    states_of,
     template_of,
     tuple_of,
     value_of,
@@ -69,16 +70,30 @@ class Jobs:
     def __init__(self, space: Space) -> None:
         self._space = space
 
-    async def stop(self, template: Sequence[Any], reason: str) -> int:
-        """Ends all matching jobs early, and returns their number.
+    async def stop(self, template: Sequence[Any] | int, reason: str) -> int:
+        """Ends all matching jobs early, or the one with this id, and returns their number.
 
         They can write no more results. Each goes to `on_dead`, or is dead if its worker has none.
         """
+        if isinstance(template, int):
+            return await self._change_one(template, stop={"reason": reason})
         return await self._change(template, stop={"reason": reason})
 
-    async def redrive(self, template: Sequence[Any], *, retry_in: Seconds | None = None) -> int:
-        """Gives new attempts to matches that are dead or wait for a retry. Returns their number."""
-        return await self._change(template, retry={"retry_in": duration_of(retry_in)})
+    async def redrive(
+        self, template: Sequence[Any] | int, *, retry_in: Seconds | None = None
+    ) -> int:
+        """Retries matches, or one id, that are dead or wait for a retry. Returns their number."""
+        retry = {"retry_in": duration_of(retry_in)}
+        if not isinstance(template, int):
+            return await self._change(template, retry=retry)
+        search = {"template": template_of((...,)), "states": states_of(["dead", "delayed"])}
+        job = (await self._space._call("Read", tuple_id=template, failed=True, **search)).found
+        if not job.tuple_id:
+            return 0
+        error = await self._space._settle(job, release=retry)
+        if error and error.reason != "CLAIM_LOST":
+            raise error
+        return 0 if error else 1
 
     async def history(
         self,
@@ -154,7 +169,11 @@ class Jobs:
             containing=[] if containing is ... else [value_of(containing)],
         )
 
-    async def _change(self, template: Sequence[Any], **change: Any) -> int:
+    async def _change_one(self, tuple_id: int, **change: Any) -> int:
+        answer = await self._space._call("Cancel", operation=new_id(), tuple_id=tuple_id, **change)
+        return int(answer.cancelled)
+
+    async def _change(self, template: Any, **change: Any) -> int:
         request = {"template": template_of(template), "wait": _CHANGE_SECONDS, **change}
         return int((await self._space._call("ChangeJobs", **request)).count)
 

@@ -22,6 +22,7 @@ from ._values import (
     states_of,
     template_of,
     tuple_of,
+    version_of,
 )
 from ._worker import Worker
 
@@ -132,7 +133,7 @@ class Space:
         """Like `take`, but the tuple returns unless you complete its claim. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
         found = await self._take(template_of(template), wait, claim=options)
-        return Claim(self, found) if found else None
+        return Claim(self, found, message("tuplet.v1.ClaimOptions")(**options)) if found else None
 
     async def transact(
         self, templates: Sequence[Any], change: Callable[..., Any], *, wait: Seconds = BUSY_SECONDS
@@ -146,12 +147,15 @@ class Space:
         return await transact(self, templates, change, seconds_of(wait))
 
     async def cancel(
-        self, template: Sequence[Any], *, reason: str = "", states: Iterable[str] = ()
+        self, template: Sequence[Any] | int, *, reason: str = "", states: Iterable[str] = ()
     ) -> int:
         """Removes all matches, by default in any state, and returns their number.
 
         Their handlers are interrupted. After an error, some may be removed: call it again.
+        Instead of a template, you can pass the id of one tuple, without `states`.
         """
+        if isinstance(template, int) and not states:
+            return await self.jobs._change_one(template, claim={"reason": reason})
         return await self.jobs._change(
             template, states=states_of(states), cancel={"reason": reason}
         )
@@ -264,6 +268,14 @@ class Space:
         """Takes or claims a StoredTuple. Returns None if there is no match in time."""
         request = {"space": {"name": self.name}, "template": template, "max": 1, **claim}
         return next(iter(await self._client._sessions.take(wait, **request)), None)
+
+    async def _settle(self, stored: Any, **request: Any) -> TupletError | None:
+        """Sends what a worker would report about a StoredTuple. Returns the error, or None."""
+        try:
+            await self._call("Settle", operation=new_id(), claim=version_of(stored), **request)
+        except TupletError as error:
+            return error
+        return None
 
     async def _replace(self, claim: Any, fields: Sequence[Any]) -> None:
         """Replaces the content of a claimed tuple."""

@@ -89,7 +89,7 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any, limit: str | No
         try:
             results = dict(zip(due, await asyncio.shield(storing)))
         except asyncio.CancelledError:
-            await storing  # After a stop, `on_dead` needs the result.
+            await storing  # The step has had its effect.
             raise
     except BaseException as error:
         for claim in due:
@@ -113,8 +113,7 @@ async def _call(claims: list[Claim], name: str, run: Any, limit: str | None) -> 
             permit = worker._stream.permit(first._version, limit)
             if error := await stack.enter_async_context(permit):
                 _postpone(claims, limit, error)
-        options = worker and not first.ending and worker._options.claim
-        if options and (options.can_end or options.HasField("deadline")):
+        if not first.ending and (first._options.can_end or first._options.HasField("deadline")):
             await _all(claim._continue(begin=name) for claim in claims)
         for claim in claims:
             claim._check()

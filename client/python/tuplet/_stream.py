@@ -70,6 +70,8 @@ class WorkStream:
         self._permits: dict[int, bytes] = {}
         self.is_draining = self._is_closed = False
         self._jobs: dict[tuple[int, int], Any] = {}
+        # The handlers that still run although they have ended their jobs.
+        self.busy: set[object] = set()
         self._has_warned = False
         self._patience = 1
         self._channel: Any = None
@@ -82,7 +84,7 @@ class WorkStream:
         """Sends a report until it has a final reply. The result is its error, or None."""
         number, reply = fields.setdefault("id", next(self._ids)), self._loop.create_future()
         request = Request(reports=[fields]).SerializeToString()
-        check_size(len(request))
+        check_size(len(request) + 3)  # `busy` needs up to three bytes.
         with self._lock:
             if self._is_closed:
                 reply.set_result(TupletError("CLIENT_CLOSED", "the worker has ended"))
@@ -107,6 +109,13 @@ class WorkStream:
                 del self._permits[number]
                 self._reports.pop(number, None)
             self.report(permit={**permit, "action": "PERMIT_ACTION_RELEASE"})
+
+    def free(self, run: object) -> None:
+        """Notes that a handler has ended."""
+        if run in self.busy:
+            self.busy.remove(run)
+            with self._lock:
+                self._outbox.put(b"")
 
     def drain(self) -> None:
         """Asks for no further jobs. Can be called in any thread."""
@@ -165,7 +174,7 @@ class WorkStream:
             self._channel = channel
             work = channel.stream_stream("/tuplet.v1.WorkerService/Work", None, Response.FromString)
             metadata = [*self._client._metadata(), ("client-name-bin", self._client._name.encode())]
-            call = self._call = work(_merged(outbox), metadata=metadata)
+            call = self._call = work(map(self._with_busy, _merged(outbox)), metadata=metadata)
             self._heard_at = time.monotonic()
             batch: list[Any] = []
             try:
@@ -182,6 +191,9 @@ class WorkStream:
                 outbox.put(None)
                 forked.wait()
         return None
+
+    def _with_busy(self, request: bytes) -> bytes:
+        return request + Request(busy=len(self.busy)).SerializeToString() if self.busy else request
 
     def _receive(self, response: Any, batch: list[Any]) -> None:
         """Notes what the next stream must know, and passes the rest to the event loop."""

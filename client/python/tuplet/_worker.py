@@ -6,6 +6,7 @@ import asyncio
 import contextvars
 import inspect
 import random
+import sys
 from collections.abc import AsyncIterator, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
@@ -38,11 +39,11 @@ class Worker:
         self, space: Space, start: Any, offline: float, handler: Any, on_dead: Any, on_failure: Any
     ) -> None:
         self._space = space
-        self._options = start
+        self._options = start.claim
         self._handler, self._on_dead, self._on_failure = handler, on_dead, on_failure or _warn
         self._loop = asyncio.get_running_loop()
-        self._slots = asyncio.Semaphore(start.concurrency)
-        self._threads = ThreadPoolExecutor(start.concurrency, "tuplet-handler")
+        # The node limits the handlers. A thread starts only if none is idle.
+        self._threads = ThreadPoolExecutor(sys.maxsize, "tuplet-handler")
         self._claims: dict[tuple[int, int], Claim] = {}
         self._tasks: set[asyncio.Future[Any]] = set()
         self._stream = WorkStream(space._client, self, start, offline)
@@ -52,6 +53,7 @@ class Worker:
     def close(self) -> Worker:
         """Claims no more jobs. Await the result to wait for the running ones, except in a handler.
 
+        After the last handler, it waits about one session lease for a node to store the results.
         You can also pass this method to `loop.add_signal_handler`.
         """
         self._stream.drain()
@@ -92,102 +94,23 @@ class Worker:
     def _interrupt(self, why: TupletError, key: tuple[int, int] | None = None) -> None:
         """Interrupts the work on one job, or on all."""
         for claim in [self._claims.get(key)] if key else self._claims.values():
-            if claim and not claim._has_ended and claim._can_store:
+            if claim and claim._can_store:
                 claim.lost = why
-                claim._on_lost()
+                claim._run.interrupt()
 
     def _start(self, jobs: list[Any]) -> None:
-        claims = [Claim(self._space, stored, self) for stored in jobs]
+        """Runs the handler for a job or a batch, and `on_dead` for each job that is ending."""
+        claims = [Claim(self._space, stored, self._options, self) for stored in jobs]
         self._claims.update((key_of(claim._stored), claim) for claim in claims)
-        self._spawn(self._work(claims))
+        usual = [each for each in claims if not each.ending]
+        # They run at the same time, because all their timeouts have begun.
+        for group in filter(None, [usual, *([each] for each in claims if each.ending)]):
+            self._spawn(_Run(self, group).work())
 
     def _spawn(self, work: Any) -> None:
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
-
-    async def _work(self, claims: list[Claim]) -> None:
-        """Runs the handler for a job or a batch, and `on_dead` for each job that is ending."""
-        try:
-            async with self._slots:
-                for claim in claims:
-                    if claim.lost or self._stream.is_draining:
-                        claim._end(release={"unstarted": True})
-                wanted = [each for each in claims if not each._has_ended]
-                usual = [each for each in wanted if not each.ending]
-                groups = [usual, *([each] for each in wanted if each.ending)]
-                # They run at the same time, because all their timeouts have begun.
-                runs = [self._handle(group) for group in groups if group]
-                await (runs[0] if len(runs) == 1 else asyncio.gather(*runs))
-        finally:
-            for claim in claims:
-                del self._claims[key_of(claim._stored)]
-
-    async def _handle(self, claims: list[Claim]) -> None:
-        """Calls a handler, and reports the end of each job."""
-        ended: asyncio.Future[Any] = self._loop.create_future()
-        # The handler's task, while it can be cancelled. A thread cannot be.
-        cancellable: list[Any] = []
-
-        async def call() -> None:
-            try:
-                outcomes: Any = await self._call(claims, cancellable)
-            except BaseException as error:
-                outcomes = cause_of(error)
-            if not ended.done():
-                ended.set_result(outcomes)
-
-        def abandon() -> None:
-            if not ended.done():
-                error = TupletError("CLAIM_LOST", "the claim has ended, but its handler still runs")
-                self._report(error, claims[0])
-                ended.set_result(error)
-                self._threads = ThreadPoolExecutor(self._options.concurrency, "tuplet-handler")
-
-        def on_lost() -> None:
-            if cancellable and all(each.lost or each._has_ended for each in claims):
-                cancellable[0].cancel()
-            if not any(each._can_store for each in claims):
-                self._loop.call_later(_HANG_SECONDS, abandon)
-
-        for claim in claims:
-            claim._on_lost, claim._is_alone = on_lost, len(claims) == 1
-        self._spawn(call())
-        outcomes = await ended
-        has_raised = isinstance(outcomes, BaseException)
-        for at, claim in enumerate(claims):
-            if claim._postponed or claim.lost:
-                await claim._steps.finish()
-            self._end(claim, outcomes if has_raised else outcomes[at], has_raised)
-        if cancellable and isinstance(outcomes, (KeyboardInterrupt, SystemExit)):
-            self._loop.call_soon(_raise, outcomes)  # This ends the program.
-
-    async def _call(self, claims: list[Claim], cancellable: list[Any]) -> list[Any]:
-        """Calls a handler, and returns the results or the exception of each job."""
-        _current.set(self)
-        first = claims[0]
-        handler = self._on_dead if first.ending else self._handler
-        is_batch = self._options.claim.batch and not first.ending
-        with first._span() if len(claims) == 1 else nullcontext():
-            if inspect.iscoroutinefunction(handler):
-                results: Any = handler(Batch(claims) if is_batch else first)
-            else:
-                job = SyncBatch(map(SyncClaim, claims)) if is_batch else SyncClaim(first)
-                call: Any = contextvars.copy_context().run, guarded, lambda: _whole(handler(job))
-                results = await self._loop.run_in_executor(self._threads, *call)
-            if inspect.isawaitable(results) or isinstance(results, AsyncIterator):
-                cancellable.append(asyncio.current_task())
-                if any(each.lost for each in claims):
-                    first._on_lost()
-            results = await _finished(results)
-            if not is_batch or results is None:
-                return [results] * len(claims)
-            if not isinstance(results, (list, tuple)) or len(results) != len(claims):
-                raise TypeError(f"return a list with an outcome for each of the {len(claims)} jobs")
-            if any(map(inspect.isawaitable, results)):
-                cancellable.append(asyncio.current_task())
-                return await asyncio.gather(*map(_finished, results), return_exceptions=True)
-            return list(results)
 
     def _end(self, claim: Claim, outcome: Any, is_shared: bool = False) -> None:
         """Reports the results or the exception of a job. `is_shared`: its whole batch has raised it."""
@@ -198,7 +121,7 @@ class Worker:
         if claim._has_ended:
             if error and not isinstance(error, Suspended) and not claim.lost:
                 self._report(error, claim)
-        elif claim.lost:
+        elif claim.lost and not isinstance(error, Postponed):
             if claim.lost.reason == "CLAIM_LOST" and error is None:
                 self._report(claim.lost, claim)
             claim._end(release={})
@@ -222,7 +145,7 @@ class Worker:
             if error is claim._rejection and is_invalid:
                 failure = Failure(f"the results can never be stored: {failure}", retry=False)
             is_pause = failure.retry and failure.retry_in is not None
-            claim._end(is_shared and not claim._is_alone and not is_pause, fail=failure._fields())
+            claim._end(is_shared and not is_pause, fail=failure._fields())
 
     def _completed(self, claim: Claim, error: TupletError | None) -> None:
         if error is None or error.reason in ("TUPLE_STOPPED", "TUPLE_CANCELLED"):
@@ -237,6 +160,93 @@ class Worker:
             await resolved(self._on_failure(error, claim))
 
         self._spawn(call())
+
+
+class _Run:
+    """One call of a handler."""
+
+    def __init__(self, worker: Worker, claims: list[Claim]) -> None:
+        self.claims = claims
+        self._worker = worker
+        # The handler's task, while it can be cancelled. A thread cannot be.
+        self._task: asyncio.Task[Any] | None = None
+        self._has_ended = False
+        for claim in claims:
+            claim._run = self
+
+    async def work(self) -> None:
+        try:
+            if self._worker._stream.is_draining or any(each.lost for each in self.claims):
+                raise Postponed("the handler has not begun", unstarted=True)
+            outcomes: Any = await self._call()
+        except BaseException as error:
+            outcomes = cause_of(error)
+        was_async, self._task = self._task is not None, None
+        for claim in self.claims:
+            if claim._postponed or claim.lost:
+                await claim._steps.finish()
+        self._end(outcomes)
+        if was_async and isinstance(outcomes, (KeyboardInterrupt, SystemExit)):
+            self._worker._loop.call_soon(_raise, outcomes)  # This ends the program.
+
+    def interrupt(self, _: object = None) -> None:
+        """Cancels the handler if none of its jobs continues. After a stop, its steps finish first."""
+        if not any(each._can_store for each in self.claims):
+            self._worker._loop.call_later(_HANG_SECONDS, self._abandon)
+        if steps := [one for each in self.claims if each._can_store for one in each._steps.running]:
+            steps[0].remove_done_callback(self.interrupt)  # Each job of a batch can be stopped.
+            steps[0].add_done_callback(self.interrupt)
+        elif self._task and all(each.lost or each._has_ended for each in self.claims):
+            self._task.cancel()
+
+    def before_end(self, claim: Claim) -> None:
+        """A handler that ends its last claim itself keeps its slot."""
+        if not self._has_ended and all(each is claim or each._has_ended for each in self.claims):
+            self._worker._stream.busy.add(self)
+
+    async def _call(self) -> list[Any]:
+        """Calls the handler, and returns the results or the exception of each job."""
+        worker, claims, first = self._worker, self.claims, self.claims[0]
+        _current.set(worker)
+        handler = worker._on_dead if first.ending else worker._handler
+        is_batch = worker._options.batch and not first.ending
+        with first._span() if len(claims) == 1 else nullcontext():
+            if inspect.iscoroutinefunction(handler):
+                results: Any = handler(Batch(claims) if is_batch else first)
+            else:
+                job = SyncBatch(map(SyncClaim, claims)) if is_batch else SyncClaim(first)
+                call: Any = contextvars.copy_context().run, guarded, lambda: _whole(handler(job))
+                results = await worker._loop.run_in_executor(worker._threads, *call)
+            if inspect.isawaitable(results) or isinstance(results, AsyncIterator):
+                self._task = asyncio.current_task()
+                if any(each.lost for each in claims):
+                    self.interrupt()
+            results = await _finished(results)
+            if not is_batch or results is None:
+                return [results] * len(claims)
+            if not isinstance(results, (list, tuple)) or len(results) != len(claims):
+                raise TypeError(f"return a list with an outcome for each of the {len(claims)} jobs")
+            if any(map(inspect.isawaitable, results)):
+                self._task = asyncio.current_task()
+                return await asyncio.gather(*map(_finished, results), return_exceptions=True)
+            return list(results)
+
+    def _abandon(self) -> None:
+        if not self._has_ended:
+            error = TupletError("CLAIM_LOST", "the claim has ended, but its handler still runs")
+            self._worker._report(error, self.claims[0])
+            self._end(error)
+
+    def _end(self, outcomes: Any) -> None:
+        """Reports the end of each job, and frees the slot."""
+        if self._has_ended:
+            return
+        self._has_ended, has_raised = True, isinstance(outcomes, BaseException)
+        self._worker._stream.free(self)
+        for at, claim in enumerate(self.claims):
+            del self._worker._claims[key_of(claim._stored)]
+            outcome = outcomes if has_raised else outcomes[at]
+            self._worker._end(claim, outcome, has_raised and len(self.claims) > 1)
 
 
 def _raise(error: BaseException) -> None:
