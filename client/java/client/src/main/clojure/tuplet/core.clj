@@ -321,7 +321,7 @@
   (.cancel space (->template template) (constants State nil)))
 
 (defn stop! "Stops all matching jobs: they go to :on-dead. Returns their number." [^Space space template reason]
-  (.stop (.jobs space) (->template template) reason))
+  (.stop (.jobs space) (->template template) ^String reason))
 
 (defn redrive! "Retries all matching jobs that have failed. Returns their number." [^Space space template]
   (.redrive (.jobs space) (->template template)))

@@ -51,7 +51,7 @@ public final class Batch<T extends Record> {
   private Batch(List<Claim<T>> claims, Handler<T> handler) {
     this.claims = claims;
     this.handler = handler;
-    for (var claim : claims) claim.steps.isInBatch = claims.size() > 1;
+    for (var claim : claims) claim.batch = this;
   }
 
   /** Each job that is ending runs alone. */
@@ -100,15 +100,26 @@ public final class Batch<T extends Record> {
     return Steps.run(claims, name, limit, type, body);
   }
 
-  /** Interrupts the handler if none of its jobs continues. Returns true when the last is lost. */
+  /** Notes that a job is stopped or lost. Returns true when the last is lost. */
   synchronized boolean interrupt(TupleVersion version, TupletException why) {
     var claim = claims.stream().filter(each -> each.version.equals(version)).findAny().get();
     if (claim.hasOutcome()) return false;
     boolean isNew = claim.loss.complete(why);
     boolean isLost = !why.reason().equals("TUPLE_STOPPED") && lost.add(version);
-    if ((isNew || isLost) && thread != null && claims.stream().allMatch(Claim::isOver))
-      thread.interrupt();
+    if (isNew || isLost) interruptIfOver();
     return isLost && claims.stream().allMatch(c -> c.hasOutcome() || lost.contains(c.version));
+  }
+
+  /** Interrupts the handler if none of its jobs continues. After a stop, its steps finish first. */
+  synchronized void interruptIfOver() {
+    for (var claim : claims)
+      if (!claim.isOver() || claim.steps.isRunning() && !lost.contains(claim.version)) return;
+    if (thread != null && !isBusy()) thread.interrupt();
+  }
+
+  /** Whether the handler still runs although it has ended all its jobs. */
+  boolean isBusy() {
+    return thread != null && claims.stream().allMatch(Claim::hasOutcome);
   }
 
   /** Calls the handler, and reports the end of each job. */

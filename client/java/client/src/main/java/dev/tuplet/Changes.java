@@ -113,6 +113,13 @@ final class Changes {
     return template.decode(tuple.content);
   }
 
+  void undo() {
+    lock.lock();
+    held.stream().skip(1).forEach(each -> each.content = each.stored.getTuple());
+    failure = null;
+    lock.unlock();
+  }
+
   /** The request that stores all changes, and the results. */
   SettleItem.Builder completion(List<? extends Record> results) {
     lock.lock();

@@ -1,5 +1,6 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.ClaimRelease;
 import dev.tuplet.v1.ReplaceRequest;
 import dev.tuplet.v1.Report;
@@ -72,6 +73,10 @@ public final class Claim<T extends Record> implements AutoCloseable {
   /** Null for a claim in the client's session. */
   final Worker worker;
 
+  /** The call of its handler. Null without a worker. */
+  Batch<T> batch;
+
+  final ClaimOptions options;
   final StoredTuple stored;
   final TupleVersion version;
   final Changes changes;
@@ -80,7 +85,9 @@ public final class Claim<T extends Record> implements AutoCloseable {
   private final Template<T> template;
   private final AtomicBoolean hasOutcome = new AtomicBoolean();
 
-  Claim(Space space, Template<T> template, StoredTuple stored, Worker worker) {
+  Claim(
+      Space space, Template<T> template, StoredTuple stored, ClaimOptions options, Worker worker) {
+    this.options = options;
     this.space = space;
     this.template = template;
     this.stored = stored;
@@ -232,9 +239,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
       } catch (TupletException error) {
         // A worker waits for room. Otherwise its handler would run again.
         if (!error.isFull() || worker == null || !worker.isRunning()) throw error;
-        var options = worker.options.start.getClaim();
-        var timeout = Values.duration(options.getTimeout()).plusMillis(RETRY_MS);
-        if (options.hasTimeout()) send(SettleItem.newBuilder().setExtend(Values.duration(timeout)));
+        extend(Values.duration(options.getTimeout()).plusMillis(RETRY_MS));
         LockSupport.parkNanos(RETRY_MS * 1_000_000);
       }
     }
@@ -260,6 +265,18 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public <U extends Record> Optional<U> take(Template<U> other, Duration wait) {
     steps.checkOutsideOfStep();
     return changes.run(() -> changes.find(other, wait).map(held -> changes.remove(held, other)));
+  }
+
+  /** Takes back all changes of {@link #update} and {@link #take}. */
+  public void undo() {
+    changes.undo();
+  }
+
+  /** Lets the claim time out this long from now. Does nothing if it has no timeout. */
+  public void extend(Duration timeout) {
+    if (ended.isDone()) check();
+    var item = SettleItem.newBuilder().setExtend(Values.duration(timeout));
+    if (options.hasTimeout()) Sender.join(send(item));
   }
 
   /** Removes the tuple and writes up to 10,000 results, all or nothing. */
@@ -349,6 +366,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   CompletableFuture<Void> end(Report.Builder report) {
     if (hasOutcome.getAndSet(true)) return CompletableFuture.failedFuture(alreadyEnded());
+    if (batch != null && batch.isBusy()) worker.stream.busy.add(batch);
     return send(report)
         .whenComplete(
             (nothing, error) -> {

@@ -11,7 +11,7 @@ import java.util.List;
 public interface Handler<T extends Record> {
   /**
    * Does the work on one tuple. It can run twice for a tuple, but its results are written once. If
-   * the claim is lost or the job is stopped, its thread is interrupted.
+   * the claim is lost, its thread is interrupted. After a stop, a running step finishes first.
    *
    * @return up to 10,000 tuples, which are written when the claimed one is removed, all or nothing
    * @throws Exception to retry the tuple later: see {@link Failure}

@@ -1,10 +1,13 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.CancelRequest;
 import dev.tuplet.v1.ChangeJobsRequest;
 import dev.tuplet.v1.JobOutcome;
 import dev.tuplet.v1.JobRetry;
+import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.SearchHistoryRequest;
 import dev.tuplet.v1.SearchHistoryResponse;
+import dev.tuplet.v1.SettleManyRequest;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
@@ -42,9 +45,26 @@ public final class Jobs {
     return change(template, request);
   }
 
+  /** Stops the job with this id. Returns whether it did. */
+  public boolean stop(long id, String reason) {
+    var request = CancelRequest.newBuilder().setTupleId(id);
+    request.getStopBuilder().setReason(reason);
+    return space.call(request).getCancel().getCancelled();
+  }
+
   /** Gives new attempts to matches that are dead or wait for a retry. Returns their number. */
   public long redrive(Template<?> template) {
     return change(template, ChangeJobsRequest.newBuilder().setRetry(JobRetry.getDefaultInstance()));
+  }
+
+  /** Gives new attempts to the job with this id, if it has failed. Returns whether it did. */
+  public boolean redrive(long id) {
+    var read = ReadRequest.newBuilder().setTemplate(Template.of(Tuple.class).encoded);
+    read.setTupleId(id).setFailed(true).addAllStates(Space.encode(State.DEAD, State.DELAYED));
+    var answer = space.call(read).getRead();
+    var release = SettleManyRequest.newBuilder();
+    release.addItemsBuilder().setClaim(Claim.versionOf(answer.getFound())).getReleaseBuilder();
+    return answer.hasFound() && space.call(release).getSettleMany().getLostCount() == 0;
   }
 
   /**

@@ -3,6 +3,7 @@ package dev.tuplet;
 import com.google.protobuf.ByteString;
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
+import dev.tuplet.v1.CancelRequest;
 import dev.tuplet.v1.ChangeJobsRequest;
 import dev.tuplet.v1.ClaimCancellation;
 import dev.tuplet.v1.ClaimOptions;
@@ -238,7 +239,7 @@ public final class Space {
     return batchWorker(template, options, handler, null);
   }
 
-  /** Starts a worker with batches and {@code onDead}, which gets one job at a time. */
+  /** Starts a worker with batches and {@code onDead}, which is called for each job. */
   public <T extends Record> Worker batchWorker(
       Template<T> template, WorkerOptions options, Batch.Handler<T> handler, Handler<T> onDead) {
     return new Worker(this, template, options, Objects.requireNonNull(handler), onDead);
@@ -251,6 +252,12 @@ public final class Space {
   public long cancel(Template<?> template, State... states) {
     var request = ChangeJobsRequest.newBuilder().addAllStates(encode(states));
     return jobs().change(template, request.setCancel(ClaimCancellation.getDefaultInstance()));
+  }
+
+  /** Removes the tuple with this id, also if it is claimed. Returns whether it did. */
+  public boolean cancel(long id) {
+    var request = CancelRequest.newBuilder().setClaim(ClaimCancellation.getDefaultInstance());
+    return call(request.setTupleId(id)).getCancel().getCancelled();
   }
 
   /** Changes one tuple in a {@linkplain #transact transaction}, and returns it as it was. */
@@ -398,7 +405,7 @@ public final class Space {
     return sent.handleAsync((reply, error) -> read.apply(Sender.join(sent)), sender.callbacks);
   }
 
-  private static List<TupleState> encode(State... states) {
+  static List<TupleState> encode(State... states) {
     return Arrays.stream(states).map(state -> TupleState.valueOf("TUPLE_STATE_" + state)).toList();
   }
 }

@@ -42,7 +42,6 @@ final class Steps {
   /** Once it is set, the job is released, even if its handler catches the error. */
   volatile Postponed postponed;
 
-  boolean isInBatch;
   private final Claim<?> claim;
   private final Set<String> begun = ConcurrentHashMap.newKeySet();
   private final Map<String, Throwable> failed = new ConcurrentHashMap<>();
@@ -90,6 +89,7 @@ final class Steps {
       throw error;
     } finally {
       for (var claim : open) claim.steps.running.readLock().unlock();
+      if (!open.isEmpty() && open.get(0).batch != null) open.get(0).batch.interruptIfOver();
     }
   }
 
@@ -97,7 +97,8 @@ final class Steps {
       List<C> claims, String name, Batch.Step<C, ?> body) throws Exception {
     var first = claims.get(0);
     var begin = SettleItem.newBuilder().setBegin(name);
-    if (first.worker != null && first.worker.announcesSteps && first.ending().isEmpty())
+    // If a job can end early, the servers must know which steps have begun.
+    if ((first.options.getCanEnd() || first.options.hasDeadline()) && first.ending().isEmpty())
       claims.stream().map(claim -> claim.send(begin)).toList().forEach(Sender::join);
     claims.forEach(Claim::check);
     var values = body.run(claims, claims.stream().map(claim -> claim.steps.keyOf(name)).toList());
@@ -155,7 +156,7 @@ final class Steps {
     checkAlone();
     var known = begin(wait.getName());
     if (known != null) return known;
-    if (claim.worker == null || running.getReadLockCount() > 0)
+    if (claim.worker == null || isRunning())
       throw new IllegalStateException("only the handler of a worker can wait, and not in a step");
     claim.end(claim.changes.undone().setWait(wait));
     throw postpone(ClaimRelease.newBuilder());
@@ -163,7 +164,8 @@ final class Steps {
 
   /** A step's function can cover the whole batch, and a later batch must not get its result. */
   void checkAlone() {
-    if (isInBatch) throw postpone(ClaimRelease.newBuilder().setBatchMax(1));
+    if (claim.batch != null && claim.batch.claims().size() > 1)
+      throw postpone(ClaimRelease.newBuilder().setBatchMax(1));
   }
 
   void checkOutsideOfStep() {
@@ -171,6 +173,10 @@ final class Steps {
     if (running.getReadHoldCount() > 0)
       throw new IllegalStateException(
           "a step cannot take or update tuples, because a retry skips it; do that outside of it");
+  }
+
+  boolean isRunning() {
+    return running.getReadLockCount() > 0;
   }
 
   /** Waits for the steps in other threads, which would otherwise run again. */

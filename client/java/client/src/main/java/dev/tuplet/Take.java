@@ -59,7 +59,7 @@ final class Take<T extends Record> {
   Optional<Claim<T>> claim(ClaimOptions.Builder options) throws InterruptedException {
     request.setClaim(options);
     if (find().isEmpty()) return Optional.empty();
-    var claim = new Claim<>(space, template, stored, null);
+    var claim = new Claim<>(space, template, stored, request.getClaim(), null);
     session.claims.add(claim);
     session.acknowledge(sequence, stored.getTupleId(), true);
     var timer = space.sender.later(WATCH_AFTER_MS, claim::watch);

@@ -25,6 +25,7 @@ import java.util.Map;
 import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 
 /**
@@ -48,6 +49,9 @@ final class WorkStream {
     boolean mayHaveArrived;
     boolean hasWarned;
   }
+
+  /** The handlers that keep their slots after the ends of their jobs. Any thread can add one. */
+  final Set<Batch<?>> busy = ConcurrentHashMap.newKeySet();
 
   private final Sender sender;
   private final Worker worker;
@@ -107,9 +111,12 @@ final class WorkStream {
     return Duration.ofNanos(attempts > 0 ? System.nanoTime() - heardNanos : 0);
   }
 
-  void drain() {
-    if (call != null && !isClosed)
-      call.sendMessage(WorkRequest.newBuilder().setDrain(true).build());
+  /** Each message says whether the worker drains, and how many handlers are busy. */
+  void send(WorkRequest.Builder request) {
+    // Another thread of a handler can add it just after its return.
+    busy.removeIf(each -> !each.isBusy());
+    request.setDrain(!worker.isRunning()).setBusy(busy.size());
+    if (call != null && !isClosed) call.sendMessage(request.build());
   }
 
   /** The node then returns the jobs that have not ended, and ends the stream. */
@@ -117,7 +124,7 @@ final class WorkStream {
     if (call == null) worker.end(null);
     else if (!isClosed) {
       flush();
-      call.sendMessage(WorkRequest.newBuilder().setQuit(true).build());
+      send(WorkRequest.newBuilder().setQuit(true));
       isClosed = true;
     }
   }
@@ -136,8 +143,7 @@ final class WorkStream {
     call = link.start(WORK, CallOptions.DEFAULT, this::receive, this::ended);
     call.request(Integer.MAX_VALUE);
     start.clearRunning().addAllRunning(running.values());
-    call.sendMessage(
-        WorkRequest.newBuilder().setStart(start).setDrain(!worker.isRunning()).build());
+    send(WorkRequest.newBuilder().setStart(start));
     pending.values().forEach(each -> queue(each.report));
     permits.forEach(permit -> queue(Report.newBuilder().setId(++lastId).setPermit(permit).build()));
     expectMessage();
@@ -187,8 +193,7 @@ final class WorkStream {
       worker.interrupt(each.getClaim(), Link.errorOf(each.getWhy()));
     response.getRepliesList().forEach(this::replied);
     response.getWarningsList().forEach(text -> Sender.LOG.log(Level.WARNING, text));
-    if (response.getPing() != 0 && !isClosed)
-      call.sendMessage(WorkRequest.newBuilder().setPong(response.getPing()).build());
+    if (response.getPing() != 0) send(WorkRequest.newBuilder().setPong(response.getPing()));
   }
 
   private void assigned(Assignment job) {
@@ -248,7 +253,7 @@ final class WorkStream {
         if (bytes > Link.BATCH_BYTES && request.getReportsCount() > 0) break;
         request.addReports(unsent.remove());
       }
-      call.sendMessage(request.build());
+      send(request);
     }
   }
 }

@@ -2,6 +2,7 @@ package dev.tuplet;
 
 import dev.tuplet.v1.StoredTuple;
 import dev.tuplet.v1.TupleVersion;
+import dev.tuplet.v1.WorkRequest;
 import java.lang.System.Logger.Level;
 import java.util.Arrays;
 import java.util.List;
@@ -9,7 +10,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
@@ -35,15 +36,12 @@ public final class Worker implements AutoCloseable {
   final WorkerOptions options;
   final WorkStream stream;
 
-  /** Whether a job can end early, so that the servers must know which steps have begun. */
-  final boolean announcesSteps;
-
   private final Sender sender;
   private final Template<?> template;
   private final Function<List<StoredTuple>, List<? extends Batch<?>>> toBatches;
-  private final ThreadPoolExecutor slots;
+  private final ThreadPoolExecutor threads;
 
-  /** By claim, the handlers that run or wait for a slot. */
+  /** By claim, the handlers that run. */
   private final Map<TupleVersion, Batch<?>> batches = new ConcurrentHashMap<>();
 
   private final CompletableFuture<Void> streamEnded = new CompletableFuture<>();
@@ -62,15 +60,15 @@ public final class Worker implements AutoCloseable {
     this.template = template;
     sender = space.sender;
     var start = options.start.toBuilder().setSpace(space.name()).setTemplate(template.encoded);
-    start.getClaimBuilder().setCanEnd(onDead != null);
-    announcesSteps = onDead != null || start.getClaim().hasDeadline();
-    Function<StoredTuple, Claim<T>> toClaim = job -> new Claim<>(space, template, job, this);
+    var claim = start.getClaimBuilder().setCanEnd(onDead != null).build();
+    Function<StoredTuple, Claim<T>> toClaim = job -> new Claim<>(space, template, job, claim, this);
     toBatches = jobs -> Batch.split(jobs.stream().map(toClaim).toList(), handler, onDead);
-    int size = start.getConcurrency();
-    var queue = new LinkedBlockingQueue<Runnable>();
-    slots = new ThreadPoolExecutor(size, size, 0, TimeUnit.SECONDS, queue, options.threads);
+    // The node limits the handlers.
+    threads =
+        new ThreadPoolExecutor(
+            1, Integer.MAX_VALUE, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), options.threads);
     // Unless it is a daemon, this thread keeps the JVM alive before the first job.
-    slots.prestartCoreThread();
+    threads.prestartCoreThread();
     stream = new WorkStream(sender, this, start);
     onClientClose = stream::quit;
     sender.onClose.add(onClientClose);
@@ -98,7 +96,7 @@ public final class Worker implements AutoCloseable {
   @Override
   public void close() {
     isClosing = true;
-    sender.thread.execute(stream::drain);
+    sender.thread.execute(() -> stream.send(WorkRequest.newBuilder()));
     if (batches.values().stream().anyMatch(batch -> batch.thread == Thread.currentThread())) return;
     try {
       do Sender.await(done.copy().completeOnTimeout(null, 1, TimeUnit.SECONDS));
@@ -124,12 +122,8 @@ public final class Worker implements AutoCloseable {
   void assign(List<StoredTuple> jobs) {
     for (var batch : toBatches.apply(jobs)) {
       batch.claims().forEach(claim -> batches.put(claim.version, batch));
-      var run = CompletableFuture.runAsync(batch::run, isClosing ? sender.callbacks : slots);
-      run.whenCompleteAsync(
-          (nothing, error) -> {
-            if (!remove(batch)) addSlots(-1);
-          },
-          sender.thread);
+      var run = CompletableFuture.runAsync(batch::run, threads);
+      run.whenCompleteAsync((nothing, error) -> remove(batch), sender.thread);
     }
   }
 
@@ -147,7 +141,7 @@ public final class Worker implements AutoCloseable {
     else if (streamEnded.completeExceptionally(error))
       Sender.LOG.log(Level.ERROR, "the worker for " + template + " has ended: " + error);
     interruptAll("the worker has ended");
-    slots.shutdown();
+    threads.shutdown();
     if (batches.isEmpty()) done.complete(null);
   }
 
@@ -166,25 +160,16 @@ public final class Worker implements AutoCloseable {
 
   /** Otherwise a few jobs whose handlers hang would block all workers. */
   private void abandon(Batch<?> batch) {
-    if (batch.thread == null || !remove(batch)) return;
-    addSlots(1);
+    if (batch.thread == null) return;
     batch.claims().forEach(Claim::abandon);
+    remove(batch);
     var text = "the handler still runs 5 s after its claim has ended";
     failed(new TupletException("CLAIM_LOST", text), batch.claims().get(0));
   }
 
-  /** Returns false if the batch was already removed. */
-  private boolean remove(Batch<?> batch) {
-    boolean wasThere = false;
-    for (var claim : batch.claims()) wasThere |= batches.remove(claim.version, batch);
+  private void remove(Batch<?> batch) {
+    for (var claim : batch.claims()) batches.remove(claim.version, batch);
+    if (stream.busy.remove(batch)) stream.send(WorkRequest.newBuilder());
     if (streamEnded.isDone() && batches.isEmpty()) done.complete(null);
-    return wasThere;
-  }
-
-  private void addSlots(int count) {
-    int size = slots.getCorePoolSize() + count;
-    if (count > 0) slots.setMaximumPoolSize(size);
-    slots.setCorePoolSize(size);
-    slots.setMaximumPoolSize(size);
   }
 }

@@ -138,6 +138,7 @@ public final class Driver {
       case "close" -> ((AutoCloseable) target).close();
       case "abort" -> aborts.get(c.number("on")).run();
       case "done" -> ((Worker) target).await();
+      case "pause" -> Thread.sleep(c.number("ms"));
       case "block" ->
           new CompletableFuture<>()
               .completeOnTimeout(null, c.number("ms"), TimeUnit.MILLISECONDS)
@@ -186,10 +187,19 @@ public final class Driver {
                       event.tuple()));
       case "worker" -> keep(c, worker(c, space));
       default -> {
-        return query(c, space);
+        return c.has("tupleId") ? (changeOne(c, space) ? 1 : 0) : query(c, space);
       }
     }
     return null;
+  }
+
+  private static boolean changeOne(Command c, Space space) {
+    long id = c.number("tupleId");
+    return switch (c.text("op")) {
+      case "cancel" -> space.cancel(id);
+      case "jobs.stop" -> space.jobs().stop(id, c.text("reason"));
+      default -> space.jobs().redrive(id);
+    };
   }
 
   private static Object query(Command c, Space space) throws Exception {
@@ -261,6 +271,8 @@ public final class Driver {
       case "claim.complete" -> claim.complete(toTuples(c.get("results")));
       case "claim.fail" -> claim.fail(failure(c, c.text("reason")));
       case "claim.release" -> claim.release();
+      case "claim.undo" -> claim.undo();
+      case "claim.extend" -> claim.extend(c.time("ms"));
       case "claim.save" -> claim.save(c.tuple());
       case "claim.sleep" -> claim.sleep(name, c.time("ms"));
       case "claim.take" -> {
