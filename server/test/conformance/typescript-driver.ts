@@ -1,12 +1,14 @@
 /** The driver of the TypeScript SDK. See client/conformance/README.md. */
 import { createInterface } from 'node:readline';
 import { PassThrough } from 'node:stream';
+import { setTimeout as pause } from 'node:timers/promises';
 import {
   type Claim,
   type Client,
   connect,
   type EventKind,
   Failure,
+  metaOf,
   type Space,
   t,
   type Worker,
@@ -29,6 +31,7 @@ interface Command {
   readonly tuple: Tuple;
   readonly tuples: Tuple[];
   readonly template: Tuple;
+  readonly tupleId?: number;
   readonly templates: Tuple[];
   readonly results?: Tuple[];
   readonly value?: unknown;
@@ -101,9 +104,19 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
     space.take(toTemplate(c.template), { ...options(c), signal: abortable(c) }),
   readMany: (c, { space }) => space.readMany(toTemplate(c.template)),
   count: (c, { space }) => space.count(toTemplate(c.template)),
-  cancel: (c, { space }) => space.cancel(toTemplate(c.template)),
-  'jobs.redrive': (c, { space }) => space.jobs.redrive(toTemplate(c.template)),
-  'jobs.stop': (c, { space }) => space.jobs.stop(toTemplate(c.template), c.reason),
+  cancel: (c, { space }) =>
+    c.tupleId ? space.cancel(c.tupleId).then(Number) : space.cancel(toTemplate(c.template)),
+  async 'jobs.redrive'(c, { space }) {
+    if (!c.tupleId) return space.jobs.redrive(toTemplate(c.template));
+    // This SDK needs a tuple that it has read.
+    const all = await space.readMany([t.any, t.rest], { states: ['claimed', 'dead'] });
+    const meta = all.map((each) => metaOf(each)).find((each) => each?.id === c.tupleId);
+    return meta && Number(await space.jobs.redrive(meta));
+  },
+  'jobs.stop': (c, { space }) =>
+    c.tupleId
+      ? space.jobs.stop(c.tupleId, c.reason).then(Number)
+      : space.jobs.stop(toTemplate(c.template), c.reason),
   async 'jobs.history'(c, { space }) {
     const jobs = [];
     for await (const { tuple, outcome } of space.jobs.history(toTemplate(c.template)))
@@ -158,6 +171,8 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   'claim.save': (c, { claim }) => claim.save(c.tuple),
   'claim.take': (c, { claim }) => claim.take(toTemplate(c.template)),
   'claim.update': (c, { claim }) => claim.update(toTemplate(c.template), () => c.tuple),
+  'claim.undo': (_, { claim }) => claim.undo(),
+  'claim.extend': (c, { claim }) => claim.extend(c.ms),
   'claim.step': (c, { claim }) =>
     claim.step(
       c.name,
@@ -166,6 +181,7 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
     ),
   'claim.sleep': (c, { claim }) => claim.sleep(c.name, c.ms),
   'claim.waitFor': (c, { claim }) => claim.waitFor(c.name, toTemplate(c.template), options(c)),
+  pause: (c) => pause(c.ms),
   block: (c) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, c.ms),
 };
 

@@ -134,6 +134,16 @@ export const callFeatures: Features = {
       await f.expect([['stock', 4], done]);
     },
 
+    async '`claim.undo` takes back the changes of `claim.update` and `claim.take`'(_, f) {
+      await f.space.writeMany([['stock', 5], ['voucher']]);
+      const { run } = await f.startJob();
+      await run.call('claim.update', { template: ['stock', '?'], tuple: ['stock', 4] });
+      await run.call('claim.take', { template: ['voucher'] });
+      await run.call('claim.undo');
+      run.return([done]);
+      await f.expect([['stock', 5], ['voucher'], done], 'ready');
+    },
+
     async 'a handler that throws leaves its joined tuples unchanged'(_, f) {
       await f.space.writeMany([stock, seat]);
       const { run } = await f.startJob({ maxErrors: 1 });

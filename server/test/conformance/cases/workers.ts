@@ -24,6 +24,33 @@ export const workerFeatures: Features = {
       t.deepEqual(worker.received('failure'), []);
     },
 
+    async 'no job is claimed for the slot of a handler that continues after its claim'(t, f) {
+      await f.space.write(job);
+      const { worker, run } = await f.startJob();
+      await run.call('claim.complete', { results: [] });
+      await allowMistake();
+      f.proxy.cut();
+      await allowMistake();
+      t.is(await f.space.count(job, { states: ['ready'] }), 1);
+      run.return();
+      (await worker.run()).return([done]);
+      await f.expect([done]);
+    },
+
+    async '`claim.extend` sets a new timeout'(t, f) {
+      const { run } = await f.startJob({ claimTimeoutMs: 600_000 });
+      await run.call('claim.extend', { ms: 100 });
+      t.truthy(await run.next('interrupted'));
+      run.return();
+    },
+
+    async '`claim.extend` does nothing without `claimTimeoutMs`'(_, f) {
+      const { worker, run } = await f.startJob();
+      await run.call('claim.extend', { ms: 1 });
+      await allowMistake();
+      await f.finishOnlyRun(worker, run);
+    },
+
     async '`claimTimeoutMs` interrupts a handler, and its results are not written'(t, f) {
       const { worker, run } = await f.startJob({ claimTimeoutMs: 2_000 });
       await run.next('interrupted');
@@ -194,6 +221,24 @@ export const workerFeatures: Features = {
       (await worker.run()).return([done]);
       await f.expect([done]);
       t.deepEqual(worker.received('failure'), []);
+    },
+
+    async '`cancel`, `jobs.stop` and `jobs.redrive` can change one of two equal jobs'(t, f) {
+      const { client, worker, run } = await f.startJob();
+      const one = { tupleId: metaOf((await f.space.read(job)) ?? [])?.id, reason: 'refund' };
+      await f.space.write(job, { delayMs: 600_000 });
+      t.is(await client.call('jobs.redrive', one), 0);
+      run.throw('no paper', { retry: false });
+      await f.expect([job], 'dead');
+      t.is(await client.call('jobs.redrive', one), 1);
+      const again = await worker.run();
+      t.is(await client.call('jobs.stop', one), 1);
+      await again.next('interrupted');
+      t.is(await client.call('cancel', one), 1);
+      t.is(await client.call('cancel', one), 0);
+      again.return();
+      await f.expect([job]);
+      await f.expect([job], 'delayed');
     },
 
     async '`cancel` removes more jobs than one request can'(t, f) {

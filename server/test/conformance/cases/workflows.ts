@@ -132,6 +132,18 @@ export const workflowFeatures: Features = {
       await f.expect([undone]);
     },
 
+    async 'a stop lets a step that waits finish, and also interrupts its handler'(t, f) {
+      const { worker, run } = await f.startJob({ onDead: true });
+      const running = await run.send('claim.step', charge).run('step');
+      await Promise.all([running.call('pause', { ms: 2_000 }), f.space.jobs.stop(job, 'refund')]);
+      running.return('paid');
+      await run.next('interrupted');
+      run.return();
+      const ending = await worker.run('dead');
+      t.is(await ending.call('claim.step', charge), 'paid');
+      ending.return();
+    },
+
     async 'without `onDead`, a stopped job is dead'(t, f) {
       const { worker, run } = await f.startJob();
       await f.space.jobs.stop(job, 'refund');
@@ -141,13 +153,13 @@ export const workflowFeatures: Features = {
       t.deepEqual(worker.received('failure'), []);
     },
 
-    async '`onDead` gets each job that has missed `deadlineMs`, also with batches'(t, f) {
+    async '`onDead` gets the jobs that have missed `deadlineMs`, those of a batch at once'(t, f) {
       const client = await f.connect();
       await f.space.writeMany([job, job], { delayMs: 300 });
-      const options = { template, onDead: true, deadlineMs: 100, batch: 2 };
+      const options = { template, onDead: true, deadlineMs: 100, batch: 2, batchWaitMs: 600_000 };
       const worker = await client.create('worker', options);
-      (await worker.run('dead')).return([undone]);
-      (await worker.run('dead')).return([undone]);
+      const both = [await worker.run('dead'), await worker.run('dead')];
+      for (const each of both) each.return([undone]);
       await f.expect([undone, undone]);
       t.deepEqual(worker.received('handler'), []);
     },
