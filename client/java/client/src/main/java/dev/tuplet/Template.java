@@ -41,10 +41,9 @@ public final class Template<T extends Record> {
   /** Matches all tuples of a record: those with its {@link Tag} and its number of components. */
   public static <T extends Record> Template<T> of(Class<T> type) {
     if (type == Tuple.class) return new Template<>(type, List.of(List.of(Match.rest())));
-    var shape = Values.SHAPES.get(type);
-    var fields = new ArrayList<Object>(List.of(shape.tag()));
+    var fields = new ArrayList<Object>(List.of(Values.tag(type)));
     // All other components can be null.
-    for (var accessor : shape.accessors())
+    for (var accessor : Values.ACCESSORS.get(type))
       fields.add(accessor.getReturnType().isPrimitive() ? accessor.getReturnType() : Match.any());
     return new Template<>(type, List.of(fields));
   }
@@ -65,7 +64,7 @@ public final class Template<T extends Record> {
   public Template<T> where(String component, Object value) {
     if (type == Tuple.class)
       throw new IllegalArgumentException("a Tuple has no names; pass the value to Template.of");
-    var accessors = Values.SHAPES.get(type).accessors();
+    var accessors = Values.ACCESSORS.get(type);
     var names = accessors.stream().map(accessor -> accessor.getName()).toList();
     int at = names.indexOf(component);
     if (at < 0)

@@ -7,11 +7,9 @@ import dev.tuplet.v1.ListValue;
 import dev.tuplet.v1.RecordValue;
 import dev.tuplet.v1.Value;
 import java.lang.invoke.MethodType;
-import java.lang.reflect.Constructor;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
 import java.lang.reflect.ParameterizedType;
-import java.lang.reflect.RecordComponent;
 import java.lang.reflect.Type;
 import java.lang.reflect.WildcardType;
 import java.math.BigDecimal;
@@ -26,6 +24,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import java.util.UUID;
+import java.util.concurrent.Callable;
 import java.util.function.Function;
 
 /** Converts Java values and records to messages, and back. */
@@ -43,60 +42,54 @@ final class Values {
           LocalDate.class,
           LocalDate::parse);
 
-  static final ClassValue<Shape> SHAPES =
+  /** The accessors of a record's components. Throws if one has a type that cannot be stored. */
+  static final ClassValue<List<Method>> ACCESSORS =
       new ClassValue<>() {
         @Override
-        protected Shape computeValue(Class<?> type) {
-          var components = List.of(type.getRecordComponents());
-          for (var each : components)
+        protected List<Method> computeValue(Class<?> type) {
+          var accessors = new ArrayList<Method>();
+          for (var each : type.getRecordComponents()) {
             checkReadable(type.getSimpleName() + "." + each.getName(), each.getGenericType());
-          var accessors = components.stream().map(RecordComponent::getAccessor).toList();
-          var name = type.getSimpleName();
-          var tag =
-              type.isAnnotationPresent(Tag.class)
-                  ? type.getAnnotation(Tag.class).value()
-                  : Character.toLowerCase(name.charAt(0)) + name.substring(1);
-          try {
-            var constructor =
-                type.getDeclaredConstructor(
-                    components.stream().map(RecordComponent::getType).toArray(Class<?>[]::new));
-            constructor.setAccessible(true);
-            accessors.forEach(accessor -> accessor.setAccessible(true));
-            return new Shape(tag, accessors, constructor);
-          } catch (NoSuchMethodException impossible) {
-            throw new AssertionError(impossible);
+            each.getAccessor().setAccessible(true);
+            accessors.add(each.getAccessor());
           }
+          return accessors;
         }
       };
 
-  /** How the records of a class are taken apart and created. */
-  record Shape(String tag, List<Method> accessors, Constructor<?> constructor) {
-    Object get(Record record, int at) {
-      try {
-        return accessors.get(at).invoke(record);
-      } catch (ReflectiveOperationException error) {
-        throw unusable(error);
-      }
-    }
+  private Values() {}
 
-    Object create(List<?> values) {
-      var arguments = new Object[accessors.size()];
-      Arrays.setAll(
-          arguments, at -> convert(values.get(at), accessors.get(at).getGenericReturnType()));
-      try {
-        return constructor.newInstance(arguments);
-      } catch (ReflectiveOperationException error) {
-        throw unusable(error);
-      }
-    }
-
-    private static IllegalArgumentException unusable(ReflectiveOperationException error) {
-      var cause = error instanceof InvocationTargetException ? error.getCause() : error;
-      return new IllegalArgumentException(cause.toString(), cause);
-    }
+  static String tag(Class<?> type) {
+    if (type.isAnnotationPresent(Tag.class)) return type.getAnnotation(Tag.class).value();
+    var name = type.getSimpleName();
+    return Character.toLowerCase(name.charAt(0)) + name.substring(1);
   }
 
-  private Values() {}
+  private static Map<String, Object> components(Record record) {
+    var components = new LinkedHashMap<String, Object>();
+    for (var accessor : ACCESSORS.get(record.getClass()))
+      components.put(accessor.getName(), reflect(() -> accessor.invoke(record)));
+    return components;
+  }
+
+  private static <T> T create(Class<T> type, List<?> values) {
+    var accessors = ACCESSORS.get(type);
+    var types = accessors.stream().map(Method::getReturnType).toArray(Class<?>[]::new);
+    var constructor = reflect(() -> type.getDeclaredConstructor(types));
+    constructor.setAccessible(true);
+    var all = new Object[types.length];
+    Arrays.setAll(all, at -> convert(values.get(at), accessors.get(at).getGenericReturnType()));
+    return reflect(() -> constructor.newInstance(all));
+  }
+
+  private static <V> V reflect(Callable<V> call) {
+    try {
+      return call.call();
+    } catch (Exception error) {
+      var cause = error instanceof InvocationTargetException ? error.getCause() : error;
+      throw new IllegalArgumentException(cause.toString(), cause);
+    }
+  }
 
   /** With a sealed interface or a type variable, a tuple could be written, but never read. */
   private static void checkReadable(String component, Type type) {
@@ -120,22 +113,20 @@ final class Values {
     var encoded = dev.tuplet.v1.Tuple.newBuilder();
     if (record instanceof Tuple tuple)
       return encoded.addAllFields(encodeAll(tuple.fields())).build();
-    var shape = SHAPES.get(record.getClass());
-    encoded.addFields(encode(shape.tag));
-    for (int at = 0; at < shape.accessors.size(); at++)
-      encoded.addFields(encode(shape.get(record, at)));
+    encoded.addFields(encode(tag(record.getClass())));
+    for (var value : components(record).values()) encoded.addFields(encode(value));
     return encoded.build();
   }
 
   static <T extends Record> T decodeTuple(dev.tuplet.v1.Tuple tuple, Class<T> type) {
     var fields = decode(tuple.getFieldsList());
     if (type == Tuple.class) return type.cast(new Tuple(fields));
-    var shape = SHAPES.get(type);
+    int count = ACCESSORS.get(type).size();
     try {
-      if (fields.size() != shape.accessors.size() + 1 || !shape.tag.equals(fields.get(0)))
+      if (fields.size() != count + 1 || !tag(type).equals(fields.get(0)))
         throw new IllegalArgumentException(
-            "expected the tag " + shape.tag + " and " + shape.accessors.size() + " more fields");
-      return type.cast(shape.create(fields.subList(1, fields.size())));
+            "expected the tag " + tag(type) + " and " + count + " more fields");
+      return create(type, fields.subList(1, fields.size()));
     } catch (RuntimeException error) {
       throw new IllegalArgumentException(
           fields + " does not fit " + type.getName() + ": " + error.getMessage(), error);
@@ -143,9 +134,7 @@ final class Values {
   }
 
   static List<Value> encodeAll(List<?> values) {
-    var encoded = new ArrayList<Value>(values.size());
-    for (var value : values) encoded.add(encode(value));
-    return encoded;
+    return values.stream().map(Values::encode).toList();
   }
 
   static Value encode(Object value) {
@@ -170,13 +159,8 @@ final class Values {
       encoded.setListValue(ListValue.newBuilder().addAllValues(encodeAll(list)));
     else if (value instanceof Map<?, ?> map)
       encoded.setRecordValue(RecordValue.newBuilder().putAllEntries(entries(map, Values::encode)));
-    else if (value instanceof Record record) {
-      var shape = SHAPES.get(record.getClass());
-      var entries = new LinkedHashMap<String, Object>();
-      for (int at = 0; at < shape.accessors.size(); at++)
-        entries.put(shape.accessors.get(at).getName(), shape.get(record, at));
-      return encode(entries);
-    } else
+    else if (value instanceof Record record) return encode(components(record));
+    else
       throw new IllegalArgumentException(
           "cannot store a " + value.getClass().getName() + "; use " + TYPES);
     return encoded.build();
@@ -274,11 +258,8 @@ final class Values {
       for (var constant : raw.getEnumConstants())
         if (((Enum<?>) constant).name().equals(value)) return constant;
     if (value instanceof List<?> list && raw == Tuple.class) return Tuple.of(list.toArray());
-    if (value instanceof Map<?, ?> map && raw.isRecord()) {
-      var shape = SHAPES.get(raw);
-      return shape.create(
-          shape.accessors.stream().map(accessor -> map.get(accessor.getName())).toList());
-    }
+    if (value instanceof Map<?, ?> map && raw.isRecord())
+      return create(raw, ACCESSORS.get(raw).stream().map(each -> map.get(each.getName())).toList());
     throw new IllegalArgumentException(
         "expected "
             + type.getTypeName()
