@@ -1,6 +1,5 @@
 package dev.tuplet;
 
-import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.EndCall;
@@ -12,13 +11,16 @@ import io.grpc.ClientCall;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
-import io.grpc.MethodDescriptor.MethodType;
 import io.grpc.Status;
 import io.grpc.protobuf.ProtoUtils;
+import io.grpc.protobuf.StatusProto;
 import java.io.IOException;
 import java.lang.System.Logger.Level;
+import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
@@ -30,26 +32,20 @@ import java.util.function.Consumer;
  * One connection to a node, with an Exchange stream that carries calls in batches. It is not used
  * again after it has broken. All its methods run in the thread of the {@link Sender}.
  */
-final class Link extends ClientCall.Listener<ExchangeResponse> {
+final class Link {
   /** A node that has not answered after this time is frozen or cut off. */
   private static final long OPEN_SECONDS = 5;
 
   /** A batch ends before this size, unless it has only one call. */
-  static final int BATCH_BYTES = 262_144;
+  private static final int BATCH_BYTES = 262_144;
+
+  /** A node accepts this many reports in a message. */
+  private static final int BATCH_MAX = 1_000;
 
   /**
    * Half of what a node accepts on one stream, because it can still count calls that have ended.
    */
   private static final int CALLS_MAX = 8_192;
-
-  private static final MethodDescriptor<ExchangeRequest, ExchangeResponse> EXCHANGE =
-      method(
-          "tuplet.v1.TupleSpaceService/Exchange",
-          MethodType.BIDI_STREAMING,
-          ExchangeRequest.getDefaultInstance(),
-          ExchangeResponse.getDefaultInstance());
-  private static final Metadata.Key<byte[]> DETAILS =
-      Metadata.Key.of("grpc-status-details-bin", Metadata.BINARY_BYTE_MARSHALLER);
 
   /** Gets one of these calls for each request. */
   interface Caller {
@@ -67,9 +63,8 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
   private final Map<Long, Call> unsent = new LinkedHashMap<>();
   private final Map<Long, Caller> callers = new HashMap<>();
   private ManagedChannel channel;
-  private ClientCall<ExchangeRequest, ExchangeResponse> stream;
+  private ClientCall<Message, ?> stream;
   private long lastId;
-  private boolean isFlushDue;
   private boolean isBroken;
 
   Link(ScheduledExecutorService thread, Access access, String address) {
@@ -78,21 +73,13 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
     this.address = address;
   }
 
-  static <Q extends Message, A extends Message> MethodDescriptor<Q, A> method(
-      String name, MethodType type, Q request, A answer) {
-    return MethodDescriptor.newBuilder(
-            ProtoUtils.marshaller(request), ProtoUtils.marshaller(answer))
-        .setFullMethodName(name)
-        .setType(type)
-        .build();
-  }
-
   void open() {
     if (isBroken) return;
     try {
       channel = access.channel(address).executor(thread).build();
-      stream = channel.newCall(EXCHANGE, CallOptions.DEFAULT);
-      stream.start(this, access.metadata());
+      var type = ExchangeResponse.getDefaultInstance();
+      stream =
+          start("tuplet.v1.TupleSpaceService/Exchange", type, null, this::receive, this::ended);
       stream.request(Integer.MAX_VALUE);
       stream.sendMessage(ExchangeRequest.newBuilder().setTopology(true).build());
     } catch (IOException | RuntimeException | LinkageError error) {
@@ -104,12 +91,21 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
     opened.whenComplete((link, error) -> timer.cancel(false));
   }
 
-  /** Starts a call beside the stream, from any thread. {@code onEnd} gets null after OK. */
-  <Q, A> ClientCall<Q, A> start(
-      MethodDescriptor<Q, A> method,
-      CallOptions options,
+  /**
+   * Starts a gRPC call, from any thread. {@code type} is any message of its answers. The timeout
+   * can be null. {@code onEnd} gets null after OK.
+   */
+  <A extends Message> ClientCall<Message, A> start(
+      String name,
+      A type,
+      Duration timeout,
       Consumer<A> onMessage,
       Consumer<TupletException> onEnd) {
+    // A marshaller needs its type only to decode.
+    var method =
+        MethodDescriptor.newBuilder(
+            ProtoUtils.<Message>marshaller(type), ProtoUtils.marshaller(type));
+    method.setFullMethodName(name).setType(MethodDescriptor.MethodType.UNKNOWN);
     var listener =
         new ClientCall.Listener<A>() {
           @Override
@@ -118,12 +114,19 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
           }
 
           @Override
+          public void onReady() {
+            flush();
+          }
+
+          @Override
           public void onClose(Status status, Metadata trailers) {
             onEnd.accept(status.isOk() ? null : errorOf(status, trailers));
           }
         };
     try {
-      var call = channel.newCall(method, options);
+      var options =
+          timeout == null ? CallOptions.DEFAULT : CallOptions.DEFAULT.withDeadlineAfter(timeout);
+      var call = channel.newCall(method.build(), options);
       call.start(listener, access.metadata());
       return call;
     } catch (IOException unreadableToken) {
@@ -135,8 +138,7 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
   long send(Call.Builder call, Caller caller) {
     unsent.put(++lastId, call.setCallId(lastId).build());
     if (caller != null) callers.put(lastId, caller);
-    if (!isFlushDue) thread.execute(this::onReady);
-    isFlushDue = true;
+    if (unsent.size() == 1) thread.execute(this::flush);
     return lastId;
   }
 
@@ -158,40 +160,42 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
     return isBroken;
   }
 
-  @Override
-  public void onReady() {
-    isFlushDue = false;
-    while (!isBroken && opened.isDone() && !unsent.isEmpty() && stream.isReady()) {
-      var batch = ExchangeRequest.newBuilder();
-      int bytes = 0;
-      for (var calls = unsent.values().iterator(); calls.hasNext(); calls.remove()) {
-        var call = calls.next();
-        bytes += call.getSerializedSize();
-        if (bytes > BATCH_BYTES && batch.getCallsCount() > 0) break;
-        batch.addCalls(call);
-      }
-      stream.sendMessage(batch.build());
+  /** Removes and returns the first items, as many as can share a message. */
+  static <M extends Message> List<M> nextBatch(Iterable<M> unsent) {
+    var batch = new ArrayList<M>();
+    int bytes = 0;
+    for (var items = unsent.iterator(); items.hasNext(); items.remove()) {
+      var item = items.next();
+      bytes += item.getSerializedSize();
+      if (bytes > BATCH_BYTES && !batch.isEmpty() || batch.size() == BATCH_MAX) break;
+      batch.add(item);
     }
+    return batch;
   }
 
-  @Override
-  public void onMessage(ExchangeResponse response) {
-    if (opened.complete(this)) onReady();
+  private void flush() {
+    while (!isBroken && opened.isDone() && !unsent.isEmpty() && stream.isReady())
+      stream.sendMessage(
+          ExchangeRequest.newBuilder().addAllCalls(nextBatch(unsent.values())).build());
+  }
+
+  private void receive(ExchangeResponse response) {
+    if (opened.complete(this)) flush();
     for (var reply : response.getRepliesList()) {
       var caller = callers.remove(reply.getCallId());
       if (caller == null) continue;
-      if (reply.hasError()) caller.failed(errorOf(reply.getError()));
+      if (reply.hasError()) caller.failed(TupletException.of(reply.getError()));
       else caller.answered(reply);
     }
   }
 
-  @Override
-  public void onClose(Status status, Metadata trailers) {
+  private void ended(TupletException error) {
+    var text = error != null ? error.text : "the stream has ended";
     if (opened.isDone() && !isBroken)
-      Sender.LOG.log(Level.WARNING, "lost the connection to " + address + ": " + textOf(status));
+      Sender.LOG.log(Level.WARNING, "lost the connection to " + address + ": " + text);
     // The end of a stream says nothing about its calls. For example, the next one may have a new
     // token.
-    close(opened.isDone() ? lost(textOf(status)) : errorOf(status, trailers));
+    close(opened.isDone() || error == null ? lost(text) : error);
   }
 
   void close(TupletException error) {
@@ -207,19 +211,12 @@ final class Link extends ClientCall.Listener<ExchangeResponse> {
     unsent.clear();
   }
 
-  /** The error in a reply. */
-  static TupletException errorOf(com.google.rpc.Status status) {
-    var error = TupletException.of(status);
-    return error != null ? error : new TupletException("INTERNAL", status.getMessage());
-  }
-
-  /** The error of a gRPC call that has ended. */
+  /** The error of a gRPC call that has ended. Those of gRPC and of proxies have no details. */
   private TupletException errorOf(Status status, Metadata trailers) {
     try {
-      if (!trailers.containsKey(DETAILS)) return lost(textOf(status));
-      var error = TupletException.of(com.google.rpc.Status.parseFrom(trailers.get(DETAILS)));
-      return error != null ? error : lost(textOf(status));
-    } catch (InvalidProtocolBufferException unreadable) {
+      var sent = StatusProto.fromStatusAndTrailers(status, trailers);
+      return sent.getDetailsCount() > 0 ? TupletException.of(sent) : lost(textOf(status));
+    } catch (IllegalArgumentException unreadable) {
       return lost(textOf(status));
     }
   }

@@ -4,8 +4,6 @@ import com.google.protobuf.Message;
 import dev.tuplet.v1.Call;
 import dev.tuplet.v1.Reply;
 import dev.tuplet.v1.WriteOutcome;
-import io.grpc.CallOptions;
-import io.grpc.MethodDescriptor.MethodType;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -97,11 +95,6 @@ final class Sender {
     };
   }
 
-  /** Sends a call that does not wait. */
-  CompletableFuture<Reply> send(Call.Builder call, Duration timeout) {
-    return send(call, Duration.ZERO, timeout);
-  }
-
   /**
    * Sends a call. Cancelling the result ends its wait.
    *
@@ -177,12 +170,10 @@ final class Sender {
   }
 
   <A extends Message> A unaryOnce(String name, Message request, A type, Duration timeout) {
-    var method = Link.method(name, MethodType.UNARY, request, type);
-    var options = CallOptions.DEFAULT.withDeadlineAfter(timeout);
     var link = join(opened());
     var answer = new CompletableFuture<A>();
     var end = new CompletableFuture<TupletException>();
-    var call = link.start(method, options, answer::complete, end::complete);
+    var call = link.start(name, type, timeout, answer::complete, end::complete);
     call.request(1);
     call.sendMessage(request);
     call.halfClose();
@@ -202,7 +193,9 @@ final class Sender {
     var call = Call.newBuilder();
     call.getOpenSessionBuilder().setLease(Values.duration(lease));
     long sentNanos = System.nanoTime();
-    var opened = send(call, timeout).thenApply(reply -> reply.getOpenSession().getSessionId());
+    var opened =
+        send(call, Duration.ZERO, timeout)
+            .thenApply(reply -> reply.getOpenSession().getSessionId());
     session = opened.thenApply(id -> new Session(this, id, sentNanos));
     return session;
   }
@@ -357,7 +350,7 @@ final class Sender {
       var errors =
           outcomes.stream()
               .filter(WriteOutcome::hasError)
-              .map(each -> Link.errorOf(each.getError()))
+              .map(each -> TupletException.of(each.getError()))
               .toList();
       if (!errors.isEmpty()) {
         definite &=
@@ -382,7 +375,6 @@ final class Sender {
     }
 
     private void expire() {
-
       if (link != null) leave(link);
       var silence = "no server answered within " + timeout.toMillis() + " ms";
       var error = last != null ? last : new TupletException("DEADLINE", silence);

@@ -95,7 +95,7 @@ final class Session {
   }
 
   private void repeat(Call.Builder call, CompletableFuture<Void> confirmed) {
-    var sent = sender.send(call, sender.lease).thenApply(Reply::getAcknowledge);
+    var sent = sender.send(call, Duration.ZERO, sender.lease).thenApply(Reply::getAcknowledge);
     sent.whenComplete(
         (answer, error) -> {
           int count = error != null ? 0 : answer.getReceivedCount() + answer.getReturnedCount();
@@ -113,7 +113,7 @@ final class Session {
     call.getKeepSessionBuilder().setSessionId(id);
     long sentNanos = System.nanoTime();
     // If the node is frozen, the rest of the lease is enough to reach another one.
-    var kept = sender.send(call, sender.lease.dividedBy(3));
+    var kept = sender.send(call, Duration.ZERO, sender.lease.dividedBy(3));
     kept.whenComplete(
         (reply, error) -> {
           if (error == null && isValid()) endNanos = sentNanos + sender.lease.toNanos();
@@ -137,7 +137,7 @@ final class Session {
     var call = Call.newBuilder();
     call.getCloseSessionBuilder().setSessionId(id);
     // If this fails, the lease ends the session.
-    if (keeping.cancel(false)) sender.send(call, Duration.ofSeconds(1));
+    if (keeping.cancel(false)) sender.send(call, Duration.ZERO, Duration.ofSeconds(1));
     sender.onClose.remove(onClientClose);
   }
 

@@ -5,9 +5,6 @@ import dev.tuplet.v1.EventKind;
 import dev.tuplet.v1.EventPlace;
 import dev.tuplet.v1.NotifyRequest;
 import dev.tuplet.v1.NotifyResponse;
-import io.grpc.CallOptions;
-import io.grpc.MethodDescriptor;
-import io.grpc.MethodDescriptor.MethodType;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayList;
@@ -25,13 +22,6 @@ import java.util.function.Consumer;
  * From, Consumer, Event.Kind...)}. It reads as fast as its listener.
  */
 public final class Subscription implements AutoCloseable {
-  private static final MethodDescriptor<NotifyRequest, NotifyResponse> NOTIFY =
-      Link.method(
-          "tuplet.v1.TupleSpaceService/Notify",
-          MethodType.SERVER_STREAMING,
-          NotifyRequest.getDefaultInstance(),
-          NotifyResponse.getDefaultInstance());
-
   /** Where a subscription begins. */
   public enum From {
     /** With the next event. */
@@ -143,7 +133,8 @@ public final class Subscription implements AutoCloseable {
     var inbox = new LinkedBlockingQueue<Object>();
     Consumer<TupletException> onEnd =
         error -> inbox.add(error != null ? error : link.lost("the stream has ended"));
-    var call = link.start(NOTIFY, CallOptions.DEFAULT, inbox::add, onEnd);
+    var type = NotifyResponse.getDefaultInstance();
+    var call = link.start("tuplet.v1.TupleSpaceService/Notify", type, null, inbox::add, onEnd);
     try {
       call.sendMessage(request.clearSeen().addAllSeen(seen.values()).build());
       call.halfClose();

@@ -20,8 +20,8 @@ public final class TupletException extends RuntimeException {
   private static final long serialVersionUID = 1;
   private static final Map<String, JsonObject> ROWS = rows();
 
+  final String text;
   private final String reason;
-  private final String text;
   private final String fix;
   private final boolean definite;
   private long retryAfterMs;
@@ -93,9 +93,9 @@ public final class TupletException extends RuntimeException {
     return Math.max(ThreadLocalRandom.current().nextLong(pause / 2, pause), retryAfterMs);
   }
 
-  /** The error that a server has sent. Null if it has no reason, as those of gRPC and proxies. */
+  /** The error that a server has sent. */
   static TupletException of(Status status) {
-    String reason = null;
+    var reason = "INTERNAL";
     long retryAfterMs = 0;
     try {
       for (var detail : status.getDetailsList()) {
@@ -104,9 +104,8 @@ public final class TupletException extends RuntimeException {
           retryAfterMs = Values.duration(detail.unpack(RetryInfo.class).getRetryDelay()).toMillis();
       }
     } catch (InvalidProtocolBufferException unreadable) {
-      return null;
+      reason = "INTERNAL";
     }
-    if (reason == null) return null;
     // Only a server that is older than this library does not know a part of its requests.
     if (reason.equals("UNKNOWN_FIELD") || reason.equals("ENUM_UNKNOWN")) reason = "NEEDS_UPGRADE";
     var error = new TupletException(reason, status.getMessage());

@@ -1,5 +1,6 @@
 package dev.tuplet;
 
+import com.google.protobuf.Message;
 import dev.tuplet.v1.Assignment;
 import dev.tuplet.v1.PermitAction;
 import dev.tuplet.v1.Report;
@@ -9,10 +10,7 @@ import dev.tuplet.v1.TupleVersion;
 import dev.tuplet.v1.WorkRequest;
 import dev.tuplet.v1.WorkResponse;
 import dev.tuplet.v1.WorkStart;
-import io.grpc.CallOptions;
 import io.grpc.ClientCall;
-import io.grpc.MethodDescriptor;
-import io.grpc.MethodDescriptor.MethodType;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.ArrayDeque;
@@ -33,16 +31,6 @@ import java.util.concurrent.Future;
  * methods but {@link #report} run in the thread of the {@link Sender}.
  */
 final class WorkStream {
-  private static final MethodDescriptor<WorkRequest, WorkResponse> WORK =
-      Link.method(
-          "tuplet.v1.WorkerService/Work",
-          MethodType.BIDI_STREAMING,
-          WorkRequest.getDefaultInstance(),
-          WorkResponse.getDefaultInstance());
-
-  /** A node accepts this many reports in a message. */
-  private static final int REPORTS_MAX = 1_000;
-
   /** A report without a final reply. */
   private static final class Pending extends CompletableFuture<Void> {
     Report report;
@@ -63,7 +51,7 @@ final class WorkStream {
   private final List<Assignment> batch = new ArrayList<>();
 
   /** The open stream, or null. */
-  private ClientCall<WorkRequest, WorkResponse> call;
+  private ClientCall<Message, ?> call;
 
   private Link link;
   private Future<?> silence = CompletableFuture.completedFuture(null);
@@ -121,12 +109,10 @@ final class WorkStream {
 
   /** The node then returns the jobs that have not ended, and ends the stream. */
   void quit() {
+    flush();
+    send(WorkRequest.newBuilder().setQuit(true));
+    isClosed = true;
     if (call == null) worker.end(null);
-    else if (!isClosed) {
-      flush();
-      send(WorkRequest.newBuilder().setQuit(true));
-      isClosed = true;
-    }
   }
 
   void close() {
@@ -140,7 +126,8 @@ final class WorkStream {
   private void start(Link opened) {
     if (isClosed) return;
     link = opened;
-    call = link.start(WORK, CallOptions.DEFAULT, this::receive, this::ended);
+    var type = WorkResponse.getDefaultInstance();
+    call = link.start("tuplet.v1.WorkerService/Work", type, null, this::receive, this::ended);
     call.request(Integer.MAX_VALUE);
     start.clearRunning().addAllRunning(running.values());
     send(WorkRequest.newBuilder().setStart(start));
@@ -190,7 +177,7 @@ final class WorkStream {
     if (response.getSessionId() != 0) start.setLastSessionId(response.getSessionId());
     response.getJobsList().forEach(this::assigned);
     for (var each : response.getInterruptionsList())
-      worker.interrupt(each.getClaim(), Link.errorOf(each.getWhy()));
+      worker.interrupt(each.getClaim(), TupletException.of(each.getWhy()));
     response.getRepliesList().forEach(this::replied);
     response.getWarningsList().forEach(text -> Sender.LOG.log(Level.WARNING, text));
     if (response.getPing() != 0) send(WorkRequest.newBuilder().setPong(response.getPing()));
@@ -207,7 +194,7 @@ final class WorkStream {
   private void replied(ReportReply reply) {
     var own = pending.get(reply.getId());
     if (own == null) return;
-    var error = reply.hasError() ? Link.errorOf(reply.getError()) : null;
+    var error = reply.hasError() ? TupletException.of(reply.getError()) : null;
     if (reply.hasResendIn()) {
       own.mayHaveArrived |= !error.definite();
       if (error.isFull() && !own.hasWarned)
@@ -246,14 +233,6 @@ final class WorkStream {
   }
 
   private void flush() {
-    while (!unsent.isEmpty() && !isClosed) {
-      var request = WorkRequest.newBuilder();
-      for (int bytes = 0; !unsent.isEmpty() && request.getReportsCount() < REPORTS_MAX; ) {
-        bytes += unsent.peek().getSerializedSize();
-        if (bytes > Link.BATCH_BYTES && request.getReportsCount() > 0) break;
-        request.addReports(unsent.remove());
-      }
-      send(request);
-    }
+    while (!unsent.isEmpty()) send(WorkRequest.newBuilder().addAllReports(Link.nextBatch(unsent)));
   }
 }
