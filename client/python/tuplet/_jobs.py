@@ -256,18 +256,15 @@ def finished_job(job: Any) -> FinishedJob:
     )
 
 
-def time_of(time: datetime | timedelta | None) -> dict[str, int] | None:
-    """The fields of a Timestamp message. A timedelta says how long ago."""
+def time_of(time: datetime | timedelta | None) -> Any:
+    """A Timestamp message. A timedelta says how long ago."""
     if time is None:
         return None
     if isinstance(time, timedelta):
         time = datetime.now(timezone.utc) - time
     if not isinstance(time, datetime) or time.utcoffset() is None:
         raise TypeError(f"expected a timedelta, or a datetime with a time zone, got {time!r}")
-    return {
-        "seconds": int(time.replace(microsecond=0).timestamp()),
-        "nanos": time.microsecond * 1000,
-    }
+    return value_of(time).timestamp_value
 
 
 def _datetime(timestamp: Any) -> datetime:

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-from contextlib import suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
@@ -25,9 +24,9 @@ from celery.result import ResultSet, allow_join_result, result_from_tuple
 from celery.states import EXCEPTION_STATES, FAILURE, PROPAGATE_STATES
 from celery.utils.functional import _regen
 
-from .._contract import TupletError, new_id
-from .._values import duration_of, limit_of, template_of, tuple_of, version_of
-from ._link import MANY_MAX, each_tuple, held, log
+from .._contract import TupletError, log, new_id
+from .._values import duration_of, limit_of, template_of, tuple_of
+from ._link import MANY_MAX, each_tuple, held
 
 if TYPE_CHECKING:
     from ._backend import Backend
@@ -46,11 +45,6 @@ _ending: ContextVar[tuple[str, ...]] = ContextVar("ending", default=())
 
 def is_too_large(error: TupletError) -> bool:
     return error.reason in ("TUPLE_TOO_LARGE", "REQUEST_TOO_LARGE")
-
-
-async def _settle(space: Any, claimed: Any, **outcome: Any) -> None:
-    request = {"operation": new_id(), "claim": version_of(claimed), **outcome}
-    await space._call("Settle", timeout=_CLAIM_SECONDS, **request)
 
 
 class Chord:
@@ -114,15 +108,12 @@ class Chord:
             if answer.HasField("found"):
                 self._end(answer.found, maybe_signature(request.chord, app=backend.app))
 
-    def _has_ended(self) -> bool:
-        return bool(self._wait(self._link.patient.read((*self._key, "ended"))))
-
     def _is_complete(self) -> bool:
         """Whether all tasks have returned, and the chord is still open. Clears an ended chord."""
         space = self._link.patient
         size = self._wait(space.read((*self._key, "size", int)))
         if size is None:
-            if self._has_ended():
+            if self._wait(space.read((*self._key, "ended"))):
                 self._clear(space)
             return False
         # A task adds others before it returns, so these are counted last.
@@ -144,21 +135,17 @@ class Chord:
             finally:
                 held.reset(holding)
             tasks.append({"tuple": ended, "lease": duration_of(_ENDED_SECONDS)})
-            self._wait(_settle(space, claimed, complete={"results": tasks}))
+            end = space._settle(claimed, timeout=_CLAIM_SECONDS, complete={"results": tasks})
+            if (error := self._wait(end)) and error.reason != "CLAIM_LOST":
+                raise error
 
         try:
-            try:
-                end_with(lambda: callback.delay(self._results()))
-            except Exception as error:
-                if isinstance(error, TupletError) and error.reason == "CLAIM_LOST":
-                    raise
-                log.exception("chord %s failed: %r", self._id, error)
-                is_known = isinstance(error, ChordError)
-                failure = error if is_known else ChordError(f"Callback error: {error!r}")
-                end_with(lambda: self._backend.chord_error_from_stack(callback, failure))
-        except TupletError as error:
-            if error.reason != "CLAIM_LOST":
-                raise
+            end_with(lambda: callback.delay(self._results()))
+        except Exception as error:
+            log.exception("chord %s failed: %r", self._id, error)
+            is_known = isinstance(error, ChordError)
+            failure = error if is_known else ChordError(f"Callback error: {error!r}")
+            end_with(lambda: self._backend.chord_error_from_stack(callback, failure))
         finally:
             _ending.reset(ending)
             keeping.cancel()
@@ -166,9 +153,8 @@ class Chord:
     async def _keep(self, claimed: Any) -> None:
         while True:
             await asyncio.sleep(_CLAIM_SECONDS / 5)
-            with suppress(TupletError):
-                extend = duration_of(_CLAIM_SECONDS)
-                await _settle(self._link.hasty, claimed, extend=extend)
+            extend = duration_of(_CLAIM_SECONDS)
+            await self._link.hasty._settle(claimed, timeout=_CLAIM_SECONDS, extend=extend)
 
     def _results(self) -> list[Any]:
         """The argument of the callback. Raises ChordError if a task has failed."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 import os
 from collections.abc import Coroutine
 from concurrent.futures import Future
@@ -16,12 +15,11 @@ from celery._state import get_current_worker_task
 from kombu.utils.compat import detect_environment
 
 from .._client import Client
-from .._contract import TupletError
+from .._contract import TupletError, log
 from .._space import Space
+from .._threads import block
 
 T = TypeVar("T")
-
-log = logging.getLogger("tuplet")
 
 # Pause after an error that the client itself does not retry.
 RETRY_SECONDS = 2
@@ -78,12 +76,7 @@ class Link:
         return self.client._run(work)
 
     def wait(self, work: Coroutine[Any, Any, T]) -> T:
-        running = self.start(work)
-        try:
-            return running.result()
-        except BaseException:
-            running.cancel()  # For example after Ctrl+C, or at a time limit.
-            raise
+        return block(self.start, lambda: work)
 
 
 def link_to(url: str | None) -> Link:

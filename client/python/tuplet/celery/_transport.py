@@ -24,10 +24,10 @@ from kombu.transport import virtual
 from kombu.utils.json import dumps, loads
 
 from .._client import masked
-from .._contract import TupletError, new_id, pause_after
+from .._contract import TupletError, log, new_id, pause_after
 from .._session import Sessions
 from .._values import Matcher, Template, duration_of, plain_tuple, template_of, tuple_of, value_of
-from ._link import MANY_MAX, Link, each_tuple, held, link_to, log, remove
+from ._link import MANY_MAX, Link, each_tuple, held, link_to, remove
 
 _BINDING = "celery/binding"
 # A matcher accepts up to 256 values.
@@ -271,10 +271,7 @@ class Channel(virtual.Channel):
         return self._link.client._finish(self._end(stored, outcome))
 
     async def _end(self, stored: Any, outcome: dict[str, Any]) -> None:
-        claim = {"tuple_id": stored.tuple_id, "revision": stored.revision}
-        try:
-            await self._link.patient._call("Settle", operation=new_id(), claim=claim, **outcome)
-        except TupletError as error:
+        if error := await self._link.patient._settle(stored, **outcome):
             log.warning("another worker may run the same task: %s", error)
         self._sessions.forget(stored)
 
