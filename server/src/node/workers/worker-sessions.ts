@@ -134,6 +134,7 @@ export class WorkerSessions {
   /** X1: call it when the worker has shown that it is alive. */
   renew(): void {
     for (const session of this.#sessions.values()) this.#due.add(session);
+    this.flush();
   }
 
   /** Sends the next renewals. */
