@@ -118,7 +118,7 @@ export class TupletError extends Error {
     return this.definite ? this.#with({ definite: false }) : this;
   }
 
-  /** The same error with `definite: true`, because the client never sent the operation. */
+  /** The same error with `definite: true`, because no attempt can have had an effect. */
   asDefinite(): TupletError {
     return this.definite ? this : this.#with({ definite: true });
   }
@@ -160,9 +160,4 @@ export function messageOf(error: unknown): string {
     // The value cannot be converted, for example because it is an object without a prototype.
     return 'the program threw a value that cannot be converted to a string';
   }
-}
-
-/** Whether the same call can succeed later. */
-export function isRetryable(error: unknown): error is TupletError {
-  return error instanceof TupletError && error.retryable;
 }

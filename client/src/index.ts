@@ -47,12 +47,12 @@ export type {
 export type { Claim, Waited, WaitForOptions } from './claims/claim.ts';
 export { Failure, type FailureOptions } from './claims/failure.ts';
 export type { BegunStep, StepOptions } from './claims/steps.ts';
-// For `tuplet/testing` only.
 export {
   type Client,
   type ClientStatus,
   type ConnectOptions,
   connect,
+  // For `tuplet/testing` only.
   renewSessions,
 } from './client.ts';
 export type { WriteOutcome } from './error.ts';

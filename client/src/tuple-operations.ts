@@ -1,7 +1,6 @@
 /** The methods of a space that write, read, take and change tuples with a single call. */
 import { encodeValue, type Float } from '@tuplet/proto';
 import type { ReplaceRequestInit } from '@tuplet/proto/contract';
-import { callerOf } from './calls/caller.ts';
 import {
   type CallOptions,
   type CancelManyOptions,
@@ -31,8 +30,6 @@ import {
 } from './calls/options.ts';
 import { prepare, toDuration, toWriteItems, tupleBytes } from './calls/request-fields.ts';
 import type { SpaceCalls } from './calls/space-calls.ts';
-import { writeOnceAbsent } from './calls/write-if-absent.ts';
-import { Subscription } from './events/notify.ts';
 import { cancel, isTemplate } from './jobs/change-jobs.ts';
 import {
   idOf,
@@ -59,9 +56,6 @@ import type {
   TupleVersion,
 } from './tuples/typed.ts';
 import type { Written } from './tuples/written.ts';
-
-/** After these events, a template may match nothing. */
-const removalKinds = ['taken', 'replaced', 'expired', 'cancelled', 'completed'] as const;
 
 const readManyChecks = { ...readChecks, ...manyChecks };
 const takeManyChecks = { ...waitChecks, ...manyChecks };
@@ -131,16 +125,6 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * and dead ones. Resolves with undefined if one matches. `absent` must start with the same value
    * as the new tuple. If the space has a rule for this tag, the fields of the rule must be the
    * same, too.
-   *
-   * With `waitMs`, the call waits until no tuple matches. So you can use a tuple as a lock:
-   *
-   * ```ts
-   * const lock = await space.writeIfAbsent(['lock', 'report'], ['lock', 'report'], {
-   *   leaseMs: 60_000, // in case this process dies
-   *   waitMs: 5_000,
-   * });
-   * if (lock !== undefined) await space.cancel(lock); // when the work is done
-   * ```
    */
   writeIfAbsent<const Fields extends readonly unknown[], const From extends TemplateFor<Tuple>>(
     tuple: TupleFor<Tuple, Fields>,
@@ -148,23 +132,15 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
     options?: WriteIfAbsentOptions,
   ): Promise<Written | undefined> {
     return this.#calls.run(methods.writeIfAbsent, options, writeIfAbsentChecks, () => {
-      const template = prepare(absent);
       const request = {
         tuple: tupleBytes(tuple),
         lease: toDuration(options?.leaseMs),
-        absent: template.encode(),
+        absent: prepare(absent).encode(),
         delay: toDuration(options?.delayMs),
       };
-      const attempt = (left?: CallOptions): Promise<Written | undefined> =>
-        this.#calls.send('writeIfAbsent', { ...request }, left, ({ written }) =>
-          written ? toWritten(written) : undefined,
-        );
-      if (!options?.waitMs) return attempt(options);
-      const { host, spaceName } = this.#calls;
-      const kinds = { kinds: removalKinds, ...(options.signal && { signal: options.signal }) };
-      const caller = callerOf(methods.writeIfAbsent);
-      const removals = () => new Subscription(host.notifyHost, spaceName, template, kinds, caller);
-      return writeOnceAbsent(attempt, removals, options.waitMs, options);
+      return this.#calls.send('writeIfAbsent', request, options, ({ written }) =>
+        written ? toWritten(written) : undefined,
+      );
     });
   }
 
@@ -190,8 +166,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    *
    * If you abort or the call times out, the promise rejects, unless a tuple was already taken: then
    * it resolves with that tuple. If no server can say whether a tuple was taken, the promise
-   * rejects with `definite: false` after one session lease. By then a taken tuple has returned to
-   * the space.
+   * rejects with `definite: false` within one session lease. A tuple that was taken returns to the space.
    *
    * To limit the wait, use `waitMs` or `signal`, not `Promise.race`: the take would continue, and
    * remove a tuple that your program never gets.

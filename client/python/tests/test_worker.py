@@ -235,3 +235,16 @@ async def test_a_function_is_awaited_however_it_is_wrapped(space, handler):
     async with space.worker(("mail",), handler):
         await space.write(("mail",))
         assert await space.take(("sent", str), wait=30) == ("sent", "ok")
+
+
+@pytest.mark.filterwarnings("ignore:coroutine")
+async def test_a_job_fails_if_its_handler_forgets_await(space):
+    async def handle(claim):
+        claim.update(("stock", int), lambda stock: ("stock", stock[1] - 1))
+
+    assert await space.write_if_absent(("order",), ("order",))
+    assert not await space.write_if_absent(("order",), ("order",))
+    errors = asyncio.Queue()
+    async with space.worker(("order",), handle, on_failure=lambda e, _: errors.put_nowait(e)):
+        assert "claim.update needs `await`" in str(await asyncio.wait_for(errors.get(), 30))
+    assert await space.count(("order",)) == 1

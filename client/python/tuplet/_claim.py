@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
+from functools import cached_property, partial, wraps
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast, overload
 
 from . import _traces
 from ._contract import FULL, TupletError, log, names
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from ._worker import Worker
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 _LOST = {"CLAIM_LOST", "TUPLE_CANCELLED", "TUPLE_STOPPED"}
 _FULL_PAUSE_SECONDS = 1
@@ -34,6 +35,21 @@ class Ending(NamedTuple):
 
     cause: str
     reason: str
+
+
+def _must_await(method: F) -> F:
+    """Without `await`, a method does nothing. Its job must then not count as done."""
+
+    async def begin(claim: Claim, /, *args: Any, **options: Any) -> Any:
+        claim._unawaited.remove(method.__name__)
+        return await method(claim, *args, **options)
+
+    @wraps(method)
+    def call(claim: Claim, /, *args: Any, **options: Any) -> Any:
+        claim._unawaited.append(method.__name__)
+        return begin(claim, *args, **options)
+
+    return cast(F, call)
 
 
 class Claim:
@@ -77,6 +93,7 @@ class Claim:
         # The call of its handler. None without a worker.
         self._run: Any = None
         self._has_ended = False
+        self._unawaited: list[str] = []
         self._postponed: Postponed | None = None
         # Why a result could not be stored. Running the handler again would not help.
         self._rejection: Exception | None = None
@@ -96,6 +113,7 @@ class Claim:
     ) -> T: ...
     @overload
     async def step(self, name: str, run: Callable[[str], T], *, limit: str | None = None) -> T: ...
+    @_must_await
     async def step(self, name: str, run: Callable[[str], Any], *, limit: str | None = None) -> Any:
         """Runs a step of the work, and stores what it returns. A retry of the work skips the step.
 
@@ -124,6 +142,7 @@ class Claim:
         self._check_alone()
         return (await run_step([self], name, run_one, limit))[0]
 
+    @_must_await
     async def sleep(self, name: str, seconds: Seconds) -> None:
         """A step that pauses the job without a worker.
 
@@ -132,6 +151,7 @@ class Claim:
         """
         await self._wait(name, timeout=duration_of(seconds))
 
+    @_must_await
     async def wait_for(
         self,
         name: str,
@@ -150,6 +170,7 @@ class Claim:
         found = await self._wait(name, **wait)
         return found[0] if found and count is None else found
 
+    @_must_await
     async def update(
         self, template: Sequence[Any], change: Callable[[Any], Any], *, wait: Seconds = BUSY_SECONDS
     ) -> Fields:
@@ -160,6 +181,7 @@ class Claim:
         """
         return await self._joined.update(template, change, wait)
 
+    @_must_await
     async def take(self, template: Sequence[Any], *, wait: Seconds | None = None) -> Any:
         """Like `update`, but removes the tuple. With `wait`, returns None if there is no match."""
         return await self._joined.take(template, wait)
@@ -199,6 +221,7 @@ class Claim:
         self._check()
         await self._confirm(self._complete(results))
 
+    @_must_await
     async def fail(
         self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None
     ) -> None:
@@ -207,13 +230,14 @@ class Claim:
             self._end(fail=Failure(reason, retry=retry, retry_in=retry_in)._fields())
         )
 
+    @_must_await
     async def release(self, *, retry_in: Seconds | None = None) -> None:
         """Returns the tuple without counting a failure."""
         await self._confirm(self._end(release={"retry_in": duration_of(retry_in)}))
 
     async def _wait(self, name: str, **wait: Any) -> Any:
         self._check_alone()
-        if not self._steps.begin(name):
+        if not self._begin_step(name):
             return self.steps[name].result
         self._steps.waits += 1
         await asyncio.sleep(0)  # In a `gather` of two waits, the job would wait only for the first.
@@ -222,7 +246,13 @@ class Claim:
         await self._confirm(self._end(wait={"name": name, **wait}))
         raise Suspended
 
+    def _begin_step(self, name: str) -> bool:
+        with self._storing():
+            return self._steps.begin(name)
+
     def _complete(self, results: Iterable[Sequence[Any]]) -> asyncio.Future[Any]:
+        if self._unawaited:
+            raise TupletError("CHANGE_FAILED", f"claim.{self._unawaited[0]} needs `await`")
         with self._storing():
             items = [{"tuple": tuple_of(each)} for each in results]
             trace = _traces.carried(self._attempt) if items and self._attempt else None

@@ -139,5 +139,5 @@ async def transact(space: Space, templates: Sequence[Any], change: Any, wait: fl
 
 async def _unavailable(space: Space, template: Sequence[Any]) -> TupletError:
     if await space.count(template, states=["ready", "claimed", "delayed", "queued"]):
-        return TupletError("TUPLE_BUSY", "other claims have all tuples that match the template")
-    return TupletError("TUPLE_MISSING", "no tuple matches the template")
+        return TupletError("TUPLE_BUSY", f"other claims have all tuples that match {template!r}")
+    return TupletError("TUPLE_MISSING", f"no tuple matches {template!r}")

@@ -75,6 +75,15 @@ class Space:
         with self._writing(fields) as trace:
             await self._call("Write", operation=new_id(), timeout=timeout, trace=trace, **item)
 
+    async def write_if_absent(
+        self, fields: Sequence[Any], absent: Sequence[Any], *, lease: Seconds | None = None
+    ) -> bool:
+        """Writes a tuple unless one in any state matches `absent`. Returns whether it did."""
+        item: dict[str, Any] = {"tuple": tuple_of(fields), "lease": duration_of(lease)}
+        with self._writing(fields) as trace:
+            item.update(absent=template_of(absent), operation=new_id(), trace=trace)
+            return bool((await self._call("WriteIfAbsent", **item)).HasField("written"))
+
     async def write_many(
         self, tuples: Sequence[Sequence[Any]], *, lease: Seconds | None = None, delay: Seconds = 0
     ) -> None:

@@ -79,7 +79,7 @@ async def run_step(claims: Sequence[Claim], name: str, run: Any, limit: str | No
     """Returns the result of a step for each job. Calls `run(tuples, keys)` for those without one."""
     for claim in claims:
         claim._check()
-    due = [claim for claim in claims if claim._steps.begin(name)]
+    due = [claim for claim in claims if claim._begin_step(name)]
     ended = asyncio.get_running_loop().create_future()
     for claim in due:
         claim._steps.running.add(ended)

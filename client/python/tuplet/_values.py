@@ -95,7 +95,10 @@ def plain(value: Any) -> Any:
 def tuple_of(fields: Sequence[object]) -> Any:
     """Encodes a tuple."""
     if not isinstance(fields, (tuple, list)):
-        raise TypeError(f'expected a tuple such as ("order", 17), got a {type(fields).__name__}')
+        raise TypeError(
+            f'expected a tuple such as ("order", 17), got a {type(fields).__name__}; '
+            'results are a list of tuples, such as [("done", 17)]'
+        )
     return Tuple(fields=map(value_of, fields))
 
 
@@ -131,7 +134,10 @@ def _matcher_of(field: object) -> Any:
         return Matcher(formal=number("Kind", _FORMALS[field]))
     if field is ...:
         raise TypeError("... must be the last field of a template; use Any for a single field")
-    return Matcher(actual=value_of(field))
+    try:
+        return Matcher(actual=value_of(field))
+    except TypeError as error:
+        raise TypeError(f"a template cannot contain {field!r}; use a tuplet.Matcher") from error
 
 
 def matches(template: Any, content: Any) -> bool | None:
@@ -178,7 +184,10 @@ def limit_of(count: int | None) -> int | None:
 
 def seconds_of(span: Seconds) -> float:
     """A time span in seconds."""
-    return span.total_seconds() if isinstance(span, timedelta) else float(span)
+    try:
+        return span.total_seconds() if isinstance(span, timedelta) else float(span)
+    except ValueError:
+        raise ValueError(f"a time must be in seconds, or a timedelta, got {span!r}") from None
 
 
 def duration_of(span: Seconds | None) -> dict[str, int] | None:

@@ -61,6 +61,7 @@ class Space(_Blocking):
         self.readers = Readers(client, space.readers)
 
     write = blocking(tuplet.Space.write)
+    write_if_absent = blocking(tuplet.Space.write_if_absent)
     write_many = blocking(tuplet.Space.write_many)
     read = blocking(tuplet.Space.read)
     read_many = blocking(tuplet.Space.read_many)

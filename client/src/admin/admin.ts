@@ -59,7 +59,7 @@ interface RoutedSpaceDescription extends SpaceDescription {
 /** Opens a server stream, from any node or from the one at the given address. */
 type OpenStream = (path: string, request: Uint8Array, address: string | undefined) => ServerStream;
 
-/** Options of `readDiagnostics`, and of `readGroup`, which has more. */
+/** Options of `readDiagnostics`, `snapshotCluster` and `readGroup`. */
 export interface ReadNodeOptions {
   /**
    * `host:port` of the node to ask, from `ClusterNode.clientAddress`. Default: the node that the

@@ -72,7 +72,7 @@ export interface TakeLimit extends Partial<Pick<contract.TakeLimit, 'fields' | '
    * one routing rule must name all these tags.
    */
   readonly tags?: readonly Writable[];
-  /** The period for `max` in ms, from 1 to 100 years. */
+  /** The period for `max` in ms, from 1 ms to 100 years. */
   readonly perMs?: number;
 }
 

@@ -1,7 +1,11 @@
 /** The operations of the program as promises, which a signal can cancel. */
 import type { Engine } from '../engine/engine.ts';
-import type { CallName, OperationInput, Responses } from '../engine/operation.ts';
-import { Operation } from '../engine/operation.ts';
+import {
+  type CallName,
+  Operation,
+  type OperationInput,
+  type Responses,
+} from '../engine/operation.ts';
 import { cancelled } from '../engine/reasons.ts';
 import type { TupletError } from '../error.ts';
 import type { Written } from '../tuples/written.ts';

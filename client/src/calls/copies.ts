@@ -1,8 +1,7 @@
 /** Writes and removes copies of tuples from another space, for imports and mirrors (semantics 3.38). */
 import { encodeValue, manyMax } from '@tuplet/proto';
 import { type EndingCause, type StoredTupleInit, WriteItem } from '@tuplet/proto/contract';
-import type { WriteOutcome } from '../error.ts';
-import { TupletError } from '../error.ts';
+import { TupletError, type WriteOutcome } from '../error.ts';
 import { endingCauses, type Job, type TupleMeta } from '../tuples/answers.ts';
 import { toStored, type Writable } from '../tuples/value.ts';
 import { type CallOptions, callChecks, stateNumbers } from './options.ts';
@@ -40,6 +39,7 @@ export class SpaceCopies {
    * Writes tuples with the age, lease, delay, failures, steps, stop and trace
    * of their originals, in this order. Only administrators can do this, and quotas do not apply.
    * Resolves with an outcome for each copy. If one has failed, so have the later ones of its partition.
+   * `timeoutMs` applies to each batch of up to 1,000 copies.
    */
   write(copies: readonly Copy[], options?: CallOptions): Promise<readonly WriteOutcome[]> {
     return this.#calls.run(methods.write, options, callChecks, () =>

@@ -136,11 +136,8 @@ export const writeManyChecks: Checks<WriteManyOptions> = {
 };
 
 /** Options of `writeIfAbsent`. */
-export interface WriteIfAbsentOptions extends Omit<WriteOptions, 'replaces' | 'maxDelayMs'> {
-  /** How long to wait until no tuple matches, in ms. Infinity means no limit. Default: 0. */
-  readonly waitMs?: number;
-}
-export const writeIfAbsentChecks: Checks<WriteIfAbsentOptions> = { ...timeChecks, ...waitChecks };
+export interface WriteIfAbsentOptions extends Omit<WriteOptions, 'replaces' | 'maxDelayMs'> {}
+export const writeIfAbsentChecks: Checks<WriteIfAbsentOptions> = timeChecks;
 
 /** Options of `claim`. */
 export interface ClaimOptions extends WaitOptions {
@@ -181,7 +178,7 @@ export const retryChecks: Checks<RetryOptions> = { ...callChecks, retryInMs: che
 
 /** Options of calls that change all jobs that match a template. */
 export interface SelectOptions extends CallOptions {
-  /** Only jobs in these states. Default: all. */
+  /** Only jobs in these states. Default: all. For `redrive`: dead and delayed. */
   readonly states?: readonly TupleState[];
 }
 

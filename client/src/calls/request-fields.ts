@@ -2,12 +2,10 @@
 
 import { durationOfMs, limits, type SecondsAndNanos, Writer, writeTuple } from '@tuplet/proto';
 import type { WriteItemInit } from '@tuplet/proto/contract';
-import type { Template } from '../tuples/template.ts';
-import { PreparedTemplate } from '../tuples/template.ts';
+import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 import { invalidArgument, toStoredFields } from '../tuples/value.ts';
-import type { WriteManyOptions } from './options.ts';
-import { rejectOption } from './options.ts';
+import { rejectOption, type WriteManyOptions } from './options.ts';
 
 /** Small tuples share a buffer of this size, because one for each would cost more than encoding them. */
 const slabBytes = 65_536;

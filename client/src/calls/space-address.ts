@@ -9,19 +9,19 @@ import type { Admin } from '../admin/admin.ts';
 import { storedRule } from '../admin/space-settings.ts';
 import type { SpaceReference } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
-import { onAbort } from './on-abort.ts';
 import { Placement } from './placement.ts';
+import { withinTimeout } from './time-left.ts';
 
 /**
  * Timeout of the first lookup, in ms. The caller repeats it until the timeout of the call is over.
  * If this were longer, a call that times out could not say why.
  */
-const pollMs = 2_000;
+const lookupMs = 2_000;
 /**
  * The timeout doubles after each failure, at most this often. Otherwise a busy server would never
  * answer in time.
  */
-const pollDoublingsMax = 3;
+const lookupDoublingsMax = 3;
 
 /**
  * The id of a space, and the version of the cluster map that contains it (semantics 6.7). The
@@ -47,13 +47,12 @@ export class SpaceAddress implements SpaceReference {
     this.reference = { name };
   }
 
-  /** Looks up id and map version. Rejects with NOT_FOUND if the space does not exist. */
+  /** Looks up id and map version. Rejects with SPACE_NOT_FOUND if the space does not exist. */
   resolve(signal?: AbortSignal): Promise<void> {
-    this.#looking ??= this.#poll().finally(() => {
+    this.#looking ??= this.#lookUp().finally(() => {
       this.#looking = undefined;
     });
-    if (signal === undefined) return this.#looking;
-    return orAborted(this.#looking, signal);
+    return withinTimeout(this.#looking, () => (signal ? { signal } : {}));
   }
 
   partitionOf(request: CallRequestInit): number {
@@ -67,7 +66,7 @@ export class SpaceAddress implements SpaceReference {
     );
   }
 
-  async #poll(): Promise<void> {
+  async #lookUp(): Promise<void> {
     const described = await this.#describe();
     const { id, mapEpoch, routingName, rules, together, partitions } = described;
     const routing = new Routing(routingName, rules.map(storedRule), together);
@@ -77,7 +76,7 @@ export class SpaceAddress implements SpaceReference {
   }
 
   async #describe(): ReturnType<Admin['describeSpace']> {
-    const timeoutMs = pollMs * 2 ** Math.min(this.#failures, pollDoublingsMax);
+    const timeoutMs = lookupMs * 2 ** Math.min(this.#failures, lookupDoublingsMax);
     this.#failures += 1;
     try {
       const space = await this.#admin.describeSpace(this.name, { timeoutMs });
@@ -87,28 +86,12 @@ export class SpaceAddress implements SpaceReference {
       const failure = TupletError.from(error);
       if (failure.reason !== 'SPACE_NOT_FOUND') throw failure;
       // Forget the id. After a restore, the cluster can assign it to another space.
-      this.#forget();
+      this.reference = { name: this.name };
+      this.isKnown = false;
       const { name } = this;
       throw failure.saying(
         `no space is called "${name}"; correct the name, or create the space with client.admin.createSpace('${name}')`,
       );
     }
   }
-
-  #forget(): void {
-    this.reference = { name: this.name };
-    this.isKnown = false;
-  }
-}
-
-/** Resolves with the promise, or rejects with CANCELLED when the signal aborts. */
-function orAborted(promise: Promise<void>, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const abort = (): void => {
-      const cause: unknown = signal.reason;
-      reject(TupletError.cancelled(cause));
-    };
-    if (signal.aborted) abort();
-    promise.then(resolve, reject).finally(onAbort(signal, abort));
-  });
 }

@@ -25,18 +25,19 @@ export function timeLeft<Options extends CallOptions>(
 }
 
 /**
- * Waits for a promise that never rejects. Rejects if the call times out or aborts first. `left` is from
+ * Waits for a promise. Rejects if the call times out or aborts first. `left` is from
  * `timeLeft`.
  */
-export async function waitFor(
-  promise: Promise<unknown>,
+export async function withinTimeout<Result>(
+  promise: Promise<Result>,
   left: () => CallOptions,
-): Promise<unknown> {
+): Promise<Result> {
   const { timeoutMs, signal } = left();
   if (timeoutMs === undefined && signal === undefined) return promise;
   const done = new AbortController();
-  void promise.then(() => done.abort());
-  const unlisten = signal === undefined ? undefined : onAbort(signal, () => done.abort());
+  const end = (): void => done.abort();
+  promise.then(end, end);
+  const unlisten = signal === undefined ? undefined : onAbort(signal, end);
   try {
     while (!done.signal.aborted && !signal?.aborted)
       await pause(left().timeoutMs ?? Number.POSITIVE_INFINITY, done.signal);

@@ -3,8 +3,7 @@ import type { WriteManyResponse } from '@tuplet/proto/contract';
 import type { Operation } from '../engine/operation.ts';
 import { isSessionOver } from '../engine/session.ts';
 import { errorOf } from '../engine/status.ts';
-import type { WriteOutcome } from '../error.ts';
-import { TupletError } from '../error.ts';
+import { TupletError, type WriteOutcome } from '../error.ts';
 import { toWritten } from '../tuples/answers.ts';
 import type { Written } from '../tuples/written.ts';
 

@@ -27,8 +27,7 @@ import type { Traces } from '../tracing/traces.ts';
 import { type Ending, metaOf, type Step, valuesOf } from '../tuples/answers.ts';
 import type { PreparedTemplate } from '../tuples/template.ts';
 import type { Claim, WaitForOptions } from './claim.ts';
-import type { ClaimKey } from './claim-link.ts';
-import { type ClaimLink, shortReason, toVersion } from './claim-link.ts';
+import { type ClaimKey, type ClaimLink, shortReason, toVersion } from './claim-link.ts';
 import { Failure, Postponement } from './failure.ts';
 import { encoded, JoinedTuples } from './joined-tuples.ts';
 import {
@@ -51,10 +50,11 @@ const waitForChecks: Checks<WaitForOptions> = {
   timeoutMs: checkedDuration,
 };
 
+const unawaitedMessage = 'the claim has ended before its step: await each step in the handler';
 const movedMessage =
   'the new content belongs to another partition, ordered group or take limit than the claimed tuple: keep the first field and those of its routing rule and take limit, or complete the claim with the new tuple as its result';
 
-type Outcome = NonNullable<SettleItemInit['outcome']>;
+type SettleOutcome = NonNullable<SettleItemInit['outcome']>;
 
 /** What a claim needs from its space. See ClaimCalls. */
 export interface ClaimSpace {
@@ -251,13 +251,13 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   /** Stores a step or its begin. Retries while that can succeed, because otherwise the step would run again. */
-  async #store(outcome: Outcome): Promise<void> {
+  async #store(outcome: SettleOutcome): Promise<void> {
     for (;;) {
       try {
         this.#checkOpen();
         return await this.#link.settle({ claim: toVersion(this), outcome });
       } catch (error) {
-        const failure = this.#isSettled ? claimLost() : this.#learn(error);
+        const failure = this.#isSettled ? claimLost(unawaitedMessage) : this.#learn(error);
         if (failure.reason === 'TUPLE_STOPPED') throw this.#interruption;
         if (!failure.retryable) return failed(failure, methods.step);
       }
@@ -328,7 +328,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   async extend(ms: number, options?: CallOptions): Promise<void> {
     try {
       checkOptions(options, callChecks);
-      const outcome: Outcome = { kind: 'extend', value: durationOfMs(requiredMs(ms, 1)) };
+      const outcome: SettleOutcome = { kind: 'extend', value: durationOfMs(requiredMs(ms, 1)) };
       if (!this.#link.hasTimeout) this.#checkOpen();
       else await this.#link.settle({ claim: toVersion(this), outcome }, options);
     } catch (error) {
@@ -381,7 +381,7 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
   }
 
   /** An end after which the joined tuples return unchanged. */
-  #returning(outcome: Outcome): SettleItemInit {
+  #returning(outcome: SettleOutcome): SettleItemInit {
     return { claim: toVersion(this), outcome, joined: this.#joined?.joined.map(toVersion) };
   }
 

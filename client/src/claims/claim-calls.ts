@@ -2,8 +2,7 @@
 
 import type { ClaimOptionsInit, SettleItemInit, SettleManyResponse } from '@tuplet/proto/contract';
 import type { ReadResponse } from '../calls/call.ts';
-import type { CallOptions, ClaimOptions } from '../calls/options.ts';
-import { failureLimit } from '../calls/options.ts';
+import { type CallOptions, type ClaimOptions, failureLimit } from '../calls/options.ts';
 import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { toList } from '../engine/operation.ts';
@@ -12,8 +11,7 @@ import { TupletError } from '../error.ts';
 import type { Traces } from '../tracing/traces.ts';
 import { tupleOf } from '../tuples/answers.ts';
 import type { ActiveClaim } from './active-claim.ts';
-import type { ClaimKey } from './claim-link.ts';
-import { toVersion } from './claim-link.ts';
+import { type ClaimKey, toVersion } from './claim-link.ts';
 import { SessionLink } from './session-link.ts';
 
 export class ClaimCalls {

@@ -33,11 +33,13 @@ export type Waited<Tuple, Options> =
  * A claimed tuple. It stays in the space, but no other call gets it. End the claim with `complete`,
  * `fail` or `release`.
  *
- * A claim also ends when it times out, or when the client's session ends, for example because the
+ * A claim also ends when it times out, or when the session of its client or worker ends, for example
+ * because the
  * process dies. The tuple then returns to the space, and this counts as a crash. If the tuple is
  * cancelled (`Space.cancel`), it is gone.
  *
- * If the claim has ended, all methods reject with CLAIM_LOST and change nothing.
+ * If the claim has ended, all methods reject with CLAIM_LOST and change nothing. In a worker, an end
+ * whose answer was lost can reject with OUTCOME_UNKNOWN.
  */
 export interface Claim<Tuple = unknown[], Result = WritableTuple> {
   /** The claimed tuple. */
@@ -73,7 +75,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
   /**
    * The steps of earlier attempts, by name. In `onDead`, these are the steps to undo.
    *
-   * For a worker with `onDead`, it also has the steps that have begun but never
+   * For a worker with `onDead` or `deadlineMs`, it also has the steps that have begun but never
    * returned, because they threw or their process died. They may have had their effect. To find out,
    * run such a step again with `step`: it gets the same key.
    */
@@ -87,7 +89,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
 
   /**
    * True if the claim needs no further call: `complete`, `fail` or `release` is running, has
-   * succeeded, or has found that the claim is lost.
+   * succeeded, or has found that the claim is lost. In a worker, also if the server has rejected it.
    */
   readonly isSettled: boolean;
 

@@ -69,7 +69,7 @@ export class BatchFailure extends Error {
 }
 
 /** Something ordinary has ended the work on a job. The job returns at once, without a warning. */
-export class Interruption extends Postponement {
+export class Requeue extends Postponement {
   constructor(why: string) {
     super(`${why}; the job returns to the space`, 0);
   }

@@ -1,11 +1,3 @@
-/** The joined tuples that a job or a transaction takes and updates together with its own one. */
-import {
-  compileTemplate,
-  encodeTemplate,
-  FieldOffsets,
-  isProblem,
-  matchTuple,
-} from '@tuplet/proto';
 import { failed, type Method, rejected } from '../calls/caller.ts';
 import {
   busyMsMax,
@@ -17,10 +9,13 @@ import {
   waitChecks,
 } from '../calls/options.ts';
 import { checked, prepare, tupleBytes } from '../calls/request-fields.ts';
-import { timeLeft, waitFor } from '../calls/time-left.ts';
-import { claimLost, noneJoined } from '../engine/reasons.ts';
+import { timeLeft, withinTimeout } from '../calls/time-left.ts';
+import { claimLost } from '../engine/reasons.ts';
 import { errorFor, messageOf, TupletError } from '../error.ts';
 import { valuesOf } from '../tuples/answers.ts';
+import { Matcher, Rest } from '../tuples/matched.ts';
+import type { Template } from '../tuples/template.ts';
+import { templateBytes, tupleTest } from '../tuples/template.ts';
 
 const stillRuns =
   'claim.update or claim.take is still running: wait for it before the function returns';
@@ -42,7 +37,7 @@ interface Kept {
   readonly bytes: Uint8Array;
 }
 
-interface Found {
+interface JoinedTuple {
   readonly id: number;
   readonly tuple: readonly unknown[];
   readonly kept: Kept;
@@ -98,7 +93,7 @@ export class JoinedTuples<Joined extends Claimed> {
   ): Promise<unknown> {
     return this.#run(async () => {
       // Rejects if no tuple matches, so that the program cannot miss a skipped update.
-      const found = (await this.#find(method, template, options, true)) as Found;
+      const found = (await this.#find(method, template, options, true)) as JoinedTuple;
       const prepared = prepare(template);
       let { tuple, kept } = found;
       for (;;) {
@@ -215,17 +210,17 @@ export class JoinedTuples<Joined extends Claimed> {
     template: unknown,
     options: WaitOptions | undefined,
     isNeeded: boolean,
-  ): Promise<Found | undefined> {
+  ): Promise<JoinedTuple | undefined> {
     const before = this.#joining;
     const finding = (async () => {
       checkOptions(options, waitChecks);
       const { waitMs = busyMsMax, ...callOptions } = options ?? {};
       const left = timeLeft(callOptions);
-      await waitFor(before, left);
+      await withinTimeout(before, left);
       const { isSettled, isLost } = this.#owner;
       if (isSettled || isLost) throw claimLost();
       const found = this.#updated(template) ?? (await this.#join(template, { ...left(), waitMs }));
-      if (found === undefined && isNeeded) throw await this.busy(template, waitMs, left());
+      if (found === undefined && isNeeded) throw await this.explainMiss(template, waitMs, left());
       return found;
     })();
     this.#joining = finding.catch(() => undefined).then(() => before);
@@ -237,7 +232,7 @@ export class JoinedTuples<Joined extends Claimed> {
   }
 
   /** The first updated tuple that matches with its new content. */
-  #updated(template: unknown): Found | undefined {
+  #updated(template: unknown): JoinedTuple | undefined {
     for (const [id, kept] of this.#kept)
       if (isMatch(template, kept.bytes)) {
         const tuple = valuesOf(kept.bytes, prepare(template));
@@ -246,7 +241,7 @@ export class JoinedTuples<Joined extends Claimed> {
     return undefined;
   }
 
-  async #join(template: unknown, options: WaitOptions): Promise<Found | undefined> {
+  async #join(template: unknown, options: WaitOptions): Promise<JoinedTuple | undefined> {
     const joined = await this.#calls.join(template, options);
     if (joined === undefined) return undefined;
     const { id, tuple } = joined;
@@ -259,11 +254,11 @@ export class JoinedTuples<Joined extends Claimed> {
   }
 
   /** Why a tuple could not join for `waitMs`. */
-  async busy(template: unknown, waitMs: number, options: CallOptions): Promise<TupletError> {
+  async explainMiss(template: unknown, waitMs: number, options: CallOptions): Promise<TupletError> {
     const own = [this.#owner, ...this.joined];
     if (own.some(({ tuple }) => isMatch(template, encoded(tuple))))
       return errorFor('REQUEST_INVALID', hasAlready);
-    return noneJoined(shown(template), await this.#calls.exists(template, options), waitMs);
+    return noneJoined(template, await this.#calls.exists(template, options), waitMs);
   }
 }
 
@@ -273,7 +268,16 @@ export function encoded(tuple: unknown): Uint8Array {
 }
 
 function isMatch(template: unknown, tuple: Uint8Array): boolean {
-  const { specs } = prepare(template);
-  const compiled = compileTemplate(encodeTemplate(specs));
-  return !isProblem(compiled) && matchTuple(compiled, tuple, new FieldOffsets().scan(tuple));
+  return tupleTest(templateBytes(template as Template))(tuple);
+}
+
+/** No tuple could join in time. `isBusy`: other claims have one. */
+export function noneJoined(template: unknown, isBusy: boolean, waitMs: number): TupletError {
+  const field = (each: unknown): string =>
+    each instanceof Matcher || each instanceof Rest ? '…' : shown(each);
+  const text = Array.isArray(template) ? `[ ${template.map(field).join(', ')} ]` : 'the template';
+  const message = isBusy
+    ? `other claims have had all tuples that match ${text} for ${Math.round(waitMs)} ms`
+    : `no tuple matches ${text}; waited ${Math.round(waitMs)} ms`;
+  return errorFor(isBusy ? 'TUPLE_BUSY' : 'TUPLE_MISSING', message);
 }

@@ -6,8 +6,7 @@ import type { CallOptions } from '../calls/options.ts';
 import { claimLost, jobStopped } from '../engine/reasons.ts';
 import type { Session } from '../engine/session.ts';
 import type { TupletError } from '../error.ts';
-import type { ClaimSpace } from './active-claim.ts';
-import { ActiveClaim, hasEnded } from './active-claim.ts';
+import { ActiveClaim, type ClaimSpace, hasEnded } from './active-claim.ts';
 import type { ClaimKey, ClaimLink } from './claim-link.ts';
 
 /** Only a claim that lasts longer than this many ms is watched, because that needs a call. */

@@ -4,17 +4,16 @@
  */
 
 import { ReadRequest } from '@tuplet/proto/contract';
-import { busyMsMax, rejectOption, shown, type WaitOptions } from '../calls/options.ts';
+import { busyMsMax, rejectOption, type WaitOptions } from '../calls/options.ts';
 import { checked } from '../calls/request-fields.ts';
 import { timeLeft } from '../calls/time-left.ts';
-import { noneJoined } from '../engine/reasons.ts';
 import { TupletError } from '../error.ts';
 import { ignoreTraceOf } from '../tracing/traces.ts';
 import { metaOf } from '../tuples/answers.ts';
 import { type Template, templateBytes } from '../tuples/template.ts';
 import type { Found, ResultFor, TemplateFor } from '../tuples/typed.ts';
 import type { ClaimCalls } from './claim-calls.ts';
-import { encoded } from './joined-tuples.ts';
+import { encoded, noneJoined } from './joined-tuples.ts';
 
 /** The server accepts so many tuples that join a claim, and the claim itself has one. */
 const templatesMax = 101;
@@ -55,7 +54,7 @@ export async function transact<Result>(
   const [first = 0, ...others] = checked(() => lockingOrder(templates));
   const claim = await calls.claim(templates[first], { ...left(), waitMs, maxErrors: 0 });
   if (claim === undefined)
-    throw noneJoined(shown(templates[first]), await calls.exists(templates[first], left()), waitMs);
+    throw noneJoined(templates[first], await calls.exists(templates[first], left()), waitMs);
   ignoreTraceOf(claim);
   const { joinedTuples } = claim;
   try {
@@ -66,7 +65,7 @@ export async function transact<Result>(
     for (const at of others) {
       const waiting = { ...left(), waitMs: Math.max(0, endMs - performance.now()) };
       const tuple = (await claim.take(templates[at], waiting)) as unknown[] | undefined;
-      if (tuple === undefined) throw await joinedTuples.busy(templates[at], waitMs, left());
+      if (tuple === undefined) throw await joinedTuples.explainMiss(templates[at], waitMs, left());
       tuples[at] = tuple;
       ids[at] = metaOf(tuple)?.id ?? 0;
     }

@@ -49,7 +49,7 @@ export interface Lease {
   readonly leaseMs: number;
   /** Remaining time of the lease in ms (S4). */
   readonly leftMs: number;
-  /** Identifies the oldest claim of the session. Undefined if it has none. */
+  /** Identifies one claim of the session, the oldest if it has no worker. Undefined if it has none. */
   readonly oldestClaim: object | undefined;
 }
 
@@ -68,7 +68,8 @@ export class Engine {
   readonly #outcomes: Outcomes;
   readonly #sessions = new Set<Session>();
   /**
-   * They send in this order. Each has its own limit and session, so that waiting takes can neither delay
+   * They send in this order. Each has its own limit, and `changes` and `takes` each have a session,
+   * so that waiting takes can neither delay
    * a write nor hold back its low watermark.
    */
   readonly #lanes: readonly [sessions: Lane, reads: Lane, changes: Lane, waits: Lane, takes: Lane];
@@ -212,7 +213,8 @@ export class Engine {
     for (const session of this.#sessions) session.checkLease(nowMs);
     if (typeof this.#state === 'object') this.#drain(this.#state, nowMs);
     if (this.#state === 'closed') return;
-    // A closing engine must notice a session that ends here. An open one sends all that they start.
+    // This flush also sends the calls that sessions start now. Only a closing engine needs another
+    // one, to notice the sessions that end.
     this.#isAwake = this.#state === 'open';
     for (const session of this.#sessions) this.#wakeAt(session.flush(nowMs));
     this.#isAwake = false;

@@ -34,7 +34,7 @@ export class Lane {
   /** The last OpenSession, unless it has succeeded. */
   opening: Operation | undefined;
   readonly #host: LaneHost;
-  /** The operations in the stages with these names, and some that have left them since. */
+  /** Operations in the stages `queued` and `due`. `firstIn` skips stale entries. */
   readonly #queued = new Fifo<Operation>();
   readonly #due = new Fifo<Operation>();
   #added = 0;

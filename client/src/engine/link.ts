@@ -65,8 +65,9 @@ export class Link {
   #lastCallId = 0;
   /** Number of calls that do not wait, so that the server must answer them soon. */
   #prompt = 0;
-  /** Since when the server is silent, and since when it has also had such a call. */
+  /** When the last message arrived. */
   #heardMs = 0;
+  /** Since when the server has been silent although it owes an immediate answer. */
   #owedSinceMs: number | undefined;
   /** While a probe has no answer: when the link gives up. */
   #dropAtMs: number | undefined;

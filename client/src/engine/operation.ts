@@ -1,12 +1,12 @@
 /** A call as the engine sees it: its request, what a repetition can do, and how far it has come. */
 import { durationMsMax, durationOfMs, Writer } from '@tuplet/proto';
-import type { StoredTuple } from '@tuplet/proto/contract';
 import {
   Call,
   type CallRequestInit,
   type OperationIdInit,
   type ReplyResponse,
   type SpaceRefInit,
+  type StoredTuple,
   type TakeRequestInit,
   type TraceContextInit,
 } from '@tuplet/proto/contract';

@@ -32,28 +32,6 @@ export function claimLost(
   return errorFor('CLAIM_LOST', message, { cause });
 }
 
-/** `claim.take` has found no tuple in time. `isBusy`: other claims have one. */
-export function noneJoined(template: string, isBusy: boolean, waitMs: number): TupletError {
-  const message = isBusy
-    ? `other claims have had all tuples that match ${template} for ${Math.round(waitMs)} ms`
-    : `no tuple matches ${template}; waited ${Math.round(waitMs)} ms`;
-  return errorFor(isBusy ? 'TUPLE_BUSY' : 'TUPLE_MISSING', message);
-}
-
-/** A worker no longer waits for a handler whose claim was lost. */
-export function handlerHangs(): TupletError {
-  return claimLost(
-    'the claim has ended, but its handler still runs, so the worker no longer waits for it; pass claim.signal to the calls in the handler, so that they stop in time',
-  );
-}
-
-/** A worker cannot end its handlers, so the process should end. */
-export function tooManyHang(count: number): TupletError {
-  return claimLost(
-    `${count} handlers still run although their claims have ended, so the worker has stopped; restart the process`,
-  );
-}
-
 /** The client was closed, or is closing. */
 export function clientClosed(definite: boolean): TupletError {
   const message =
@@ -67,15 +45,6 @@ export function closedWhileWaiting(definite: boolean): TupletError {
   const message =
     'the client was closed while this call waited; to handle tuples until then, use a worker';
   return clientClosed(definite).saying(message);
-}
-
-/**
- * Too many server streams are open. Not retryable, because a notification that retries would hang
- * without an error.
- */
-export function streamsFull(streamsMax: number): TupletError {
-  const message = `this client already has ${streamsMax} open notify streams: end some, combine templates with t.union, or connect another client`;
-  return errorFor('TOO_MANY_IN_FLIGHT', message, { retryable: false });
 }
 
 /** The server's answer is invalid. */
@@ -99,9 +68,4 @@ export function cannotWait(why: string): TupletError {
 export function tooLarge(count: number, max: number, unit: string): TupletError {
   const message = `a request can have at most ${max} ${unit}, got ${count}`;
   return errorFor('REQUEST_TOO_LARGE', message);
-}
-
-export function endUnknown(): TupletError {
-  const message = 'the claim has ended, probably by this call, whose first answer was lost';
-  return errorFor('OUTCOME_UNKNOWN', message, { retryable: false });
 }

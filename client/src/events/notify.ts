@@ -28,14 +28,14 @@ import {
   type TupleEvent,
 } from './event.ts';
 
-/** The kinds of events that come with `from`. A position can be one of a notification from `all`. */
+/** The kinds of events that come with `from`. A saved position can come from `all`. */
 export type KindFrom<Kind extends EventKind, From extends string> = From extends 'oldest'
   ? Kind
   : Kind | SyncKind;
 
 /** Options of `notify`. */
 export interface NotifyOptions<Kind extends EventKind = EventKind, From extends string = string> {
-  /** Kinds of events to receive. Default: all. */
+  /** Kinds of events to receive. Default: all except `changed`. */
   readonly kinds?: readonly Kind[];
   /**
    * Default: only new events.
@@ -64,7 +64,7 @@ export interface NotifyHost {
   /** Resolves after `ms`, or when the signal aborts. */
   pause(ms: number, signal: AbortSignal): Promise<void>;
   /**
-   * Returns the encoded id of a space. Looks it up again if it is out of date. Rejects when the
+   * Returns the id and map version of a space. Looks it up again if it is out of date. Rejects when the
    * signal aborts.
    */
   spaceRef(name: string, isStale: boolean, signal: AbortSignal): Promise<contract.SpaceRefInit>;

@@ -1,7 +1,7 @@
 /** Time and random numbers in Node.js. */
 
 import { uptime } from 'node:os';
-import { clearTimeout, setTimeout } from 'node:timers';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { timerMsMax } from '@tuplet/proto';
 import type { EngineClock, EngineRandom } from '../engine/environment.ts';
 

@@ -5,7 +5,7 @@ import { connectivityState } from '@grpc/grpc-js';
 import type { ServerStream, UnaryCall } from '../calls/grpc-calls.ts';
 import { backOffMs } from '../engine/back-off.ts';
 import type { Channel, ChannelEvents } from '../engine/environment.ts';
-import { clientClosed, streamsFull } from '../engine/reasons.ts';
+import { clientClosed } from '../engine/reasons.ts';
 import { errorFor, TupletError } from '../error.ts';
 import { type CallEvents, type GrpcCall, serverStream } from './call.ts';
 import { random } from './clock.ts';
@@ -33,7 +33,7 @@ const betterElsewhere: ReadonlySet<string> = new Set([
 const unaryTryMs = 12_000;
 /** HTTP/2 servers and proxies should allow this many (RFC 9113 §6.5.2). Tuplet allows 1,024. */
 const streamsPerConnectionMax = 100;
-/** They use 100 connections. A node accepts 4,096 connections from all clients together. */
+/** Streams of a client, on 100 connections. A node accepts 4,096 connections from all clients together. */
 const streamsMax = 10_000;
 
 /** The stream of a worker. */
@@ -56,7 +56,7 @@ export class Connection {
   readonly #seeds: readonly string[];
   readonly #dialer: Dialer;
   #home: DialedClient;
-  /** All clients. The value is the home client for whose server a client carries streams. */
+  /** All clients. A client for streams maps to the home client of the same server. */
   readonly #clients = new Map<DialedClient, DialedClient | undefined>();
   /**
    * Former home clients whose handshakes continue while the next server is tried, by address. A busy
@@ -189,7 +189,11 @@ export class Connection {
       streams += client.calls.size;
       if (home === this.#home && client.calls.size < streamsPerConnectionMax) shared ??= client;
     }
-    if (streams >= streamsMax) throw streamsFull(streamsMax);
+    if (streams >= streamsMax) {
+      const message = `this client already has ${streamsMax} open workers and notify streams: end some, combine templates with t.union, or connect another client`;
+      // A notification that retries would hang without an error.
+      throw errorFor('TOO_MANY_IN_FLIGHT', message, { retryable: false });
+    }
     const client =
       address === undefined
         ? (shared ?? this.#dial(this.address, this.#home))

@@ -21,13 +21,13 @@ const fixes: readonly (readonly [RegExp, string])[] = [
   [/^another service answered/, 'correct the URL'],
   [
     /self.signed|unable to (?:get|verify)/i,
-    "set TUPLET_CA or the option `ca` to the CA that signed the server's certificate",
+    "set TUPLET_CA or the option `tls.ca` to the CA that signed the server's certificate",
   ],
   [/wrong version number/, 'the server does not use TLS: begin the URL with tuplet://'],
   [/certificate has expired/, "renew the server's certificate"],
   [
     /altnames/,
-    "connect to a name in the server's certificate, or set TUPLET_SERVER_NAME or the option `serverName`",
+    "connect to a name in the server's certificate, or set TUPLET_SERVER_NAME or the option `tls.serverName`",
   ],
 ];
 

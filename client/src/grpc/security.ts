@@ -7,7 +7,8 @@ import { type Checks, checkFlag, checkOptions, rejectOption, unchecked } from '.
 import type { Servers } from './address.ts';
 
 /**
- * A file with a certificate, key or token. The client reads it again for each new connection, so
+ * A file with a certificate, key or token. The client reads it again for each new connection or gRPC
+ * call, so
  * you can replace it at any time.
  */
 export interface FileSource {

@@ -19,6 +19,7 @@ import {
 } from '../calls/options.ts';
 import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import { timeLeft } from '../calls/time-left.ts';
 import { shortReason } from '../claims/claim-link.ts';
 import { TupletError } from '../error.ts';
 import { idOf, isVersion, metaOf, type TupleMeta, type TupleReference } from '../tuples/answers.ts';
@@ -89,7 +90,7 @@ export class SpaceJobs<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Gives matching tuples that have failed new attempts, and resolves with their number. It reaches
+   * Retries matching tuples that have failed, and resolves with their number. It reaches
    * dead tuples (dead letters), and those that wait for their next attempt. To see them, call
    * `readMany` with `{ states: ['dead', 'delayed'], failed: true }`.
    *
@@ -166,7 +167,8 @@ export function cancel(
   const claim = toCancellation(options?.reason ?? '');
   if (isTemplate(target))
     return changeAll(calls, target, { kind: 'cancel', value: claim }, options);
-  const evenIfClaimed = (): Promise<boolean> => changeOne(calls, target, { claim }, options);
+  const left = timeLeft(options);
+  const evenIfClaimed = (): Promise<boolean> => changeOne(calls, target, { claim }, left());
   if (options?.reason) return evenIfClaimed();
   // A request that can remove a claimed tuple always records a reason in the history.
   return changeOne(calls, target, {}, options).then((isDone) => isDone || evenIfClaimed());

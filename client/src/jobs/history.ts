@@ -222,7 +222,7 @@ function finishedJobOf(job: contract.FinishedJob, converter: Converter | undefin
   }));
   const steps = job.steps.map(({ name, result, finishedAt }) => ({
     name,
-    result: result === null ? undefined : fromStored(decodeValue(result)),
+    result: result === null ? undefined : fromStored(decodeValue(result), converter === asStored),
     finishedAt: timestampOf(finishedAt),
   }));
   return {

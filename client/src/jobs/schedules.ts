@@ -49,9 +49,7 @@ export interface Schedule<Tuple = unknown[]> {
 
 const scheduleChecks: Checks<ScheduleOptions> = {
   ...callChecks,
-  timeZone: (name, zone) => {
-    if (typeof zone !== 'string') rejectOption(name, zone, 'a time zone such as "Europe/Berlin"');
-  },
+  timeZone: checkText,
   paused: checkFlag,
   ifSame: checkFlag,
 };

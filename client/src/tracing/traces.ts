@@ -22,7 +22,7 @@ import {
   SpanStatusCode,
   trace,
 } from '@opentelemetry/api';
-import { decodeValue, isTraceparent, isTracestate, Reader, scheduleTag } from '@tuplet/proto';
+import { decodeValue, isTraceparent, isTracestate, Reader } from '@tuplet/proto';
 import type { CallRequestInit } from '@tuplet/proto/contract';
 import type { Call } from '../calls/call.ts';
 import type { SpaceAddress } from '../calls/space-address.ts';
@@ -78,8 +78,6 @@ export class Traces {
   /** Adds the trace to a call that writes tuples, and starts it in a span. */
   write<Result>(call: Call<Result>, start: () => Promise<Result>): Promise<Result> {
     const tags = tagsOf(call.request);
-    // A schedule lasts for years, so each of its jobs begins a trace of its own.
-    if (tags[0] === scheduleTag) return start();
     const attributes = this.#attributes('write', 'send', tags);
     const attempt = activeAttempt();
     const parent = attempt === undefined ? context.active() : contextOf(attempt);
@@ -89,7 +87,7 @@ export class Traces {
     return within(span, context.active(), start);
   }
 
-  /** The encoded TraceContext for the results of a job. Undefined if there is none. */
+  /** The trace for the results of a job. Undefined if there is none. */
   ofResults(job: Job): Trace | undefined {
     return this.#carried(parentIn(job));
   }

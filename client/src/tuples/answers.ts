@@ -79,7 +79,7 @@ export interface Job {
   readonly failedAt: Timestamp | undefined;
   /** The steps that workers have finished: see `Claim.step`. */
   readonly steps: readonly Step[];
-  /** The names of steps that have begun, but have no result. Only workers with `onDead` record them. */
+  /** The names of steps that have begun, but have no result. See `Claim.steps`. */
   readonly begunSteps: readonly string[];
   /** Set if the work must not continue. */
   readonly ending: Ending | undefined;

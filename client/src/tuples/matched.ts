@@ -9,7 +9,7 @@ export type Convert = (value: Value) => Value;
 export class Matcher<Type> {
   /** Exists only as a type. */
   declare readonly matched: Type;
-  /** The encoded form of the matcher. */
+  /** The matcher as the encoder takes it. */
   readonly spec: MatcherSpec;
   /** Converts matching values. Undefined if no conversion is needed. */
   readonly convert: Convert | undefined;

@@ -18,15 +18,19 @@ import {
   type RangeFamily,
   type Timestamp,
 } from '@tuplet/proto';
-import type {
-  MatchedField,
-  MatchedTuple,
-  Orderable,
-  Ordered,
-  ReadBack,
-  SameFamily,
+import {
+  type Convert,
+  type MatchedField,
+  type MatchedTuple,
+  Matcher,
+  type Orderable,
+  type Ordered,
+  type Pattern,
+  type ReadBack,
+  Rest,
+  type SameFamily,
+  Union,
 } from './matched.ts';
-import { type Convert, Matcher, type Pattern, Rest, Union } from './matched.ts';
 import { toStored, type Value, type Writable } from './value.ts';
 
 /** A template for `read`, `take` and other calls. */
@@ -143,7 +147,7 @@ export interface Converter {
   convert(values: Value[], tuple: Uint8Array): void;
 }
 
-/** An encoded template. Also converts the tuples that it finds. */
+/** A checked template. Also converts the tuples that it finds. */
 export class PreparedTemplate implements Converter {
   readonly specs: readonly PatternSpec[];
   /** See Union. */

@@ -79,7 +79,7 @@ export function toStored(value: Writable, depth = 0): StoredValue {
   return entries;
 }
 
-/** Copies the bytes to a Uint8Array of this realm. */
+/** Returns a Uint8Array of this realm over the same memory. */
 function ownBytes(bytes: Uint8Array): Uint8Array {
   if (bytes instanceof Uint8Array) return bytes;
   const { buffer, byteOffset, length } = bytes as Uint8Array;

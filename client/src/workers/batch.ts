@@ -2,7 +2,7 @@
 import { types } from 'node:util';
 import { checkOptions, rejectOption } from '../calls/options.ts';
 import type { Claim } from '../claims/claim.ts';
-import { BatchFailure, Failure, Interruption, Postponement } from '../claims/failure.ts';
+import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import {
   type StepOptions,
   type StepResult,
@@ -127,7 +127,7 @@ async function stepTogether(
     await Promise.allSettled([results, ...each]);
     await results;
     const isCut = claims.length > 1 && claims.some(({ interruption }) => interruption);
-    if (isCut) throw new Interruption('another job of its batch was stopped or lost');
+    if (isCut) throw new Requeue('another job of its batch was stopped or lost');
     return await Promise.all(each);
   };
   const open = jobs.find(({ claim }) => !claim.isSettled && !claim.steps.get(name)?.isDone);

@@ -15,9 +15,9 @@ import {
 } from '@tuplet/proto/contract';
 import { backOffMs } from '../engine/back-off.ts';
 import type { EngineRandom } from '../engine/environment.ts';
-import { clientClosed, endUnknown, tooLarge } from '../engine/reasons.ts';
+import { clientClosed, tooLarge } from '../engine/reasons.ts';
 import { errorOf } from '../engine/status.ts';
-import { TupletError } from '../error.ts';
+import { errorFor, TupletError } from '../error.ts';
 import type { CallEvents } from '../grpc/call.ts';
 import type { WorkChannel } from '../grpc/connection.ts';
 
@@ -34,6 +34,7 @@ const catchUpMs = 250;
 const sharedBytesMax = 262_144;
 /** A message needs up to three further bytes for `busy`. */
 const reportBytesMax = limits.messageBytesMax - 3;
+const endUnknown = 'the claim has ended, probably by this call, whose first answer was lost';
 
 /** Functions of the client that a stream uses. */
 export interface StreamHost {
@@ -247,7 +248,9 @@ export class ResumingStream {
     this.#reports.delete(id);
     const isInDoubt = report.endsJob && report.sendings > 1 && error?.reason === 'CLAIM_LOST';
     if (error === null) report.resolve();
-    else report.reject(isInDoubt ? endUnknown() : error);
+    else if (isInDoubt)
+      report.reject(errorFor('OUTCOME_UNKNOWN', endUnknown, { retryable: false }));
+    else report.reject(error);
   }
 
   #watchSilence(hasCaughtUp = false): void {

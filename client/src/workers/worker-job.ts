@@ -1,12 +1,12 @@
 /** A job of a worker: links its claim to the stream, and turns the end of its handler into a report. */
 import { type Assignment, PermitAction, type SettleItemInit } from '@tuplet/proto/contract';
 import type { CallOptions } from '../calls/options.ts';
-import { timeLeft, waitFor } from '../calls/time-left.ts';
+import { timeLeft, withinTimeout } from '../calls/time-left.ts';
 import { ActiveClaim, hasEnded } from '../claims/active-claim.ts';
 import type { Claim } from '../claims/claim.ts';
 import type { ClaimCalls } from '../claims/claim-calls.ts';
 import type { ClaimLink, ClaimWorker } from '../claims/claim-link.ts';
-import { BatchFailure, Failure, Interruption, Postponement } from '../claims/failure.ts';
+import { BatchFailure, Failure, Postponement, Requeue } from '../claims/failure.ts';
 import { claimLost } from '../engine/reasons.ts';
 import { messageOf, TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
@@ -22,7 +22,7 @@ const roomPollMs = 1_000;
 const postponeMs = 5_000;
 /** Longest pause before a job is tried again that could not take its tuples, in ms. */
 const busyRetryMs = 1_000;
-const endings: ReadonlySet<string | undefined> = new Set(['complete', 'fail', 'release', 'wait']);
+const endKinds: ReadonlySet<string | undefined> = new Set(['complete', 'fail', 'release', 'wait']);
 /** The methods that store what a handler has done. */
 const storing: ReadonlySet<string | undefined> = new Set([
   'complete',
@@ -79,7 +79,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   }
 
   settle(value: SettleItemInit, options?: CallOptions): Promise<void> {
-    const isEnd = endings.has(value.outcome?.kind);
+    const isEnd = endKinds.has(value.outcome?.kind);
     if (this.postponement && isEnd && value.outcome?.kind !== 'release') throw this.postponement;
     if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
     const report = { kind: { kind: 'settle', value }, batchFailed: this.#hasBatchFailed } as const;
@@ -89,7 +89,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
     const over = reply.then(replied, replied);
     if ((options?.timeoutMs ?? options?.signal) === undefined) return reply;
     // The report continues, although the program no longer waits for it.
-    return waitFor(over, timeLeft(options)).then(
+    return withinTimeout(over, timeLeft(options)).then(
       () => reply,
       (error: TupletError) => Promise.reject(error.asIndefinite()),
     );
@@ -107,7 +107,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
       // Postpone instead of failing: a misconfigured limit would otherwise make every job dead.
       this.postponement ??=
         error.reason === 'CANCELLED'
-          ? new Interruption(error.message)
+          ? new Requeue(error.message)
           : new Postponement(`cannot use the limit ${limit}: ${error.message}`, postponeMs);
       throw this.postponement;
     });
@@ -197,11 +197,11 @@ function isExpected(error: unknown, claim: ActiveClaim): boolean {
   const { interruption } = claim;
   if (interruption instanceof TupletError && interruption.reason === 'TUPLE_CANCELLED') return true;
   // A handler that was told to stop usually throws, and not always the reason of its signal.
-  if (interruption instanceof Failure || error instanceof Interruption) return true;
+  if (interruption instanceof Failure || error instanceof Requeue) return true;
   try {
     if (!(error instanceof TupletError)) return false;
     if (error.reason === 'TUPLE_BUSY' || error.reason === 'TUPLE_STOPPED') return true;
-    return error.reason === 'OUTCOME_UNKNOWN' && endings.has(error.operation) && claim.isSettled;
+    return error.reason === 'OUTCOME_UNKNOWN' && endKinds.has(error.operation) && claim.isSettled;
   } catch {
     // The program has defined a getter that throws.
     return false;
@@ -253,9 +253,9 @@ export function warnOfFailure(error: unknown, { id, tuple, failures }: ActiveCla
   const job = `tuple ${id} (${tagOf(tuple[0]) ?? 'no tag'})`;
   const isPostponed = error instanceof Postponement || error instanceof BatchFailure;
   // The program has expected a Failure, so its stack does not help.
-  const isExpected = error instanceof Failure || isPostponed;
-  const cause = isExpected && error.cause !== undefined ? `\n${stackOf(error.cause)}` : '';
-  const detail = isExpected ? `${error.message}${cause}` : stackOf(error);
+  const omitsStack = error instanceof Failure || isPostponed;
+  const cause = omitsStack && error.cause !== undefined ? `\n${stackOf(error.cause)}` : '';
+  const detail = omitsStack ? `${error.message}${cause}` : stackOf(error);
   let text = `a worker failed to process ${job} (attempt ${failures + 1})`;
   if (isPostponed) text = `a worker has postponed ${job}`;
   if (lacksRoom(error))

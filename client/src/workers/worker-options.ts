@@ -65,9 +65,11 @@ export interface WorkerOptions<Tuple, Result = WritableTuple> {
    * exactly once, together with the removal of the job.
    *
    * If it throws or its process dies, it runs again, and the handler never does. So put its own actions
-   * into `claim.step`. After a Failure with `retry: false`, the job is dead, and `redrive` runs it again.
+   * into `claim.step`. If it throws a Failure with `retry: false`, the job is dead. `redrive` then
+   * runs `onDead` again.
    *
-   * Give this option to all workers of these jobs: a job is dead if it fails in another one. It does not
+   * Give this option to all workers of these jobs: a job whose last attempt fails in a worker without
+   * it is dead. It does not
    * run for jobs that expire or are removed with `cancel`.
    */
   readonly onDead?: EndHandler<Tuple, Result>;
@@ -86,7 +88,7 @@ export interface BatchOptions<Size extends number | undefined = number> {
    * `claimTimeoutMs` then apply to whole batches. Default: it gets a single job.
    */
   readonly batch?: Size;
-  /** How long the first job of a batch waits for further ones, in ms. Default: 0. */
+  /** How long the first job of a batch waits for further ones, in ms, up to a day. Default: 0. */
   readonly batchWaitMs?: number;
 }
 

@@ -1,5 +1,7 @@
 /** Workers: run a handler for each job that their node sends, and decide what happens if it hangs. */
+
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { setImmediate } from 'node:timers';
 import { encodeTemplate, Fifo, manyMax, readStatus } from '@tuplet/proto';
 import type { Assignment, StoredTuple, TupleVersion, WorkStartInit } from '@tuplet/proto/contract';
 import { blamedOn, type Caller } from '../calls/caller.ts';
@@ -15,11 +17,10 @@ import {
 } from '../calls/options.ts';
 import { toDuration } from '../calls/request-fields.ts';
 import type { ActiveClaim } from '../claims/active-claim.ts';
-import type { ClaimCalls } from '../claims/claim-calls.ts';
-import { toClaimOptions } from '../claims/claim-calls.ts';
+import { type ClaimCalls, toClaimOptions } from '../claims/claim-calls.ts';
 import { BatchFailure, Postponement } from '../claims/failure.ts';
 import type { Lease } from '../engine/engine.ts';
-import { claimLost, handlerHangs, tooManyHang } from '../engine/reasons.ts';
+import { claimLost } from '../engine/reasons.ts';
 import { errorOf } from '../engine/status.ts';
 import { TupletError } from '../error.ts';
 import type { HeartbeatThread } from '../heartbeat/heartbeat.ts';
@@ -53,7 +54,7 @@ const workerChecks: Checks<WorkerOptions<never> & BatchOptions<number | undefine
   onDead: checkedFunction,
   deadlineMs: (name, ms) => checkedDuration(name, ms, 1),
   batch: (name, count) => checkedCount(name, count, [1, manyMax]),
-  batchWaitMs: checkedDuration,
+  batchWaitMs: (name, ms) => checkedMs(name, ms, [0, 86_400_000]),
 };
 const offlineTimeoutMsDefault = 60_000;
 /**
@@ -342,9 +343,12 @@ export class StreamWorker implements Worker {
       return;
     }
     this.#abandon(run);
-    this.#failed(this.#blamed(handlerHangs()), (run.jobs[0] as WorkerJob).claim);
+    const hangs =
+      'the claim has ended, but its handler still runs, so the worker no longer waits for it; pass claim.signal to the calls in the handler, so that they stop in time';
+    this.#failed(this.#blamed(claimLost(hangs)), (run.jobs[0] as WorkerJob).claim);
     if (isTooMany) {
-      this.#done.reject(this.#blamed(tooManyHang(this.#abandoned)));
+      const message = `${this.#abandoned} handlers still run although their claims have ended, so the worker has stopped; restart the process`;
+      this.#done.reject(this.#blamed(claimLost(message)));
       void this.close();
     }
     this.#next();

@@ -493,8 +493,6 @@ test('calls that wait for a busy tuple end at their timeout, and when their sign
   const calls: Record<string, (options: CallOptions) => Promise<unknown>> = {
     increment: (options) => space.increment(stock, 1, 1, options),
     replace: (options) => space.replace(stock, ['stock', 9], options),
-    writeIfAbsent: (options) =>
-      space.writeIfAbsent(['stock', 1], stock, { ...options, waitMs: 5_000 }),
     transact: (options) => space.transact([stock], () => [null], options),
     update: (options) => job.update(stock, (tuple) => tuple, options),
   };

@@ -87,26 +87,6 @@ test('a write that is not awaited takes effect, even if the client closes at onc
   t.is(await space.count(['forgotten']), 1);
 });
 
-test('`writeIfAbsent` can wait until a lock is free', async (t) => {
-  const { space } = await start(t);
-  const lock = (waitMs?: number) =>
-    space.writeIfAbsent(['lock'], ['lock'], waitMs === undefined ? {} : { waitMs });
-  t.truthy(await lock(5_000));
-  t.is(await lock(), undefined);
-  t.is(await lock(30), undefined);
-  const others = [lock(Number.POSITIVE_INFINITY), lock(60_000)];
-  for (const _ of others) {
-    await space.take(['lock']);
-    await Promise.race(others);
-    await space.read(['lock'], { waitMs: 60_000 });
-  }
-  t.true((await Promise.all(others)).every((written) => written !== undefined));
-  const stop = new AbortController();
-  const waiting = space.writeIfAbsent(['lock'], ['lock'], { waitMs: 60_000, signal: stop.signal });
-  setTimeout(() => stop.abort(), 20);
-  await t.throwsAsync(waiting, { message: /cancelled by the caller/ });
-});
-
 test('`ifNotExists` returns an existing space', async (t) => {
   const { client } = await start(t);
   const created = await client.admin.createSpace('jobs', { maxErrors: 3, ifNotExists: true });

@@ -2,8 +2,7 @@ import { Call, TakeRequest } from '@tuplet/proto/contract';
 import test from 'ava';
 import fc from 'fast-check';
 import { asking } from '../../../test/operations.ts';
-import type { SessionHost } from '../session.ts';
-import { Session } from '../session.ts';
+import { Session, type SessionHost } from '../session.ts';
 
 const id = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat());
 

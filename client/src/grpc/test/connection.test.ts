@@ -340,7 +340,9 @@ test.serial(
     const open = () => connection.openStream(path, new Uint8Array());
     const streams = Array.from({ length: 10_000 }, open);
     t.is(dialed.length, 100);
-    const error = t.throws(open, { message: /already has 10000 open notify streams: end some/ });
+    const error = t.throws(open, {
+      message: /already has 10000 open workers and notify streams: end some/,
+    });
     t.like(error, { reason: 'TOO_MANY_IN_FLIGHT', definite: true, retryable: false });
     for (const stream of streams) stream.cancel();
     while (!dialed.every(({ isClosed }) => isClosed)) await new Promise(setImmediate);

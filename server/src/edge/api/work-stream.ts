@@ -47,7 +47,7 @@ const queuedMax = 16_384;
 const textBytes = 2_048;
 /** A stream can hold this many bytes even if its account is full. So small jobs can still end. */
 const smallBytesMax = 16_384;
-/** At a shutdown, running jobs have this many ms to end. That saves those of workers that do not resume. */
+/** At a shutdown, running jobs have this many ms to end. A worker that cannot resume would lose them. */
 const leaveMsMax = 1_000;
 
 /** The method whose rights and metrics apply to each call of a worker. For all others, it is `work`. */
@@ -264,7 +264,7 @@ export class WorkStream {
   }
 
   get #mustPause(): boolean {
-    return this.#worker?.isBusy === true || this.#queue.size > queuedMax;
+    return this.#worker?.hasReportBacklog === true || this.#queue.size > queuedMax;
   }
 
   #write(): void {

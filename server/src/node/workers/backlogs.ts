@@ -4,9 +4,9 @@
  */
 import type { PartitionId } from '../../base/ids.ts';
 
-/** Each partition is asked at least once in this many takes for each partition. */
+/** With n partitions, each is asked at least once in `roundsMax` × n takes. */
 const roundsMax = 4;
-/** A slow worker looks for new backlogs sooner: after this many ms, and a take for each known one. */
+/** A slow worker looks for new backlogs sooner: after this many ms, if it has asked all known ones. */
 const refreshMs = 1_000;
 
 /** What the last take from a partition has shown. */

@@ -44,7 +44,7 @@ interface Settlement {
 export class Settlements {
   /** Approximate memory of the open reports, in bytes. */
   bytes = 0;
-  /** The part of those without an id. The others only last as long as their calls. */
+  /** Bytes of reports without an id, which the node keeps for retries. */
   keptBytes = 0;
   /** False once the worker is ending. */
   waitsForRoom = true;

@@ -52,7 +52,7 @@ interface Difference {
   readonly alike: PatternSpec;
 }
 
-/** Checks until the stream ends. Finds no stranded jobs if the worker's user must not read. */
+/** Checks until the stream ends. Finds no stranded jobs if the worker's user lacks the right to read. */
 export function watchForStrandedJobs(context: WorkerContext): void {
   const warned = new Set<string>();
   const checkAgain = (): void => {
@@ -185,7 +185,7 @@ function accepts(matcher: CompiledMatcher, value: Value | undefined): boolean {
   return matchValue(matcher, bytes, 0, bytes.length);
 }
 
-/** Whether a matcher selects no values. Null does: it often stands for "no result yet". */
+/** Whether a matcher checks only the type. Null counts as a value: it often stands for "no result yet". */
 function asksForType(matcher: CompiledMatcher): boolean {
   switch (matcher.kind) {
     case 'list':

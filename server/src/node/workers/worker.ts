@@ -88,7 +88,7 @@ export class Worker {
   }
 
   /** Whether further messages of the worker must wait. */
-  get isBusy(): boolean {
+  get hasReportBacklog(): boolean {
     return this.#settlements.bytes > reportBytesMax;
   }
 
@@ -183,7 +183,7 @@ export class Worker {
     const { options, ports } = this.#context;
     const pingMs = Math.min(options.leaseMs / pingsPerLease, pingMsMax);
     // The pongs are behind the reports that the node does not read.
-    if (this.isBusy) this.pong(0);
+    if (this.hasReportBacklog) this.pong(0);
     if (this.#unanswered * pingMs >= options.leaseMs) {
       ports.end(silent);
       return;

@@ -23,6 +23,15 @@ export const workflowFeatures: Features = {
       third.return();
     },
 
+    async 'a job is dead at once if its handler uses the name of a step twice'(_, f) {
+      const { run } = await f.startJob();
+      const step = run.send('claim.step', charge);
+      (await step.run('step')).return('paid');
+      await step.value();
+      await run.reject('claim.step', charge);
+      await f.expect([job], 'dead');
+    },
+
     async 'a retry gets the tuple of `claim.save`'(t, f) {
       const { worker, run } = await f.startJob();
       await run.call('claim.save', { tuple: ['job', 2] });

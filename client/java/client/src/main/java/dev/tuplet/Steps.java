@@ -194,11 +194,11 @@ final class Steps {
   private Step begin(String name) {
     var step = "step \"" + name + "\"";
     if (name.isEmpty() || name.length() > 200)
-      throw new IllegalArgumentException("the name of " + step + " needs 1 to 200 characters");
+      throw new Failure("the name of " + step + " needs 1 to 200 characters").noRetry();
     if (postponed != null) throw postponed;
     claim.check();
     if (!begun.add(name))
-      throw new IllegalStateException("this handler has already run " + step + "; rename one");
+      throw new Failure("this handler has already run " + step + "; rename one").noRetry();
     for (var known : claim.stored.getJob().getStepsList())
       if (known.getName().equals(name)) return known;
     if (failed.isEmpty() || failed.containsKey(name)) return null;
