@@ -14,9 +14,12 @@ const keepsPerLease = 3;
 const receiptWaitMs = 10;
 /** The receipt of a claimed tuple waits this many ms. Most claims end earlier, and then need none. */
 const claimReceiptMs = 100;
-/** An Acknowledge is repeated after this many ms. The time doubles, because a server may only be slow. */
+/** An Acknowledge is repeated after this many ms. The time grows, because a server may only be slow. */
 const repeatMs = 1_000;
 const repeatMsMax = 16_000;
+/** Repetitions wait this many ms for others, so that a partition without a leader causes few calls. */
+const mergeMs = 100;
+const deniedCodes: ReadonlySet<string> = new Set(['UNAUTHENTICATED', 'PERMISSION_DENIED']);
 
 /** A call that the engine makes for a session. It is routed and retried like those of the program. */
 export class SessionCall<Name extends CallName> extends Operation<Name> {
@@ -63,8 +66,8 @@ export interface SessionHost extends EngineEnvironment {
 
 /** What an Acknowledge tells a server. */
 interface Acknowledgement {
-  readonly receipts?: readonly Receipt[];
-  readonly returned?: readonly ReturnedTake[];
+  readonly receipts: Receipt[];
+  readonly returned: ReturnedTake[];
 }
 
 /**
@@ -97,6 +100,8 @@ export class Session {
   /** Takes that have claimed tuples, and when to acknowledge them. */
   readonly #unsentClaims: Operation[] = [];
   #claimsAtMs = Number.POSITIVE_INFINITY;
+  /** What the servers have not confirmed in time. */
+  #repeat: (Acknowledgement & { atMs: number; timeoutMs: number }) | undefined;
   #keepAtMs: number;
   #lastKeep: Operation | undefined;
 
@@ -117,9 +122,13 @@ export class Session {
       this.#claimsAtMs = Number.POSITIVE_INFINITY;
     }
     if (this.#unsentTakes.length + this.#unsentReturns.length > 0) this.#sendAcknowledgements();
+    if (this.#repeat !== undefined && this.#repeat.atMs <= nowMs) {
+      this.#acknowledgeAll(this.#repeat, this.#repeat.timeoutMs);
+      this.#repeat = undefined;
+    }
     if (this.#operations.size + this.claims.size === 0) this.#closeIfUnused();
     const lapsesAtMs = this.state === 'lapsed' ? Number.POSITIVE_INFINITY : this.expiresAtMs;
-    return Math.min(this.#keepAtMs, this.#claimsAtMs, lapsesAtMs);
+    return Math.min(this.#keepAtMs, this.#claimsAtMs, this.#repeat?.atMs ?? Infinity, lapsesAtMs);
   }
 
   // The lease
@@ -151,7 +160,7 @@ export class Session {
       if (!(outcome instanceof TupletError))
         this.expiresAtMs = Math.max(this.expiresAtMs, call.sentMs + this.leaseMs);
       // If the client itself is rejected, no server will confirm what a lapsed session owes.
-      else if (isSessionOver(outcome) || (this.state === 'lapsed' && !outcome.retryable))
+      else if (isSessionOver(outcome) || (this.state === 'lapsed' && deniedCodes.has(outcome.code)))
         this.end(outcome);
       else if (outcome.retryable && call === this.#lastKeep) this.renew();
     });
@@ -229,16 +238,20 @@ export class Session {
     const unsent: Receipt[] = [];
     for (const { sequence, unreceived } of new Set(this.#unsentTakes.splice(0)))
       for (const tupleId of unreceived) unsent.push({ sequence, tupleId });
+    this.#acknowledgeAll({ receipts: unsent, returned: this.#unsentReturns.splice(0) }, repeatMs);
+  }
+
+  #acknowledgeAll(owed: Acknowledgement, timeoutMs: number): void {
     const leader = ({ tupleId }: Receipt): number => this.#host.leaderOf(partitionOfId(tupleId));
-    for (const receipts of batches(unsent, leader))
-      this.#acknowledge(partitionOfId(receipts[0].tupleId), { receipts });
+    for (const receipts of batches(owed.receipts, leader))
+      this.#acknowledge(partitionOfId(receipts[0].tupleId), { receipts }, timeoutMs);
     // The server answers only when all partitions of a call have, and these takes wait for the answer.
-    for (const returned of batches(this.#unsentReturns.splice(0), ({ partition }) => partition))
-      this.#acknowledge(returned[0].partition, { returned });
+    for (const returned of batches(owed.returned, ({ partition }) => partition))
+      this.#acknowledge(returned[0].partition, { returned }, timeoutMs);
   }
 
   /** Repeats the call until everything in it is confirmed. */
-  #acknowledge(partition: number, owed: Acknowledgement, timeoutMs = repeatMs, pauseMs = 0): void {
+  #acknowledge(partition: number, owed: Partial<Acknowledgement>, timeoutMs = repeatMs): void {
     const { receipts = [], returned = [] } = owed;
     // The server must not delay an answer that a take or the end of the session waits for.
     const canWait = receipts.length > 0 && this.state === 'open';
@@ -253,11 +266,18 @@ export class Session {
       };
       if (rest.receipts.length + rest.returned.length === 0) return;
       const isLate = outcome instanceof TupletError && outcome.reason === 'DEADLINE';
-      const nextMs = Math.min(2 * timeoutMs, repeatMsMax);
-      this.#acknowledge(partition, rest, nextMs, isLate ? 0 : repeatMs);
+      const atMs = this.#host.clock.nowMs() + (isLate ? mergeMs : repeatMs);
+      this.#repeat ??= { receipts: [], returned: [], atMs, timeoutMs };
+      this.#repeat.receipts.push(...rest.receipts);
+      this.#repeat.returned.push(...rest.returned);
+      this.#repeat.timeoutMs = Math.min(
+        Math.max(this.#repeat.timeoutMs, 1.5 * timeoutMs),
+        repeatMsMax,
+      );
+      this.#host.wake(atMs);
     };
     const call = new SessionCall({ name: 'acknowledge', request, timeoutMs }, partition, done);
-    this.#host.start(call, pauseMs);
+    this.#host.start(call);
   }
 
   #confirm({ received, returned }: Responses['acknowledge']): void {

@@ -373,8 +373,8 @@ test('K2: a receipt is sent with the next batch and repeated until it is confirm
   t.is(world.server.named('acknowledge').length, 0, 'the program may soon take another tuple');
   world.run(writing(['b', 1]));
   t.is(world.server.named('acknowledge').length, 1);
-  world.clock.advance(3_000);
-  t.is(world.server.named('acknowledge').length, 3, 'after 1 s, and 2 s later');
+  world.clock.advance(3_500);
+  t.is(world.server.named('acknowledge').length, 3, 'after 1 s, and 1.5 s later');
   world.server.instead = () => undefined;
   world.clock.advance(4_000);
   t.deepEqual(world.server.received, [id]);

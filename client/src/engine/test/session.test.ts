@@ -623,3 +623,30 @@ test('a session loses its claims when it expires or its engine closes [5.4]', (t
     if (end === 'closes') t.is(world.server.sessions.size, 0);
   }
 });
+
+test('receipts that get no answer are repeated together', (t) => {
+  const world = makeWorld();
+  world.server.instead = ({ name }) => (name === 'acknowledge' ? true : undefined);
+  for (let count = 0; count < 50; count += 1) {
+    world.put('a', count);
+    world.run(asking('take', 'a'));
+    world.clock.advance(10);
+  }
+  t.is(world.server.named('acknowledge').length, 50);
+  world.server.instead = () => undefined;
+  world.clock.advance(2_000);
+  t.is(world.server.received.length, 50);
+  t.true(world.server.named('acknowledge').length < 60);
+});
+
+test('a keep-alive that fails in a server does not end a lapsed session [4.9]', (t) => {
+  const world = makeWorld();
+  const id = world.put('a', 1);
+  const take = world.run(asking('take', 'a'));
+  world.server.outage(world.clock, 15_000);
+  world.server.instead = ({ callId }) => reply(callId, 2, status(13, 'INTERNAL'));
+  world.clock.advance(2_000);
+  world.server.instead = () => undefined;
+  world.clock.advance(leaseMs);
+  t.deepEqual([take.unconfirmedIds, world.server.received], [[], [id]]);
+});

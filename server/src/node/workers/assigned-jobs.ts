@@ -88,7 +88,8 @@ export class AssignedJobs {
   get #used(): number {
     const { running, reported, blocked } = this.#slots;
     const ahead = this.lacksRoom ? 0 : 2 * this.#context.options.concurrency + unsettledSlack;
-    return running + this.busyHandlers + blocked + Math.max(0, reported - ahead);
+    // A busy handler can be one that waits for the end of its job.
+    return running + Math.max(this.busyHandlers, blocked + Math.max(0, reported - ahead));
   }
 
   all(): Iterable<AssignedJob> {

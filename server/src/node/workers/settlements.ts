@@ -182,12 +182,18 @@ export class Settlements {
   }
 
   #rejected(settlement: Settlement, failure: Failure): void {
-    const { report } = settlement;
+    const { report, job } = settlement;
     const isFull = fullReasons.has(failure.reason);
     const pauseMs = isFull && this.waitsForRoom ? fullPauseMs : retryPauseMs(failure);
     const isEnd = endsClaim(report.item.outcome);
     if (pauseMs === undefined && (!isEnd || report.rejection !== undefined)) {
       this.#finish(settlement, failure);
+      return;
+    }
+    if (report.id === 0 && job !== undefined && report.item.outcome.kind === 'extend') {
+      // A repetition could undo a newer timeout. The next tick sends the current one.
+      job.extendedMs = -Infinity;
+      this.#count(report, -1);
       return;
     }
     if (pauseMs !== undefined && report.id === 0) {
