@@ -253,8 +253,8 @@ export class Session {
   /** Repeats the call until everything in it is confirmed. */
   #acknowledge(partition: number, owed: Partial<Acknowledgement>, timeoutMs = repeatMs): void {
     const { receipts = [], returned = [] } = owed;
-    // The server must not delay an answer that a take or the end of the session waits for.
-    const canWait = receipts.length > 0 && this.state === 'open';
+    // The server must not delay a repetition, or an answer that a take or the end of the session waits for.
+    const canWait = receipts.length > 0 && this.state === 'open' && timeoutMs === repeatMs;
     const { id: sessionId, lowWatermark } = this;
     const request = { sessionId, lowWatermark, receipts, returned, canWait };
     const done = (outcome: Responses['acknowledge'] | TupletError): void => {

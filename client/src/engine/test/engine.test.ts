@@ -375,6 +375,8 @@ test('K2: a receipt is sent with the next batch and repeated until it is confirm
   t.is(world.server.named('acknowledge').length, 1);
   world.clock.advance(3_500);
   t.is(world.server.named('acknowledge').length, 3, 'after 1 s, and 1.5 s later');
+  const canWait = world.server.named('acknowledge').map(({ fields }) => fields.has(5));
+  t.deepEqual(canWait, [true, false, false]);
   world.server.instead = () => undefined;
   world.clock.advance(4_000);
   t.deepEqual(world.server.received, [id]);
