@@ -38,8 +38,8 @@ const returned: readonly Mutant[] = [
   one(
     'a take can get a second tuple after its receipt',
     sessions,
-    'known.operations.set(sequence, handed.length === 0 ? closedOperation : {',
-    'if (handed.length === 0)\n            known.operations.delete(sequence);\n        else\n            known.operations.set(sequence, {',
+    'known.operations.set(sequence, handed.length === 0 ? closedOperation : rest',
+    'if (handed.length === 0)\n            known.operations.delete(sequence);\n        else\n            known.operations.set(sequence, rest',
   ),
   one('snapshots omit closed operations', snapshot, 'closed.push(sequence);', ';'),
 ];
