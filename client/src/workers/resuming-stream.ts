@@ -1,6 +1,6 @@
 /** The stream `Work` of a worker: answers pings, sends reports, and continues at another node if it is lost. */
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
-import { limits, manyMax, msOfDuration, readStatus, timerMsMax } from '@tuplet/proto';
+import { limits, manyMax, msOfDuration, NumberMap, readStatus, timerMsMax } from '@tuplet/proto';
 import {
   type Assignment,
   type Interruption,
@@ -83,7 +83,7 @@ export class ResumingStream {
   renewedMs = 0;
   readonly #host: StreamHost;
   readonly #owner: StreamOwner;
-  readonly #reports = new Map<number, OpenReport>();
+  readonly #reports = new NumberMap<OpenReport>();
   #unsent: OpenReport[] = [];
   #nextId = 1;
   /** `quitting`: the client is closed. An error: the stream has ended for good. */
@@ -176,7 +176,7 @@ export class ResumingStream {
   }
 
   #send(request: WorkRequestInit, reports: readonly Uint8Array[] = []): void {
-    const fields = WorkRequest.encode({ ...request, busy: this.#owner.busy() });
+    const fields = WorkRequest.encode({ busy: this.#owner.busy(), ...request });
     this.#channel?.send(Buffer.concat([fields, ...reports]));
   }
 
@@ -226,7 +226,7 @@ export class ResumingStream {
     if (!isFirst || this.#state === 'quitting') return;
     clearTimeout(this.#offlineTimer);
     this.#offlineTimer = undefined;
-    this.#unsent = [...this.#reports.values()];
+    this.#unsent = this.#reports.values();
     for (const permit of this.permits) {
       const value = { ...permit, action: PermitAction.KEEP };
       this.#send({ reports: [{ kind: { kind: 'permit', value } }] });

@@ -1,4 +1,5 @@
 /** The jobs that a worker has: counts its free slots, and tells it when a job should end. */
+import { NumberMap } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
@@ -31,7 +32,6 @@ export interface Slot {
 type JobState = 'running' | 'reported' | 'blocked';
 
 export interface AssignedJob {
-  readonly name: string;
   readonly assignment: Assignment;
   readonly slot: Slot;
   state: JobState;
@@ -53,7 +53,10 @@ export class AssignedJobs {
   /** Number of handlers that keep their slots although they have ended their jobs. */
   busyHandlers = 0;
   readonly #context: WorkerContext;
-  readonly #jobs = new Map<string, AssignedJob>();
+  /** Most jobs, by the id of their tuple. A Map would keep ended ones until the next full collection. */
+  readonly #byTuple = new NumberMap<AssignedJob>();
+  /** Further claims of the same tuples, and those that the worker has named, whose ids it can choose. */
+  readonly #byClaim = new Map<string, AssignedJob>();
   /** How many slots have a job in each state. */
   readonly #slots: Record<JobState, number> = { running: 0, reported: 0, blocked: 0 };
   /** The last slot that was beyond the concurrency. */
@@ -64,13 +67,13 @@ export class AssignedJobs {
   }
 
   get count(): number {
-    return this.#jobs.size;
+    return this.#byTuple.size + this.#byClaim.size;
   }
 
   /** How many more jobs, or batches, the worker can get. */
   get free(): number {
     const { concurrency, claim } = this.#context.options;
-    const fitting = Math.floor((workerJobsMax - this.#jobs.size) / (claim.batch ?? 1));
+    const fitting = Math.floor((workerJobsMax - this.count) / (claim.batch ?? 1));
     const free = concurrency - this.#used;
     // Semantics 10.4: one further job can run, because it may make room.
     const isSpareFree = free === 0 || !this.#spare?.jobs.size;
@@ -93,11 +96,13 @@ export class AssignedJobs {
   }
 
   all(): Iterable<AssignedJob> {
-    return this.#jobs.values();
+    return [...this.#byClaim.values(), ...this.#byTuple.unsortedValues()];
   }
 
   get(claim: ClaimKey): AssignedJob | undefined {
-    return this.#jobs.get(claimName(claim));
+    const job = this.#byTuple.get(claim.tuple);
+    if (job?.assignment.revision === claim.revision) return job;
+    return this.#byClaim.size === 0 ? undefined : this.#byClaim.get(claimName(claim));
   }
 
   /** Adds a job, or a batch, without those that the worker already has. For `ping`, see AssignedJob. */
@@ -108,7 +113,6 @@ export class AssignedJobs {
     if (this.lacksRoom && this.#used >= options.concurrency) this.#spare = slot;
     for (const assignment of assignments) {
       const job: AssignedJob = {
-        name: claimName(assignment),
         assignment,
         slot,
         state: 'running',
@@ -120,8 +124,10 @@ export class AssignedJobs {
         // The claim of a new job includes the whole wait for its batch. That pause ends now.
         extendedMs: ping !== undefined && options.batchWaitMs > 0 ? -Infinity : undefined,
       };
-      if (this.#jobs.has(job.name)) continue;
-      this.#jobs.set(job.name, job);
+      if (this.get(assignment) !== undefined) continue;
+      if (ping !== undefined && !this.#byTuple.has(assignment.tuple))
+        this.#byTuple.set(assignment.tuple, job);
+      else this.#byClaim.set(claimName(assignment), job);
       slot.jobs.add(job);
       this.#count(job, 1);
     }
@@ -137,7 +143,8 @@ export class AssignedJobs {
   /** Returns false if the job was already removed. */
   remove(job: AssignedJob): boolean {
     if (!job.slot.jobs.delete(job)) return false;
-    this.#jobs.delete(job.name);
+    if (this.#byTuple.get(job.assignment.tuple) === job) this.#byTuple.delete(job.assignment.tuple);
+    else this.#byClaim.delete(claimName(job.assignment));
     this.#count(job, -1);
     if (typeof job.watch !== 'number') job.watch();
     return true;
@@ -155,7 +162,7 @@ export class AssignedJobs {
   tick(): void {
     const { nowMs } = this.#context;
     let left = watchesPerTickMax;
-    for (const job of this.#jobs.values()) {
+    for (const job of this.all()) {
       if (typeof job.watch !== 'number' || job.watch > nowMs) continue;
       if (job.state !== 'running' || isLost(job)) continue;
       job.watch = this.#context.watch(job.assignment, Infinity, (answer) => {
@@ -169,7 +176,7 @@ export class AssignedJobs {
   }
 
   stopWatching(): void {
-    for (const { watch } of this.#jobs.values()) if (typeof watch !== 'number') watch();
+    for (const { watch } of this.all()) if (typeof watch !== 'number') watch();
   }
 
   #count({ slot: { counts }, state }: AssignedJob, by: 1 | -1): void {
