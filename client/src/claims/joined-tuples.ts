@@ -1,3 +1,4 @@
+/** The joined tuples that a job or a transaction takes and updates together with its own one. */
 import { failed, type Method, rejected } from '../calls/caller.ts';
 import {
   busyMsMax,

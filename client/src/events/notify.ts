@@ -211,7 +211,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     if (signal?.aborted) this.#stop.abort();
     const unlisten = signal && onAbort(signal, () => this.#stop.abort());
     const wasOpen = !this.#host.isClosed;
-    /** When the program asked for the next event. The time that it needs for one is no silence. */
+    /** When the program asked for the next event. Only the time since then counts as silence. */
     let askedMs = this.#heardMs;
     /** Why the last stream has ended. Undefined if its server has ended it, for example to shut down. */
     let failure: TupletError | undefined;
