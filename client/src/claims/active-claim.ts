@@ -191,11 +191,6 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
     return begunStepsOf(metaOf(this.tuple));
   }
 
-  /** Resolves when no step runs or stores its result. */
-  async stepsEnded(): Promise<void> {
-    await this.#steps?.ended();
-  }
-
   async step(name: string, run: (key: string) => unknown, options?: StepOptions): Promise<unknown> {
     try {
       if (typeof run !== 'function') rejectOption('run', run, 'a function');
@@ -206,7 +201,8 @@ export class ActiveClaim implements Record<keyof Claim, unknown> {
       return rejected(error, methods.step);
     }
     this.#checkAlone();
-    return await this.runStep(name, run, options?.limit);
+    const step = this.runStep(name, run, options?.limit);
+    return await (this.#link.worker?.track(step) ?? step);
   }
 
   /** Like `step`, but also for a job of a batch. */

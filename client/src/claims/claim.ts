@@ -169,7 +169,8 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * has succeeded, no other step can begin: they reject with STEP_FAILED. So to undo earlier steps,
    * let the step return its failure, for example `false`.
    *
-   * Each step of a handler needs its own name. The steps of a tuple can store 256 KiB together.
+   * Each step of a handler needs its own name, and must end before the handler returns. Otherwise the job
+   * is dead. The steps of a tuple can store 256 KiB together.
    *
    * With `{ limit: 'payments' }`, the step first waits until this limit allows another call: see
    * StepOptions. A step that is skipped does not count. Only the handler of a worker can use a limit.

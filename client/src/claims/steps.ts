@@ -80,8 +80,6 @@ export class Steps {
   isCalling = false;
   /** Number of steps that have begun, and have neither stored their result nor failed. */
   #open = 0;
-  /** Called when that number is 0 again. */
-  #onEnded: (() => void) | undefined;
   /** Number of waits that have begun in this turn. */
   #waits = 0;
   /** The finished steps of earlier attempts, by name. */
@@ -143,14 +141,6 @@ export class Steps {
     }
   }
 
-  /** Resolves when no step runs or stores its result. */
-  ended(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onEnded = resolve;
-      if (this.#open === 0) resolve();
-    });
-  }
-
   /** Runs a step that has begun, and stores its result. `method`: for errors. */
   async run(method: Method, name: string, body: () => unknown): Promise<Value | undefined> {
     this.#open += 1;
@@ -164,7 +154,6 @@ export class Steps {
       throw error;
     } finally {
       this.#open -= 1;
-      if (this.#open === 0) this.#onEnded?.();
     }
   }
 

@@ -60,6 +60,7 @@ export interface BatchSteps<Tuple> {
 }
 
 type Handle = (tuples: readonly unknown[], claims: readonly unknown[], batch: object) => unknown;
+type StepFunction = (tuples: readonly unknown[], keys: readonly string[]) => unknown;
 
 /** Runs the handler. Resolves with a promise of the results for each job, or rejects with the error of all. */
 export async function runBatch(jobs: readonly WorkerJob[], handler: Handle): Promise<unknown[]> {
@@ -67,7 +68,10 @@ export async function runBatch(jobs: readonly WorkerJob[], handler: Handle): Pro
   // If the handler sorted these lists, its outcomes would belong to other jobs.
   const claims = Object.freeze(jobs.map(({ claim }) => claim));
   const tuples = Object.freeze(claims.map(({ tuple }) => tuple));
-  const batch = { step: stepTogether.bind(undefined, jobs) };
+  const batch = {
+    step: (name: string, run: StepFunction, options?: StepOptions) =>
+      jobs.reduce((step, job) => job.track(step), stepTogether(jobs, name, run, options)),
+  };
   try {
     const returned = (await handler(tuples, claims, batch)) ?? jobs.map(() => undefined);
     const results = Array.isArray(returned) ? Array.from(returned, resultsOf) : [];
@@ -88,7 +92,7 @@ export async function runBatch(jobs: readonly WorkerJob[], handler: Handle): Pro
 async function stepTogether(
   jobs: readonly WorkerJob[],
   name: string,
-  run: (tuples: readonly unknown[], keys: readonly string[]) => unknown,
+  run: StepFunction,
   options?: StepOptions,
 ): Promise<unknown[]> {
   if (typeof run !== 'function') rejectOption('run', run, 'a function');

@@ -32,6 +32,9 @@ const storing: ReadonlySet<string | undefined> = new Set([
   'waitFor',
 ] satisfies (keyof Claim)[]);
 
+const unawaitedMessage =
+  'the handler has returned while a step was running: await each step, and put a time limit inside its function';
+
 /** How a handler has ended for one job. */
 export type Return = PromiseSettledResult<unknown>;
 
@@ -59,6 +62,9 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   /** Set if the job must return to the space, even if its handler catches this error. */
   postponement: Postponement | undefined;
   readonly #owner: JobOwner;
+  /** The steps that run or store their results. */
+  #steps: Set<Promise<unknown>> | undefined;
+  #hasLeftSteps = false;
   #permits = 0;
   #hasBatchFailed = false;
   #hasWarned = false;
@@ -93,6 +99,21 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
       () => reply,
       (error: TupletError) => Promise.reject(error.asIndefinite()),
     );
+  }
+
+  track<Result>(step: Promise<Result>): Promise<Result> {
+    this.#steps ??= new Set();
+    this.#steps.add(step);
+    return step.finally(() => {
+      this.#steps?.delete(step);
+      // The job is dead, and an error that nothing awaits would end the process.
+      return this.#hasLeftSteps ? new Promise(ignore) : undefined;
+    });
+  }
+
+  /** Resolves when the running steps have stored their results, or have failed. */
+  async stepsEnded(): Promise<void> {
+    await Promise.allSettled(this.#steps ?? []);
   }
 
   async limited<Result>(limit: string, run: () => Result): Promise<Awaited<Result>> {
@@ -151,6 +172,10 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
   finish(returned: Return): Promise<void> | undefined {
     if (this.postponement !== undefined) return this.#fail(this.postponement, false);
     if (returned.status === 'rejected') return this.#fail(readable(returned.reason), false);
+    this.#hasLeftSteps = Boolean(this.#steps?.size);
+    // A retry could skip that step, and complete the job without the later ones.
+    if (this.#hasLeftSteps)
+      return this.#fail(new Failure(unawaitedMessage, { retry: false }), false);
     if (this.claim.isSettled) return undefined;
     const results = (returned.value ?? undefined) as unknown[] | undefined;
     return this.claim.complete(results).catch((error) => this.#fail(error, true));
@@ -173,7 +198,7 @@ export class WorkerJob implements ClaimLink, ClaimWorker {
       return claim.fail(messageOf(error), { retry, ...(retryInMs !== undefined && { retryInMs }) });
     }
     // The pause is random, so that two jobs do not wait for each other again.
-    if (error instanceof TupletError && error.reason === 'TUPLE_BUSY')
+    if (isContended(error))
       return claim.release({ retryInMs: Math.ceil(Math.random() * busyRetryMs) });
     if (lacksRoom(error)) return claim.release({ retryInMs: postponeMs });
     this.#hasBatchFailed = error instanceof BatchFailure;
@@ -200,12 +225,21 @@ function isExpected(error: unknown, claim: ActiveClaim): boolean {
   if (interruption instanceof Failure || error instanceof Requeue) return true;
   try {
     if (!(error instanceof TupletError)) return false;
-    if (error.reason === 'TUPLE_BUSY' || error.reason === 'TUPLE_STOPPED') return true;
+    if (isContended(error) || error.reason === 'TUPLE_STOPPED') return true;
     return error.reason === 'OUTCOME_UNKNOWN' && endKinds.has(error.operation) && claim.isSettled;
   } catch {
     // The program has defined a getter that throws.
     return false;
   }
+}
+
+/**
+ * Whether other jobs had a tuple that this one needs. Calls of the space do not count: they can wait for
+ * a tuple of the job itself, so that no retry would succeed.
+ */
+function isContended(error: unknown): boolean {
+  if (!(error instanceof TupletError) || error.reason !== 'TUPLE_BUSY') return false;
+  return error.operation === 'update' || error.operation === 'take';
 }
 
 /**

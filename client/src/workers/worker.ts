@@ -293,7 +293,7 @@ export class StreamWorker implements Worker {
       : handle());
     // These jobs return at once, so their running steps would run again.
     for (const [at, job] of jobs.entries())
-      if (job.isReturning(returns[at] as Return)) await job.claim.stepsEnded();
+      if (job.isReturning(returns[at] as Return)) await job.stepsEnded();
     if (!this.#remove(run)) this.#abandoned -= 1;
     else for (const [at, job] of jobs.entries()) void job.finish(returns[at] as Return);
     this.#next();

@@ -241,6 +241,25 @@ test('a step that cannot be stored makes the tuple dead, and the error says how 
   t.regex(reasons[3] ?? '', /name must be a text of 1 to 200 characters/);
 });
 
+test('a job is dead if its handler does not await a step, and the process continues [5.20]', async (t) => {
+  const { space } = await startHouse(t);
+  const isDead = (n: number) => space.read(['job', n], { states: ['dead'], waitMs: 60_000 });
+  const twoSteps = async (claim: Claim): Promise<void> => {
+    await claim.step('charge', () => 'paid');
+    await claim.step('ship', () => t.fail('the job has ended'));
+  };
+  const options = { onFailure: () => {} };
+  await using _single = space.worker(['job', 1], (_, claim) => void twoSteps(claim), options);
+  await using _batch = space.worker(
+    ['job', m.atLeast(2)],
+    (jobs, _, batch) => void batch.step('embed', () => jobs.map(() => 1), { limit: 'missing' }),
+    { ...options, batch: 2 },
+  );
+  await space.writeMany([1, 2, 3].map((n) => ['job', n]));
+  for (const n of [1, 2, 3])
+    t.regex(metaOf(await isDead(n))?.job?.reasons.join() ?? '', /await each step/);
+});
+
 test('parallel steps can store 256 KiB together, and a later one replaces its name [5.20]', async (t) => {
   const { space, bare } = await startHouse(t);
   await space.write(['job', 1]);

@@ -134,6 +134,27 @@ export const callFeatures: Features = {
       await f.expect([['stock', 4], done]);
     },
 
+    async 'a job fails if its transaction waits for a tuple of the job itself'(t, f) {
+      await f.space.write(stock);
+      const { client, worker, run } = await f.startJob({ maxErrors: 1 });
+      await run.call('claim.update', { template: stock, tuple: ['stock', 4] });
+      const removal = { ...client.address, templates: [stock], results: [null], waitMs: 200 };
+      t.is(await run.reject('transact', removal), 'TUPLE_BUSY');
+      await worker.next('failure');
+      await f.expect([job], 'dead');
+    },
+
+    async 'a job returns without a failure if another claim has the tuple of its update'(t, f) {
+      await f.space.write(stock);
+      await f.space.claim(stock);
+      const { worker, run } = await f.startJob({ maxErrors: 1 });
+      t.is(await run.reject('claim.update', { template: stock, tuple: stock }), 'TUPLE_BUSY');
+      const second = await worker.run();
+      t.deepEqual(second.failures, { errors: 0, crashes: 0 });
+      t.deepEqual(worker.received('failure'), []);
+      second.return();
+    },
+
     async '`claim.undo` takes back the changes of `claim.update` and `claim.take`'(_, f) {
       await f.space.writeMany([['stock', 5], ['voucher']]);
       const { run } = await f.startJob();
