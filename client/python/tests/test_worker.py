@@ -237,14 +237,70 @@ async def test_a_function_is_awaited_however_it_is_wrapped(space, handler):
         assert await space.take(("sent", str), wait=30) == ("sent", "ok")
 
 
-@pytest.mark.filterwarnings("ignore:coroutine")
-async def test_a_job_fails_if_its_handler_forgets_await(space):
-    async def handle(claim):
-        claim.update(("stock", int), lambda stock: ("stock", stock[1] - 1))
+async def _forgets_update(space, claim):
+    claim.update(("stock", int), lambda stock: ("stock", stock[1] - 1))
 
+
+async def _forgets_complete(space, claim):
+    claim.complete([("mail",)])
+
+
+async def _forgets_stop(space, claim):
+    space.jobs.stop(("mail",), "obsolete")
+
+
+def _writes(space, claim):
+    space.write(("mail",))
+
+
+def _writes_and_completes(space, claim):
+    space.write(("mail",))
+    claim.complete()
+
+
+def _writes_and_saves(space, claim):
+    space.write(("mail",))
+    claim.save(("order", "mailed"))
+
+
+def _writes_in_a_step(space, claim):
+    claim.step("mail", lambda key: _writes(space, claim))
+
+
+@pytest.mark.filterwarnings("ignore:coroutine")
+@pytest.mark.parametrize(
+    ("handler", "call"),
+    [
+        (_forgets_update, "claim.update"),
+        (_forgets_complete, "claim.complete"),
+        (_forgets_stop, "jobs.stop"),
+        (_writes, "space.write"),
+        (_writes_and_completes, "space.write"),
+        (_writes_and_saves, "space.write"),
+        (_writes_in_a_step, "space.write"),
+    ],
+)
+async def test_a_job_fails_if_its_handler_forgets_await(space, handler, call):
     assert await space.write_if_absent(("order",), ("order",))
     assert not await space.write_if_absent(("order",), ("order",))
-    errors = asyncio.Queue()
-    async with space.worker(("order",), handle, on_failure=lambda e, _: errors.put_nowait(e)):
-        assert "claim.update needs `await`" in str(await asyncio.wait_for(errors.get(), 30))
-    assert await space.count(("order",)) == 1
+    errors, handler = asyncio.Queue(), functools.partial(handler, space)
+    async with space.worker(("order",), handler, on_failure=lambda e, _: errors.put_nowait(e)):
+        error = await asyncio.wait_for(errors.get(), 30)
+    assert f"{call} needs `await`" in error.message and "tuplet.sync" in error.fix
+    assert not (await space.claim(("order",), wait=30)).steps
+
+
+async def test_a_call_in_a_task_is_not_forgotten(space):
+    tasks = []
+
+    async def handle(claim):
+        cancelled = asyncio.create_task(space.take(("never",)))
+        cancelled.cancel()
+        await asyncio.wait([cancelled])
+        tasks.append(asyncio.create_task(space.write(("mail",))))
+        return [("done", claim.failures)]
+
+    async with space.worker(("order",), handle):
+        await space.write(("order",))
+        assert await space.take(("done", int), wait=30) == ("done", 0)
+        assert await space.take(("mail",), wait=30)

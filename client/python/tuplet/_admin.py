@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from ._awaiting import must_await
 from ._contract import new_id
 from ._values import Seconds, duration_of, limit_of, value_of
 
@@ -12,6 +13,7 @@ if TYPE_CHECKING:
     from ._client import Client
 
 
+@must_await
 class Admin:
     """`client.admin`. For all other administration, use the `tuplet` command."""
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from functools import cached_property, partial, wraps
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, cast, overload
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
 from . import _traces
+from ._awaiting import check_awaited, check_begun, must_await
 from ._contract import FULL, TupletError, log, names
 from ._failure import Failure, Postponed, Suspended
 from ._joined import BUSY_SECONDS, Joined
@@ -21,7 +22,6 @@ if TYPE_CHECKING:
     from ._worker import Worker
 
 T = TypeVar("T")
-F = TypeVar("F", bound=Callable[..., Any])
 
 _LOST = {"CLAIM_LOST", "TUPLE_CANCELLED", "TUPLE_STOPPED"}
 _FULL_PAUSE_SECONDS = 1
@@ -37,21 +37,7 @@ class Ending(NamedTuple):
     reason: str
 
 
-def _must_await(method: F) -> F:
-    """Without `await`, a method does nothing. Its job must then not count as done."""
-
-    async def begin(claim: Claim, /, *args: Any, **options: Any) -> Any:
-        claim._unawaited.remove(method.__name__)
-        return await method(claim, *args, **options)
-
-    @wraps(method)
-    def call(claim: Claim, /, *args: Any, **options: Any) -> Any:
-        claim._unawaited.append(method.__name__)
-        return begin(claim, *args, **options)
-
-    return cast(F, call)
-
-
+@must_await
 class Claim:
     """A claimed tuple. It stays in the space until the claim is completed.
 
@@ -93,7 +79,7 @@ class Claim:
         # The call of its handler. None without a worker.
         self._run: Any = None
         self._has_ended = False
-        self._unawaited: list[str] = []
+        self._unawaited: set[Any] = set()
         self._postponed: Postponed | None = None
         # Why a result could not be stored. Running the handler again would not help.
         self._rejection: Exception | None = None
@@ -113,7 +99,6 @@ class Claim:
     ) -> T: ...
     @overload
     async def step(self, name: str, run: Callable[[str], T], *, limit: str | None = None) -> T: ...
-    @_must_await
     async def step(self, name: str, run: Callable[[str], Any], *, limit: str | None = None) -> Any:
         """Runs a step of the work, and stores what it returns. A retry of the work skips the step.
 
@@ -142,7 +127,6 @@ class Claim:
         self._check_alone()
         return (await run_step([self], name, run_one, limit))[0]
 
-    @_must_await
     async def sleep(self, name: str, seconds: Seconds) -> None:
         """A step that pauses the job without a worker.
 
@@ -151,7 +135,6 @@ class Claim:
         """
         await self._wait(name, timeout=duration_of(seconds))
 
-    @_must_await
     async def wait_for(
         self,
         name: str,
@@ -170,7 +153,6 @@ class Claim:
         found = await self._wait(name, **wait)
         return found[0] if found and count is None else found
 
-    @_must_await
     async def update(
         self, template: Sequence[Any], change: Callable[[Any], Any], *, wait: Seconds = BUSY_SECONDS
     ) -> Fields:
@@ -181,7 +163,6 @@ class Claim:
         """
         return await self._joined.update(template, change, wait)
 
-    @_must_await
     async def take(self, template: Sequence[Any], *, wait: Seconds | None = None) -> Any:
         """Like `update`, but removes the tuple. With `wait`, returns None if there is no match."""
         return await self._joined.take(template, wait)
@@ -196,6 +177,7 @@ class Claim:
         The claim continues, and `tuple` stays as it is. If the work is retried, the handler gets the
         new content. The first field, and those of a routing rule or take limit, must stay the same.
         """
+        check_awaited()  # A retry would continue after the forgotten call.
         has_warned = False
         while True:
             self._check()
@@ -219,9 +201,10 @@ class Claim:
     async def complete(self, results: Iterable[Sequence[Any]] = ()) -> None:
         """Removes the tuple, and writes up to 10,000 results, all or nothing."""
         self._check()
+        if self._worker:
+            check_awaited()
         await self._confirm(self._complete(results))
 
-    @_must_await
     async def fail(
         self, reason: str, *, retry: bool = True, retry_in: Seconds | None = None
     ) -> None:
@@ -230,7 +213,6 @@ class Claim:
             self._end(fail=Failure(reason, retry=retry, retry_in=retry_in)._fields())
         )
 
-    @_must_await
     async def release(self, *, retry_in: Seconds | None = None) -> None:
         """Returns the tuple without counting a failure."""
         await self._confirm(self._end(release={"retry_in": duration_of(retry_in)}))
@@ -251,8 +233,7 @@ class Claim:
             return self._steps.begin(name)
 
     def _complete(self, results: Iterable[Sequence[Any]]) -> asyncio.Future[Any]:
-        if self._unawaited:
-            raise TupletError("CHANGE_FAILED", f"claim.{self._unawaited[0]} needs `await`")
+        check_begun(self._unawaited)
         with self._storing():
             items = [{"tuple": tuple_of(each)} for each in results]
             trace = _traces.carried(self._attempt) if items and self._attempt else None
@@ -334,6 +315,7 @@ class Claim:
         self._check()
 
 
+@must_await
 class Batch(tuple[Claim, ...]):
     """The claims of a batch."""
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any
 
+from ._awaiting import must_await
 from ._contract import names, new_id, number
 from ._values import (
     Fields,
@@ -64,6 +65,7 @@ class FinishedJob:
     steps: dict[str, Any]
 
 
+@must_await
 class Jobs:
     """`space.jobs`. After an error, a call may have changed some jobs: call it again."""
 
@@ -189,6 +191,7 @@ class Schedule:
     next: datetime | None
 
 
+@must_await
 class Schedules:
     """`space.schedules`. The servers run them, also while no client is connected."""
 

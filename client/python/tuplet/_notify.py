@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import grpc
 
+from ._awaiting import must_await
 from ._contract import TupletError, message, names, number, pause_after
 from ._values import Fields, plain_tuple, template_of
 
@@ -48,6 +49,7 @@ class Reader:
     is_overflowed: bool
 
 
+@must_await
 class Readers:
     """`space.readers`. The servers keep the events of a reader until a worker has handled them."""
 

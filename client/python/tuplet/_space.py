@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any, Literal, overload
 
 from . import _traces
+from ._awaiting import must_await
 from ._claim import Claim
 from ._contract import TupletError, message, new_id, number, status_error
 from ._jobs import Jobs, Schedules
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from ._client import Client
 
 
+@must_await
 class Space:
     """A tuple space. Use `Client.space` to create one.
 

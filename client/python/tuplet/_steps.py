@@ -9,6 +9,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
+from ._awaiting import all_awaited
 from ._contract import TupletError, log
 from ._failure import POSTPONE_SECONDS, Postponed, failure_of
 from ._threads import resolved
@@ -120,7 +121,8 @@ async def _call(claims: list[Claim], name: str, run: Any, limit: str | None) -> 
         stack.enter_context(first._span(name))
         stack.callback(stepping.reset, stepping.set(claims))
         keys = [claim._steps.key(name) for claim in claims]
-        values = await resolved(run([claim.tuple for claim in claims], keys))
+        with all_awaited():
+            values = await resolved(run([claim.tuple for claim in claims], keys))
     if not isinstance(values, (list, tuple)) or len(values) != len(claims):
         raise TypeError(f"return a list with a result for each of the step's {len(claims)} jobs")
     return values

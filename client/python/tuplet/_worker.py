@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
+from ._awaiting import all_awaited
 from ._claim import Batch, Claim, SyncBatch, SyncClaim
 from ._contract import FULL, TupletError, log
 from ._failure import POSTPONE_SECONDS, Failure, Postponed, Suspended, cause_of, failure_of
@@ -210,7 +211,7 @@ class _Run:
         _current.set(worker)
         handler = worker._on_dead if first.ending else worker._handler
         is_batch = worker._options.batch and not first.ending
-        with first._span() if len(claims) == 1 else nullcontext():
+        with first._span() if len(claims) == 1 else nullcontext(), all_awaited():
             if inspect.iscoroutinefunction(handler):
                 results: Any = handler(Batch(claims) if is_batch else first)
             else:

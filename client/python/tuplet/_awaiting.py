@@ -1,0 +1,71 @@
+"""Finds a forgotten `await`. Such a call does nothing, so its job or step must not count as done."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import wraps
+from typing import Any, TypeVar
+
+from ._contract import TupletError
+
+C = TypeVar("C", bound=type)
+
+# The calls of the current handler or step that have not begun.
+_unawaited: ContextVar[set[Any] | None] = ContextVar("unawaited", default=None)
+# From Python 3.12 on, this lets mocks see that a wrapper is async.
+_mark_async = getattr(inspect, "markcoroutinefunction", lambda function: function)
+
+
+def must_await(cls: C) -> C:
+    """Notes each call of a public async method until it begins."""
+    for name, method in vars(cls).copy().items():
+        if inspect.iscoroutinefunction(method) and not name.startswith("_"):
+            setattr(cls, name, _mark_async(_noted(method)))
+    return cls
+
+
+def _noted(method: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(method)
+    def call(self: Any, /, *args: Any, **options: Any) -> Any:
+        # A claim notes its own calls, because it can exist without a handler.
+        calls = getattr(self, "_unawaited", _unawaited.get())
+        if calls is None:
+            return method(self, *args, **options)
+
+        async def begin() -> Any:
+            calls.remove(coroutine)
+            return await method(self, *args, **options)
+
+        calls.add(coroutine := begin())
+        coroutine.__qualname__ = method.__qualname__
+        return coroutine
+
+    return call
+
+
+@contextmanager
+def all_awaited() -> Iterator[None]:
+    """Surrounds a handler or a step. Raises CHANGE_FAILED if that forgets an `await`."""
+    before = _unawaited.set(set())
+    try:
+        yield
+        check_awaited()
+    finally:
+        _unawaited.reset(before)
+
+
+def check_awaited() -> None:
+    """Checks the calls of the current handler or step. Those of new tasks will still begin."""
+    if calls := _unawaited.get():
+        check_begun(calls - {task.get_coro() for task in asyncio.all_tasks()})
+
+
+def check_begun(calls: Iterable[Any]) -> None:
+    for call in tuple(calls):
+        if inspect.getcoroutinestate(call) == inspect.CORO_CREATED:
+            fix = "Await it in an async function. For a plain one, connect with tuplet.sync."
+            raise TupletError("CHANGE_FAILED", f"{call.__qualname__.lower()} needs `await`", fix)
