@@ -1,6 +1,7 @@
 """Writes, takes, events, history and errors."""
 
 import asyncio
+import functools
 import signal
 from datetime import timedelta
 
@@ -65,6 +66,31 @@ async def test_finished_jobs_are_in_the_history(client, create_space):
     assert await shop.jobs.history(until=job.ended_at) == []
     assert await shop.jobs.remove_history(("order", 1, ...)) == 1
     assert [job.tuple[1] for job in await shop.jobs.history()] == [2, 0]
+
+
+@pytest.mark.parametrize("together", [False, True])
+async def test_if_not_exists_accepts_a_space_with_the_same_settings(
+    client, create_space, caplog, together
+):
+    rules = [{"tag": tag, "fields": [1], "spread": 4, "ordered": True} for tag in "ab"]
+    limits = [{"tag": "mail", "max": 5, "per": 60}, {"tag": "sms", "at_once": 1}]
+    quotas = {"max_tuples": 9, "keep_done": 60, "take_limits": limits}
+    settings = {"rules": rules, "together": together, "fair": [{"tag": "c", "by": 1}], **quotas}
+    name = create_space(if_not_exists=True, **settings)
+    create = functools.partial(client.admin.create_space, name, if_not_exists=True)
+    await create()
+    await create(**settings)
+    await create(rules=rules[::-1], max_errors=10, max_bytes=0)
+    if together:
+        await create(rules=[{**rule, "spread": 8} for rule in rules])
+    assert caplog.messages == []
+    await create(max_tuples=0, take_limits=limits[:1])
+    assert "max_tuples and take_limits" in caplog.messages[0]
+    for key, value in {"rules": [], "together": not together, "max_errors": 0}.items():
+        with pytest.raises(tuplet.TupletError, match=f"SPACE_EXISTS: .* for {key}"):
+            await create(**{key: value})
+    with pytest.raises(tuplet.TupletError, match="SPACE_EXISTS"):
+        await create(if_not_exists=False)
 
 
 async def test_an_error_says_what_to_do(client):
