@@ -248,6 +248,17 @@ def test_messages_come_by_priority_and_rejected_or_invalid_ones_are_dead(url, sp
     assert stored(link, queue, "TUPLE_STATE_READY").failures == 0
 
 
+def test_a_purge_removes_delayed_messages_but_not_claimed_ones(url, space, queue):
+    with opened(url, queue) as simple:
+        simple.put(1)
+        simple.get(timeout=WAIT)
+        simple.consumer.cancel()
+        space.write((queue, 0, "", "", "{}"), delay=3_600)
+        space.write((queue, 0, "", "", "{}"), delay=3_600)
+        assert simple.queue.purge() == 2
+        assert space.count((queue, ...)) == 1
+
+
 def test_a_claim_has_no_timeout_and_the_loss_of_its_session_breaks_the_connection(url, link, queue):
     with opened(url, queue) as simple:
         simple.put(1)

@@ -94,23 +94,20 @@ class Backend(KeyValueStoreBackend):
 
     def _store(self, key: str, is_final: bool, value: Any, keep: Callable[[Any], bool]) -> None:
         """Writes a value, unless `keep` is true for the old one."""
-        old = template_of((_RESULT, key, bool, Any))
-        new = {"tuple": tuple_of((_RESULT, key, is_final, value))}
-        new["lease"] = duration_of(self.expires or None)
-
-        def call(method: str, **request: Any) -> Any:
-            # Celery acknowledges a task even if it cannot store the result.
-            return self.link.wait(self.link.patient._call(method, **request))
-
-        while not call("WriteIfAbsent", operation=new_id(), absent=old, **new).HasField("written"):
-            found = call("Read", template=old).found
+        # Celery acknowledges a task even if it cannot store the result.
+        space, wait, lease = self.link.patient, self.link.wait, self.expires or None
+        old, new = (_RESULT, key, bool, Any), (_RESULT, key, is_final, value)
+        while not wait(space.write_if_absent(new, old, lease=lease)):
+            found = wait(space._call("Read", template=template_of(old))).found
             if not found.tuple_id:
                 continue
             if keep(plain_tuple(found.tuple)[3]):
                 return
             version = {"tuple_id": found.tuple_id, "revision": found.revision}
+            item = {"tuple": tuple_of(new), "lease": duration_of(lease)}
             try:
-                if call("Replace", operation=new_id(), version=version, **new).HasField("written"):
+                replace = space._call("Replace", operation=new_id(), version=version, **item)
+                if wait(replace).HasField("written"):
                     return
             except TupletError as error:
                 if error.reason != "REVISION_CHANGED":

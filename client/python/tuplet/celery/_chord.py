@@ -24,9 +24,9 @@ from celery.result import ResultSet, allow_join_result, result_from_tuple
 from celery.states import EXCEPTION_STATES, FAILURE, PROPAGATE_STATES
 from celery.utils.functional import _regen
 
-from .._contract import TupletError, log, new_id
+from .._contract import TupletError, log
 from .._values import duration_of, limit_of, template_of, tuple_of
-from ._link import MANY_MAX, each_tuple, held
+from ._link import held, read_all, remove
 
 if TYPE_CHECKING:
     from ._backend import Backend
@@ -62,8 +62,7 @@ class Chord:
         if self._wait(space.read((*self._key, "ended"))):
             # The same signature is applied again.
             self._clear(space)
-            ended = template_of((*self._key, "ended"))
-            self._wait(space._call("TakeMany", template=ended, max=MANY_MAX))
+            self._wait(remove(space, (*self._key, "ended")))
         header = None
         # A generator must not run before its tasks are sent.
         if not isinstance(results, _regen) and any(isinstance(r, ResultSet) for r in results):
@@ -159,10 +158,10 @@ class Chord:
     def _results(self) -> list[Any]:
         """The argument of the callback. Raises ChordError if a task has failed."""
         backend, space = self._backend, self._link.patient
-        parts = self._wait(each_tuple(space, (*self._key, "part", ...), lambda e: e.tuple[3:]))
-        parts.sort(key=lambda part: math.inf if part[1] is None else part[1])
+        parts = self._wait(read_all(space, (*self._key, "part", ...)))
+        parts.sort(key=lambda part: math.inf if part[4] is None else part[4])
         values = {}
-        for task_id, _, encoded in parts:
+        for *_, task_id, _index, encoded in parts:
             state, value = backend.decode(encoded)
             if state in EXCEPTION_STATES:
                 value = backend.exception_to_python(value)
@@ -185,14 +184,9 @@ class Chord:
 
     def _write(self, space: Any, name: tuple[str, ...], *content: Any) -> bool:
         """Writes a tuple, unless there is one with this name."""
-        item = {"tuple": tuple_of((*self._key, *name, *content))}
-        item["lease"] = duration_of(max(_OPEN_SECONDS, self._backend.expires or 0))
-        absent = template_of((*self._key, *name, ...))
-        answer = self._wait(space._call("WriteIfAbsent", operation=new_id(), absent=absent, **item))
-        return bool(answer.HasField("written"))
+        key, lease = (*self._key, *name), max(_OPEN_SECONDS, self._backend.expires or 0)
+        return self._wait(space.write_if_absent((*key, *content), (*key, ...), lease=lease))
 
     def _clear(self, space: Any) -> None:
         """Removes all tuples but "ended", which has only three fields."""
-        template = template_of((*self._key, str, Any, ...))
-        while self._wait(space._call("TakeMany", template=template, max=MANY_MAX)).found:
-            pass
+        self._wait(remove(space, (*self._key, str, Any, ...)))

@@ -18,6 +18,7 @@ from .._client import Client
 from .._contract import TupletError, log
 from .._space import Space
 from .._threads import block
+from .._values import Fields
 
 T = TypeVar("T")
 
@@ -25,8 +26,7 @@ T = TypeVar("T")
 RETRY_SECONDS = 2
 # Errors that an operator or a new token can fix.
 _REPAIRABLE = {"UNAUTHENTICATED", "SPACE_FULL", "MEMORY_FULL", "DISK_FULL"}
-# Maximum number of tuples in one request or answer.
-MANY_MAX = 1_000
+_UNCLAIMED = "ready", "delayed", "queued", "dead"
 _links: dict[tuple[int, str, str], Link] = {}
 
 held: ContextVar[tuple[Link, list[dict[str, Any]]] | None] = ContextVar("held", default=None)
@@ -51,7 +51,8 @@ class Link:
     """A client and a space. Use `link_to` to get one."""
 
     def __init__(self, servers: str, name: str) -> None:
-        self.client = Client(servers or None)
+        # Celery has its own instrumentation.
+        self.client = Client(servers or None, traces=False)
         self.hasty = Space(self.client, name)
         self.patient = PatientSpace(self.client, name)
         self.is_checked = False
@@ -93,24 +94,21 @@ def link_to(url: str | None) -> Link:
     return _links[key]
 
 
-async def each_tuple(space: Space, template: Any, pick: Any) -> list[Any]:
-    """Returns `pick(event)` for each matching tuple, in all states."""
+async def read_all(space: Space, template: Any) -> list[Fields]:
+    """Like `read_many`, without a limit for the number or the size of the tuples."""
     # A stream would wait for the servers without a limit, and fail at errors that can be repaired.
-    if not await space.count(template, states=["ready", "claimed", "delayed", "queued", "dead"]):
+    if not await space.count(template):
         return []
-    picked = []
+    tuples = []
     async with aclosing(await space.notify(template, kinds=["present"], start="all")) as events:
         async for event in events:
             if event.kind == "synced":
                 break
-            picked.append(pick(event))
-    return picked
+            tuples.append(event.tuple)
+    return tuples
 
 
 async def remove(space: Space, template: Any) -> int:
     """Removes all matching tuples that are not claimed. Returns their number."""
-    ids, removed = await each_tuple(space, template, lambda event: event.id), 0
-    while ids:
-        some = [space._call("Cancel", tuple_id=ids.pop()) for _ in range(min(500, len(ids)))]
-        removed += sum(answer.cancelled for answer in await asyncio.gather(*some))
-    return removed
+    # During an outage, `count` fails after 30 s, but `cancel` only after minutes.
+    return await space.count(template) and await space.cancel(template, states=_UNCLAIMED)

@@ -27,13 +27,15 @@ from .._client import masked
 from .._contract import TupletError, log, new_id, pause_after
 from .._session import Sessions
 from .._values import Matcher, Template, duration_of, plain_tuple, template_of, tuple_of, value_of
-from ._link import MANY_MAX, Link, each_tuple, held, link_to, remove
+from ._link import Link, held, link_to, read_all, remove
 
 _BINDING = "celery/binding"
 # A matcher accepts up to 256 values.
 _QUEUES_MAX = 256
 # Maximum messages in one take, even for a consumer without a prefetch limit.
 _TAKE_MAX = 64
+# Maximum number of tuples in one answer.
+_READ_MAX = 1_000
 # The servers reject more than 100 years. The worker waits for the rest.
 _DELAY_SECONDS_MAX = 99 * 365 * 86_400
 # How long a task stays in a temporary queue, such as that of a busy worker for broadcasts.
@@ -322,10 +324,9 @@ class Channel(virtual.Channel):
 
     def get_table(self, exchange: str) -> list[tuple[str, str, str]]:
         space, template = self._link.space, (_BINDING, exchange, str, str, str, bool)
-        answer = self._wait(space._call("ReadMany", template=template_of(template), max=MANY_MAX))
-        bindings = [plain_tuple(each.tuple) for each in answer.found]
-        if len(bindings) == MANY_MAX:
-            bindings = self._wait(each_tuple(space, template, lambda event: event.tuple))
+        bindings = self._wait(space.read_many(template, max=_READ_MAX))
+        if len(bindings) == _READ_MAX:
+            bindings = self._wait(read_all(space, template))
         self._temporary.update(binding[4] for binding in bindings if binding[5])
         return [binding[2:5] for binding in bindings]
 
