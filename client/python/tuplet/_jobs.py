@@ -24,6 +24,7 @@ from ._values import (
 if TYPE_CHECKING:
     from ._space import Space
 
+UTC = timezone.utc
 # One call can change millions of jobs.
 _CHANGE_SECONDS = 300
 
@@ -215,7 +216,7 @@ class Schedules:
         request: Any = {"cron": when} if isinstance(when, str) else {"every": duration_of(when)}
         request.update(name=name, tuple=tuple_of(fields), time_zone=time_zone, paused=paused)
         answer = await self._space._call("SetSchedule", **request)
-        return _datetime(answer.next) if answer.HasField("next") else None
+        return answer.next.ToDatetime(UTC) if answer.HasField("next") else None
 
     async def list(self) -> Sequence[Schedule]:
         """Returns up to 1,000 schedules."""
@@ -239,13 +240,13 @@ def finished_job(job: Any) -> FinishedJob:
         id=job.tuple.tuple_id,
         tuple=plain_tuple(job.tuple.tuple),
         outcome=names("JobOutcome")[job.outcome],
-        written_at=_datetime(job.tuple.written_at),
-        ended_at=_datetime(job.ended_at),
+        written_at=job.tuple.written_at.ToDatetime(UTC),
+        ended_at=job.ended_at.ToDatetime(UTC),
         reason=job.reason or None,
         attempts=[
             Attempt(
-                started_at=_datetime(each.started_at),
-                failed_at=_datetime(each.failed_at) if each.HasField("failed_at") else None,
+                started_at=each.started_at.ToDatetime(UTC),
+                failed_at=each.failed_at.ToDatetime(UTC) if each.HasField("failed_at") else None,
                 worker=each.worker or None,
                 reason=each.reason or None,
             )
@@ -264,12 +265,7 @@ def time_of(time: datetime | timedelta | None) -> Any:
     if time is None:
         return None
     if isinstance(time, timedelta):
-        time = datetime.now(timezone.utc) - time
+        time = datetime.now(UTC) - time
     if not isinstance(time, datetime) or time.utcoffset() is None:
         raise TypeError(f"expected a timedelta, or a datetime with a time zone, got {time!r}")
     return value_of(time).timestamp_value
-
-
-def _datetime(timestamp: Any) -> datetime:
-    time: datetime = timestamp.ToDatetime()
-    return time.replace(tzinfo=timezone.utc)
