@@ -75,6 +75,8 @@ public final class Jobs {
       Template<T> template, int max, Outcome... outcomes) {
     var request = SearchHistoryRequest.newBuilder().setSpace(space.ref);
     for (var outcome : outcomes) request.addOutcomes(JobOutcome.valueOf("JOB_OUTCOME_" + outcome));
+    // A take enters the history with its receipt.
+    space.sender.receipts.confirmed().join();
     var jobs = new ArrayList<Finished<T>>();
     var page = SearchHistoryResponse.getDefaultInstance();
     while (jobs.size() < max) {

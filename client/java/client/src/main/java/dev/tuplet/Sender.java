@@ -58,6 +58,7 @@ final class Sender {
   /** Ends sessions, workers and subscriptions. {@link #close} runs each until it is removed. */
   final Set<Runnable> onClose = ConcurrentHashMap.newKeySet();
 
+  final Receipts receipts = new Receipts();
   final Duration timeout;
   final Duration lease;
   private final Access access;
@@ -244,6 +245,7 @@ final class Sender {
           drain(System.nanoTime() + CLOSE_NANOS, closed);
         });
     closed.join();
+    receipts.close();
   }
 
   private void drain(long endNanos, CompletableFuture<Void> closed) {

@@ -91,6 +91,8 @@ public final class Space {
         WriteIfAbsentRequest.newBuilder().setTuple(item.getTuple()).setAbsent(absent.encoded);
     if (item.hasLease()) request.setLease(item.getLease());
     if (item.hasDelay()) request.setDelay(item.getDelay());
+    // Until its receipt, a taken tuple counts as present.
+    sender.receipts.confirmed().join();
     return call(request).getWriteIfAbsent().hasWritten();
   }
 
@@ -167,6 +169,10 @@ public final class Space {
   /**
    * Waits for a match, removes it and returns it. No other call gets the same tuple. It is gone
    * even if your program then crashes, so use a {@link #worker} or a {@link #claim} for work.
+   *
+   * <p>If the thread is interrupted while this call runs, the tuple stays in the space. But a
+   * future or coroutine that is cancelled just as this call returns drops the tuple: use a claim
+   * there.
    *
    * <p>Skips tuples that do not fit the record. If it finds only such tuples, it throws
    * IllegalArgumentException.

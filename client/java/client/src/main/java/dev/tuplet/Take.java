@@ -16,9 +16,6 @@ final class Take<T extends Record> {
   /** A take skips up to this many tuples that do not fit its record. Each costs two log entries. */
   private static final int SKIPPED_MAX = 1_000;
 
-  /** How long a take waits for its receipt, so that a program can exit right after it. */
-  private static final long RECEIPT_MS = 1_000;
-
   /** Most claims end before this, and need no call that watches them. */
   private static final long WATCH_AFTER_MS = 100;
 
@@ -43,8 +40,7 @@ final class Take<T extends Record> {
   Optional<T> remove() throws InterruptedException {
     var tuple = find();
     if (tuple.isEmpty()) return tuple;
-    var receipt = session.acknowledge(sequence, stored.getTupleId(), false);
-    receipt.completeOnTimeout(null, RECEIPT_MS, TimeUnit.MILLISECONDS).join();
+    space.sender.receipts.add(session.acknowledge(sequence, stored.getTupleId(), false));
     return tuple;
   }
 
@@ -73,11 +69,16 @@ final class Take<T extends Record> {
     record Skipped(Session session, long sequence, int partition) {}
     var skipped = new ArrayList<Skipped>();
     IllegalArgumentException misfit = null;
+    // Until its receipt, a taken tuple holds back its ordered group and its take limit.
+    Sender.await(space.sender.receipts.confirmed());
     try {
       while (skipped.size() < SKIPPED_MAX && space.sender.retry(waitLeft(), this::attempt)) {
         skipped.add(new Skipped(session, sequence, stored.getPartition()));
         try {
           var tuple = template.decode(stored.getTuple());
+          // A cancelled future or coroutine would drop the tuple. Nothing may wait after this
+          // check.
+          if (Thread.interrupted()) throw new InterruptedException();
           skipped.remove(skipped.size() - 1);
           return Optional.of(tuple);
         } catch (IllegalArgumentException error) {

@@ -4,9 +4,10 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.locks.LockSupport;
 import org.junit.jupiter.api.Test;
 
-/** The library must not keep a JVM from exiting. */
+/** The library must not keep a JVM from exiting, and must finish its takes before. */
 class ExitTest extends ServerTestBase {
   @Test
   void anOpenClientKeepsNoProgramAlive() throws Exception {
@@ -16,6 +17,14 @@ class ExitTest extends ServerTestBase {
   @Test
   void aShutdownHookDoesNotWaitForAHandlerThatExits() throws Exception {
     assertEquals(17, exitCodeOf("exit"));
+  }
+
+  @Test
+  void aTupleStaysTakenIfItsProgramExitsAtOnce() throws Exception {
+    space.write(Tuple.of("last"));
+    assertEquals(0, exitCodeOf("take"));
+    until(() -> space.count(Template.of("last"), State.HANDED) == 0);
+    assertEquals(0, space.count(Template.of("last")));
   }
 
   private static int exitCodeOf(String how) throws Exception {
@@ -33,7 +42,7 @@ class ExitTest extends ServerTestBase {
     }
   }
 
-  /** Runs one job, and leaves its client open. */
+  /** Runs one job or one take, and leaves its client open. */
   static class Program {
     public static void main(String[] args) throws Exception {
       var how = args[1];
@@ -43,6 +52,18 @@ class ExitTest extends ServerTestBase {
               .timeout(Duration.ofMinutes(2))
               .connect()
               .space("default");
+      if (how.equals("take")) {
+        // Delays the receipt, which this thread sends.
+        var slow =
+            Template.of("last")
+                .decodedBy(
+                    tuple -> {
+                      space.sender.thread.execute(() -> LockSupport.parkNanos(200_000_000));
+                      return Tuple.of("last");
+                    });
+        space.take(slow);
+        System.exit(0);
+      }
       var worker =
           space.worker(
               Template.of(how),

@@ -1,0 +1,75 @@
+package dev.tuplet;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletableFuture.AsynchronousCompletionTask;
+import java.util.concurrent.locks.LockSupport;
+import org.junit.jupiter.api.Test;
+
+/**
+ * A cancelled future or coroutine interrupts its thread, and then drops what the thread returns.
+ */
+class InterruptTest extends ServerTestBase {
+  /** A take calls this constructor in its own thread, when the tuple has arrived. */
+  record Interrupting(String call) {
+    Interrupting {
+      Thread.currentThread().interrupt();
+    }
+  }
+
+  @Test
+  void aTakeThatIsInterruptedAfterItsAnswerLeavesTheTuple() throws Exception {
+    space.write(Tuple.of("interrupting", "take"));
+    var template = Template.of(Interrupting.class).where("call", "take");
+    assertThrows(InterruptedException.class, () -> space.take(template));
+    assertEquals(Tuple.of("interrupting", "take"), space.take(Template.of("interrupting", "take")));
+  }
+
+  @Test
+  void aClaimThatIsInterruptedAfterItsAnswerCountsNoFailure() throws Exception {
+    space.write(Tuple.of("interrupting", "claim"));
+    var template = Template.of(Interrupting.class).where("call", "claim");
+    assertThrows(InterruptedException.class, () -> space.claim(template));
+    try (var claim = space.claim(Template.of("interrupting", "claim"))) {
+      assertEquals(0, claim.failures());
+    }
+  }
+
+  @Test
+  void aTakeDoesNotWaitWhenItCanNoLongerReturnItsTuple() throws Exception {
+    var proxy = new Proxy(server.url());
+    var taker = new CompletableFuture<Thread>();
+    var template =
+        Template.of("unconfirmed")
+            .decodedBy(
+                tuple -> {
+                  proxy.losesAnswers = true;
+                  taker.complete(Thread.currentThread());
+                  return Tuple.of("unconfirmed");
+                });
+    space.write(Tuple.of("unconfirmed"));
+    try (var own = connect("tuplet://" + proxy.address())) {
+      var take = background(() -> own.space("default").take(template));
+      var thread = taker.get();
+      while (!take.isDone()) {
+        assertFalse(LockSupport.getBlocker(thread) instanceof AsynchronousCompletionTask);
+        Thread.sleep(10);
+      }
+      proxy.cut();
+      proxy.mend();
+    }
+  }
+
+  @Test
+  void aTakenTupleIsAbsentAtOnce() throws Exception {
+    var token = Template.of("token");
+    for (int count = 0; count < 50; count++) {
+      assertTrue(space.writeIfAbsent(Tuple.of("token"), token));
+      space.take(token);
+    }
+  }
+}
