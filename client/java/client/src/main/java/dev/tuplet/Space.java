@@ -127,11 +127,6 @@ public final class Space {
     return found(template, Sender.await(reading(template, wait)));
   }
 
-  /** Like {@link #read(Template)}, without blocking. */
-  public <T extends Record> CompletableFuture<Optional<T>> readAsync(Template<T> template) {
-    return readAsync(template, Duration.ZERO);
-  }
-
   /** Like {@link #read(Template, Duration)}, without blocking. Cancelling it ends the wait. */
   public <T extends Record> CompletableFuture<Optional<T>> readAsync(
       Template<T> template, Duration wait) {
@@ -155,15 +150,8 @@ public final class Space {
 
   /** Returns the number of matches in these states. Default: all but handed. */
   public long count(Template<?> template, State... states) {
-    checkInterrupt();
-    return Sender.join(countAsync(template, states));
-  }
-
-  /** Like {@link #count}, without blocking. */
-  public CompletableFuture<Long> countAsync(Template<?> template, State... states) {
     var request = CountRequest.newBuilder().setTemplate(template.encoded);
-    var sent = send(request.addAllStates(encode(states)), Duration.ZERO, sender.timeout);
-    return async(sent, reply -> reply.getCount().getCount());
+    return call(request.addAllStates(encode(states))).getCount().getCount();
   }
 
   /**
