@@ -5,9 +5,13 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import dev.tuplet.v1.SpaceSettings;
+import java.time.Duration;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletableFuture.AsynchronousCompletionTask;
 import java.util.concurrent.locks.LockSupport;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 
 /**
@@ -71,5 +75,21 @@ class InterruptTest extends ServerTestBase {
       assertTrue(space.writeIfAbsent(Tuple.of("token"), token));
       space.take(token);
     }
+  }
+
+  @Test
+  void aTakeGetsTheNextTupleOfAnOrderedGroupAtOnce() throws Exception {
+    var settings = SpaceSettings.newBuilder();
+    settings
+        .addRulesBuilder()
+        .setTag(Values.encode("line"))
+        .setSpread(2)
+        .addFields(1)
+        .setOrdered(true);
+    var ordered = client.admin().createSpace("ordered", settings.build());
+    var tuples = IntStream.range(0, 50).mapToObj(n -> Tuple.of("line", "a", n)).toList();
+    ordered.writeMany(tuples);
+    var line = Template.of("line", "a", Long.class);
+    for (var tuple : tuples) assertEquals(Optional.of(tuple), ordered.take(line, Duration.ZERO));
   }
 }
