@@ -32,7 +32,8 @@ class Joined:
         # One tuple joins after the other, so that two updates of the same one share it.
         self._joining = asyncio.Lock()
         self._running = 0
-        self._has_failed = False
+        # Why the last update or take has failed.
+        self.failure: BaseException | None = None
 
     async def update(self, template: Sequence[Any], change: Any, wait: Seconds) -> Fields:
         async with self._changing():
@@ -54,7 +55,7 @@ class Joined:
 
     def undo(self) -> None:
         self.kept = {each.tuple_id: each.tuple for each in self.claimed}
-        self._has_failed = False
+        self.failure = None
 
     def complete(self, results: list[Any]) -> dict[str, Any]:
         """Adds the changed tuples to the results. Returns `joined` and `returned` for the report."""
@@ -71,7 +72,7 @@ class Joined:
                 joined.append(version_of(each))
             if new is not None:
                 results.append({"tuple": new, "replaces": each.tuple_id})
-        if self._running or (self._has_failed and joined):
+        if self._running or (self.failure is not None and joined):
             raise TupletError("CHANGE_FAILED", "an update or a take has failed, or still runs")
         return {"joined": joined, "returned": returned}
 
@@ -102,8 +103,8 @@ class Joined:
         self._running += 1
         try:
             yield
-        except BaseException:
-            self._has_failed = True
+        except BaseException as error:
+            self.failure = error
             raise
         finally:
             self._running -= 1

@@ -134,7 +134,8 @@ class Worker:
                 self._end(claim, rejected)
         elif isinstance(error, Postponed):
             claim._end(release=error.release)
-        elif reason == "TUPLE_BUSY":
+        elif reason == "TUPLE_BUSY" and error is claim._joined.failure:
+            # A call of the space is different: it may wait for a tuple of this job, in each retry.
             # The pause is random, so that two jobs do not wait for each other again.
             claim._end(release={"retry_in": duration_of(random.random())})
         elif reason in FULL and error is claim._rejection:

@@ -155,7 +155,7 @@ public final class Batch<T extends Record> {
     } else if (claim.loss.isDone()) {
       item.setRelease(ClaimRelease.getDefaultInstance());
       if (error == null) reject(claim, claim.loss.join());
-    } else if (TupletException.has(error, "TUPLE_BUSY")) {
+    } else if (claim.changes.isContended(error)) {
       // The pause is random, so that two jobs do not wait for each other again.
       var pause = Duration.ofMillis(ThreadLocalRandom.current().nextLong(1, 1_000));
       item.getReleaseBuilder().setRetryIn(Values.duration(pause));

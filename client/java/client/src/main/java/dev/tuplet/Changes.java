@@ -46,7 +46,7 @@ final class Changes {
   /** Threads of one job change tuples one after the other. */
   private final ReentrantLock lock = new ReentrantLock();
 
-  private Throwable failure;
+  private volatile Throwable failure;
 
   Changes(Space space, StoredTuple stored) {
     this.space = space;
@@ -67,6 +67,14 @@ final class Changes {
     } finally {
       lock.unlock();
     }
+  }
+
+  /**
+   * Whether other jobs had a tuple that a change needed. Calls of the space do not count: they can
+   * wait for a tuple of this job, so that no retry would succeed.
+   */
+  boolean isContended(Throwable error) {
+    return error == failure && TupletException.has(error, "TUPLE_BUSY");
   }
 
   /** Returns a tuple that this job has updated, or claims another one. */
