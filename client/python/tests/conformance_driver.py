@@ -140,6 +140,7 @@ OPERATIONS = {
     "dropSpace": lambda c, on: on.admin.drop_space(c.name),
     "write": lambda c, on: on.space.write(c.tuple, **c.options),
     "writeMany": lambda c, on: on.space.write_many(c.tuples),
+    "writeIfAbsent": lambda c, on: on.space.write_if_absent(c.tuple, c.template),
     "read": lambda c, on: on.space.read(c.template, **c.options),
     "take": lambda c, on: on.space.take(c.template, **c.options),
     "readMany": lambda c, on: on.space.read_many(c.template),

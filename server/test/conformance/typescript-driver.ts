@@ -99,6 +99,8 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   dropSpace: (c, { client }) => client.admin.dropSpace(c.name),
   write: (c, { space }) => space.write(c.tuple, options(c)),
   writeMany: (c, { space }) => space.writeMany(c.tuples),
+  writeIfAbsent: async (c, { space }) =>
+    (await space.writeIfAbsent(c.tuple, toTemplate(c.template))) !== undefined,
   read: (c, { space }) => space.read(toTemplate(c.template), options(c)),
   take: (c, { space }) =>
     space.take(toTemplate(c.template), { ...options(c), signal: abortable(c) }),

@@ -331,7 +331,7 @@ test('by default, a count includes delayed, queued and dead tuples, and a read d
   t.is(await space.replace(['job', 4], ['job', 5]), undefined, 'a delayed tuple is not busy');
 });
 
-test('a handed-over tuple is visible only on request, and never counts as absent [3.16, 3.17]', async (t) => {
+test('a handed-over tuple is visible only on request, and is absent only after its receipt [3.16, 3.17]', async (t) => {
   const { bare, space } = await startHouse(t);
   const session = await BareSession.open(bare);
   await space.write(['lock', 1]);
@@ -345,11 +345,12 @@ test('a handed-over tuple is visible only on request, and never counts as absent
   t.is(await countOf(bare, TupleState.HANDED, TupleState.READY), 1);
   const read = await bare.call(methods.read, { ...ask, states: [TupleState.HANDED] });
   t.is(read.found?.state, TupleState.HANDED);
-  t.is(await space.writeIfAbsent(['lock', 2], ['lock', m.any]), undefined, 'the tuple is present');
+  const second = space.writeIfAbsent(['lock', 2], ['lock', m.any]);
+  t.is(await countOf(bare, TupleState.READY), 0, 'the write waits for the receipt');
   const receipts = [{ sequence: 1, tupleId: taken.found?.tupleId ?? 0 }];
   await bare.call(methods.acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
-  t.is(await countOf(bare, TupleState.HANDED, TupleState.READY), 0);
-  t.truthy(await space.writeIfAbsent(['lock', 2], ['lock', m.any]), 'the tuple is absent');
+  t.truthy(await second, 'the tuple is absent');
+  t.is(await countOf(bare, TupleState.HANDED), 0);
 });
 
 test("a tuple's revision is the log position of its last change [3.15]", async (t) => {

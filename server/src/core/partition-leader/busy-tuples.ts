@@ -3,7 +3,7 @@ import type { Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
 import type { LeaderContext } from './leader-context.ts';
 
-/** How long a change waits for a tuple that a worker or a transaction has, in ms (semantics 3.16, 5.29). */
+/** How long a change waits for a tuple that another call has, in ms (semantics 3.16, 3.17, 5.29). */
 export const busyMsMax = 5_000;
 
 interface Waiting {
@@ -11,7 +11,7 @@ interface Waiting {
   readonly resume: () => void;
 }
 
-/** Lets changes wait until the claim of a tuple has ended. */
+/** Lets changes wait until the claim or the hand-over of a tuple has ended. */
 export class BusyTuples implements RowObserver {
   readonly #context: LeaderContext;
   readonly #waiting = new Map<TupleId, Waiting[]>();
@@ -25,12 +25,18 @@ export class BusyTuples implements RowObserver {
     return this.#waiting.size;
   }
 
+  has(tuple: TupleId): boolean {
+    return this.#waiting.has(tuple);
+  }
+
   /** Calls `resume` once, when the tuple has changed, or at the latest soon after the monotonic `endMs`. */
   wait(tuple: TupleId, waiting: Waiting): void {
     const others = this.#waiting.get(tuple);
     if (others === undefined) this.#waiting.set(tuple, [waiting]);
     else others.push(waiting);
     this.#context.state.tuples.observers.add(this);
+    // The tuple's receipt can be among them.
+    this.#context.proposeWaiting();
   }
 
   changed(row: Row): void {

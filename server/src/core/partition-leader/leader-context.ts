@@ -75,7 +75,7 @@ export class LeaderContext {
 
   /** Appends an entry to the log. `settle` receives its outcome if this leader still leads. */
   propose(command: Command, settle: Settle): void {
-    if (this.#waiting.length > 0) this.#proposeWaiting();
+    if (this.#waiting.length > 0) this.proposeWaiting();
     this.ports.propose(command, settle);
   }
 
@@ -86,16 +86,17 @@ export class LeaderContext {
   proposeLater(command: Command, settle: Settle): void {
     if (this.#waiting.length === 0) this.waitEndMs = this.nowMs + proposalWaitMs;
     this.#waiting.push([command, settle]);
-    if (this.#waiting.length === waitingProposalsMax) this.#proposeWaiting();
+    if (this.#waiting.length === waitingProposalsMax) this.proposeWaiting();
   }
 
   /** Proposes the entries of `proposeLater` that have waited long enough, and ends waits for busy tuples. */
   tick(): void {
     this.busy.tick();
-    if (this.nowMs >= this.waitEndMs) this.#proposeWaiting();
+    if (this.nowMs >= this.waitEndMs) this.proposeWaiting();
   }
 
-  #proposeWaiting(): void {
+  /** Proposes the entries of `proposeLater` now. */
+  proposeWaiting(): void {
     this.waitEndMs = Number.POSITIVE_INFINITY;
     for (const [command, settle] of this.#waiting.splice(0)) this.ports.propose(command, settle);
   }

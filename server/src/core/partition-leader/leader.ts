@@ -434,12 +434,12 @@ export class Leader implements RowObserver {
     else this.#context.propose(command, done);
   }
 
-  /** Whether any of these tuples has an ordered group or take limit, so others may wait for it. */
+  /** Whether others may wait for one of these tuples: a change, or its ordered group or take limit. */
   #holdsOthersUp(receipts: Acknowledge['receipts']): boolean {
-    const { tuples } = this.#context.state;
+    const { busy, state } = this.#context;
     return receipts.some(({ tuple }) => {
-      const row = tuples.rowOf(tuple);
-      return row !== noRow && tuples.rows.hasGroup(row);
+      const row = state.tuples.rowOf(tuple);
+      return busy.has(tuple) || (row !== noRow && state.tuples.rows.hasGroup(row));
     });
   }
 

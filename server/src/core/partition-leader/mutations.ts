@@ -18,6 +18,7 @@ import { isLeftToUndo } from '../partition/jobs/job-life.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { rejectionOfChange, rejectionOfGrowth, tooManyDeliveries } from './admission.ts';
+import { busyMsMax } from './busy-tuples.ts';
 import { tooMuchToSettle } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { OutboxMessages } from './outbox-delivery.ts';
@@ -32,7 +33,7 @@ import type { Waiter } from './waiter.ts';
 export interface SentChange {
   readonly from: RouterId;
   readonly message: Mutate;
-  /** Set once it has found no ready match: until when it waits for claimed ones, in monotonic ms. */
+  /** Set once it has found no ready match: until when it waits for claimed or handed ones, in monotonic ms. */
   readonly busyEndMs?: number;
 }
 
@@ -158,7 +159,7 @@ export class Mutations {
     return why !== undefined;
   }
 
-  /** Waits until the tuple is unlocked, or with `endMs` until its claim ends. Then decides the change again. */
+  /** Waits until the tuple is unlocked, or with `endMs` until it changes. Then decides the change again. */
   block(sent: SentChange, tuple: TupleId, endMs?: number): void {
     const rejection = this.#context.keep(sent.message);
     if (rejection !== undefined) {
@@ -263,12 +264,17 @@ export class Mutations {
    */
   #writeIfAbsent(sent: SentChange, change: WriteIfAbsent): void {
     const { space, tuple, absent: template } = change;
-    const isPresent = this.#isPresent(change);
-    if (isPresent === undefined) this.searchFirst(sent, this.#context.allMatcher, space, template);
-    else if (isPresent) this.logUnchanged(sent);
+    const { allMatcher, nowMs, state } = this.#context;
+    const { busyEndMs = nowMs + busyMsMax } = sent;
+    const match = this.#findPresent(change);
+    if (match === undefined) this.searchFirst(sent, allMatcher, space, template);
+    // Its take may have returned already, and then the receipt is on its way.
+    else if (match !== noRow && state.tuples.rows.state(match) === 'handed' && nowMs < busyEndMs)
+      this.block({ ...sent, busyEndMs }, state.tuples.idOf(match), busyEndMs);
+    else if (match !== noRow) this.logUnchanged(sent);
     else if (!this.rejectsGrowth(sent, [])) {
       const changing = this.#changing(tuple.slot);
-      const since = this.#context.state.tupleCounter;
+      const since = state.tupleCounter;
       this.#write(sent, space, [tuple], { absence: { template, since, changing } });
     }
   }
@@ -303,16 +309,20 @@ export class Mutations {
   }
 
   /**
-   * Whether a tuple in any state matches (semantics 3.17). Undefined if the search needs more than
-   * one turn.
+   * A match in any state, if possible one that is not handed over (semantics 3.17). Undefined if the
+   * search needs more than one turn.
    */
-  #isPresent({ space, absent }: WriteIfAbsent): boolean | undefined {
+  #findPresent({ space, absent }: WriteIfAbsent): Row | undefined {
     const { allMatcher, state } = this.#context;
     const { rows } = state.tuples;
     const walk = allMatcher.walk(space, absent);
-    for (let row = walk.next(); row !== noRow; row = walk.next())
-      if (!rows.isExpired(row, state.timestampMs)) return true;
-    return walk.isOver ? false : undefined;
+    let handed = noRow;
+    for (let row = walk.next(); row !== noRow; row = walk.next()) {
+      if (rows.isExpired(row, state.timestampMs)) continue;
+      if (rows.state(row) !== 'handed') return row;
+      handed = row;
+    }
+    return walk.isOver || handed !== noRow ? handed : undefined;
   }
 
   /** The tuples of a slot that changes in flight name. */

@@ -35,6 +35,15 @@ export const callFeatures: Features = {
       t.deepEqual(await take.value(), job);
     },
 
+    async 'a tuple is absent as soon as its take has returned'(t, f) {
+      const client = await f.connect();
+      for (let round = 0; round < 10; round += 1) {
+        t.true(await client.call('writeIfAbsent', { tuple: job, template }));
+        t.false(await client.call('writeIfAbsent', { tuple: job, template }));
+        await client.call('take', { template });
+      }
+    },
+
     async 'a delay hides a tuple, and a lease removes it'(_, f) {
       const client = await f.connect();
       await client.call('write', { tuple: job, delayMs: 600_000 });

@@ -322,10 +322,44 @@ test('writes-if-absent of several keys do not wait for each other', (t) => {
   t.deepEqual(results(group), ['written', 'written', 'written']);
 });
 
-test('§3: a match that is handed over counts as present [3.17]', (t) => {
+test('§3: a match that is handed over for 5 s counts as present [3.17]', (t) => {
   const group = newGroup();
   const session = withSession(group);
   put(group, newTuple('lock', 1));
+  group.receive(1, take(group, operation(session, 1), lock));
+  group.settle();
+  group.kinds();
+  ifAbsent(group, operation(session, 2));
+  group.pass(4_999);
+  group.settle();
+  t.deepEqual(results(group), []);
+  group.pass(1);
+  group.settle();
+  t.deepEqual(results(group), ['unchanged']);
+});
+
+for (const order of ['before', 'after'])
+  test(`a write-if-absent waits for a receipt that arrives ${order} it [3.17]`, (t) => {
+    const group = newGroup();
+    const session = withSession(group);
+    const taking = operation(session, 1);
+    const { sequence, lowWatermark } = taking;
+    const receipts = put(group, newTuple('lock', 1)).map((tuple) => ({ sequence, tuple }));
+    group.receive(1, take(group, taking, lock));
+    group.settle();
+    group.kinds();
+    const receipt = { session, lowWatermark, receipts, returned: [] };
+    if (order === 'after') ifAbsent(group, operation(session, 2));
+    group.receive(1, { kind: 'acknowledge', canWait: true, call: 9, ...receipt });
+    if (order === 'before') ifAbsent(group, operation(session, 2));
+    group.settle();
+    t.deepEqual(results(group), ['written']);
+  });
+
+test('a write-if-absent does not wait for a receipt if another match is ready [3.17]', (t) => {
+  const group = newGroup();
+  const session = withSession(group);
+  put(group, newTuple('lock', 1), newTuple('lock', 2));
   group.receive(1, take(group, operation(session, 1), lock));
   group.settle();
   group.kinds();
@@ -343,6 +377,7 @@ test('§3: for a new leader, tuples that were handed over before it count as pre
   group.elect();
   group.kinds();
   ifAbsent(group, operation(session, 2));
+  group.pass(5_000);
   group.settle();
   t.deepEqual(results(group), ['unchanged']);
 });

@@ -91,8 +91,6 @@ public final class Space {
         WriteIfAbsentRequest.newBuilder().setTuple(item.getTuple()).setAbsent(absent.encoded);
     if (item.hasLease()) request.setLease(item.getLease());
     if (item.hasDelay()) request.setDelay(item.getDelay());
-    // Until its receipt, a taken tuple counts as present.
-    sender.receipts.confirmed().join();
     return call(request).getWriteIfAbsent().hasWritten();
   }
 

@@ -210,6 +210,7 @@ public final class Driver {
       case "take" ->
           c.has("waitMs") ? space.take(c.template(), c.time("waitMs")) : space.take(c.template());
       case "readMany" -> space.readMany(c.template(), 1_000);
+      case "writeIfAbsent" -> space.writeIfAbsent(c.tuple(), c.template());
       case "count" -> space.count(c.template());
       case "cancel" -> space.cancel(c.template());
       case "jobs.redrive" -> space.jobs().redrive(c.template());
