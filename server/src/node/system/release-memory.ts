@@ -53,6 +53,11 @@ const youngBytesMax = 32 * 1_024 * 1_024;
  * that a burst of rejected calls needs 100 MB.
  */
 const heapGrowthPercent = 30;
+/**
+ * A small heap can grow by this share of the young generation instead. If the young objects, which have half
+ * of it, might not fit, V8 collects the whole heap several times a second.
+ */
+const youngRoomShare = 2 / 3;
 /** The young generation is collected when buffers have grown by this many bytes. That takes about 1 ms. */
 const youngBufferBytes = 16 * 1_024 * 1_024;
 
@@ -130,29 +135,34 @@ export function releaseFreedMemory(
   othersBytes?: () => number,
 ): void {
   const memory = new FreedMemory(thisProcess());
-  setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent}`);
-  const limitYoung = youngLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
+  const limitHeap = heapLimiter(Math.min(youngBytesMax, youngShare * bytesMax));
   const collectBuffers = bufferCollector();
-  limitYoung();
+  limitHeap();
   setInterval(() => memory.poll(dataBytes()), freedMemoryPollMs).unref();
   setInterval(() => {
-    limitYoung();
+    limitHeap();
     collectBuffers();
     memory.keepWithin(bytesMax, dataBytes(), othersBytes?.());
   }, limitPollMs).unref();
 }
 
 /**
- * Returns a function that lets the young generation grow only while it is smaller than `bytesMax`.
- * V8 reads `--max-semi-space-size` only when the process starts, but this factor each time.
+ * Returns a function that limits how fast the heap grows, and its young generation to `youngMax` bytes.
+ * V8 reads `--max-semi-space-size` only when the process starts, but these flags each time.
  */
-function youngLimiter(bytesMax: number): () => void {
-  let factor = 2;
+function heapLimiter(youngMax: number): () => void {
+  let current = '';
   return () => {
     const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
-    const wanted = (young?.space_size ?? 0) < bytesMax ? 2 : 1;
-    if (wanted !== factor) setFlagsFromString(`--semi-space-growth-factor=${wanted}`);
-    factor = wanted;
+    const youngBytes = young?.space_size ?? 0;
+    const oldBytes = getHeapStatistics().used_heap_size - (young?.space_used_size ?? 0);
+    // In steps of 10%, so that the flags rarely change.
+    const roomPercent = 10 * Math.ceil((10 * youngRoomShare * youngBytes) / oldBytes);
+    const percent = Math.max(heapGrowthPercent, roomPercent);
+    const factor = youngBytes < youngMax ? 2 : 1;
+    const wanted = `--heap-growing-percent=${percent} --semi-space-growth-factor=${factor}`;
+    if (wanted !== current) setFlagsFromString(wanted);
+    current = wanted;
   };
 }
 
