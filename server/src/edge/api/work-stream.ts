@@ -13,6 +13,7 @@ import type { Answer, Request } from '../../node/router/request.ts';
 import type { Use } from '../../node/router/user-account.ts';
 import { interruptionIn } from '../../node/workers/assigned-jobs.ts';
 import { detached, type ToWorker } from '../../node/workers/messages.ts';
+import { itemBytes } from '../../node/workers/settlements.ts';
 import { shuttingDown, Worker } from '../../node/workers/worker.ts';
 import type { MethodName } from '../access/method-rights.ts';
 import { clientText } from './authenticate.ts';
@@ -82,6 +83,7 @@ export class WorkStream {
   #accountBytes = 0;
   /** Number of calls without an answer. They keep the worker in memory, also after the end of the stream. */
   #openCalls = 0;
+  #hasUnreadMessage = false;
   #isAwake = false;
   #isGone = false;
   #onGone: (() => void) | undefined;
@@ -94,7 +96,7 @@ export class WorkStream {
 
   start(): void {
     this.#ports.workers.add(this);
-    this.#stream.on('data', (bytes: Buffer) => this.#guard(() => this.#receive(bytes)));
+    this.#stream.on('data', (bytes: Buffer) => this.#arrive(bytes));
     // This must not give up the jobs: a stream that breaks or is cancelled can look the same.
     this.#stream.on('end', () => this.#end());
     for (const event of ['cancelled', 'close', 'error'] as const)
@@ -125,6 +127,11 @@ export class WorkStream {
     return this.#stream.caller?.owner?.account.slices;
   }
 
+  #inSlice(run: () => void): void {
+    if (this.#slices === undefined) this.#guard(run);
+    else this.#slices.now(() => this.#guard(run));
+  }
+
   #guard(run: () => void): void {
     try {
       run();
@@ -132,6 +139,19 @@ export class WorkStream {
       if (!isRejection(error)) this.#ports.failed(error);
       this.#end(failureOf(error));
     }
+  }
+
+  /** Decoding needs much time and memory, so a message waits if its user has used up this turn. */
+  #arrive(bytes: Buffer): void {
+    this.#hasUnreadMessage = true;
+    this.#inSlice(() => {
+      this.#hasUnreadMessage = false;
+      this.#receive(bytes);
+      // Otherwise the decoded reports would wait behind the messages of all other streams.
+      if (this.#stream.isPaused()) this.#advance();
+      else this.#wake();
+    });
+    if (this.#mustPause) this.#stream.pause();
   }
 
   #receive(bytes: Buffer): void {
@@ -144,6 +164,7 @@ export class WorkStream {
       reject('REQUEST_INVALID', 'start', 'only the first message can have it');
     checkCount('reports', reports.length, manyMax);
     const worker = this.#worker ?? this.#begin(start);
+    this.#checkRoom('waits', reports.length * itemBytes);
     for (const report of reports)
       try {
         worker.report(decodeReport(report));
@@ -156,8 +177,8 @@ export class WorkStream {
     if (drain) worker.enter('draining');
     if (quit) worker.enter('quitting');
     worker.setBusyHandlers(busy);
-    if (this.#mustPause) this.#stream.pause();
-    this.#wake();
+    // At once, because further streams can receive before this one advances.
+    this.#countWorker();
   }
 
   #begin(start: WorkRequest['start']): Worker {
@@ -186,8 +207,6 @@ export class WorkStream {
       end: (failure) => this.#end(failure),
     });
     this.#worker.start((start.lastSessionId as SessionId) || undefined, decodeRunning(start));
-    // At once, because further streams can begin before this one advances.
-    this.#account(this.#worker.bytes);
     return this.#worker;
   }
 
@@ -236,10 +255,9 @@ export class WorkStream {
     this.#isAwake = true;
     const advance = (): void => {
       this.#isAwake = false;
-      this.#guard(() => this.#advance());
+      this.#advance();
     };
-    const slices = this.#slices;
-    this.#ports.soon(slices === undefined ? advance : () => slices.now(advance));
+    this.#ports.soon(() => this.#inSlice(advance));
   }
 
   #advance(): void {
@@ -248,12 +266,16 @@ export class WorkStream {
       if (this.#openCalls === 0) this.#account(0);
       return;
     }
-    const bytes = this.#worker?.bytes ?? 0;
-    if (bytes > this.#accountBytes) this.#checkRoom('waits', bytes);
-    this.#account(bytes);
+    this.#countWorker();
     if (this.#queue.size > 0) this.#checkRoom('answers', this.#unsentBytes);
     while (this.#queue.size > 0 && this.#writes < writesMax) this.#write();
     if (this.#stream.isPaused() && !this.#mustPause) this.#stream.resume();
+  }
+
+  #countWorker(): void {
+    const bytes = this.#worker?.bytes ?? 0;
+    if (bytes > this.#accountBytes) this.#checkRoom('waits', bytes);
+    this.#account(bytes);
   }
 
   /** Semantics 10.14: throws RejectedError if this stream holds much in an account that is overdrawn. */
@@ -264,7 +286,8 @@ export class WorkStream {
   }
 
   get #mustPause(): boolean {
-    return this.#worker?.hasReportBacklog === true || this.#queue.size > queuedMax;
+    const hasBacklog = this.#worker?.hasReportBacklog === true || this.#queue.size > queuedMax;
+    return hasBacklog || this.#hasUnreadMessage;
   }
 
   #write(): void {

@@ -19,7 +19,7 @@ const fullPauseMs = 1_000;
 /** How long a job is delayed if its worker ends before there is room for its results, in ms. */
 const fullDelayMs = 5_000;
 /** Approximate memory of an open report, and of each of its results, beside their bytes. */
-const itemBytes = 256;
+export const itemBytes = 512;
 /** How often a claim is extended while its timeout pauses, in ms. */
 const extendEveryMs = 1_000;
 /** Each of these extensions outlasts an outage of this many ms. The end of the pause takes them back. */
@@ -44,7 +44,7 @@ interface Settlement {
 export class Settlements {
   /** Approximate memory of the open reports, in bytes. */
   bytes = 0;
-  /** Bytes of reports without an id, which the node keeps for retries. */
+  /** The part of `bytes` that the router does not count. It sees only contents, and only while it sends them. */
   keptBytes = 0;
   /** False once the worker is ending. */
   waitsForRoom = true;
@@ -118,9 +118,10 @@ export class Settlements {
   }
 
   #count({ id, item }: SettleReport, by: 1 | -1): void {
-    const bytes = by * memoryBytes(item);
-    this.bytes += bytes;
-    if (id === 0) this.keptBytes += bytes;
+    const [content, overhead] = [settledBytes(item), tupleCount(item) * itemBytes];
+    this.bytes += by * (content + overhead);
+    // The node keeps a report without an id for retries.
+    this.keptBytes += by * (id === 0 ? content + overhead : overhead);
   }
 
   #send(settlements: readonly Settlement[]): void {
@@ -260,8 +261,4 @@ function ownReport({ tuple, revision }: ClaimKey, outcome: SettleItem['outcome']
 function tupleCount({ outcome, joined, returned }: SettleItem): number {
   const results = outcome.kind === 'complete' ? outcome.results.length : 0;
   return 1 + results + (joined?.claims.length ?? 0) + (returned?.claims.length ?? 0);
-}
-
-function memoryBytes(item: SettleItem): number {
-  return settledBytes(item) + tupleCount(item) * itemBytes;
 }

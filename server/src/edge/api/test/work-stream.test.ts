@@ -5,10 +5,14 @@ import test from 'ava';
 import type { AnswerListener, Request } from '../../../node/router/request.ts';
 import { WorkStream } from '../work-stream.ts';
 
-function resume(sessions: readonly number[]) {
+function resume(sessions: readonly number[], slices?: object) {
   const ignore = (): void => {};
-  const seen = { bytes: 0, renewals: 0 };
-  const account = { rejection: ignore, add: (_: string, bytes: number) => (seen.bytes += bytes) };
+  const seen = { bytes: 0, renewals: 0, settles: 0, isPaused: false };
+  const account = {
+    slices,
+    rejection: ignore,
+    add: (_: string, bytes: number) => (seen.bytes += bytes),
+  };
   const caller = {
     permissions: {},
     owner: { account },
@@ -19,12 +23,15 @@ function resume(sessions: readonly number[]) {
     caller,
     getPeer: () => '',
     write: ignore,
-    isPaused: ignore,
+    isPaused: () => seen.isPaused,
+    pause: () => (seen.isPaused = true),
+    resume: () => (seen.isPaused = false),
   });
   const calls: AnswerListener[] = [];
   const turns: (() => void)[] = [];
   const call = ({ kind }: Request, listener: AnswerListener): void => {
     if (kind === 'keep-session') seen.renewals += 1;
+    if (kind === 'settle') seen.settles += 1;
     calls.push(listener);
   };
   const ports = {
@@ -66,4 +73,26 @@ test('the sessions of a worker are renewed a few at a time [10.14]', (t) => {
   t.true(seen.renewals < 100);
   for (const run of turns) run();
   t.is(seen.renewals, many.length);
+});
+
+const reports = many.map((tupleId) => {
+  const outcome = { kind: 'complete', value: {} } as const;
+  const value = { claim: { tupleId, revision: 1 }, outcome };
+  return { id: 1, kind: { kind: 'settle', value } } as const;
+});
+
+test('open reports count in the account at once, also with an id [10.14]', (t) => {
+  const { seen, stream } = resume([]);
+  stream.emit('data', WorkRequest.encode({ reports }));
+  t.true(seen.bytes > 500_000);
+});
+
+test('a message waits undecoded while its user has used up the turn [10.14]', (t) => {
+  const waiting: (() => void)[] = [];
+  const { seen, stream } = resume([], { now: (run: () => void) => waiting.push(run) });
+  waiting.shift()?.();
+  stream.emit('data', WorkRequest.encode({ reports }));
+  t.true(seen.isPaused && seen.bytes < 10_000);
+  waiting.shift()?.();
+  t.like(seen, { settles: 1, isPaused: false });
 });
