@@ -20,6 +20,8 @@ import {
  * except while the connection drains.
  */
 const silentMs = 20_000;
+/** When the node has closed its side of a connection, the client has this many ms to close the other. */
+const lingerMs = 2_000;
 
 /** TLS for clients. */
 export interface ClientTls {
@@ -69,13 +71,21 @@ export class ClientPort {
   constructor({ tls, clock, accept, onConnection, onStranger }: ClientPortOptions) {
     this.#tls = tls;
     this.#clock = clock;
-    if (tls === undefined) this.server = createServer({ noDelay: true }, accept);
+    const admit = (socket: Socket): void => {
+      // Node.js would wait for minutes, while the connection counts in no account.
+      socket.once('finish', () => {
+        const cancel = clock.after(lingerMs, () => socket.destroy());
+        socket.once('close', cancel);
+      });
+      accept(socket);
+    };
+    if (tls === undefined) this.server = createServer({ noDelay: true }, admit);
     else {
       const isAsked = tls.clientAuth !== 'none';
       this.server = tlsServer(tls.credentials, {
         accept: (socket) => {
           if (isAsked) this.#identify(socket, tls);
-          accept(socket);
+          admit(socket);
         },
         onStranger,
         certificates: isAsked ? 'requested' : 'ignored',
