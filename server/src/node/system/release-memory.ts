@@ -57,9 +57,9 @@ const heapGrowthPercent = 30;
  * A small heap can grow by this share of the young generation instead. If the young objects, which have half
  * of it, might not fit, V8 collects the whole heap several times a second.
  */
-const youngRoomShare = 2 / 3;
+const youngRoomShare = 0.6;
 /** The young generation is collected when buffers have grown by this many bytes. That takes about 1 ms. */
-const youngBufferBytes = 16 * 1_024 * 1_024;
+const youngBufferBytes = 8 * 1_024 * 1_024;
 
 /** V8 shrinks its heap only in the second of two collections. */
 const releasesInRow = 2;
@@ -156,8 +156,8 @@ function heapLimiter(youngMax: number): () => void {
     const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
     const youngBytes = young?.space_size ?? 0;
     const oldBytes = getHeapStatistics().used_heap_size - (young?.space_used_size ?? 0);
-    // In steps of 10%, so that the flags rarely change.
-    const roomPercent = 10 * Math.ceil((10 * youngRoomShare * youngBytes) / oldBytes);
+    // In steps of 5%, so that the flags rarely change.
+    const roomPercent = 5 * Math.ceil((20 * youngRoomShare * youngBytes) / oldBytes);
     const percent = Math.max(heapGrowthPercent, roomPercent);
     const factor = youngBytes < youngMax ? 2 : 1;
     const wanted = `--heap-growing-percent=${percent} --semi-space-growth-factor=${factor}`;
