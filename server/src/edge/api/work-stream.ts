@@ -14,7 +14,7 @@ import type { Use } from '../../node/router/user-account.ts';
 import { interruptionIn } from '../../node/workers/assigned-jobs.ts';
 import { detached, type ToWorker } from '../../node/workers/messages.ts';
 import { itemBytes } from '../../node/workers/settlements.ts';
-import { shuttingDown, Worker } from '../../node/workers/worker.ts';
+import { entryBytes, shuttingDown, Worker } from '../../node/workers/worker.ts';
 import type { MethodName } from '../access/method-rights.ts';
 import { clientText } from './authenticate.ts';
 import { RejectedError, receivedBytes, reject } from './decode.ts';
@@ -144,18 +144,24 @@ export class WorkStream {
   /** Decoding needs much time and memory, so a message waits if its user has used up this turn. */
   #arrive(bytes: Buffer): void {
     this.#hasUnreadMessage = true;
-    this.#inSlice(() => {
-      this.#hasUnreadMessage = false;
-      this.#receive(bytes);
-      // Otherwise the decoded reports would wait behind the messages of all other streams.
-      if (this.#stream.isPaused()) this.#advance();
-      else this.#wake();
-    });
+    this.#inSlice(() => this.#handle(this.#receive(bytes)));
     if (this.#mustPause) this.#stream.pause();
   }
 
-  #receive(bytes: Buffer): void {
+  /** Runs the steps of a message, each in its own turn. */
+  #handle(steps: Generator<void>): void {
     if (this.#isGone) return;
+    if (!steps.next().done) {
+      (this.#slices ?? this.#ports.clock).soon(() => this.#guard(() => this.#handle(steps)));
+      return;
+    }
+    this.#hasUnreadMessage = false;
+    // Otherwise the decoded reports would wait behind the messages of all other streams.
+    if (this.#stream.isPaused()) this.#advance();
+    else this.#wake();
+  }
+
+  *#receive(bytes: Buffer): Generator<void> {
     const { start, reports, pong, drain, quit, busy } = WorkRequest.decode(
       receivedBytes(bytes),
       'reject',
@@ -163,7 +169,7 @@ export class WorkStream {
     if (start !== null && this.#worker !== undefined)
       reject('REQUEST_INVALID', 'start', 'only the first message can have it');
     checkCount('reports', reports.length, manyMax);
-    const worker = this.#worker ?? this.#begin(start);
+    const worker = this.#worker ?? (yield* this.#begin(start));
     this.#checkRoom('waits', reports.length * itemBytes);
     for (const report of reports)
       try {
@@ -181,7 +187,7 @@ export class WorkStream {
     this.#countWorker();
   }
 
-  #begin(start: WorkRequest['start']): Worker {
+  *#begin(start: WorkRequest['start']): Generator<void, Worker> {
     if (start === null) reject('REQUEST_INVALID', 'start', 'missing in the first message');
     const { caller, clientName = '' } = this.#stream;
     const { clock, router, limits, unsent } = this.#ports;
@@ -206,7 +212,9 @@ export class WorkStream {
       wake: () => this.#wake(),
       end: (failure) => this.#end(failure),
     });
-    this.#worker.start((start.lastSessionId as SessionId) || undefined, decodeRunning(start));
+    const running = decodeRunning(start);
+    this.#account(running.length * entryBytes);
+    yield* this.#worker.start((start.lastSessionId as SessionId) || undefined, running);
     return this.#worker;
   }
 

@@ -18,8 +18,7 @@ const unsettledSlack = 16;
 
 /** The place of one job or batch among the `concurrency` of a worker. */
 export interface Slot {
-  /** Those of its jobs whose claims the node has not ended yet. */
-  readonly jobs: Set<AssignedJob>;
+  jobs: readonly AssignedJob[];
   /** How many of them are in each state. */
   readonly counts: Record<JobState, number>;
   /** Number of its steps that wait for a permit. */
@@ -34,7 +33,8 @@ type JobState = 'running' | 'reported' | 'blocked';
 export interface AssignedJob {
   readonly assignment: Assignment;
   readonly slot: Slot;
-  state: JobState;
+  /** `removed`: the node has ended its claim. */
+  state: JobState | 'removed';
   /** The last reason for which the job should end. */
   interruption: Failure | undefined;
   /** The ping whose pong confirms that the worker has the job. Undefined once it is confirmed. */
@@ -76,7 +76,7 @@ export class AssignedJobs {
     const fitting = Math.floor((workerJobsMax - this.count) / (claim.batch ?? 1));
     const free = concurrency - this.#used;
     // Semantics 10.4: one further job can run, because it may make room.
-    const isSpareFree = free === 0 || !this.#spare?.jobs.size;
+    const isSpareFree = free === 0 || !this.#spare?.jobs.some(({ state }) => state !== 'removed');
     const handlers = this.#slots.running + this.busyHandlers;
     const hasSpare = this.lacksRoom && isSpareFree && handlers < concurrency;
     return Math.min(Math.max(free, Number(hasSpare)), fitting);
@@ -109,9 +109,9 @@ export class AssignedJobs {
   add(assignments: readonly Assignment[], ping: number | undefined): void {
     const { nowMs, options } = this.#context;
     const counts = { running: 0, reported: 0, blocked: 0 };
-    const slot: Slot = { jobs: new Set(), counts, waitingSteps: 0, hasFailed: false };
+    const slot: Slot = { jobs: [], counts, waitingSteps: 0, hasFailed: false };
     if (this.lacksRoom && this.#used >= options.concurrency) this.#spare = slot;
-    for (const assignment of assignments) {
+    slot.jobs = assignments.map((assignment) => {
       const job: AssignedJob = {
         assignment,
         slot,
@@ -124,17 +124,17 @@ export class AssignedJobs {
         // The claim of a new job includes the whole wait for its batch. That pause ends now.
         extendedMs: ping !== undefined && options.batchWaitMs > 0 ? -Infinity : undefined,
       };
-      if (this.get(assignment) !== undefined) continue;
-      if (ping !== undefined && !this.#byTuple.has(assignment.tuple))
+      if (this.get(assignment) !== undefined) job.state = 'removed';
+      else if (ping !== undefined && !this.#byTuple.has(assignment.tuple))
         this.#byTuple.set(assignment.tuple, job);
       else this.#byClaim.set(claimName(assignment), job);
-      slot.jobs.add(job);
       this.#count(job, 1);
-    }
+      return job;
+    });
   }
 
   setState(job: AssignedJob, state: JobState): void {
-    if (!job.slot.jobs.has(job)) return;
+    if (job.state === 'removed') return;
     this.#count(job, -1);
     job.state = state;
     this.#count(job, 1);
@@ -142,10 +142,11 @@ export class AssignedJobs {
 
   /** Returns false if the job was already removed. */
   remove(job: AssignedJob): boolean {
-    if (!job.slot.jobs.delete(job)) return false;
+    if (job.state === 'removed') return false;
     if (this.#byTuple.get(job.assignment.tuple) === job) this.#byTuple.delete(job.assignment.tuple);
     else this.#byClaim.delete(claimName(job.assignment));
     this.#count(job, -1);
+    job.state = 'removed';
     if (typeof job.watch !== 'number') job.watch();
     return true;
   }
@@ -180,6 +181,7 @@ export class AssignedJobs {
   }
 
   #count({ slot: { counts }, state }: AssignedJob, by: 1 | -1): void {
+    if (state === 'removed') return;
     this.#slots[state] -= Math.sign(counts[state]);
     counts[state] += by;
     this.#slots[state] += Math.sign(counts[state]);

@@ -144,7 +144,7 @@ function blocker({ slot }: Permit): Failure | undefined {
   let why = jobEnded;
   for (const { state, interruption } of slot?.jobs ?? []) {
     if (state === 'running' && interruption === undefined) return undefined;
-    why = interruption ?? why;
+    if (state !== 'removed') why = interruption ?? why;
   }
   return why;
 }

@@ -24,7 +24,9 @@ const jobBytes = 4_096;
 /** The node reads no further reports while the open ones have this many bytes. */
 const reportBytesMax = 8_388_608;
 /** Approximate memory of a job, a permit or a session, in bytes. */
-const entryBytes = 1_024;
+export const entryBytes = 1_024;
+/** So many jobs from earlier streams take about 10 ms to add. */
+const namedPerTurnMax = 4_000;
 /** Interval of the checks of running jobs, in ms. */
 const tickMs = 100;
 
@@ -92,11 +94,18 @@ export class Worker {
     return this.#settlements.bytes > reportBytesMax;
   }
 
-  /** `running`: the jobs from earlier streams. */
-  start(lastSession: SessionId | undefined, running: readonly Assignment[]): void {
+  /** `running`: the jobs from earlier streams. If there are many, yields so that other work can run. */
+  *start(lastSession: SessionId | undefined, running: readonly Assignment[]): Generator<void> {
     for (const { batchId } of running) this.#batchId = Math.max(this.#batchId, batchId);
-    for (const batch of groupBy(running, (job) => job.batchId || job).values())
+    if (running.length > namedPerTurnMax) yield;
+    let added = 0;
+    for (const batch of groupBy(running, (job) => job.batchId || job).values()) {
       this.#jobs.add(batch, undefined);
+      added += batch.length;
+      if (added < namedPerTurnMax) continue;
+      added = 0;
+      yield;
+    }
     const distinct = Array.from(this.#jobs.all(), (job) => job.assignment);
     this.#sessions.inherit(lastSession, distinct);
     this.#checkAlive();

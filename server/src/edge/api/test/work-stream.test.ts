@@ -36,7 +36,11 @@ function resume(sessions: readonly number[], slices?: object) {
   };
   const ports = {
     router: { call, spaces: { partitions: 1, resolve: () => ({ reason: 'SPACE_NOT_FOUND' }) } },
-    clock: { monotonicMs: () => 0, after: () => ignore },
+    clock: {
+      monotonicMs: () => 0,
+      after: () => ignore,
+      soon: (run: () => void) => turns.push(run),
+    },
     limits: {},
     workers: new Set(),
     isLeaving: () => false,
@@ -95,4 +99,11 @@ test('a message waits undecoded while its user has used up the turn [10.14]', (t
   t.true(seen.isPaused && seen.bytes < 10_000);
   waiting.shift()?.();
   t.like(seen, { settles: 1, isPaused: false });
+});
+
+test('a worker that names many jobs starts over several turns, and counts at once [10.14]', (t) => {
+  const { seen, turns } = resume(Array.from({ length: 16_000 }, () => 1));
+  t.true(seen.isPaused && seen.bytes > 16e6 && seen.renewals === 0);
+  for (const run of turns) run();
+  t.like(seen, { renewals: 1, isPaused: false });
 });
