@@ -15,12 +15,16 @@ interface Visit {
   turn: number;
   /** When its newest job was written. The next one is usually not older. */
   writtenAtMs: number;
+  /** Whether it has got fewer jobs than it wanted. */
+  isEmptied: boolean;
 }
 
 export class Backlogs {
   readonly #visits = new Map<PartitionId, Visit>();
   /** The partitions that probably have jobs. */
   #backlogs = new Set<PartitionId>();
+  /** The emptied partitions that have an open take. A second one would find nothing. */
+  readonly #asked = new Set<PartitionId>();
   #turn = 0;
   #refreshedTurn = 0;
   #refreshedMs = 0;
@@ -36,11 +40,15 @@ export class Backlogs {
   next(count: number, takesTurns: boolean, nowMs: number): PartitionId | undefined {
     this.#turn += 1;
     if (this.#mustRefresh(count, nowMs)) return undefined;
-    const neglected = this.#least('turn');
+    const neglected = this.#least('turn', this.#backlogs);
     if (neglected === undefined) return undefined;
     const isOverdue = this.#turn - this.#visit(neglected).turn > roundsMax * count;
-    const chosen = takesTurns || isOverdue ? neglected : (this.#least('writtenAtMs') ?? neglected);
-    this.#visit(chosen).turn = this.#turn;
+    const promising = [...this.#backlogs].filter((partition) => !this.#asked.has(partition));
+    const oldest = takesTurns || isOverdue ? undefined : this.#least('writtenAtMs', promising);
+    const chosen = oldest ?? neglected;
+    const visit = this.#visit(chosen);
+    visit.turn = this.#turn;
+    if (visit.isEmptied) this.#asked.add(chosen);
     return chosen;
   }
 
@@ -53,13 +61,15 @@ export class Backlogs {
     this.#peak = Math.max(this.#peak, partitions.length);
   }
 
-  served(partition: PartitionId, writtenAtMs: number): void {
-    this.#visits.set(partition, { turn: this.#turn, writtenAtMs });
+  served(partition: PartitionId, writtenAtMs: number, isEmptied: boolean): void {
+    this.#visits.set(partition, { turn: this.#turn, writtenAtMs, isEmptied });
+    this.#asked.delete(partition);
   }
 
   /** The partition has no jobs, or does not answer. */
   drop(partition: PartitionId): void {
     this.#backlogs.delete(partition);
+    this.#asked.delete(partition);
   }
 
   #mustRefresh(count: number, nowMs: number): boolean {
@@ -70,9 +80,12 @@ export class Backlogs {
   }
 
   /** Among equal ones, returns the partition that has waited longest. */
-  #least(field: keyof Visit): PartitionId | undefined {
+  #least(
+    field: 'turn' | 'writtenAtMs',
+    partitions: Iterable<PartitionId>,
+  ): PartitionId | undefined {
     let least: PartitionId | undefined;
-    for (const partition of this.#backlogs) {
+    for (const partition of partitions) {
       least ??= partition;
       const [its, best] = [this.#visit(partition), this.#visit(least)];
       if ((its[field] - best[field] || its.turn - best.turn) < 0) least = partition;
@@ -83,7 +96,7 @@ export class Backlogs {
   #visit(partition: PartitionId): Visit {
     const known = this.#visits.get(partition);
     if (known !== undefined) return known;
-    const visit = { turn: 0, writtenAtMs: 0 };
+    const visit = { turn: 0, writtenAtMs: 0, isEmptied: false };
     this.#visits.set(partition, visit);
     return visit;
   }

@@ -148,9 +148,10 @@ export class Fetcher {
       tuples.map(({ id }) => id),
     );
     const { id, writtenAtMs } = tuples.at(-1) as StoredTuple;
-    this.#backlogs.served(partitionOf(id), writtenAtMs);
+    const isEmptied = tuples.length < take.max;
+    this.#backlogs.served(partitionOf(id), writtenAtMs, isEmptied);
     if (declined !== undefined) {
-      const backlogs = tuples.length < take.max ? declined : [...declined, partitionOf(id)];
+      const backlogs = isEmptied ? declined : [...declined, partitionOf(id)];
       this.#backlogs.refreshed(backlogs, this.#context.nowMs);
     }
     const jobs = tuples.map((stored): ClaimedJob => {
