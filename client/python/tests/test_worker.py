@@ -258,11 +258,6 @@ def _writes_and_completes(space, claim):
     claim.complete()
 
 
-def _writes_and_saves(space, claim):
-    space.write(("mail",))
-    claim.save(("order", "mailed"))
-
-
 def _writes_in_a_step(space, claim):
     claim.step("mail", lambda key: _writes(space, claim))
 
@@ -276,7 +271,6 @@ def _writes_in_a_step(space, claim):
         (_forgets_stop, "jobs.stop"),
         (_writes, "space.write"),
         (_writes_and_completes, "space.write"),
-        (_writes_and_saves, "space.write"),
         (_writes_in_a_step, "space.write"),
     ],
 )
@@ -297,10 +291,16 @@ async def test_a_call_in_a_task_is_not_forgotten(space):
         cancelled = asyncio.create_task(space.take(("never",)))
         cancelled.cancel()
         await asyncio.wait([cancelled])
+        later = space.write(("later",))
+        await claim.save(("order",))
+        await later
         tasks.append(asyncio.create_task(space.write(("mail",))))
+        tasks.append(asyncio.create_task(asyncio.wait_for(space.write(("sms",)), 30)))
+        tasks.append(asyncio.create_task(claim.extend(30)))
         return [("done", claim.failures)]
 
     async with space.worker(("order",), handle):
         await space.write(("order",))
         assert await space.take(("done", int), wait=30) == ("done", 0)
         assert await space.take(("mail",), wait=30)
+        await asyncio.gather(*tasks, return_exceptions=True)

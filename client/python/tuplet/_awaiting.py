@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import inspect
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from functools import wraps
 from typing import Any, TypeVar
@@ -23,7 +23,8 @@ _mark_async = getattr(inspect, "markcoroutinefunction", lambda function: functio
 def must_await(cls: C) -> C:
     """Notes each call of a public async method until it begins."""
     for name, method in vars(cls).copy().items():
-        if inspect.iscoroutinefunction(method) and not name.startswith("_"):
+        # A heartbeat in another task or thread can call `extend` just as its handler returns.
+        if inspect.iscoroutinefunction(method) and not name.startswith("_") and name != "extend":
             setattr(cls, name, _mark_async(_noted(method)))
     return cls
 
@@ -47,12 +48,15 @@ def _noted(method: Callable[..., Any]) -> Callable[..., Any]:
     return call
 
 
-@contextmanager
-def all_awaited() -> Iterator[None]:
+@asynccontextmanager
+async def all_awaited() -> AsyncIterator[None]:
     """Surrounds a handler or a step. Raises CHANGE_FAILED if that forgets an `await`."""
-    before = _unawaited.set(set())
+    calls: set[Any] = set()
+    before = _unawaited.set(calls)
     try:
         yield
+        if calls:
+            await asyncio.sleep(0)  # A new task may await them, for example through `wait_for`.
         check_awaited()
     finally:
         _unawaited.reset(before)

@@ -177,7 +177,6 @@ class Claim:
         The claim continues, and `tuple` stays as it is. If the work is retried, the handler gets the
         new content. The first field, and those of a routing rule or take limit, must stay the same.
         """
-        check_awaited()  # A retry would continue after the forgotten call.
         has_warned = False
         while True:
             self._check()

@@ -32,8 +32,9 @@ class Joined:
         # One tuple joins after the other, so that two updates of the same one share it.
         self._joining = asyncio.Lock()
         self._running = 0
-        # Why the last update or take has failed.
-        self.failure: BaseException | None = None
+        self._has_failed = False
+        # What its updates and takes have raised, also before an `undo`.
+        self.errors: list[BaseException] = []
 
     async def update(self, template: Sequence[Any], change: Any, wait: Seconds) -> Fields:
         async with self._changing():
@@ -55,7 +56,7 @@ class Joined:
 
     def undo(self) -> None:
         self.kept = {each.tuple_id: each.tuple for each in self.claimed}
-        self.failure = None
+        self._has_failed = False
 
     def complete(self, results: list[Any]) -> dict[str, Any]:
         """Adds the changed tuples to the results. Returns `joined` and `returned` for the report."""
@@ -72,7 +73,7 @@ class Joined:
                 joined.append(version_of(each))
             if new is not None:
                 results.append({"tuple": new, "replaces": each.tuple_id})
-        if self._running or (self.failure is not None and joined):
+        if self._running or (self._has_failed and joined):
             raise TupletError("CHANGE_FAILED", "an update or a take has failed, or still runs")
         return {"joined": joined, "returned": returned}
 
@@ -104,7 +105,8 @@ class Joined:
         try:
             yield
         except BaseException as error:
-            self.failure = error
+            self._has_failed = True
+            self.errors.append(error)
             raise
         finally:
             self._running -= 1

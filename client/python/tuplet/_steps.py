@@ -121,7 +121,7 @@ async def _call(claims: list[Claim], name: str, run: Any, limit: str | None) -> 
         stack.enter_context(first._span(name))
         stack.callback(stepping.reset, stepping.set(claims))
         keys = [claim._steps.key(name) for claim in claims]
-        with all_awaited():
+        async with all_awaited():
             values = await resolved(run([claim.tuple for claim in claims], keys))
     if not isinstance(values, (list, tuple)) or len(values) != len(claims):
         raise TypeError(f"return a list with a result for each of the step's {len(claims)} jobs")

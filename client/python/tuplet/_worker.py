@@ -134,7 +134,7 @@ class Worker:
                 self._end(claim, rejected)
         elif isinstance(error, Postponed):
             claim._end(release=error.release)
-        elif reason == "TUPLE_BUSY" and error is claim._joined.failure:
+        elif reason == "TUPLE_BUSY" and error in claim._joined.errors:
             # A call of the space is different: it may wait for a tuple of this job, in each retry.
             # The pause is random, so that two jobs do not wait for each other again.
             claim._end(release={"retry_in": duration_of(random.random())})
@@ -180,7 +180,8 @@ class _Run:
         try:
             if self._worker._stream.is_draining or any(each.lost for each in self.claims):
                 raise Postponed("the handler has not begun", unstarted=True)
-            outcomes: Any = await self._call()
+            async with all_awaited():
+                outcomes: Any = await self._call()
         except BaseException as error:
             outcomes = cause_of(error)
         was_async, self._task = self._task is not None, None
@@ -212,7 +213,7 @@ class _Run:
         _current.set(worker)
         handler = worker._on_dead if first.ending else worker._handler
         is_batch = worker._options.batch and not first.ending
-        with first._span() if len(claims) == 1 else nullcontext(), all_awaited():
+        with first._span() if len(claims) == 1 else nullcontext():
             if inspect.iscoroutinefunction(handler):
                 results: Any = handler(Batch(claims) if is_batch else first)
             else:

@@ -46,7 +46,10 @@ final class Changes {
   /** Threads of one job change tuples one after the other. */
   private final ReentrantLock lock = new ReentrantLock();
 
-  private volatile Throwable failure;
+  private Throwable failure;
+
+  /** What the changes have thrown, also before an undo. */
+  private final List<Throwable> errors = new CopyOnWriteArrayList<>();
 
   Changes(Space space, StoredTuple stored) {
     this.space = space;
@@ -63,6 +66,7 @@ final class Changes {
       return change.get();
     } catch (RuntimeException | Error error) {
       if (failure == null) failure = error;
+      errors.add(error);
       throw error;
     } finally {
       lock.unlock();
@@ -74,7 +78,7 @@ final class Changes {
    * wait for a tuple of this job, so that no retry would succeed.
    */
   boolean isContended(Throwable error) {
-    return error == failure && TupletException.has(error, "TUPLE_BUSY");
+    return TupletException.has(error, "TUPLE_BUSY") && errors.contains(error);
   }
 
   /** Returns a tuple that this job has updated, or claims another one. */

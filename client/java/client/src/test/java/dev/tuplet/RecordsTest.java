@@ -56,7 +56,8 @@ class RecordsTest extends ServerTestBase {
             Instant.EPOCH,
             key.toString(),
             "1.50");
-    assertEquals(Optional.of(fields), space.readAsync(Template.of("parcel", Match.rest()), SHORT).get());
+    assertEquals(
+        Optional.of(fields), space.readAsync(Template.of("parcel", Match.rest()), SHORT).get());
     assertEquals(0L, space.count(Template.of(Box.class).where("size", Size.SMALL)));
     assertEquals(box, space.take(Template.of(Box.class).where("size", Size.LARGE)));
     invalid("has no component", () -> Template.of(Box.class).where("name", 1));
