@@ -35,7 +35,7 @@ export class BusyTuples implements RowObserver {
     if (others === undefined) this.#waiting.set(tuple, [waiting]);
     else others.push(waiting);
     this.#context.state.tuples.observers.add(this);
-    // The tuple's receipt can be among them.
+    // The tuple's receipt can be one of the entries that wait.
     this.#context.proposeWaiting();
   }
 

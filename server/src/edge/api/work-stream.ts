@@ -83,7 +83,7 @@ export class WorkStream {
   #accountBytes = 0;
   /** Number of calls without an answer. They keep the worker in memory, also after the end of the stream. */
   #openCalls = 0;
-  #hasUnreadMessage = false;
+  #isReceiving = false;
   #isAwake = false;
   #isGone = false;
   #onGone: (() => void) | undefined;
@@ -143,19 +143,19 @@ export class WorkStream {
 
   /** Decoding needs much time and memory, so a message waits if its user has used up this turn. */
   #arrive(bytes: Buffer): void {
-    this.#hasUnreadMessage = true;
+    this.#isReceiving = true;
     this.#inSlice(() => this.#handle(this.#receive(bytes)));
     if (this.#mustPause) this.#stream.pause();
   }
 
-  /** Runs the steps of a message, each in its own turn. */
-  #handle(steps: Generator<void>): void {
+  /** Runs the parts of `#receive`, each in its own turn. */
+  #handle(parts: Generator<void>): void {
     if (this.#isGone) return;
-    if (!steps.next().done) {
-      (this.#slices ?? this.#ports.clock).soon(() => this.#guard(() => this.#handle(steps)));
+    if (!parts.next().done) {
+      (this.#slices ?? this.#ports.clock).soon(() => this.#guard(() => this.#handle(parts)));
       return;
     }
-    this.#hasUnreadMessage = false;
+    this.#isReceiving = false;
     // Otherwise the decoded reports would wait behind the messages of all other streams.
     if (this.#stream.isPaused()) this.#advance();
     else this.#wake();
@@ -295,7 +295,7 @@ export class WorkStream {
 
   get #mustPause(): boolean {
     const hasBacklog = this.#worker?.hasReportBacklog === true || this.#queue.size > queuedMax;
-    return hasBacklog || this.#hasUnreadMessage;
+    return hasBacklog || this.#isReceiving;
   }
 
   #write(): void {

@@ -54,8 +54,8 @@ const youngBytesMax = 32 * 1_024 * 1_024;
  */
 const heapGrowthPercent = 30;
 /**
- * A small heap can grow by this share of the young generation instead. If the young objects, which have half
- * of it, might not fit, V8 collects the whole heap several times a second.
+ * But it can always grow by this share of the young generation's size. With half of that size or less, V8
+ * collects the whole heap several times a second, because the young objects might not fit into it.
  */
 const youngRoomShare = 0.6;
 /** The young generation is collected when buffers have grown by this many bytes. That takes about 1 ms. */

@@ -44,7 +44,7 @@ interface Settlement {
 export class Settlements {
   /** Approximate memory of the open reports, in bytes. */
   bytes = 0;
-  /** The part of `bytes` that the router does not count. It sees only contents, and only while it sends them. */
+  /** The part of `bytes` for the user's account. The router counts the contents that it is sending. */
   keptBytes = 0;
   /** False once the worker is ending. */
   waitsForRoom = true;

@@ -25,7 +25,7 @@ const jobBytes = 4_096;
 const reportBytesMax = 8_388_608;
 /** Approximate memory of a job, a permit or a session, in bytes. */
 export const entryBytes = 1_024;
-/** So many jobs from earlier streams take about 10 ms to add. */
+/** Adding this many jobs from earlier streams takes about 10 ms. */
 const namedPerTurnMax = 4_000;
 /** Interval of the checks of running jobs, in ms. */
 const tickMs = 100;
