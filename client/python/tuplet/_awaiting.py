@@ -1,4 +1,4 @@
-"""Finds a forgotten `await`. Such a call does nothing, so its job or step must not count as done."""
+"""Finds calls without `await`, which do nothing, so that their job or step does not count as done."""
 
 from __future__ import annotations
 

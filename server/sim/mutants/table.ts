@@ -282,8 +282,8 @@ const emptiness: readonly Mutant[] = [
   one(
     'a handed-over tuple counts as absent',
     mutations,
-    'if (!rows.isExpired(row, state.timestampMs))',
-    'if (rows.visible(row, state.timestampMs))',
+    'if (rows.isExpired(row, state.timestampMs))',
+    'if (!rows.visible(row, state.timestampMs))',
     'sessions',
   ),
 ];
