@@ -16,13 +16,9 @@ export type {
 } from './admin/admin.ts';
 export type * from './admin/cluster.ts';
 export type {
-  FairRule,
-  QuotaChange,
-  RoutingRule,
   SpaceDescription,
   SpaceQuotas,
   SpaceSettings,
-  TakeLimit,
 } from './admin/space-settings.ts';
 export type { Copy, Original, SpaceCopies } from './calls/copies.ts';
 export type {
@@ -31,13 +27,16 @@ export type {
   CancelOptions,
   ClaimOptions,
   FailOptions,
+  Field,
   ManyOptions,
+  OrderOptions,
   ReadOneOptions,
   ReadOptions,
   RedriveOptions,
   ReplaceOptions,
   RetryOptions,
   SelectOptions,
+  TakeOptions,
   TupleState,
   WaitOptions,
   WriteIfAbsentOptions,
@@ -65,6 +64,8 @@ export type {
 } from './events/named-readers.ts';
 export type { KindFrom, NotifyOptions, Subscription } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
+export type { Definition, Limits, TagDefinition } from './grid/definition.ts';
+export type { DeleteOptions, Page, PutOptions } from './grid/grid-operations.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
 export type { SpaceJobs } from './jobs/change-jobs.ts';
 export {

@@ -25,9 +25,9 @@ import type { EventKind, SyncKind } from './events/event.ts';
 import { SpaceReaders } from './events/named-readers.ts';
 import { type KindFrom, type Listing, type NotifyOptions, Subscription } from './events/notify.ts';
 import { followedView, type View, type ViewOptions, viewChecks } from './events/view.ts';
+import { GridOperations } from './grid/grid-operations.ts';
 import { SpaceJobs } from './jobs/change-jobs.ts';
 import { SpaceSchedules } from './jobs/schedules.ts';
-import { TupleOperations } from './tuple-operations.ts';
 import type {
   AnyTuple,
   Fitting,
@@ -54,7 +54,7 @@ const visible = ['ready', 'claimed'] as const;
  * const [, id] = await space.take(['job', t.int, t.any]); // 42
  * ```
  */
-export class Space<Tuple extends readonly unknown[] = AnyTuple> extends TupleOperations<Tuple> {
+export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOperations<Tuple> {
   readonly name: string;
   /** Stops and retries jobs, and searches those that have ended. */
   readonly jobs: SpaceJobs<Tuple>;

@@ -13,17 +13,19 @@ import {
   countChecks,
   type ManyOptions,
   manyChecks,
+  type OrderOptions,
+  orderChecks,
   type ReadOneOptions,
   type ReadOptions,
   type ReplaceOptions,
   readChecks,
   readOneChecks,
   replaceChecks,
-  type WaitOptions,
+  type TakeOptions,
+  takeChecks,
   type WriteIfAbsentOptions,
   type WriteManyOptions,
   type WriteOptions,
-  waitChecks,
   writeChecks,
   writeIfAbsentChecks,
   writeManyChecks,
@@ -57,8 +59,9 @@ import type {
 } from './tuples/typed.ts';
 import type { Written } from './tuples/written.ts';
 
+const takeIfExistsChecks = { ...callChecks, ...orderChecks };
 const readManyChecks = { ...readChecks, ...manyChecks };
-const takeManyChecks = { ...waitChecks, ...manyChecks };
+const takeManyChecks = { ...takeChecks, ...manyChecks };
 
 /** The part of `Space` that has no claims and no streams. */
 export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
@@ -75,6 +78,8 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * ```ts
    * await space.write(['session', 'ann'], { leaseMs: 60_000 }); // expires after a minute
    * ```
+   *
+   * If the tag has a unique key that another tuple has, rejects with KEY_EXISTS: see `put`.
    *
    * To debounce, let each write replace the older versions:
    *
@@ -123,8 +128,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   /**
    * Writes a tuple only if no tuple matches `absent`. Tuples in all states count, including claimed
    * and dead ones. Resolves with undefined if one matches. `absent` must start with the same value
-   * as the new tuple. If the space has a rule for this tag, the fields of the rule must be the
-   * same, too.
+   * as the new tuple.
    */
   writeIfAbsent<const Fields extends readonly unknown[], const From extends TemplateFor<Tuple>>(
     tuple: TupleFor<Tuple, Fields>,
@@ -148,7 +152,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    * Returns a matching tuple without removing it. Resolves with undefined if there is none. To wait
    * for one, set `waitMs`.
    *
-   * It also finds a tuple that a worker or a transaction has. To find a delayed, queued or dead one,
+   * It also finds a tuple that a worker or a transaction has. To find a delayed or dead one,
    * set `states`.
    */
   read<const From extends TemplateFor<Tuple>>(
@@ -178,14 +182,14 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    */
   take<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    options?: WaitOptions & { readonly waitMs?: undefined },
+    options?: TakeOptions & { readonly waitMs?: undefined },
   ): Promise<Found<Tuple, From>>;
   take<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    options: WaitOptions,
+    options: TakeOptions,
   ): Promise<Found<Tuple, From> | undefined>;
-  take(template: unknown, options?: WaitOptions): Promise<unknown> {
-    return this.#calls.run(methods.take, options, waitChecks, () =>
+  take(template: unknown, options?: TakeOptions): Promise<unknown> {
+    return this.#calls.run(methods.take, options, takeChecks, () =>
       this.#calls.find('take', template, options, true),
     );
   }
@@ -193,15 +197,15 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   /** Removes and returns a matching tuple. Resolves with undefined if there is none now. */
   takeIfExists<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    options?: CallOptions,
+    options?: CallOptions & OrderOptions,
   ): Promise<Found<Tuple, From> | undefined> {
-    return this.#calls.run(methods.takeIfExists, options, callChecks, () =>
+    return this.#calls.run(methods.takeIfExists, options, takeIfExistsChecks, () =>
       this.#calls.find('take', template, options),
     );
   }
 
   /**
-   * Returns up to `max` matching tuples. If it returns fewer, no others matched.
+   * Returns up to `limit` matching tuples. If it returns fewer, no others matched.
    *
    * With `min`, it waits until that many tuples match. The list is empty if `waitMs` ends before that.
    *
@@ -210,7 +214,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    */
   readMany<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    options?: ReadOptions & ManyOptions,
+    options?: ReadOptions & OrderOptions & ManyOptions,
   ): Promise<Found<Tuple, From>[]> {
     return this.#calls.run(methods.readMany, options, readManyChecks, () =>
       this.#calls.find('readMany', template, options),
@@ -223,7 +227,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
    */
   takeMany<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    options?: WaitOptions & ManyOptions,
+    options?: TakeOptions & ManyOptions,
   ): Promise<Found<Tuple, From>[]> {
     return this.#calls.run(methods.takeMany, options, takeManyChecks, () =>
       this.#calls.find('takeMany', template, options),
@@ -231,11 +235,11 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
   }
 
   /**
-   * Atomically replaces a tuple. The new tuple must have the same slot. It keeps the id and age,
+   * Atomically replaces a tuple. The new tuple must have the same tag and key. It keeps the id and age,
    * and also the lease unless you set `leaseMs`. Resolves with undefined if nothing matched. If workers
    * or transactions have all matches for 5 s, rejects with TUPLE_BUSY.
    *
-   * `target` is a pinned template, a tuple that the SDK has returned, or its version from
+   * `target` is a template with a plain tag, a tuple that the SDK has returned, or its version from
    * `metaOf(tuple)`. In the last two cases, the call rejects with REVISION_CHANGED if the tuple has
    * changed since.
    */
@@ -265,7 +269,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
 
   /**
    * Adds `delta` to the number at position `field` (from 0) of a matching tuple, and returns the
-   * new tuple. Resolves with undefined if nothing matched. The template must be pinned. For an int,
+   * new tuple. Resolves with undefined if nothing matched. The template must have a plain tag. For an int,
    * `delta` must be a whole number. Use `t.bigint` in the template for numbers beyond ±(2^53−1). If
    * workers or transactions have all matches for 5 s, rejects with TUPLE_BUSY.
    */
@@ -287,7 +291,7 @@ export class TupleOperations<Tuple extends readonly unknown[] = AnyTuple> {
 
   /**
    * Counts matching tuples, or all tuples without a template. A tuple counts until its work is done:
-   * also while it is claimed, delayed, queued or dead.
+   * also while it is claimed, delayed or dead.
    */
   count<const From extends TemplateFor<Tuple>>(
     template?: Fitting<Tuple, From>,

@@ -23,10 +23,19 @@ export {
   shortMessage,
   statusOf,
 } from './errors.ts';
+export {
+  type FieldPath,
+  fieldPathLengthMax,
+  fieldPaths,
+  locate,
+  located,
+  parseFieldPath,
+  writePathKey,
+} from './field-path.ts';
 export { Fifo } from './fifo.ts';
 export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
-export { keyOf, writeFieldKey, writeKey } from './key.ts';
+export { keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
 export {
   doneBytesDefault,
   durationMsMax,
@@ -62,10 +71,19 @@ export {
   type RoutingRule,
   tagsOfRule,
 } from './slots.ts';
-export { contentStart, ELEMENT_TAG, FieldOffsets, lengthAt, StoredTag, word } from './stored.ts';
+export {
+  contentStart,
+  ELEMENT_TAG,
+  FieldOffsets,
+  lengthAt,
+  numberAt,
+  StoredTag,
+  word,
+} from './stored.ts';
 export {
   type CompiledMatcher,
   type CompiledPattern,
+  fixedValue,
   hashOfPattern,
   hashOfTuple,
   shapeOf,
@@ -91,4 +109,5 @@ export {
   type TupleBytes,
   type Value,
 } from './value.ts';
+export { valueText } from './value-text.ts';
 export { malformed, Reader, varintSize, WireType, Writer } from './wire.ts';

@@ -143,6 +143,13 @@ export class Routing {
     return { kind: 'slots', slots: sorted };
   }
 
+  /** The slots of all tuples with a tag. */
+  slotsOfTag(tag: Value): readonly number[] {
+    if (this.#only !== undefined) return [this.#only];
+    const found = this.#slotOf({ matchers: [], rest: true }, keyOf(tag));
+    return typeof found === 'number' ? [found] : this.#slotsOf(found);
+  }
+
   /**
    * True if a number in this field can affect the slot or the ordered group of the tuples that a
    * template matches. The template must be pinned.

@@ -36,7 +36,15 @@ const modules = [
   ['../fields.ts', new Set(exportsOf('schema/fields.ts', /^export (?:function|type) (\w+)/gm))],
   [
     '@tuplet/proto',
-    new Set(['ErrorReason', 'Template', 'Value', 'durationMsMax', 'failureLimitMax', 'manyMax']),
+    new Set([
+      'ErrorReason',
+      'FieldPath',
+      'Template',
+      'Value',
+      'durationMsMax',
+      'failureLimitMax',
+      'manyMax',
+    ]),
   ],
   ['../../base/limits.ts', new Set(exportsOf('base/limits.ts', /^export const (\w+)/gm))],
   ['../checks.ts', new Set(exportsOf('schema/checks.ts', /^export function (\w+)/gm))],

@@ -65,9 +65,9 @@ export function call(
     case 'take':
       return space.take(template, wait).then(oneFound);
     case 'read-many':
-      return space.readMany(template, { ...wait, max, min }).then(manyFound);
+      return space.readMany(template, { ...wait, limit: max, min }).then(manyFound);
     case 'take-many':
-      return space.takeMany(template, { ...wait, max, min }).then(manyFound);
+      return space.takeMany(template, { ...wait, limit: max, min }).then(manyFound);
     case 'replace':
       return space
         .replace(asked.version ?? template, tupleOf(tuple), lease)

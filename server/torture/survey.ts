@@ -6,7 +6,7 @@ import { TupleReader } from '../src/core/partition/tuples/tuple-reader.ts';
 import { foundJson, templateOf } from './convert.ts';
 import { jobKinds, jobSpace, jobsOf } from './jobs.ts';
 
-const states = ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'] as const;
+const states = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
 const readMax = 1_000;
 /** The prefixes of the unique fields that clients and workers write: `u:c0`, `u:w0`, … */
 const uniqueHeads = Array.from({ length: 10 }, (_, digit) => [`u:c${digit}`, `u:w${digit}`]).flat();
@@ -27,7 +27,7 @@ export async function survey(space: Space): Promise<readonly FoundJson[]> {
 
 async function below(space: Space, head: string): Promise<readonly FoundJson[]> {
   const template = [t.any, t.any, t.prefix(head), t.rest] as const;
-  const some = await space.readMany(template, { max: readMax, min: 1, waitMs: 0, states });
+  const some = await space.readMany(template, { limit: readMax, min: 1, waitMs: 0, states });
   if (some.length < readMax) return some.map(foundJson);
   const all: FoundJson[] = [];
   for (const next of '0123456789.:') all.push(...(await below(space, head + next)));

@@ -65,7 +65,7 @@ export async function readSome(
 ): Promise<Tuple[]> {
   for (let count = max; ; count = Math.ceil(count / 8))
     try {
-      return await space.readMany(template, { max: count, states });
+      return await space.readMany(template, { limit: count, states });
     } catch (error) {
       if (count === 1 || TupletError.from(error).reason !== 'REQUEST_TOO_LARGE') throw error;
     }
@@ -79,7 +79,7 @@ export async function readAll(
 ): Promise<Tuple[]> {
   const max = 1_000;
   try {
-    const tuples = await space.readMany(template, { max, ...states });
+    const tuples = await space.readMany(template, { limit: max, ...states });
     if (tuples.length < max) return tuples;
   } catch (error) {
     if (TupletError.from(error).reason !== 'REQUEST_TOO_LARGE') throw error;

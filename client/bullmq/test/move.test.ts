@@ -169,7 +169,7 @@ test.serial('no job is lost if both sides have given out the same ids', async (t
   await moveHere(['ids:q']);
   const tuples = await client
     .space('bullmq')
-    .readMany(['bullmq/job', 'ids:q', m.rest], { max: 1_000 });
+    .readMany(['bullmq/job', 'ids:q', m.rest], { limit: 1_000 });
   t.is(tuples.length, 4 + 200 + 3 + 200);
   t.is(new Set(tuples.map((tuple) => tuple[3])).size, tuples.length);
   t.is((await to.getJob('200'))?.data, 199, 'ids that are free stay');
@@ -312,7 +312,7 @@ test.serial(
     await moveHere(['kill:q']);
     t.is(await from.count(), 0);
     // A job that is never done must fail the test with its state, and not keep it waiting.
-    const left = () => client.space('bullmq').readMany(unfinished, { max: 3 });
+    const left = () => client.space('bullmq').readMany(unfinished, { limit: 3 });
     for (const endMs = Date.now() + 120_000; Date.now() < endMs && (await left()).length > 0; );
     t.deepEqual(await left(), []);
     t.deepEqual(

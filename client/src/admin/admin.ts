@@ -4,6 +4,7 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import type { Routing } from '@tuplet/proto';
 import { msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { nameOf, numbersByName, required } from '../calls/answer-fields.ts';
@@ -17,9 +18,12 @@ import {
   checkFlag,
   checkOptions,
   checkText,
+  type OrderOptions,
+  orderChecks,
   timeoutOf,
   unchecked,
 } from '../calls/options.ts';
+import { toOrder } from '../calls/request-fields.ts';
 import { timeLeft } from '../calls/time-left.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
@@ -29,9 +33,10 @@ import type * as cluster from './cluster.ts';
 import {
   checkExisting,
   descriptionOf,
-  type QuotaChange,
   quotaChangeMessage,
+  routingOf,
   type SpaceDescription,
+  type SpaceQuotas,
   type SpaceSettings,
   settingsMessage,
 } from './space-settings.ts';
@@ -40,6 +45,9 @@ import {
 type Calls = typeof contract.AdminService.methods;
 type Request<Name extends keyof Calls> = Parameters<Calls[Name]['request']['encode']>[0];
 type Answer<Name extends keyof Calls> = ReturnType<Calls[Name]['response']['decode']>;
+
+/** For the answers of `describeSpace`. Only the SDK needs to compute slots. */
+export const routings: WeakMap<RoutedSpaceDescription, Routing> = new WeakMap();
 
 /** The unary calls that change nothing. */
 const readOnlyCalls = /^(describe|list|explain)/;
@@ -144,21 +152,20 @@ export class Admin {
   /** Describes a space. Rejects with SPACE_NOT_FOUND if it does not exist. */
   async describeSpace(name: string, options?: CallOptions): Promise<RoutedSpaceDescription> {
     const answer = await this.#call('describeSpace', () => ({ name: checkedName(name) }), options);
-    return { ...descriptionOf(answer), partitions: answer.partitions };
+    const described = { ...descriptionOf(answer), partitions: answer.partitions };
+    routings.set(described, routingOf(required(answer.space, 'space')));
+    return described;
   }
 
   /**
    * Changes the quotas that you pass, and keeps all others. They apply within about a second. 0 removes
    * a quota.
    *
-   * Take limits and fair rules change only for the tags that you name. To remove one, set its `atOnce` or
-   * `by` to 0. An empty list removes all, and `replaceLists` removes those that you do not name.
-   *
    * ```ts
-   * await client.admin.setSpaceQuotas('jobs', { maxTuples: 0, takeLimits: [{ tag: 'mail', atOnce: 5 }] });
+   * await client.admin.setSpaceQuotas('jobs', { maxTuples: 0, maxWriteRate: 500 });
    * ```
    */
-  async setSpaceQuotas(name: string, quotas: QuotaChange, options?: CallOptions): Promise<void> {
+  async setSpaceQuotas(name: string, quotas: SpaceQuotas, options?: CallOptions): Promise<void> {
     const request = () => ({ name: checkedName(name), ...quotaChangeMessage(quotas) });
     await this.#call('setSpaceQuotas', request, options);
   }
@@ -185,16 +192,21 @@ export class Admin {
   }
 
   /**
-   * Tells how takes with a template look for their tuple: which partitions they ask, and how many
-   * tuples these examine.
+   * Tells how takes with a template look for their tuple: which partitions they ask, which index these use,
+   * and how many tuples they examine.
    */
   async explainTake(
     space: string,
     template: Template,
-    options?: CallOptions,
+    options?: CallOptions & OrderOptions,
   ): Promise<readonly cluster.PartitionSearch[]> {
-    const request = () => ({ space: checkedName(space), template: templateBytes(template) });
-    return (await this.#call('explainTake', request, options)).searches;
+    const request = () => ({
+      space: checkedName(space),
+      template: templateBytes(template),
+      order: toOrder(options),
+    });
+    return (await this.#call('explainTake', request, options, { ...callChecks, ...orderChecks }))
+      .searches;
   }
 
   /**

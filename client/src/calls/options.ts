@@ -1,6 +1,8 @@
 /** The options of calls, and their validation. Times are in milliseconds. */
+
 import { inspect } from 'node:util';
 import { durationMsMax, manyMax, mostSimilar, noFailureLimit } from '@tuplet/proto';
+import * as contract from '@tuplet/proto/contract';
 import { errorFor } from '../error.ts';
 
 /** Default timeout of calls that do not wait, in ms, including retries. */
@@ -49,17 +51,47 @@ export const stateNumbers = {
   handed: 2,
   claimed: 3,
   delayed: 4,
-  queued: 5,
   dead: 6,
 } as const;
 
 /**
- * State of a tuple. `ready`: can be taken. `handed`: taken and not yet acknowledged. `claimed`: a
- * worker has claimed it. `delayed`: waits for a time, or for other tuples. `queued`: waits for an older tuple of its
- * ordered group, or for a take limit. `dead`: has failed too often, or a worker reported that a retry
- * would not help.
+ * State of a tuple. `ready`: can be taken when its turn has come. `handed`: taken and not yet acknowledged. `claimed`: a
+ * worker has claimed it. `delayed`: waits for a time, or for other tuples. `dead`: has failed too often, or a
+ * worker reported that a retry would not help.
  */
 export type TupleState = keyof typeof stateNumbers;
+
+/** Converts states for a request. Servers up to 0.12.0 call some ready tuples queued. */
+export function toStates(
+  states: readonly TupleState[] | undefined,
+): readonly contract.TupleState[] {
+  const numbers = numbersOf('states', states, stateNumbers);
+  return states?.includes('ready') ? [...numbers, contract.TupleState.QUEUED] : numbers;
+}
+
+/** The position of a field, from 0, or a path into a record, such as `'4.address.city'`. */
+export type Field = number | string;
+
+export function checkField(name: string, field: Field): void {
+  if (typeof field === 'string' ? field !== '' : Number.isInteger(field)) return;
+  rejectOption(name, field, "the position of a field such as 1, or a path such as '4.email'");
+}
+
+/** The order in which a call finds tuples. */
+export interface OrderOptions {
+  /**
+   * The field to sort by. Among equal values, and by default, the oldest tuple comes first. A missing field counts
+   * as null, which comes before all other values. Only the first 250 bytes of a value decide.
+   */
+  readonly orderBy?: Field;
+  /** True to begin with the highest value. Needs `orderBy`. */
+  readonly descending?: boolean;
+}
+export const orderChecks: Checks<OrderOptions> = { orderBy: checkField, descending: checkFlag };
+
+/** Options of takes. `orderBy` overrides the priorities and fairness of a tag, but not its order and limits. */
+export interface TakeOptions extends WaitOptions, OrderOptions {}
+export const takeChecks: Checks<TakeOptions> = { ...waitChecks, ...orderChecks };
 
 /** Options of reads. */
 export interface ReadOptions extends WaitOptions {
@@ -73,10 +105,10 @@ export const countChecks: Checks<Omit<ReadOptions, 'waitMs'>> = {
   states: (name, states) => numbersOf(name, states, stateNumbers),
   failed: checkFlag,
 };
-export const readChecks: Checks<ReadOptions> = { ...waitChecks, ...countChecks };
+export const readChecks: Checks<ReadOptions & OrderOptions> = { ...takeChecks, ...countChecks };
 
 /** Options of `read`. */
-export interface ReadOneOptions extends ReadOptions {
+export interface ReadOneOptions extends ReadOptions, OrderOptions {
   /** Only the tuple with this id, if it matches. Cannot be combined with `waitMs`. */
   readonly id?: number;
 }
@@ -102,8 +134,7 @@ export interface WriteOptions<Template = never> extends ReplaceOptions {
   /**
    * The tuple is a newer version of the jobs that match this template. In the same step, those that wait are
    * removed. One that runs can finish first, but is not retried. The template must match the new tuple, and
-   * start with the same value. If the space has a rule for this tag, the fields of the rule must be the same,
-   * too. Needs the right to take.
+   * start with the same value. Needs the right to take.
    */
   readonly replaces?: Template;
   /**
@@ -140,7 +171,7 @@ export interface WriteIfAbsentOptions extends Omit<WriteOptions, 'replaces' | 'm
 export const writeIfAbsentChecks: Checks<WriteIfAbsentOptions> = timeChecks;
 
 /** Options of `claim`. */
-export interface ClaimOptions extends WaitOptions {
+export interface ClaimOptions extends TakeOptions {
   /** The claim times out after this many ms. Default: it lasts as long as the client's session. */
   readonly claimTimeoutMs?: number | undefined;
   /**
@@ -162,7 +193,7 @@ export interface ClaimOptions extends WaitOptions {
   readonly maxCrashes?: number | undefined;
 }
 export const claimChecks: Checks<ClaimOptions> = {
-  ...waitChecks,
+  ...takeChecks,
   claimTimeoutMs: (name, ms) => checkedDuration(name, ms, 1),
   stallTimeoutMs: checkedMs,
   maxErrors: checkFailures,
@@ -225,15 +256,15 @@ export function checkFailures(name: string, count: number): void {
 /** How many tuples a call returns. */
 export interface ManyOptions {
   /** Maximum number of tuples to return, 1 to 1,000. Default: 1,000. */
-  readonly max?: number;
+  readonly limit?: number;
   /**
-   * Wait until this many tuples match, 1 to `max`. More than 1 needs a pinned template. Default: do
+   * Wait until this many tuples match, 1 to `limit`. More than 1 needs a template with a plain tag. Default: do
    * not wait. With `waitMs`, the default is 1.
    */
   readonly min?: number;
 }
 export const manyChecks: Checks<ManyOptions> = {
-  max: (name, count) => checkedCount(name, count, [1, manyMax]),
+  limit: (name, count) => checkedCount(name, count, [1, manyMax]),
   min: (name, count) => checkedCount(name, count, [1, manyMax]),
 };
 
@@ -284,7 +315,7 @@ export function listOf<Item extends object>(what: string, checks: Checks<Item>) 
 }
 
 function rejectName(name: string, known: readonly string[]): never {
-  const similar = mostSimilar(name, known);
+  const similar = name === 'max' && known.includes('limit') ? 'limit' : mostSimilar(name, known);
   const advice = similar === undefined ? `use ${known.join(', ')}` : `did you mean ${similar}?`;
   throw errorFor('REQUEST_INVALID', `unknown option ${name}: ${advice}`, { field: name });
 }

@@ -1,5 +1,6 @@
 import {
   compileTemplate,
+  decodeValue,
   FieldOffsets,
   isProblem,
   partitionOfId,
@@ -39,8 +40,14 @@ export class Placement {
       case 'settleMany':
         return partitionOfId(value.items?.[0]?.claim?.tupleId ?? 0);
       case 'write':
+      case 'put':
       case 'writeIfAbsent':
         return this.#ofTuple(value.tuple);
+      case 'get':
+      case 'delete':
+        return value.tag
+          ? this.#ofSlot(this.#routing.slotsOfTag(decodeValue(value.tag))[0] ?? 0)
+          : 0;
       case 'writeMany':
         return this.#ofTuple(value.items?.[0]?.tuple);
       case 'replace':

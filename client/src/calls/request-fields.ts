@@ -1,11 +1,11 @@
 /** Converts the arguments of calls to the fields of requests. */
 
 import { durationOfMs, limits, type SecondsAndNanos, Writer, writeTuple } from '@tuplet/proto';
-import type { WriteItemInit } from '@tuplet/proto/contract';
+import type { OrderInit, WriteItemInit } from '@tuplet/proto/contract';
 import { PreparedTemplate, type Template } from '../tuples/template.ts';
 import type { WritableTuple } from '../tuples/typed.ts';
 import { invalidArgument, toStoredFields } from '../tuples/value.ts';
-import { rejectOption, type WriteManyOptions } from './options.ts';
+import { type OrderOptions, rejectOption, type WriteManyOptions } from './options.ts';
 
 /** Small tuples share a buffer of this size, because one for each would cost more than encoding them. */
 const slabBytes = 65_536;
@@ -64,4 +64,11 @@ export function checked<Result>(encode: () => Result): Result {
 /** Rounds up to whole milliseconds, as servers count. */
 export function toDuration(ms: number | undefined): SecondsAndNanos | undefined {
   return ms === undefined ? undefined : durationOfMs(Math.ceil(ms));
+}
+
+export function toOrder({ orderBy, descending }: OrderOptions = {}): OrderInit | undefined {
+  if (orderBy !== undefined) return { field: String(orderBy), descending };
+  return descending
+    ? rejectOption('descending', descending, 'used together with orderBy')
+    : undefined;
 }

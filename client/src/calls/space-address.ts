@@ -3,10 +3,8 @@
  * of date.
  */
 
-import { Routing } from '@tuplet/proto';
 import type { CallRequestInit, SpaceRefInit } from '@tuplet/proto/contract';
-import type { Admin } from '../admin/admin.ts';
-import { storedRule } from '../admin/space-settings.ts';
+import { type Admin, routings } from '../admin/admin.ts';
 import type { SpaceReference } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
 import { Placement } from './placement.ts';
@@ -68,9 +66,9 @@ export class SpaceAddress implements SpaceReference {
 
   async #lookUp(): Promise<void> {
     const described = await this.#describe();
-    const { id, mapEpoch, routingName, rules, together, partitions } = described;
-    const routing = new Routing(routingName, rules.map(storedRule), together);
-    this.#placement = new Placement(routing, partitions);
+    const { id, mapEpoch, partitions } = described;
+    const routing = routings.get(described);
+    this.#placement = routing && new Placement(routing, partitions);
     this.reference = { id, mapEpoch };
     this.isKnown = true;
   }

@@ -19,13 +19,12 @@ import {
   checkedCount,
   checkOptions,
   type ManyOptions,
-  numbersOf,
   type ReadOneOptions,
   type ReadOptions,
-  stateNumbers,
   timeoutOf,
+  toStates,
 } from './options.ts';
-import { prepare } from './request-fields.ts';
+import { prepare, toOrder } from './request-fields.ts';
 import type { SpaceAddress } from './space-address.ts';
 
 /**
@@ -108,13 +107,21 @@ export class SpaceCalls {
     options: (ReadOneOptions & ManyOptions) | undefined,
     waits: boolean = options?.min !== undefined,
   ): Promise<Result> {
-    const { max = manyMax, min, failed, id: tupleId } = options ?? {};
+    const { limit: max = manyMax, min, failed, id: tupleId } = options ?? {};
     const waitMs = options?.waitMs ?? (waits ? Number.POSITIVE_INFINITY : 0);
     checkedCount('min', min, [1, max]);
     const prepared = prepare(template);
     const converter = this.converter(prepared);
-    const states = numbersOf('states', options?.states, stateNumbers);
-    const request = { template: prepared.encode(), max, min, states, failed, tupleId };
+    const states = toStates(options?.states);
+    const request = {
+      template: prepared.encode(),
+      max,
+      min,
+      states,
+      failed,
+      tupleId,
+      order: toOrder(options),
+    };
     const read: ReadResponse<typeof name, unknown> = ({ found }) => {
       if (found && 'length' in found) return found.map((stored) => tupleOf(stored, converter));
       return found || waitMs === Number.POSITIVE_INFINITY ? tupleOf(found, converter) : undefined;
@@ -126,7 +133,7 @@ export class SpaceCalls {
   count(template: unknown, options: Omit<ReadOptions, 'waitMs'> | undefined): Promise<number> {
     const request = {
       template: template === undefined ? null : prepare(template).encode(),
-      states: numbersOf('states', options?.states, stateNumbers),
+      states: toStates(options?.states),
       failed: options?.failed,
     };
     return this.send('count', request, options, ({ count }) => count);

@@ -3,7 +3,7 @@
 import type { ClaimOptionsInit, SettleItemInit, SettleManyResponse } from '@tuplet/proto/contract';
 import type { ReadResponse } from '../calls/call.ts';
 import { type CallOptions, type ClaimOptions, failureLimit } from '../calls/options.ts';
-import { prepare, toDuration } from '../calls/request-fields.ts';
+import { prepare, toDuration, toOrder } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
 import { toList } from '../engine/operation.ts';
 import type { Session } from '../engine/session.ts';
@@ -42,7 +42,7 @@ export class ClaimCalls {
     const prepared = prepare(template);
     const converter = this.#calls.converter(prepared);
     const claim = { joins: anchor && toVersion(anchor), ...toClaimOptions(options) };
-    const request = { template: prepared.encode(), max, claim };
+    const request = { template: prepared.encode(), max, claim, order: toOrder(options) };
     const read: ReadResponse<'take' | 'takeMany', ActiveClaim[]> = ({ found }, operation) => {
       const session = operation.session as Session;
       const take = { session, sequence: operation.sequence, claimTimeoutMs };
@@ -62,7 +62,7 @@ export class ClaimCalls {
 
   /** Whether any tuple matches. Includes ready ones, because a claim may just have ended. */
   async exists(template: unknown, options: CallOptions): Promise<boolean> {
-    const states = ['ready', 'claimed', 'delayed', 'queued'] as const;
+    const states = ['ready', 'claimed', 'delayed'] as const;
     return (await this.#calls.count(template, { ...options, states })) > 0;
   }
 

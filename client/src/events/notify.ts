@@ -10,8 +10,8 @@ import {
   checkOptions,
   numbersOf,
   rejectOption,
-  stateNumbers,
   type TupleState,
+  toStates,
   unchecked,
 } from '../calls/options.ts';
 import { backOffMs } from '../engine/back-off.ts';
@@ -141,7 +141,7 @@ export class Subscription<Tuple, Kind extends EventKind | SyncKind = EventKind>
     this.#filter = {
       template: this.#decoder.template,
       kinds: listing.isOnly ? onlyPresent : numbersOf('kinds', options.kinds, kindNumbers),
-      states: numbersOf('states', listing.states, stateNumbers),
+      states: toStates(listing.states),
       failed: listing.failed,
     };
     this.#silentMsMax = listing.silentMsMax ?? Number.POSITIVE_INFINITY;

@@ -10,12 +10,11 @@ import {
   type CancelManyOptions,
   callChecks,
   checkText,
-  numbersOf,
   type RedriveOptions,
   type RetryOptions,
   redriveChecks,
   type SelectOptions,
-  stateNumbers,
+  toStates,
 } from '../calls/options.ts';
 import { prepare, toDuration } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
@@ -202,7 +201,7 @@ function changeAll(
   // To the server, no states mean all.
   if (options?.states?.length === 0) return Promise.resolve(0);
   if (options?.signal?.aborted) throw TupletError.cancelled(options.signal.reason);
-  const states = numbersOf('states', options?.states, stateNumbers);
+  const states = toStates(options?.states);
   const request = { template: prepare(template).encode(), states, change };
   const timed = { ...options, timeoutMs: options?.timeoutMs ?? timeoutDefaultMs };
   const counted = calls.send('changeJobs', request, timed, ({ count }) => count, Infinity);

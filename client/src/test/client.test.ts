@@ -253,8 +253,8 @@ test('an invalid option is rejected with its name, limit and value', async (t) =
   await rejected(() => jobs.take(['a'], 5_000 as never), 'options', /an object .*, got 5000$/);
   await rejected(() => jobs.takeIfExists(['a'], 5_000 as never), 'options', /got 5000$/);
   await rejected(() => jobs.claimMany(['a'], 0), 'max', /from 1 to 1000, got 0$/);
-  await rejected(() => jobs.takeMany(['a'], { max: 1_001 }), 'max', /from 1 to 1000, got 1001$/);
-  await rejected(() => jobs.readMany(['a'], { max: 2, min: 3 }), 'min', /from 1 to 2, got 3$/);
+  await rejected(() => jobs.takeMany(['a'], { limit: 1_001 }), 'max', /from 1 to 1000, got 1001$/);
+  await rejected(() => jobs.readMany(['a'], { limit: 2, min: 3 }), 'min', /from 1 to 2, got 3$/);
   const signal = new AbortController() as never;
   for (const call of [
     () => jobs.write(['a'], { signal }),

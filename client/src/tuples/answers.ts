@@ -121,7 +121,9 @@ export interface Step {
 }
 
 const bounds = { tupleBytesMax: limits.storedBytesMax };
-const stateNames = Object.keys(stateNumbers) as TupleState[];
+const stateNames = new Map(
+  Object.entries(stateNumbers).map(([name, number]) => [number as number, name as TupleState]),
+);
 
 /** A constructor that returns its argument. A subclass then adds its private fields to `target`. */
 const Host = function host(target: object): object {
@@ -244,7 +246,7 @@ export function withMeta(values: Value[], stored: StoredTuple, isExact = false):
     deliveries: stored.deliveries,
     leaseEnd: timestampOf(stored.leaseEnd),
     writtenAt: timestampOf(stored.writtenAt),
-    state: stateNames[stored.state - 1] ?? 'ready',
+    state: stateNames.get(stored.state) ?? 'ready',
     failures: stored.failures,
     job: stored.job === null ? undefined : jobOf(stored.job, stored.failures, isExact),
   };

@@ -19,7 +19,7 @@ import type {
   Union,
 } from './matched.ts';
 import type { Template } from './template.ts';
-import type { Writable } from './value.ts';
+import type { Value, Writable } from './value.ts';
 
 /** The tuples of a space without a type. */
 // biome-ignore lint/suspicious/noExplicitAny: a Space<Jobs> can then be passed where a Space is expected.
@@ -231,3 +231,13 @@ type EachFits<Type, Field> = {
       : true
     : false;
 };
+
+/** A tag of a space of this type. */
+export type TagFor<Tuple extends readonly unknown[]> = unknown[] extends Tuple
+  ? string | number
+  : Tuple[0];
+
+/** The tuples of the space with a tag. */
+export type WithTag<Tuple, Tag> = unknown[] extends Tuple
+  ? [Tag, ...Value[]]
+  : Narrowed<Tuple, [Tag, ...unknown[]]>;

@@ -15,6 +15,15 @@ export const nameBytesMax = 128;
  * memory.
  */
 export const routingRulesMax = 64;
+/** Maximum size of a tag in a definition or a group, in bytes. Writes are compared with these tags. */
+export const tagBytesMax = 1_024;
+/**
+ * Maximum size of the definitions of a space in one partition, in bytes: about 250 usual ones. Replicas must
+ * agree on it.
+ */
+export const definitionsBytesMax = 262_144;
+/** Only this many bytes of a value's key encoding decide its order, so that cursors stay short. */
+export const sortKeyBytesMax = 256;
 /**
  * Maximum number of spaces in a cluster, including those being dropped. The whole cluster map must
  * fit into one snapshot chunk. Part of the formats of log and messages: a lower limit may only
@@ -209,7 +218,7 @@ export const limits = {
    */
   parkedBytesMax: 67_108_864,
   /**
-   * Maximum number of indexes per partition. Each needs about 14 bytes per tuple of its space. The
+   * Maximum number of indexes per partition. Each needs about 23 bytes per tuple of its space. The
    * least recently used one is dropped.
    */
   tupleIndexesMax: 16,

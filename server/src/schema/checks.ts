@@ -103,6 +103,16 @@ export function checkBytes({ bytes }: Pick<EncodedTuple, 'bytes'>): void {
   if (!isCanonicalTuple(bytes, tupleLimits)) throw malformed('a tuple is not in canonical form');
 }
 
+/** Checks that a key is in a canonical tuple. */
+export function checkKey({ key }: { readonly key: Uint8Array }): void {
+  checkBytes({ bytes: key });
+}
+
+/** See `checkKey`. */
+export function checkKeys({ keys }: { readonly keys: readonly Uint8Array[] }): void {
+  for (const key of keys) checkKey({ key });
+}
+
 /** Checks that a new tuple has canonical bytes, a valid trace, and a lease and a delay of up to 100 years. */
 export function checkTuple({ tuple }: { readonly tuple: EncodedTuple }): void {
   checkBytes(tuple);

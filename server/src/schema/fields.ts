@@ -3,9 +3,11 @@ import {
   decodeValue,
   type ErrorReason,
   encodeValue,
+  type FieldPath,
   isErrorReason,
   isProblem,
   malformed,
+  parseFieldPath,
   type Reader,
   type Template,
   type Value,
@@ -32,6 +34,16 @@ export function writeValue(writer: Writer, field: number, value: Value): void {
 
 export function readValue(reader: Reader): Value {
   return decodeValue(reader.lengthDelimited());
+}
+
+export function writeFieldPath(writer: Writer, field: number, path: FieldPath): void {
+  writeString(writer, field, path.text);
+}
+
+export function readFieldPath(reader: Reader): FieldPath {
+  const path = parseFieldPath(reader.string());
+  if (path === undefined) throw malformed('a field path is invalid');
+  return path;
 }
 
 /** Bytes as a Latin-1 string, which needs a fifth of the memory of a short Uint8Array. */

@@ -12,8 +12,8 @@ export interface LevelRange {
   readonly levelMax: number;
 }
 
-/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, and 0.11.0 level 18. */
-export const levels: LevelRange = { levelMin: 16, levelMax: 18 };
+/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, and 0.13.0 level 19. */
+export const levels: LevelRange = { levelMin: 16, levelMax: 19 };
 /** The simulator changes `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
 
@@ -30,6 +30,8 @@ export const featureLevels = {
   changedEvent: 17,
   /** A tuple can be a copy of one in another cluster. */
   copies: 17,
+  /** Definitions replace ordered groups, take limits and fair rules. */
+  definitions: 19,
   /** The server ends jobs, replaces all older versions of a job, and accepts up to `resultsMax` results. */
   jobLife: 18,
   /** A SetQuotasCommand can keep some quotas. */

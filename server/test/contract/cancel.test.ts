@@ -7,7 +7,7 @@ import test from 'ava';
 import { advanceUntil, ifExists, jobs, startHouse } from './house.ts';
 
 const { methods } = TupleSpaceService;
-const all = { states: ['ready', 'claimed', 'delayed', 'queued', 'dead'] } as const;
+const all = { states: ['ready', 'claimed', 'delayed', 'dead'] } as const;
 const job = ['job', m.any] as const;
 
 /** Resolves with the reason when the claim's signal aborts. */

@@ -3,7 +3,7 @@ import { Failure, t as m } from '@tuplet/client';
 import test from 'ava';
 import { advanceUntil, startHouse } from './house.ts';
 
-const all = { states: ['ready', 'claimed', 'delayed', 'queued', 'dead'] } as const;
+const all = { states: ['ready', 'claimed', 'delayed', 'dead'] } as const;
 const page = ['index', 'a', m.any] as const;
 const replaces = { replaces: page } as const;
 

@@ -12,7 +12,7 @@ const all = { kind: 'all', value: {} } as const;
 
 /** The contents of a space by id, with states. */
 async function contentsOf(space: Space): Promise<Map<number, unknown>> {
-  const states = ['ready', 'claimed', 'delayed', 'queued', 'dead'] as const;
+  const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
   const contents = new Map<number, unknown>();
   for await (const tuple of space.readEach([m.rest], { states })) {
     const { id = 0, state } = metaOf(tuple) ?? {};

@@ -112,8 +112,8 @@ test('§3 many tuples can be written, read and taken at once [3.2, 3.6]', async 
   const { space } = await start(t);
   const written = await space.writeMany(Array.from({ length: 100 }, (_, i) => ['many', i]));
   t.is(new Set(written.map(({ id }) => id)).size, 100);
-  t.is((await space.readMany(['many', m.int], { max: 10 })).length, 10);
-  t.is((await space.takeMany(['many', m.int], { max: 60 })).length, 60);
+  t.is((await space.readMany(['many', m.int], { limit: 10 })).length, 10);
+  t.is((await space.takeMany(['many', m.int], { limit: 60 })).length, 60);
   t.is(await space.count(['many', m.any]), 40);
   const rest = await space.takeMany(['many', m.int]);
   t.deepEqual(

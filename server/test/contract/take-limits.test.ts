@@ -78,7 +78,7 @@ test('a limit for a period also applies after a restart [7.8]', async (t) => {
   const api = first.client.space('api');
   await api.writeMany(Array.from({ length: 6 }, (_, each) => ['call', each]));
   const isFull = async (space: Space): Promise<boolean> =>
-    (await space.takeMany(['call', m.int], { max: 10 })).length === 0;
+    (await space.takeMany(['call', m.int], { limit: 10 })).length === 0;
   /** Waits until two can be taken. */
   const takeTwo = async (space: Space): Promise<void> => {
     const options = { min: 2, max: 10, waitMs: 60_000 };

@@ -83,8 +83,10 @@ test('a read of several partitions counts traces towards the size of its answer 
   const longest = { ...given, tracestate: `a=${'x'.repeat(254)}` };
   await bare.call(methods.writeMany, { space: jobs, items, trace: longest });
   const all = [m.string, m.string] as const;
-  t.like(await t.throwsAsync(space.readMany(all, { max: 1_000 })), { reason: 'REQUEST_TOO_LARGE' });
-  t.is((await space.readMany(all, { max: 900 })).length, 900);
+  t.like(await t.throwsAsync(space.readMany(all, { limit: 1_000 })), {
+    reason: 'REQUEST_TOO_LARGE',
+  });
+  t.is((await space.readMany(all, { limit: 900 })).length, 900);
 });
 
 test('results continue the trace in all partitions, and updated tuples keep their own [5.30, 5.31]', async (t) => {

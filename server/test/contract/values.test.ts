@@ -194,8 +194,8 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
   };
   const reads = ['big', m.int, m.string] as const;
   for (const options of [{ waitMs: 0 }, {}])
-    t.like(await t.throwsAsync(space.readMany(reads, { ...options, max: 6 })), tooLarge);
-  t.is((await space.readMany(reads, { max: 3 })).length, 3);
+    t.like(await t.throwsAsync(space.readMany(reads, { ...options, limit: 6 })), tooLarge);
+  t.is((await space.readMany(reads, { limit: 3 })).length, 3);
   const taken = await bare.call(methods.takeMany, ask);
   t.is(taken.found.length, 3);
   t.true(contract.TakeManyResponse.encode(taken).length <= 3_670_016);
@@ -204,14 +204,14 @@ test('takes return as many tuples as fit in 3.5 MiB, and reads that exceed it fa
   for (let at = 0; at < 6; at += 1) await space.write([`tag-${at}`, at, 'x'.repeat(1_000_000)]);
   const across = [m.string, m.int, m.string] as const;
   for (const options of [{ waitMs: 0 }, {}])
-    t.like(await t.throwsAsync(space.readMany(across, { ...options, max: 6 })), tooLarge);
-  t.is((await space.readMany(across, { max: 3 })).length, 3);
+    t.like(await t.throwsAsync(space.readMany(across, { ...options, limit: 6 })), tooLarge);
+  t.is((await space.readMany(across, { limit: 3 })).length, 3);
   await client.admin.createSpace('large', { tupleBytesMax: 3_145_728 });
   const large = client.space('large');
   for (let at = 0; at < 2; at += 1) await large.write(['big', 'x'.repeat(3_145_000)]);
   const one = { space: { name: 'large' }, template: template('big', any), max: 2, wait: ifExists };
   t.is((await bare.call(methods.takeMany, one)).found.length, 1);
-  t.is((await large.readMany(['big', m.string], { max: 1 })).length, 1);
+  t.is((await large.readMany(['big', m.string], { limit: 1 })).length, 1);
 });
 
 test('values are stored as written: their kind, the sign of zero, and NaN in one bit pattern [1.13]', async (t) => {

@@ -50,7 +50,7 @@ export async function refill(
   await inLanes(async () => {
     const taken = await client
       .space('default')
-      .takeMany([t.int, t.bytes], { max: 1_000, waitMs: 0 });
+      .takeMany([t.int, t.bytes], { limit: 1_000, waitMs: 0 });
     tuples += taken.length;
     return taken.length > 0;
   });

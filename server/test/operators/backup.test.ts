@@ -107,7 +107,7 @@ test.serial(
     for (const url of urls) {
       await using restored = await connect(url);
       const space = restored.space('default');
-      const before = await space.takeMany(['before', field.int], { max: 1_000, waitMs: 0 });
+      const before = await space.takeMany(['before', field.int], { limit: 1_000, waitMs: 0 });
       t.is(before.length, 200);
       t.deepEqual(
         (await restored.admin.listSpaces()).map(({ name }) => name),

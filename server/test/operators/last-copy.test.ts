@@ -59,7 +59,7 @@ test('the folder of one node restores every write that it acknowledged, once', a
   for (let tag = 0; tag < 40; tag += 1) {
     const found = await reader
       .space('default')
-      .readMany([`tag-${tag}`, formal.int], { max: 1_000 });
+      .readMany([`tag-${tag}`, formal.int], { limit: 1_000 });
     numbers.push(...found.map(([, each]) => each));
   }
   const restoredOnce = new Set(numbers);

@@ -24,7 +24,7 @@ test('a server needs little memory after all tuples were taken and their events 
     }
     const fullBytes = memoryOf(server);
     t.true(fullBytes > drainedBytesMax, `${fullBytes} bytes when full`);
-    const take = () => space.takeMany([type.int, type.bytes], { max: 1_000, waitMs: 0 });
+    const take = () => space.takeMany([type.int, type.bytes], { limit: 1_000, waitMs: 0 });
     while ((await take()).length > 0);
     const endMs = performance.now() + 90_000;
     while (memoryOf(server) >= drainedBytesMax && performance.now() < endMs) await pause(100);

@@ -6,7 +6,7 @@ import { connect } from '../patient-client.ts';
 import { type Running, runCommand, startCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';
 
-const states = ['ready', 'claimed', 'delayed', 'queued', 'dead'] as const;
+const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
 
 /** The copied tuples as texts. */
 async function contentOf(space: Space): Promise<string[]> {
@@ -73,7 +73,7 @@ test('a copy in another cluster has each tuple once, and takes over when the fir
   await source.writeMany([['a', 6], ['c']]);
   mirror = start();
   await isEqual();
-  const delayed = await copy.readMany([m.string], { states: ['delayed'], max: 2 });
+  const delayed = await copy.readMany([m.string], { states: ['delayed'], limit: 2 });
   const hours = delayed.map(
     (tuple) => (metaOf(tuple)?.job?.due?.toMilliseconds() ?? 0) - Date.now(),
   );

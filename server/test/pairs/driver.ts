@@ -15,7 +15,7 @@ import type { Operation, Outcome, Program, Settings, Version, WorkerSettings } f
 import { takesMax, tickMs, times } from './programs.ts';
 import { RestartingServer } from './restarting-server.ts';
 
-const states = ['ready', 'claimed', 'delayed', 'queued', 'dead'] as const;
+const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
 const account = ['account', t.int] as const;
 
 /** Called after each operation, with the jobs that it has affected. */

@@ -61,7 +61,7 @@ test('templates, changes and events see the whole content of tuples in files [4.
     break;
   }
   await (await space.claim(mail(0))).release();
-  const taken = await space.takeMany(['mail', f.int, f.any], { max: 1_000 });
+  const taken = await space.takeMany(['mail', f.int, f.any], { limit: 1_000 });
   t.deepEqual(taken, [...mails.slice(0, 3), changed, ...mails.slice(4)]);
 });
 
@@ -110,7 +110,7 @@ test('backups, exports and rescues contain the tuples in files [4.30] [4.31]', a
   ] as const) {
     const restored = await serve(t, ['--restore', join(folder, backup)]);
     await using client = await connect(restored.url);
-    const all = await client.space('default').readMany(['mail', f.int, f.any], { max: 1_000 });
+    const all = await client.space('default').readMany(['mail', f.int, f.any], { limit: 1_000 });
     t.deepEqual(all, expected);
     const again = ['backup', join(folder, `${backup}-again`), '-s', restored.url];
     if (backup === 'incomplete') t.is((await runCommand(again)).code, 0, 'a restore has no loss');

@@ -15,7 +15,7 @@ import { startRealTimeNode } from '../example.ts';
 import { startSecured } from '../gateway/secured.ts';
 
 const hourMs = 3_600_000;
-const states = ['ready', 'claimed', 'delayed', 'queued', 'dead'] as const;
+const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
 const settings = {
   rules: [{ tag: 'pay', fields: [1], spread: 4, ordered: true }],
   takeLimits: [{ tag: 'limited', atOnce: 1 }],

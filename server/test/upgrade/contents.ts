@@ -55,7 +55,7 @@ export async function contentsOf(client: Client): Promise<string[]> {
   for (const { name, id, rules, maxErrors, createdAt } of await client.admin.listSpaces()) {
     // The saved lines have the name that this setting had until 0.11.0.
     lines.push(text({ name, id, rules, maxFailures: maxErrors, createdAt }));
-    const found = await client.space(name).readMany([t.rest], { max: 2 * tupleCount, states });
+    const found = await client.space(name).readMany([t.rest], { limit: 2 * tupleCount, states });
     const tuples = found.map((tuple) => {
       const meta = metaOf(tuple);
       if (meta === undefined) throw new Error('the tuple is not from an answer');

@@ -121,7 +121,7 @@ function addFind(program: Command, name: 'read' | 'take', description: string): 
         const found = (
           max === undefined
             ? [await space[name](template, calls)].filter((one) => one !== undefined)
-            : await space[`${name}Many`](template, { ...calls, max })
+            : await space[`${name}Many`](template, { ...calls, limit: max })
         ) as readonly Tuple[];
         if (found.length === 0) return exitCodes.nothing;
         if (name === 'take') return await printTaken(found, session);

@@ -40,7 +40,7 @@ export function consoleCalls(client: Client, feed: Known): ConsoleCalls {
       const first = isFirst && test === undefined && order === 'oldest';
       const { tuples, counts, scanned } = first
         ? {
-            tuples: (await space.readMany(template, { states, max: 1 })) as Tuple[],
+            tuples: (await space.readMany(template, { states, limit: 1 })) as Tuple[],
             counts: {},
             scanned: undefined,
           }

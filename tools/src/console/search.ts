@@ -117,7 +117,8 @@ export class SearchResolver {
 /** The patterns that match a tuple. A template has no room for the others. */
 async function matching(space: Space, patterns: readonly string[]): Promise<readonly string[]> {
   const matches = async (some: readonly string[]): Promise<boolean> =>
-    (await space.readMany(templateIn(some.join('; ')), { states: tupleStates, max: 1 })).length > 0;
+    (await space.readMany(templateIn(some.join('; ')), { states: tupleStates, limit: 1 })).length >
+    0;
   const found: string[] = [];
   for (let at = 0; at < patterns.length; at += alternativesMax) {
     const some = patterns.slice(at, at + alternativesMax);

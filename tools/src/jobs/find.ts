@@ -37,7 +37,10 @@ export async function readSomeWith(
 ): Promise<Some> {
   for (let max = Math.min(manyMax, options.max ?? manyMax); ; max = Math.ceil(max / 10)) {
     try {
-      const tuples = (await space.readMany(template, { ...options, max })) as readonly Tuple[];
+      const tuples = (await space.readMany(template, {
+        ...options,
+        limit: max,
+      })) as readonly Tuple[];
       return { tuples, isAll: tuples.length < max };
     } catch (error) {
       const isTooLarge = error instanceof TupletError && error.reason === 'REQUEST_TOO_LARGE';

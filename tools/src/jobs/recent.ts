@@ -70,7 +70,7 @@ export async function recentEvents(
 
 /** Whether the server answers a call, if only with a rejection. The silence of a slow server proves nothing. */
 function answers(space: Space, signal: AbortSignal): Promise<boolean> {
-  return space.readMany([t.rest], { max: 1, signal }).then(
+  return space.readMany([t.rest], { limit: 1, signal }).then(
     () => true,
     (error: unknown) => TupletError.from(error).reason === 'PERMISSION_DENIED',
   );

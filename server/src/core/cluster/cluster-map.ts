@@ -520,7 +520,7 @@ export class ClusterMap {
       settings: model?.settings.together ? { ...settings, together: true } : settings,
       // Copy the routing name of the other space. That space can then be dropped.
       routingName: model === undefined ? name : model.routingName,
-      rules: model === undefined ? settings.rules : model.rules,
+      rules: model === undefined ? rulesOf(settings) : model.rules,
       createdAtMs: this.#now.timestampMs,
     };
     this.#now.nextSpaceId = (this.#now.nextSpaceId + 1) as SpaceId;
@@ -550,7 +550,7 @@ export class ClusterMap {
       const message = `the cluster has reached its limit of ${spacesMax} spaces, including those that are being dropped`;
       return { reason: 'SPACES_EXHAUSTED', field: 'name', message, limit: spacesMax };
     }
-    const rules = like === undefined ? settings.rules : (this.#byName.get(like)?.rules ?? []);
+    const rules = like === undefined ? rulesOf(settings) : (this.#byName.get(like)?.rules ?? []);
     const badLimit = this.#limitsProblem(settings.quotas, { settings, rules }, 'settings.quotas');
     if (badLimit !== undefined) return badLimit;
     return this.#sizeProblem(rulesBytes({ settings, rules }), 'settings.rules');
@@ -582,6 +582,17 @@ export class ClusterMap {
     this.#quotas = undefined;
     this.#rulesBytes += rulesBytes(space);
   }
+}
+
+/** A group of tags is routed like a rule that spreads them over one slot. */
+function rulesOf({ rules, tagGroups = [] }: SpaceRecord['settings']): SpaceRecord['rules'] {
+  const groups = tagGroups.map(({ tags: [tag = null, ...moreTags] }) => ({
+    tag,
+    moreTags,
+    spread: 1,
+    fields: [],
+  }));
+  return [...rules, ...groups];
 }
 
 function noSpace(name: string): MapOutcome {

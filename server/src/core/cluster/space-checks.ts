@@ -1,6 +1,7 @@
 /**
  * Checks the names, routing rules, take limits and other settings of spaces. Does not compare them
- * with existing spaces.
+ * with existing spaces. Only versions up to 0.12.0 set rules and limits, but all nodes must still accept and
+ * reject the same entries.
  */
 
 import {
@@ -14,17 +15,12 @@ import {
   tagsOfRule,
 } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import { frameBytesMax, nameBytesMax, routingRulesMax } from '../../base/limits.ts';
+import { frameBytesMax, nameBytesMax, routingRulesMax, tagBytesMax } from '../../base/limits.ts';
 import type { MapProblem } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas, SpaceRecord, SpaceSettings, TakeLimit } from '../../schema/gen/map.ts';
 
-/**
- * Maximum size of the tag in a routing rule, in bytes. Every request is compared with the tags, so
- * they must be short.
- */
-const routingTagBytesMax = 1_024;
 assert(
-  2 * (nameBytesMax + routingRulesMax * 3 * routingTagBytesMax) < frameBytesMax / 2,
+  2 * (nameBytesMax + routingRulesMax * 3 * tagBytesMax) < frameBytesMax / 2,
   'a space, its rules and its take limits must fit into a batch',
 );
 
@@ -117,7 +113,7 @@ export function keysOf(tagged: Pick<TakeLimit, 'tag' | 'moreTags'>): readonly st
 function limitProblem(limit: TakeLimit): string | undefined {
   const { fields, atOnce, max, perMs } = limit;
   const bytes = Math.max(...tagsOfRule(limit).map((tag) => encodeValue(tag).length));
-  if (bytes > routingTagBytesMax) return `the tag has ${bytes} bytes, limit ${routingTagBytesMax}`;
+  if (bytes > tagBytesMax) return `the tag has ${bytes} bytes, limit ${tagBytesMax}`;
   if (new Set(fields).size !== fields.length) return 'a field is listed twice';
   const { spreadFieldsMax, arityMax } = limits;
   if (fields.length > spreadFieldsMax)
@@ -158,8 +154,7 @@ export function fairProblem(
     const key = String(keyOf(tag));
     const bytes = encodeValue(tag).length;
     let message: string | undefined;
-    if (bytes > routingTagBytesMax)
-      message = `the tag has ${bytes} bytes, limit ${routingTagBytesMax}`;
+    if (bytes > tagBytesMax) message = `the tag has ${bytes} bytes, limit ${tagBytesMax}`;
     else if (known.has(key)) message = 'the tag already has a fair rule; remove one of them';
     else if (takeLimits.some((each) => keysOf(each).includes(key) && !each.fields.includes(by)))
       message = `the take limit of this tag releases the oldest tuples first, which defeats the fair rule; add field ${by} to its fields, or remove the limit or the rule`;
@@ -264,10 +259,10 @@ function rulesProblem(rules: readonly RoutingRule[]): MapProblem | undefined {
   }
   for (const [index, rule] of rules.entries()) {
     const bytes = Math.max(...tagsOfRule(rule).map((tag) => encodeValue(tag).length));
-    if (bytes <= routingTagBytesMax) continue;
-    const message = `the tag has ${bytes} bytes, limit ${routingTagBytesMax}`;
+    if (bytes <= tagBytesMax) continue;
+    const message = `the tag has ${bytes} bytes, limit ${tagBytesMax}`;
     const field = `settings.rules[${index}].tag`;
-    return { reason: 'ROUTING_RULE', field, message, limit: routingTagBytesMax };
+    return { reason: 'ROUTING_RULE', field, message, limit: tagBytesMax };
   }
   const problem = checkRouting(rules);
   if (problem === null) return undefined;

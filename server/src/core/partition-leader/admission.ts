@@ -83,6 +83,7 @@ function lackOfRoomFor(
 function addedBytes(change: Change): number {
   if (change.kind === 'increment') return 0;
   if (change.kind === 'replace') return tupleOverheadBytes + change.bytes.length;
+  if (change.kind === 'put') return tupleOverheadBytes + change.tuple.bytes.length;
   if (change.kind !== 'settle') return Number.POSITIVE_INFINITY;
   let bytes = 0;
   for (const { settlement } of change.claims) {

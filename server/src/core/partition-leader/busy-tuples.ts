@@ -1,3 +1,4 @@
+import { Fifo } from '@tuplet/proto';
 import type { TupleId } from '../../base/ids.ts';
 import type { Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
@@ -13,6 +14,8 @@ interface Waiting {
 
 /** Lets changes wait until the claim or the hand-over of a tuple has ended. */
 export class BusyTuples implements RowObserver {
+  /** The changes that can continue. They come before takes, or busy workers would keep the tuple from them. */
+  readonly woken: Fifo<() => void> = new Fifo();
   readonly #context: LeaderContext;
   readonly #waiting = new Map<TupleId, Waiting[]>();
 
@@ -55,7 +58,7 @@ export class BusyTuples implements RowObserver {
   }
 
   #wake(tuple: TupleId): void {
-    for (const { resume } of this.#waiting.get(tuple) ?? []) this.#context.awake.push(resume);
+    for (const { resume } of this.#waiting.get(tuple) ?? []) this.woken.push(resume);
     this.#waiting.delete(tuple);
   }
 }

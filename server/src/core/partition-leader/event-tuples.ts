@@ -3,6 +3,7 @@
  *
  *     ['tuplet/event', name, kind, tuple, old, details]
  */
+
 import {
   compileTemplate,
   ELEMENT_TAG,
@@ -25,6 +26,7 @@ import { assert } from '../../base/assert.ts';
 import type { PartitionId, Slot } from '../../base/ids.ts';
 import type { NewTuple, ReaderOptions } from '../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../schema/gen/map.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { decodeEvent, tuplesIn } from '../partition/events/event-codec.ts';
 import type { SpaceEvent } from '../partition/events/event-log.ts';
 
@@ -33,6 +35,11 @@ const anySize = { tupleBytesMax: limits.storedBytesMax };
 /** A tuple cannot store a time after the year 2262, but a copy or a wrong clock can have one. */
 const timestampMsMax = 9_200_000_000_000;
 const nullField = encodeTuple([null], limits);
+
+/** The slot of all these tuples in a space. */
+export function eventSlot({ routingName, rules, settings }: SpaceRecord): Slot {
+  return new Routing(routingName, rules, settings.together).slotsOfTag(eventTag)[0] as Slot;
+}
 
 /** Makes the tuples of one reader, for the events of one partition. */
 export class EventTuples {
@@ -47,9 +54,7 @@ export class EventTuples {
   constructor(space: SpaceRecord, source: PartitionId, { name, id, template }: ReaderOptions) {
     const compiled = template && compileTemplate(template);
     assert(!isProblem(compiled), 'the router must check the template of a reader');
-    const routing = new Routing(space.routingName, space.rules, space.settings.together);
-    const head = encodeTuple([eventTag, name], limits);
-    this.slot = routing.slotOfTuple(head, offsets.scan(head)) as Slot;
+    this.slot = eventSlot(space);
     this.#space = space;
     this.#source = source;
     this.#name = name;
@@ -58,7 +63,7 @@ export class EventTuples {
   }
 
   /** Undefined if the encoded event does not match the reader's template. */
-  tupleOf(record: Uint8Array): NewTuple | undefined {
+  tupleOf(record: Uint8Array, level: number): NewTuple | undefined {
     const template = this.#template;
     if (
       template &&
@@ -78,16 +83,17 @@ export class EventTuples {
       slot: this.slot,
       bytes: writer.view(),
       leaseMs: undefined,
-      group: this.#groupOf(event),
+      group: level < featureLevels.definitions ? this.#groupOf(event) : undefined,
     };
   }
 
-  #detailsOf({ place, timestampMs, tuple, reason, outcome }: SpaceEvent): Value {
+  #detailsOf({ place, slot, timestampMs, tuple, reason, outcome }: SpaceEvent): Value {
     const { id, revision, state, deliveries, failures = 0, writtenAtMs } = tuple;
     const details: Record<string, Value> = {
       reader: this.#readerId,
       at: timestampOf(timestampMs),
       place: [this.#source, place.revision, place.position],
+      slot,
       id,
       revision,
       state,
@@ -100,7 +106,7 @@ export class EventTuples {
     return new Map(Object.entries(details));
   }
 
-  /** The events of one slot form an ordered group. Like `Routing.groupOfTuple`, this is 1 to 2^52. */
+  /** Without definitions, the events of one slot form an ordered group. Like `Routing.groupOfTuple`, this is 1 to 2^52. */
   #groupOf({ slot }: SpaceEvent): number {
     const hash = hash64(encodeTuple([eventTag, this.#name, this.#space.id, slot], limits));
     return Number(hash % 2n ** 52n) + 1;

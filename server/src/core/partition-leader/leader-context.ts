@@ -1,15 +1,17 @@
 import { Fifo } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import type { CallId, PartitionId, RouterId, Term, TupleId } from '../../base/ids.ts';
+import type { CallId, PartitionId, RouterId, SpaceId, Term, TupleId } from '../../base/ids.ts';
 import type { StateLimits } from '../../base/limits.ts';
 import type { Answer, FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Command, RequestRejection } from '../../schema/gen/log.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { BusyTuples } from './busy-tuples.ts';
+import { DefineCalls } from './define-calls.ts';
 import { LimitUpdates } from './limit-updates.ts';
 import { Locks } from './locks.ts';
 import { messageBytes } from './message-bytes.ts';
 import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
+import { Queues } from './queues/queues.ts';
 import { Searches } from './search/searches.ts';
 import { TupleMatcher } from './search/tuple-matcher.ts';
 import { Budgets } from './space-budgets.ts';
@@ -37,7 +39,10 @@ export class LeaderContext {
   readonly allMatcher: TupleMatcher;
   /** The searches of reads, takes and changes that need more than one turn. */
   readonly searches: Searches;
-  readonly takeLimits: LimitUpdates = new LimitUpdates(this);
+  /** Decides which job is next, for tags whose definition needs that. */
+  readonly queues: Queues;
+  readonly defines: DefineCalls = new DefineCalls(this);
+  readonly limitUpdates: LimitUpdates = new LimitUpdates(this);
   readonly budgets: Budgets = new Budgets(this);
   /** Tuples that have become ready or unlocked. Waiting takes may get them. */
   readonly freed: TupleId[] = [];
@@ -57,8 +62,9 @@ export class LeaderContext {
     this.ports = ports;
     this.limits = state.limits;
     this.locks = new Locks(this);
-    this.matcher = new TupleMatcher(state, 'ready');
-    this.allMatcher = new TupleMatcher(state, 'all');
+    this.matcher = new TupleMatcher(state, this, 'ready');
+    this.allMatcher = new TupleMatcher(state, this, 'all');
+    this.queues = new Queues(this);
     this.searches = new Searches(state.tuples.observers);
   }
 
@@ -67,7 +73,12 @@ export class LeaderContext {
     return this.ports.nowMs();
   }
 
-  /** Returns increasing numbers for waiting calls. */
+  /** See IndexHost. */
+  indexBytesMax(space: SpaceId): number {
+    return this.ports.full() === 'memory' ? 0 : this.budgets.budgetBytes(space);
+  }
+
+  /** Returns increasing numbers for waiting calls and queues. */
   nextSerial(): number {
     this.#serials += 1;
     return this.#serials;
@@ -92,6 +103,9 @@ export class LeaderContext {
   /** Proposes the entries of `proposeLater` that have waited long enough, and ends waits for busy tuples. */
   tick(): void {
     this.busy.tick();
+    this.queues.tick();
+    this.matcher.indexes.tick();
+    this.allMatcher.indexes.tick();
     if (this.nowMs >= this.waitEndMs) this.proposeWaiting();
   }
 
@@ -128,8 +142,14 @@ export class LeaderContext {
   /** Checks what remains while no entry is in flight. `parked`: how many requests wait for their session. */
   verify(parked: number): void {
     this.locks.verify();
+    this.queues.verify();
     const waiting =
-      parked + this.locks.blockedCount + this.busy.count + this.searches.count + this.awake.size;
+      parked +
+      this.locks.blockedCount +
+      this.busy.count +
+      this.busy.woken.size +
+      this.searches.count +
+      this.awake.size;
     assert(
       waiting > 0 || this.#keptBytes === 0,
       'requests that no longer wait must need no memory',
@@ -151,6 +171,7 @@ export class LeaderContext {
       case 'result':
         return { kind: 'result', call, partition, epoch, result: answer.result };
       case 'found':
+        if (answer.missing !== undefined) break;
         return { kind: 'found', call, partition, epoch, tuples: answer.tuples };
       case 'offer': {
         const { operation, offer } = answer;
@@ -161,7 +182,7 @@ export class LeaderContext {
       case 'done':
         return { kind: 'done', call, partition, epoch };
       default:
-        return { ...answer, call, partition, epoch };
     }
+    return { ...answer, call, partition, epoch };
   }
 }

@@ -13,6 +13,7 @@ import type {
   ToLeader,
 } from '../../schema/gen/coordination.ts';
 import type { Command } from '../../schema/gen/log.ts';
+import { holdsBack } from '../partition/definitions/definition.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { type RowObserver, totalOf } from '../partition/tuples/tuple-store.ts';
@@ -28,6 +29,7 @@ import { ReaderCalls } from './named-reader-calls.ts';
 import { OutboxMessages } from './outbox-delivery.ts';
 import { Permits } from './permits.ts';
 import type { LeaderOptions, Settle } from './ports.ts';
+import type { Queue } from './queues/queue.ts';
 import { Reads } from './reads.ts';
 import { Admission, SessionHome } from './sessions.ts';
 import { Sweeps } from './sweeps.ts';
@@ -105,7 +107,8 @@ export class Leader implements RowObserver {
 
   /** Handles a message from a router. */
   receive(from: RouterId, message: ToLeader): void {
-    this.#context.takeLimits.refresh();
+    this.#context.limitUpdates.refresh();
+    this.#context.defines.resume();
     this.#settle();
     if (this.#admits(from, message)) this.#dispatch(from, message);
   }
@@ -175,7 +178,8 @@ export class Leader implements RowObserver {
     this.#settle();
     settle?.(outcome, index);
     this.#claims.applied(command, outcome);
-    if (command.kind === 'limit') this.#permits.tick();
+    if (command.kind === 'limit' || command.kind === 'define') this.#permits.tick();
+    if (command.kind === 'set-clock') this.#context.queues.reset();
     if (command.kind === 'end') this.#sessionEnded(command.session);
   }
 
@@ -185,7 +189,7 @@ export class Leader implements RowObserver {
    */
   flush(): void {
     this.#settle();
-    const { state, matcher, allMatcher, searches, limits } = this.#context;
+    const { state, matcher, allMatcher, searches, queues, limits } = this.#context;
     if (state.returns.count > 0) this.#housekeeping.giveBack();
     this.#readers.flush();
     this.#reads.forgetCopies();
@@ -194,21 +198,23 @@ export class Leader implements RowObserver {
     if (!this.hasSlices) return;
     this.#claims.settle();
     this.#reads.settle();
+    queues.resume(2 * limits.searchSliceRows * rowBytes);
     this.#takes.resume();
     this.#waitingJobs.resume(limits.searchSliceRows * rowBytes);
-    matcher.build();
-    allMatcher.build();
+    matcher.indexes.build();
+    allMatcher.indexes.build();
     searches.resume(limits.searchSliceRows * rowBytes);
   }
 
   /**
    * In how many ms a tick must run: when the lease, delay or claim of a tuple ends, a log entry has
-   * waited long enough, or a permit is due. Infinity if none is known. Everything else can wait for a regular tick.
+   * waited long enough, a permit is due, or a rate limit has room. Infinity if none is known. Everything else can wait for a regular tick.
    */
   dueInMs(): number {
-    const { state, ports, waitEndMs, nowMs } = this.#context;
+    const { state, ports, queues, waitEndMs, nowMs } = this.#context;
     const deadlineMs = state.tuples.deadlines.nextMs;
-    const waitMs = Math.min(waitEndMs, this.#permits.dueMs) - nowMs;
+    const rateMs = Number.isFinite(queues.nextMs) ? queues.nextMs - ports.timestampMs() : Infinity;
+    const waitMs = Math.min(Math.min(waitEndMs, this.#permits.dueMs) - nowMs, rateMs);
     if (deadlineMs === Number.POSITIVE_INFINITY) return waitMs;
     const leftMs = deadlineMs - ports.timestampMs();
     // If the deadline has passed, the entry that removes the tuple is in flight.
@@ -231,7 +237,8 @@ export class Leader implements RowObserver {
    * Call it about every 100 ms, under load more often, and when `dueInMs` has passed. See `rests`.
    */
   tick(): void {
-    this.#context.takeLimits.refresh();
+    this.#context.limitUpdates.refresh();
+    this.#context.defines.resume();
     this.#takes.tick();
     this.#housekeeping.tick();
     this.#home.tick();
@@ -247,8 +254,10 @@ export class Leader implements RowObserver {
 
   /** Whether `flush` has more work for the next turn. */
   get hasSlices(): boolean {
-    const { matcher, allMatcher, searches } = this.#context;
-    if (matcher.isBuilding || allMatcher.isBuilding || searches.count > 0) return true;
+    const { matcher, allMatcher, searches, queues } = this.#context;
+    if (matcher.indexes.isBuilding || allMatcher.indexes.isBuilding || searches.count > 0)
+      return true;
+    if (queues.hasSlices || queues.opened.size + queues.rebuilt.size > 0) return true;
     if (this.#sweeps.hasSlices || this.#waitingJobs.hasSlices) return true;
     return this.#reads.hasAwake || this.#takes.hasAwake || this.#claims.hasChanged;
   }
@@ -263,9 +272,14 @@ export class Leader implements RowObserver {
     return this.#context.budgets.reservedFor(space);
   }
 
+  /** The queues of a space, for statistics. */
+  queuesOf(space: SpaceId): readonly Queue[] {
+    return this.#context.queues.of(space);
+  }
+
   stats(): LeaderStats {
-    const ready = this.#context.matcher.stats();
-    const all = this.#context.allMatcher.stats();
+    const ready = this.#context.matcher.indexes.stats();
+    const all = this.#context.allMatcher.indexes.stats();
     return {
       waiters: this.#takes.count + this.#reads.count,
       offers: this.#takes.offers,
@@ -381,6 +395,14 @@ export class Leader implements RowObserver {
           this.#context.answer(from, message.call, spaceDropped);
         else this.#reads.tally(from, message);
         return;
+      case 'get':
+        if (isDropped(this.#context, message.space))
+          this.#context.answer(from, message.call, spaceDropped);
+        else this.#reads.get(from, message);
+        return;
+      case 'definitions':
+        this.#context.defines.receive(from, message);
+        return;
       case 'acknowledge':
         this.#acknowledge(from, message);
         return;
@@ -434,12 +456,16 @@ export class Leader implements RowObserver {
     else this.#context.propose(command, done);
   }
 
-  /** Whether others may wait for one of these tuples: a change, or its ordered group or take limit. */
+  /** Whether others may wait for one of these tuples: a change, or the next jobs of its queue. */
   #holdsOthersUp(receipts: Acknowledge['receipts']): boolean {
-    const { busy, state } = this.#context;
+    const { busy, state, queues } = this.#context;
     return receipts.some(({ tuple }) => {
       const row = state.tuples.rowOf(tuple);
-      return busy.has(tuple) || (row !== noRow && state.tuples.rows.hasGroup(row));
+      if (row === noRow) return false;
+      const queue = queues.queueOf(row);
+      return (
+        busy.has(tuple) || (queue && holdsBack(queue.definition)) || state.tuples.rows.hasGroup(row)
+      );
     });
   }
 
@@ -463,14 +489,36 @@ export class Leader implements RowObserver {
     this.#admission.ended(session);
   }
 
+  /** Lets takes and waiting jobs look again in the queues that have changed. */
+  #reopen(): void {
+    const { queues } = this.#context;
+    for (const space of queues.rebuilt) {
+      queues.rebuilt.delete(space);
+      this.#takes.rebuilt(space);
+      this.#waitingJobs.reopen(space);
+    }
+    for (const queue of queues.opened) {
+      queues.opened.delete(queue);
+      queues.openings += 1;
+      this.#takes.open(queue);
+      if (queue.hasNext) this.#waitingJobs.reopen(queue.defined.space);
+    }
+  }
+
   /**
    * W1: gives unlocked tuples to waiters, then lets blocked calls try again, until nothing changes.
    * Has its own limit for comparisons, so that it does not use up that of the next call.
    */
   #settle(): void {
-    const { freed, awake, ports, limits } = this.#context;
+    const { freed, awake, busy, queues, ports, limits } = this.#context;
     beginWork(limits);
-    while (freed.length > 0 || (awake.size > 0 && ports.hasRoom())) {
+    queues.refresh();
+    while (
+      freed.length + queues.opened.size + queues.rebuilt.size > 0 ||
+      (awake.size + busy.woken.size > 0 && ports.hasRoom())
+    ) {
+      while (busy.woken.size > 0 && ports.hasRoom()) busy.woken.shift()?.();
+      this.#reopen();
       const tuples = freed.splice(0);
       if (tuples.length > 1) tuples.sort((a, b) => a - b);
       for (const tuple of tuples) this.#takes.free(tuple);

@@ -1,12 +1,13 @@
 import { doneBytesDefault, keyOf, tagsOfRule } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import type { TakeLimit } from '../../schema/gen/map.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import type { LeaderContext } from './leader-context.ts';
 import type { MapInfo } from './ports.ts';
 
 /**
- * Logs the take limits and history limits of spaces when those in the cluster map differ from the
- * partition's (semantics 7.8, 13.1). So all replicas, and the next leader, use the same limits.
+ * Logs the history limits of spaces, and during an upgrade their old take limits, when those in the cluster
+ * map differ from the partition's (semantics 13.1). So all replicas, and the next leader, use the same limits.
  */
 export class LimitUpdates {
   readonly #context: LeaderContext;
@@ -29,13 +30,19 @@ export class LimitUpdates {
     this.#seen = quotas;
     this.#seenDoneBytesMax = doneBytesMax;
     this.#refreshHistories(doneBytesMax);
+    if (ports.map.level >= featureLevels.definitions) return;
     for (const space of new Set([...quotas.keys(), ...state.takeLimits.spaces()])) {
       const known = state.takeLimits.of(space);
       const takeLimits = quotas.get(space)?.takeLimits ?? [];
       // Most spaces with quotas have no take limits.
       if (known === undefined && takeLimits.length === 0) continue;
       const isOlder = known !== undefined && known.mapTimestampMs > mapTimestampMs;
-      if (isOlder || textOf(known?.takeLimits ?? []) === textOf(takeLimits)) continue;
+      if (
+        isOlder ||
+        state.definitions.hasSpace(space) ||
+        textOf(known?.takeLimits ?? []) === textOf(takeLimits)
+      )
+        continue;
       this.#inFlight += 1;
       this.#context.propose({ kind: 'limit', space, mapTimestampMs, takeLimits }, () => {
         this.#inFlight -= 1;

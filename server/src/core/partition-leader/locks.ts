@@ -21,10 +21,10 @@ export class Locks {
   readonly #changes = new NumberMap<Changes>();
   readonly #blocked = new NumberMap<(() => void)[]>();
   #blockedCount = 0;
-  readonly #woken: Pick<LeaderContext, 'freed' | 'awake'>;
+  readonly #woken: Pick<LeaderContext, 'freed' | 'awake' | 'queues'>;
 
   /** Unlocked tuples, and the calls that wait for them, are added to these queues. */
-  constructor(woken: Pick<LeaderContext, 'freed' | 'awake'>) {
+  constructor(woken: Pick<LeaderContext, 'freed' | 'awake' | 'queues'>) {
     this.#woken = woken;
   }
 
@@ -36,12 +36,23 @@ export class Locks {
     return this.#takes.has(tuple) || this.#changes.has(tuple);
   }
 
+  /** Whether a take has an offer of the tuple, or a hand-over in flight. */
+  isTaken(tuple: TupleId): boolean {
+    return this.#takes.has(tuple);
+  }
+
+  /** All such tuples. */
+  taken(): readonly TupleId[] {
+    return this.#takes.keys() as TupleId[];
+  }
+
   /** W1: locks the tuples for an offer or a hand-over. A hand-over can follow an offer. */
   take(waiter: Waiter, tuples: readonly TupleId[]): void {
     for (const tuple of tuples) {
       const isFree = !this.isLocked(tuple) || this.#takes.get(tuple) === waiter;
       assert(isFree, 'a locked tuple must not be offered or handed over');
       this.#takes.set(tuple, waiter);
+      this.#woken.queues.lockChanged(tuple);
     }
   }
 
@@ -50,6 +61,7 @@ export class Locks {
     for (const tuple of tuples) {
       if (this.#takes.get(tuple) !== waiter) continue;
       this.#takes.delete(tuple);
+      this.#woken.queues.lockChanged(tuple);
       this.release(tuple);
     }
   }

@@ -29,6 +29,8 @@ function changeBytes(change: Change): number {
   } else if (change.kind === 'write-if-absent')
     bytes += change.tuple.bytes.length + templateBytes(change.absent);
   else if (change.kind === 'replace') bytes += change.bytes.length + targetBytes(change.target);
+  else if (change.kind === 'put') bytes += change.tuple.bytes.length;
+  else if (change.kind === 'delete') bytes += change.key.length;
   else if (change.kind === 'increment') bytes += templateBytes(change.template);
   else if (change.kind === 'settle') for (const claim of change.claims) bytes += claimBytes(claim);
   return bytes;

@@ -90,13 +90,17 @@ export class Mutations {
       case 'increment':
         this.#replaces.begin(sent, change);
         return;
+      case 'put':
+      case 'delete':
+        this.#replaces.changeByKey(sent, change);
+        return;
       case 'settle': {
         const tooMuch = tooMuchToSettle(this.#context.state, change.claims);
         if (tooMuch !== undefined) {
           this.logUnchanged(sent, tooMuch);
           return;
         }
-        const claims = change.claims.map((claim) => this.#withFailure(change.space, claim));
+        const claims = change.claims.map((claim) => this.#decided(change.space, claim));
         const results = claims.flatMap(({ settlement }) =>
           settlement.kind === 'complete' ? settlement.tuples : [],
         );
@@ -138,7 +142,20 @@ export class Mutations {
       this.#answerWhenDelivered(sent, result);
     else if (outcome.kind === 'result' || outcome.kind === 'stop')
       this.#context.answer(sent.from, sent.message.call, outcome);
+    else if (outcome.kind === 'miss' && outcome.busy !== undefined)
+      this.awaitHolder(sent, outcome.busy);
     else this.begin(sent);
+  }
+
+  /** Waits until a client no longer has a tuple. Rejects the change if that takes too long. */
+  awaitHolder(sent: SentChange, tuple: TupleId): void {
+    const { nowMs } = this.#context;
+    const { busyEndMs = nowMs + busyMsMax } = sent;
+    if (nowMs < busyEndMs) this.block({ ...sent, busyEndMs }, tuple, busyEndMs);
+    else {
+      const message = `workers or transactions have had all matches for ${busyMsMax} ms, such as tuple ${tuple}`;
+      this.reject(sent, { reason: 'TUPLE_BUSY', message });
+    }
   }
 
   /** Rejects a change before it is logged. If it already has a result, answers with that. */
@@ -153,8 +170,12 @@ export class Mutations {
    * Rejects a change for which the node or its space has no room, and returns true. `replaced` are
    * the tuples that it changes.
    */
-  rejectsGrowth(sent: SentChange, replaced: readonly Row[]): boolean {
-    const why = rejectionOfGrowth(this.#context, sent.message.change, replaced);
+  rejectsGrowth(
+    sent: SentChange,
+    replaced: readonly Row[],
+    change: Change = sent.message.change,
+  ): boolean {
+    const why = rejectionOfGrowth(this.#context, change, replaced);
     if (why !== undefined) this.reject(sent, why);
     return why !== undefined;
   }
@@ -205,11 +226,17 @@ export class Mutations {
   }
 
   /**
-   * Decides the reason and the pause of a failure. Semantics 5.8: if the worker sets no pause, it doubles with
+   * Decides which tuples results replace, or the reason and the pause of a failure. Semantics 5.8: if the worker sets no pause, it doubles with
    * each error.
    */
-  #withFailure(space: SpaceId, claim: SettledClaim): SettledClaim {
+  #decided(space: SpaceId, claim: SettledClaim): SettledClaim {
     const { tuple, settlement } = claim;
+    if (settlement.kind === 'complete' && settlement.tuples.length > 0) {
+      const tuples = this.#takes.withReplaced(space, settlement.tuples);
+      return tuples === settlement.tuples
+        ? claim
+        : { ...claim, settlement: { ...settlement, tuples } };
+    }
     if (settlement.kind !== 'fail') return claim;
     const { state, budgets } = this.#context;
     const reason = budgets.fittingReason(space, settlement.reason);
@@ -282,7 +309,7 @@ export class Mutations {
   /** Like a write-if-absent, but looks for the older versions that the write replaces (semantics 3.35). */
   #debounce(sent: SentChange, { space, tuples, delayMsMax }: Write, template: Template): void {
     const { allMatcher, state, limits } = this.#context;
-    const walk = allMatcher.walk(space, template);
+    const walk = allMatcher.walk({ space, template });
     const changing = tuples.flatMap(({ slot }) => this.#changing(slot));
     const matches: TupleId[] = [];
     const surplus: TupleId[] = [];
@@ -315,7 +342,7 @@ export class Mutations {
   #findPresent({ space, absent }: WriteIfAbsent): Row | undefined {
     const { allMatcher, state } = this.#context;
     const { rows } = state.tuples;
-    const walk = allMatcher.walk(space, absent);
+    const walk = allMatcher.walk({ space, template: absent });
     let handed = noRow;
     for (let row = walk.next(); row !== noRow; row = walk.next()) {
       if (rows.isExpired(row, state.timestampMs)) continue;

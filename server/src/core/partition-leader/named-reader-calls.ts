@@ -111,7 +111,7 @@ export class ReaderCalls {
         break;
       bytes += event.record.length;
       through = event.number;
-      const tuple = maker.tupleOf(event.record);
+      const tuple = maker.tupleOf(event.record, this.#context.ports.map.level);
       if (tuple !== undefined) tuples.push(tuple);
     }
     const partition = partitionOfSlot(maker.slot, ports.map.partitions) as PartitionId;

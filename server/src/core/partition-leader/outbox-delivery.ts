@@ -112,8 +112,12 @@ export class OutboxMessages {
     )
       return;
     this.#writing.set(from, (fresh.at(-1) as OutboxMessage).number);
-    const tuples = fresh.flatMap((outboxMessage) => outboxMessage.tuples);
-    this.#takes.logResults({ kind: 'deliver', from, outboxMessages: fresh }, tuples, () =>
+    const decided = fresh.map((each) => ({
+      ...each,
+      tuples: this.#takes.withReplaced(each.space, each.tuples),
+    }));
+    const tuples = decided.flatMap((outboxMessage) => outboxMessage.tuples);
+    this.#takes.logResults({ kind: 'deliver', from, outboxMessages: decided }, tuples, () =>
       this.#confirm(from),
     );
   }

@@ -12,10 +12,11 @@ import type {
   JoinedClaim,
   PermitCall,
 } from '../../schema/gen/coordination.ts';
-import type { ClaimKey, LimitCommand } from '../../schema/gen/log.ts';
-import type { SpaceQuotas, TakeLimit } from '../../schema/gen/map.ts';
+import type { ClaimKey, Definition } from '../../schema/gen/log.ts';
 import type { TakesUntil } from '../../schema/gen/snapshot.ts';
-import { withTakes } from '../partition/take-limits.ts';
+import { isLimit } from '../partition/definitions/definition.ts';
+import { allKeys, withTakes } from '../partition/definitions/recent-takes.ts';
+import { definitionsOfRules } from '../partition/legacy/convert-rules.ts';
 import { tooManyWaiters } from './admission.ts';
 import { byPartition } from './joined-claims.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -55,10 +56,8 @@ export class Permits {
   readonly #context: LeaderContext;
   readonly #limits = new Map<string, Limit>();
   /** The limits under which an earlier leader may have granted permits. */
-  readonly #inherited: ReadonlyMap<SpaceId, LimitCommand | undefined>;
+  readonly #inherited: ReadonlySet<string>;
   readonly #ledSinceMs: number;
-  /** Calls about a new limit that is not in the log yet. */
-  readonly #awaitingLimit: Request[] = [];
   readonly #released = new Set<string>();
   /** The keys of `#released`, the oldest first. */
   readonly #releasedOrder = new Fifo<string>();
@@ -66,9 +65,12 @@ export class Permits {
   dueMs: number = Number.POSITIVE_INFINITY;
 
   constructor(context: LeaderContext) {
-    const { takeLimits } = context.state;
     this.#context = context;
-    this.#inherited = new Map(takeLimits.spaces().map((space) => [space, takeLimits.of(space)]));
+    this.#inherited = new Set(
+      context.state.definitions
+        .all()
+        .map(({ space, definition }) => `${space} ${definition.tags[0]}`),
+    );
     this.#ledSinceMs = context.nowMs;
   }
 
@@ -80,17 +82,11 @@ export class Permits {
   }
 
   receive(from: RouterId, message: PermitCall): void {
-    const { call, space, tag, claim, action } = message;
-    const { state, ports } = this.#context;
-    if (
-      !limitWith(state.takeLimits.of(space), tag) &&
-      limitWith(ports.map.quotas.get(space), tag)
-    ) {
-      this.#awaitingLimit.push({ from, message });
-      return;
-    }
+    const { call, space, claim, action } = message;
+    // If tags share a limit, the first one names it.
+    const tag = String(this.#definitionOf(message)?.tags[0] ?? message.tag);
     const key = `${space} ${tag} ${claim.tuple} ${claim.revision} ${message.number}`;
-    const limit = this.#limitOf(message);
+    const limit = this.#limitOf(space, tag);
     if (action === 'cancel') {
       const waiting = limit.waiting.get(key);
       if (waiting?.from === from && waiting.message.call === call) limit.waiting.delete(key);
@@ -123,7 +119,6 @@ export class Permits {
 
   /** Grants permits that are due, and asks about silent steps. Also call it when limits change. */
   tick(): void {
-    for (const { from, message } of this.#awaitingLimit.splice(0)) this.receive(from, message);
     this.dueMs = Number.POSITIVE_INFINITY;
     for (const [key, limit] of this.#limits) {
       this.#askAboutSilent(limit);
@@ -155,7 +150,7 @@ export class Permits {
     const options = this.#optionsOf(limit);
     if (options === undefined) {
       for (const { from, message } of waiting.values())
-        this.#context.answer(from, message.call, unknownLimit(tag));
+        this.#context.answer(from, message.call, this.#unknownLimit(limit));
       waiting.clear();
       return;
     }
@@ -212,35 +207,43 @@ export class Permits {
       ports.sendLeader(partition, { kind: 'claims-query', from, claims });
   }
 
-  #optionsOf({ space, tag }: Limit): TakeLimit | undefined {
-    return limitWith(this.#context.state.takeLimits.of(space), tag);
+  /** Until the rules are converted, the cluster map has the limits. */
+  #definitionOf({ space, tag }: Pick<Limit, 'space' | 'tag'>): Definition | undefined {
+    const { state, ports } = this.#context;
+    if (state.definitions.hasSpace(space)) return state.definitions.ofTag(space, tag)?.definition;
+    const record = ports.map.spaceById(space);
+    return record && definitionsOfRules(record).find(({ tags }) => tags.includes(tag));
   }
 
-  #limitOf({ space, tag }: PermitCall): Limit {
+  #optionsOf(limit: Limit): Definition['total'] | undefined {
+    const total = this.#definitionOf(limit)?.total;
+    return total && isLimit(total) ? total : undefined;
+  }
+
+  #limitOf(space: SpaceId, tag: string): Limit {
     const known = this.#limits.get(`${space} ${tag}`);
     if (known !== undefined) return known;
     const { state, ports, nowMs } = this.#context;
-    const { atOnce = 0, perMs = 0 } = limitWith(this.#inherited.get(space), tag) ?? {};
+    const defined = state.definitions.ofTag(space, tag);
+    const isNew =
+      defined !== undefined &&
+      defined.definition.version > 0 &&
+      !this.#inherited.has(`${space} ${tag}`);
+    const { atOnce = 0, perMs = 0 } =
+      (isNew ? undefined : this.#definitionOf({ space, tag }))?.total ?? {};
     const unknownMs = Math.max(atOnce > 0 ? silenceMs : 0, perMs > shortPeriodMsMax ? 0 : perMs);
-    const granted = state.takeLimits
-      .permitsOf(space, tag)
-      .map(({ endMs, count }) => ({ endMs: nowMs + endMs - ports.timestampMs(), count }));
+    const granted = (defined?.takes.get(allKeys) ?? state.takeLimits.permitsOf(space, tag)).map(
+      ({ endMs, count }) => ({ endMs: nowMs + endMs - ports.timestampMs(), count }),
+    );
     const opensMs = this.#ledSinceMs + unknownMs;
     const limit: Limit = { space, tag, waiting: new Map(), held: new Map(), granted, opensMs };
     this.#limits.set(`${space} ${tag}`, limit);
     return limit;
   }
-}
 
-function limitWith(
-  all: Pick<SpaceQuotas, 'takeLimits'> | undefined,
-  tag: string,
-): TakeLimit | undefined {
-  return all?.takeLimits?.find((limit) => limit.tag === tag);
-}
-
-/** The router has found the limit in its map. When the client retries, the router checks that again. */
-function unknownLimit(tag: string): Answer {
-  const message = `the limit ${tag} has just been added or removed; repeat the call`;
-  return { kind: 'rejected', reason: 'NO_LEADER', message };
+  #unknownLimit({ space, tag }: Limit): Answer {
+    const name = this.#context.ports.map.spaceById(space)?.name;
+    const message = `it is not defined; run for example \`tuplet define ${tag} --space ${name} --rate 5/s\``;
+    return { kind: 'rejected', reason: 'REQUEST_INVALID', message };
+  }
 }

@@ -23,10 +23,13 @@ export interface MapInfo {
   readonly level: number;
   /** Number of partitions. Never changes. */
   readonly partitions: number;
-  /** The quotas and take limits of all spaces that have any. The same object until they change. */
+  /** The quotas of all spaces that have any. The same object until they change. */
   readonly quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
   /** The clock of the map. */
   readonly timestampMs: TimestampMs;
+  /** Increases whenever a space is created or dropped. */
+  readonly epoch: number;
+  spaces(): readonly SpaceRecord[];
   spaceById(space: SpaceId): SpaceRecord | undefined;
   wasDropped(space: SpaceId): boolean;
 }

@@ -1,8 +1,9 @@
-import { FieldOffsets, matching } from '@tuplet/proto';
+import { encodeValue, FieldOffsets, matching, type Run, type Template } from '@tuplet/proto';
 import type { CallId, RouterId, TupleId } from '../../base/ids.ts';
 import { answerTupleBytesMax } from '../../base/limits.ts';
-import type { Answer, Count, Query, Read } from '../../schema/gen/coordination.ts';
+import type { Answer, Count, Get, Query, Read } from '../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
+import { findByKey } from '../partition/definitions/keyed-changes.ts';
 import { contentBytes } from '../partition/jobs/described.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import type { RowObserver } from '../partition/tuples/tuple-store.ts';
@@ -103,8 +104,27 @@ export class Reads implements RowObserver {
     this.#confirmed(from, call, tuples ? { kind: 'found', tuples } : { kind: 'nothing' });
   }
 
+  /** Reads by unique keys. */
+  get(from: RouterId, { call, space, keys }: Get): void {
+    const { state } = this.#context;
+    const rows: Row[] = [];
+    const missing: number[] = [];
+    for (const [position, key] of keys.entries()) {
+      const found = findByKey(state, space, key);
+      if ('reason' in found) {
+        this.#confirmed(from, call, { kind: 'rejected', ...found });
+        return;
+      }
+      if (found.present === noRow || state.tuples.rows.state(found.present) === 'handed')
+        missing.push(position);
+      else rows.push(found.present);
+    }
+    const { tuples, isTooLarge } = this.#found(keys.length, rows);
+    this.#confirmed(from, call, isTooLarge ? tooLarge : { kind: 'found', tuples, missing });
+  }
+
   tally(from: RouterId, message: Count): void {
-    const { call, space, template, states, failed, explains = false } = message;
+    const { call, space, template, states, failed, summed, order, explains = false } = message;
     const { tuples, timestampMs } = this.#context.state;
     if (template === undefined) {
       const counts = tuples.counts(space);
@@ -113,16 +133,30 @@ export class Reads implements RowObserver {
       this.#confirmed(from, call, { kind: 'counted', count });
       return;
     }
+    const tag = failed || explains || summed ? undefined : onlyTagOf(template);
+    const known = tag && tuples.tags.count(space, tag, states, timestampMs);
+    if (known !== undefined) {
+      this.#confirmed(from, call, { kind: 'counted', count: known });
+      return;
+    }
     const search = this.#searchFor({
       space,
       template,
+      order,
+      summed,
       states,
       failed,
       max: Number.POSITIVE_INFINITY,
     });
     const say = (): void => {
       const { count, plan } = search;
-      this.#confirmed(from, call, { kind: 'counted', count, ...(explains && { plan }) });
+      const sum = summed && encodeValue(search.sum());
+      this.#confirmed(from, call, {
+        kind: 'counted',
+        count,
+        ...(explains && { plan }),
+        ...(sum && { sum }),
+      });
     };
     if (search.begin(this.#sliceBytes)) {
       say();
@@ -173,7 +207,7 @@ export class Reads implements RowObserver {
     this.#awake.delete(waiting);
     if (waiting.place === undefined || waiting.search !== undefined) return;
     const { query, woken } = waiting;
-    if (woken !== undefined && query.max === 1)
+    if (woken !== undefined && query.max === 1 && query.order === undefined)
       this.#decide(waiting, { tuples: [woken], isTooLarge: false });
     else this.#poll(waiting);
   }
@@ -182,7 +216,7 @@ export class Reads implements RowObserver {
   #poll(waiting: WaitingRead): void {
     const { states, router, query } = waiting;
     const search = this.#searchFor({ ...query, states });
-    const decide = (): void => this.#decide(waiting, this.#found(query, search.rows()));
+    const decide = (): void => this.#decide(waiting, this.#found(query.max, search.rows()));
     if (search.begin(this.#sliceBytes)) decide();
     else if (this.#wait(waiting)) {
       waiting.search = search;
@@ -266,7 +300,7 @@ export class Reads implements RowObserver {
     return this.#context.limits.searchSliceRows * rowBytes;
   }
 
-  #found({ max }: Query, rows: readonly Row[]): Found {
+  #found(max: number, rows: readonly Row[]): Found {
     const { state } = this.#context;
     const tuples: StoredTuple[] = [];
     let bytes = 0;
@@ -299,6 +333,12 @@ export class Reads implements RowObserver {
   #confirmed(to: RouterId, call: CallId, answer: Answer): void {
     this.#context.ports.confirm(() => this.#context.answer(to, call, answer));
   }
+}
+
+/** The tag of a template that matches all tuples with this tag. */
+function onlyTagOf({ alternatives: [only, ...more] }: Template): Run | undefined {
+  const [tag, ...others] = only?.rest && more.length === 0 ? only.matchers : [];
+  return tag?.kind === 'actual' && others.length === 0 ? tag : undefined;
 }
 
 function enoughFor({ min, max }: Query): number {

@@ -1,6 +1,7 @@
 import { FieldOffsets, matchTuple, type Template } from '@tuplet/proto';
 import type { TupleId } from '../../base/ids.ts';
-import type { ContentChange, RequestRejection } from '../../schema/gen/log.ts';
+import type { ContentChange, KeyedChange } from '../../schema/gen/log.ts';
+import { findChanged } from '../partition/definitions/keyed-changes.ts';
 import { revisionChanged } from '../partition/replace.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { busyMsMax } from './busy-tuples.ts';
@@ -11,7 +12,7 @@ import type { Takes } from './takes.ts';
 const readyOrClaimed = ['ready', 'claimed'] as const;
 
 /**
- * Handles replace and increment: chooses the tuple, waits if all matches are busy, and logs the
+ * Handles replace, increment, put and delete: chooses the tuple, waits if all matches are busy, and logs the
  * change. The new contents are computed when the entry is applied, so several changes of one tuple
  * can be in flight.
  */
@@ -34,6 +35,27 @@ export class Replaces {
     else this.#changeNamed(sent, change, change.target.tuple);
   }
 
+  /** K2: the entry finds the tuple again, so any number of changes of a key can be in flight. */
+  changeByKey(sent: SentChange, change: KeyedChange): void {
+    const { state } = this.#context;
+    const { tuples } = state;
+    const found = findChanged(state, change);
+    const [row = noRow] = 'reason' in found ? [] : found.all;
+    const tuple = row === noRow ? undefined : tuples.idOf(row);
+    const { operation } = sent.message;
+    if (tuple !== undefined && tuples.rows.isHeld(row)) this.#mutations.awaitHolder(sent, tuple);
+    else if (change.kind === 'delete')
+      this.#mutations.log(sent, { kind: 'keyed', operation, change });
+    else if (tuple !== undefined && !this.#isFree(row)) this.#mutations.block(sent, tuple);
+    else {
+      const put = { ...change, tuple: { ...change.tuple, replaces: tuple } };
+      if (this.#mutations.rejectsGrowth(sent, row === noRow ? [] : [row], put)) return;
+      this.#takes.logResults({ kind: 'keyed', operation, change: put }, [put.tuple], (outcome) =>
+        this.#mutations.settle(sent, outcome),
+      );
+    }
+  }
+
   /** The entry checks whether the tuple still has the client's revision. */
   #changeNamed(sent: SentChange, change: ContentChange, tuple: TupleId): void {
     const row = this.#context.state.tuples.rowOf(tuple);
@@ -50,7 +72,7 @@ export class Replaces {
     const { busyEndMs } = sent;
     // The search among ready tuples is cheaper, and usually enough.
     const matcher = busyEndMs === undefined ? this.#context.matcher : this.#context.allMatcher;
-    const walk = matcher.walk(change.space, template);
+    const walk = matcher.walk({ space: change.space, template });
     let locked: TupleId | undefined;
     let claimed: TupleId | undefined;
     for (let row = walk.next(); row >= 0; row = walk.next()) {
@@ -68,8 +90,7 @@ export class Replaces {
     else if (busyEndMs === undefined && state.tuples.counts(change.space).claimed > 0)
       this.#changeOldest({ ...sent, busyEndMs: nowMs + busyMsMax }, change, template);
     else if (claimed === undefined || busyEndMs === undefined) this.#mutations.logUnchanged(sent);
-    else if (nowMs < busyEndMs) this.#mutations.block(sent, claimed, busyEndMs);
-    else this.#mutations.reject(sent, tupleBusy(claimed));
+    else this.#mutations.awaitHolder(sent, claimed);
   }
 
   /**
@@ -118,9 +139,4 @@ export class Replaces {
       this.#mutations.settle(sent, outcome);
     });
   }
-}
-
-function tupleBusy(tuple: TupleId): RequestRejection {
-  const message = `workers or transactions have had all matches for ${busyMsMax} ms, such as tuple ${tuple}`;
-  return { reason: 'TUPLE_BUSY', message };
 }

@@ -31,7 +31,7 @@ export class Budgets {
 
   /** Each partition's share of the budget, in bytes. Infinity if there is no limit. */
   shareBytes(space: SpaceId): number {
-    return Math.floor(this.#budgetBytes(space) / this.#context.ports.map.partitions);
+    return Math.floor(this.budgetBytes(space) / this.#context.ports.map.partitions);
   }
 
   reservedFor(space: SpaceId): number {
@@ -52,7 +52,7 @@ export class Budgets {
   rejection({ operation, change }: Mutate, tupleBytes = 0): RequestRejection | undefined {
     const { state, ports } = this.#context;
     const { space } = change;
-    const budget = this.#budgetBytes(space);
+    const budget = this.budgetBytes(space);
     const held = budget === Number.POSITIVE_INFINITY ? 0 : ports.heldFor(space);
     if (held < budget) return undefined;
     const full = `the node holds ${held} bytes of results, steps and failures for the space, limit`;
@@ -84,7 +84,7 @@ export class Budgets {
     const { state, ports } = this.#context;
     const { space } = request;
     if (state.requests.heldFor(space) < this.shareBytes(space)) return;
-    if (ports.requestBytesFor(space) < this.#budgetBytes(space)) return;
+    if (ports.requestBytesFor(space) < this.budgetBytes(space)) return;
     if (ports.map.level < featureLevels.spaceBudgets) return;
     this.#forgetting.add(space);
     this.#context.propose({ kind: 'forget-requests', request }, () =>
@@ -95,11 +95,12 @@ export class Budgets {
   /** A job must always be able to fail or stop. If its space has no room, the reason is cut off instead. */
   fittingReason(space: SpaceId, reason: string): string {
     if (reason.length <= shortReasonLength) return reason;
-    if (this.#context.ports.heldFor(space) < workShare * this.#budgetBytes(space)) return reason;
+    if (this.#context.ports.heldFor(space) < workShare * this.budgetBytes(space)) return reason;
     return `${[...reason].slice(0, shortReasonLength).join('')}...`;
   }
 
-  #budgetBytes(space: SpaceId): number {
+  /** In bytes. Infinity if there is no limit. */
+  budgetBytes(space: SpaceId): number {
     const bytesMax = this.#context.ports.map.quotas.get(space)?.bytesMax ?? 0;
     return bytesMax === 0 ? Number.POSITIVE_INFINITY : Math.max(budgetBytesMin, bytesMax);
   }

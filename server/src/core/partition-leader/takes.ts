@@ -6,12 +6,12 @@
  *                 ▲           │          │ the tuple was gone
  *                 └─ TAKE ─ paused ◀─────┘
  *
- * A take that finds no match waits in the queue. When a tuple becomes ready or is unlocked, the
+ * A take that finds no match waits in line. When a tuple becomes ready or is unlocked, the
  * first waiting take that matches gets it: a direct one with a log entry at once, any other one as
  * an offer, which locks the tuple until the take's router has accepted or declined it.
  */
 
-import { FieldOffsets, limits, manyMax, matching, matchTuple } from '@tuplet/proto';
+import { FieldOffsets, limits, manyMax, matching, matchTuple, type Template } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
 import type {
   CallId,
@@ -36,11 +36,11 @@ import { tooMuchJoined } from '../partition/jobs/settle.ts';
 import type { OperationOutcome } from '../partition/outcome.ts';
 import { noRow } from '../partition/tuples/rows.ts';
 import { rejectionOfTake, tooManyWaiters } from './admission.ts';
-import { rowBytes } from './comparison-budget.ts';
-import { FairSharing } from './fair-sharing.ts';
+import { rowBytes, work } from './comparison-budget.ts';
 import type { LeaderContext } from './leader-context.ts';
 import { LaterStages } from './pipeline-stages.ts';
 import type { Settle } from './ports.ts';
+import type { Queue } from './queues/queue.ts';
 import { Finder, type Found } from './search/finder.ts';
 import { Search } from './search/search.ts';
 import { nextStates, noTuples, Waiter, type WaiterState, Waiters } from './waiter.ts';
@@ -58,6 +58,12 @@ const offerLapseMs = 200;
  */
 const laterStagesMs = 10;
 
+/**
+ * A take without a wait waits up to this many ms for the receipt of a job that holds others back. Its client
+ * may have got that job just now, and the job is gone as soon as the receipt arrives.
+ */
+const receiptMs = 1_000;
+
 interface Offer {
   readonly waiter: Waiter;
   readonly offer: number;
@@ -73,15 +79,19 @@ export class Takes {
   readonly stages: LaterStages;
   readonly #context: LeaderContext;
   readonly #finder: Finder;
-  readonly #fair: FairSharing;
   readonly #all = new Waiters();
   /** The takes in state `waiting`. Invariant after `settle`: none of them has an unlocked match. */
-  readonly #queue: WaitingIndex<Waiter>;
+  readonly #line: WaitingIndex<Waiter>;
   /**
    * Takes in state `waiting` whose locked match was released. Thousands can wait for one tuple, so they
    * search again in slices.
    */
   readonly #awake = new Set<Waiter>();
+  /**
+   * Takes in state `waiting` whose matches can be in a queue, in the order of their arrival. Under undefined are
+   * those with several queues.
+   */
+  readonly #queued = new Map<Queue | undefined, Set<Waiter>>();
   /** Takes in state `paused` that wait for `laterStagesMs`. */
   readonly #held = new Set<Waiter>();
   // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
@@ -97,9 +107,8 @@ export class Takes {
   constructor(context: LeaderContext) {
     this.#context = context;
     this.#finder = new Finder(context);
-    this.#fair = new FairSharing(context, this.#finder);
     this.stages = new LaterStages(context, this.#finder);
-    this.#queue = new WaitingIndex((waiter) => this.#awake.add(waiter));
+    this.#line = new WaitingIndex((waiter) => this.#awake.add(waiter));
   }
 
   get count(): number {
@@ -113,7 +122,7 @@ export class Takes {
 
   /** Whether a new tuple can serve a take. */
   get isWaiting(): boolean {
-    return this.#queue.count > 0;
+    return this.#line.count > 0;
   }
 
   // What a take's router says.
@@ -187,7 +196,12 @@ export class Takes {
   /** Whether the tuples of an offer are still free for this take, even if the offer has expired. */
   #canHand({ state, tuples, query }: Waiter): boolean {
     if (state === 'offered') return tuples.every((tuple) => this.#isVisible(tuple));
-    return tuples.length > 0 && tuples.every((tuple) => this.#isFreeMatch(tuple, query.template));
+    if (tuples.length === 0 || !tuples.every((tuple) => this.#isFreeMatch(tuple, query.template)))
+      return false;
+    const { queues, state: partition } = this.#context;
+    return (
+      queues.admitted(tuples.map((tuple) => partition.tuples.rowOf(tuple))).length === tuples.length
+    );
   }
 
   #isVisible(tuple: TupleId): boolean {
@@ -229,9 +243,8 @@ export class Takes {
 
   /** W1: a tuple is ready and unlocked. The first waiting take that matches gets it. */
   free(tuple: TupleId): void {
-    this.#fair.unlocked(tuple);
     // That take may get other tuples instead. Then the next one can get this tuple.
-    while (this.#queue.count > 0 && this.#hasGivenOthers(tuple));
+    while (this.#line.count > 0 && this.#hasGivenOthers(tuple));
   }
 
   /** Whether the first matching take got other tuples, so that this one may still be free. */
@@ -241,7 +254,7 @@ export class Takes {
     if (row < 0 || !state.tuples.rows.visible(row, state.timestampMs) || !this.#finder.isFree(row))
       return false;
     const bytes = state.tuples.bytesOf(row);
-    const waiter = this.#queue.first(
+    const waiter = this.#line.first(
       state.tuples.rows.space(row),
       bytes,
       this.#offsets.scan(bytes),
@@ -249,12 +262,39 @@ export class Takes {
         !this.#finder.isReserved(row, each.query) && (each.query.min <= 1 || this.#hasEnough(each)),
     );
     if (waiter === undefined) return false;
-    if (waiter.query.max === 1) {
+    const hasChoice =
+      waiter.query.order !== undefined || this.#context.queues.queueOf(row) !== undefined;
+    if (waiter.query.max === 1 && !hasChoice) {
       this.#give(waiter, [tuple]);
       return false;
     }
     this.#match(waiter);
     return waiter.state !== 'waiting';
+  }
+
+  /** W1: a job of this queue may have become able to run. The waiting takes look for it in turn. */
+  open(queue: Queue): void {
+    const unserved = new Set<Template>();
+    for (const waiters of [this.#queued.get(queue), this.#queued.get(undefined)])
+      for (const waiter of waiters ?? []) {
+        if (!queue.hasNext) return;
+        const { template, min, space, claim } = waiter.query;
+        if (space !== queue.defined.space || (unserved.has(template) && !claim?.canEnd)) continue;
+        if (matching.bytes >= work.comparedEnd) this.#awake.add(waiter);
+        else this.#match(waiter);
+        matching.bytes += rowBytes;
+        if (waiter.state === 'waiting' && min === 1 && !this.#awake.has(waiter))
+          unserved.add(template);
+      }
+  }
+
+  /** The queues of a space have changed, so all its waiting takes look again. */
+  rebuilt(space: SpaceId): void {
+    for (const waiter of this.#all) {
+      if (waiter.state !== 'waiting' || waiter.query.space !== space) continue;
+      this.#leaveQueue(waiter);
+      this.#awake.add(waiter);
+    }
   }
 
   /** Whether a take that needs several tuples has enough, now that there is another match. */
@@ -272,7 +312,6 @@ export class Takes {
 
   /** Call it at each tick. W3: ends offers that were not accepted in time. */
   tick(): void {
-    this.#fair.tick();
     this.stages.tick();
     for (const waiter of this.#held)
       if (waiter.heldUntilMs <= this.#context.nowMs) this.#match(waiter);
@@ -322,12 +361,11 @@ export class Takes {
 
   /** Whether `resume` has work for the next turn. */
   get hasAwake(): boolean {
-    return this.#awake.size > 0 || this.#fair.isBehind;
+    return this.#awake.size > 0;
   }
 
   /** Lets takes search again whose locked match was released, as many as fit into a slice. */
   resume(): void {
-    this.#fair.resume();
     const end = matching.bytes + this.#context.limits.searchSliceRows * rowBytes;
     for (const waiter of this.#awake) {
       if (matching.bytes >= end) return;
@@ -351,9 +389,12 @@ export class Takes {
   ): Waiter | undefined {
     // The tuple may not be ready when it is written.
     if (delayMs !== undefined || group !== undefined || original !== undefined) return undefined;
-    if (!this.isWaiting || this.#context.takeLimits.mayQueue(space, bytes)) return undefined;
-    const waiter = this.#queue.first(space, bytes, this.#offsets.scan(bytes));
-    if (waiter?.isDirect !== true || waiter.query.min > 1) return undefined;
+    const { queues, defines, limitUpdates } = this.#context;
+    if (!this.isWaiting || defines.isBusy || queues.mayHoldBack(space, bytes)) return undefined;
+    if (limitUpdates.mayQueue(space, bytes)) return undefined;
+    const waiter = this.#line.first(space, bytes, this.#offsets.scan(bytes));
+    if (waiter?.isDirect !== true || waiter.query.min > 1 || this.#awake.has(waiter))
+      return undefined;
     // A claim that joins another needs its own entry, which checks the limit for joined claims.
     if (waiter.query.claim?.anchor !== undefined) return undefined;
     // It may also match an older tuple in flight, and must get the oldest match.
@@ -370,16 +411,14 @@ export class Takes {
   }
 
   /**
-   * Logs an entry that writes results of claims. Until it is applied, no take gets a newer tuple of the
-   * same slot together with its write, and a write-if-absent also checks the tuples that it replaces.
+   * Logs an entry that writes results of claims, or puts a tuple. Until it is applied, no take gets a newer tuple of
+   * the same slot together with its write, and the tuples that it replaces are locked.
    */
   logResults(command: Command, tuples: readonly NewTuple[], settle: Settle): void {
     const { locks, state } = this.#context;
-    const { rows } = state.tuples;
-    const replaced = tuples.flatMap(({ replaces }) => {
-      const row = replaces === undefined ? noRow : state.tuples.rowOf(replaces);
-      return row !== noRow && rows.isClaimed(row) ? [state.tuples.idOf(row)] : [];
-    });
+    const replaced = tuples.flatMap(({ replaces }) =>
+      replaces === undefined || state.tuples.rowOf(replaces) === noRow ? [] : [replaces],
+    );
     for (const { slot } of tuples) this.countWrite(slot, 1);
     for (const tuple of replaced) locks.enterChange(tuple, undefined);
     this.#context.propose(command, (outcome, index) => {
@@ -389,9 +428,28 @@ export class Takes {
     });
   }
 
+  /**
+   * K2: lets results name the tuples that have their unique keys, so that these keep their ids. The entry must
+   * then be logged with `logResults`.
+   */
+  withReplaced(space: SpaceId, results: readonly NewTuple[]): readonly NewTuple[] {
+    const { locks, state } = this.#context;
+    const { tuples, definitions } = state;
+    if (!definitions.hasSpace(space) && results.every(({ replaces }) => replaces === undefined))
+      return results;
+    return results.map((result) => {
+      const named = result.replaces === undefined ? noRow : tuples.rowOf(result.replaces);
+      if (named !== noRow && tuples.rows.isClaimed(named)) return result;
+      const [row = noRow] =
+        definitions.ofTuple(space, result.bytes)?.keys?.versionsOf(result.bytes) ?? [];
+      const isFree = row !== noRow && tuples.rows.isReady(row) && !locks.isTaken(tuples.idOf(row));
+      return { ...result, replaces: isFree ? tuples.idOf(row) : undefined };
+    });
+  }
+
   /** Whether a waiting take would get such a tuple when it is unlocked. */
   isWanted(space: SpaceId, bytes: Uint8Array, offsets: FieldOffsets): boolean {
-    return this.#queue.first(space, bytes, offsets, ({ query }) => query.min <= 1) !== undefined;
+    return this.#line.first(space, bytes, offsets, ({ query }) => query.min <= 1) !== undefined;
   }
 
   /** E2: the outcome of that hand-over. Undefined if the write had no effect. */
@@ -407,7 +465,7 @@ export class Takes {
     assert(counts.logged === 0, 'a take must learn the outcome of its entry');
     assert(counts.gone === 0, 'a take that has ended must be forgotten');
     assert(counts.offered === this.offers, 'each offer must lapse');
-    assert(counts.waiting === this.#queue.count, 'the queue must contain the waiting takes');
+    assert(counts.waiting === this.#line.count, 'the line must contain the waiting takes');
     assert(
       this.#writes.every((count) => count === 0),
       'an applied write must not count as in flight',
@@ -416,7 +474,7 @@ export class Takes {
 
   // The steps of one take.
 
-  /** W1: gives the take its unlocked matches. If there are not enough, it waits in the queue. */
+  /** W1: gives the take its unlocked matches. If there are not enough, it waits in line. */
   #match(waiter: Waiter): void {
     if (waiter.isCancelled) this.#sayNothing(waiter);
     // While it searches, the take gets no tuples.
@@ -430,7 +488,6 @@ export class Takes {
   #serve(waiter: Waiter, found: Found): void {
     if (found.isEnough) {
       const { query } = waiter;
-      const { template = query.template, tuples } = found;
       const later = this.stages.choose(query, !waiter.isDirect && waiter.heldUntilMs === 0);
       if (later?.length === 0) {
         this.#enter(waiter, 'paused');
@@ -438,10 +495,7 @@ export class Takes {
         this.#held.add(waiter);
         return;
       }
-      const chosen = later ?? this.#fair.choose(query, template, tuples);
-      const { tuples: store } = this.#context.state;
-      const isAllowed = !chosen.some((id) => this.#finder.isReserved(store.rowOf(id), query));
-      this.#give(waiter, isAllowed ? chosen : tuples);
+      this.#give(waiter, later ?? found.tuples);
       return;
     }
     this.#enter(waiter, 'waiting');
@@ -456,30 +510,38 @@ export class Takes {
    */
   #search(waiter: Waiter, rank = 0): void {
     const { query, router } = waiter;
-    const { state, matcher } = this.#context;
+    const { state, matcher, queues } = this.#context;
     this.#enter(waiter, 'paused');
     const template = query.template.ranked?.[rank] ?? query.template;
     const { states } = matcher;
     const search = new Search(state, matcher, {
       space: query.space,
       template,
+      order: query.order,
       states,
       max: manyMax,
-      filter: (row) => !this.#finder.isReserved(row, query),
+      filter: (row) => !this.#finder.isReserved(row, query) && !queues.holdsBack(row),
     });
+    const { openings } = queues;
     waiter.search = search;
     this.#context.searches.add(router, search, () => {
       waiter.search = undefined;
       const rows = search.rows();
       matcher.withKnown(template, rows, () => {
-        const found = this.#finder.oldest({ ...query, template });
+        const found = this.#finder.first({ ...query, template });
         assert(found !== undefined, 'the search has compared all tuples');
-        if (found.isEnough || template === query.template) this.#serve(waiter, found);
+        const isPending =
+          queues.plan(query.space, template)?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
+        if (found.isEnough || template === query.template)
+          this.#serve(waiter, { ...found, isPending });
         else this.#search(waiter, rank + 1);
         // The search stopped at `manyMax` matches, all locked. There may be more, so search again
         // later.
         if (waiter.state === 'waiting' && rows.length >= manyMax && found.hidden !== 0)
           this.#block(waiter, found.hidden);
+        // The search has not noticed the jobs whose turn has come meanwhile.
+        if (waiter.state === 'waiting' && waiter.isQueued && queues.openings > openings)
+          this.#awake.add(waiter);
       });
     });
   }
@@ -504,22 +566,10 @@ export class Takes {
   }
 
   /** E1: logs the hand-over. */
-  #hand(waiter: Waiter, found: readonly TupleId[]): void {
+  #hand(waiter: Waiter, tuples: readonly TupleId[]): void {
     const { operation, query } = waiter;
-    const preferred = waiter.isDirect ? this.#finder.preferred(query, found) : undefined;
-    const { tuples = found, requeued } = preferred ?? {};
-    this.#enter(
-      waiter,
-      'logged',
-      requeued === undefined ? tuples : [...tuples, ...requeued.tuples],
-    );
-    const command: Command = {
-      kind: 'hand',
-      operation,
-      tuples,
-      claim: query.claim,
-      ...(requeued && { requeued }),
-    };
+    this.#enter(waiter, 'logged', tuples);
+    const command: Command = { kind: 'hand', operation, tuples, claim: query.claim };
     this.#context.propose(command, (outcome) => {
       if (outcome.kind === 'result' || outcome.kind === 'stop') this.#end(waiter, outcome);
       else if (waiter.isDirect) this.#searchAgain(waiter);
@@ -541,7 +591,7 @@ export class Takes {
     this.#answer(waiter, { kind: 'miss', offerEpoch: this.#context.epoch, offer });
   }
 
-  /** The tuple of a direct take was gone. Takes before it in the queue get new tuples first. */
+  /** The tuple of a direct take was gone. Takes before it in line get new tuples first. */
   #searchAgain(waiter: Waiter): void {
     this.#enter(waiter, 'paused');
     this.#context.awake.push(() => {
@@ -558,8 +608,9 @@ export class Takes {
    */
   #sayEmpty(waiter: Waiter, found: Found): void {
     const isDue = waiter.isDirect ? waiter.isWaitEnded : !waiter.isTold;
-    if (!isDue) return;
-    if (found.mayBeEnough && found.hidden !== 0) this.#block(waiter, found.hidden);
+    if (!isDue || found.isPending) return;
+    if (found.hidden !== 0) this.#block(waiter, found.hidden);
+    else if (this.#awaitsReceipt(waiter)) return;
     else if (waiter.isDirect) this.#sayNothing(waiter);
     else {
       waiter.isTold = true;
@@ -567,11 +618,26 @@ export class Takes {
     }
   }
 
+  /** Lets a take without a wait look again after a receipt. Returns false if there is none to wait for. */
+  #awaitsReceipt(waiter: Waiter): boolean {
+    if (!waiter.isQueued || !waiter.hadNoWait) return false;
+    const { queues, busy, nowMs } = this.#context;
+    for (const queue of queues.plan(waiter.query.space, waiter.query.template)?.queues ?? [])
+      for (const [tuple, takenMs] of queue.blocked > 0 ? queue.handed : []) {
+        if (Math.floor(takenMs) > waiter.arrivalMs || takenMs + receiptMs <= nowMs) continue;
+        busy.wait(tuple, { endMs: takenMs + receiptMs, resume: () => this.#wake(waiter) });
+        return true;
+      }
+    return false;
+  }
+
+  #wake(waiter: Waiter): void {
+    if (waiter.state === 'waiting') this.#awake.add(waiter);
+  }
+
   /** W2: the take's only matches are locked. It searches again when this one is released. */
   #block(waiter: Waiter, tuple: TupleId): void {
-    this.#context.locks.block(tuple, () => {
-      if (waiter.state === 'waiting') this.#awake.add(waiter);
-    });
+    this.#context.locks.block(tuple, () => this.#wake(waiter));
   }
 
   /**
@@ -598,7 +664,7 @@ export class Takes {
 
   /**
    * The only place that changes the state of a take. Ends what does not belong to the new state: its
-   * search, its place in the queue, and its locks. `tuples` are those of its offer or its entry.
+   * search, its place in line, and its locks. `tuples` are those of its offer or its entry.
    */
   #enter(waiter: Waiter, state: WaiterState, tuples: readonly TupleId[] = noTuples): void {
     const { locks, searches } = this.#context;
@@ -607,14 +673,39 @@ export class Takes {
     waiter.search = undefined;
     this.#held.delete(waiter);
     if (state !== 'waiting') {
-      this.#queue.remove(waiter);
+      this.#line.remove(waiter);
       this.#awake.delete(waiter);
-    } else if (waiter.place === undefined) this.#queue.add(waiter);
+      this.#leaveQueue(waiter);
+    } else {
+      if (waiter.place === undefined) this.#line.add(waiter);
+      this.#joinQueue(waiter);
+    }
     if (state === 'offered' || state === 'logged') locks.take(waiter, tuples);
     else locks.leave(waiter, waiter.tuples);
     if (state === 'gone') this.#all.remove(waiter);
     waiter.tuples = tuples;
     waiter.state = state;
+  }
+
+  #joinQueue(waiter: Waiter): void {
+    const plan = waiter.isQueued
+      ? undefined
+      : this.#context.queues.plan(waiter.query.space, waiter.query.template);
+    if (plan === undefined) return;
+    waiter.isQueued = true;
+    waiter.queue = plan.queues.length === 1 ? plan.queues[0] : undefined;
+    this.#queued.set(
+      waiter.queue,
+      (this.#queued.get(waiter.queue) ?? new Set<Waiter>()).add(waiter),
+    );
+  }
+
+  #leaveQueue(waiter: Waiter): void {
+    if (!waiter.isQueued) return;
+    const waiters = this.#queued.get(waiter.queue);
+    waiters?.delete(waiter);
+    if (waiters?.size === 0) this.#queued.delete(waiter.queue);
+    waiter.isQueued = false;
   }
 
   #answer({ router, call }: { router: RouterId; call: CallId }, answer: Answer): void {

@@ -3,11 +3,12 @@ import type { CallId, RouterId, TupleId } from '../../base/ids.ts';
 import type { Query, Read, Take } from '../../schema/gen/coordination.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { LeaderContext } from './leader-context.ts';
+import type { Queue } from './queues/queue.ts';
 import type { Search } from './search/search.ts';
 import type { Place, Waiting } from './waiting-index.ts';
 
 /**
- * `waiting`: in the queue. `paused`: gets no tuples until it registers again, its search ends, or it can try
+ * `waiting`: in line. `paused`: gets no tuples until it registers again, its search ends, or it can try
  * again after a failed hand-over. `offered`: tuples are locked for it. `logged`: a hand-over to it is in
  * flight. `confirming`: it gets nothing, and learns this when the leadership is confirmed. `gone`: removed.
  */
@@ -67,6 +68,11 @@ export class Waiter extends WaitingCall {
   state: WaiterState = 'paused';
   /** Whether no other partition can have a match, so that tuples are handed over without an offer. */
   readonly isDirect: boolean;
+  /** Whether its wait had already ended when it arrived. */
+  readonly hadNoWait: boolean;
+  /** Whether it waits for jobs of queues, and their queue if there is only one. */
+  isQueued = false;
+  queue: Queue | undefined = undefined;
   /** W2: whether EMPTY was sent. */
   isTold = false;
   /** Whether the take must end without a tuple, unless one is already on its way. */
@@ -82,6 +88,7 @@ export class Waiter extends WaitingCall {
     super(from, take, context);
     this.operation = take.operation;
     this.isDirect = take.direct;
+    this.hadNoWait = take.waitEnded && !take.query.waitedMs;
   }
 }
 

@@ -5,16 +5,18 @@
 import {
   type CompiledPattern,
   type FieldOffsets,
+  hash32,
+  hashOfPattern,
   hashOfTuple,
   MATCHES,
   matching,
   missedBy,
   NumberMap,
+  shapeOf,
 } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import type { Query } from '../../schema/gen/coordination.ts';
 import { rowBytes, work } from './comparison-budget.ts';
-import { type Lookup, lookupOf } from './search/tuple-index.ts';
 
 /**
  * How many different combinations of fixed fields in a space have their own lines of waiting calls. All
@@ -140,6 +142,22 @@ class WaitingLine {
 interface Shape {
   readonly fields: readonly number[];
   readonly lines: NumberMap<WaitingLine>;
+}
+
+/** The fields that an alternative of a template fixes, and the hashes of its matches. */
+interface Lookup {
+  readonly fields: readonly number[];
+  readonly hashes: readonly number[];
+}
+
+/** Undefined if the alternative fixes no field. */
+function lookupOf(pattern: CompiledPattern): Lookup | undefined {
+  const fields = shapeOf(pattern);
+  if (fields.length > 0) return { fields, hashes: [hashOfPattern(pattern, fields)] };
+  for (const [field, matcher] of pattern.matchers.entries())
+    if (matcher.kind === 'any-of')
+      return { fields: [field], hashes: matcher.keys.map((key) => hash32(key)) };
+  return undefined;
 }
 
 /** The place of all other calls. */

@@ -4,7 +4,7 @@
  * that already wait come first.
  */
 import { FieldOffsets, Fifo, matching, type Template } from '@tuplet/proto';
-import type { TupleId } from '../../base/ids.ts';
+import type { SpaceId, TupleId } from '../../base/ids.ts';
 import type { WaitRequest } from '../../schema/gen/log.ts';
 import { templateOf } from '../partition/jobs/wait-table.ts';
 import { canBeTaken } from '../partition/jobs/waits.ts';
@@ -34,6 +34,8 @@ export class WaitingJobs implements RowObserver {
   /** For a wait for several tuples: how many more must arrive before another search can succeed. */
   readonly #lacking = new WeakMap<WaitRequest, number>();
   readonly #searching = new Set<WaitRequest>();
+  /** The waits with a match that its queue has held back. */
+  readonly #blocked = new Set<WaitRequest>();
   /** The waits and tuples that entries in flight name. */
   readonly #logged = new Set<WaitRequest | TupleId>();
 
@@ -69,6 +71,15 @@ export class WaitingJobs implements RowObserver {
     const { tuples, waits } = this.#context.state;
     if (tuples.rows.isReady(row) && waits.heldFor(tuples.rows.space(row)) > 0)
       this.#tuples.push(tuples.idOf(row));
+  }
+
+  /** Call it when a queue of the space may admit further jobs. */
+  reopen(space: SpaceId): void {
+    for (const wait of this.#blocked) {
+      if (wait.space !== space) continue;
+      this.#blocked.delete(wait);
+      this.#due.push(wait);
+    }
   }
 
   /** Whether `resume` has work for the next turn. */
@@ -108,6 +119,10 @@ export class WaitingJobs implements RowObserver {
         yield;
         if (tuples.rowOf(tuple) !== row || !this.#isFree(row)) return;
         if (!this.#isOpen(wait) || !tuples.matches(row, this.#compiled(wait))) continue;
+        if (!this.#context.queues.admits(row)) {
+          this.#blocked.add(wait);
+          continue;
+        }
         if (wait.count === 1) {
           this.#log(wait, [tuple]);
           return;
@@ -119,7 +134,7 @@ export class WaitingJobs implements RowObserver {
   }
 
   #search(wait: WaitRequest): void {
-    const { state, matcher, searches, limits } = this.#context;
+    const { state, matcher, searches, queues, limits } = this.#context;
     const { space, count } = wait;
     if (!this.#isOpen(wait) || this.#searching.has(wait)) return;
     if (count > 1) this.#lacking.set(wait, 1);
@@ -127,7 +142,8 @@ export class WaitingJobs implements RowObserver {
       this.#searching.delete(wait);
       if (!this.#isOpen(wait)) return;
       const free = rows.filter(this.#isFree);
-      const ids = free.slice(0, count).map((row) => state.tuples.idOf(row));
+      const ids = queues.admitted(free.slice(0, count)).map((row) => state.tuples.idOf(row));
+      if (ids.length < Math.min(count, free.length)) this.#blocked.add(wait);
       if (ids.length === count) this.#log(wait, ids);
       // A long search does not learn when an entry in flight takes or leaves a tuple.
       else if (free.length < rows.length || (this.#lacking.get(wait) ?? 1) < 1)
@@ -139,7 +155,13 @@ export class WaitingJobs implements RowObserver {
       return;
     }
     const template = this.#compiled(wait);
-    const query = { space, template, states: matcher.states, max: count, filter: this.#isFree };
+    const filter = (row: Row): boolean => {
+      if (!this.#isFree(row)) return false;
+      if (queues.admits(row)) return true;
+      if (!this.#blocked.has(wait) && state.tuples.matches(row, template)) this.#blocked.add(wait);
+      return false;
+    };
+    const query = { space, template, states: matcher.states, max: count, filter };
     const search = new Search(state, matcher, query);
     if (search.begin(limits.searchSliceRows * rowBytes)) found(search.rows());
     else {
@@ -149,10 +171,15 @@ export class WaitingJobs implements RowObserver {
   }
 
   #log(wait: WaitRequest, tuples: readonly TupleId[]): void {
+    const { queues, locks } = this.#context;
     for (const each of [wait, ...tuples]) this.#logged.add(each);
+    for (const tuple of tuples) queues.setMatched(tuple, true);
     this.#context.propose({ kind: 'match', job: wait.job, tuples }, ({ kind }) => {
       for (const each of [wait, ...tuples]) this.#logged.delete(each);
+      for (const tuple of tuples) queues.setMatched(tuple, false);
       if (kind === 'miss') this.#due.push(wait);
+      // Takes pass over the jobs of a queue that such an entry names.
+      for (const tuple of tuples) locks.release(tuple);
       // Other waits have passed over these tuples.
       for (const tuple of tuples)
         if (this.#isFree(this.#context.state.tuples.rowOf(tuple))) this.#tuples.push(tuple);

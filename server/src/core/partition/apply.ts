@@ -16,6 +16,7 @@ import type {
   ExpireCommand,
   HandCommand,
   JobSelection,
+  KeyedCommand,
   Operation,
   ReaderCommand,
   ReceiptCommand,
@@ -29,6 +30,7 @@ import type {
 import type { Result, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import { writeCopy } from './copies.ts';
+import { changeByKey, writeBlocker } from './definitions/keyed-changes.ts';
 import { writeVersion } from './jobs/debounce.ts';
 import { finite, handedTuple } from './jobs/described.ts';
 import {
@@ -71,6 +73,10 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
     if (found.length > 0)
       return finish(state, command, { kind: 'unchanged', rejection: undefined });
   }
+  const blocker = writeBlocker(state, space, command.tuples, command.debounce?.others.template);
+  if (blocker !== undefined && 'busy' in blocker) return { kind: 'miss', ...blocker };
+  if (blocker !== undefined)
+    return finish(state, command, { kind: 'unchanged', rejection: blocker });
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
     let written: WrittenTuple | undefined;
@@ -91,6 +97,16 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
     return begin(state, to) ?? { kind: 'result', result: handOver(state, to, rows, options) };
   });
   return { ...outcome, handOvers };
+}
+
+/** K2: puts or deletes the tuple with a unique key. */
+export function applyKeyed(state: PartitionState, { operation, change }: KeyedCommand): Outcome {
+  const early = begin(state, operation);
+  if (early !== undefined) return early;
+  if (state.dropped.has(change.space)) return { kind: 'miss' };
+  const result = changeByKey(state, change);
+  if ('busy' in result) return { kind: 'miss', ...result };
+  return finish(state, { operation, space: change.space }, result);
 }
 
 /** E1 `ACCEPT`, E1 `HAND`: hands over all tuples or none. */
@@ -283,6 +299,7 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
         state.takeLimits.changed(row, 'queued', 'queued');
     } else handleTimeout(state, row);
   }
+  state.definitions.forgetOldTakes();
   return { kind: 'done' };
 }
 
@@ -296,6 +313,8 @@ export function applyExpire(state: PartitionState, command: ExpireCommand): Outc
 export function applyDropSpace(state: PartitionState, command: DropSpaceCommand): Outcome {
   const { tuples, limits } = state;
   state.dropped.add(command.space);
+  state.definitions.drop(command.space);
+  if (state.preparation?.space === command.space) state.preparation = undefined;
   state.readers.drop(command.space);
   state.waits.drop(command.space);
   state.finished.drop(command.space);

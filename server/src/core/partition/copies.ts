@@ -2,13 +2,15 @@
  * Writes the copy of a tuple from another space, with its lease, delay, failures, steps and stop
  * (semantics 3.38). Import and mirror both use this.
  */
+
 import type { SpaceId } from '../../base/ids.ts';
 import type { NewTuple, Original } from '../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
+import { upsert } from './definitions/keyed-changes.ts';
 import { finite } from './jobs/described.ts';
 import { type Job, noJob } from './jobs/job.ts';
-import { becomeReady, endWait, makeDead, writeTuple } from './jobs/job-life.ts';
+import { becomeReady, endWait, makeDead } from './jobs/job-life.ts';
 import { withoutOldSteps } from './jobs/old-steps.ts';
 import type { PartitionState } from './partition-state.ts';
 import { staysInPlace } from './replace.ts';
@@ -32,7 +34,7 @@ export function writeCopy(
   if (row === noRow) {
     const leaseMs = leaseEndMs === never ? undefined : leaseEndMs - timestampMs;
     const timed = { ...tuple, leaseMs, delayMs: delayMs || undefined };
-    row = tuples.rowOf(writeTuple(state, space, timed, original.writtenAtMs).id);
+    row = tuples.rowOf(upsert(state, space, timed, original.writtenAtMs).id);
   } else {
     endWait(state, row);
     const old = tuples.kept(row);

@@ -1,8 +1,10 @@
 /**
  * The outcome of an applied entry, the same on every replica. The leader answers callers with it.
  */
+
 import type { SessionId, TupleId } from '../../base/ids.ts';
 import type { Rejection, Result } from '../../schema/gen/results.ts';
+import type { Conflict } from './definitions/define.ts';
 
 /** The outcome of an operation: its result, new or stored, or why it was rejected. */
 export type OperationOutcome =
@@ -21,9 +23,13 @@ export type Outcome =
   | { readonly kind: 'stop'; readonly why: Rejection }
   /**
    * The entry had no effect, because the state had changed since the leader's decision. The leader
-   * must decide again.
+   * must decide again, and first wait if a client has the tuple `busy`.
    */
-  | { readonly kind: 'miss' }
+  | { readonly kind: 'miss'; readonly busy?: TupleId }
+  /** K1: how far this replica has got with the index of a new unique key. */
+  | { readonly kind: 'prepared'; readonly isComplete: boolean }
+  /** K1: a tuple contradicts the key. Replicas can find different ones. */
+  | { readonly kind: 'conflict'; readonly conflict: Conflict }
   | { readonly kind: 'received' }
   /** The jobs that were cancelled, stopped or retried. */
   | { readonly kind: 'changed'; readonly tuples: readonly TupleId[] }

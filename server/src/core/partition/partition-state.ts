@@ -13,6 +13,7 @@ import type {
   Entry,
   LeadCommand,
   OpenSessionCommand,
+  PermitsCommand,
 } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { featureLevels, levels } from '../../schema/levels.ts';
@@ -23,6 +24,7 @@ import {
   applyEnd,
   applyExpire,
   applyHand,
+  applyKeyed,
   applyReader,
   applyReceipt,
   applyRenew,
@@ -32,6 +34,9 @@ import {
   applyWrite,
   nextSession,
 } from './apply.ts';
+import { applyDefine, type Preparation } from './definitions/define.ts';
+import { Definitions } from './definitions/definitions.ts';
+import { allKeys, withTakes } from './definitions/recent-takes.ts';
 import { DroppedIds } from './dropped-space-ids.ts';
 import { EventLog } from './events/event-log.ts';
 import { NamedReaders } from './events/named-readers.ts';
@@ -44,8 +49,10 @@ import { withoutOldSteps } from './jobs/old-steps.ts';
 import { deliver } from './jobs/settle.ts';
 import { WaitTable } from './jobs/wait-table.ts';
 import { sendMatches } from './jobs/waits.ts';
+import { convertRules } from './legacy/convert-rules.ts';
+import { OrderedGroups } from './legacy/ordered-groups.ts';
+import { TakeLimits } from './legacy/take-limits.ts';
 import { removeLost } from './lost-tuples.ts';
-import { OrderedGroups } from './ordered-groups.ts';
 import { Outbox } from './outbox.ts';
 import type { Outcome } from './outcome.ts';
 import { Returns } from './redelivery.ts';
@@ -55,7 +62,6 @@ import { allPartitions, handedBytes, Sessions } from './sessions.ts';
 import { setClock } from './set-clock.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
 import { stateHashOf } from './snapshot/state-hash.ts';
-import { TakeLimits } from './take-limits.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import { TupleStore, type TupleUse } from './tuples/tuple-store.ts';
 
@@ -105,6 +111,10 @@ export class PartitionState {
   readonly returns: Returns;
   readonly jobs: JobTable;
   readonly waits: WaitTable = new WaitTable();
+  readonly definitions: Definitions = new Definitions(this);
+  /** The index for a key that will become unique. Not part of snapshots. */
+  preparation: Preparation | undefined;
+  /** These two are empty unless an older version has written rules that are not converted yet. */
   readonly groups: OrderedGroups;
   readonly takeLimits: TakeLimits = new TakeLimits(this);
   /** Tuples for other partitions. */
@@ -145,6 +155,16 @@ export class PartitionState {
     this.groups = new OrderedGroups(this.tuples);
     this.jobs = new JobTable(this.tuples.rows);
     this.tuples.limited = (row, from, to) => this.takeLimits.changed(row, from, to);
+    this.tuples.contents = {
+      added: (row, isLoaded) => {
+        this.definitions.added(row, isLoaded);
+        this.preparation?.added(row);
+      },
+      removed: (row) => {
+        this.definitions.removed(row);
+        this.preparation?.removed(row);
+      },
+    };
   }
 
   /** Applies the entry at `index`. It must be the next one after the last applied entry. */
@@ -223,10 +243,11 @@ export class PartitionState {
     return this.tuples.due(timestampMs, batchTuplesMax, batchBytesMax);
   }
 
-  /** The tuples of a space that count towards its quotas, with their steps and traces. */
+  /** The tuples of a space that count towards its quotas, with their steps, traces and recent takes. */
   keptIn(space: SpaceId): TupleUse {
     const { tuples, bytes } = this.tuples.keptIn(space);
-    return { tuples, bytes: bytes + this.jobs.stepBytesIn(space) + this.jobs.traceBytesIn(space) };
+    const details = this.jobs.stepBytesIn(space) + this.jobs.traceBytesIn(space);
+    return { tuples, bytes: bytes + details + this.definitions.takeBytesIn(space) };
   }
 
   /** Approximate memory that counts towards the budget of a space, in bytes (semantics 10.13). */
@@ -248,6 +269,15 @@ export class PartitionState {
       row = tuples.nextReady(row);
     }
     return sinceMs;
+  }
+
+  /** The tuples that are handed over or claimed. Some come twice. */
+  *heldRows(): Generator<Row> {
+    yield* this.jobs.claimed;
+    if (this.tuples.counts().handed === 0) return;
+    yield* this.returns.rows();
+    for (const { operations } of this.sessions.allKnown())
+      for (const { handed } of operations.values()) yield* handed;
   }
 
   /** Whether a claim has not ended yet. */
@@ -411,10 +441,17 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
     case 'drop-space':
       return applyDropSpace(state, command);
     case 'limit':
-      state.takeLimits.set(command);
+      if (!state.definitions.hasSpace(command.space)) state.takeLimits.set(command);
       return { kind: 'done' };
+    case 'convert-rules':
+      convertRules(state, command);
+      return { kind: 'done' };
+    case 'define':
+      return applyDefine(state, command);
+    case 'keyed':
+      return applyKeyed(state, command);
     case 'permits': // P1
-      state.takeLimits.countPermits(command);
+      countPermits(state, command);
       return { kind: 'done' };
     case 'reader':
       return applyReader(state, command);
@@ -439,8 +476,19 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
   }
 }
 
+function countPermits(state: PartitionState, command: PermitsCommand): void {
+  const { takes, definition } = state.definitions.ofTag(command.space, command.tag) ?? {};
+  if (takes === undefined || definition === undefined) state.takeLimits.countPermits(command);
+  else if (definition.total.max > 0)
+    takes.set(
+      allKeys,
+      withTakes(takes.get(allKeys), definition.total, state.timestampMs, command.count),
+    );
+}
+
 function applyLead(state: PartitionState, { lost }: LeadCommand): Outcome {
   state.requests.ledSinceMs = state.timestampMs;
+  state.preparation = undefined;
   removeLost(state, lost?.tuples ?? []);
   return { kind: 'done' };
 }

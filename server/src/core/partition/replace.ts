@@ -5,13 +5,16 @@
  *
  * The messages of rejections are stored with the results, so they are part of the log format.
  */
+
 import type {
   ContentChange,
   NewTuple,
   ReplaceChange,
   RequestRejection,
 } from '../../schema/gen/log.ts';
+import { changesKey } from './definitions/keyed-changes.ts';
 import { incremented } from './increment.ts';
+import { oldGroupOf } from './jobs/job-life.ts';
 import { roomBytes } from './jobs/steps.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './tuples/rows.ts';
@@ -24,6 +27,12 @@ export const revisionChanged: RequestRejection = {
 
 /** The worker has lost its claim. */
 const claimEnded: RequestRejection = { reason: 'CLAIM_LOST', message: 'the claim has ended' };
+
+const otherKey: RequestRejection = {
+  reason: 'ROUTE_CHANGES',
+  message:
+    'the new tuple has another key than the old one; take the old tuple and write the new one',
+};
 
 /** A job cannot take new contents because of its steps. */
 export const outgrown: RequestRejection = {
@@ -49,6 +58,7 @@ export function newContents(
   const contents = contentsOf(state, row, change);
   if (contents === undefined || 'reason' in contents) return contents;
   if (outgrows(state, row, contents)) return outgrown;
+  if (changesKey(state, row, contents.bytes)) return otherKey;
   if (!changesLimit(state, row, contents)) return contents;
   const message = 'the new tuple belongs to another take limit than the old one';
   return { reason: 'GROUP_CHANGES', message };
@@ -57,7 +67,7 @@ export function newContents(
 /** Whether a result can take the place of a claimed tuple. Otherwise it is a new tuple. */
 export function staysInPlace(state: PartitionState, row: Row, result: NewTuple): boolean {
   if (moved(state, row, result) !== undefined || outgrows(state, row, result)) return false;
-  return !changesLimit(state, row, result);
+  return !changesKey(state, row, result.bytes) && !changesLimit(state, row, result);
 }
 
 /** Whether a job would no longer fit into an answer. */
@@ -107,15 +117,17 @@ function contentsOf(
 
 /** Rejects new contents that belong to another slot or ordered group than the old ones. */
 function moved(
-  { tuples: { rows } }: PartitionState,
+  state: PartitionState,
   row: Row,
-  { slot, group = 0 }: Pick<ReplaceChange, 'slot' | 'group'>,
+  contents: Pick<ReplaceChange, 'slot' | 'group'>,
 ): RequestRejection | undefined {
+  const { rows } = state.tuples;
+  const { slot } = contents;
   if (rows.slot(row) !== slot) {
     const message = `the new tuple belongs to slot ${slot}, but the old one to slot ${rows.slot(row)}`;
     return { reason: 'ROUTE_CHANGES', message };
   }
-  if (rows.group(row) === group) return undefined;
+  if (rows.group(row) === oldGroupOf(state, rows.space(row), contents)) return undefined;
   const message = 'the new tuple belongs to another ordered group than the old one';
   return { reason: 'GROUP_CHANGES', message };
 }

@@ -28,6 +28,7 @@ export function setClock(state: PartitionState, nowMs: TimestampMs): void {
   // If all times move alike, they keep their order.
   if (undoesOutage || state.level >= featureLevels.jobLife) tuples.deadlines.reorder();
   state.takeLimits.moveTimes(moved);
+  for (const { takes } of state.definitions.all()) takes.moveTimes(oldMs, moved);
   state.sessions.moveTimes(moved);
   state.finished.moveTimes(moved, byMs < 0 ? nowMs : 0);
   state.eventLog.cutFuture(nowMs);

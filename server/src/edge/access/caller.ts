@@ -115,6 +115,11 @@ export class Caller {
     );
   }
 
+  /** Whether the client can change definitions in a space. Other users of the space can only repeat them. */
+  canChangeDefinitions(space: SpaceRef): boolean {
+    return this.permissions.isAdmin || this.#rejection(writes | takes, space) === undefined;
+  }
+
   #rejection(needed: Bits, space: SpaceRef): Failure | undefined {
     // The router rejects this request, because it names no space.
     if ('name' in space && space.name === '') return undefined;

@@ -31,6 +31,8 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   read: ['read'],
   readMany: ['read'],
   count: ['read'],
+  aggregate: ['read'],
+  get: ['read'],
   // The names of workers also need `observe`.
   searchHistory: ['read'],
   removeHistory: ['read', 'take'],
@@ -56,6 +58,12 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   // These return the old tuple.
   replace: ['take', 'write'],
   increment: ['take', 'write'],
+  // This removes the old tuple.
+  put: ['take', 'write'],
+  delete: ['take'],
+  // A change also needs `take` and `write`.
+  define: 'any',
+  listDefinitions: 'any',
   // A stream that begins with all tuples also needs `read`, and a list of tuples only that.
   notify: ['notify'],
   // A reader writes tuples, which its workers take.

@@ -13,9 +13,10 @@ import { type Failure, isFailure } from '../../node/router/failure.ts';
 import type { Request } from '../../node/router/request.ts';
 import type { Admission } from '../access/access-control.ts';
 import type { Caller } from '../access/caller.ts';
-import { RejectedError, type RouterCall, requestOf } from './decode.ts';
+import { type RouterCall, requestOf } from './decode.ts';
 import { drain } from './limits/cancelled-calls.ts';
 import { innerCall, StreamMeter } from './limits/stream-meter.ts';
+import { RejectedError } from './rejected.ts';
 import { failureOf, grpcStatusOf } from './status.ts';
 
 interface Applicant {
@@ -60,7 +61,8 @@ export function permittedRequestOf(call: RouterCall, caller: Caller | undefined)
   const request = requestOf(call);
   const rejection = caller?.rejectionOfCall(call.kind, request);
   if (rejection !== undefined) throw new RejectedError(rejection);
-  return request;
+  if (request.kind !== 'define' || caller === undefined) return request;
+  return { ...request, canChange: caller.canChangeDefinitions(request.space) };
 }
 
 /** Health checks need no credentials, because load balancers and Kubernetes send none. */

@@ -1,7 +1,8 @@
 /** Decodes the calls of an Exchange message one by one, because they need far more memory afterwards. */
 import { DecodeError, malformed, Reader } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
-import { receivedBytes, reject } from './decode.ts';
+import { receivedBytes } from './decode.ts';
+import { reject } from './rejected.ts';
 
 /**
  * Maximum number of calls in a message of an Exchange. Enough to start and end all calls that a

@@ -7,18 +7,18 @@ import {
   canonicalTuple,
   canonicalValue,
   durationMsMax,
-  type ErrorReason,
   failureLimitMax,
   isProblem,
   isTraceparent,
   isTracestate,
+  keyOf,
   limits,
   manyMax,
   noFailureLimit,
   tracestateMax,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
-import { EndingCause, EventKind, TupleState } from '@tuplet/proto/contract';
+import { AggregateKind, EndingCause, EventKind, TupleState } from '@tuplet/proto/contract';
 import { assert } from '../../base/assert.ts';
 import type {
   LogIndex,
@@ -42,7 +42,6 @@ import { reasonsMax, replacedReason, timeMsMax } from '../../core/partition/jobs
 import { roomBytes, stepsProblem } from '../../core/partition/jobs/steps.ts';
 import { failuresCounted } from '../../core/partition/tuples/rows.ts';
 import { electionTicks } from '../../core/raft/options.ts';
-import { type Failure, invalid } from '../../node/router/failure.ts';
 import type {
   ClaimRequest,
   Identity,
@@ -58,6 +57,8 @@ import { shortened } from '../../node/router/request.ts';
 import { textLengthMax } from '../../node/schedules/schedule.ts';
 import type { ClaimKey, JobChange, Original, Step } from '../../schema/gen/log.ts';
 import { namesTupleState } from '../../schema/gen/results.ts';
+import { definitionOf, fieldPathOf, orderOf, positionOf } from './definition-codec.ts';
+import { RejectedError, reject } from './rejected.ts';
 
 /** Maximum length of the name of a step, in characters. */
 const stepNameMax = 200;
@@ -72,21 +73,6 @@ assert(
   'a session must survive the failure of a node',
 );
 assert(holdMsMax * 4 <= sessionLeaseMsMin, 'a paused stream must not lose its sessions');
-
-/** Thrown for a request with an invalid field, and caught where calls start. */
-export class RejectedError extends Error {
-  override readonly name = 'RejectedError';
-  readonly failure: Failure;
-  constructor(failure: Failure) {
-    super(failure.message);
-    this.failure = failure;
-  }
-}
-
-/** Throws RejectedError for an invalid argument. */
-export function reject(reason: ErrorReason, field: string, message: string, limit?: number): never {
-  throw new RejectedError(invalid(reason, field, message, limit));
-}
 
 /** Every call of Exchange except `end_call`, which the gateway handles itself. */
 export type RouterCall = Exclude<contract.CallRequest, { readonly kind: 'endCall' }>;
@@ -136,6 +122,18 @@ export function requestOf(call: RouterCall): Request {
         },
         absent: required(call.value.absent, 'absent'),
       };
+    case 'put': {
+      const { space, operation, tuple, lease, condition, trace } = call.value;
+      return {
+        kind: 'put',
+        space: spaceOf(space),
+        operation: operationOf(operation),
+        tuple: tupleOf(tuple, lease, null, '', traceOf(trace, '')),
+        revision: condition?.value,
+      };
+    }
+    case 'get':
+      return getOf(call.value);
     case 'read':
     case 'readMany':
       return readOf(call);
@@ -149,6 +147,7 @@ export function requestOf(call: RouterCall): Request {
   }
 }
 
+// biome-ignore lint/complexity/noExcessiveLinesPerFunction: one case for each call.
 function shortRequestOf(
   call: Exclude<
     RouterCall,
@@ -157,6 +156,8 @@ function shortRequestOf(
         | 'write'
         | 'writeMany'
         | 'writeIfAbsent'
+        | 'put'
+        | 'get'
         | 'read'
         | 'readMany'
         | 'take'
@@ -182,6 +183,19 @@ function shortRequestOf(
         states: statesOf(call.value.states, unfinished),
         failed: hasFailedOnly(call.value, call.value.template),
       };
+    case 'aggregate':
+      return aggregateOf(call.value);
+    case 'delete': {
+      const { tag, key, condition } = call.value;
+      const named = { tag: required(tag, 'tag'), keys: [required(key, 'key')] };
+      return { kind: 'delete', ...head(call.value), ...named, revision: condition?.value };
+    }
+    case 'define': {
+      const definition = definitionOf(call.value.definition);
+      return { kind: 'define', space: spaceOf(call.value.space), definition, canChange: true };
+    }
+    case 'listDefinitions':
+      return { kind: 'list-definitions', space: spaceOf(call.value.space) };
     case 'renew':
       return {
         kind: 'renew',
@@ -240,6 +254,34 @@ function head(message: {
   readonly operation: contract.OperationId | null;
 }): { readonly space: SpaceRef; readonly operation: Identity | undefined } {
   return { space: spaceOf(message.space), operation: operationOf(message.operation) };
+}
+
+function getOf({ space, tag, keys }: contract.GetRequest): Request {
+  if (keys.length < 1 || keys.length > manyMax)
+    reject(
+      'REQUEST_INVALID',
+      'keys',
+      `must have 1 to ${manyMax} keys, got ${keys.length}`,
+      manyMax,
+    );
+  return { kind: 'get', space: spaceOf(space), tag: required(tag, 'tag'), keys };
+}
+
+/** A sum is a count that also adds, and the others are reads of the first match. */
+function aggregateOf(message: contract.AggregateRequest): Request {
+  const { kind } = message;
+  const field = fieldPathOf(message.field, 'field');
+  const asked = {
+    space: spaceOf(message.space),
+    template: required(message.template, 'template'),
+    states: statesOf(message.states, unfinished),
+  };
+  if (kind === AggregateKind.SUM) return { kind: 'count', ...asked, summed: field };
+  if (kind !== AggregateKind.MIN && kind !== AggregateKind.MAX)
+    reject('REQUEST_INVALID', 'kind', 'must be SUM, MIN or MAX');
+  const order = { field, isDescending: kind === AggregateKind.MAX };
+  const after = order.isDescending ? undefined : { key: keyOf(null), id: Number.MAX_SAFE_INTEGER };
+  return { kind: 'read', ...asked, max: 1, min: 1, waitMs: 0, order, after, returns: 'value' };
 }
 
 function cancelOf(message: contract.CancelRequest): Request {
@@ -342,7 +384,13 @@ function readOf(call: Extract<RouterCall, { readonly kind: 'read' | 'readMany' }
   const states = statesOf(value.states);
   const { template, waitMs, max, min } = searchOf(value, many);
   const failed = hasFailedOnly(value, template);
-  const read = { kind: 'read', space, states, failed, template, waitMs, max, min } as const;
+  const order = orderOf(value.order);
+  const read = { kind: 'read', space, states, failed, template, waitMs, max, min, order } as const;
+  if (many?.page) {
+    if (waitMs > 0 || min > 1)
+      reject('REQUEST_INVALID', 'cursor', 'needs a wait of zero, and no `min`');
+    return { ...read, after: positionOf(many.page.value, order), returns: 'page' };
+  }
   if (call.kind === 'readMany' || call.value.tupleId === 0) return read;
   if (waitMs > 0) reject('REQUEST_INVALID', 'wait', 'must be zero if tuple_id is set');
   return { ...read, id: call.value.tupleId as TupleId };
@@ -355,7 +403,17 @@ function takeOf(call: Extract<RouterCall, { readonly kind: 'take' | 'takeMany' }
   const operation = operationOf(value.operation);
   const { template, waitMs, max, min } = searchOf(value, many);
   const claim = value.claim === null ? undefined : claimOf(value.claim);
-  return { kind: 'take', space, operation, template, waitMs, max, min, claim };
+  return {
+    kind: 'take',
+    space,
+    operation,
+    template,
+    waitMs,
+    max,
+    min,
+    claim,
+    order: orderOf(value.order),
+  };
 }
 
 export function claimOf(options: contract.ClaimOptions): ClaimRequest {
@@ -805,7 +863,7 @@ function traceOf(trace: contract.TraceContext | null, path: string): string | un
 /** The states that a call names, or `usual` if it names none (semantics 3.16). */
 export function statesOf(states: readonly contract.TupleState[], usual: States = visible): States {
   if (states.length === 0) return usual;
-  return [...new Set(states.map((state) => stateOf.get(state) ?? 'ready'))];
+  return [...new Set(states.flatMap((state) => stateOf.get(state) ?? ready))];
 }
 
 /** Whether a search leaves out tuples that have never failed. */
@@ -818,6 +876,8 @@ function hasFailedOnly(
   return failed;
 }
 
+/** Until the rules of an older version are converted, some ready tuples have the state `queued`. */
+const ready: States = ['ready', 'queued'];
 const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.HANDED, 'handed'],
   [TupleState.CLAIMED, 'claimed'],
@@ -826,8 +886,8 @@ const stateOf: ReadonlyMap<contract.TupleState, States[number]> = new Map([
   [TupleState.DEAD, 'dead'],
 ]);
 
-const visible: States = ['ready', 'claimed'];
-const unfinished: States = [...visible, 'delayed', 'queued', 'dead'];
+const visible: States = [...ready, 'claimed'];
+const unfinished: States = [...visible, 'delayed', 'dead'];
 
 /**
  * Converts a duration to ms, rounded up. Throws RejectedError if it is below `leastMs` or above 100

@@ -10,6 +10,7 @@ import type { ReaderSummary, Success } from '../../node/router/request.ts';
 import { fromByteString } from '../../schema/fields.ts';
 import type { JobInfo, StoredTuple, WrittenTuple } from '../../schema/gen/results.ts';
 import { type RouterCall, readerKindBits } from './decode.ts';
+import { cursorText, definitionMessage } from './definition-codec.ts';
 import { statusOf } from './status.ts';
 
 type ReplyInit = Exclude<contract.ReplyResponseInit, { readonly kind: 'error' }>;
@@ -41,21 +42,56 @@ export function replyOf(kind: RouterCall['kind'], answer: Success): ReplyInit {
       const { outcome, found } = searched(answer);
       return { kind, value: { outcome, found: found[0] } };
     }
-    case 'readMany':
+    case 'readMany': {
+      const next = answer.kind === 'found' ? answer.next : undefined;
+      const { outcome, found } = searched(answer);
+      return { kind, value: { outcome, found, cursor: next && cursorText(next) } };
+    }
     case 'takeMany':
       return { kind, value: searched(answer) };
     case 'count':
       return { kind, value: { count: only(answer, 'counted').count } };
+    case 'get': {
+      const { tuples, missing } = only(answer, 'found');
+      return { kind, value: { found: tuples.map(stored), missing } };
+    }
+    case 'aggregate':
+      return {
+        kind,
+        value: {
+          value: answer.kind === 'cancelled' ? undefined : only(answer, 'aggregated').value,
+        },
+      };
+    case 'define':
+      return {
+        kind,
+        value: { newer: only(answer, 'definitions').definitions.map(definitionMessage)[0] },
+      };
+    case 'listDefinitions':
+      return {
+        kind,
+        value: { definitions: only(answer, 'definitions').definitions.map(definitionMessage) },
+      };
     default:
       return changeReplyOf(kind, answer);
   }
 }
 
-type SearchKind = 'read' | 'readMany' | 'take' | 'takeMany' | 'count';
+type SearchKind =
+  | 'read'
+  | 'readMany'
+  | 'take'
+  | 'takeMany'
+  | 'count'
+  | 'get'
+  | 'aggregate'
+  | 'define'
+  | 'listDefinitions';
 
 function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Success): ReplyInit {
   switch (kind) {
     case 'write':
+    case 'put':
     case 'writeIfAbsent': {
       const { tuple } = only(answer, 'written');
       return { kind, value: { written: tuple === undefined ? undefined : written(tuple) } };
@@ -85,6 +121,7 @@ function changeReplyOf(kind: Exclude<RouterCall['kind'], SearchKind>, answer: Su
       return { kind, value: {} };
     case 'setSchedule':
       return { kind, value: { next: only(answer, 'scheduled').next } };
+    case 'delete':
     case 'deleteSchedule':
     case 'removeReader':
       return { kind, value: { found: only(answer, 'removed').found } };
@@ -185,7 +222,7 @@ const stateNumbers: Readonly<Record<StoredTuple['state'], TupleState>> = {
   handed: TupleState.HANDED,
   claimed: TupleState.CLAIMED,
   delayed: TupleState.DELAYED,
-  queued: TupleState.QUEUED,
+  queued: TupleState.READY,
   dead: TupleState.DEAD,
 };
 

@@ -11,9 +11,10 @@ import type { RoutedSpace, SpaceDirectory } from '../../node/router/routing.ts';
 import type { HistoryQuery } from '../../schema/gen/coordination.ts';
 import type { FinishedJob, JobOutcome } from '../../schema/gen/results.ts';
 import { callerOf } from './authenticate.ts';
-import { RejectedError, receivedBytes, reject, spaceOf } from './decode.ts';
+import { receivedBytes, spaceOf } from './decode.ts';
 import { instant, stored } from './encode.ts';
 import { receiverOf, type UnsentBytes } from './limits/unsent-bytes.ts';
+import { RejectedError, reject } from './rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 
 /** How many pages a node searches at the same time, and how many of them for one user or host. */

@@ -6,7 +6,7 @@ import { ReadBroken } from '../../node/peer-rpc/group-reads.ts';
 import { type Failure, invalid } from '../../node/router/failure.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
 import type { AdminStreams } from './admin/admin-streams.ts';
-import { RejectedError } from './decode.ts';
+import { RejectedError } from './rejected.ts';
 
 /** Size of the messages of ReadGroup, in bytes. */
 const groupReadChunkBytes = 256 * 1_024;

@@ -75,7 +75,7 @@ export function addCalls(
 ): void {
   for (const [name, method] of Object.entries(methods)) {
     const unary = unaryMethod(name as CallName, method);
-    const reads = name === 'read' || name === 'readMany';
+    const reads = name === 'read' || name === 'readMany' || name === 'get';
     add(server, { ...method, responseStream: true }, unaryHandler(ports, unary, reads));
   }
 }

@@ -13,7 +13,7 @@ import {
 import type * as contract from '@tuplet/proto/contract';
 import type { Failure } from '../../node/router/failure.ts';
 import { rejectedArgument } from '../../node/router/routing.ts';
-import { RejectedError } from './decode.ts';
+import { RejectedError } from './rejected.ts';
 
 /**
  * Converts a failure to a `google.rpc.Status`, for replies of Exchange and for single writes of a

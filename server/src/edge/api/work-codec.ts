@@ -17,14 +17,13 @@ import {
   claimOf,
   durationMs,
   positive,
-  RejectedError,
-  reject,
   required,
   sessionLeaseOf,
   settleItemOf,
   textOf,
 } from './decode.ts';
 import { stored } from './encode.ts';
+import { RejectedError, reject } from './rejected.ts';
 import { statusOf } from './status.ts';
 
 const concurrencyMax = 4_096;

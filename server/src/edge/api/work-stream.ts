@@ -17,10 +17,11 @@ import { itemBytes } from '../../node/workers/settlements.ts';
 import { entryBytes, shuttingDown, Worker } from '../../node/workers/worker.ts';
 import type { MethodName } from '../access/method-rights.ts';
 import { clientText } from './authenticate.ts';
-import { RejectedError, receivedBytes, reject } from './decode.ts';
+import { receivedBytes } from './decode.ts';
 import type { ExchangePorts, ExchangeStream } from './exchange.ts';
 import { replyOverheadBytes } from './limits/reply-budget.ts';
 import { type Receiver, receiverOf } from './limits/unsent-bytes.ts';
+import { RejectedError, reject } from './rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from './status.ts';
 import {
   checkCount,

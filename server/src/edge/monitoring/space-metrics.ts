@@ -1,6 +1,8 @@
 /** The metrics with the label `space`: tuples, events, quotas and waiting calls. */
+import { decodeValue } from '@tuplet/proto';
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import { holdsBack } from '../../core/partition/definitions/definition.ts';
 import { loggedEventKinds } from '../../core/partition/events/event-codec.ts';
 import type { LoggedEventKind } from '../../core/partition/events/event-log.ts';
 import type { SpaceReaders } from '../../core/partition/events/named-readers.ts';
@@ -8,6 +10,8 @@ import type { SpaceHistory } from '../../core/partition/job-history/space-histor
 import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { countedTagsMax } from '../../core/partition/tuples/tag-counts.ts';
 import { totalOf } from '../../core/partition/tuples/tuple-store.ts';
+import type { Leader } from '../../core/partition-leader/leader.ts';
+import type { Queue } from '../../core/partition-leader/queues/queue.ts';
 import type { SpaceLoad, TagLoad } from '../../schema/gen/coordination.ts';
 import type { SpaceQuotas } from '../../schema/gen/map.ts';
 import type { TupleState } from '../../schema/gen/results.ts';
@@ -29,6 +33,7 @@ export interface SpaceSources {
       PartitionState,
       'tuples' | 'readySinceMs' | 'eventLog' | 'readers' | 'finished'
     >;
+    readonly leader?: Pick<Leader, 'queuesOf'> | undefined;
   }[];
   /** Returns the number of waiting calls from this node's clients, by space. */
   readonly waiting: () => ReadonlyMap<SpaceId, number>;
@@ -90,7 +95,7 @@ export class SpaceTotals {
       });
     }
     for (const id of this.#events.keys()) if (!found.has(id)) this.#events.delete(id);
-    for (const { partition, clockMs, state } of partitions()) {
+    for (const { partition, clockMs, state, leader } of partitions()) {
       const before = this.#seen.get(partition);
       const seen = new Map<SpaceId, readonly number[]>();
       this.#seen.set(partition, seen);
@@ -99,8 +104,11 @@ export class SpaceTotals {
         if (counts !== undefined) seen.set(id, [...counts]);
         if (clockMs === undefined) continue;
         if (counts !== undefined) addEvents(totals, counts, before?.get(id));
-        addTuples(totals, state, id, clockMs);
-        totals.tags.push(() => state.tuples.tags.loads(id, clockMs));
+        const queues = leader?.queuesOf(id).filter(({ definition }) => holdsBack(definition)) ?? [];
+        const loads = (): TagLoad[] =>
+          withQueued(state.tuples.tags.loads(id, clockMs), queues, clockMs);
+        addTuples(totals, state, id, clockMs, queues.length > 0 ? loads() : undefined);
+        totals.tags.push(loads);
         addReaders(totals, state.readers.spaces.get(id));
         addHistory(totals, state.finished.spaces.get(id), clockMs);
       }
@@ -142,18 +150,43 @@ function addHistory(totals: Totals, history: SpaceHistory | undefined, clockMs: 
   sum.isCut ||= history.isCut(clockMs);
 }
 
+/**
+ * Counts the ready jobs that an order or a limit holds back as queued. Their wait says nothing about the
+ * workers, so alerts and scaling must not see it.
+ */
+function withQueued(loads: TagLoad[], queues: readonly Queue[], clockMs: number): TagLoad[] {
+  const left = new Map(queues.map((queue) => [queue, queue.blocked]));
+  return loads.map((load) => {
+    const tag = decodeValue(load.tag);
+    const queue = queues.find(({ definition }) => definition.tags.includes(tag));
+    if (queue === undefined) return load;
+    const blocked = Math.min(load.ready, left.get(queue) ?? 0);
+    left.set(queue, (left.get(queue) ?? 0) - blocked);
+    const ready = load.ready - blocked;
+    const oldestReadyMs =
+      ready === 0 ? 0 : Math.min(load.oldestReadyMs, Math.max(0, clockMs - queue.emptiedAtMs));
+    return { ...load, ready, queued: load.queued + blocked, oldestReadyMs };
+  });
+}
+
+/** `loads` is only needed if the space has queues here. */
 function addTuples(
   totals: Totals,
   state: Pick<PartitionState, 'tuples' | 'readySinceMs'>,
   id: SpaceId,
   clockMs: number,
+  loads: readonly TagLoad[] | undefined,
 ): void {
   const bytes = state.tuples.bytesIn(id);
   if (bytes === 0) return;
   const counts = state.tuples.counts(id);
   for (const state of states) totals.tuples[state] += counts[state];
   totals.bytes += bytes;
-  const readyMs = clockMs - state.readySinceMs(id);
+  const blocked = loads?.reduce((sum, { queued }) => sum + queued, -counts.queued) ?? 0;
+  totals.tuples.ready -= blocked;
+  totals.tuples.queued += blocked;
+  const ages = loads?.map(({ oldestReadyMs }) => oldestReadyMs);
+  const readyMs = ages === undefined ? clockMs - state.readySinceMs(id) : Math.max(0, ...ages);
   totals.oldestReadyMs = Math.max(totals.oldestReadyMs, Math.floor(readyMs));
 }
 

@@ -10,7 +10,7 @@ import type {
 } from '../../base/ids.ts';
 import { logSegmentBytes } from '../../base/limits.ts';
 import type { PartitionState } from '../../core/partition/partition-state.ts';
-import type { LeaderStats } from '../../core/partition-leader/leader.ts';
+import type { Leader, LeaderStats } from '../../core/partition-leader/leader.ts';
 import { isCaughtUp } from '../../core/raft/caught-up.ts';
 import type { Change } from '../../core/raft/change.ts';
 import type { ProposeOutcome } from '../../core/raft/membership.ts';
@@ -354,12 +354,14 @@ export class PartitionHost {
     readonly partition: PartitionId;
     readonly clockMs: TimestampMs | undefined;
     readonly state: PartitionState;
+    readonly leader: Pick<Leader, 'queuesOf'> | undefined;
   }[] {
     const { nowMs } = this.#parts.loop;
     return this.#parts.groups.partitions.map((group) => ({
       partition: group.partition,
       clockMs: group.epoch === undefined ? undefined : group.timestampMs(nowMs),
       state: group.state,
+      leader: group.leader,
     }));
   }
 

@@ -78,7 +78,8 @@ export class Quotas {
     if (record === undefined || quotas === undefined || growth === undefined) return undefined;
     const { name, id } = record;
     const { writeRateMax } = quotas;
-    const isWrite = change.kind === 'write' || change.kind === 'write-if-absent';
+    const isWrite =
+      change.kind === 'write' || change.kind === 'write-if-absent' || change.kind === 'put';
     const full = this.#fullness(record, quotas, growth, isWrite ? 1 : workShare);
     if (full !== undefined) return full;
     // The results of workers count, but are always accepted: otherwise finished work would be lost.
@@ -238,7 +239,7 @@ export class Proposed {
 
   /** Call it when an entry of this leadership was applied. */
   applied(command: Command): void {
-    const space = 'space' in command ? command.space : undefined;
+    const space = spaceOf(command);
     const sum = space === undefined ? undefined : this.#spaces.get(space);
     const growth = sum === undefined ? undefined : growthOf(command);
     if (sum === undefined || growth === undefined) return;
@@ -298,6 +299,13 @@ function growthOf(
       };
     case 'write-if-absent':
       return { tuples: 1, bytes: change.tuple.bytes.length, writes: 1 };
+    case 'keyed':
+      return growthOf(change.change, replacedBytes);
+    case 'put': {
+      const { bytes, replaces } = change.tuple;
+      if (replaces === undefined) return { tuples: 1, bytes: bytes.length, writes: 1 };
+      return { tuples: 0, bytes: Math.max(0, bytes.length - replacedBytes), writes: 1 };
+    }
     case 'replace':
       if ('change' in change) return growthOf(change.change, replacedBytes);
       return { tuples: 0, bytes: Math.max(0, change.bytes.length - replacedBytes), writes: 1 };
@@ -336,7 +344,7 @@ function countRemoved({ tuple, joined, returned }: SettledClaim): number {
 /** The space in which a command writes tuples. */
 function spaceOf(command: Command): SpaceId | undefined {
   if (command.kind === 'write' || command.kind === 'settle') return command.space;
-  return command.kind === 'replace' ? command.change.space : undefined;
+  return command.kind === 'replace' || command.kind === 'keyed' ? command.change.space : undefined;
 }
 
 function sizeOf(tuples: readonly NewTuple[]): number {

@@ -1,18 +1,21 @@
 /** Validates a request and builds the state machine that serves it. */
 
-import { encodeTemplate, tagsOfRule } from '@tuplet/proto';
+import { encodeTemplate } from '@tuplet/proto';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
+import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import { stateNumbers } from '../../core/partition/tuples/rows.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import type { Call, CallPorts } from './call.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall, noSuchId, notPinned, writeManyCall } from './kinds/change-calls.ts';
+import { DefinitionsCall, defineCall, GetCall, placeKeys } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
 import { AskPermit } from './kinds/permit.ts';
-import { ProcedureCall } from './kinds/procedure.ts';
+import { answered, ProcedureCall } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
 import { AcknowledgeCall, HomeCall } from './kinds/session-calls.ts';
@@ -62,6 +65,15 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return take(making, request);
     case 'count':
       return count(making, request);
+    case 'get': {
+      const placed = placeKeys(space, request);
+      if (isFailure(placed)) return placed;
+      return new GetCall(ports, number, placed.partition, { space: space.id, keys: placed.keys });
+    }
+    case 'define':
+      return defineCall(ports, number, space, request);
+    case 'list-definitions':
+      return listDefinitions(making);
     case 'change-jobs':
       return changeJobs(making, request);
     case 'watch-claim': {
@@ -135,10 +147,16 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
   const { max, min, states, failed = false, id: tuple } = request;
   if (tuple !== undefined && !space.canHave(tuple)) return noSuchId('tuple_id', tuple);
   const partitions = tuple === undefined ? target.partitions : [partitionOf(tuple)];
-  const only = { ...(failed && { failed }), ...(tuple && { tuple }) };
+  const { order, after, returns } = request;
+  const only = {
+    ...(failed && { failed }),
+    ...(tuple && { tuple }),
+    ...(order && { order }),
+    ...(after && { after }),
+  };
   const query = { space: space.id, template: target.template, max, min, ...only };
   const waits = request.waitMs > 0;
-  return new ReadCall(maker.ports, number, { partitions, query, states, waits });
+  return new ReadCall(maker.ports, number, { partitions, query, states, waits, returns });
 }
 
 function take({ maker, number, space }: Making, request: TakeRequest): Call | Failure {
@@ -162,7 +180,7 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
     const { sessions } = maker;
     return new SessionlessTake(maker.ports, number, { sessions, request: kept, space: space.id });
   }
-  const { max, min, claim, partition } = request;
+  const { max, min, claim, partition, order } = request;
   return takeCall(maker.ports, number, {
     operation,
     partitions: partition === undefined ? target.partitions : [partition],
@@ -171,6 +189,7 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
       template: target.template,
       max,
       min,
+      order,
       claim: claim && {
         ...claim,
         failuresMax: claim.failuresMax ?? failuresMaxOf(space.record.settings),
@@ -197,15 +216,29 @@ function count({ maker, number, space }: Making, request: CountRequest): Call | 
       : space.target(request.template, 'template');
   if (isFailure(target)) return target;
   const { partitions, template } = target;
-  const { states, explains = false, failed = false } = request;
+  const { states, order, summed, explains = false, failed = false } = request;
   const what = {
     space: space.id,
     template,
     states,
+    order,
+    summed,
     ...(explains && { explains }),
     ...(failed && { failed }),
   };
   return new CountCall(maker.ports, number, partitions, what);
+}
+
+/** Until the level has risen, the cluster map has the rules that will become definitions. */
+function listDefinitions({ maker, number, space }: Making): Call {
+  const asked = { space: space.id, definition: undefined, canChange: false };
+  if (maker.spaces.level >= featureLevels.definitions)
+    return new DefinitionsCall(maker.ports, number, space.everywhere(), asked);
+  return new ProcedureCall(
+    maker.ports,
+    number,
+    answered({ kind: 'definitions', definitions: definitionsOfRules(space.record) }),
+  );
 }
 
 function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest): Call | Failure {
@@ -219,18 +252,10 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
   });
 }
 
-/** The partition of a limit is that of the tuple `[tag]`. If tags share a limit, the first one names it. */
+/** The partition of a limit is that of the tuple `[tag]`. */
 function permit({ maker, number, space }: Making, request: PermitRequest): Call | Failure {
-  const { claim, action } = request;
+  const { claim, action, tag } = request;
   if (!space.canHave(claim.tuple)) return noSuchId('claim.tuple_id', claim.tuple);
-  const { name, settings } = space.record;
-  const tag = settings.quotas?.takeLimits?.find((each) =>
-    tagsOfRule(each).includes(request.tag),
-  )?.tag;
-  if (typeof tag !== 'string') {
-    const message = `space ${name} has no limit ${request.tag}; run for example \`tuplet space set ${name} --take-limit ${request.tag}=5/1s\``;
-    return invalid('REQUEST_INVALID', 'tag', message);
-  }
   const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: tag }] }]);
   const target = space.target(template, 'tag', true);
   if (isFailure(target)) return target;

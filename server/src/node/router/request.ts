@@ -4,7 +4,7 @@
  * before the answer arrives.
  */
 
-import type { Timestamp } from '@tuplet/proto';
+import type { FieldPath, Timestamp } from '@tuplet/proto';
 import type {
   LogIndex,
   PartitionId,
@@ -14,7 +14,10 @@ import type {
   TupleId,
 } from '../../base/ids.ts';
 import type {
+  DefinitionsAnswer,
+  Order,
   PermitCall,
+  Position,
   ReaderOperation,
   ReaderState,
   ReadersAnswer,
@@ -23,6 +26,7 @@ import type {
 import type {
   ClaimOptions,
   ClaimTarget,
+  Definition,
   JobChange,
   JoinedClaims,
   Original,
@@ -95,6 +99,38 @@ export interface WriteIfAbsentRequest {
   readonly tuple: RequestedTuple;
   readonly absent: Uint8Array;
 }
+export interface PutRequest {
+  readonly kind: 'put';
+  readonly space: SpaceRef;
+  readonly operation: Identity | undefined;
+  readonly tuple: RequestedTuple;
+  /** See PutChange. */
+  readonly revision: number | undefined;
+}
+
+/** The tag and the keys are encoded `Value` messages. */
+export interface GetRequest {
+  readonly kind: 'get';
+  readonly space: SpaceRef;
+  readonly tag: Uint8Array;
+  readonly keys: readonly Uint8Array[];
+}
+
+/** Has one key. */
+export interface DeleteRequest
+  extends Omit<GetRequest, 'kind'>,
+    Pick<PutRequest, 'operation' | 'revision'> {
+  readonly kind: 'delete';
+}
+
+export interface DefineRequest {
+  readonly kind: 'define';
+  readonly space: SpaceRef;
+  readonly definition: Definition;
+  /** See DefinitionCall. */
+  readonly canChange: boolean;
+}
+
 /** `many` only changes the error for too large answers. A plain read has `max` 1 and `min` 1. */
 export interface ReadRequest {
   readonly kind: 'read';
@@ -109,6 +145,12 @@ export interface ReadRequest {
   readonly failed?: boolean;
   /** Only the tuple with this id. Such a read must not wait. */
   readonly id?: TupleId;
+  /** Undefined: by age. */
+  readonly order?: Order | undefined;
+  /** Leaves out the matches up to this position. Needs `returns`. */
+  readonly after?: Position | undefined;
+  /** For a read that does not wait: also where its page ends, or only the value that sorts the first match. */
+  readonly returns?: 'page' | 'value';
 }
 export interface TakeRequest {
   readonly kind: 'take';
@@ -124,6 +166,8 @@ export interface TakeRequest {
   readonly claim?: ClaimRequest | undefined;
   /** Set to ask only this one of the partitions that can have a match. */
   readonly partition?: PartitionId | undefined;
+  /** Undefined: by age. */
+  readonly order?: Order | undefined;
 }
 export interface ClaimRequest extends Omit<ClaimOptions, 'failuresMax'> {
   /** The tuple is dead after this many errors. 0: no limit. Undefined: the limit of the space. */
@@ -156,6 +200,10 @@ export interface CountRequest {
   readonly failed?: boolean;
   /** Whether the answer must tell how each partition has searched. */
   readonly explains?: boolean;
+  /** The order to explain. */
+  readonly order?: Order | undefined;
+  /** Set to get the sum of this field instead of the count. Needs a template. */
+  readonly summed?: FieldPath;
 }
 export interface RenewRequest {
   readonly kind: 'renew';
@@ -218,8 +266,8 @@ export interface CreateReaderRequest extends Omit<ReaderOptions, 'id' | 'owner'>
   readonly kind: 'create-reader';
   readonly space: SpaceRef;
 }
-interface ListReadersRequest {
-  readonly kind: 'list-readers';
+interface ListRequest {
+  readonly kind: 'list-readers' | 'list-definitions';
   readonly space: SpaceRef;
 }
 interface RemoveNamedRequest {
@@ -323,7 +371,11 @@ export type Request =
   | PermitRequest
   | SetScheduleRequest
   | CreateReaderRequest
-  | ListReadersRequest
+  | ListRequest
+  | PutRequest
+  | GetRequest
+  | DeleteRequest
+  | DefineRequest
   | RemoveNamedRequest
   | ReaderRequest
   | AcknowledgeRequest
@@ -349,6 +401,11 @@ export function requestBytes(request: Request): number {
     case 'increment':
     case 'change-jobs':
       return request.template.length;
+    case 'put':
+      return request.tuple.bytes.length;
+    case 'get':
+    case 'delete':
+      return request.keys.reduce((sum, key) => sum + request.tag.length + key.length + idBytes, 0);
     case 'set-schedule':
       return request.tuple.length;
     case 'count':
@@ -407,7 +464,7 @@ export type ReaderSummary = Pick<ReaderState, 'options' | 'events' | 'overflowed
 
 /** The answer to a request. The comments name the requests that can have it. */
 export type Answer =
-  /** write, write-if-absent. Undefined: another tuple matched, so nothing was written. */
+  /** write, put, write-if-absent. Undefined: another tuple matched, so nothing was written. */
   | { readonly kind: 'written'; readonly tuple: WrittenTuple | undefined }
   /** write-many: one outcome per tuple, in the order of the request. */
   | { readonly kind: 'outcomes'; readonly outcomes: readonly (WrittenTuple | Failure)[] }
@@ -420,7 +477,15 @@ export type Answer =
       readonly delivery: Delivery | undefined;
       /** For a take from several partitions: the others that have offered tuples. */
       readonly declined?: readonly PartitionId[];
+      /** For a get: the positions of the keys without a tuple. */
+      readonly missing?: readonly number[] | undefined;
+      /** For a full page: where the next one begins. */
+      readonly next?: Position;
     }
+  /** A sum, a minimum or a maximum, as an encoded `Value` message. Undefined if there is none. */
+  | { readonly kind: 'aggregated'; readonly value: Uint8Array | undefined }
+  /** define, list-definitions. */
+  | DefinitionsAnswer
   /** read, take. */
   | { readonly kind: 'nothing' }
   /** read, take, watch-claim, change-jobs, permit. */
@@ -450,7 +515,7 @@ export type Answer =
       readonly found: boolean;
       readonly leaseEndMs: TimestampMs | undefined;
     }
-  /** cancel, delete-schedule, remove-reader. */
+  /** cancel, delete, delete-schedule, remove-reader. */
   | { readonly kind: 'removed'; readonly found: boolean }
   | Pick<SettledResult, 'kind' | 'lost' | 'stopped'>
   /** acknowledge: what is confirmed. */

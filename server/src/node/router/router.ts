@@ -45,6 +45,8 @@ const heavyKinds: ReadonlySet<Request['kind']> = new Set([
   'delete-schedule',
   'create-reader',
   'list-readers',
+  'define',
+  'list-definitions',
   'remove-reader',
 ]);
 /** What such a call counts instead of `accountCallBytes`. */
@@ -257,7 +259,8 @@ export class Router {
     if (owner === undefined) return undefined;
     const { account } = owner;
     // The tuples would only be copied, and then dropped.
-    const findsTuples = request.kind === 'read' || request.kind === 'take';
+    const findsTuples =
+      request.kind === 'read' || request.kind === 'take' || request.kind === 'get';
     const unread = findsTuples ? account.rejection('answers') : undefined;
     return unread ?? account.rejection(useOf(request), priorityOf(request));
   }
@@ -352,13 +355,6 @@ export class Router {
     if (!isFailure(made) || !('space' in request)) return made;
     const { space } = request;
     const { spaces } = this.#maker;
-    // A newer map may define the limit.
-    if (request.kind === 'permit' && made.field === 'tag')
-      return this.#later(number, request, noMapLeader, (run) =>
-        spaces.checkMap((isSeen) =>
-          run((now) => (isSeen ? makeCall(this.#maker, number, now) : noMapLeader)),
-        ),
-      );
     if (!isFailure(spaces.resolve(space)) || !spaces.mayLag(space)) return made;
     return this.#later(number, request, noMapLeader, (run) =>
       spaces.settle(space, (failure) =>
@@ -547,7 +543,11 @@ export class Router {
     const { ending, listener, tag } = open;
     const tookMs = this.#nowMs - open.beganMs;
     const { query } = open.call;
-    if (open.kind === 'read' && answer.kind === 'found' && query !== undefined)
+    if (
+      (open.kind === 'read' || open.kind === 'get') &&
+      answer.kind === 'found' &&
+      query !== undefined
+    )
       this.#reads.set(query.space, (this.#reads.get(query.space) ?? 0) + answer.tuples.length);
     if (open.waitEndMs === noWait) this.#onEnded?.(open.kind, tookMs);
     // The call may have got a tuple just before it ended: return that. Replace only the answer

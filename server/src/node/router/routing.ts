@@ -6,15 +6,19 @@
 import {
   canonicalTuple,
   durationMsMax,
+  ELEMENT_TAG,
   eventTag,
   FieldOffsets,
   isProblem,
+  keyOf,
   type Problem,
   partitionOfSlot,
   Routing,
   reservedTagOf,
   scheduleTag,
   type Template,
+  type Value,
+  Writer,
 } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import {
@@ -25,7 +29,7 @@ import {
   type TupleId,
 } from '../../base/ids.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { joinsTags, spaceNameProblem } from '../../core/cluster/space-checks.ts';
+import { joinsTags, keysOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
 import { templates } from '../../schema/fields.ts';
 import type { NewTuple } from '../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../schema/gen/map.ts';
@@ -36,6 +40,8 @@ import type { RequestedTuple, SpaceRef } from './request.ts';
 /** The part of the cluster map that the router reads. */
 export interface MapView {
   readonly partitions: number;
+  /** The level of the cluster. */
+  readonly level: number;
   /** Increases with every change of the spaces. */
   readonly epoch: number;
   space(name: string): SpaceRecord | undefined;
@@ -149,6 +155,43 @@ export class RoutedSpace {
     return (where.kind === 'pinned' ? [where.slot] : where.slots) as readonly Slot[];
   }
 
+  /** The canonical tuple of two encoded values, or why one of them is invalid. */
+  canonical(tag: Uint8Array, key: Uint8Array): Uint8Array | Failure {
+    const writer = new Writer(tag.length + key.length + 16);
+    for (const value of [tag, key]) {
+      writer.byte(ELEMENT_TAG);
+      writer.lengthDelimited(value);
+    }
+    const tuple = canonicalTuple(writer.view(), this.record.settings);
+    return isProblem(tuple) ? rejectedArgument({ ...tuple, field: '' }, 'tag or key') : tuple;
+  }
+
+  /** The partition of a canonical tuple. */
+  partitionOfTuple(tuple: Uint8Array): PartitionId {
+    return this.partitionOf(this.#routing.slotOfTuple(tuple, this.#offsets.scan(tuple)) as Slot);
+  }
+
+  slotsOfTag(tag: Value): readonly Slot[] {
+    return this.#routing.slotsOfTag(tag) as readonly Slot[];
+  }
+
+  /** Whether two tags are sure to stay in the same slot. */
+  areTogether(one: Value, other: Value): boolean {
+    const rule = this.#ruleOf(one);
+    return (
+      this.record.settings.together === true || (rule !== undefined && rule === this.#ruleOf(other))
+    );
+  }
+
+  /** The fields by which a version up to 0.12.0 has spread a tag over several slots. Usually none. */
+  spreadFields(tag: Value): readonly number[] {
+    return this.record.settings.together ? [] : (this.#ruleOf(tag)?.fields ?? []);
+  }
+
+  #ruleOf(tag: Value): SpaceRecord['rules'][number] | undefined {
+    return this.record.rules.find((rule) => keysOf(rule).includes(keyOf(tag).join()));
+  }
+
   partitionOf(slot: Slot): PartitionId {
     return partitionOfSlot(slot, this.#partitionCount) as PartitionId;
   }
@@ -192,6 +235,10 @@ export class SpaceDirectory {
 
   get partitions(): number {
     return this.#map.partitions;
+  }
+
+  get level(): number {
+    return this.#map.level;
   }
 
   hasPartition(partition: number): boolean {

@@ -150,9 +150,9 @@ function blocker({ slot }: Permit): Failure | undefined {
 }
 
 function explained(failure: Failure, { space, tag }: PermitRequest): Failure {
-  const isUndefined = failure.reason === 'SPACE_NOT_FOUND' || failure.field === 'tag';
-  if (!isUndefined || !('name' in space)) return failure;
-  const command = `tuplet space ${failure.field === 'tag' ? 'set' : 'create'} ${space.name} --take-limit ${tag}=5/1s`;
+  // The partition says the same if only the limit is missing.
+  if (failure.reason !== 'SPACE_NOT_FOUND' || !('name' in space)) return failure;
+  const command = `tuplet space create ${space.name} && tuplet define ${tag} --space ${space.name} --rate 5/s`;
   return {
     reason: 'REQUEST_INVALID',
     message: `it is not defined; run for example \`${command}\``,

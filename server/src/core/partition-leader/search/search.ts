@@ -1,22 +1,36 @@
-import { MATCHES, matching, type Template } from '@tuplet/proto';
-import type { SpaceId } from '../../../base/ids.ts';
-import type { SearchPlan } from '../../../schema/gen/coordination.ts';
+/** A search that can continue over several turns, while its tuples change. */
+import {
+  FieldOffsets,
+  type FieldPath,
+  locate,
+  located,
+  MATCHES,
+  matching,
+  numberAt,
+  StoredTag,
+  type Value,
+} from '@tuplet/proto';
+import { Sum } from '../../../base/sum.ts';
+import type { Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import { comparePositions } from '../../partition/tuples/order.ts';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import type { RowObserver } from '../../partition/tuples/tuple-store.ts';
+import type { RowObserver, TupleStore } from '../../partition/tuples/tuple-store.ts';
 import { rowBytes, work } from '../comparison-budget.ts';
-import type { Chain, TupleMatcher } from './tuple-matcher.ts';
+import type { TupleMatcher, Wanted } from './tuple-matcher.ts';
 import type { RowFilter } from './walk.ts';
 
 /** A search is costly if its rows cost this many times as much as small ones. */
 const costlyShare = 16;
 /** A row that is not compared costs as much as comparing this many bytes. */
 const skippedRowBytes = rowBytes / 8;
+/** With an index, `begin` can read this many slices, because most of these rows match. */
+const indexedSlices = 16;
 
-export interface SearchQuery {
-  readonly space: SpaceId;
-  readonly template: Template;
+const offsets = new FieldOffsets();
+
+export interface SearchQuery extends Wanted {
   readonly states: readonly TupleState[];
   /** Whether to leave out tuples that have never failed. */
   readonly failed?: boolean | undefined;
@@ -24,14 +38,15 @@ export interface SearchQuery {
   readonly filter?: RowFilter;
   /** Ends the search when this many matches were found. */
   readonly max: number;
+  /** The field that `sum` adds up. */
+  readonly summed?: FieldPath | undefined;
 }
 
 /**
- * Finds the oldest matches of a template, if necessary over several turns. The state can change
- * between them. At its end, the matches are exact for that moment.
+ * Finds the first matches of a template. At its end, the matches are exact for that moment.
  *
- * The search reads all tuples from the oldest to the newest. If one changes that it has already read,
- * it notes the row, and reads it again in its next turn.
+ * The search reads the candidates in their order. If a tuple changes that it may have passed, it notes the row,
+ * and reads it again in its next turn.
  */
 export class Search implements RowObserver {
   readonly #state: PartitionState;
@@ -40,8 +55,8 @@ export class Search implements RowObserver {
   readonly #query: SearchQuery;
   /** The matches, if `begin` has found them. */
   #rows: readonly Row[] | undefined;
-  /** All tuples up to this one were read. */
-  #last = 0;
+  /** All candidates up to this position were read. */
+  #last: Position | undefined;
   /** Rows of such tuples that have changed since. */
   readonly #changed: Row[] = [];
   /** A changed row whose comparison was paused after `#missed` alternatives that do not match. */
@@ -49,6 +64,9 @@ export class Search implements RowObserver {
   #missed = 0;
   /** For each row: 1 if it matches, 2 if only its state is right. */
   #found = new Uint8Array(0);
+  /** For each match, its number in the field `summed`. A sum could not forget one without rounding errors. */
+  #numbers = new Float64Array(0);
+  readonly #largeNumbers = new Map<Row, bigint>();
   /** Number of matches. */
   count = 0;
   /** Number of tuples with the right state that were read. */
@@ -57,7 +75,7 @@ export class Search implements RowObserver {
   /** Number of rows that were read, also of those that needed no comparison. */
   #rowsRead = 0;
   #bytes = 0;
-  #fields: readonly number[] = [];
+  #index = '';
 
   /**
    * `matcherNow` is for `begin`, and needs to know only the states that tuples have at that moment. `begin`
@@ -73,11 +91,12 @@ export class Search implements RowObserver {
     this.#matcher = matcher;
     this.#matcherNow = matcherNow;
     this.#query = query;
+    this.#last = query.after;
   }
 
   /** How many tuples were compared, and by which index they were found. */
   get plan(): SearchPlan {
-    return { examined: this.#looked, index: this.#fields };
+    return { examined: this.#looked, index: [], indexName: this.#index };
   }
 
   /** Whether a row costs much more than usual. */
@@ -85,28 +104,36 @@ export class Search implements RowObserver {
     return this.#bytes > this.#rowsRead * costlyShare * rowBytes;
   }
 
-  /**
-   * The matches, the oldest first. Use them in the turn in which the search ends. There can be more
-   * than `max`.
-   */
+  /** The matches in their order. Use them in the turn in which the search ends. There can be more than `max`. */
   rows(): readonly Row[] {
     if (this.#rows !== undefined) return this.#rows;
-    const { tuples } = this.#state;
     const rows: Row[] = [];
     for (let row = this.#found.indexOf(1); row >= 0; row = this.#found.indexOf(1, row + 1))
       rows.push(row as Row);
-    return rows.sort((one, other) => tuples.idOf(one) - tuples.idOf(other));
+    return this.#sorted(rows);
+  }
+
+  /** The sum of the field `summed` in the matches. Call it like `rows`. */
+  sum(): Value {
+    const sum = new Sum();
+    for (const row of this.#rows ?? []) sum.add(this.#numberIn(row));
+    const found = this.#found;
+    for (let row = 0; row < found.length; row += 1)
+      if (found[row] === 1) sum.add(this.#numbers[row] ?? 0);
+    for (const [row, number] of this.#largeNumbers) if (found[row] === 1) sum.add(number);
+    return sum.value;
   }
 
   /**
-   * Searches with an index, for at most `bytesMax` (see `matching`). Returns whether the search has
+   * Searches for about `bytesMax` (see `matching`), or longer with an index. Returns whether the search has
    * ended. Otherwise, `resume` starts from the beginning.
    */
   begin(bytesMax: number): boolean {
-    const { space, template, max } = this.#query;
+    const { max, summed } = this.#query;
     const { bytes } = matching;
-    const end = Math.min(bytes + bytesMax, work.comparedEnd);
-    const walk = this.#matcherNow.walk(space, template);
+    const walk = this.#matcherNow.walk(this.#query);
+    const slices = walk.candidates?.index ? indexedSlices : 1;
+    const end = Math.min(bytes + slices * bytesMax, work.comparedEnd);
     const rows: Row[] = [];
     let left = this.#wanted;
     const filter = (row: Row): boolean => {
@@ -118,72 +145,79 @@ export class Search implements RowObserver {
       const row = walk.next(filter, end);
       if (row === noRow) break;
       rows.push(row);
+      // This counts the files that `sum` will read.
+      if (summed !== undefined) this.#numberIn(row);
     }
     const isComplete = walk.isOver || (left === 0 && !walk.isCut) || rows.length >= max;
     this.#looked = walk.looked;
-    const hasAll = isComplete && this.#addClaimed(rows, end);
+    const all = isComplete ? this.#withClaimed(rows, end) : undefined;
     this.#rowsRead = this.#looked;
     this.#bytes = matching.bytes - bytes;
-    this.#fields = walk.fields;
-    if (!hasAll) return false;
-    this.#rows = rows;
-    this.count = rows.length;
-    return true;
+    this.#index = walk.candidates?.index ?? '';
+    this.#rows = all;
+    this.count = all?.length ?? 0;
+    return all !== undefined;
   }
 
-  /**
-   * Adds the claimed matches, unless `matcherNow` finds them. Returns false if that takes longer than until
-   * `end`.
-   */
-  #addClaimed(rows: Row[], end: number): boolean {
+  /** Adds the claimed matches, unless `matcherNow` finds them. Undefined if that takes longer than until `end`. */
+  #withClaimed(rows: Row[], end: number): readonly Row[] | undefined {
     const { space, template, states } = this.#query;
-    if (!states.includes('claimed') || this.#matcherNow.states.includes('claimed')) return true;
+    if (!states.includes('claimed') || this.#matcherNow.states.includes('claimed')) return rows;
     const { tuples, jobs } = this.#state;
     const { length } = rows;
     for (const row of jobs.claimed) {
-      if (matching.bytes >= end) return false;
+      if (matching.bytes >= end) return undefined;
       matching.bytes += rowBytes;
       this.#looked += 1;
       if (tuples.rows.space(row) !== space || !this.#isWanted(row)) continue;
       const missed = tuples.missedBy(template, row, 0, end);
-      if (missed === MATCHES) rows.push(row);
-      else if (missed < template.alternatives.length) return false;
+      if (missed !== MATCHES && missed < template.alternatives.length) return undefined;
+      if (missed === MATCHES && this.#isAfter(row, this.#query.after)) rows.push(row);
     }
-    if (rows.length > length) rows.sort((one, other) => tuples.idOf(one) - tuples.idOf(other));
-    return true;
+    return rows.length > length ? this.#sorted(rows) : rows;
   }
 
   /** Reads more tuples, for about `bytesMax`. Returns whether the search has ended. */
   resume(bytesMax: number): boolean {
-    const { space, template, max } = this.#query;
-    const { tuples } = this.#state;
-    const chains = this.#matcher.chains(space, template);
-    this.#fields = chains?.[0]?.index.fields ?? [];
+    const { space, template, order, max, after } = this.#query;
+    const candidates = this.#matcher.candidates({ space, template, order, after: this.#last });
+    if (candidates === undefined) return false;
     const begin = matching.bytes;
     // However many tuples change, the search must also read others.
     const end = begin + bytesMax + this.#changed.length * rowBytes;
     const wanted = this.#wanted;
-    let next = tuples.after(space, this.#last);
     let isOver = false;
-    while (!isOver && matching.bytes < end) {
+    let last = noRow;
+    for (let isExhausted = false; !isOver && matching.bytes < end; ) {
       const changed = this.#changed.pop();
-      if (changed !== undefined) this.#read(changed, chains, end);
-      else if (next !== noRow && this.count < max && this.#seen < wanted) {
-        this.#last = tuples.idOf(next);
-        this.#read(next, chains, end);
-        next = tuples.rows.next(next);
+      if (changed !== undefined) {
+        // The row may be free by now, or have a tuple that the search will reach later.
+        const isPassed =
+          this.#isHere(changed) &&
+          this.#isAfter(changed, after) &&
+          !this.#isAfter(changed, this.#last);
+        this.#read(changed, isPassed || changed === last, end);
+      } else if (!isExhausted && this.count < max && this.#seen < wanted) {
+        const next = candidates.next();
+        isExhausted = next === noRow;
+        if (!isExhausted) this.#read(next, true, end);
+        last = isExhausted ? last : next;
       } else {
         this.#dropExpired();
-        isOver = next === noRow || this.count >= max || this.#seen >= wanted;
+        isOver = isExhausted || this.count >= max || this.#seen >= wanted;
       }
     }
+    if (last !== noRow) this.#last = this.#state.tuples.positionOf(last, order);
+    this.#index = candidates.index;
     this.#bytes += matching.bytes - begin;
     return isOver;
   }
 
   changed(row: Row): void {
     const { tuples } = this.#state;
-    if (tuples.idOf(row) > this.#last || tuples.rows.space(row) !== this.#query.space) return;
+    const { space, order } = this.#query;
+    if (this.#last === undefined || tuples.rows.space(row) !== space) return;
+    if (order === undefined && tuples.idOf(row) > this.#last.id) return;
     this.#changed.push(row);
     if (row === this.#unfinished) this.#unfinished = noRow;
   }
@@ -194,7 +228,7 @@ export class Search implements RowObserver {
 
   /** Call it if the search pauses without learning about changes. It starts from the beginning. */
   restart(): void {
-    this.#last = 0;
+    this.#last = this.#query.after;
     this.#changed.length = 0;
     this.#unfinished = noRow;
     this.#found.fill(0);
@@ -211,27 +245,35 @@ export class Search implements RowObserver {
     return this.#query.states.reduce((sum, state) => sum + counts[state], 0);
   }
 
-  #read(row: Row, chains: readonly Chain[] | undefined, end: number): void {
-    const { tuples } = this.#state;
+  #read(row: Row, isPassed: boolean, end: number): void {
     const { template } = this.#query;
-    // The row may be free by now, or have a newer tuple, which the search will reach later.
-    const isSeen =
-      !tuples.rows.isFree(row) && tuples.idOf(row) <= this.#last && this.#isWanted(row);
-    const isCompared = isSeen && (chains?.some(({ index, hash }) => index.has(row, hash)) ?? true);
+    const isCompared = isPassed && this.#isWanted(row);
     this.#rowsRead += 1;
     matching.bytes += isCompared ? rowBytes : skippedRowBytes;
     if (!isCompared) {
-      this.#mark(row, isSeen ? 2 : 0);
+      this.#mark(row, 0);
       return;
     }
     this.#looked += 1;
     const from = row === this.#unfinished ? this.#missed : 0;
-    this.#missed = tuples.missedBy(template, row, from, end);
+    this.#missed = this.#state.tuples.missedBy(template, row, from, end);
     const isMatch = this.#missed === MATCHES;
     const isDone = isMatch || this.#missed === template.alternatives.length;
     this.#unfinished = isDone ? noRow : row;
     if (isDone) this.#mark(row, isMatch ? 1 : 2);
     else this.#changed.push(row);
+  }
+
+  #isHere(row: Row): boolean {
+    const { rows } = this.#state.tuples;
+    return !rows.isFree(row) && rows.space(row) === this.#query.space;
+  }
+
+  #isAfter(row: Row, position: Position | undefined): boolean {
+    const { order } = this.#query;
+    return (
+      !position || comparePositions(this.#state.tuples.positionOf(row, order), position, order) > 0
+    );
   }
 
   /** Whether the tuple has one of the states, and its lease is not over (semantics 4.25). */
@@ -241,6 +283,22 @@ export class Search implements RowObserver {
     if (!states.includes(rows.state(row)) || (failed && rows.failures(row) === 0)) return false;
     if (filter?.(row) === false) return false;
     return !rows.isExpired(row, this.#state.timestampMs);
+  }
+
+  #sorted(rows: Row[]): readonly Row[] {
+    const { tuples } = this.#state;
+    const { order } = this.#query;
+    if (order === undefined)
+      return rows.sort((one, other) => tuples.idOf(one) - tuples.idOf(other));
+    return rows
+      .map((row) => ({ row, position: tuples.positionOf(row, order) }))
+      .sort((one, other) => comparePositions(one.position, other.position, order))
+      .map(({ row }) => row);
+  }
+
+  #numberIn(row: Row): number | bigint {
+    const { summed } = this.#query;
+    return (summed && numberIn(this.#state.tuples, row, summed)) ?? 0;
   }
 
   /** A lease can end without a change of its tuple. */
@@ -255,14 +313,39 @@ export class Search implements RowObserver {
 
   #mark(row: Row, to: 0 | 1 | 2): void {
     const before = this.#found[row] ?? 0;
-    if (before === to) return;
-    if (row >= this.#found.length) {
-      const found = new Uint8Array(Math.max(row + 1, this.#state.tuples.rows.rowCount));
-      found.set(this.#found);
-      this.#found = found;
+    if (to > 0 && row >= this.#found.length) this.#grow();
+    if (to === 1 && this.#query.summed !== undefined) {
+      const number = this.#numberIn(row);
+      this.#numbers[row] = typeof number === 'number' ? number : 0;
+      if (typeof number === 'bigint') this.#largeNumbers.set(row, number);
+      else this.#largeNumbers.delete(row);
     }
+    if (before === to) return;
     this.#found[row] = to;
     this.count += Number(to === 1) - Number(before === 1);
     this.#seen += Number(to > 0) - Number(before > 0);
   }
+
+  #grow(): void {
+    const { rowCount } = this.#state.tuples.rows;
+    const [found, numbers] = [this.#found, this.#numbers];
+    this.#found = new Uint8Array(rowCount);
+    this.#found.set(found);
+    this.#numbers = new Float64Array(this.#query.summed === undefined ? 0 : rowCount);
+    this.#numbers.set(numbers);
+  }
+}
+
+/** The number at a path of a tuple. Undefined if there is another value, or none. */
+export function numberIn(
+  tuples: TupleStore,
+  row: Row,
+  path: FieldPath,
+): number | bigint | undefined {
+  const bytes = tuples.scanWith(row, [path], offsets);
+  if (!locate(path, bytes, offsets)) return undefined;
+  const kind = bytes[located.start];
+  return kind === StoredTag.INT || kind === StoredTag.FLOAT
+    ? numberAt(bytes, located.start)
+    : undefined;
 }

@@ -1,78 +1,75 @@
-import { type CompiledPattern, FieldOffsets, hashOfPattern, type Template } from '@tuplet/proto';
-import type { SpaceId } from '../../../base/ids.ts';
+/**
+ * Finds the tuples that may match a template, by age or in an order, and decides which index to use for that.
+ * It asks for an index when it first needs one, and reads more tuples until that is built.
+ */
+import type { CompiledPattern, Template } from '@tuplet/proto';
+import { partitionOf, type SpaceId, type TupleId } from '../../../base/ids.ts';
+import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { namesTupleState, type TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
+import { comparePositions } from '../../partition/tuples/order.ts';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import { type RowObserver, totalOf } from '../../partition/tuples/tuple-store.ts';
-import { lookupOf, TupleIndex } from './tuple-index.ts';
-import { Walk } from './walk.ts';
+import type { RowCursor } from '../../partition/tuples/sorted-rows.ts';
+import type { TupleIndex } from '../../partition/tuples/tuple-index.ts';
+import { type Conditions, conditionsOf, hashesFor, sortKeyRange, tagKeys } from './conditions.ts';
+import { Indexes, type IndexHost, indexName } from './indexes.ts';
+import { type Candidates, Walk } from './walk.ts';
 
 /**
- * How many rows are added to an unfinished index in one step. This takes 0.2 ms, and can happen
- * twice per turn in each of 16 partitions.
+ * Before each search, an unfinished index grows by the number of rows that the last search has checked,
+ * divided by this. Adding a row costs about five times as much as checking one. So building the index takes
+ * less time than searching, and it is complete after eight searches.
  */
-const tupleIndexSliceRows = 500;
-/**
- * Before each search, an unfinished index grows by the number of rows that the last search has
- * checked, divided by this. Adding a row costs about five times as much as checking one. So
- * building the index takes less time than searching, and it is complete after eight searches.
- */
-const tupleIndexPaceRows = 8;
+const paceRows = 8;
+/** Up to this many candidates are sorted without an index. */
+const sortedRowsMax = 128;
+/** After so many candidates, and at each doubling, a search by age considers the index of a range. */
+const rangeAfterRows = 32;
+/** It uses that index if the range has at most this many times as many rows, which it must then sort by age. */
+const rangeShare = 8;
 
-/** One chain of an index, and its next row. `noRow` at its end. */
-export interface Chain {
-  readonly index: TupleIndex;
+/** What to look for. */
+export interface Wanted {
+  readonly space: SpaceId;
+  readonly template: Template;
+  /** Undefined: by age. */
+  readonly order?: Order | undefined;
+  /** Leaves out the tuples up to this position. */
+  readonly after?: Position | undefined;
+}
+
+/** The rows with one hash in an index. */
+interface Chain {
+  readonly cursor: RowCursor;
   readonly hash: number;
-  row: Row;
 }
 
-interface Build {
-  readonly name: string;
-  readonly index: TupleIndex;
-  /** The oldest row that is not in the index yet. `noRow` if all are. */
-  next: Row;
-}
-
-/**
- * Finds the tuples that match a template, the oldest first, and decides for which fields to build
- * an index. Uses hash indexes, which are built when they are first needed. Until then, it reads all
- * tuples by age.
- */
-export class TupleMatcher implements RowObserver {
-  readonly #state: PartitionState;
+export class TupleMatcher {
   /** The states of the tuples that it finds. */
   readonly states: readonly TupleState[];
+  readonly indexes: Indexes;
+  readonly #state: PartitionState;
   readonly #isForReady: boolean;
-  readonly #offsets = new FieldOffsets();
-  readonly #indexes = new Map<string, TupleIndex>();
-  readonly #builds: Build[] = [];
   /** The most recent walk. */
   #latest: Walk | undefined;
-  #uses = 0;
   #known: { readonly template: Template; readonly rows: readonly Row[] } | undefined;
 
-  constructor(state: PartitionState, finds: 'ready' | 'all') {
+  constructor(state: PartitionState, host: IndexHost, finds: 'ready' | 'all') {
     this.#state = state;
     this.#isForReady = finds === 'ready';
     this.states = this.#isForReady ? ['ready'] : namesTupleState;
+    this.indexes = new Indexes(state, host, this.#isForReady);
   }
 
-  /**
-   * Returns the matching tuples of a space one by one, the oldest first, including expired ones.
-   */
-  walk(space: SpaceId, template: Template): Walk {
+  /** Returns the matching tuples one by one, including expired ones. */
+  walk(wanted: Wanted): Walk {
     const { tuples } = this.#state;
-    if (this.#known?.template === template) {
-      const known = this.#known.rows.values();
-      return new Walk(tuples, undefined, () => known.next().value ?? noRow);
-    }
-    // Continue to build indexes, in proportion to the rows that were scanned. Otherwise all calls
-    // to a new leader would scan everything. This cannot wait until the end of the turn, because
-    // one turn can start several walks.
-    this.build(Math.floor((this.#latest?.looked ?? 0) / tupleIndexPaceRows));
-    const chains = this.chains(space, template);
-    const advance = chains === undefined ? this.#byAge(space) : () => this.#nextOf(chains);
-    this.#latest = new Walk(tuples, template, advance, chains?.[0]?.index.fields);
+    if (this.#known?.template === wanted.template)
+      return new Walk(tuples, undefined, listed(this.#known.rows, ''));
+    // Otherwise all calls to a new leader would scan everything. This cannot wait until the end of the turn,
+    // because one turn can start several walks.
+    this.indexes.build(Math.floor((this.#latest?.looked ?? 0) / paceRows));
+    this.#latest = new Walk(tuples, wanted.template, this.candidates(wanted));
     return this.#latest;
   }
 
@@ -86,172 +83,185 @@ export class TupleMatcher implements RowObserver {
     this.#known = undefined;
   }
 
-  /** Whether an index is being built. */
-  get isBuilding(): boolean {
-    return this.#builds.length > 0;
+  /** The tuples that may match. Undefined while the index for their order is being built. */
+  candidates(wanted: Wanted): Candidates | undefined {
+    return wanted.order === undefined ? this.#byAge(wanted) : this.#sorted(wanted, wanted.order);
   }
 
-  /** Number and total size of the indexes. */
-  stats(): { readonly indexes: number; readonly bytes: number } {
-    let bytes = 0;
-    for (const index of this.#indexes.values()) bytes += index.bytes;
-    return { indexes: this.#indexes.size, bytes };
-  }
-
-  changed(row: Row): void {
+  #sorted({ space, template, after }: Wanted, order: Order): Candidates | undefined {
+    const [only, ...more] = template.alternatives;
+    const fixed = only === undefined || more.length > 0 ? [] : conditionsOf(only).equalities;
+    const equalities = fixed.filter(({ values }) => 'bytes' in values);
+    const fields = equalities.map(({ path }) => path);
+    const index = this.indexes.get(space, fields, order);
+    const [hash = 0] = hashesFor(equalities, fields) ?? [];
+    if (index !== undefined)
+      return this.#merged([{ cursor: index.seek(hash, after), hash }], index);
     const { tuples } = this.#state;
-    if (this.#isForReady && !tuples.rows.isReady(row)) {
-      this.removed(row);
-      return;
+    const unsorted = this.#byAge({ space, template });
+    const few: (Position & { readonly row: Row })[] = [];
+    for (let row = unsorted.next(); row !== noRow; row = unsorted.next()) {
+      // The key of a large tuple can take milliseconds.
+      if (few.length === sortedRowsMax || (tuples.canSpill(row) && few.length > 1)) {
+        this.indexes.request(space, fields, order, true);
+        return undefined;
+      }
+      few.push({ ...tuples.positionOf(row, order), row });
     }
-    for (const index of this.#indexes.values()) this.#insert(index, row);
-    for (const { index, next } of this.#builds) {
-      const isPassed = next === noRow || tuples.idOf(row) < tuples.idOf(next);
-      if (isPassed) this.#insert(index, row);
+    const later = few.filter(
+      (each) => after === undefined || comparePositions(each, after, order) > 0,
+    );
+    later.sort((one, other) => comparePositions(one, other, order));
+    return listed(
+      later.map(({ row }) => row),
+      unsorted.index,
+    );
+  }
+
+  #byAge({ space, template: { alternatives }, after }: Wanted): Candidates {
+    if (!this.indexes.isWorthwhile(space)) return this.#all(space, after);
+    const chains: Chain[] = [];
+    let first: TupleIndex | undefined;
+    let conditions: Conditions | undefined;
+    for (const pattern of alternatives) {
+      conditions = conditionsOf(pattern);
+      const index = this.#indexFor(space, pattern, conditions);
+      first = chains.length === 0 || index === undefined ? index : first;
+      if (index === undefined) break;
+      for (const hash of hashesFor(conditions.equalities, index.fields) ?? [])
+        chains.push({ cursor: index.seek(hash, after), hash });
     }
+    const candidates = first === undefined ? this.#all(space, after) : this.#merged(chains, first);
+    if (conditions?.range === undefined || alternatives.length > 1) return candidates;
+    return this.#withRange(candidates, space, conditions);
   }
 
-  removed(row: Row): void {
-    for (const index of this.#indexes.values()) index.remove(row);
-    for (const build of this.#builds) {
-      if (build.next === row) build.next = this.#after(row);
-      build.index.remove(row);
+  /** The index of a unique key or of all fixed fields. If there is none yet, the best one for some of them. */
+  #indexFor(
+    space: SpaceId,
+    pattern: CompiledPattern,
+    { equalities }: Conditions,
+  ): TupleIndex | undefined {
+    if (equalities.length === 0) return undefined;
+    const { definitions } = this.#state;
+    const fields = equalities.map(({ path }) => path);
+    if (fields.length > 1 && definitions.hasSpace(space)) {
+      const [unique, ...others] =
+        tagKeys(pattern)?.map((tag) => definitions.ofKey(space, tag)?.keys?.index) ?? [];
+      const hasKey = unique?.fields.every((own) => fields.some(({ text }) => text === own.text));
+      if (hasKey && others.every((each) => each === unique)) return unique;
     }
+    const index = this.indexes.get(space, fields);
+    if (index === undefined) this.indexes.request(space, fields);
+    return index ?? this.indexes.best(space, fields);
   }
 
-  #insert(index: TupleIndex, row: Row): void {
-    const { tuples } = this.#state;
-    if (tuples.rows.space(row) !== index.space || index.has(row)) return;
-    index.insert(row, tuples.scan(row, this.#offsets), this.#offsets);
-  }
-
-  /** Continues to build indexes. */
-  build(budgetRows: number = tupleIndexSliceRows): void {
-    const [build] = this.#builds;
-    if (build === undefined) return;
-    for (let rows = 0; rows < budgetRows && build.next !== noRow; rows += 1) {
-      const row = build.next;
-      build.next = this.#after(row);
-      this.#insert(build.index, row);
-    }
-    if (build.next !== noRow) return;
-    this.#builds.shift();
-    this.#indexes.set(build.name, build.index);
-  }
-
-  #after(row: Row): Row {
-    const { tuples } = this.#state;
-    return this.#isForReady ? tuples.nextReady(row) : tuples.rows.next(row);
-  }
-
-  #oldest(space: SpaceId): Row {
-    const { tuples } = this.#state;
-    return this.#isForReady ? tuples.oldestReady(space) : tuples.oldest(space);
-  }
-
-  #byAge(space: SpaceId): () => Row {
-    let next = this.#oldest(space);
-    return () => {
-      const row = next;
-      if (row !== noRow) next = this.#after(row);
-      return row;
+  #all(space: SpaceId, after: Position | undefined): Candidates {
+    const { tuples, partition } = this.#state;
+    // A page can have ended in another partition.
+    const from = after === undefined ? 0 : partitionOf(after.id as TupleId);
+    let next = from < partition ? this.indexes.oldest(space) : noRow;
+    if (from === partition) next = tuples.after(space, after?.id ?? 0);
+    if (next !== noRow && !this.#covers(next)) next = this.indexes.after(next);
+    return {
+      index: '',
+      next: () => {
+        const row = next;
+        if (row !== noRow) next = this.indexes.after(row);
+        return row;
+      },
     };
   }
 
-  /**
-   * Returns the oldest next row of all chains. If a row is in several chains, moves past it in each
-   * of them.
-   */
-  #nextOf(chains: readonly Chain[]): Row {
-    const { tuples } = this.#state;
-    let oldest = noRow;
-    for (const { row } of chains)
-      if (row !== noRow && (oldest === noRow || tuples.idOf(row) < tuples.idOf(oldest)))
-        oldest = row;
-    if (oldest === noRow) return noRow;
-    for (const chain of chains) if (chain.row === oldest) chain.row = chain.index.after(oldest);
-    return oldest;
+  /** Merges chains by age. A row can be in several. */
+  #merged(chains: readonly Chain[], { fields, order }: TupleIndex): Candidates {
+    const { rows } = this.#state.tuples;
+    const oldest = (): Row => {
+      let first = noRow;
+      for (const { cursor, hash } of chains) {
+        const row = cursor.rowIn(hash);
+        if (row !== noRow && (first === noRow || rows.counter(row) < rows.counter(first)))
+          first = row;
+      }
+      if (first === noRow) return noRow;
+      for (const { cursor, hash } of chains) if (cursor.rowIn(hash) === first) cursor.advance();
+      return first;
+    };
+    return {
+      index: indexName(fields, order),
+      next: () => {
+        let row = oldest();
+        // The index of a unique key has tuples in all states.
+        while (row !== noRow && !this.#covers(row)) row = oldest();
+        return row;
+      },
+    };
   }
 
-  /** The chains with all matches. Undefined if there is no index for this template yet. */
-  chains(space: SpaceId, template: Template): readonly Chain[] | undefined {
-    if (this.#indexes.size === 0 && !this.#isWorthwhile(space)) return undefined;
-    const { alternatives } = template;
-    const chains: Chain[] = [];
-    for (let i = 0; i < alternatives.length; i += 1) {
-      const lookup = lookupOf(alternatives[i] as CompiledPattern);
-      if (lookup === undefined) return undefined;
-      const index = this.#indexFor(space, lookup.fields);
-      if (index === undefined) return undefined;
-      const { fields } = index;
-      const hashes =
-        fields.length === lookup.fields.length
-          ? lookup.hashes
-          : [hashOfPattern(alternatives[i] as CompiledPattern, fields)];
-      for (const hash of hashes) chains.push({ index, hash, row: index.first(hash) });
-      for (const hash of index.stubHashes(alternatives[i] as CompiledPattern))
-        chains.push({ index, hash, row: index.first(hash) });
+  /** Continues with the index of the range, once that is cheaper. A worker often finds its job before. */
+  #withRange(byAge: Candidates, space: SpaceId, conditions: Conditions): Candidates {
+    let source = byAge;
+    let last = noRow;
+    let count = 0;
+    const candidates = {
+      index: byAge.index,
+      next: () => {
+        count += 1;
+        const isDoubled = count >= rangeAfterRows && (count & (count - 1)) === 0;
+        if (
+          source === byAge &&
+          isDoubled &&
+          last !== noRow &&
+          count <= 2 * this.#state.limits.searchSliceRows
+        ) {
+          source = this.#inRange(space, conditions, last, count * rangeShare) ?? byAge;
+          candidates.index = source.index;
+        }
+        last = source.next();
+        return last;
+      },
+    };
+    return candidates;
+  }
+
+  /** The rows in a range that are newer than `last`, by age. Undefined without an index, or if there are more. */
+  #inRange(
+    space: SpaceId,
+    { equalities, range }: Conditions,
+    last: Row,
+    max: number,
+  ): Candidates | undefined {
+    if (range === undefined) return undefined;
+    const { rows } = this.#state.tuples;
+    const fixed = equalities.filter(({ values }) => 'bytes' in values);
+    const fields = fixed.map(({ path }) => path);
+    const order = { field: range.path, isDescending: false };
+    const index =
+      this.indexes.get(space, fields, order) ??
+      this.indexes.get(space, fields, { ...order, isDescending: true });
+    if (index === undefined) {
+      this.indexes.request(space, fields, order);
+      return undefined;
     }
-    return chains;
+    const [hash = 0] = hashesFor(fixed, fields) ?? [];
+    const [lowest, highest] = sortKeyRange(range);
+    const [from, to] = index.order?.isDescending ? [highest, lowest] : [lowest, highest];
+    const cursor = index.seek(hash, { key: from, id: 0 });
+    const count = cursor.distanceTo(index.seek(hash, { key: to, id: Number.MAX_VALUE }));
+    if (count > max) return undefined;
+    const found: Row[] = [];
+    for (let left = count; left > 0; left -= 1, cursor.advance())
+      if (rows.counter(cursor.rowIn(hash)) > rows.counter(last)) found.push(cursor.rowIn(hash));
+    found.sort((one, other) => rows.counter(one) - rows.counter(other));
+    return listed(found, indexName(fields, index.order));
   }
 
-  /** The index for these fields. If there is none yet, the best index for some of them. */
-  #indexFor(space: SpaceId, fields: readonly number[]): TupleIndex | undefined {
-    this.#uses += 1;
-    const name = nameOf(space, fields);
-    let index = this.#indexes.get(name);
-    if (index === undefined || index.isCrowded) this.#begin(name, space, fields);
-    index ??= this.#partOf(space, fields);
-    if (index !== undefined) index.lastUse = this.#uses;
-    return index;
-  }
-
-  #partOf(space: SpaceId, fields: readonly number[]): TupleIndex | undefined {
-    let best: TupleIndex | undefined;
-    for (const index of this.#indexes.values()) {
-      if (index.space !== space || !index.fields.every((field) => fields.includes(field))) continue;
-      if (best === undefined || index.fields.length > best.fields.length) best = index;
-    }
-    return best;
-  }
-
-  #begin(name: string, space: SpaceId, fields: readonly number[]): void {
-    if (this.#builds.some((build) => build.name === name)) return;
-    if (!this.#isWorthwhile(space) || !this.#makeRoom(name)) return;
-    this.#state.tuples.observers.add(this);
-    const index = new TupleIndex(this.#state.tuples, space, fields, this.#countOf(space));
-    this.#builds.push({ name, index, next: this.#oldest(space) });
-  }
-
-  #countOf(space: SpaceId): number {
-    const counts = this.#state.tuples.counts(space);
-    return this.#isForReady ? counts.ready : totalOf(counts);
-  }
-
-  /** With few tuples in a space, an index costs more than it saves. */
-  #isWorthwhile(space: SpaceId): boolean {
-    return this.#countOf(space) >= this.#state.limits.tupleIndexRowsMin;
-  }
-
-  /**
-   * Drops the least recently used index, but none while another is being built. Otherwise templates
-   * with many different shapes would drop each other's indexes all the time.
-   */
-  #makeRoom(name: string): boolean {
-    const count = this.#indexes.size + this.#builds.length;
-    if (count < this.#state.limits.tupleIndexesMax || this.#indexes.has(name)) return true;
-    if (this.isBuilding) return false;
-    let oldest: string | undefined;
-    let lastUse = Number.POSITIVE_INFINITY;
-    for (const [each, index] of this.#indexes) {
-      if (index.lastUse >= lastUse) continue;
-      oldest = each;
-      lastUse = index.lastUse;
-    }
-    return oldest !== undefined && this.#indexes.delete(oldest);
+  #covers(row: Row): boolean {
+    return !this.#isForReady || this.#state.tuples.rows.isReady(row);
   }
 }
 
-function nameOf(space: SpaceId, fields: readonly number[]): string {
-  return `${space}:${fields.join()}`;
+function listed(rows: readonly Row[], index: string): Candidates {
+  let at = 0;
+  return { index, next: () => rows[at++] ?? noRow };
 }

@@ -1,3 +1,4 @@
+/** Compares tuples with a template one by one, as long as the present piece of work allows. */
 import { MATCHES, matching, type Template } from '@tuplet/proto';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
 import type { TupleStore } from '../../partition/tuples/tuple-store.ts';
@@ -6,37 +7,36 @@ import { rowBytes, work } from '../comparison-budget.ts';
 /** Decides whether a row is compared at all. Must be faster than comparing. */
 export type RowFilter = (row: Row) => boolean;
 
-/**
- * Compares tuples with a template one by one, in the order of `TupleMatcher`, and returns those
- * that match. Valid until the next `apply`.
- */
+/** The rows that may match a template. Valid until the next `apply`. */
+export interface Candidates {
+  /** The name of the index that finds them. Empty if they are all tuples of the space. */
+  readonly index: string;
+  /** Returns `noRow` at the end. */
+  next(): Row;
+}
+
+/** Returns the candidates that match. */
 export class Walk {
   readonly #tuples: TupleStore;
   /** Undefined if all rows are already known to match. */
   readonly #template: Template | undefined;
-  readonly #advance: () => Row;
-  /** The fields of the index that the walk uses. None if it reads all tuples by age. */
-  readonly fields: readonly number[];
+  /** Undefined if they are not known yet. The walk then never ends. */
+  readonly candidates: Candidates | undefined;
   /** Whether the walk has reached its end. */
   isOver = false;
   /** Whether it has stopped before the last row was compared with all alternatives. */
   isCut = false;
   /** Number of rows so far. */
   looked = 0;
-  /** Number of rows that a filter has skipped. They may or may not match. */
-  leftOut = 0;
 
-  /** `advance` returns the next row, or `noRow` at the end. */
   constructor(
     tuples: TupleStore,
     template: Template | undefined,
-    advance: () => Row,
-    fields: readonly number[] = [],
+    candidates: Candidates | undefined,
   ) {
     this.#tuples = tuples;
     this.#template = template;
-    this.#advance = advance;
-    this.fields = fields;
+    this.candidates = candidates;
   }
 
   /**
@@ -45,24 +45,29 @@ export class Walk {
    * work has compared too much.
    */
   next(filter?: RowFilter, end: number = work.comparedEnd): Row {
-    while (this.#template === undefined || matching.bytes < end) {
-      const row = this.#advance();
+    while (
+      this.candidates !== undefined &&
+      (this.#template === undefined || matching.bytes < end)
+    ) {
+      const row = this.candidates.next();
       if (row === noRow) {
         this.isOver = true;
         return noRow;
       }
       this.looked += 1;
       if (this.#template !== undefined) matching.bytes += rowBytes;
-      if (filter?.(row) === false) {
-        this.leftOut += 1;
-        continue;
-      }
-      if (this.#template === undefined) return row;
-      const missed = this.#tuples.missedBy(this.#template, row, 0, end);
-      if (missed === MATCHES) return row;
-      this.isCut = missed < this.#template.alternatives.length;
+      if (filter?.(row) === false) continue;
+      if (this.matches(row, end)) return row;
       if (this.isCut) break;
     }
     return noRow;
+  }
+
+  /** Compares any row. Sets `isCut` if that takes longer than until `end`. */
+  matches(row: Row, end: number = work.comparedEnd): boolean {
+    if (this.#template === undefined) return true;
+    const missed = this.#tuples.missedBy(this.#template, row, 0, end);
+    this.isCut = missed !== MATCHES && missed < this.#template.alternatives.length;
+    return missed === MATCHES;
   }
 }

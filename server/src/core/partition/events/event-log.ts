@@ -312,8 +312,8 @@ export class EventLog {
     row: Row,
     more?: EventMore,
   ): void {
-    const tagged = tuples.bytesWith(row, [0]);
-    const isOwn = reservedTagOf(tagged, offsets.scan(tagged)) === eventTag;
+    const tagged = tuples.scanTag(row, offsets);
+    const isOwn = reservedTagOf(tagged, offsets) === eventTag;
     if (isOwn && level >= featureLevels.jobLife) return;
     const encode = (): Uint8Array => encodeEvent(kind, this.#last, tuples, row, more);
     readers.add(tuples.rows.space(row), loggedEventKinds[kind], tuples.rows.slot(row), encode);

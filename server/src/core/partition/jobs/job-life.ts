@@ -2,12 +2,13 @@
  * The life of a job: every change of a tuple's state, with its event and its place in the history.
  * docs/reference/job-life.md draws it. Commands decide which tuples change, and call these functions.
  *
- *     write ─▶ delayed, queued ─▶ ready ─▶ claimed ─▶ gone
- *                    ▲              ▲         │
- *                    └─ fail, wait ─┴─────────┴─▶ dead
+ *     write ─▶ delayed ───────▶ ready ─▶ claimed ─▶ gone
+ *                 ▲               ▲         │
+ *                 └── fail, wait ─┴─────────┴─▶ dead
  *
  * A job that is stopped, late or exhausted is _ending_. It moves through the same states, but only a claim
- * that can end it gets it.
+ * that can end it gets it. The state `queued`, groups and take limits exist only during an upgrade: see
+ * ../legacy/convert-rules.ts.
  */
 import { crashReason } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
@@ -106,7 +107,7 @@ export function writeTuple(
   const { original, trace, schedule } = tuple;
   const leaseEndMs = endOf(timestampMs, tuple.leaseMs);
   const dueMs = endOf(timestampMs, tuple.delayMs);
-  const group = tuple.group ?? 0;
+  const group = oldGroupOf(state, space, tuple);
   const limitGroup = takeLimits.groupOf(space, tuple.bytes);
   state.tupleCounter += 1;
   newColumns.counter = state.tupleCounter;
@@ -137,6 +138,15 @@ export function writeTuple(
     state.eventLog.addChanged(state, each);
   }
   return { id, revision, leaseEndMs: finite(leaseEndMs) };
+}
+
+/** Routers still name the ordered groups of old rules, because they do not know whether these are converted. */
+export function oldGroupOf(
+  { definitions }: PartitionState,
+  space: SpaceId,
+  { group = 0 }: Pick<NewTuple, 'group'>,
+): number {
+  return group === 0 || definitions.hasSpace(space) ? 0 : group;
 }
 
 /** Makes a delayed or queued tuple ready, unless it must still wait for its own delay or an older version. */
@@ -219,7 +229,7 @@ export function admitQueued(state: PartitionState): void {
 }
 
 /**
- * Semantics 7.9: makes the queued tuples of a hand-over ready, each in the place of a ready one that
+ * For entries of versions up to 0.12.0: makes the queued tuples of a hand-over ready, each in the place of a ready one that
  * shares its take limit. Returns false, and changes nothing, if one of them cannot.
  */
 export function admitPreferred(
@@ -281,6 +291,7 @@ export function admitsTake(
 
 /** Hands a ready tuple over to a take that removes it. The client has not confirmed it yet. */
 export function handTuple(state: PartitionState, row: Row): void {
+  state.definitions.countTake(row);
   state.tuples.setState(row, 'handed');
   state.eventLog.add('taken', state, row);
 }
@@ -304,6 +315,7 @@ export function claimJob(
   const anchor = isLater ? { ...joins, revision: noClaimsRevision } : joins;
   const { canEnd, deadlineMs } = job.rules;
   const isDetached = detached || anchor !== undefined;
+  state.definitions.countTake(row);
   tuples.rows.setRevision(row, state.appliedIndex);
   tuples.setState(row, 'claimed', endOf(claimedAtMs, anchor ? undefined : timeoutMs));
   jobs.set(row, {
@@ -368,7 +380,10 @@ export function releaseJob(
   { retryMs = 0, batchMax, isUnstarted }: Partial<ReleaseClaim> = {},
 ): void {
   const job = state.jobs.of(row);
-  if (isUnstarted && job.claim) state.takeLimits.refund(row, job.claim.claimedAtMs);
+  if (isUnstarted && job.claim) {
+    state.definitions.refundTake(row, job.claim.claimedAtMs);
+    state.takeLimits.refund(row, job.claim.claimedAtMs);
+  }
   if (!returns(state, row)) return;
   state.tuples.rows.countReturn(row, false);
   endClaim(state, row);

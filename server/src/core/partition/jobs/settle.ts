@@ -2,6 +2,7 @@
  * Applies what workers say about their claims (protocol E6), together with the claims that have joined them
  * (J1), and what other partitions send (D1).
  */
+
 import { unreachable } from '../../../base/assert.ts';
 import { type PartitionId, partitionOf, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type {
@@ -19,6 +20,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace, SettledResult } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
+import { upsert } from '../definitions/keyed-changes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { outgrown, outgrows, staysInPlace } from '../replace.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -33,7 +35,6 @@ import {
   keepStep,
   releaseJob,
   reviveJob,
-  writeTuple,
 } from './job-life.ts';
 import { stepsProblem, withStep } from './steps.ts';
 import { receiveWaitMessage } from './waits.ts';
@@ -301,7 +302,7 @@ function completeTuples(
  */
 function failOutgrown(state: PartitionState, row: Row, result: NewTuple): void {
   const failure = { reason: outgrown.message, isFinal: true };
-  const { id } = writeTuple(state, state.tuples.rows.space(row), result);
+  const { id } = upsert(state, state.tuples.rows.space(row), result);
   failJob(state, state.tuples.rowOf(id), failure);
   forgetTake(state, row);
   failJob(state, row, failure);
@@ -336,7 +337,7 @@ function writeResult(state: PartitionState, space: SpaceId, tuple: NewTuple): vo
   const { schedule } = tuple;
   for (const row of schedule === undefined ? [] : jobs.scheduledBy(space, schedule))
     if (tuples.rows.state(row) !== 'dead' && tuples.rows.leaseEndMs(row) > timestampMs) return;
-  writeTuple(state, space, tuple);
+  upsert(state, space, tuple);
 }
 
 /**

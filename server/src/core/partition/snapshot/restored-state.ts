@@ -51,6 +51,7 @@ export class RestoredState {
             this.#state?.outbox.load(to, outboxMessage);
         },
         reader: (item) => this.#state?.readers.load(item),
+        definition: (item) => this.#state?.definitions.load(item),
         history: (saved) => this.#state?.finished.load(saved),
         job: (job) => void this.#jobs.push(job),
       },
@@ -72,6 +73,8 @@ export class RestoredState {
     const state = present(this.#state, 'a snapshot must begin with a header');
     // The steps and joined claims can need the level of the snapshot.
     state.level = state.snapshotLevel;
+    for (const { space } of state.definitions.all())
+      if (!this.#spaces.has(space)) state.definitions.drop(space);
     for (const _ of state.tuples.finishLoad());
     if (!state.groups.load()) throw malformed('the order of a group is invalid');
     for (const job of this.#jobs) restoreJob(state, job);

@@ -13,6 +13,7 @@ import {
 } from '../../../base/wire-fields.ts';
 import { type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
 import {
+  type DefinitionItem,
   type HistoryItem,
   type OperationRecord,
   type ReaderItem,
@@ -20,6 +21,7 @@ import {
   type SnapshotEnd,
   type SnapshotJob,
   type SnapshotOutboxMessage,
+  writeDefinitionItem,
   writeEndedSession,
   writeHistoryItem,
   writeHomeSession,
@@ -66,6 +68,7 @@ export const ItemField = {
   record: 15,
   history: 16,
   wait: 17,
+  definition: 18,
 } as const;
 
 /** Number of items of each kind. */
@@ -87,6 +90,7 @@ export function noItems(): ItemCounts {
     readers: undefined,
     histories: undefined,
     waits: undefined,
+    definitions: undefined,
   };
 }
 
@@ -177,6 +181,7 @@ export function writeTuple(
   if (size > 0) length += 1 + numberSize(size) + size;
   if (isStub) length += 1 + numberSize(row.size);
   if (row.originalId > 0) length += 1 + numberSize(row.originalId);
+  if (row.keyHash > 0) length += 1 + numberSize(row.keyHash);
   const itemLength = 1 + numberSize(length) + length;
   writer.uint32(itemLength);
   writer.reserve(itemLength);
@@ -202,6 +207,7 @@ export function writeTuple(
   }
   if (isStub) at = putNumber(target, at, tupleTags.size, row.size);
   if (row.originalId > 0) at = putNumber(target, at, tupleTags.originalId, row.originalId);
+  if (row.keyHash > 0) at = putNumber(target, at, tupleTags.keyHash, row.keyHash);
   writer.position = at;
 }
 
@@ -298,6 +304,11 @@ export function writeHistory(writer: Writer, item: HistoryItem): void {
 export function writeWait(writer: Writer, wait: WaitRequest): void {
   needLevel(writer, featureLevels.jobLife, 'a job that waits');
   writeItem(writer, ItemField.wait, writeWaitRequest, wait);
+}
+
+export function writeDefinition(writer: Writer, item: DefinitionItem): void {
+  needLevel(writer, featureLevels.definitions, 'the definition of a tag');
+  writeItem(writer, ItemField.definition, writeDefinitionItem, item);
 }
 
 export function writeEnd(writer: Writer, counts: ItemCounts): void {

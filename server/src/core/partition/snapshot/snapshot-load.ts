@@ -10,6 +10,7 @@ import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import { readWaitRequest } from '../../../schema/gen/log.ts';
 import {
+  readDefinitionItem,
   readEndedSession,
   readHistoryItem,
   readHomeSession,
@@ -156,6 +157,9 @@ export class SnapshotLoader {
     } else if (field === ItemField.wait) {
       state.waits.add(readWaitRequest(reader));
       this.#counts.waits = (this.#counts.waits ?? 0) + 1;
+    } else if (field === ItemField.definition) {
+      state.definitions.load(readDefinitionItem(new Reader(rest(reader).slice())));
+      this.#counts.definitions = (this.#counts.definitions ?? 0) + 1;
     } else if (field === ItemField.end) checkEnd(reader, this.#counts);
     else throw malformed(`an item of the snapshot has the unknown kind ${field}`);
   }

@@ -10,6 +10,7 @@ import { assert } from '../../../base/assert.ts';
 import { idIn, type Sequence, type SessionId, type TupleId } from '../../../base/ids.ts';
 import type { WaitRequest } from '../../../schema/gen/log.ts';
 import type {
+  DefinitionItem,
   ReaderItem,
   OperationRecord as SavedOperation,
   SnapshotOutboxMessage,
@@ -27,6 +28,7 @@ import {
   noItems,
   outboxMessageItems,
   returningItems,
+  writeDefinition,
   writeEnd,
   writeEnded,
   writeEvents,
@@ -82,6 +84,7 @@ export class SnapshotCut {
   readonly #readers: Iterable<ReaderItem>;
   readonly #histories: Iterable<SavedItem>;
   readonly #waits: readonly WaitRequest[];
+  readonly #definitions: readonly DefinitionItem[];
   readonly #items: Generator<void>;
   readonly #content = new RowContent();
   /** The current slice is full at this size. */
@@ -95,6 +98,7 @@ export class SnapshotCut {
     this.#jobsByRow = state.jobs.cut();
     this.#outboxMessages = [...outboxMessageItems(state)];
     this.#waits = state.waits.all();
+    this.#definitions = state.definitions.items();
     if (level < levels.levelMax) checkWritable(level, state, this.#outboxMessages, this.#waits);
     this.#readers = state.readers.items();
     this.#histories = state.finished.items();
@@ -230,6 +234,11 @@ export class SnapshotCut {
       this.#item((writer) => writeWait(writer, wait));
       yield;
     }
+    if (this.#definitions.length > 0) counts.definitions = this.#definitions.length;
+    for (const item of this.#definitions) {
+      this.#item((writer) => writeDefinition(writer, item));
+      yield;
+    }
     this.#item((writer) => writeEnd(writer, counts));
   }
 
@@ -276,6 +285,8 @@ function checkWritable(
   const writer = new Writer();
   writer.level = level;
   if (wait !== undefined) writeWait(writer, wait);
+  for (const { space, definition } of state.definitions.all())
+    writeDefinition(writer, { kind: 'definition', space, definition });
   for (const item of state.readers.items()) if (item.kind === 'readers') writeReader(writer, item);
   for (const job of jobItems(state)) {
     writer.reset();

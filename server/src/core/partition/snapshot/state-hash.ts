@@ -14,6 +14,7 @@ import {
   jobItems,
   outboxMessageItems,
   returningItems,
+  writeDefinition,
   writeEnded,
   writeHeader,
   writeHistory,
@@ -87,6 +88,10 @@ export function stateHashOf(state: PartitionState): bigint {
     sum.add(0, (writer) => writeOutboxMessageItem(writer, outboxMessage));
   for (const item of state.readers.items()) sum.add(0, (writer) => writeReader(writer, item));
   for (const wait of state.waits.all()) sum.add(0, (writer) => writeWait(writer, wait));
+  for (const item of state.definitions.items()) {
+    sum.add(position, (writer) => writeDefinition(writer, item));
+    position += 1;
+  }
   addHistories(sum, state);
   return sum.value;
 }

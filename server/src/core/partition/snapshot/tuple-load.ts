@@ -32,7 +32,8 @@ type TupleField =
   | 'group'
   | 'bytes'
   | 'size'
-  | 'originalId';
+  | 'originalId'
+  | 'keyHash';
 
 /** The tag of each field of a tuple in a snapshot. */
 export const tupleTags: Readonly<Record<TupleField, number>> = {
@@ -50,6 +51,7 @@ export const tupleTags: Readonly<Record<TupleField, number>> = {
   bytes: lengthTag(12),
   size: varintTag(13),
   originalId: varintTag(14),
+  keyHash: varintTag(15),
 };
 
 /** The last tuple that was read. The object is reused for all tuples of a snapshot. */
@@ -67,6 +69,7 @@ export class LoadedTuple implements TupleColumns {
   dueMs: number = Number.POSITIVE_INFINITY;
   group = 0;
   originalId = 0;
+  keyHash = 0;
   state: TupleState = 'ready';
   /** Start of the tuple's bytes in the reader's buffer. */
   from = 0;
@@ -117,7 +120,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
   tuple.leaseEndMs = Number.POSITIVE_INFINITY;
   tuple.dueMs = Number.POSITIVE_INFINITY;
   tuple.state = 'ready';
-  tuple.failures = tuple.group = tuple.size = tuple.originalId = 0;
+  tuple.failures = tuple.group = tuple.size = tuple.originalId = tuple.keyHash = 0;
   tuple.from = tuple.to = reader.end;
   for (let tag = 0; reader.position < reader.end; ) {
     tag = nextTag(reader, tag);
@@ -134,6 +137,7 @@ export function readTupleFields(reader: Reader, tuple: LoadedTuple): void {
     else if (tag === tupleTags.group) tuple.group = reader.uint64();
     else if (tag === tupleTags.size) tuple.size = reader.uint64();
     else if (tag === tupleTags.originalId) tuple.originalId = reader.uint64();
+    else if (tag === tupleTags.keyHash) tuple.keyHash = reader.uint32();
     else if (tag === tupleTags.bytes) {
       const size = reader.length();
       tuple.from = reader.advance(size);

@@ -38,6 +38,8 @@ export interface TupleColumns {
   readonly group: number;
   /** For a copy: the id of its first original (semantics 3.38). Otherwise 0 or undefined. */
   readonly originalId?: number;
+  /** For a large tuple with a unique key: its hash in the index of keys. */
+  readonly keyHash?: number;
 }
 
 /** The groups of take limits have higher numbers. Ordered groups have lower ones, or this one. */
@@ -57,6 +59,7 @@ export class RowContent implements TupleColumns {
   dueMs: number = Number.POSITIVE_INFINITY;
   group = 0;
   originalId = 0;
+  keyHash = 0;
   place: Place = 0;
   size = 0;
   stubBytes = 0;
@@ -139,6 +142,8 @@ export interface PageColumns {
   readonly groups: Float64Array | undefined;
   /** The ids of originals. 0 for none. Undefined if no row of the page ever had a copy. */
   readonly originals: Float64Array | undefined;
+  /** See TupleColumns. Undefined if no row of the page ever had one. */
+  readonly keyHashes: Uint32Array | undefined;
 }
 
 class Page implements PageColumns {
@@ -148,6 +153,7 @@ class Page implements PageColumns {
   dues: Float64Array | undefined;
   groups: Float64Array | undefined;
   originals: Float64Array | undefined;
+  keyHashes: Uint32Array | undefined;
   /**
    * The next and previous row in the list by age, as row + 1. Snapshots do not contain them,
    * because they can be computed.
@@ -382,17 +388,19 @@ export class TupleRows {
     if (content.dueMs < Number.POSITIVE_INFINITY) this.setDue(row, content.dueMs);
     if (content.group > 0) this.#setGroup(row, content.group);
     if (content.originalId) this.#setOriginalId(row, content.originalId);
+    if (content.keyHash) this.setKeyHash(row, content.keyHash);
     return row;
   }
 
   free(row: Row): void {
     assert(!this.isFree(row), 'a row must be freed only once');
-    const { words, leases, dues, groups, originals } = this.#changing(row);
+    const { words, leases, dues, groups, originals, keyHashes } = this.#changing(row);
     const cell = row & pageMask;
     if (leases !== undefined) leases[cell] = 0;
     if (dues !== undefined) dues[cell] = 0;
     if (groups !== undefined) groups[cell] = 0;
     if (originals !== undefined) originals[cell] = 0;
+    if (keyHashes !== undefined) keyHashes[cell] = 0;
     words[wordOf(row) + stateColumn] = free;
     this.#giveBack(row);
   }
@@ -488,6 +496,22 @@ export class TupleRows {
     page.originals[row & pageMask] = id;
   }
 
+  /** See TupleColumns. */
+  keyHash(row: Row): number {
+    return this.#page(row).keyHashes?.[row & pageMask] ?? 0;
+  }
+
+  setKeyHash(row: Row, hash: number): void {
+    const page = this.#changing(row);
+    page.keyHashes ??= new Uint32Array(pageRows);
+    page.keyHashes[row & pageMask] = hash;
+  }
+
+  /** Removes all tuples from their ordered groups and take limits. */
+  forgetGroups(): void {
+    for (const page of this.#pages) page.groups = undefined;
+  }
+
   /** Forgets the ids of all originals, because lower levels cannot store them. */
   forgetOriginals(): void {
     for (const page of this.#pages) page.originals = undefined;
@@ -542,14 +566,7 @@ export class TupleRows {
    */
   beginCut(): readonly PageColumns[] {
     this.#cut += 1;
-    return this.#pages.map(({ words, halves, leases, dues, groups, originals }) => ({
-      words,
-      halves,
-      leases,
-      dues,
-      groups,
-      originals,
-    }));
+    return this.#pages.map((page) => ({ ...page }));
   }
 
   /** The snapshot has read this page, so it can change again without a copy. */
@@ -571,7 +588,7 @@ export class TupleRows {
       bytes += (page.leases?.byteLength ?? 0) + (page.dues?.byteLength ?? 0);
       bytes += page.tags.byteLength + (page.groups?.byteLength ?? 0);
       bytes += (page.jumps?.byteLength ?? 0) + (page.heap?.byteLength ?? 0);
-      bytes += page.originals?.byteLength ?? 0;
+      bytes += (page.originals?.byteLength ?? 0) + (page.keyHashes?.byteLength ?? 0);
     }
     return bytes;
   }
@@ -593,6 +610,7 @@ export class TupleRows {
     page.dues = page.dues?.slice();
     page.groups = page.groups?.slice();
     page.originals = page.originals?.slice();
+    page.keyHashes = page.keyHashes?.slice();
     page.cut = this.#cut;
     return page;
   }
@@ -648,6 +666,7 @@ export function readCell(page: PageColumns, cell: number, content: RowContent): 
   content.dueMs = timeIn(page.dues, cell);
   content.group = page.groups?.[cell] ?? 0;
   content.originalId = page.originals?.[cell] ?? 0;
+  content.keyHash = page.keyHashes?.[cell] ?? 0;
   return true;
 }
 

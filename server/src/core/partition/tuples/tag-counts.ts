@@ -1,10 +1,10 @@
 /**
  * Counts the tuples of each tag by state, so that operators see each kind of job without a search.
- * Replicas can count differently: nothing here is replicated, and no decision depends on it.
+ * Replicas can count differently: nothing here is replicated, and no log entry depends on it.
  */
-import { equalBytes, FieldOffsets, hash32, NumberMap, StoredTag } from '@tuplet/proto';
+import { equalBytes, FieldOffsets, hash32, NumberMap, type Run, StoredTag } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { SpaceId } from '../../../base/ids.ts';
+import type { SpaceId, TimestampMs } from '../../../base/ids.ts';
 import type { TagLoad } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import { noRow, type Row } from './rows.ts';
@@ -30,9 +30,12 @@ class Tag {
   kept = 0;
   /** No ready tuple has a lower counter. */
   oldest = 0;
+  /** False if older tuples with this tag may be among those that are not counted. */
+  readonly isComplete: boolean;
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, isComplete: boolean) {
     this.bytes = bytes;
+    this.isComplete = isComplete;
   }
 }
 
@@ -43,6 +46,8 @@ interface SpaceTags {
   readonly positions: Map<number, number>;
   /** The position that may give way to a new tag next. */
   hand: number;
+  /** Whether a tag has ever found no position. */
+  hasOverflowed: boolean;
 }
 
 export class TagCounts {
@@ -95,6 +100,29 @@ export class TagCounts {
   /** Forgets a space that was dropped. */
   forget(space: SpaceId): void {
     this.#spaces.delete(space);
+  }
+
+  /** Number of tuples with a stored tag in these states, without expired ones. Undefined if it is unknown. */
+  count(
+    space: SpaceId,
+    { bytes, start, end }: Run,
+    states: readonly TupleState[],
+    timestampMs: TimestampMs,
+  ): number | undefined {
+    const { rows, deadlines } = this.#store;
+    const { all = [], positions } = this.#spaces.get(space) ?? {};
+    const position = positions?.get(hash32(bytes, start, end)) ?? -1;
+    const tag = all[position];
+    if (!tag?.isComplete || !equalBytes(tag.bytes, 0, tag.bytes.length, bytes, start, end))
+      return undefined;
+    let count = states.reduce((sum, state) => sum + tag.counts[state], 0);
+    deadlines.visit(timestampMs, (row) => {
+      const hasTag = rows.space(row) === space && rows.tag(row) % retryingFlag === position + 1;
+      if (hasTag && states.includes(rows.state(row)) && rows.isExpired(row, timestampMs))
+        count -= 1;
+      return true;
+    });
+    return count;
   }
 
   /** The tags of a space. `clockMs`: the partition's clock. */
@@ -152,7 +180,7 @@ export class TagCounts {
     const space = store.rows.space(row);
     let tags = this.#spaces.get(space);
     if (tags === undefined) {
-      tags = { all: [], positions: new Map(), hand: 0 };
+      tags = { all: [], positions: new Map(), hand: 0, hasOverflowed: false };
       this.#spaces.set(space, tags);
     }
     const { all, positions } = tags;
@@ -160,7 +188,9 @@ export class TagCounts {
     let position = positions.get(hash);
     if (position !== undefined) {
       const { bytes } = all[position] as Tag;
-      return equalBytes(bytes, 0, bytes.length, chunk, start, end) ? position + 1 : 0;
+      if (equalBytes(bytes, 0, bytes.length, chunk, start, end)) return position + 1;
+      tags.hasOverflowed = true;
+      return 0;
     }
     position = all.length;
     if (position === countedTagsMax) {
@@ -168,10 +198,13 @@ export class TagCounts {
       tags.hand = (position + 1) % countedTagsMax;
       // An id is used once. A kind of job stays, also while it has no tuples.
       const { bytes, tuples, done } = all[position] as Tag;
-      if (tuples > 0 || done > 1) return 0;
+      if (tuples > 0 || done > 1) {
+        tags.hasOverflowed = true;
+        return 0;
+      }
       positions.delete(hash32(bytes));
     }
-    all[position] = new Tag(chunk.slice(start, end));
+    all[position] = new Tag(chunk.slice(start, end), !tags.hasOverflowed);
     positions.set(hash, position);
     return position + 1;
   }

@@ -6,7 +6,9 @@ import { malformed, Reader } from '@tuplet/proto';
 import type { StateLimits } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
 import {
+  type DefinitionItem,
   type ReaderItem,
+  readDefinitionItem,
   readHistoryItem,
   readReaderItem,
   readSnapshotEnd,
@@ -40,6 +42,8 @@ interface TupleListener {
   job?(job: SnapshotJob): void;
   /** Called for named readers and their events. The item is valid only during the call. */
   reader?(item: ReaderItem): void;
+  /** Called for definitions and their recent takes. */
+  definition?(item: DefinitionItem): void;
   /** Called for the parts of histories, with their address or record. Valid only during the call. */
   history?(saved: SavedItem, record: Uint8Array | undefined): void;
 }
@@ -93,6 +97,8 @@ export class TupleReader {
       this.#listener.outboxMessage?.(readSnapshotOutboxMessage(this.#copied(reader)));
     else if (field === ItemField.job) this.#listener.job?.(readSnapshotJob(this.#copied(reader)));
     else if (field === ItemField.reader) this.#listener.reader?.(readReaderItem(reader));
+    else if (field === ItemField.definition)
+      this.#listener.definition?.(readDefinitionItem(this.#copied(reader)));
     else if (field === ItemField.history) {
       const { address, record } = this.#tuple;
       this.#listener.history?.({ item: readHistoryItem(reader), address }, record);

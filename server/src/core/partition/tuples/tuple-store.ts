@@ -3,7 +3,18 @@
  * changes only when entries are applied. Leaders, readers and snapshots read it.
  */
 
-import { FieldOffsets, MATCHES, matching, missedBy, NumberMap, type Template } from '@tuplet/proto';
+import {
+  FieldOffsets,
+  type FieldPath,
+  fieldPaths,
+  locate,
+  located,
+  MATCHES,
+  matching,
+  missedBy,
+  NumberMap,
+  type Template,
+} from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { addressBytes, type FileAddress, placeAt } from '../../../base/file-address.ts';
 import {
@@ -16,10 +27,12 @@ import {
   type TupleId,
 } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
+import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { PartitionFiles } from '../file-references.ts';
 import { AgeList } from './age-list.ts';
 import { Deadlines } from './deadlines.ts';
+import { noKey, sortKey } from './order.ts';
 import { RowIndex } from './row-index.ts';
 import { noRow, type Row, RowContent, type TupleColumns, TupleRows } from './rows.ts';
 import { rowsByAge } from './rows-by-age.ts';
@@ -57,6 +70,14 @@ export interface RowObserver {
   removed?(row: Row): void;
 }
 
+/** Keeps an index that every replica has. Must not change the space. */
+export interface ContentObserver {
+  /** The tuple is new, has new contents, or comes from a snapshot. */
+  added(row: Row, isLoaded: boolean): void;
+  /** The tuple or its contents will be removed. The bytes can still be read. */
+  removed(row: Row): void;
+}
+
 /** Number of tuples by state. Expired tuples count as ready until they are removed. */
 type Counts = Readonly<Record<TupleState, number>>;
 
@@ -84,6 +105,8 @@ export interface TupleUse {
 const nothing: TupleUse = { tuples: 0, bytes: 0 };
 const countersPerPartition = 2 ** 44;
 const offsets = new FieldOffsets();
+const positions = new FieldOffsets();
+const onlyTag = fieldPaths.slice(0, 1);
 const content = new RowContent();
 const none: Counts = noTuples();
 
@@ -117,6 +140,8 @@ export class TupleStore {
   limited:
     | ((row: Row, from: TupleState | undefined, to: TupleState | undefined) => void)
     | undefined;
+  /** Unlike `observers`, this stays when a leadership ends. */
+  contents: ContentObserver | undefined;
   /** Size of the large tuples that are in memory, in bytes. */
   largeBytes = 0;
   /** Size of the tuples that are in files, uncompressed, in bytes. */
@@ -174,19 +199,29 @@ export class TupleStore {
     return this.slabs.view(this.rows.place(row), this.rows.size(row));
   }
 
-  /** Like `bytesOf`, but only these fields are sure to be complete. So it rarely reads a file. */
-  bytesWith(row: Row, fields: readonly number[]): Uint8Array {
-    if (this.rows.stubBytes(row) === 0) return this.bytesOf(row);
-    if (this.hasFields(row, fields)) return this.#storedStubOf(row).subarray(addressBytes);
+  /** Like `scan`, but the values at these paths are complete. So it rarely reads a file. */
+  scanWith(row: Row, paths: readonly FieldPath[], fields: FieldOffsets): Uint8Array {
+    const chunk = this.scan(row, fields);
+    if (this.rows.stubBytes(row) === 0) return chunk;
+    const isKnown = (path: FieldPath): boolean =>
+      path.field >= fields.arity ||
+      isComplete(chunk, locate(path, chunk, fields) ? located.start : fields.start(path.field));
+    if (paths.every(isKnown)) return chunk;
     matching.bytes += fileReadBytes + this.rows.size(row);
-    return this.#copyOf(row);
+    const bytes = this.#copyOf(row);
+    fields.scan(bytes);
+    return bytes;
   }
 
-  /** Whether the values of these fields are in memory, as far as the tuple has them. */
-  hasFields(row: Row, fields: readonly number[]): boolean {
-    if (this.rows.stubBytes(row) === 0) return true;
-    const chunk = this.scan(row, offsets);
-    return fields.every((at) => at >= offsets.arity || isComplete(chunk, offsets.start(at)));
+  /** Like `scanWith`, for the first field. */
+  scanTag(row: Row, fields: FieldOffsets): Uint8Array {
+    return this.scanWith(row, onlyTag, fields);
+  }
+
+  /** Where a tuple is in an order, or else by age. */
+  positionOf(row: Row, order: Order | undefined): Position {
+    const key = order && sortKey(order, this.scanWith(row, [order.field], positions), positions);
+    return { key: key ?? noKey, id: this.idOf(row) };
   }
 
   /**
@@ -221,6 +256,11 @@ export class TupleStore {
     return rows.stubBytes(row) === 0 && rows.size(row) >= this.#largeBytesMin && !rows.isFree(row);
   }
 
+  /** Whether a tuple is in a file, or large enough to move there. */
+  canSpill(row: Row): boolean {
+    return this.rows.size(row) >= this.#largeBytesMin || this.rows.stubBytes(row) > 0;
+  }
+
   /** The files that contain tuples. */
   get fileNumbers(): Iterable<number> {
     return this.#fileCounts.keys();
@@ -228,7 +268,8 @@ export class TupleStore {
 
   /** The stub of a tuple, wherever it is. Valid until the next call. */
   stub(row: Row): Uint8Array {
-    return this.rows.stubBytes(row) > 0 ? this.bytesWith(row, []) : stubOf(this.bytesOf(row));
+    if (this.rows.stubBytes(row) === 0) return stubOf(this.bytesOf(row));
+    return this.#storedStubOf(row).subarray(addressBytes);
   }
 
   /** The tuple is now durable at this address. Keeps only its stub in memory. */
@@ -366,7 +407,7 @@ export class TupleStore {
     const row = this.rows.add(columns, this.slabs.add(bytes), bytes.length);
     this.#countLarge(bytes.length);
     this.#index.add(row);
-    this.#enlist(row);
+    this.#enlist(row, false);
     return row;
   }
 
@@ -414,7 +455,7 @@ export class TupleStore {
       if (i % loadedSliceRows === 0) yield;
       // If the tuples have arrived in order, their rows are already sorted.
       const row = (order?.[i] ?? i) as Row;
-      if (!rows.isFree(row)) this.#enlist(row);
+      if (!rows.isFree(row)) this.#enlist(row, true);
     }
   }
 
@@ -452,6 +493,7 @@ export class TupleStore {
     this.tags.change(row, rows.state(row), undefined);
     if (rows.limitGroup(row) > 0) this.limited?.(row, rows.state(row), undefined);
     for (const observer of this.observers) observer.removed?.(row);
+    this.contents?.removed(row);
     list.remove(row);
     if (list.oldest === noRow) this.#spaces.delete(space);
     this.#index.remove(row);
@@ -465,6 +507,7 @@ export class TupleStore {
     this.tags.replace(row);
     this.deadlines.remove(row);
     for (const observer of this.observers) observer.removed?.(row);
+    this.contents?.removed(row);
     this.#dropBytes(row);
     this.#stateOfPartition(row).bytes += form.bytes.length - this.rows.size(row);
     const place = this.slabs.add(form.bytes);
@@ -472,6 +515,7 @@ export class TupleStore {
     this.#countLarge(form.bytes.length);
     this.rows.setLeaseEnd(row, form.leaseEndMs);
     this.tags.add(row);
+    this.contents?.added(row, false);
     this.#watchDeadline(row);
     for (const observer of this.observers) observer.changed(row);
   }
@@ -653,7 +697,7 @@ export class TupleStore {
     else this.#fileCounts.set(file, count);
   }
 
-  #enlist(row: Row): void {
+  #enlist(row: Row, isLoaded: boolean): void {
     const { rows } = this;
     const space = rows.space(row);
     let tuples = this.#spaces.get(space);
@@ -667,6 +711,7 @@ export class TupleStore {
     this.tags.add(row);
     this.#watchDeadline(row);
     if (rows.limitGroup(row) > 0) this.limited?.(row, undefined, rows.state(row));
+    this.contents?.added(row, isLoaded);
     for (const observer of this.observers) observer.changed(row);
   }
 

@@ -3,7 +3,7 @@
 import { rights, timestampOfMs } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { accessProblem, accessSizeProblem } from '../../access/users-and-roles.ts';
-import { RejectedError } from '../decode.ts';
+import { RejectedError } from '../rejected.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap } from './map-failure.ts';
 

@@ -6,8 +6,9 @@ import type { ServerWritableStream } from '@grpc/grpc-js';
 import * as contract from '@tuplet/proto/contract';
 import type { PeerTransport } from '../../../node/peer-transport/peer-transport.ts';
 import { callerOf } from '../authenticate.ts';
-import { RejectedError, receivedBytes } from '../decode.ts';
+import { receivedBytes } from '../decode.ts';
 import { type ReadGroupPorts, readGroupMethod } from '../read-group.ts';
+import { RejectedError } from '../rejected.ts';
 import { failureOf, grpcErrorOf, isRejection } from '../status.ts';
 
 /** The methods of AdminService in this file. */

@@ -2,13 +2,12 @@
 
 import type { ServerUnaryCall, sendUnaryData } from '@grpc/grpc-js';
 import {
-  decodeValue,
   doneBytesDefault,
   durationOfMs,
   encodeValue,
-  eventTag,
   limits,
   noFailureLimit,
+  tagsOfRule,
   timestampOfMs,
 } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
@@ -29,7 +28,9 @@ import { featureLevels } from '../../../schema/levels.ts';
 import type { AccessMap } from '../../access/access-control.ts';
 import type { Caller } from '../../access/caller.ts';
 import { callerOf, clientText } from '../authenticate.ts';
-import { durationMs, RejectedError, receivedBytes, requestIdOf } from '../decode.ts';
+import { durationMs, receivedBytes, requestIdOf } from '../decode.ts';
+import { orderOf, tagsOf } from '../definition-codec.ts';
+import { RejectedError, reject } from '../rejected.ts';
 import { failureOf, grpcStatusOf, isRejection } from '../status.ts';
 import { accessMethods } from './access-admin.ts';
 import type { StreamName } from './admin-streams.ts';
@@ -151,7 +152,12 @@ const spaceMethods: AdminMethods<
     return { space: descriptionOf(space), mapEpoch: epoch };
   },
   setSpaceQuotas: async ({ name, quotas, kept }, ports, { changed }) => {
-    const change = { quotas: quotasOf(quotas, 'quotas'), kept: kept ?? undefined };
+    // The old take limits and fair rules stay, because partitions may still have to convert them.
+    const none = { tuplesMax: false, bytesMax: false, writeRateMax: false, readerBytesMax: false };
+    const change = {
+      quotas: quotasOf(quotas, 'quotas'),
+      kept: { ...(kept ?? none), takeLimits: true, fair: true },
+    };
     await changeMap(ports, await atLevel({ kind: 'set-quotas', name, ...change }, ports), 'done');
     changed(`set the quotas of space ${name}`);
     // The caller may read the quotas through this node right away.
@@ -195,16 +201,21 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
       sentElsewhere: elsewhere,
     };
   },
-  explainTake: async ({ space, template }, { call }) => {
+  explainTake: async ({ space, template, order }, { call }) => {
     if (template === null)
       throw new RejectedError(invalid('REQUEST_INVALID', 'template', 'missing'));
     const states = ['ready'] as const;
     const request = { kind: 'count', space: { name: space }, template, states } as const;
-    const answer = await new Promise<Answer>((done) => call({ ...request, explains: true }, done));
+    const answer = await new Promise<Answer>((done) =>
+      call({ ...request, explains: true, order: orderOf(order) }, done),
+    );
     if (isFailure(answer)) throw new RejectedError(answer);
     const found = answer.kind === 'counted' ? (answer.searches ?? []) : [];
     const searches = found
-      .map(({ index, ...search }) => ({ ...search, indexFields: index }))
+      .map(({ index, indexName, ...search }) => ({
+        ...search,
+        index: indexName ?? index.join(', '),
+      }))
       .sort((one, other) => one.partition - other.partition);
     return { searches };
   },
@@ -230,23 +241,25 @@ function identityOf(requestId: Uint8Array): { readonly requestId?: string } {
 }
 
 function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
-  const { rules = [], like = '', tupleBytesMax = 0, errorsMax = 0 } = settings ?? {};
-  const tags = rules.flatMap(({ tag, moreTags }) => (tag === null ? moreTags : [tag, ...moreTags]));
-  if (tags.some((tag) => decodeValue(tag) === eventTag)) {
-    const message = `the tag ${eventTag} cannot have a rule, because the servers order its tuples`;
-    throw new RejectedError(invalid('ROUTING_RULE', 'settings.rules', message));
-  }
+  const { tagGroups = [], like = '', tupleBytesMax = 0, errorsMax = 0 } = settings ?? {};
+  const groups = tagGroups.map(({ tags }, at) => ({
+    tags: tagsOf(tags, `settings.tag_groups[${at}]`),
+  }));
+  // This checks all tags together.
+  if (groups.length > 1)
+    tagsOf(
+      tagGroups.flatMap(({ tags }) => tags),
+      'settings.tag_groups',
+    );
+  if (groups.length > 0 && (like !== '' || settings?.together))
+    reject(
+      'ROUTING_RULE',
+      'settings.tag_groups',
+      'cannot be combined with `like`, or with `together` for all tags',
+    );
   return {
-    rules: rules.map((rule, position) => ({
-      tag: tagOf(rule.tag, `settings.rules[${position}].tag`),
-      // It has no effect in such a space, so 1 is as good as any.
-      spread: settings?.together ? Math.max(limits.spreadMin, rule.spread) : rule.spread,
-      fields: rule.fields,
-      ...(rule.ordered ? { ordered: true } : {}),
-      ...(rule.moreTags.length > 0
-        ? { moreTags: rule.moreTags.map((tag) => decodeValue(tag)) }
-        : {}),
-    })),
+    rules: [],
+    ...(groups.length > 0 && { tagGroups: groups }),
     like: like === '' ? undefined : like,
     tupleBytesMax: tupleBytesMax === 0 ? limits.tupleBytesDefault : tupleBytesMax,
     ...(errorsMax === 0 ? {} : { failuresMax: errorsMax === noFailureLimit ? 0 : errorsMax }),
@@ -259,31 +272,13 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
 
 function quotasOf(quotas: contract.SpaceQuotas | null, field: string): SpaceQuotas | undefined {
   if (quotas === null) return undefined;
-  const takeLimits = quotas.takeLimits.map(({ period, ...limit }, position) => {
-    const path = `${field}.take_limits[${position}]`;
-    const perMs = period === null ? 0 : durationMs(period, `${path}.period`, 1);
-    const moreTags = limit.moreTags.map((tag) => decodeValue(tag));
-    return { ...limit, tag: tagOf(limit.tag, `${path}.tag`), moreTags, perMs };
-  });
-  const fair = quotas.fair.map(({ tag, by }, position) => ({
-    tag: tagOf(tag, `${field}.fair[${position}].tag`),
-    by,
-  }));
   const { keepDone, readerBytesMax, doneBytesMax, ...sizes } = quotas;
   return {
     ...sizes,
-    takeLimits,
-    fair,
     readerBytesMax: readerBytesMax || undefined,
     ...(keepDone !== null && { keepDoneMs: durationMs(keepDone, `${field}.keep_done`, 0) }),
     ...(doneBytesMax > 0 && { doneBytesMax }),
   };
-}
-
-function tagOf(bytes: Uint8Array | null, field: string): ReturnType<typeof decodeValue> {
-  if (bytes !== null) return decodeValue(bytes);
-  const message = 'missing; each rule and take limit must have a tag';
-  throw new RejectedError(invalid('ROUTING_RULE', field, message));
 }
 
 function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
@@ -292,7 +287,9 @@ function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
     name,
     id,
     settings: {
-      rules: settings.rules.map(ruleOf),
+      tagGroups: rules
+        .filter(({ moreTags = [] }) => moreTags.length > 0 && !settings.together)
+        .map((rule) => ({ tags: tagsOfRule(rule).map((tag) => encodeValue(tag)) })),
       like: settings.like ?? '',
       tupleBytesMax: settings.tupleBytesMax,
       errorsMax: failuresMaxOf(settings) || noFailureLimit,
@@ -306,22 +303,13 @@ function descriptionOf(record: SpaceRecord): contract.SpaceDescriptionInit {
 }
 
 function quotasMessage({
-  takeLimits = [],
-  fair = [],
   keepDoneMs,
   doneBytesMax = doneBytesDefault,
   ...sizes
 }: SpaceQuotas): contract.SpaceQuotasInit {
   return {
     ...sizes,
-    fair: fair.map(({ tag, by }) => ({ tag: encodeValue(tag), by })),
     ...(keepDoneMs !== undefined && { keepDone: durationOfMs(keepDoneMs), doneBytesMax }),
-    takeLimits: takeLimits.map(({ tag, moreTags = [], perMs, ...limit }) => ({
-      ...limit,
-      tag: encodeValue(tag),
-      moreTags: moreTags.map((each) => encodeValue(each)),
-      period: perMs === 0 ? null : durationOfMs(perMs),
-    })),
   };
 }
 

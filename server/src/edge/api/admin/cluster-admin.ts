@@ -28,7 +28,7 @@ import type {
 } from '../../../schema/gen/map.ts';
 import type { Caller } from '../../access/caller.ts';
 import { summedTags } from '../../monitoring/space-metrics.ts';
-import { RejectedError } from '../decode.ts';
+import { RejectedError } from '../rejected.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap, problemFailure } from './map-failure.ts';
 

@@ -5,7 +5,7 @@ import type { MapPort } from '../../../node/groups/map-port.ts';
 import { type Failure, invalid, noMapLeader } from '../../../node/router/failure.ts';
 import type { SpaceDirectory } from '../../../node/router/routing.ts';
 import type { MapOutcome, MapProblem } from '../../../schema/gen/coordination.ts';
-import { RejectedError } from '../decode.ts';
+import { RejectedError } from '../rejected.ts';
 
 /**
  * Resolves when this node's copy of the map has all earlier changes. After a restart or without a quorum,

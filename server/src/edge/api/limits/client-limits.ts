@@ -3,7 +3,7 @@ import type { Failure } from '../../../node/router/failure.ts';
 import type { AnswerListener, Request } from '../../../node/router/request.ts';
 import type { Account } from '../../../node/router/user-account.ts';
 import type { Caller } from '../../access/caller.ts';
-import { RejectedError } from '../decode.ts';
+import { RejectedError } from '../rejected.ts';
 
 /** The limits of one client on this node. */
 export interface ClientBounds {

@@ -1,5 +1,7 @@
 /** Limits how many calls a stream runs at a time, so that their replies fit into memory. */
+
 import { NumberMap } from '@tuplet/proto';
+import { definitionBytes } from '../../../core/partition/definitions/definition.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import type { Answer } from '../../../node/router/request.ts';
 import type { RouterCall } from '../decode.ts';
@@ -80,6 +82,9 @@ export function repliesTuples({ kind }: RouterCall): boolean {
   switch (kind) {
     case 'read':
     case 'readMany':
+    case 'get':
+    case 'aggregate':
+    case 'listDefinitions':
     case 'take':
     case 'takeMany':
     case 'replace':
@@ -102,6 +107,10 @@ export function tupleBytesOf(answer: Answer): number {
       const { old, new: form } = answer.change ?? {};
       return Math.max(old?.bytes.length ?? 0, form?.bytes.length ?? 0);
     }
+    case 'aggregated':
+      return answer.value?.length ?? 0;
+    case 'definitions':
+      return answer.definitions.reduce((sum, each) => sum + definitionBytes(each), 0);
     case 'outcomes':
       return answer.outcomes.length * replyOverheadBytes;
     default:

@@ -31,7 +31,9 @@ import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '..
 import type {
   Answer,
   CancelRequest,
+  DeleteRequest,
   IncrementRequest,
+  PutRequest,
   RenewRequest,
   ReplaceRequest,
   RequestedWait,
@@ -42,6 +44,7 @@ import type {
   WriteRequest,
 } from '../request.ts';
 import { type PlacedTuple, type RoutedSpace, rejectedArgument, type Target } from '../routing.ts';
+import { placeKeys } from './definition-calls.ts';
 import { MutationCall } from './mutation.ts';
 import { SplitWriteCall } from './split-write.ts';
 
@@ -58,6 +61,8 @@ const offsets = new FieldOffsets();
 type ChangeRequest =
   | WriteRequest
   | WriteIfAbsentRequest
+  | PutRequest
+  | DeleteRequest
   | ReplaceRequest
   | IncrementRequest
   | CancelRequest
@@ -142,6 +147,24 @@ function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
       return write(request, space);
     case 'write-if-absent':
       return writeIfAbsent(request, space);
+    case 'put': {
+      const placed = space.place(request.tuple, 'tuple');
+      if (isFailure(placed)) return placed;
+      const { partition, tuple } = placed;
+      return {
+        partition,
+        change: { kind: 'put', space: space.id, tuple, revision: request.revision },
+      };
+    }
+    case 'delete': {
+      const placed = placeKeys(space, request);
+      if (isFailure(placed)) return placed;
+      const key = present(placed.keys[0], 'a delete must have a key');
+      return {
+        partition: placed.partition,
+        change: { kind: 'delete', space: space.id, key, revision: request.revision },
+      };
+    }
     case 'replace':
       return replace(request, space);
     case 'increment':
@@ -179,8 +202,7 @@ function templateBeside(
   // Copy the template, because the partition may decide later.
   const target = space.target(template.slice(), field);
   if (isFailure(target) || target.slot === slot) return target;
-  const message =
-    'the template must start with the same value as the tuple; if the space has a rule for this tag, the fields of the rule must be the same, too';
+  const message = `the template must start with the same value as the tuple${spreadHint(space)}`;
   return invalid('NOT_PINNED', field, message);
 }
 
@@ -206,7 +228,7 @@ function replace({ bytes, target, leaseMs }: ReplaceRequest, space: RoutedSpace)
   const isSame = 'template' in old ? old.slot === tuple.slot : partitionOf(old.tuple) === partition;
   if (!isSame) {
     const message =
-      'the new tuple differs in a field that routes it, by default the first; take the old tuple and write the new one';
+      'the new tuple has another tag or key than the old one; take the old tuple and write the new one';
     return invalid('ROUTE_CHANGES', 'tuple', message);
   }
   const change: Change = {
@@ -361,8 +383,15 @@ function waitOf(
 
 /** Several tuples can be counted or taken at once only in one partition. */
 export function notPinned(count: number, field: string): Failure {
-  const message = `to wait for ${count} tuples, the first field of the template must be a plain value; if the space has a rule for this tag, the fields of the rule must be plain values, too`;
+  const message = `to wait for ${count} tuples, the first field of the template must be a plain value`;
   return invalid('NOT_PINNED', field, message);
+}
+
+function spreadHint({ record }: RoutedSpace): string {
+  const isSpread = record.rules.some(({ fields }) => fields.length > 0);
+  return isSpread
+    ? '; if an older version has spread the tag, the template must also fix its key'
+    : '';
 }
 
 export function noSuchId(field: string, tuple: TupleId): Failure {
@@ -373,14 +402,15 @@ function pinnedTarget(space: RoutedSpace, template: Uint8Array): Target | Failur
   // Copy the template, because the partition may decide later.
   const target = space.target(template.slice(), 'template');
   if (isFailure(target) || target.slot !== undefined) return target;
-  const message =
-    'the first field of the template must be a plain value; if the space has a rule for this tag, the fields of the rule must be plain values, too';
+  const message = `the first field of the template must be a plain value${spreadHint(space)}`;
   return invalid('NOT_PINNED', 'template', message);
 }
 
 /** The results that each change can have. */
 const resultsOf: Readonly<Record<ChangeRequest['kind'], readonly Result['kind'][]>> = {
-  write: ['written'],
+  write: ['written', 'unchanged'],
+  put: ['written', 'unchanged'],
+  delete: ['cancelled', 'unchanged'],
   'write-if-absent': ['written', 'unchanged'],
   replace: ['replaced', 'unchanged'],
   increment: ['replaced', 'unchanged'],
@@ -405,7 +435,9 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
     case 'unchanged':
       if (result.rejection !== undefined) return rejectedBy({ partition, ...result.rejection });
       if (kind === 'write-if-absent') return { kind: 'written', tuple: undefined };
-      return kind === 'settle' ? identityReused : { kind: 'replaced', change: undefined };
+      return kind === 'replace' || kind === 'increment'
+        ? { kind: 'replaced', change: undefined }
+        : identityReused;
     case 'handed':
       return identityReused;
     default:

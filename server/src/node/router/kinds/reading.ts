@@ -1,16 +1,35 @@
 /** Reads and counts in one or more partitions, and decides when their answers are complete. */
+import {
+  decodeValue,
+  encodeValue,
+  FieldOffsets,
+  locate,
+  located,
+  numberOf,
+  StoredTag,
+} from '@tuplet/proto';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
+import { Sum } from '../../../base/sum.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
-import type { Count, FromLeader, Query, ToLeader } from '../../../schema/gen/coordination.ts';
+import { comparePositions, noKey, sortKey } from '../../../core/partition/tuples/order.ts';
+import type {
+  Count,
+  FromLeader,
+  Position,
+  Query,
+  ToLeader,
+} from '../../../schema/gen/coordination.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { CallPorts } from '../call.ts';
 import { answerTooLarge, isFailure, noLeader, outcomeUnknown } from '../failure.ts';
-import type { Answer, PartitionSearch, States } from '../request.ts';
+import type { Answer, PartitionSearch, ReadRequest, States } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
+const offsets = new FieldOffsets();
+
 /** A call that changes nothing, so it does not matter whether an earlier leader has executed it. */
-abstract class SearchCall extends RepeatableCall {
+export abstract class SearchCall extends RepeatableCall {
   /** The matches of the other partitions are only a part, so they must not be returned. */
   override giveUp(): void {
     for (const [partition, asked] of this.open) {
@@ -25,7 +44,8 @@ abstract class SearchCall extends RepeatableCall {
  * first tuple wins, but "nothing found" needs an answer from every partition.
  *
  * A read of several tuples from several partitions first collects the matches of all partitions. If
- * there are none, it waits, and the first partition with a match answers.
+ * there are none, it waits, and the first partition with a match answers. A read with an order, and a
+ * page, merge the matches of all partitions.
  */
 export class ReadCall extends SearchCall {
   readonly query: Query;
@@ -37,7 +57,8 @@ export class ReadCall extends SearchCall {
    * timed out.
    */
   #phase: 'collecting' | 'completing' | 'waiting' | 'ending';
-  readonly #found: StoredTuple[] = [];
+  readonly #returns: ReadRequest['returns'];
+  #found: StoredTuple[] = [];
   #foundBytes = 0;
 
   constructor(
@@ -49,15 +70,21 @@ export class ReadCall extends SearchCall {
       readonly states: States;
       /** Whether the call waits for a match. */
       readonly waits: boolean;
+      readonly returns?: ReadRequest['returns'];
     },
   ) {
     super(ports, number, options.partitions);
     this.#partitions = options.partitions;
     this.query = options.query;
     this.#states = options.states;
-    const collects = options.partitions.length > 1 && options.query.max > 1;
+    this.#returns = options.returns;
+    const collects = options.partitions.length > 1 && (options.query.max > 1 || this.#merges);
     if (collects) this.#phase = options.waits ? 'collecting' : 'completing';
     else this.#phase = options.waits ? 'waiting' : 'ending';
+  }
+
+  get #merges(): boolean {
+    return this.#returns !== undefined || this.query.order !== undefined;
   }
 
   endWait(): void {
@@ -91,7 +118,7 @@ export class ReadCall extends SearchCall {
     }
     if (message.kind !== 'nothing' || !isCurrent) return undefined;
     if (this.#found.length > 0) return this.#answer();
-    if (this.#phase !== 'collecting' || this.open.size > 1) return { kind: 'nothing' };
+    if (this.#phase !== 'collecting' || this.open.size > 1) return this.#answer();
     this.#phase = 'waiting';
     for (const each of this.#partitions) this.open.set(each, undefined);
     this.start();
@@ -102,7 +129,8 @@ export class ReadCall extends SearchCall {
   #add(partition: PartitionId, tuples: readonly StoredTuple[]): Answer | undefined {
     this.open.delete(partition);
     let isEnough = this.#phase === 'waiting' || this.#phase === 'ending';
-    for (const tuple of tuples) {
+    if (this.#merges && !isEnough) this.#merge(tuples);
+    for (const tuple of this.#merges && !isEnough ? [] : tuples) {
       this.#foundBytes += contentBytes(tuple);
       if (this.#found.length > 0 && this.#foundBytes > answerTupleBytesMax) {
         this.end(answerTooLarge(this.query.max));
@@ -117,8 +145,35 @@ export class ReadCall extends SearchCall {
     return undefined;
   }
 
+  /** Keeps the first `max` of these tuples and the earlier ones. */
+  #merge(tuples: readonly StoredTuple[]): void {
+    this.#found = [...this.#found, ...tuples]
+      .map((tuple) => ({ tuple, position: this.#positionOf(tuple) }))
+      .sort((one, other) => comparePositions(one.position, other.position, this.query.order))
+      .slice(0, this.query.max)
+      .map(({ tuple }) => tuple);
+    this.#foundBytes = this.#found.reduce((sum, tuple) => sum + contentBytes(tuple), 0);
+  }
+
+  #positionOf({ id, bytes }: StoredTuple): Position {
+    const { order } = this.query;
+    return { id, key: order === undefined ? noKey : sortKey(order, bytes, offsets.scan(bytes)) };
+  }
+
   #answer(): Answer {
-    return { kind: 'found', tuples: this.#found, delivery: undefined };
+    const tuples = this.#found;
+    const { max, order } = this.query;
+    const last = tuples.at(-1);
+    if (this.#returns === 'value') {
+      const isThere = last && order && locate(order.field, last.bytes, offsets.scan(last.bytes));
+      const value = isThere ? last.bytes.slice(located.start, located.end) : undefined;
+      return { kind: 'aggregated', value: value?.[0] === StoredTag.NULL ? undefined : value };
+    }
+    if (last === undefined) return { kind: 'nothing' };
+    if (tuples.length > 1 && this.#foundBytes > answerTupleBytesMax) return answerTooLarge(max);
+    if (this.#returns === undefined || tuples.length < max)
+      return { kind: 'found', tuples, delivery: undefined };
+    return { kind: 'found', tuples, delivery: undefined, next: this.#positionOf(last) };
   }
 
   protected override end(answer: Answer): void {
@@ -140,7 +195,8 @@ export class ReadCall extends SearchCall {
 export class CountCall extends SearchCall {
   readonly #request: Omit<Count, 'kind' | 'call'>;
   readonly #searches: PartitionSearch[] = [];
-  #sum = 0;
+  #count = 0;
+  readonly #sum = new Sum();
 
   constructor(
     ports: CallPorts,
@@ -158,10 +214,14 @@ export class CountCall extends SearchCall {
 
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind !== 'counted') return undefined;
-    const { partition, count, plan } = message;
-    this.#sum += count;
-    if (this.#request.explains !== true) return { kind: 'counted', count: this.#sum };
+    const { partition, count, plan, sum } = message;
+    this.#count += count;
+    if (sum !== undefined) {
+      this.#sum.add(numberOf(decodeValue(sum)) ?? 0);
+      return { kind: 'aggregated', value: encodeValue(this.#sum.value) };
+    }
+    if (this.#request.explains !== true) return { kind: 'counted', count: this.#count };
     if (plan !== undefined) this.#searches.push({ partition, matches: count, ...plan });
-    return { kind: 'counted', count: this.#sum, searches: this.#searches };
+    return { kind: 'counted', count: this.#count, searches: this.#searches };
   }
 }

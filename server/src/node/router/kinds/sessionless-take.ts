@@ -103,7 +103,7 @@ export class SessionlessTake implements Call {
     const isLate = left <= 0 && this.#request.waitMs > 0;
     const running: Running = { operation, isLate, call: undefined };
     this.#running = running;
-    const { kind, space, template, max, min, claim } = this.#request;
+    const { kind, space, template, max, min, claim, order } = this.#request;
     const waitMs = Math.max(0, left);
     const own = operation.operation;
     const request: TakeRequest = {
@@ -114,6 +114,7 @@ export class SessionlessTake implements Call {
       max,
       min,
       waitMs,
+      order,
       // The claim must outlast the session, which is not the worker's.
       claim: claim && { ...claim, detached: true },
     };

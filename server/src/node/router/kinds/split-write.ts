@@ -5,7 +5,7 @@ import type { FromLeader } from '../../../schema/gen/coordination.ts';
 import type { NewTuple, Operation } from '../../../schema/gen/log.ts';
 import type { Result, WrittenTuple } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, identityReused, isFailure } from '../failure.ts';
+import { type Failure, identityReused, isFailure, rejectedBy } from '../failure.ts';
 import type { PlacedTuple } from '../routing.ts';
 import { MutationCall } from './mutation.ts';
 
@@ -44,7 +44,8 @@ export class SplitWriteCall implements Call {
       const change = { kind: 'write', space, tuples } as const;
       const settled = (outcome: Result | Failure): void => {
         this.#open.delete(partition);
-        this.#settled(positions, outcome);
+        const rejection = outcome.kind === 'unchanged' ? outcome.rejection : undefined;
+        this.#settled(positions, rejection ? rejectedBy({ partition, ...rejection }) : outcome);
       };
       const mutation = new MutationCall(ports, number, { partition, operation, change, settled });
       this.#open.set(partition, mutation);

@@ -1,10 +1,11 @@
 /**
- * Limits how many tuples of a tag clients can take at once or in a period (semantics 7.8 and 7.9).
+ * The take limits of versions up to 0.12.0: see convert-rules.ts. They limit how many tuples of a tag clients
+ * can take at once or in a period.
  * A limit of a tag has a group for each combination of values in its fields. Only as many tuples of
  * a group are ready as can be taken now. The others are queued, so searches need not know about
  * limits.
  *
- * If tags share a limit (7.13), the first one names their groups. A snapshot does not say which limit
+ * If tags share a limit, the first one names their groups. A snapshot does not say which limit
  * a group has: the tag of any of its tuples does. So tuples change their group when their tag begins
  * or ceases to share a limit.
  */
@@ -21,22 +22,20 @@ import {
   Writer,
   writeFieldKey,
 } from '@tuplet/proto';
-import { assert, present } from '../../base/assert.ts';
-import { DeadlineHeap } from '../../base/deadline-heap.ts';
-import type { SpaceId, TupleId } from '../../base/ids.ts';
-import type { LimitCommand, PermitsCommand } from '../../schema/gen/log.ts';
-import type { TupleState } from '../../schema/gen/results.ts';
-import type { RecentTakes, TakesUntil } from '../../schema/gen/snapshot.ts';
-import { featureLevels } from '../../schema/levels.ts';
+import { assert, present } from '../../../base/assert.ts';
+import { DeadlineHeap } from '../../../base/deadline-heap.ts';
+import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { LimitCommand, PermitsCommand } from '../../../schema/gen/log.ts';
+import type { TupleState } from '../../../schema/gen/results.ts';
+import type { RecentTakes, TakesUntil } from '../../../schema/gen/snapshot.ts';
+import { featureLevels } from '../../../schema/levels.ts';
+import { withoutTake, withTakes } from '../definitions/recent-takes.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { limitGroupsFrom, noRow, type Row } from '../tuples/rows.ts';
+import { isComplete } from '../tuples/stub.ts';
+import type { TupleStore } from '../tuples/tuple-store.ts';
 import { AgeQueue } from './age-queue.ts';
-import type { PartitionState } from './partition-state.ts';
-import { limitGroupsFrom, noRow, type Row } from './tuples/rows.ts';
 
-/**
- * Number of takes per group whose times are stored exactly. If a limit allows more, takes that are
- * close in time are merged, and count for up to 1/64 of the period longer.
- */
-const exactTakesMax = 64;
 /**
  * If a change of limits concerns more groups with waiting tuples, later entries give them their turn.
  * Replicas must agree, so it can only change with a new level.
@@ -201,12 +200,10 @@ export class TakeLimits {
     const { tuples } = this.#state;
     const { rows } = tuples;
     const limited: Row[] = [];
-    const limits = this.#spaces.get(space)?.limits ?? [];
-    const fields = [0, ...limits.flatMap((limit) => limit.fields)];
     for (let row = 0 as Row; row < rows.rowCount; row = (row + 1) as Row) {
       if (rows.isFree(row) || rows.limitGroup(row) === 0 || rows.space(row) !== space) continue;
       limited.push(row);
-      const tuple = tuples.bytesWith(row, fields);
+      const tuple = tuples.bytesOf(row);
       const length = readTag(tuple);
       if (moved.some(({ tag }) => equalBytes(tag, 0, tag.length, keys.bytes, 0, length)))
         // Without a limit, queued tuples still need a group, which makes them ready in batches.
@@ -282,7 +279,7 @@ export class TakeLimits {
     const { tuples } = this.#state;
     const key = tuples.rows.limitGroup(row);
     const group =
-      this.#groups.get(key) ?? this.#add(key, tuples.rows.space(row), tuples.bytesWith(row, [0]));
+      this.#groups.get(key) ?? this.#add(key, tuples.rows.space(row), tagged(tuples, row));
     if (from !== to) {
       this.#count(group, row, from, -1);
       this.#count(group, row, to, 1);
@@ -314,10 +311,7 @@ export class TakeLimits {
   refund(row: Row, takenAtMs: number): void {
     const group = this.#groups.get(this.#state.tuples.rows.limitGroup(row));
     if (group === undefined) return;
-    const endMs = endOfTake(group.limit, takenAtMs);
-    group.takes = group.takes
-      .map((each) => (each.endMs === endMs ? { endMs, count: each.count - 1 } : each))
-      .filter(({ count }) => count > 0);
+    group.takes = withoutTake(group.takes, group.limit, takenAtMs);
   }
 
   /** P1: counts permits of steps like takes of the tuple `[tag]`. */
@@ -461,33 +455,18 @@ function newGroup(limit: Limit): LimitGroup {
   return { limit, ready: 0, held: 0, waiting: undefined, takes: [] };
 }
 
-/** At most `max` takes in each period. */
-type Rate = Pick<Limit, 'max' | 'perMs'>;
-
-/** Returns the takes that still count, with so many further ones. */
-export function withTakes(
-  takes: readonly TakesUntil[],
-  rate: Rate,
-  nowMs: number,
-  added: number,
-): readonly TakesUntil[] {
-  const endMs = endOfTake(rate, nowMs);
-  const count = added + (takes.find((each) => each.endMs === endMs)?.count ?? 0);
-  return [...takes.filter((each) => each.endMs > nowMs && each.endMs !== endMs), { endMs, count }];
-}
-
-/** When a take stops counting. */
-function endOfTake({ max, perMs }: Rate, takenAtMs: number): number {
-  const stepMs = max > exactTakesMax ? Math.ceil(perMs / exactTakesMax) : 1;
-  return Math.ceil((takenAtMs + perMs) / stepMs) * stepMs;
-}
-
 function endOfTakes({ takes }: LimitGroup): number {
   return Math.max(0, ...takes.map(({ endMs }) => endMs));
 }
 
 function isHeld(state: TupleState | undefined): boolean {
   return state === 'handed' || state === 'claimed';
+}
+
+/** The bytes of a tuple, or of its stub if that has the tag. */
+function tagged(tuples: TupleStore, row: Row): Uint8Array {
+  const stub = tuples.rows.stubBytes(row) > 0 ? tuples.stub(row) : undefined;
+  return stub && isComplete(stub, offsets.scan(stub).start(0)) ? stub : tuples.bytesOf(row);
 }
 
 /** Writes the key of the tuple's tag to the beginning of `keys`, and returns its length. */

@@ -1,9 +1,9 @@
 import { NumberMap } from '@tuplet/proto';
-import { assert, present } from '../../base/assert.ts';
-import type { LogIndex } from '../../base/ids.ts';
+import { assert, present } from '../../../base/assert.ts';
+import type { LogIndex } from '../../../base/ids.ts';
+import { noRow, type Row } from '../tuples/rows.ts';
+import type { TupleStore } from '../tuples/tuple-store.ts';
 import { AgeQueue } from './age-queue.ts';
-import { noRow, type Row } from './tuples/rows.ts';
-import type { TupleStore } from './tuples/tuple-store.ts';
 
 interface Group {
   /** The oldest tuple of the group. All others are queued. */
@@ -12,7 +12,7 @@ interface Group {
 }
 
 /**
- * Decides which tuple of an ordered group can be taken (semantics 7.4). Only the oldest tuple of a
+ * The ordered groups of versions up to 0.12.0: see convert-rules.ts. Only the oldest tuple of a
  * group, its *head*, can be taken. The others are queued. Dead tuples belong to no group. Snapshots
  * do not contain this object, because it can be computed from the tuples.
  */
@@ -24,6 +24,14 @@ export class OrderedGroups {
 
   constructor(tuples: TupleStore) {
     this.#tuples = tuples;
+  }
+
+  get count(): number {
+    return this.#groups.size;
+  }
+
+  clear(): void {
+    this.#groups.clear();
   }
 
   /** Whether a new tuple of this group must be queued. */

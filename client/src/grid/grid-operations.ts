@@ -1,0 +1,319 @@
+/** The methods of a space that define tags, use their keys, and query many tuples. */
+import { decodeValue, encodeValue, manyMax } from '@tuplet/proto';
+import { AggregateKind } from '@tuplet/proto/contract';
+import {
+  type CallOptions,
+  type Checks,
+  callChecks,
+  checkedCount,
+  checkField,
+  checkOptions,
+  checkText,
+  countChecks,
+  type Field,
+  type ManyOptions,
+  manyChecks,
+  type OrderOptions,
+  orderChecks,
+  type ReadOptions,
+  type ReplaceOptions,
+  rejectOption,
+  replaceChecks,
+  type SelectOptions,
+  shown,
+  toStates,
+} from '../calls/options.ts';
+import { prepare, toDuration, toOrder, tupleBytes } from '../calls/request-fields.ts';
+import type { SpaceCalls } from '../calls/space-calls.ts';
+import { TupleOperations } from '../tuple-operations.ts';
+import { toWritten, tupleOf } from '../tuples/answers.ts';
+import type {
+  AnyTuple,
+  Fitting,
+  Found,
+  TagFor,
+  TemplateFor,
+  TupleFor,
+  WithTag,
+} from '../tuples/typed.ts';
+import { fromStored, toStored, type Value, type Writable } from '../tuples/value.ts';
+import type { Written } from '../tuples/written.ts';
+import {
+  type Definition,
+  definitionChecks,
+  type TagDefinition,
+  toDefinitionMessage,
+  toTagDefinition,
+} from './definition.ts';
+
+/** Options of `delete`. */
+export interface DeleteOptions extends CallOptions {
+  /**
+   * Rejects with REVISION_CHANGED unless the present tuple has this revision, as in `metaOf(tuple).revision`.
+   * 0: unless the key has no tuple. Default: no condition.
+   */
+  readonly ifRevision?: number;
+}
+const deleteChecks: Checks<DeleteOptions> = {
+  ...callChecks,
+  ifRevision: (name, revision) => checkedCount(name, revision, [0, Number.MAX_SAFE_INTEGER]),
+};
+
+/** Options of `put`. */
+export interface PutOptions extends DeleteOptions, ReplaceOptions {}
+const putChecks: Checks<PutOptions> = { ...deleteChecks, ...replaceChecks };
+
+/** Options of `readPage`. */
+export interface PageOptions
+  extends Omit<ReadOptions, 'waitMs'>,
+    OrderOptions,
+    Pick<ManyOptions, 'limit'> {
+  /** The cursor of the last page. Keep the template and the order the same. Default: the first page. */
+  readonly cursor?: string | undefined;
+}
+const pageChecks: Checks<PageOptions> = {
+  ...countChecks,
+  ...orderChecks,
+  limit: manyChecks.limit,
+  cursor: checkText,
+};
+
+/** Some of the tuples that match. */
+export interface Page<Tuple> {
+  readonly tuples: Tuple[];
+  /** Pass it to get the next page, which can be empty. Undefined: no further tuple matches. */
+  readonly cursor: string | undefined;
+}
+
+const aggregateChecks: Checks<SelectOptions> = { ...callChecks, states: countChecks.states };
+
+/** The part of `Space` that makes it a data grid. */
+export class GridOperations<
+  Tuple extends readonly unknown[] = AnyTuple,
+> extends TupleOperations<Tuple> {
+  readonly #calls: SpaceCalls;
+
+  /** Use `Client.space`. */
+  constructor(calls: SpaceCalls) {
+    super(calls);
+    this.#calls = calls;
+  }
+
+  /**
+   * Gives a tag a key, an order or limits. Call it at each start of your program. The definition also applies to
+   * the tuples that are already there.
+   *
+   * ```ts
+   * await space.define('user', { key: 1, unique: true });
+   * await space.define('webhook', { key: 1, ordered: true, rate: { perKey: '5/s' } });
+   * ```
+   *
+   * To change a definition, pass a higher `version`. With the same version, the call rejects with
+   * DEFINITION_DIFFERS. With a lower one, it changes nothing, and prints a process warning. It rejects with
+   * DEFINITION_INVALID if tuples contradict the definition.
+   *
+   * A list of tags shares one order and one limit. These tags must be `together`: see `createSpace`.
+   */
+  define(
+    tag: TagFor<Tuple> | readonly TagFor<Tuple>[],
+    definition: Definition,
+    options?: CallOptions,
+  ): Promise<void> {
+    return this.#calls.run(methods.define, options, callChecks, () => {
+      checkOptions(definition ?? null, definitionChecks, 'definition');
+      const request = { definition: toDefinitionMessage(tag as Writable, definition) };
+      return this.#calls.send('define', request, options, ({ newer }) => {
+        if (newer === null) return;
+        const { tags, ...kept } = toTagDefinition(newer);
+        const text = `tag ${tags.map(shown).join(', ')} of space ${this.#calls.spaceName} keeps its newer definition ${shown(kept)}`;
+        process.emitWarning(
+          `${text}; to replace it, pass version ${kept.version + 1}`,
+          'TupletWarning',
+        );
+      });
+    });
+  }
+
+  /** Lists the definitions of the space, sorted by tag. */
+  definitions(options?: CallOptions): Promise<TagDefinition[]> {
+    return this.#calls.run(methods.definitions, options, callChecks, () =>
+      this.#calls.send('listDefinitions', {}, options, ({ definitions }) =>
+        definitions.map(toTagDefinition),
+      ),
+    );
+  }
+
+  /**
+   * Writes a tuple in place of the one with the same key, if any. Without `leaseMs`, it never expires.
+   *
+   * ```ts
+   * await space.put(['user', 42, { name: 'Ann' }]);
+   * ```
+   *
+   * This and the next three calls reject with NO_UNIQUE_KEY unless `define` has given the tag a unique key. If a
+   * worker or a transaction has the old tuple, the call waits, and rejects with TUPLE_BUSY after 5 s.
+   */
+  put<const Fields extends readonly unknown[]>(
+    tuple: TupleFor<Tuple, Fields>,
+    options?: PutOptions,
+  ): Promise<Written> {
+    return this.#calls.run(methods.put, options, putChecks, () => {
+      const request = {
+        tuple: tupleBytes(tuple),
+        lease: toDuration(options?.leaseMs),
+        condition: toCondition(options),
+      };
+      return this.#calls.send('put', request, options, ({ written }) => toWritten(written));
+    });
+  }
+
+  /**
+   * Returns the tuple with a key, also if it is claimed, delayed or dead. Resolves with undefined if there is
+   * none. For a key of several fields, pass a list of their values.
+   */
+  get<const Tag extends TagFor<Tuple>>(
+    tag: Tag,
+    key: Writable,
+    options?: CallOptions,
+  ): Promise<WithTag<Tuple, Tag> | undefined> {
+    return this.#calls.run(methods.get, options, callChecks, () =>
+      this.#calls.send(
+        'get',
+        { tag: encode(tag), keys: [encode(key)] },
+        options,
+        ({ found: [stored] }) =>
+          stored && (tupleOf(stored, this.#calls.converter(undefined)) as WithTag<Tuple, Tag>),
+      ),
+    );
+  }
+
+  /**
+   * Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or undefined for each key, in their order.
+   * Rejects with REQUEST_TOO_LARGE if the tuples exceed 3.5 MiB.
+   */
+  getMany<const Tag extends TagFor<Tuple>>(
+    tag: Tag,
+    keys: readonly Writable[],
+    options?: CallOptions,
+  ): Promise<(WithTag<Tuple, Tag> | undefined)[]> {
+    return this.#calls.run(methods.getMany, options, callChecks, async () => {
+      if (!Array.isArray(keys)) rejectOption('keys', keys, 'a list of keys');
+      if (keys.length === 0) return [];
+      const request = { tag: encode(tag), keys: keys.map(encode) };
+      return this.#calls.send('get', request, options, ({ found, missing }) => {
+        const converter = this.#calls.converter(undefined);
+        const tuples = found.map(
+          (stored) => tupleOf(stored, converter) as WithTag<Tuple, Tag> | undefined,
+        );
+        for (const position of missing) tuples.splice(position, 0, undefined);
+        return tuples;
+      });
+    });
+  }
+
+  /** Removes the tuple with a key. Resolves with false if there was none. Waits like `put`. */
+  delete(tag: TagFor<Tuple>, key: Writable, options?: DeleteOptions): Promise<boolean> {
+    return this.#calls.run(methods.delete, options, deleteChecks, () => {
+      const request = { tag: encode(tag), key: encode(key), condition: toCondition(options) };
+      return this.#calls.send('delete', request, options, ({ found }) => found);
+    });
+  }
+
+  /**
+   * Returns up to `limit` matches, and a cursor for the next ones. The cursor is a text that never expires, so a
+   * web page can keep it. Rejects like `readMany`.
+   *
+   * ```ts
+   * const { tuples, cursor } = await space.readPage(['user', t.rest], { orderBy: '2.name', limit: 50 });
+   * ```
+   */
+  readPage<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    options?: PageOptions,
+  ): Promise<Page<Found<Tuple, From>>> {
+    return this.#calls.run(methods.readPage, options, pageChecks, () => {
+      const { limit: max = manyMax, cursor: value = '', failed } = options ?? {};
+      const prepared = prepare(template);
+      const states = toStates(options?.states);
+      const page = { kind: 'cursor', value } as const;
+      const request = {
+        template: prepared.encode(),
+        max,
+        states,
+        failed,
+        order: toOrder(options),
+        page,
+      };
+      return this.#calls.send('readMany', request, options, ({ found, cursor }) => ({
+        tuples: found.map(
+          (stored) => tupleOf(stored, this.#calls.converter(prepared)) as Found<Tuple, From>,
+        ),
+        cursor: cursor || undefined,
+      }));
+    });
+  }
+
+  /**
+   * Adds up a field of the tuples that `count` would count, on the server. Leaves out values that are not numbers.
+   * A sum of whole numbers is exact, and a bigint beyond ±(2^53−1).
+   */
+  sum<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    field: Field,
+    options?: SelectOptions,
+  ): Promise<number | bigint> {
+    return this.#aggregate('sum', template, field, options) as Promise<number | bigint>;
+  }
+
+  /** The lowest value of a field in the tuples that `count` would count. Undefined if all have null, or none. */
+  min<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    field: Field,
+    options?: SelectOptions,
+  ): Promise<Value | undefined> {
+    return this.#aggregate('min', template, field, options);
+  }
+
+  /** Like `min`, for the highest value. */
+  max<const From extends TemplateFor<Tuple>>(
+    template: Fitting<Tuple, From>,
+    field: Field,
+    options?: SelectOptions,
+  ): Promise<Value | undefined> {
+    return this.#aggregate('max', template, field, options);
+  }
+
+  #aggregate(
+    name: keyof typeof aggregateKinds,
+    template: unknown,
+    field: Field,
+    options: SelectOptions | undefined,
+  ): Promise<Value | undefined> {
+    return this.#calls.run(methods[name], options, aggregateChecks, () => {
+      checkField('field', field);
+      const states = toStates(options?.states);
+      const request = {
+        template: prepare(template).encode(),
+        kind: aggregateKinds[name],
+        field: String(field),
+        states,
+      };
+      return this.#calls.send('aggregate', request, options, ({ value }) =>
+        value === null ? undefined : fromStored(decodeValue(value)),
+      );
+    });
+  }
+}
+
+const aggregateKinds = { sum: AggregateKind.SUM, min: AggregateKind.MIN, max: AggregateKind.MAX };
+
+function encode(value: unknown): Uint8Array {
+  return encodeValue(toStored(value as Writable));
+}
+
+function toCondition({ ifRevision: value }: DeleteOptions = {}) {
+  return value === undefined ? undefined : ({ kind: 'ifRevision', value } as const);
+}
+
+/** The public methods. Errors contain their names. */
+const methods: GridOperations = GridOperations.prototype;

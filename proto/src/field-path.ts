@@ -1,0 +1,84 @@
+/** Names a field of a tuple, or a value inside its records, and finds that value in stored bytes. */
+import { compareBytes } from './bytes.ts';
+import { KEY_END, writeKey } from './key.ts';
+import { limits } from './limits.ts';
+import { contentStart, type FieldOffsets, lengthAt, StoredTag } from './stored.ts';
+import type { Writer } from './wire.ts';
+
+/** A field, followed by keys of nested records. Its text is such as `3` or `4.address.city`. */
+export interface FieldPath {
+  readonly text: string;
+  /** The position of the field, from 0. */
+  readonly field: number;
+  /** The keys in UTF-8, from the outermost record on. */
+  readonly keys: readonly Uint8Array[];
+}
+
+/** Maximum length of the text of a path, in characters. */
+export const fieldPathLengthMax = 200;
+
+const encoder = new TextEncoder();
+
+/** Undefined if the text is no path. */
+export function parseFieldPath(text: string): FieldPath | undefined {
+  if (text.length > fieldPathLengthMax || !/^(0|[1-9]\d*)(\.[^.]+)*$/.test(text)) return undefined;
+  const [field, ...keys] = text.split('.');
+  if (Number(field) >= limits.arityMax) return undefined;
+  return { text, field: Number(field), keys: keys.map((key) => encoder.encode(key)) };
+}
+
+/** The paths of whole fields, by position. */
+export const fieldPaths: readonly FieldPath[] = Array.from(
+  { length: limits.arityMax },
+  (_, field) => ({
+    text: String(field),
+    field,
+    keys: [],
+  }),
+);
+
+/** The stored value that `locate` has found last. */
+export const located: { start: number; end: number } = { start: 0, end: 0 };
+
+/** Sets `located` to the value at a path of a canonical tuple. Returns false if the tuple has none. */
+export function locate(
+  { field, keys }: FieldPath,
+  bytes: Uint8Array,
+  offsets: FieldOffsets,
+): boolean {
+  if (field >= offsets.arity) return false;
+  located.start = offsets.start(field);
+  located.end = offsets.end(field);
+  for (let at = 0; at < keys.length; at += 1)
+    if (!enter(keys[at] as Uint8Array, bytes)) return false;
+  return true;
+}
+
+/** Moves `located` from a record to the value of one of its keys. */
+function enter(key: Uint8Array, bytes: Uint8Array): boolean {
+  if (bytes[located.start] !== StoredTag.RECORD) return false;
+  for (let at = contentStart(bytes, located.start); at < located.end; ) {
+    const entry = contentStart(bytes, at);
+    at = entry + lengthAt(bytes, at + 1);
+    const keyStart = contentStart(bytes, entry);
+    const keyEnd = keyStart + lengthAt(bytes, entry + 1);
+    if (compareBytes(bytes, keyStart, keyEnd, key, 0, key.length) !== 0) continue;
+    located.start = contentStart(bytes, keyEnd);
+    located.end = at;
+    return true;
+  }
+  return false;
+}
+
+/** Writes the key encoding of the value at a path. If the tuple has none, writes a 0 and returns false. */
+export function writePathKey(
+  writer: Writer,
+  path: FieldPath,
+  bytes: Uint8Array,
+  offsets: FieldOffsets,
+): boolean {
+  const isThere = locate(path, bytes, offsets);
+  if (isThere) writeKey(writer, bytes, located.start, located.end);
+  else writer.byte(KEY_END);
+  return isThere;
+}

@@ -1,0 +1,24 @@
+/** Adds up numbers. Whole ones stay exact, however large their sum is. */
+import { intOf, type Value } from '@tuplet/proto';
+
+export class Sum {
+  /** The whole numbers are these two together. A bigint for each one would be slow. */
+  #small = 0;
+  #large = 0n;
+  /** Undefined if all numbers were whole. */
+  #others: number | undefined;
+
+  add(number: number | bigint): void {
+    if (typeof number === 'bigint') this.#large += number;
+    else if (!Number.isSafeInteger(number)) this.#others = (this.#others ?? 0) + number;
+    else if (Number.isSafeInteger(this.#small + number)) this.#small += number;
+    else this.#large += BigInt(number);
+  }
+
+  /** An int if all numbers were whole and their sum fits, otherwise a float. */
+  get value(): Value {
+    const whole = this.#large + BigInt(this.#small);
+    if (this.#others === undefined && BigInt.asIntN(64, whole) === whole) return intOf(whole);
+    return Number(whole) + (this.#others ?? 0);
+  }
+}

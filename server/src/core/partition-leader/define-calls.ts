@@ -1,0 +1,212 @@
+/**
+ * Sets and lists definitions (protocol K1), and converts the rules of older versions. It handles one call at a
+ * time, so each one is decided with the definitions that all earlier ones have left.
+ */
+import { decodeTuple, Fifo, keyOf, partitionOfSlot, Routing, valueText } from '@tuplet/proto';
+import type { RouterId, SpaceId } from '../../base/ids.ts';
+import { definitionsBytesMax } from '../../base/limits.ts';
+import type { Answer, DefinitionCall } from '../../schema/gen/coordination.ts';
+import type { Definition, RequestRejection, SpaceDefinition } from '../../schema/gen/log.ts';
+import { featureLevels } from '../../schema/levels.ts';
+import { type Conflict, existingKeys } from '../partition/definitions/define.ts';
+import {
+  areEqual,
+  definitionBytes,
+  definitionText,
+  isPlain,
+} from '../partition/definitions/definition.ts';
+import { keyText } from '../partition/definitions/keyed-changes.ts';
+import { definitionsOfRules, hasOldRules } from '../partition/legacy/convert-rules.ts';
+import { isDropped, lackOfRoom, spaceDropped } from './admission.ts';
+import type { LeaderContext } from './leader-context.ts';
+
+/** How many calls can wait for the present one. Each can have 100 kB. */
+const callsMax = 256;
+
+interface Asked {
+  readonly from: RouterId;
+  readonly message: DefinitionCall;
+}
+
+export class DefineCalls {
+  readonly #context: LeaderContext;
+  readonly #waiting = new Fifo<Asked>();
+  /** Whether an entry is in flight. */
+  isBusy = false;
+  /** The version of the map whose rules are converted. */
+  #converted: unknown;
+
+  constructor(context: LeaderContext) {
+    this.#context = context;
+  }
+
+  receive(from: RouterId, message: DefinitionCall): void {
+    if (this.#waiting.size < callsMax) this.#waiting.push({ from, message });
+    else {
+      const text = `${callsMax} calls for definitions wait in this partition; try again`;
+      this.#context.answer(from, message.call, {
+        kind: 'rejected',
+        reason: 'OVERLOADED',
+        message: text,
+      });
+    }
+    this.resume();
+  }
+
+  /** Call it often, before writes. */
+  resume(): void {
+    if (!this.isBusy) this.#convertRules();
+    while (!this.isBusy && this.#waiting.size > 0) {
+      const asked = this.#waiting.shift() as Asked;
+      const { space, definition } = asked.message;
+      const answer = this.#answerNow(asked.message);
+      if (answer !== undefined) this.#context.ports.confirm(() => this.#answer(asked, answer));
+      else if (definition !== undefined) {
+        const isIndexed =
+          !definition.isUnique || existingKeys(this.#context.state, space, definition);
+        this.#log(asked, definition, !isIndexed);
+      }
+    }
+  }
+
+  #convertRules(): void {
+    const { state, ports, partition } = this.#context;
+    const { map } = ports;
+    if (map.level < featureLevels.definitions) return;
+    if (map.epoch === this.#converted && !hasOldRules(state)) return;
+    this.#converted = map.epoch;
+    const definitions = map.spaces().flatMap((record): SpaceDefinition[] => {
+      const { id: space, routingName, rules, settings } = record;
+      const all =
+        state.definitions.hasSpace(space) || state.dropped.has(space)
+          ? []
+          : definitionsOfRules(record);
+      const routing = all.length > 0 && new Routing(routingName, rules, settings.together);
+      const isHere = ({ tags: [tag = null] }: Definition): boolean =>
+        !!routing &&
+        routing.slotsOfTag(tag).some((slot) => partitionOfSlot(slot, map.partitions) === partition);
+      return all.filter(isHere).map((definition) => ({ kind: 'definition', space, definition }));
+    });
+    if (definitions.length === 0 && !hasOldRules(state)) return;
+    this.isBusy = true;
+    this.#context.propose({ kind: 'convert-rules', definitions }, () => this.#next());
+  }
+
+  /** Undefined if the definition must be logged. */
+  #answerNow({ space, definition, canChange }: DefinitionCall): Answer | undefined {
+    const { state, ports } = this.#context;
+    if (isDropped(this.#context, space)) return spaceDropped;
+    // The rules that this node knows could be incomplete.
+    if (ports.map.level < featureLevels.definitions || ports.map.spaceById(space) === undefined)
+      return {
+        kind: 'rejected',
+        reason: 'NO_LEADER',
+        message: 'the cluster map has just changed; try again',
+      };
+    if (definition === undefined)
+      return {
+        kind: 'definitions',
+        definitions: state.definitions.ofSpace(space).map((each) => each.definition),
+      };
+    const others = state.definitions.overlapping(space, definition).map((each) => each.definition);
+    const [newest] = others.toSorted((one, other) => other.version - one.version);
+    const isSame = newest !== undefined && areEqual(newest, definition);
+    if (isSame && (newest.version >= definition.version || !canChange))
+      return { kind: 'definitions', definitions: [] };
+    if (newest !== undefined && newest.version > definition.version)
+      return { kind: 'definitions', definitions: [newest] };
+    const rejection =
+      (canChange ? undefined : needsRights) ??
+      (newest?.version === definition.version ? differs(newest, definition) : undefined) ??
+      leavesTags(others, definition) ??
+      this.#lackOfRoom(space, others, definition);
+    return rejection && { kind: 'rejected', ...rejection };
+  }
+
+  #lackOfRoom(
+    space: SpaceId,
+    replaced: readonly Definition[],
+    definition: Definition,
+  ): RequestRejection | undefined {
+    const { state, ports } = this.#context;
+    const needsIndex = definition.isUnique && existingKeys(state, space, definition) === undefined;
+    if (needsIndex && ports.full() === 'memory' && state.tuples.bytesIn(space) > 0)
+      return lackOfRoom(this.#context);
+    const staying = state.definitions
+      .ofSpace(space)
+      .map((each) => each.definition)
+      .filter((each) => !isPlain(each) && !replaced.includes(each));
+    const bytes = [...staying, definition].reduce((sum, each) => sum + definitionBytes(each), 0);
+    if (bytes <= definitionsBytesMax || (isPlain(definition) && replaced.length > 0))
+      return undefined;
+    const message = `the ${staying.length + 1} definitions of the space would have ${bytes} bytes in one partition, limit ${definitionsBytesMax}; define unused tags without options, or use a key instead of many tags`;
+    return { reason: 'DEFINITION_INVALID', message };
+  }
+
+  #log(asked: Asked, definition: Definition, isPreparation: boolean): void {
+    const { space } = asked.message;
+    this.isBusy = true;
+    this.#context.propose({ kind: 'define', space, definition, isPreparation }, (outcome) => {
+      if (outcome.kind === 'prepared') {
+        this.#log(asked, definition, !outcome.isComplete);
+        return;
+      }
+      if (outcome.kind === 'conflict')
+        this.#answer(asked, contradicted(definition, outcome.conflict));
+      else
+        this.#answer(
+          asked,
+          outcome.kind === 'done' ? { kind: 'definitions', definitions: [] } : spaceDropped,
+        );
+      this.#next();
+    });
+  }
+
+  #next(): void {
+    this.isBusy = false;
+    this.resume();
+  }
+
+  #answer({ from, message }: Asked, answer: Answer): void {
+    this.#context.answer(from, message.call, answer);
+  }
+}
+
+const needsRights: RequestRejection = {
+  reason: 'PERMISSION_DENIED',
+  message:
+    'the tag has another definition or none, and a change needs the rights to write and take',
+};
+
+function differs(present: Definition, wanted: Definition): RequestRejection {
+  const message = `version ${present.version} of ${tagsText(present)} is ${definitionText(present)}, but this call has ${definitionText(wanted)}; to change it, pass version ${present.version + 1}`;
+  return { reason: 'DEFINITION_DIFFERS', message };
+}
+
+/** Rejects a definition for only some tags of a shared one, because the others would lose their partners. */
+function leavesTags(
+  others: readonly Definition[],
+  { tags }: Definition,
+): RequestRejection | undefined {
+  const names = new Set(tags.map((tag) => keyOf(tag).join()));
+  const shared = others.find(
+    (each) => !isPlain(each) && each.tags.some((tag) => !names.has(keyOf(tag).join())),
+  );
+  if (shared === undefined) return undefined;
+  const message = `${tagsText(shared)} share a definition; name all of them, or first define them without options`;
+  return { reason: 'DEFINITION_INVALID', message };
+}
+
+function contradicted(definition: Definition, { kind, tuple }: Conflict): Answer {
+  const fields = definition.key.map(({ text }) => text).join(', ');
+  const example =
+    kind === 'duplicate'
+      ? `several tuples have the key ${keyText(definition.key, tuple)}`
+      : `the tuple ${valueText(decodeTuple(tuple))} lacks a field of the key (${fields})`;
+  const message = `the key of ${tagsText(definition)} cannot be unique, because ${example}; remove such tuples first`;
+  return { kind: 'rejected', reason: 'DEFINITION_INVALID', message };
+}
+
+function tagsText({ tags }: Definition): string {
+  return `${tags.length === 1 ? 'tag' : 'tags'} ${tags.map(valueText).join(', ')}`;
+}

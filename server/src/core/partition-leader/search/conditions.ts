@@ -1,0 +1,155 @@
+/** Finds what an index can use of a template: the fields with fixed values, and a field with a range. */
+import {
+  type CompiledMatcher,
+  type CompiledPattern,
+  type FieldPath,
+  fieldPaths,
+  fixedValue,
+  keyOf,
+  keyOfStored,
+  type Run,
+  StoredTag,
+  Writer,
+  writeKey,
+} from '@tuplet/proto';
+import { sortKeyBytesMax } from '../../../base/limits.ts';
+import { hashKeys } from '../../partition/tuples/tuple-index.ts';
+
+/** An index has at most this many fields. Further ones rarely exclude more tuples. */
+const fieldsMax = 9;
+/** An alternative looks up at most this many combinations of values. */
+const combinationsMax = 256;
+/** Longer keys of records are data rather than names of fields, in bytes. */
+const recordKeyBytesMax = 64;
+
+/** A field must have one value, or one of some. */
+export interface Equality {
+  readonly path: FieldPath;
+  /** A stored value, or the key encodings of several. */
+  readonly values: Run | readonly Uint8Array[];
+}
+
+export interface Range {
+  readonly path: FieldPath;
+  readonly matcher: CompiledMatcher;
+}
+
+export interface Conditions {
+  /** In the order of the fields. */
+  readonly equalities: readonly Equality[];
+  readonly range: Range | undefined;
+}
+
+const keys = new Writer(1_024);
+const decoder = new TextDecoder();
+
+/** Every match of the alternative meets these conditions. */
+export function conditionsOf({ matchers }: CompiledPattern): Conditions {
+  const equalities: Equality[] = [];
+  let range: Range | undefined;
+  let combinations = 1;
+  const visit = (path: FieldPath, matcher: CompiledMatcher): void => {
+    const fixed = fixedValue(matcher);
+    if (equalities.length === fieldsMax) return;
+    if (fixed !== null) equalities.push({ path, values: fixed });
+    else if (matcher.kind === 'any-of' && combinations * matcher.keys.length <= combinationsMax) {
+      combinations *= matcher.keys.length;
+      equalities.push({ path, values: matcher.keys });
+    } else if (matcher.kind === 'record') {
+      for (const entry of matcher.entries)
+        if (entry.key.end - entry.key.start <= recordKeyBytesMax)
+          visit(inside(path, entry.key), entry.matcher);
+    } else if (isBounded(matcher)) range ??= { path, matcher };
+  };
+  for (const [field, matcher] of matchers.entries()) visit(fieldPaths[field] as FieldPath, matcher);
+  return { equalities, range };
+}
+
+function inside({ text, field, keys: outer }: FieldPath, { bytes, start, end }: Run): FieldPath {
+  const key = bytes.slice(start, end);
+  const name = decoder.decode(key);
+  // No text of a path has an empty key or one with a dot. The quotes keep the names of indexes apart.
+  const shown = /^[^."]+$/.test(name) ? name : JSON.stringify(name).replaceAll('.', '\\u002e');
+  return { text: `${text}.${shown}`, field, keys: [...outer, key] };
+}
+
+function isBounded(matcher: CompiledMatcher): boolean {
+  if (matcher.kind === 'octet-range') return (matcher.lower ?? matcher.upper) !== null;
+  // The SDK's `t.int` is the range of all safe integers.
+  if (matcher.kind === 'number-range')
+    return matcher.lower > Number.MIN_SAFE_INTEGER || matcher.upper < Number.MAX_SAFE_INTEGER;
+  return matcher.kind === 'prefix';
+}
+
+/** The hashes that the matches have in an index of these fields. Undefined unless all fields are fixed. */
+export function hashesFor(
+  equalities: readonly Equality[],
+  fields: readonly FieldPath[],
+): number[] | undefined {
+  const hashes: number[] = [];
+  const extend = (at: number): boolean => {
+    const field = fields[at];
+    if (field === undefined) return hashes.push(hashKeys(keys)) > 0;
+    const values = equalities.find(({ path }) => path.text === field.text)?.values;
+    if (values === undefined) return false;
+    if ('bytes' in values) {
+      writeKey(keys, values.bytes, values.start, values.end);
+      return extend(at + 1);
+    }
+    const { position } = keys;
+    return values.every((key) => {
+      keys.position = position;
+      keys.raw(key);
+      return extend(at + 1);
+    });
+  };
+  keys.reset();
+  if (!extend(0)) return undefined;
+  return hashes.length === 1 ? hashes : [...new Set(hashes)];
+}
+
+/** The key encodings of the tags that an alternative can match. Undefined if it does not name them. */
+export function tagKeys({
+  matchers: [matcher],
+}: CompiledPattern): readonly Uint8Array[] | undefined {
+  if (matcher?.kind === 'actual') return [encoded(matcher)];
+  return matcher?.kind === 'any-of' ? matcher.keys : undefined;
+}
+
+/** The lowest and the highest sort key that a value in a range can have. */
+export function sortKeyRange({ matcher }: Range): readonly [Uint8Array, Uint8Array] {
+  const cut = (key: Uint8Array): Uint8Array => key.subarray(0, sortKeyBytesMax);
+  if (matcher.kind === 'number-range') return [keyOf(matcher.lower), keyOf(matcher.upper)];
+  if (matcher.kind === 'octet-range') {
+    const [lower, upper] = [
+      matcher.lower && encoded(matcher.lower),
+      matcher.upper && encoded(matcher.upper),
+    ];
+    // The first byte of a key is its kind.
+    const kind = (lower ?? upper ?? keyOf(null)).subarray(0, 1);
+    return [cut(lower ?? kind), upper ? cut(upper) : lastWith(kind)];
+  }
+  const { tag = StoredTag.STRING, prefix } = matcher as Extract<
+    CompiledMatcher,
+    { kind: 'prefix' }
+  >;
+  keys.reset();
+  keys.byte(tag);
+  keys.lengthDelimited(
+    prefix.bytes.subarray(prefix.start, Math.min(prefix.end, prefix.start + sortKeyBytesMax)),
+  );
+  // Leave out the two bytes that end the key of a string.
+  const start = cut(keyOfStored(keys.bytes, 0, keys.position).subarray(0, -2));
+  return [start, lastWith(start)];
+}
+
+function encoded({ bytes, start, end }: Run): Uint8Array {
+  return keyOfStored(bytes, start, end);
+}
+
+/** The highest sort key with this beginning. */
+function lastWith(start: Uint8Array): Uint8Array {
+  const key = new Uint8Array(sortKeyBytesMax).fill(0xff);
+  key.set(start);
+  return key;
+}

@@ -1,0 +1,125 @@
+/** What a definition means: which options it uses, how large it is, and the hash of a tuple's key. */
+import {
+  encodeValue,
+  type FieldOffsets,
+  type Hash64,
+  hashInto,
+  keyOf,
+  type Value,
+  valueText,
+  Writer,
+  writePathKey,
+} from '@tuplet/proto';
+import type { SpaceId } from '../../../base/ids.ts';
+import { type Definition, type Limit, writeDefinition } from '../../../schema/gen/log.ts';
+import { levels } from '../../../schema/levels.ts';
+import { limitGroupsFrom } from '../tuples/rows.ts';
+
+/** What a definition counts besides its tags and weights, in bytes. */
+const definitionOverheadBytes = 1_024;
+
+const periodUnits = Object.entries({ d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000 });
+
+export const noLimit: Limit = { atOnce: 0, max: 0, perMs: 0 };
+
+/** A definition without options. */
+export function plainDefinition(tags: readonly Value[], version = 0): Definition {
+  const flags = { isUnique: false, isOrdered: false, isFair: false };
+  const limits = { total: noLimit, perKey: noLimit };
+  return { tags, key: [], ...flags, weights: [], priority: undefined, ...limits, version };
+}
+
+export function isLimit({ atOnce, max }: Limit): boolean {
+  return atOnce + max > 0;
+}
+
+/** Whether a definition can keep ready jobs from takes. */
+export function holdsBack({ isOrdered, total, perKey }: Definition): boolean {
+  return isOrdered || isLimit(total) || isLimit(perKey);
+}
+
+/** Whether takes can get another job than the oldest one. */
+export function needsQueue(definition: Definition): boolean {
+  return holdsBack(definition) || definition.isFair || definition.priority !== undefined;
+}
+
+/** Whether a definition only remembers its version. */
+export function isPlain(definition: Definition): boolean {
+  return definition.key.length === 0 && !needsQueue(definition);
+}
+
+/** Whether two definitions are equal, apart from their versions. */
+export function areEqual(one: Definition, other: Definition): boolean {
+  return encoded(one) === encoded(other);
+}
+
+function encoded(definition: Definition): string {
+  const writer = new Writer();
+  writer.level = levels.levelMax;
+  // Tags are equal if their keys are: 1 is the same tag as 1.0.
+  writeDefinition(writer, { ...definition, tags: definition.tags.map(keyOf), version: 0 });
+  return writer.view().join();
+}
+
+/** Such as `5/s` or `1/250ms`. Empty if there is no rate. */
+export function rateText({ max, perMs }: Limit): string {
+  if (max === 0) return '';
+  const [unit, ms] = periodUnits.find(([, each]) => perMs % each === 0) ?? ['ms', 1];
+  return `${max}/${perMs === ms ? '' : perMs / ms}${unit}`;
+}
+
+/** The options as a program would write them, for messages. */
+export function definitionText(definition: Definition): string {
+  const { key, isUnique, isOrdered, isFair, weights, priority, total, perKey } = definition;
+  const scopes = (all: number | string, each: number | string): string | undefined =>
+    braced({ total: all, perKey: each }).replace(/^{ {2}}$/, '');
+  return braced({
+    key: key.length > 1 ? `[${key.map(({ text }) => text).join(', ')}]` : key[0]?.text,
+    unique: isUnique,
+    ordered: isOrdered,
+    fair: isFair,
+    weights: weights.length > 0 && valueText(weights.map((each) => `${each.key}: ${each.weight}`)),
+    priority: priority?.text,
+    concurrency: scopes(total.atOnce, perKey.atOnce),
+    rate: scopes(rateText(total), rateText(perKey)),
+  });
+}
+
+function braced(options: Readonly<Record<string, unknown>>): string {
+  const set = Object.entries(options).filter(([, value]) => value);
+  return `{ ${set.map(([name, value]) => `${name}: ${value}`).join(', ')} }`;
+}
+
+/** What a definition counts towards the limit of its space, in bytes. */
+export function definitionBytes({ tags, weights }: Definition): number {
+  const values = [...tags, ...weights.map(({ key }) => key)];
+  return values.reduce<number>(
+    (sum, each) => sum + 32 + encodeValue(each).length,
+    definitionOverheadBytes,
+  );
+}
+
+const keys = new Writer(1_024);
+const hash: Hash64 = { low: 0, high: 0 };
+
+/**
+ * Returns a function that hashes the key of a tuple to 51 bits. Two keys with the same hash would share their
+ * order and limits. The formula is that of the old take limits, so that their recent takes stay valid.
+ */
+export function keyHasher(
+  space: SpaceId,
+  { tags, key }: Definition,
+): (bytes: Uint8Array, offsets: FieldOffsets) => number {
+  const tag = keyOf(tags[0] ?? null);
+  return (bytes, offsets) => {
+    keys.reset();
+    keys.raw(tag);
+    for (const path of key) {
+      keys.byte(path.field);
+      writePathKey(keys, path, bytes, offsets);
+    }
+    keys.uint32(space);
+    hashInto(keys.bytes, 0, keys.position, hash);
+    return limitGroupsFrom + (hash.high % 2 ** 19) * 2 ** 32 + hash.low + 1;
+  };
+}

@@ -1,0 +1,163 @@
+/** Checks the definitions, orders and cursors of clients, and converts them in both directions. */
+import {
+  decodeValue,
+  durationMsMax,
+  encodeValue,
+  eventTag,
+  type FieldPath,
+  fieldPathLengthMax,
+  keyOf,
+  limits,
+  manyMax,
+  msOfText,
+  parseFieldPath,
+  scheduleTag,
+  type Value,
+  valueText,
+} from '@tuplet/proto';
+import type * as contract from '@tuplet/proto/contract';
+import { routingRulesMax, sortKeyBytesMax, tagBytesMax } from '../../base/limits.ts';
+import { isLimit, rateText } from '../../core/partition/definitions/definition.ts';
+import type { Order, Position } from '../../schema/gen/coordination.ts';
+import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
+import { reject } from './rejected.ts';
+
+/** Maximum number of fields in a key. */
+const keyFieldsMax = 8;
+/** Maximum weight of a key, and length of its name in characters. */
+const weightMax = { weight: 1_000, characters: 64 };
+
+/** Throws RejectedError. */
+export function fieldPathOf(text: string, field: string): FieldPath {
+  const message = `must be the position of a field from 0 to ${limits.arityMax - 1}, or a path into a record such as "4.email", with up to ${fieldPathLengthMax} characters, got ${valueText(text)}`;
+  return parseFieldPath(text) ?? reject('REQUEST_INVALID', field, message);
+}
+
+/** Throws RejectedError. */
+export function orderOf(order: contract.Order | null): Order | undefined {
+  if (order === null) return undefined;
+  return { field: fieldPathOf(order.field, 'order.field'), isDescending: order.descending };
+}
+
+/** The cursor of the page that follows a position. */
+export function cursorText({ id, key }: Position): string {
+  return `${id.toString(36)}.${Buffer.from(key).toString('base64url')}`;
+}
+
+/** Undefined for the first page. Throws RejectedError. */
+export function positionOf(cursor: string, order: Order | undefined): Position | undefined {
+  if (cursor === '') return undefined;
+  const [, id = '', key = ''] = /^([0-9a-z]{1,11})\.([\w-]{0,400})$/.exec(cursor) ?? [];
+  const position = {
+    id: Number.parseInt(id, 36),
+    key: new Uint8Array(Buffer.from(key, 'base64url')),
+  };
+  const { length } = position.key;
+  if (
+    Number.isSafeInteger(position.id) &&
+    length <= sortKeyBytesMax &&
+    length > 0 === (order !== undefined)
+  )
+    return position;
+  const message = `must be the cursor of a page with the same order, got ${valueText(cursor)}`;
+  return reject('REQUEST_INVALID', 'cursor', message);
+}
+
+/** Decodes tags that definitions and groups can name. Throws RejectedError. */
+export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly Value[] {
+  const fail = (message: string): never => reject('REQUEST_INVALID', field, message);
+  if (encoded.length < 1 || encoded.length > routingRulesMax)
+    fail(`must have 1 to ${routingRulesMax} tags, got ${encoded.length}`);
+  const names = new Set<string>();
+  return encoded.map((bytes) => {
+    if (bytes.length > tagBytesMax) fail(`a tag has ${bytes.length} bytes, limit ${tagBytesMax}`);
+    const tag = decodeValue(bytes.slice());
+    if (tag === eventTag || tag === scheduleTag)
+      fail(`the tag ${tag} belongs to the servers; use another one`);
+    if (names.has(keyOf(tag).join())) fail(`has the tag ${valueText(tag)} twice`);
+    names.add(keyOf(tag).join());
+    return tag;
+  });
+}
+
+/** Throws RejectedError. */
+export function definitionOf(message: contract.Definition | null): Definition {
+  if (message === null) reject('REQUEST_INVALID', 'definition', 'missing');
+  const { unique, ordered, fair, concurrency, rate } = message;
+  const definition: Definition = {
+    tags: tagsOf(message.tags, 'definition.tags'),
+    key: message.key.map((text) => fieldPathOf(text, 'definition.key')),
+    isUnique: unique,
+    isOrdered: ordered,
+    isFair: fair,
+    weights: message.weights.map(weightOf).sort((one, other) => (one.key < other.key ? -1 : 1)),
+    priority:
+      message.priority === '' ? undefined : fieldPathOf(message.priority, 'definition.priority'),
+    total: limitOf(concurrency?.total, rate?.total, 'definition.rate.total'),
+    perKey: limitOf(concurrency?.perKey, rate?.perKey, 'definition.rate.per_key'),
+    version: message.version || 1,
+  };
+  const problem = contradiction(definition);
+  return problem === undefined ? definition : reject('DEFINITION_INVALID', 'definition', problem);
+}
+
+function contradiction(definition: Definition): string | undefined {
+  const { key, isUnique, isOrdered, isFair, weights, priority, perKey } = definition;
+  const uses = Object.entries({
+    unique: isUnique,
+    ordered: isOrdered,
+    fair: isFair,
+    perKey: isLimit(perKey),
+  });
+  const [needsKey] = uses.find(([, isSet]) => isSet) ?? [];
+  if (key.length === 0 && needsKey !== undefined) {
+    const whole =
+      needsKey === 'ordered' ? '. To keep all jobs of the tag in one order, use key: 0' : '';
+    return `${needsKey} needs a key; add for example key: 1${whole}`;
+  }
+  if (key.length > keyFieldsMax) return `the key has ${key.length} fields, limit ${keyFieldsMax}`;
+  if (new Set(key.map(({ text }) => text)).size < key.length) return 'the key has a field twice';
+  if (priority?.field === 0) return 'field 0 is the tag, so it cannot be the priority';
+  if (weights.length > 0 && !isFair) return 'weights need fair: true';
+  if (weights.length > manyMax) return `there are ${weights.length} weights, limit ${manyMax}`;
+  const twice = weights.find((each, at) => each.key === weights[at + 1]?.key);
+  return twice && `the key ${valueText(twice.key)} has two weights`;
+}
+
+function weightOf({ key, weight }: contract.Weight): Weight {
+  if (
+    weight >= 1 &&
+    weight <= weightMax.weight &&
+    key.length >= 1 &&
+    key.length <= weightMax.characters
+  )
+    return { key, weight };
+  const message = `needs keys of 1 to ${weightMax.characters} characters and weights from 1 to ${weightMax.weight}, got ${valueText(key)}: ${weight}`;
+  return reject('REQUEST_INVALID', 'definition.weights', message);
+}
+
+function limitOf(atOnce = 0, rate = '', field: string): Limit {
+  if (rate === '') return { atOnce, max: 0, perMs: 0 };
+  const [, count, period = ''] = /^([1-9]\d{0,8})\/(.{1,20})$/.exec(rate) ?? [];
+  const perMs = Math.round(msOfText(/^\d/.test(period) ? period : `1${period}`) ?? 0);
+  if (perMs >= 1 && perMs <= durationMsMax) return { atOnce, max: Number(count), perMs };
+  const message = `must be a number of jobs and a period in ms, s, m, h or d, such as "5/s" or "100/10m", got ${valueText(rate)}`;
+  return reject('REQUEST_INVALID', field, message);
+}
+
+export function definitionMessage(definition: Definition): contract.DefinitionInit {
+  const { tags, key, isUnique, isOrdered, isFair, weights, priority, total, perKey, version } =
+    definition;
+  return {
+    tags: tags.map((tag) => encodeValue(tag)),
+    key: key.map(({ text }) => text),
+    unique: isUnique,
+    ordered: isOrdered,
+    fair: isFair,
+    weights,
+    priority: priority?.text,
+    concurrency: { total: total.atOnce, perKey: perKey.atOnce },
+    rate: { total: rateText(total), perKey: rateText(perKey) },
+    version,
+  };
+}

@@ -1,0 +1,125 @@
+/** Sets and lists definitions, and reads by unique keys. */
+import { keyOf, limits, valueText } from '@tuplet/proto';
+import type { CallId, PartitionId } from '../../../base/ids.ts';
+import { isLimit } from '../../../core/partition/definitions/definition.ts';
+import type {
+  DefinitionCall,
+  FromLeader,
+  Get,
+  ToLeader,
+} from '../../../schema/gen/coordination.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
+import type { Call, CallPorts } from '../call.ts';
+import { type Failure, invalid, isFailure } from '../failure.ts';
+import type { Answer, DefineRequest, GetRequest } from '../request.ts';
+import type { RoutedSpace } from '../routing.ts';
+import { SearchCall } from './reading.ts';
+import { RepeatableCall } from './repeatable-call.ts';
+
+/** Sends a definition to the partitions of its tags, or without one lists those of some partitions. */
+export class DefinitionsCall extends RepeatableCall {
+  readonly #asked: Omit<DefinitionCall, 'kind' | 'call'>;
+  /** By their first tags. A tag that an older version has spread has its definition in several partitions. */
+  readonly #found = new Map<string, Definition>();
+
+  constructor(
+    ports: CallPorts,
+    number: CallId,
+    partitions: readonly PartitionId[],
+    asked: Omit<DefinitionCall, 'kind' | 'call'>,
+  ) {
+    super(ports, number, partitions);
+    this.#asked = asked;
+  }
+
+  protected override messageTo(_: PartitionId, call: CallId): ToLeader {
+    return { kind: 'definitions', call, ...this.#asked };
+  }
+
+  protected override gather(message: FromLeader): Answer | undefined {
+    if (message.kind !== 'definitions') return undefined;
+    for (const definition of message.definitions) {
+      const name = Buffer.from(keyOf(definition.tags[0] ?? null)).toString('latin1');
+      if (definition.version >= (this.#found.get(name)?.version ?? 0))
+        this.#found.set(name, definition);
+    }
+    const names = this.open.size > 1 ? [] : [...this.#found.keys()].sort();
+    return {
+      kind: 'definitions',
+      definitions: names.flatMap((name) => this.#found.get(name) ?? []),
+    };
+  }
+}
+
+/** Creates the call for a definition, or returns why the space cannot have it. */
+export function defineCall(
+  ports: CallPorts,
+  number: CallId,
+  space: RoutedSpace,
+  { definition, canChange }: DefineRequest,
+): Call | Failure {
+  const [first = null, ...others] = definition.tags;
+  const slots = space.slotsOfTag(first);
+  const apart = others.find((tag) => !space.areTogether(first, tag));
+  if (apart !== undefined) {
+    const tags = definition.tags.map(valueText).join(', ');
+    const message = `tags that share a definition must be together, but ${valueText(first)} and ${valueText(apart)} are not; create the space with { together: [[${tags}]] }`;
+    return invalid('DEFINITION_INVALID', 'definition.tags', message);
+  }
+  const spread = space.spreadFields(first);
+  const { key, isUnique, isOrdered, total, perKey } = definition;
+  const hasFields = spread.every((field) => key.some(({ text }) => text === String(field)));
+  if (
+    spread.length > 0 &&
+    (isUnique || isLimit(total) || (!hasFields && (isOrdered || isLimit(perKey))))
+  ) {
+    const message = `an older version has spread tag ${valueText(first)} over several partitions by field ${spread.join(', ')}, so its key must have these fields, and it can have neither a unique key nor a total limit; to lift that, copy the space with \`tuplet export\` and \`tuplet import\``;
+    return invalid('DEFINITION_INVALID', 'definition', message);
+  }
+  const partitions = [...new Set(slots.map((slot) => space.partitionOf(slot)))];
+  return new DefinitionsCall(ports, number, partitions, { space: space.id, definition, canChange });
+}
+
+/** The partition of a tag, and the tuples `[tag, key]` that name some of its keys. */
+export function placeKeys(
+  space: RoutedSpace,
+  { tag, keys }: Pick<GetRequest, 'tag' | 'keys'>,
+): { readonly partition: PartitionId; readonly keys: readonly Uint8Array[] } | Failure {
+  const placed: Uint8Array[] = [];
+  let bytes = 0;
+  for (const key of keys) {
+    const tuple = space.canonical(tag, key);
+    if (isFailure(tuple)) return tuple;
+    bytes += tuple.length;
+    if (bytes > limits.messageBytesMax) {
+      const message = `with their tag, the keys have more than ${limits.messageBytesMax} bytes; get fewer at once`;
+      return invalid('REQUEST_TOO_LARGE', 'keys', message, limits.messageBytesMax);
+    }
+    placed.push(tuple);
+  }
+  return { partition: space.partitionOfTuple(placed[0] as Uint8Array), keys: placed };
+}
+
+/** Reads the tuples with some unique keys. */
+export class GetCall extends SearchCall {
+  readonly query: Pick<Get, 'space' | 'keys'>;
+
+  constructor(
+    ports: CallPorts,
+    number: CallId,
+    partition: PartitionId,
+    query: Pick<Get, 'space' | 'keys'>,
+  ) {
+    super(ports, number, [partition]);
+    this.query = query;
+  }
+
+  protected override messageTo(_: PartitionId, call: CallId): ToLeader {
+    return { kind: 'get', call, space: this.query.space, keys: this.query.keys };
+  }
+
+  protected override gather(message: FromLeader): Answer | undefined {
+    if (message.kind !== 'found') return undefined;
+    return { kind: 'found', tuples: message.tuples, delivery: undefined, missing: message.missing };
+  }
+}
