@@ -530,10 +530,7 @@ export class Takes {
       matcher.withKnown(template, rows, () => {
         const found = this.#finder.first({ ...query, template });
         assert(found !== undefined, 'the search has compared all tuples');
-        const isPending =
-          queues.plan(query.space, template)?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
-        if (found.isEnough || template === query.template)
-          this.#serve(waiter, { ...found, isPending });
+        if (found.isEnough || template === query.template) this.#serve(waiter, found);
         else this.#search(waiter, rank + 1);
         // The search stopped at `manyMax` matches, all locked. There may be more, so search again
         // later.

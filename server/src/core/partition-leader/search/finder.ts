@@ -81,7 +81,13 @@ export class Finder {
 
   /** Finds the matches by age or in the query's order, without priorities, fairness and preferred alternatives. */
   first(query: Query): Found | undefined {
-    return this.#collect(query, this.#context.matcher.walk(query));
+    const { queues, matcher } = this.#context;
+    const plan = queues.plan(query.space, query.template);
+    const isPending = plan?.queues.some(({ isBuilt }) => !isBuilt) ?? false;
+    // A partial queue admits only its oldest jobs, and the first one in the order can be any.
+    if (isPending && query.order !== undefined) return { ...nothing, isPending };
+    const found = this.#collect(query, matcher.walk(query));
+    return isPending && found?.isEnough === false ? { ...found, isPending } : found;
   }
 
   #collect(query: Query, walk: Walk | QueueWalk): Found | undefined {

@@ -8,6 +8,7 @@ import {
   encodeTemplate,
   encodeTuple,
   encodeValue,
+  fieldPaths,
   isProblem,
   type MatcherSpec as Matcher,
   type Template,
@@ -40,6 +41,7 @@ import type {
 } from '../../../schema/gen/coordination.ts';
 import type {
   Command,
+  Definition,
   Entry,
   NewTuple,
   RequestRejection,
@@ -47,7 +49,8 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { SpaceQuotas } from '../../../schema/gen/map.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
-import { levels } from '../../../schema/levels.ts';
+import { featureLevels, levels } from '../../../schema/levels.ts';
+import { plainDefinition } from '../../partition/definitions/definition.ts';
 import { PartitionState } from '../../partition/partition-state.ts';
 import { beginWork } from '../comparison-budget.ts';
 import { Leader } from '../leader.ts';
@@ -92,7 +95,9 @@ export class TestingPartition {
     level: levels.levelMax,
     partitions: 2,
     timestampMs: 1 as TimestampMs,
+    epoch: 1,
     quotas: new Map(),
+    spaces: () => [],
     spaceById: () => undefined,
     wasDropped: (space) => this.dropped.has(space),
   };
@@ -132,7 +137,7 @@ export class TestingPartition {
     });
     this.leader = leader;
     const lead = {
-      level: levels.levelMax,
+      level: this.map.level,
       timestampMs: this.timestampMs,
       command: { kind: 'lead' },
     } satisfies Entry;
@@ -220,7 +225,7 @@ export class TestingPartition {
         const index = (this.state.appliedIndex + this.pending.length + 1) as LogIndex;
         this.pending.push({
           index,
-          entry: { level: levels.levelMax, timestampMs: this.timestampMs, command },
+          entry: { level: this.map.level, timestampMs: this.timestampMs, command },
           settle,
         });
         return index;
@@ -258,6 +263,14 @@ export function newGroup(partition = 1, limits: Partial<StateLimits> = {}): Test
   return group;
 }
 
+/** Like `newGroup`, in a cluster that still applies ordered groups and take limits. */
+export function newOldGroup(limits: Partial<StateLimits> = {}): TestingPartition {
+  const group = new TestingPartition(1, limits);
+  group.map.level = featureLevels.definitions - 1;
+  group.elect();
+  return group;
+}
+
 /** Creates a session that the group's leader knows, and returns its id. */
 export function withSession(group: TestingPartition, counter = 1): SessionId {
   const session = (9 * 2 ** 44 + counter) as SessionId;
@@ -291,9 +304,15 @@ export function applyDirectly(group: TestingPartition, command: Command): void {
   const index = (group.state.appliedIndex + group.pending.length + 1) as LogIndex;
   group.pending.push({
     index,
-    entry: { level: levels.levelMax, timestampMs: group.timestampMs, command },
+    entry: { level: group.map.level, timestampMs: group.timestampMs, command },
   });
   group.settle();
+}
+
+/** Gives a tag a definition, by default with field 1 as its key. */
+export function define(group: TestingPartition, tag: Value, options: Partial<Definition>): void {
+  const definition = { ...plainDefinition([tag], 1), key: fieldPaths.slice(1, 2), ...options };
+  applyDirectly(group, { kind: 'define', space: testSpace, definition, isPreparation: false });
 }
 
 export const any: Matcher = { kind: 'any' };
