@@ -7,15 +7,15 @@ test.serial('a named reader loses no event while nodes are killed [12.4]', async
   const cluster = await ServerCluster.start(3, { arguments: ['--partitions', '4'] });
   const client = await connect(cluster.url());
   try {
-    await client.admin.createSpace('shop', { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
+    await client.admin.createSpace('shop');
     const space = client.space('shop');
-    await space.readers.create('billing', ['order', f.int], { kinds: ['written'] });
+    await space.readers.create('billing', [f.prefix('order'), f.int], { kinds: ['written'] });
     const details = f.as<{ place: [number, number, number] }>();
     const events = [
       'tuplet/event',
       'billing',
       f.any,
-      f.list('order', f.int),
+      f.list(f.string, f.int),
       f.any,
       details,
     ] as const;
@@ -40,7 +40,8 @@ test.serial('a named reader loses no event while nodes are killed [12.4]', async
     };
     let written = 0;
     const write = async (): Promise<void> => {
-      await space.writeMany(Array.from({ length: 20 }, (_, at) => ['order', written + at]));
+      // Different tags are in different partitions.
+      await space.writeMany(Array.from({ length: 20 }, (_, at) => [`order-${at}`, written + at]));
       written += 20;
     };
     for (const node of cluster.nodes.slice(0, 2)) {

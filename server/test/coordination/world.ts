@@ -3,14 +3,16 @@
  * break.
  */
 
+import { fieldPaths } from '@tuplet/proto';
 import { assert } from '../../src/base/assert.ts';
 import type { LogIndex, PartitionId, RouterId, Term, TimestampMs } from '../../src/base/ids.ts';
 import { limits } from '../../src/base/limits.ts';
+import { plainDefinition } from '../../src/core/partition/definitions/definition.ts';
 import type { Outcome } from '../../src/core/partition/outcome.ts';
 import { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { Leader } from '../../src/core/partition-leader/leader.ts';
 import type { Settle } from '../../src/core/partition-leader/ports.ts';
-import { noQuotas, testSpace } from '../../src/core/partition-leader/test/testing-bed.ts';
+import { testSpace } from '../../src/core/partition-leader/test/testing-bed.ts';
 import type { BetweenLeaders, FromLeader, ToLeader } from '../../src/schema/gen/coordination.ts';
 import type { Command, Entry } from '../../src/schema/gen/log.ts';
 import { levels } from '../../src/schema/levels.ts';
@@ -34,8 +36,13 @@ export interface ApplyWatcher {
 }
 
 /** Partitions with even numbers share jobs fairly, which must keep all invariants. */
-const fairQuotas = new Map([[testSpace, { ...noQuotas, fair: [{ tag: 'job', by: 2 }] }]]);
-const plainQuotas = new Map<never, never>();
+const shareFairly: Command = {
+  kind: 'define',
+  space: testSpace,
+  definition: { ...plainDefinition(['job'], 1), key: fieldPaths.slice(2, 3), isFair: true },
+  isPreparation: false,
+};
+const quotas = new Map<never, never>();
 
 interface Replica {
   readonly state: PartitionState;
@@ -245,6 +252,12 @@ export class SimGroup {
       partition: this.partition,
       limits: { batchTuplesMax: 1, comparedBytesMax },
     });
+    if (this.#log.length === 0 && this.partition % 2 === 0)
+      this.#log.push({
+        level: levels.levelMax,
+        timestampMs: this.#timestampMs(state),
+        command: shareFairly,
+      });
     for (const entry of this.#log) state.apply((state.appliedIndex + 1) as LogIndex, entry);
     for (const entry of found) this.#apply(state, entry);
     const entry: Entry = {
@@ -289,7 +302,9 @@ export class SimGroup {
           get partitions() {
             return world.groups.size;
           },
-          quotas: this.partition % 2 === 0 ? fairQuotas : plainQuotas,
+          quotas,
+          epoch: 1,
+          spaces: () => [],
           timestampMs: 1 as TimestampMs,
           spaceById: () => undefined,
           wasDropped: () => false,

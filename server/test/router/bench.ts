@@ -18,6 +18,7 @@ import { type Partitions, Router, type RouterLimits } from '../../src/node/route
 import type { FromLeader, ToLeader } from '../../src/schema/gen/coordination.ts';
 import type { SpaceRecord } from '../../src/schema/gen/map.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
+import { levels } from '../../src/schema/levels.ts';
 
 /** A clock that only tests advance; `soon` waits for `turn`. */
 export class HandClock implements Clock {
@@ -204,6 +205,7 @@ export class RouterBench {
     const bench = this;
     return {
       map: {
+        level: levels.levelMax,
         partitions: count,
         get epoch() {
           return bench.epoch;

@@ -43,11 +43,11 @@ async function warningsOf(
   return warnings;
 }
 
-test.serial('a worker warns once of a job with fewer fields that blocks its group', async (t) => {
+test.serial('a worker warns once of a job with fewer fields that blocks its key', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'hook', fields: [1], spread: 64, ordered: true }];
-  await client.admin.createSpace('hooks', { rules });
+  await client.admin.createSpace('hooks');
   const space = client.space('hooks');
+  await space.define('hook', { key: 1, ordered: true });
   const { id } = await space.write(['hook', 'ann', 1]);
   await space.write(['hook', 'ann', 2, 'en']);
   t.deepEqual(await warningsOf(t, space, ['hook', m.string, m.int, m.string]), [

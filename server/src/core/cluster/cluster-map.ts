@@ -505,7 +505,7 @@ export class ClusterMap {
       quotas: undefined,
       together: undefined,
     };
-    const settings = { rules: [], tupleBytesMax, ...unset };
+    const settings = { rules: [], tagGroups: [], tupleBytesMax, ...unset };
     return this.#create({ kind: 'create-space', name: defaultSpaceName, settings });
   }
 

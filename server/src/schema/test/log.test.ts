@@ -7,7 +7,9 @@ import {
   encodeTemplate,
   encodeTuple,
   encodeValue,
+  type FieldPath,
   isProblem,
+  parseFieldPath,
   Reader,
   type Template,
   Writer,
@@ -178,9 +180,45 @@ const takeLimit = fc.record({
   ...{ atOnce: fc.nat(), max: fc.nat(), perMs: fc.nat() },
 });
 
+const path = fc
+  .constantFrom('1', '4.address.city')
+  .map((text) => parseFieldPath(text) as FieldPath);
+const limit = fc.record({ atOnce: fc.nat(), max: fc.nat(), perMs: fc.nat() });
+const definition = fc.record({
+  tags: fc.subarray(['mail', 7], { minLength: 1 }),
+  ...{ key: fc.array(path, { maxLength: 8 }), priority: fc.option(path, { nil: undefined }) },
+  ...{ isUnique: fc.boolean(), isOrdered: fc.boolean(), isFair: fc.boolean() },
+  weights: fc.array(fc.record({ key: fc.string(), weight: fc.integer({ min: 1, max: 1_000 }) })),
+  ...{ total: limit, perKey: limit, version: fc.nat() },
+});
+const expectedRevision = fc.option(fc.nat(), { nil: undefined });
+
 /** One generator for each kind. A missing kind is a compile error. */
 const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind: K }> } = {
   write,
+  define: fc.record({
+    ...{ kind: fc.constant('define' as const), space },
+    ...{ definition, isPreparation: fc.boolean() },
+  }),
+  'convert-rules': fc.record({
+    kind: fc.constant('convert-rules' as const),
+    definitions: fc.array(
+      fc.record({ kind: fc.constant('definition' as const), space, definition }),
+    ),
+  }),
+  keyed: fc.record({
+    ...{ kind: fc.constant('keyed' as const), operation: session },
+    change: fc.oneof(
+      fc.record({
+        ...{ kind: fc.constant('put' as const), space, revision: expectedRevision },
+        tuple: newTuple.map((each) => ({ ...each, bytes: encodeTuple(['user', 1]) })),
+      }),
+      fc.record({
+        ...{ kind: fc.constant('delete' as const), space, revision: expectedRevision },
+        key: fc.constant(encodeTuple(['user', 1])),
+      }),
+    ),
+  }),
   limit: fc.record({
     ...{ kind: fc.constant('limit' as const), space, mapTimestampMs: as<TimestampMs>(wide) },
     takeLimits: fc.array(takeLimit, { maxLength: 3 }),

@@ -23,6 +23,7 @@ import { descriptionOf, PlannedCluster } from './testing-placement.ts';
 
 const plain: SpaceSettings = {
   rules: [],
+  tagGroups: [],
   like: undefined,
   tupleBytesMax: 1_048_576,
   failuresMax: undefined,

@@ -2,6 +2,7 @@ import { Fifo } from '@tuplet/proto';
 import test from 'ava';
 import type { TupleId } from '../../../base/ids.ts';
 import { Locks } from '../locks.ts';
+import type { Queues } from '../queues/queues.ts';
 import {
   any,
   newGroup,
@@ -86,7 +87,7 @@ test('if many takes search again, each turn costs one slice', (t) => {
 });
 
 test('calls that wait for a tuple with several changes in flight are woken once', (t) => {
-  const woken = { freed: [], awake: new Fifo<() => void>() };
+  const woken = { freed: [], awake: new Fifo<() => void>(), queues: {} as Queues };
   const locks = new Locks(woken);
   const tuple = 1 as TupleId;
   for (let count = 0; count < 3; count += 1) locks.enterChange(tuple, undefined);
@@ -100,7 +101,7 @@ test('calls that wait for a tuple with several changes in flight are woken once'
 });
 
 test('any number of calls can wait for one tuple', (t) => {
-  const woken = { freed: [], awake: new Fifo<() => void>() };
+  const woken = { freed: [], awake: new Fifo<() => void>(), queues: {} as Queues };
   const locks = new Locks(woken);
   const tuple = 1 as TupleId;
   // More than the stack of a test thread can hold as arguments. A server's stack is smaller.

@@ -15,6 +15,7 @@ import type { StoredTuple } from '../../../schema/gen/results.ts';
 import {
   any,
   applyDirectly,
+  define,
   deliverBetween,
   handed,
   mutate,
@@ -251,20 +252,17 @@ test('a delayed tuple wakes a waiting take when its time comes', (t) => {
   t.is(claimed(group).deliveries, 0);
 });
 
-test('an ordered group hands out one tuple at a time, and other tuples are not held up', (t) => {
+test('an ordered key hands out one tuple at a time, and other tuples are not held up [7.10]', (t) => {
   const group = newGroup();
   const session = withSession(group);
-  const [a, b] = [{ group: 1 }, { group: 2 }];
-  const ids = put(group, ...[1, 2].map((n) => ({ ...newTuple('job', n), ...a })), {
-    ...newTuple('job', 3),
-    ...b,
-  });
+  define(group, 'job', { isOrdered: true });
+  const ids = put(group, ...[1, 1, 2].map((key) => newTuple('job', key)));
   claim(group, session, 1);
   const first = claimed(group);
   claim(group, session, 2);
   t.deepEqual([first.id, claimed(group).id], [ids[0], ids[2]] as TupleId[]);
   claim(group, session, 3);
-  t.deepEqual(group.take('result'), [], 'the second tuple of the group must wait');
+  t.deepEqual(group.take('result'), [], 'the second tuple of the key must wait');
   settle(group, first, { kind: 'fail', reason: 'no', retryMs: 100, isFinal: false });
   pass(group, 50);
   t.deepEqual(group.take('result'), [], 'also during the retry delay of the first');

@@ -8,6 +8,7 @@ import {
   handed,
   mutate,
   newGroup,
+  newOldGroup,
   newTuple,
   operation,
   put,
@@ -164,7 +165,7 @@ for (const when of ['after', 'before'])
 
 for (const end of ['they are completed', 'their session ends', 'their space is dropped'])
   test(`the next tuples of ordered groups count towards the size of an entry if ${end}`, (t) => {
-    const group = newGroup(1, limits);
+    const group = newOldGroup(limits);
     const session = withSession(group);
     for (const tuple of [newTuple('job', 1), job])
       put(group, ...Array.from({ length: 10 }, (_, at) => ({ ...tuple, group: at + 1 })));
@@ -191,7 +192,7 @@ for (const end of ['they are completed', 'their session ends', 'their space is d
 
 test('large tuples get their turns in several entries, if a transaction completes their heads', (t) => {
   const anchor = { tuple: 2 ** 44 + 1_000, revision: 2 } as ClaimKey;
-  const group = newGroup(1, limits);
+  const group = newOldGroup(limits);
   const groups = Array.from({ length: 10 }, (_, at) => at + 1);
   put(group, ...groups.map((its) => ({ ...newTuple('job', 1), group: its })));
   const more = { query: query(jobs, { max: 10, claim: { ...options, anchor } }) };

@@ -2,14 +2,15 @@ import { decodeTuple, matching, type Template, type Value } from '@tuplet/proto'
 import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
 import type { SessionId } from '../../../base/ids.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import {
   any,
   applyDirectly,
+  define,
   handed,
   newGroup,
   newTuple,
-  noQuotas,
   operation,
   put,
   query,
@@ -30,13 +31,15 @@ class Bed {
   readonly group: TestingPartition = newGroup();
   readonly session: SessionId = withSession(this.group);
   sequence = 0;
+  /** Whether `got` lets the leader finish its queues. */
+  isPatient = true;
 
   constructor(isFair = true) {
     if (isFair) this.share();
   }
 
-  share(by = 1): void {
-    this.group.map.quotas = new Map([[testSpace, { ...noQuotas, fair: [{ tag: 'job', by }] }]]);
+  share(more: Partial<Definition> = {}): void {
+    define(this.group, 'job', { isFair: true, ...more });
   }
 
   add(tenant: Value, count = 1, value?: Value): void {
@@ -59,6 +62,7 @@ class Bed {
   /** What the takes have got since the last call. */
   got(): (StoredTuple & { readonly sequence: number })[] {
     this.group.settle();
+    if (this.isPatient) while (this.group.leader?.hasSlices) this.group.settle();
     return this.group
       .take('result')
       .flatMap((said) => handed(said).map((tuple) => ({ ...tuple, sequence: said.call })));
@@ -110,8 +114,7 @@ test('a tuple that is replaced while it waits counts with its new content [7.11]
     applyDirectly(bed.group, { kind: 'replace', operation: undefined, tuple, change });
   };
   replace(6, 'job', 'b', 'done');
-  replace(7, 'job', 'a', 'new');
-  t.is(bed.run(7, { wanted }), 'daaaaa');
+  t.is(bed.run(7, { wanted }), 'cdaaaa');
 });
 
 test('tenants with equal loads take turns, and each gets its oldest tuple [7.11]', (t) => {
@@ -140,7 +143,7 @@ test('takes in flight, waiting takes and takes of several tuples share fairly, t
   t.is(tenants(), 'aabb');
 });
 
-test('new tenants go first, but starve no other [7.11]', (t) => {
+test('a new tenant has its turn in the next round, and starves no other [7.11]', (t) => {
   const bed = new Bed();
   for (const tenant of 'abc') bed.add(tenant, 100);
   bed.run(4, { finishes: true });
@@ -148,17 +151,18 @@ test('new tenants go first, but starve no other [7.11]', (t) => {
     bed.add(tenant);
     return bed.run(1, { finishes: true });
   });
-  t.is(order.join(''), 'ubvcwa');
+  t.is(order.join(''), 'bcabcu');
+  t.regex(bed.run(8, { finishes: true }), /a/);
 });
 
-test('a rule applies to tuples that already wait, and ends when it is removed [7.11]', (t) => {
+test('a definition applies to tuples that already wait, and ends when it is removed [7.11]', (t) => {
   const bed = new Bed(false);
   bed.add('a', 10);
   bed.add('b', 10);
   t.is(bed.run(2), 'aa');
   bed.share();
   t.is(bed.run(3), 'bba');
-  bed.group.map.quotas = new Map();
+  bed.share({ isFair: false });
   t.is(bed.run(2), 'aa');
 });
 
@@ -242,6 +246,9 @@ test('a backlog is sorted in slices, and takes continue meanwhile [7.12]', (t) =
   bed.add('a', 30_000);
   bed.add('b');
   const before = matching.bytes;
+  bed.group.elect();
+  bed.isPatient = false;
+  bed.group.leader?.flush();
   t.is(bed.run(1), 'a');
   t.true(matching.bytes - before < 15_000 * 64, `${matching.bytes - before} bytes`);
   while (bed.group.leader?.hasSlices) bed.group.leader.flush();
@@ -262,22 +269,13 @@ test('takes of single jobs, and many other templates, do not end the fair sharin
   t.is(bed.run(1), 'c');
 });
 
-test('the templates of a space share one limit for tenants with their own turn [7.12]', (t) => {
-  const bed = new Bed();
-  const { map } = bed.group;
-  // The share of the budget has room for 327 tenants.
-  map.partitions = 128;
-  map.quotas = new Map([[testSpace, { ...noQuotas, bytesMax: 1, fair: [{ tag: 'job', by: 1 }] }]]);
-  for (let tenant = 0; tenant < 300; tenant += 1) bed.add(tenant, 3);
-  bed.add('a', 3);
-  bed.add('b');
-  const tenantsOf = (wanted: Template): string[] => {
-    bed.ask(wanted, 302);
-    return bed.got().map((tuple) => String(tenantOf(tuple)));
-  };
-  const others = template('job', any, { kind: 'range', lower: { value: 0 } });
-  t.is(new Set(tenantsOf(jobs)).size, 302);
-  t.true(new Set(tenantsOf(others)).size < 290);
+test('a tenant with a weight gets that many times the share of the others [7.11]', (t) => {
+  const bed = new Bed(false);
+  bed.share({ weights: [{ key: 'a', weight: 3 }] });
+  for (const tenant of 'ab') bed.add(tenant, 100);
+  const sorted = (tenants: string): string => [...tenants].sort().join('');
+  t.is(sorted(bed.run(8, { finishes: true })), 'aaaaaabb');
+  t.is(sorted(bed.run(8)), 'aaaaaabb');
 });
 
 test('in random histories, no take waits beside a match, and no tenant with less work is passed over [7.11]', (t) => {

@@ -4,7 +4,7 @@ import type { TakeLimit } from '../../../schema/gen/map.ts';
 import {
   any,
   applyDirectly,
-  newGroup,
+  newOldGroup,
   newTuple,
   noQuotas,
   operation,
@@ -27,8 +27,8 @@ function limits(group: TestingPartition): readonly TakeLimit[] | undefined {
   return group.state.takeLimits.of(testSpace)?.takeLimits;
 }
 
-test('the leader logs the take limits of its map once, and the next leader keeps them [7.8]', (t) => {
-  const group = newGroup();
+test('the leader logs the take limits of its map once, and the next leader keeps them [7.15]', (t) => {
+  const group = newOldGroup();
   group.map.quotas = limited(one);
   group.pass(10);
   t.deepEqual(
@@ -52,8 +52,8 @@ test('the leader logs the take limits of its map once, and the next leader keeps
   t.is(limits(group), undefined);
 });
 
-test('a leader with an older map does not replace newer limits [7.10]', (t) => {
-  const group = newGroup();
+test('a leader with an older map does not replace newer limits [7.15]', (t) => {
+  const group = newOldGroup();
   const newer = { mapTimestampMs: 500 as TimestampMs, takeLimits: [one] };
   applyDirectly(group, { kind: 'limit', space: testSpace, ...newer });
   group.pass(10);
@@ -61,8 +61,8 @@ test('a leader with an older map does not replace newer limits [7.10]', (t) => {
   t.deepEqual(limits(group), [one]);
 });
 
-test('a waiting take does not get a limited tuple with its write [7.8]', (t) => {
-  const group = newGroup();
+test('a waiting take does not get a limited tuple with its write [7.15]', (t) => {
+  const group = newOldGroup();
   const session = withSession(group);
   group.map.quotas = limited(one);
   for (const sequence of [1, 2])
@@ -74,8 +74,8 @@ test('a waiting take does not get a limited tuple with its write [7.8]', (t) => 
   t.like(group.state.tuples.counts(testSpace), { handed: 1, queued: 1 });
 });
 
-test('a new leader continues a change of a limit that concerns many groups [7.10]', (t) => {
-  const group = newGroup();
+test('a new leader continues a change of a limit that concerns many groups [7.15]', (t) => {
+  const group = newOldGroup();
   group.map.quotas = limited({ ...one, fields: [1] });
   for (let round = 0; round < 4; round += 1)
     put(group, ...Array.from({ length: 600 }, (_, at) => newTuple('job', 2 * at + (round % 2))));

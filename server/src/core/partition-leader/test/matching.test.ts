@@ -1,14 +1,13 @@
-import { FieldOffsets, hashOfPattern, matchTuple, type Value } from '@tuplet/proto';
+import { FieldOffsets, fieldPaths, matchTuple, type Value } from '@tuplet/proto';
 import test from 'ava';
 import { Prng } from '../../../../test/prng.ts';
-import { present } from '../../../base/assert.ts';
 import type { TupleId } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
 import type { Query } from '../../../schema/gen/coordination.ts';
 import type { Row } from '../../partition/tuples/rows.ts';
+import { TupleIndex } from '../../partition/tuples/tuple-index.ts';
 import type { TupleStore } from '../../partition/tuples/tuple-store.ts';
 import { beginWork } from '../comparison-budget.ts';
-import { TupleIndex } from '../search/tuple-index.ts';
 import { type Waiting, WaitingIndex } from '../waiting-index.ts';
 import {
   any,
@@ -189,6 +188,8 @@ test('tuples that a session gives back are inserted into an index in a few steps
     rows.push(row);
   let looks = 0;
   const counting: TupleStore = Object.create(state.tuples, {
+    scanWith: { value: state.tuples.scanWith.bind(state.tuples) },
+    canSpill: { value: () => false },
     idOf: {
       value: (row: Row) => {
         looks += 1;
@@ -196,27 +197,23 @@ test('tuples that a session gives back are inserted into an index in a few steps
       },
     },
   });
-  const index = new TupleIndex(counting, testSpace, [0], rows.length);
-  const insert = (row: Row): void => {
-    const bytes = state.tuples.bytesOf(row);
-    index.insert(row, bytes, offsets.scan(bytes));
-  };
-  for (const row of rows) insert(row);
+  const index = new TupleIndex(counting, fieldPaths.slice(0, 1));
+  const insert = (row: Row): number => index.add(row);
+  const [, hash = 0] = rows.map(insert);
   const returned = rows.filter((_, at) => at >= 1_500 && at < 4_500 && at % 3 > 0);
   for (const row of returned) index.remove(row);
   looks = 0;
   for (const row of returned) insert(row);
   t.true(looks < returned.length * 10 + rows.length * 2, `${looks} looks for ${returned.length}`);
-  // Replaced tuples leave their chain and return at once, in any order.
+  // Replaced tuples leave the index and return at once, in any order.
   looks = 0;
   for (const row of returned.toReversed()) {
     index.remove(row);
     insert(row);
   }
   t.true(looks < returned.length * 10, `${looks} looks for ${returned.length} replaced`);
-  const hash = hashOfPattern(present(template(1, any).alternatives[0], 'one'), [0]);
   const found: Row[] = [];
-  for (let row = index.first(hash); row >= 0; row = index.after(row)) found.push(row);
+  for (const at = index.seek(hash); at.rowIn(hash) >= 0; at.advance()) found.push(at.rowIn(hash));
   t.deepEqual(
     found,
     rows.filter((_, at) => at % 2 === 1),

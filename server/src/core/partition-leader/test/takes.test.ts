@@ -5,6 +5,7 @@ import { idleTimestampMs, limits } from '../../../base/limits.ts';
 import type { SessionOperation } from '../../../schema/gen/log.ts';
 import {
   any,
+  define,
   handed,
   mutate,
   newGroup,
@@ -553,10 +554,11 @@ test('E3: a receipt that can wait is logged with the next entry, or after 100 ms
   t.is(group.state.tuples.counts().handed, 0);
 });
 
-test('E3: a receipt does not wait if it lets the next tuple of an ordered group out [4.19, 7.4]', (t) => {
+test('E3: a receipt does not wait if it lets the next tuple of an ordered key out [4.19, 7.10]', (t) => {
   const group = newGroup();
   const session = withSession(group);
-  put(group, ...[1, 2].map((n) => ({ ...newTuple('job', n), group: 1 })));
+  define(group, 'job', { isOrdered: true });
+  put(group, newTuple('job', 1), newTuple('job', 1));
   const [first, second] = [operation(session, 1), operation(session, 2)];
   group.receive(1, take(group, first, job));
   group.settle();

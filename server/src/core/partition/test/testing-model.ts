@@ -339,6 +339,9 @@ export class StateModel {
         return { kind: 'done' };
       case 'change-jobs':
       case 'match':
+      case 'define':
+      case 'convert-rules':
+      case 'keyed':
         throw new Error(`the model lacks ${command.kind}`);
       default:
         return unreachable(command);

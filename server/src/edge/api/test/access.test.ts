@@ -27,12 +27,13 @@ import type { MethodName } from '../../access/method-rights.ts';
 const space = { name: 'default' };
 const now = { seconds: 0, nanos: 0 };
 const job = template('job', any);
+const tag = encodeValue('user');
 const claim = { tupleId: 2 ** 44 + 1, revision: 1 };
 const results = [{ tuple: tuple('done', 1) }];
 const session = { sessionId: 2 ** 44 + 99 };
 
 /** The calls that also exist in Exchange, as far as one user may need other rights than another. */
-const calls: readonly (readonly [Right[] | 'user', contract.CallRequestInit])[] = [
+const calls: readonly (readonly [Needed, contract.CallRequestInit])[] = [
   [['write'], { kind: 'write', value: { space, tuple: tuple('job', 1) } }],
   [['take', 'write'], { kind: 'write', value: { space, tuple: tuple('job', 1), replaces: job } }],
   [['write'], { kind: 'writeMany', value: { space, items: results } }],
@@ -47,6 +48,16 @@ const calls: readonly (readonly [Right[] | 'user', contract.CallRequestInit])[] 
   [['read'], { kind: 'read', value: { space, template: job, wait: now } }],
   [['read'], { kind: 'readMany', value: { space, template: job, max: 1, wait: now } }],
   [['read'], { kind: 'count', value: { space } }],
+  [['read'], { kind: 'aggregate', value: { space, template: job, kind: 1, field: '1' } }],
+  // The admin is the first user that can define this tag. Later ones repeat its definition.
+  [
+    'any',
+    { kind: 'define', value: { space, definition: { tags: [tag], key: ['1'], unique: true } } },
+  ],
+  ['any', { kind: 'listDefinitions', value: { space } }],
+  [['take', 'write'], { kind: 'put', value: { space, tuple: tuple('user', 1) } }],
+  [['read'], { kind: 'get', value: { space, tag, keys: [encodeValue(1)] } }],
+  [['take'], { kind: 'delete', value: { space, tag, key: encodeValue(1) } }],
   [['take'], { kind: 'take', value: { space, template: template('none'), wait: now } }],
   [
     ['take'],

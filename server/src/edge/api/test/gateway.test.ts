@@ -396,10 +396,12 @@ test('a request above 3.5 MiB is rejected as a whole [1.20]', async (t) => {
 
 test('spaces can be created, described, listed and dropped', async (t) => {
   const { client } = await start(t);
-  const settings = { rules: [{ tag: new Uint8Array([0x18, 0x02]), spread: 4, fields: [1] }] };
+  const settings = {
+    tagGroups: [{ tags: [Uint8Array.of(0x18, 0x02), Uint8Array.of(0x18, 0x04)] }],
+  };
   const created = await client.call(admin.createSpace, { name: 'jobs', settings });
   t.is(created.space?.name, 'jobs');
-  t.is(created.space?.rules[0]?.spread, 4);
+  t.is(created.space?.rules[0]?.moreTags.length, 1);
   const exists = await client.failure(admin.createSpace, { name: 'jobs' });
   t.is(exists.reason, 'SPACE_EXISTS');
   t.is(exists.grpcCode, GrpcCode.ALREADY_EXISTS);

@@ -99,7 +99,7 @@ test('tuples whose canonical form exceeds the request limit are rejected, and no
   t.is((await client.call(methods.count, { space: { name: 'default' } })).count, 1);
 });
 
-test('a routing rule for a tag of more than a kilobyte is rejected, because each call would hash it', async (t) => {
+test('a group with a tag of more than a kilobyte is rejected, because each call would hash it', async (t) => {
   const { client } = await start(t);
   const tag = (length: number): Uint8Array => {
     const writer = new Writer();
@@ -108,7 +108,7 @@ test('a routing rule for a tag of more than a kilobyte is rejected, because each
     return writer.finish();
   };
   const settings = (length: number): contract.SpaceSettingsInit => ({
-    rules: [{ tag: tag(length), spread: 2, fields: [1] }],
+    tagGroups: [{ tags: [tag(length), tag(1)] }],
   });
   const rejected = { name: 'large', settings: settings(1_022) };
   const failure = await client.failure(admin.createSpace, rejected);

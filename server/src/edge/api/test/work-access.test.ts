@@ -16,7 +16,7 @@ async function setUp(t: ExecutionContext) {
     const token = await node.user(name, rights, 'jobs*');
     return (start: WorkStartInit = {}) => new BareWorker(t, node.address, start, token);
   };
-  return { admin: node.admin.admin, space, user };
+  return { client: node.admin, admin: node.admin.admin, space, user };
 }
 
 test('the results of a worker need the right to write [10.8]', async (t) => {
@@ -29,9 +29,11 @@ test('the results of a worker need the right to write [10.8]', async (t) => {
 });
 
 test('a permit needs the right to take in the space of its limit [10.8]', async (t) => {
-  const { admin, user } = await setUp(t);
-  for (const name of ['limits', 'jobs/limits'])
-    await admin.createSpace(name, { takeLimits: [{ tag: 'mail', atOnce: 1 }] });
+  const { client, user } = await setUp(t);
+  for (const name of ['limits', 'jobs/limits']) {
+    await client.admin.createSpace(name);
+    await client.space(name).define('mail', { concurrency: { total: 1 } });
+  }
   const worker = (await user('taker', ['take']))();
   const { claim } = await worker.job();
   for (const action of [PermitAction.ACQUIRE, PermitAction.KEEP, PermitAction.RELEASE]) {

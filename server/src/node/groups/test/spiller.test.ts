@@ -1,5 +1,5 @@
 /** Large tuples in files, on simulated disks. */
-import { decodeValue, matching } from '@tuplet/proto';
+import { decodeValue, FieldOffsets, fieldPaths, matching } from '@tuplet/proto';
 import test from 'ava';
 import { HostCluster } from '../../../../sim/host-cluster.ts';
 import { defaultSpace, HostWorld } from '../../../../sim/host-world.ts';
@@ -56,7 +56,11 @@ test('reading a field from a file counts as work, so that a search pauses in tim
   const { tuples } = host.stateOfPartition(p1);
   const workFor = (field: number): number => {
     const before = matching.bytes;
-    tuples.bytesWith(tuples.oldest(defaultSpace), [field]);
+    tuples.scanWith(
+      tuples.oldest(defaultSpace),
+      fieldPaths.slice(field, field + 1),
+      new FieldOffsets(),
+    );
     return matching.bytes - before;
   };
   t.is(workFor(1), 0);

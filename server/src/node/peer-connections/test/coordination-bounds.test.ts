@@ -227,7 +227,7 @@ bound(
 );
 const { tuples } = answers.found(new Prng(8));
 const found = (count: number): CoordinationItem =>
-  answer({ kind: 'found', tuples: new Array(count).fill(tuples[0]) });
+  answer({ kind: 'found', tuples: new Array(count).fill(tuples[0]), missing: [] });
 const handed = (count: number): CoordinationItem =>
   answer({
     kind: 'result',

@@ -233,6 +233,7 @@ test('the largest items fit in a batch, and are decoded unchanged', (t) => {
     }),
     answer({
       kind: 'found',
+      missing: [],
       tuples: many.map(({ bytes }) => ({ ...stored, bytes })),
     }),
   ];

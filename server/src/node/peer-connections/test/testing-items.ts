@@ -9,9 +9,11 @@ import {
   encodeTemplate,
   encodeTuple,
   encodeValue,
+  type FieldPath,
   floatOf,
   isProblem,
   type MatcherSpec,
+  parseFieldPath,
   type Template,
   type TemplateSpec,
   type Value,
@@ -48,6 +50,7 @@ import type {
 } from '../../../schema/gen/coordination.ts';
 import type {
   ClaimKey,
+  Definition,
   NewTuple,
   Operation,
   ReaderOptions,
@@ -254,8 +257,34 @@ function settlement(prng: Prng): Settlement {
   ]);
 }
 
+const path = (prng: Prng): FieldPath =>
+  parseFieldPath(prng.pick(['1', '63', '4.address.city'])) as FieldPath;
+const key = (prng: Prng): Uint8Array => encodeTuple([shortWord(prng), prng.below(9)]);
+
+function definition(prng: Prng): Definition {
+  const limit = () => ({ atOnce: prng.below(9), max: prng.below(9), perMs: duration(prng) });
+  return {
+    ...{ tags: several(prng, 1, shortWord), key: [path(prng)], priority: maybe(prng, path) },
+    ...{ isUnique: flag(prng), isOrdered: flag(prng), isFair: flag(prng) },
+    weights: several(prng, 0, () => ({ key: shortWord(prng), weight: prng.between(1, 1_000) })),
+    ...{ total: limit(), perKey: limit(), version: prng.uint32() },
+  };
+}
+
 /** Changes by kind. */
 export const changes: Makers<Change> = {
+  put: (prng) => ({
+    kind: 'put',
+    space: space(prng),
+    tuple: newTuple(prng),
+    revision: maybe(prng, orZero),
+  }),
+  delete: (prng) => ({
+    kind: 'delete',
+    space: space(prng),
+    key: key(prng),
+    revision: maybe(prng, orZero),
+  }),
   write: (prng) => ({ kind: 'write', space: space(prng), tuples: several(prng, 1, newTuple) }),
   'write-if-absent': (prng) => ({
     kind: 'write-if-absent',
@@ -308,6 +337,16 @@ const epoch = (prng: Prng): Term => wide<Term>(prng);
 
 /** Messages to leaders by kind. */
 export const toLeaders: Makers<ToLeader> = {
+  definitions: (prng) => ({
+    ...{ kind: 'definitions', call: call(prng), space: space(prng) },
+    ...{ definition: maybe(prng, definition), canChange: flag(prng) },
+  }),
+  get: (prng) => ({
+    kind: 'get',
+    call: call(prng),
+    space: space(prng),
+    keys: several(prng, 1, key),
+  }),
   permit: (prng) => ({
     ...{ kind: 'permit', call: call(prng), space: space(prng), tag: shortWord(prng) },
     ...{ claim: { tuple: wide(prng), revision: wide(prng) }, number: prng.below(9) },
@@ -360,7 +399,11 @@ export const toLeaders: Makers<ToLeader> = {
   read: (prng) => ({
     kind: 'read',
     call: call(prng),
-    query: query(prng),
+    query: {
+      ...query(prng),
+      ...(flag(prng) && { order: { field: path(prng), isDescending: flag(prng) } }),
+      ...(flag(prng) && { after: { key: key(prng).slice(0, 9), id: orZero(prng) } }),
+    },
     states: states(prng),
     waitEnded: flag(prng),
     cancelled: flag(prng),
@@ -371,6 +414,7 @@ export const toLeaders: Makers<ToLeader> = {
     space: space(prng),
     template: maybe(prng, template),
     states: states(prng),
+    ...(flag(prng) && { summed: path(prng) }),
   }),
   acknowledge: (prng) => ({
     kind: 'acknowledge',
@@ -428,6 +472,7 @@ export const toLeaders: Makers<ToLeader> = {
 
 /** Answers by kind. */
 export const answers: Makers<Answer> = {
+  definitions: (prng) => ({ kind: 'definitions', definitions: several(prng, 0, definition) }),
   offer: (prng) => ({ kind: 'offer', operation: session(prng), offer: wide(prng) }),
   result: (prng) => ({
     kind: 'result',
@@ -446,8 +491,16 @@ export const answers: Makers<Answer> = {
     message: shortWord(prng),
     inDoubt: flag(prng),
   }),
-  found: (prng) => ({ kind: 'found', tuples: several(prng, 0, storedTuple) }),
-  counted: (prng) => ({ kind: 'counted', count: orZero(prng) }),
+  found: (prng) => ({
+    kind: 'found',
+    tuples: several(prng, 0, storedTuple),
+    missing: several(prng, 0, () => prng.below(1_000)),
+  }),
+  counted: (prng) => ({
+    kind: 'counted',
+    count: orZero(prng),
+    ...(flag(prng) && { sum: encodeValue(prng.below(99)) }),
+  }),
   'session-opened': (prng) => ({
     kind: 'session-opened',
     session: wide<SessionId>(prng),
@@ -554,9 +607,11 @@ function quotas(prng: Prng): SpaceQuotas {
 
 function settings(prng: Prng): SpaceSettings {
   const tupleBytesMax = prng.pick([1, 1_048_576, 3_145_728]);
-  if (prng.chance(1, 3)) return { rules: [], like: undefined, tupleBytesMax, quotas: quotas(prng) };
-  if (prng.chance(1, 3)) return { rules: [], like: spaceName(prng), tupleBytesMax };
-  return { rules: rules(prng), like: undefined, tupleBytesMax, together: flag(prng) };
+  const plain = { rules: [], tagGroups: [], like: undefined, tupleBytesMax };
+  if (prng.chance(1, 3)) return { ...plain, quotas: quotas(prng) };
+  if (prng.chance(1, 3)) return { ...plain, like: spaceName(prng) };
+  if (prng.chance(1, 3)) return { ...plain, tagGroups: [{ tags: [shortWord(prng), 7] }] };
+  return { ...plain, rules: rules(prng), together: flag(prng) };
 }
 
 function spaceRecord(prng: Prng): SpaceRecord {

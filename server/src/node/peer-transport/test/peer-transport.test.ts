@@ -104,7 +104,7 @@ test('on a congested link, large reads are rejected and small ones are not', (t)
   const { bench, router, say } = linkedRouter();
   const large = stored(1, 1, encodeTuple(['x'.repeat(5_000)]));
   const small = stored(1, 2, encodeTuple(['x']));
-  const found = { ...about, kind: 'found', tuples: [large] } as const;
+  const found = { ...about, kind: 'found', tuples: [large], missing: [] } as const;
   const other = { ...found, tuples: [small] };
   for (const fullness of [0, 0.5]) {
     bench.b.fullness = fullness;

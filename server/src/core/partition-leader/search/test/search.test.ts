@@ -350,8 +350,8 @@ test('a read that has finished its search waits for new tuples, not for those th
   t.is(group.take('found').length, 1);
 });
 
-test('a count that uses an index continues at the right row when a larger index replaces it', (t) => {
-  const group = newGroup(1, { searchSliceRows: 100, tupleIndexRowsMin: 1 });
+test('a count that uses an index continues at the right row while that index grows', (t) => {
+  const group = newGroup(1, { searchSliceRows: 10, tupleIndexRowsMin: 1 });
   const job = template('job', any);
   put(group, newTuple('job', 0));
   count(group, 1, job);
@@ -359,7 +359,6 @@ test('a count that uses an index continues at the right row when a larger index 
   t.is(group.leader?.stats().indexes, 1);
   put(group, ...Array.from({ length: 900 }, (_, value) => newTuple('job', value + 1)));
   group.said.length = 0;
-  // The index is crowded: the search uses it, and a larger one is built.
   count(group, 2, job);
   for (let turns = 0; turns < 2; turns += 1) put(group, newTuple('job', 1_000 + turns));
   t.deepEqual(group.take('counted'), []);
@@ -371,7 +370,7 @@ test('a count that uses an index continues at the right row when a larger index 
 });
 
 test('a count finds all matches if its last alternative evicts the index of its first', (t) => {
-  const limits = { searchSliceRows: 5, tupleIndexRowsMin: 1, tupleIndexesMax: 2 };
+  const limits = { searchSliceRows: 1, tupleIndexRowsMin: 1, tupleIndexesMax: 2 };
   const group = newGroup(1, limits);
   const tuples = Array.from({ length: 30 }, (_, value) => newTuple('a', value, 'b'));
   put(group, ...tuples);
