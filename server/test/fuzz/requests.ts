@@ -1,6 +1,6 @@
-/** Random requests for everything that servers interpret: schedules, rules, limits, templates and tags. */
+/** Random requests for everything that servers interpret: schedules, definitions, templates and tags. */
 import type { Client } from '@tuplet/client';
-import { encodeTemplate, encodeTuple, encodeValue, type Method } from '@tuplet/proto';
+import { encodeTemplate, encodeTuple, encodeValue, type Method, type Value } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import type { BareClient } from '../gateway/client.ts';
 import type { Prng } from '../prng.ts';
@@ -85,28 +85,51 @@ function quotasOf(random: Prng): contract.SpaceQuotasInit {
     readerBytesMax: random.chance(1, 4) ? 2 ** 16 : some(),
     keepDone: random.chance(1, 2) ? { seconds: 3_600, nanos: 0 } : duration(random),
     doneBytesMax: random.chance(1, 4) ? 2 ** 20 : some(),
-    takeLimits: Array.from({ length: random.below(4) }, () => ({
-      ...{ tag: tagBytes(random), fields: [1 + random.below(3)] },
-      moreTags: random.chance(1, 3) ? [tagBytes(random)] : [],
-      ...{ atOnce: number(random), max: number(random), period: duration(random) },
-    })),
-    fair: Array.from({ length: random.below(3) }, () => ({
-      tag: tagBytes(random),
-      by: random.chance(1, 4) ? number(random) : 1 + random.below(3),
-    })),
   };
 }
 
 function settingsOf(random: Prng): contract.SpaceSettingsInit {
   return {
-    rules: Array.from({ length: random.below(3) }, () => ({
-      ...{ tag: tagBytes(random), spread: number(random), fields: [1 + random.below(3)] },
-      ...{ ordered: random.chance(1, 3), moreTags: random.chance(1, 3) ? [tagBytes(random)] : [] },
+    tagGroups: Array.from({ length: random.pick([0, 0, 1, 2]) }, () => ({
+      tags: [tagBytes(random), tagBytes(random)],
     })),
     ...{ tupleBytesMax: random.chance(1, 3) ? number(random) : 0, errorsMax: random.below(3) },
     ...{ quotas: quotasOf(random), together: random.chance(1, 4) },
   };
 }
+
+const fieldOf = (random: Prng): string =>
+  random.chance(1, 10) ? String(value(random)) : random.pick(['1', '1', '2', '3', '2.a', '1.a.b']);
+
+const orderOf = (random: Prng): contract.OrderInit | null =>
+  random.chance(1, 2) ? null : { field: fieldOf(random), descending: random.chance(1, 2) };
+
+/** Grows, so that most definitions replace an earlier one. */
+let version = 0;
+
+function definitionOf(random: Prng): contract.DefinitionInit {
+  const some = (): boolean => random.chance(1, 3);
+  const atOnce = (): number => (some() ? random.pick([1, 3, number(random)]) : 0);
+  const rate = (): string =>
+    some() ? random.pick(['5/s', '1/ms', '1000/d', `${number(random)}/${number(random)}s`]) : '';
+  const fair = some();
+  version += 1;
+  return {
+    tags: random.chance(1, 6) ? [tagBytes(random), tagBytes(random)] : [tagBytes(random)],
+    key: Array.from({ length: random.pick([0, 1, 1, 1, 2]) }, () => fieldOf(random)),
+    ...{ unique: some(), ordered: some(), fair, priority: some() ? fieldOf(random) : '' },
+    weights: fair && some() ? [{ key: String(random.below(3)), weight: number(random) }] : [],
+    concurrency: { total: atOnce(), perKey: atOnce() },
+    rate: { total: rate(), perKey: rate() },
+    version: random.chance(1, 10) ? random.below(version) : version,
+  };
+}
+
+/** Only this tag is sure to have a unique key for some time. */
+const record = 'record';
+const keyOf = (random: Prng): Value => (random.chance(1, 4) ? value(random) : random.below(5));
+const conditionOf = (random: Prng) =>
+  random.chance(1, 4) ? { condition: { kind: 'ifRevision', value: number(random) } as const } : {};
 
 const timeoutOf = (random: Prng) => duration(random) ?? { seconds: 10, nanos: 0 };
 
@@ -226,6 +249,7 @@ const readerNameOf = (random: Prng): string =>
 const searchOf = (random: Prng) => ({
   ...{ space: spaceOf(random), template: templateBytes(random) },
   wait: random.chance(3, 4) ? { seconds: 0, nanos: 0 } : duration(random),
+  order: orderOf(random),
 });
 
 /** Writes a valid schedule for each of `hardTimes`. */
@@ -280,6 +304,46 @@ export const sends: Readonly<Record<string, Send>> = {
   claim: claimed,
   work: worked,
   take: call(methods.take, searchOf),
+  takeMany: call(methods.takeMany, (random) => ({ ...searchOf(random), max: number(random) })),
+  readPages: async (caller) => {
+    const request = { ...searchOf(caller.random), wait: { seconds: 0 }, max: 2 };
+    const first = { ...request, page: { kind: 'cursor', value: '' } as const };
+    const { cursor } = await caller.bare.call(methods.readMany, first, callMs);
+    const page = { kind: 'cursor', value: cursor } as const;
+    await call(methods.readMany, () => ({ ...request, page }))(caller);
+  },
+  aggregate: call(methods.aggregate, (random) => ({
+    ...{ space: spaceOf(random), template: templateBytes(random), field: fieldOf(random) },
+    ...{ kind: random.between(1, 3) as contract.AggregateKind, states: [random.pick(states)] },
+  })),
+  define: call(methods.define, (random) => ({
+    ...{ space: spaceOf(random), definition: definitionOf(random) },
+  })),
+  defineUnique: call(methods.define, (random) => ({
+    space: spaceOf(random),
+    definition: { tags: [encodeValue(record)], key: ['1'], unique: true, version },
+  })),
+  listDefinitions: call(methods.listDefinitions, (random) => ({ space: spaceOf(random) })),
+  put: call(methods.put, (random) => ({
+    ...{ space: spaceOf(random), lease: duration(random), ...conditionOf(random) },
+    tuple: random.chance(1, 4)
+      ? tupleBytes(random)
+      : encodeTuple([record, keyOf(random), value(random)]),
+  })),
+  get: call(methods.get, (random) => ({
+    ...{
+      space: spaceOf(random),
+      tag: random.chance(1, 4) ? tagBytes(random) : encodeValue(record),
+    },
+    keys: [encodeValue(keyOf(random)), encodeValue(keyOf(random))],
+  })),
+  delete: call(methods.delete, (random) => ({
+    ...{
+      space: spaceOf(random),
+      tag: random.chance(1, 4) ? tagBytes(random) : encodeValue(record),
+    },
+    ...{ key: encodeValue(keyOf(random)), ...conditionOf(random) },
+  })),
   readById: call(methods.read, (random) => ({
     ...{ space: spaceOf(random), template: templateBytes(random), states, wait: { seconds: 0 } },
     tupleId: random.chance(1, 4)
