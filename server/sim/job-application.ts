@@ -9,7 +9,7 @@ import type { AnyAsked } from './client.ts';
 import { type Application, isPinned, jobSpace, type Plan } from './workload.ts';
 
 const space = jobSpace.name;
-/** `task` has ordered groups, and `errand` has take limits, one per key. */
+/** `task` is ordered by key, and `errand` has limits for each key. */
 const jobTags = ['task', 'chore', 'errand'] as const;
 /** Each tag has its own slot, so most results belong to other partitions than their job. */
 const resultTags = ['sum', 'mail', 'page', 'bill', 'plan'] as const;

@@ -19,6 +19,7 @@ import type { EventJson, EventKindJson, Violation } from './check/history.ts';
 import type { Recorder } from './check/recorder.ts';
 import type { Seen } from './run-record.ts';
 import { tupleOf } from './wire.ts';
+import { jobSpace } from './workload.ts';
 
 /** Number of events read at once. */
 const readMax = 4096;
@@ -65,6 +66,8 @@ interface Known {
    * By tuple: its form when the events last left it ready; undefined if some events were missed.
    */
   ready: Map<number, string> | undefined;
+  /** The tuples that become ready without an event when old rules turn into definitions. */
+  readonly queued: Set<number>;
   /** Ended sessions that were applied here. */
   ended: number;
   /** The events with which a job ends. */
@@ -89,6 +92,8 @@ export class Tap {
    * is then incomplete.
    */
   isBlind = false;
+  /** Whether old take limits can queue a delayed tuple, which no event shows. */
+  hasOldVersions = false;
   /** The ends of jobs that a history can lack, for example after a removal. See `endText`. */
   readonly removable: Set<string> = new Set();
   readonly #recorder: Recorder;
@@ -181,7 +186,7 @@ export class Tap {
   }
 
   #compare(seen: Seen, partition: PartitionId): void {
-    const { ready } = this.#knownOf(partition);
+    const { ready, queued } = this.#knownOf(partition);
     if (ready === undefined) return;
     const state = seen.stateOfPartition(partition);
     let count = 0;
@@ -189,8 +194,9 @@ export class Tap {
       const id = seen.map.space(name)?.id;
       if (id === undefined) continue;
       for (let row = state.tuples.oldestReady(id); row >= 0; row = state.tuples.nextReady(row)) {
-        count += 1;
         const stored = state.tuples.stored(row);
+        if (queued.has(stored.id) && state.definitions.hasSpace(id)) continue;
+        count += 1;
         const left = ready.get(stored.id);
         if (left === formOf(stored)) continue;
         const was = left === undefined ? 'not ready' : `ready as ${left}`;
@@ -209,7 +215,14 @@ export class Tap {
     const known = this.#known.get(partition);
     if (known !== undefined) return known;
     const last = { revision: 0 as never, position: 0 };
-    const fresh: Known = { last, events: new Map(), ready: new Map(), ended: 0, ends: [] };
+    const fresh: Known = {
+      last,
+      events: new Map(),
+      ready: new Map(),
+      queued: new Set(),
+      ended: 0,
+      ends: [],
+    };
     this.#known.set(partition, fresh);
     return fresh;
   }
@@ -322,6 +335,9 @@ export class Tap {
     const { id, state } = event.tuple;
     if (state === 'ready' && !removes.has(event.kind)) known.ready?.set(id, formOf(event.tuple));
     else known.ready?.delete(id);
+    const isLimited = this.hasOldVersions && json.tuple[0] === jobSpace.takeLimit?.tag;
+    if (state === 'queued' || (state === 'delayed' && isLimited)) known.queued.add(id);
+    else known.queued.delete(id);
     this.#followed.get(space)?.(partition, event);
     const stream = this.#streams.get(space);
     if (stream === undefined) return;

@@ -40,7 +40,7 @@ export const simSpaces: readonly SimSpace[] = [
   { name: 'twin', rule: { tag: 'job', spread: 8, fields: [1] }, like: 'spread' },
 ];
 
-/** The space of the workers. */
+/** The space of the workers. It has the rules of an older version, which leaders turn into definitions. */
 export const jobSpace: SimSpace = {
   name: 'jobs',
   rule: { tag: 'task', spread: 8, fields: [1], ordered: true },

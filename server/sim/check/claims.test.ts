@@ -167,6 +167,23 @@ test('the second tuple of a group fails if it is handed out beside the first', (
   t.deepEqual(shift.complaints, ['groups']);
 });
 
+test('a claim can find nothing beside a ready job only while another job of its key runs', (t) => {
+  const complaintsOf = (isRunning: boolean): readonly string[] => {
+    const shift = new Shift();
+    const first = shift.write('1');
+    shift.write('2');
+    const claimed = shift.claim('w1', first);
+    if (!isRunning) shift.end('w1', claimed, 'complete', 'COMPLETED');
+    shift.nowMs += 5;
+    const call = shift.invoke('w2', 'claim', { template: any('a'), waitMs: 0 });
+    shift.nowMs += 5;
+    shift.recorder.complete(call, 'nothing', {});
+    return shift.complaints;
+  };
+  t.deepEqual(complaintsOf(true), []);
+  t.deepEqual(complaintsOf(false), ['empty']);
+});
+
 test('a group in which every tuple is queued fails', (t) => {
   const shift = new Shift();
   const found = shift.write('1');

@@ -4,9 +4,10 @@
  * implies.
  */
 import type { TupleState } from '../../src/schema/gen/results.ts';
+import { heldKeyOf, isTake, mayBeHeldBack } from './held-back.ts';
 import type { Checker, EventKindJson, History, Operation, Violation } from './history.ts';
 import { handOverOf, receivedBy, waiting } from './history.ts';
-import { type Interval, instantsOf, type Line, timelineOf } from './timeline.ts';
+import { type Interval, instantsOf, type Line, mayHaveState, timelineOf } from './timeline.ts';
 import { matches, type TemplateJson, uniqueOf } from './values.ts';
 
 interface Span {
@@ -49,6 +50,7 @@ function matchesOver(
   operation: Operation,
   template: TemplateJson | null,
   states: readonly TupleState[] | undefined,
+  isHeldBack = (_: Interval): boolean => false,
 ): Span {
   const { first, last } = instantsOf(line, operation);
   const count = last - first + 1;
@@ -56,13 +58,15 @@ function matchesOver(
   const maybe = new Int32Array(count + 1);
   for (const interval of line.intervals) {
     if (interval.to <= first || interval.from > last) continue;
-    if (states !== undefined && !states.includes(interval.state)) continue;
+    if (states !== undefined && !states.some((each) => mayHaveState(interval, each))) continue;
     if (interval.space !== operation.arguments.space || !matches(template, interval.tuple))
       continue;
     const from = Math.max(interval.from, first) - first;
     const to = Math.min(interval.to, last + 1) - first;
     add(maybe, from, to);
-    const sureTo = isSure(line, interval) ? Math.min(to, interval.hiddenFrom - first) : from;
+    const hasState = states?.includes(interval.state) ?? true;
+    const isKnown = hasState && isSure(line, interval) && !isHeldBack(interval);
+    const sureTo = isKnown ? Math.min(to, interval.hiddenFrom - first) : from;
     if (sureTo > from) add(sure, from, sureTo);
   }
   for (let at = 1; at < count; at++) {
@@ -84,7 +88,10 @@ function nothingFound(history: History, operation: Operation, violations: Violat
   const { min = 1 } = operation.arguments;
   const states = statesOf(operation);
   for (const line of timelineOf(history).lines.values()) {
-    const span = matchesOver(line, operation, template, states);
+    const during = { ...instantsOf(line, operation), since: operation.invoked };
+    const isHeldBack = (job: Interval): boolean =>
+      isTake(operation) && mayBeHeldBack(history, line, job, during);
+    const span = matchesOver(line, operation, template, states, isHeldBack);
     if (span.fewest < min) continue;
     const message = `${operation.operation} found nothing, but partition ${line.partition} always had ${span.fewest} match(es)`;
     violations.push({ checker: 'empty', message, operations: [operation.id] });
@@ -120,12 +127,18 @@ function leftOut(history: History, operation: Operation, violations: Violation[]
 }
 
 /** Marks the tuples that an answer must have omitted because their lease was over. */
-function hiddenFor(line: Line, operation: Operation, hidden: Map<Interval, number>): void {
+function hiddenFor(
+  history: History,
+  line: Line,
+  operation: Operation,
+  hidden: Map<Interval, number>,
+): void {
   const { first, last } = instantsOf(line, operation);
   const template = operation.arguments.template ?? null;
   for (const interval of line.intervals) {
     if (interval.state !== 'ready' || interval.renewed || interval.hiddenFrom > last) continue;
     if (interval.from > first || interval.to <= last) continue;
+    if (isTake(operation) && heldKeyOf(history, interval) !== undefined) continue;
     if (interval.space !== operation.arguments.space || !matches(template, interval.tuple))
       continue;
     hidden.set(
@@ -145,7 +158,7 @@ function reappeared(history: History, violations: Violation[]): void {
     for (const operation of history.operations) {
       const { outcome, arguments: asked } = operation;
       if (outcome === 'nothing' && waiting.has(operation.operation) && (asked.min ?? 1) === 1) {
-        hiddenFor(line, operation, hidden);
+        hiddenFor(history, line, operation, hidden);
       }
     }
     if (hidden.size === 0) continue;

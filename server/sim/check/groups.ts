@@ -1,7 +1,9 @@
-/** Ordered groups (semantics 7.4): one tuple at a time, the oldest first. */
+/** Ordered keys (semantics 7.10), and the groups of older versions: one tuple at a time, the oldest first. */
 import {
   type Checker,
+  claimedBy,
   type EventJson,
+  type FoundJson,
   type History,
   handOverOf,
   receivedBy,
@@ -12,7 +14,7 @@ import { receivedAt } from './session-ends.ts';
 import type { TupleJson } from './values.ts';
 
 /** The group of a tuple. Undefined if it has none. */
-function groupOf(space: SpaceJson | undefined, tuple: TupleJson): string | undefined {
+export function orderedKeyOf(space: SpaceJson | undefined, tuple: TupleJson): string | undefined {
   const rule = space?.rule;
   if (rule?.ordered !== true || tuple[0] !== rule.tag) return undefined;
   return JSON.stringify([space?.name, ...rule.fields.map((field) => tuple[field])]);
@@ -36,6 +38,8 @@ interface Member {
   readonly event: EventJson;
   /** It was dead, and is now behind the tuple that is first. */
   readonly isBehind: boolean;
+  /** When it was written or revived. */
+  readonly liveSince: number;
 }
 
 class Groups {
@@ -52,7 +56,7 @@ class Groups {
     for (const events of this.#history.committed?.values() ?? []) {
       const groups = new Map<string, Map<number, Member>>();
       for (const { event, time } of events) {
-        const group = groupOf(this.#history.spaces.get(event.space), event.tuple);
+        const group = orderedKeyOf(this.#history.spaces.get(event.space), event.tuple);
         if (group === undefined) continue;
         const members = groups.get(group) ?? new Map<number, Member>();
         groups.set(group, members);
@@ -76,28 +80,42 @@ class Groups {
         this.#say(`tuple ${id} was handed out while ${first} of its group was ${how}`);
       }
     }
-    const wasDead = members.get(id)?.event.state === 'dead';
+    const before = members.get(id);
+    const wasDead = before?.event.state === 'dead';
+    const liveSince = before === undefined || wasDead ? time : before.liveSince;
     const isGone = kind === 'EXPIRED' || kind === 'CANCELLED' || kind === 'COMPLETED';
     if (isGone) members.delete(id);
-    else members.set(id, { event, isBehind: wasDead && state === 'queued' });
+    else members.set(id, { event, isBehind: wasDead && state === 'queued', liveSince });
   }
 
   /** Whether another tuple of the group must be gone before this one can be handed out. */
-  #holdsUp({ event: other, isBehind }: Member, { id }: EventJson, time: number): boolean {
+  #holdsUp({ event: other, isBehind, liveSince }: Member, event: EventJson, time: number): boolean {
+    const { id } = event;
     if (other.id === id || other.state === 'dead') return false;
     if (other.state === 'claimed') return true;
     if (other.state === 'handed') {
       return (this.#receipts.get(handOverOf(other)) ?? Number.POSITIVE_INFINITY) > time;
     }
-    return other.id < id && !isBehind;
+    // The leader may have chosen the tuple before an older one was revived.
+    const wasRevived = other.kind === 'RETURNED' && liveSince > this.#askedAt(event);
+    return other.id < id && !isBehind && !wasRevived;
   }
 
-  /** At rest, no group has only queued tuples. */
+  /** When the call began that has got a tuple. 0 if it had no answer. */
+  #askedAt(event: EventJson): number {
+    const isIt = (found: FoundJson): boolean => handOverOf(found) === handOverOf(event);
+    const call = this.#history.operations.find((each) =>
+      [...receivedBy(each), ...claimedBy(each)].some(isIt),
+    );
+    return call?.invoked ?? 0;
+  }
+
+  /** At rest, no group of an older version has only queued tuples. */
   #judgeRest(space: string, found: readonly { tuple: TupleJson; state: string }[]): void {
     const queued = new Set<string>();
     const busy = new Set<string>();
     for (const { tuple, state } of found) {
-      const group = groupOf(this.#history.spaces.get(space), tuple);
+      const group = orderedKeyOf(this.#history.spaces.get(space), tuple);
       if (group === undefined || state === 'dead') continue;
       (state === 'queued' ? queued : busy).add(group);
     }

@@ -1,4 +1,4 @@
-/** Take limits (semantics 7.8 and 7.9): never more tuples at once, or within a period. */
+/** Limits for each key (semantics 7.8 and 7.9): never more tuples at once, or within a period. */
 import { receiptTimesOf } from './groups.ts';
 import {
   type Checker,
@@ -26,6 +26,27 @@ export function limitOf(
 
 function groupOf(space: string, { fields }: TakeLimitJson, tuple: TupleJson): string {
   return JSON.stringify([space, ...fields.map((field) => tuple[field])]);
+}
+
+/** The key of a tuple that has a limit. Otherwise undefined. */
+export function limitedKeyOf(
+  history: History,
+  job: { readonly space: string; readonly tuple: TupleJson },
+): string | undefined {
+  const limit = limitOf(history, job);
+  return limit && `limit ${groupOf(job.space, limit, job.tuple)}`;
+}
+
+/**
+ * Whether an older version may have queued a tuple that its last event left in this state. It then becomes ready
+ * without an event when the rules turn into definitions (semantics 7.15).
+ */
+export function mayBeQueued(
+  history: History,
+  job: Pick<EventJson, 'space' | 'tuple' | 'state'>,
+): boolean {
+  if (job.state === 'queued') return true;
+  return job.state === 'delayed' && history.hasOldVersions && limitOf(history, job) !== undefined;
 }
 
 class LimitGroup {
@@ -82,7 +103,7 @@ class Limits {
       );
   }
 
-  /** At rest, no tuple is queued while there is room. */
+  /** At rest, an older version has no tuple queued while there is room. */
   #judgeRest(space: string, { invoked, result }: History['operations'][number]): void {
     const busy = new Map<string, number>();
     const queued = new Map<string, TakeLimitJson>();

@@ -15,11 +15,14 @@ import {
   tokenOf,
   type Violation,
 } from './history.ts';
+import { mayBeQueued } from './take-limits.ts';
 import { type TupleJson, uniqueOf } from './values.ts';
 
 /** A tuple in one form and state, between two events of its partition. */
 export interface Interval {
   readonly state: TupleState;
+  /** Whether it may have become ready without an event. */
+  readonly mayBeQueued: boolean;
   readonly id: number;
   readonly tupleRevision: number;
   readonly deliveries: number;
@@ -36,6 +39,11 @@ export interface Interval {
    * After this event, the tuple may be invisible because its lease may be over. Infinity: never.
    */
   hiddenFrom: number;
+}
+
+/** Whether the tuple may have had a state during the interval. */
+export function mayHaveState(interval: Interval, state: TupleState): boolean {
+  return interval.state === state || (state === 'ready' && interval.mayBeQueued);
 }
 
 /** The timeline of one partition. */
@@ -65,7 +73,7 @@ export function timelineOf(history: History): Timeline {
   const lines = new Map<number, Line>();
   const renewals = renewalsOf(history);
   for (const [partition, events] of history.committed ?? nobody) {
-    const intervals = intervalsOf(events, renewals, violations);
+    const intervals = intervalsOf(history, events, renewals, violations);
     const lowest = new Float64Array(events.length).fill(Number.NEGATIVE_INFINITY);
     const highest = new Float64Array(events.length).fill(Number.POSITIVE_INFINITY);
     for (const { time, at } of events) highest[at] = time;
@@ -135,6 +143,7 @@ const removes: ReadonlySet<EventKindJson> = new Set(['EXPIRED', 'CANCELLED', 'CO
 const givesBack: ReadonlySet<EventKindJson> = new Set(['RETURNED', 'FAILED', 'DEAD']);
 
 function intervalsOf(
+  history: History,
   events: readonly Committed[],
   renewals: ReadonlyMap<number, number>,
   violations: Violation[],
@@ -149,7 +158,10 @@ function intervalsOf(
     };
     const before = open.get(event.id);
     const state = before?.state ?? 'none';
-    if (gone.has(event.id) || !expectedStates[event.kind].includes(state)) {
+    const isExpected = expectedStates[event.kind].some((each) =>
+      before === undefined ? each === 'none' : each !== 'none' && mayHaveState(before, each),
+    );
+    if (gone.has(event.id) || !isExpected) {
       say(`${event.kind} of tuple ${event.id}, which is ${gone.has(event.id) ? 'gone' : state}`);
       if (state === 'none' && event.kind !== 'WRITTEN') continue;
     }
@@ -171,6 +183,7 @@ function intervalsOf(
     }
     const interval: Interval = {
       state: stateAfter[event.kind] ?? event.state ?? 'ready',
+      mayBeQueued: mayBeQueued(history, event),
       id: event.id,
       tupleRevision: event.tupleRevision,
       deliveries: event.deliveries,
@@ -357,12 +370,13 @@ class Bounds {
           each.id === found.id &&
           each.tupleRevision === found.revision &&
           each.deliveries === found.deliveries &&
-          each.state === found.state,
+          mayHaveState(each, found.state),
       );
       const fields = JSON.stringify(found.tuple);
       // A claimed tuple that is replaced keeps its revision.
+      const same = intervals?.filter(({ tuple }) => JSON.stringify(tuple) === fields);
       const interval =
-        intervals?.find(({ tuple }) => JSON.stringify(tuple) === fields) ?? intervals?.[0];
+        same?.find(({ state }) => state === found.state) ?? same?.[0] ?? intervals?.[0];
       if (line === undefined || interval === undefined) {
         this.#say(`tuple ${found.id} was read in a state that it never had`, [operation.id]);
         continue;

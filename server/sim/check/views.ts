@@ -12,6 +12,7 @@ import {
   type Stream,
   type Violation,
 } from './history.ts';
+import { mayBeQueued } from './take-limits.ts';
 import { matches } from './values.ts';
 
 type Tuples = Map<number, EventJson>;
@@ -26,8 +27,8 @@ function apply(tuples: Tuples, stream: Stream, event: EventJson): void {
 }
 
 /**
- * What both the event that made a tuple and a later `present` event say about it. No event tells when
- * the delay of a queued tuple begins, or when a delayed tuple must wait for its take limit.
+ * What both the event that made a tuple and a later `present` event say about it. In older versions,
+ * no event tells when the delay of a queued tuple begins, or when a delayed tuple must wait for its take limit.
  */
 function shown({ id, tupleRevision, deliveries, tuple, state = 'ready' }: EventJson): string {
   const known = state === 'queued' ? 'delayed' : state;
@@ -35,6 +36,7 @@ function shown({ id, tupleRevision, deliveries, tuple, state = 'ready' }: EventJ
 }
 
 class ViewCheck {
+  readonly #history: History;
   readonly #stream: Stream;
   readonly #committed: ReadonlyMap<number, readonly Committed[]>;
   /** What the client has, by partition. */
@@ -43,8 +45,9 @@ class ViewCheck {
   readonly #space = new Map<number, { readonly tuples: Tuples; next: number }>();
   readonly violations: Violation[] = [];
 
-  constructor({ committed = new Map() }: History, stream: Stream) {
-    this.#committed = committed;
+  constructor(history: History, stream: Stream) {
+    this.#history = history;
+    this.#committed = history.committed ?? new Map();
     this.#stream = stream;
   }
 
@@ -83,8 +86,10 @@ class ViewCheck {
       const seen = view.get(id);
       // The tuples of a session that has ended return one after the other, and no event says when.
       if (seen === undefined && event.state === 'claimed') continue;
+      const isConverted = seen?.state === 'ready' && mayBeQueued(this.#history, event);
+      const expected = shown(isConverted ? { ...event, state: 'ready' } : event);
       if (seen === undefined) this.#say(`${id} is missing`);
-      else if (shown(seen) !== shown(event)) this.#say(`${shown(seen)} should be ${shown(event)}`);
+      else if (shown(seen) !== expected) this.#say(`${shown(seen)} should be ${expected}`);
     }
     for (const id of view.keys()) if (!space.tuples.has(id)) this.#say(`${id} should be gone`);
   }

@@ -1,9 +1,10 @@
 /**
  * Waiting calls: they are served if possible, in the order of their arrival, and answered in time.
  */
+import { heldKeyOf, isTake, mayBeHeldBack, peersOf } from './held-back.ts';
 import type { Checker, History, Operation, Violation } from './history.ts';
 import { claimedBy, receivedBy, waiting } from './history.ts';
-import { timelineOf } from './timeline.ts';
+import { type Interval, type Line, timelineOf } from './timeline.ts';
 import { matches } from './values.ts';
 
 const nsPerMs = 1_000_000;
@@ -52,6 +53,8 @@ export const waiters: Checker = {
           space === asked.space &&
           found.state === 'ready' &&
           found.leaseEndMs === null &&
+          // `starved` knows whether its turn has come.
+          !(isTake(operation) && heldKeyOf(history, { space: space ?? '', tuple: found.tuple })) &&
           matches(asked.template ?? null, found.tuple),
       );
       if (free.length < (asked.min ?? 1)) continue;
@@ -95,6 +98,30 @@ export function hasCalm(
   return from + span.forNs <= span.to;
 }
 
+/** A job that is not free at once can be so this many ms later, when a receipt has come or a rate has room. */
+const laterMs = 3_000;
+
+/** The parts of a time span in which nothing has held a ready job back. */
+function freeSpans(
+  history: History,
+  line: Line,
+  job: Interval,
+  { from, to }: { readonly from: number; readonly to: number },
+): readonly { readonly from: number; readonly to: number }[] {
+  const changes = peersOf(history, line, job)
+    .flatMap((each) => [each.from, each.to])
+    .filter((at) => at > job.from && at < job.to);
+  const places = [...new Set([job.from, ...changes])].sort((one, other) => one - other);
+  return places.flatMap((at, index) => {
+    const began = Math.max(from, line.events[at]?.time ?? to);
+    const ended = Math.min(to, line.events[places[index + 1] ?? job.to]?.time ?? to);
+    const since = [began, began + laterMs * nsPerMs].find(
+      (time) => !mayBeHeldBack(history, line, job, { first: at, last: at, since: time }),
+    );
+    return since === undefined ? [] : { from: since, to: ended };
+  });
+}
+
 /** I8 during a run: no call waits long although a tuple that it wants is free. */
 export const starved: Checker = {
   name: 'starved',
@@ -110,18 +137,21 @@ export const starved: Checker = {
         Math.min(each.completed, end) - each.invoked > forNs,
     );
     if (waits.length === 0) return violations;
-    for (const { events, intervals } of timelineOf(history).lines.values()) {
+    for (const line of timelineOf(history).lines.values()) {
+      const { events, intervals } = line;
       for (const interval of intervals) {
         if (interval.state !== 'ready' || interval.leaseEndMs !== null || interval.renewed)
           continue;
         const from = events[interval.from]?.time ?? end;
         const to = Math.min(end, events[interval.to]?.time ?? end);
         if (to - from < forNs) continue;
-        for (const { id, invoked, completed, operation, process, arguments: asked } of waits) {
+        for (const wait of waits) {
+          const { id, invoked, completed, operation, process, arguments: asked } = wait;
           const span = { from: Math.max(from, invoked), to: Math.min(to, completed), forNs };
           if (span.to - span.from < forNs || asked.space !== interval.space) continue;
           if (!matches(asked.template ?? null, interval.tuple)) continue;
-          if (!hasCalm(history, span, process)) continue;
+          const free = isTake(wait) ? freeSpans(history, line, interval, span) : [span];
+          if (!free.some((each) => hasCalm(history, { ...each, forNs }, process))) continue;
           const message = `${operation} of ${process} waited ${Math.round((span.to - span.from) / nsPerMs)} ms although tuple ${interval.id} was free`;
           violations.push({ checker: 'starved', message, operations: [id] });
         }

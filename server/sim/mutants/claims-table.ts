@@ -1,4 +1,4 @@
-/** Deliberate bugs of claims, delays, ordered groups and results in other partitions. See table.ts. */
+/** Deliberate bugs of claims, delays, order, limits and results in other partitions. See table.ts. */
 import type { Edit, Mutant } from './table.ts';
 
 const apply = 'server/dist/src/core/partition/apply.js';
@@ -6,8 +6,10 @@ const settle = 'server/dist/src/core/partition/jobs/settle.js';
 const life = 'server/dist/src/core/partition/jobs/job-life.js';
 const job = 'server/dist/src/core/partition/jobs/job.js';
 const outbox = 'server/dist/src/core/partition/outbox.js';
-const groups = 'server/dist/src/core/partition/ordered-groups.js';
-const limits = 'server/dist/src/core/partition/take-limits.js';
+const groups = 'server/dist/src/core/partition/legacy/ordered-groups.js';
+const limits = 'server/dist/src/core/partition/legacy/take-limits.js';
+const queue = 'server/dist/src/core/partition-leader/queues/queue.js';
+const queuesOfLeader = 'server/dist/src/core/partition-leader/queues/queues.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
 const load = 'server/dist/src/core/partition/snapshot/snapshot-load.js';
@@ -141,15 +143,43 @@ const times: readonly Mutant[] = [
     'const isDue = row.dueMs < Number.POSITIVE_INFINITY;',
     "if (row.state === 'delayed')\n        row.dueMs += row.dueMs - row.writtenAtMs;\n    const isDue = row.dueMs < Number.POSITIVE_INFINITY;",
   ),
+];
+
+const queues: readonly Mutant[] = [
+  one(
+    'the second job of an ordered key runs beside the first',
+    queue,
+    'key.reserved + key.running === 0 && ',
+    '',
+  ),
+  one(
+    'a delayed job loses its turn in an ordered key',
+    queuesOfLeader,
+    "queue.definition.isOrdered ? 'delayed' : 'absent'",
+    "false ? 'delayed' : 'absent'",
+  ),
+  one(
+    'waiting takes do not notice that the turn of a job has come',
+    queuesOfLeader,
+    "to !== 'reserved' && to !== 'running' && from !== 'absent'",
+    'false',
+  ),
+  one(
+    'running jobs do not count towards the limit of their key',
+    queue,
+    'key.hash, key.reserved, key.running)',
+    'key.hash, key.reserved, 0)',
+  ),
+];
+
+/** The ordered groups of older versions. */
+const order: readonly Mutant[] = [
   one(
     'the next tuple of a group is ready before its own delay is over',
     life,
     'if (dueMs < never && dueMs > timestampMs)',
     'if (false)',
   ),
-];
-
-const order: readonly Mutant[] = [
   several(
     'the second tuple of a group is handed out beside the first',
     { file: life, find: 'if (group > 0 && groups.isBusy(group))', replace: 'if (false)' },
@@ -166,7 +196,7 @@ const order: readonly Mutant[] = [
   ),
   one(
     'the youngest tuple of a group is next',
-    'server/dist/src/core/partition/age-queue.js',
+    'server/dist/src/core/partition/legacy/age-queue.js',
     'const at = this.#placeOf(counter);',
     'const at = this.#next;',
   ),
@@ -258,7 +288,8 @@ export const claimMutants: readonly Mutant[] = [
   ...failures,
   ...steps,
   ...times,
-  ...order,
-  ...takeLimits,
+  ...queues,
+  // Only this world has levels at which the old rules apply.
+  ...[...order, ...takeLimits].map((mutant): Mutant => ({ ...mutant, world: 'cluster' })),
   ...elsewhere,
 ];

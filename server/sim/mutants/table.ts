@@ -251,8 +251,8 @@ const emptiness: readonly Mutant[] = [
   one(
     'a locked tuple counts as absent',
     takes,
-    'if (found.mayBeEnough && found.hidden !== 0)',
-    'if (false)',
+    'if (found.hidden !== 0)\n            this.#block(',
+    'if (false)\n            this.#block(',
   ),
   one(
     '"nothing" is returned before all partitions have answered',
@@ -292,8 +292,8 @@ const changes: readonly Mutant[] = [
   one(
     'a hand-over counts when it is proposed',
     takes,
-    "const command = {\n            kind: 'hand',",
-    "const handed = tuples.map((id) => this.#context.state.stored(this.#context.state.rowOf(id)));\n        this.#answer(waiter, { kind: 'result', result: { kind: 'handed', tuples: handed } });\n        const command = {\n            kind: 'hand',",
+    "const command = { kind: 'hand',",
+    "const handed = tuples.map((id) => this.#context.state.tuples.stored(this.#context.state.tuples.rowOf(id)));\n        this.#answer(waiter, { kind: 'result', result: { kind: 'handed', tuples: handed } });\n        const command = { kind: 'hand',",
     'contended',
   ),
   one(

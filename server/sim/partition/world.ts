@@ -292,7 +292,9 @@ export class ClusterWorld {
       spaces: allSpaces,
       partitions: this.settings.partitions,
       wayMs: this.#wayMs(),
+      hasOldVersions: this.#isMeshed,
     });
+    this.#tap.hasOldVersions = this.#isMeshed;
     for (const { name } of allSpaces) this.#tap.observe(name);
     for (const node of this.#initialMembers) this.machines.boot(node);
     this.#scheduler.afterEvent = () => this.#afterEvent();

@@ -243,9 +243,6 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
     const name = `${isMessage ? 'mail and text' : tag} ${key}`;
     const group = groups.get(name) ?? { held: new Set(), takes: [] };
     groups.set(name, group);
-    if (kind === 'written' && tuple.state === 'queued') {
-      if (isMessage) record.count('a job waited for a limit that tags share');
-    }
     if (kind !== 'claimed') {
       group.held.delete(tuple.id);
       continue;
@@ -253,6 +250,8 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
     group.held.add(tuple.id);
     group.takes.push(timestampMs);
     const recent = group.takes.filter((takenMs) => takenMs + messageRate.perMs > timestampMs);
+    if (isMessage && group.held.size === atOnceMax)
+      record.count('jobs reached a limit that tags share');
     if (group.held.size > atOnceMax)
       record.say(
         'shared limits',
@@ -285,7 +284,7 @@ function checkFairness({ books, record }: ShopAtRest, { askedAt, tuple }: Claime
   const least = claimsIn(unchanged, key);
   const ready = unchanged.filter((each) => each.tuple.state === 'ready' && !isRemoval(each));
   if (ready.some((each) => each.tuple.id < tuple.id))
-    record.count('a fair rule passed over an older job');
+    record.count('fair sharing passed over an older job');
   const passed = ready.find((each) => claimsIn([...atCall.values(), ...during], each.key) < least);
   if (passed === undefined) return;
   const text = `customer ${key} got order ${tuple.id}, although customer ${passed.key} had fewer`;
@@ -293,7 +292,7 @@ function checkFairness({ books, record }: ShopAtRest, { askedAt, tuple }: Claime
 }
 
 /** Such an event shows the state that the tuple had. */
-function isRemoval({ kind }: SpaceEvent): boolean {
+export function isRemoval({ kind }: SpaceEvent): boolean {
   return kind === 'completed' || kind === 'cancelled' || kind === 'expired';
 }
 

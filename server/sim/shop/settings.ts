@@ -1,6 +1,10 @@
-/** The space `shop` of a run: its rules and limits, as the seed chooses them. */
-import type { SpaceQuotas, SpaceSettings } from '../../src/schema/gen/map.ts';
+/** The space `shop` of a run: its rules and definitions, as the seed chooses them. */
+import { fieldPaths } from '@tuplet/proto';
+import { noLimit, plainDefinition } from '../../src/core/partition/definitions/definition.ts';
+import type { Definition } from '../../src/schema/gen/log.ts';
+import type { SpaceSettings } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';
+import { keyedPaths } from './keyed-checkers.ts';
 import { workerPaths } from './workers.ts';
 import { workflowPaths } from './workflow-checkers.ts';
 
@@ -8,7 +12,7 @@ export const shopName = 'shop';
 
 /**
  * Each tuple is `[tag, key, unique text]`. Orders are shared fairly by key, digests are debounced by key,
- * mails and texts share a take limit for each key, and tasks are ordered by key.
+ * mails and texts share a limit for each key, and tasks are ordered by key.
  */
 export const jobTags = ['order', 'digest', 'mail', 'text', 'task'] as const;
 /** The limits of steps. Only the permits of the last one are logged. */
@@ -26,7 +30,7 @@ export const finalReason = 'never';
 export const failuresMax = 3;
 export const keysCount = 3;
 
-/** Take limits change during a run. No limit allows more tuples at once than this. */
+/** Limits change during a run. No limit allows more tuples at once than this. */
 export const atOnceMax = 2;
 /** The rate of mails and texts. */
 export const messageRate = { max: 4, perMs: 600 } as const;
@@ -40,7 +44,7 @@ export interface ShopOptions {
   readonly hasHistory: boolean;
   /** Whether the limits of the history and of named readers are so small, and some jobs so large, that runs reach them. */
   readonly isTight: boolean;
-  /** Whether orders and digests have a take limit, too. */
+  /** Whether orders and digests have a limit, too. */
   readonly limitsAll: boolean;
   readonly setsClocks: boolean;
 }
@@ -54,32 +58,43 @@ export function shopOptionsOf(random: Prng): ShopOptions {
   };
 }
 
-/** Draws new quotas. The checkers hold for all of them. */
-export function quotasOf(
-  { hasHistory, isTight, limitsAll }: ShopOptions,
+/** Draws new definitions. The checkers hold for all of them. */
+export function definitionsOf(
+  { limitsAll }: ShopOptions,
   random: Prng,
-): SpaceQuotas {
-  const atOnce = () => ({ atOnce: random.between(1, atOnceMax), max: 0, perMs: 0 });
-  const further = limitsAll ? ['order', 'digest'] : [];
-  return {
+  version: number,
+): readonly Definition[] {
+  const keyed = (...tags: string[]) => ({
+    ...plainDefinition(tags, version),
+    key: fieldPaths.slice(1, 2),
+  });
+  const atOnce = () => ({ ...noLimit, atOnce: random.between(1, atOnceMax) });
+  const further = () => (limitsAll ? atOnce() : noLimit);
+  return [
+    {
+      ...keyed('mail', 'text'),
+      perKey: { ...atOnce(), ...messageRate },
+      isFair: random.chance(1, 2),
+    },
+    { ...keyed('task'), isOrdered: true },
+    { ...keyed('order'), isFair: true, perKey: further() },
+    { ...keyed('digest'), perKey: further() },
+    ...stepLimits.map(({ tag, ...total }) => ({ ...plainDefinition([tag], version), total })),
+  ];
+}
+
+export function shopSettingsOf({ hasHistory, isTight }: ShopOptions): SpaceSettings {
+  const quotas = {
     tuplesMax: 0,
     bytesMax: 0,
     writeRateMax: 0,
-    takeLimits: [
-      { tag: 'mail', moreTags: ['text'], fields: [1], ...atOnce(), ...messageRate },
-      ...stepLimits.map((limit) => ({ ...limit, fields: [] })),
-      ...further.map((tag) => ({ tag, fields: [1], ...atOnce() })),
-    ],
-    fair: [{ tag: 'order', by: 1 }],
     ...(hasHistory && { keepDoneMs: isTight ? 3_000 : 30 * 86_400_000 }),
     ...(isTight && { readerBytesMax: 2 ** 16 }),
   };
-}
-
-export function shopSettingsOf(quotas: SpaceQuotas): SpaceSettings {
+  // Only the rules of older versions put a tag into several partitions.
   const rules = [
     { tag: 'mail', moreTags: ['text'], spread: 4, fields: [1] },
-    { tag: 'task', spread: 4, fields: [1], ordered: true },
+    { tag: 'task', spread: 4, fields: [1] },
   ];
   return { rules, like: undefined, tupleBytesMax: 65_536, failuresMax, quotas };
 }
@@ -88,6 +103,7 @@ export function shopSettingsOf(quotas: SpaceQuotas): SpaceSettings {
 export const shopPaths: readonly string[] = [
   ...workflowPaths,
   ...workerPaths,
+  ...keyedPaths,
   'a claim ended a stopped job',
   'a claim ended an exhausted job',
   'a claim ended a replaced job',
@@ -99,10 +115,10 @@ export const shopPaths: readonly string[] = [
   'a write replaced a waiting job',
   'a write left a started job alone',
   'a replaced job was removed when it returned',
-  'a job waited for a limit that tags share',
+  'jobs reached a limit that tags share',
   'steps reached their limit',
-  'the limits of a space changed',
-  'a fair rule passed over an older job',
+  'the definitions of the shop changed',
+  'fair sharing passed over an older job',
   'a named reader got events',
   'a named reader was removed',
   'a job was in a file',

@@ -16,13 +16,14 @@ import type { Scheduler } from '../scheduler.ts';
 import { endText, type Tap } from '../tap.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
+import { Keyed } from './keyed.ts';
 import { LimitedCalls } from './permits.ts';
 import { Readers } from './readers.ts';
 import {
+  definitionsOf,
   finalReason,
   jobTags,
   keysCount,
-  quotasOf,
   resultTag,
   type ShopOptions,
   shopName,
@@ -62,11 +63,13 @@ export class Shop {
   readonly #readers: Readers;
   readonly #workflows: Workflows;
   readonly #workers: Workers;
+  readonly #keyed: Keyed;
   /** Recent jobs, of which some are stopped. */
   readonly #recent: TupleId[] = [];
   #lastCopy: { readonly id: TupleId; readonly tag: string; readonly key: number } | undefined;
   #isOpen = true;
   #uniques = 0;
+  #version = 0;
 
   constructor(place: ShopPlace) {
     this.#place = place;
@@ -78,6 +81,7 @@ export class Shop {
     const clients = { call, pause: this.#pause.bind(this) };
     this.#workflows = new Workflows(place, clients);
     this.#workers = new Workers(place, clients);
+    this.#keyed = new Keyed(place, clients);
     place.tap.follow(shopName, (partition, event) => {
       const { kind, tuple, timestampMs: endedAtMs } = event;
       if (kind !== 'changed' && fieldsOf(tuple).tag === eventTag) {
@@ -123,22 +127,26 @@ export class Shop {
     this.#readers.check(shop);
     this.#workflows.judge(seen, options.setsClocks);
     this.#workers.judge();
+    this.#keyed.judge(options.setsClocks);
   }
 
   async #run(): Promise<void> {
     while (this.#isOpen && !this.#create()) await this.#pause(100);
     while (this.#isOpen && !this.#workflows.create()) await this.#pause(100);
     while (this.#isOpen && !this.#workers.create()) await this.#pause(100);
+    while (this.#isOpen && !(await this.#keyed.create())) await this.#pause(100);
+    while (this.#isOpen && !(await this.#define())) await this.#pause(100);
     const repeat = async (pauseMsMax: number, step: () => unknown): Promise<void> => {
       for (await this.#pause(pauseMsMax); this.#isOpen; await this.#pause(pauseMsMax)) await step();
     };
     await Promise.all([
       this.#workflows.run(repeat),
       this.#workers.run(repeat),
+      this.#keyed.run(repeat),
       ...[1, 2, 3].map(() => repeat(150, () => this.#write())),
       ...[1, 2, 3, 4, 5, 6, 7, 8].map(() => repeat(100, () => this.#work())),
       repeat(300, () => this.#stop(this.#recent.at(-1 - this.#random.below(8)))),
-      repeat(4_000, () => this.#changeQuotas()),
+      repeat(4_000, () => this.#define()),
       repeat(400, () => this.#copy()),
       repeat(1_500, () => this.#removeFinished()),
       this.#options.setsClocks && repeat(2_000, () => this.#setClock()),
@@ -154,7 +162,7 @@ export class Shop {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const settings = shopSettingsOf(quotasOf(this.#options, this.#random));
+    const settings = shopSettingsOf(this.#options);
     map.change({ kind: 'create-space', name: shopName, settings }, (outcome) => {
       if (outcome.kind === 'rejected' && outcome.problem.reason === 'REQUEST_INVALID')
         this.#place.record.say('invariant', `the shop is invalid: ${outcome.problem.message}`);
@@ -162,13 +170,20 @@ export class Shop {
     return false;
   }
 
-  #changeQuotas(): void {
-    const quotas = quotasOf(this.#options, this.#random);
-    this.#place
-      .leaderOf(0)
-      ?.map.change({ kind: 'set-quotas', name: shopName, quotas }, ({ kind }) => {
-        if (kind !== 'rejected') this.#place.record.count('the limits of a space changed');
-      });
+  /** Returns whether all tags have their new definitions. */
+  async #define(): Promise<boolean> {
+    this.#version += 1;
+    const answers = await Promise.all(
+      definitionsOf(this.#options, this.#random, this.#version).map((definition) =>
+        this.#call({ kind: 'define', space, definition, canChange: true }),
+      ),
+    );
+    for (const answer of answers)
+      if (answer && 'reason' in answer && answer.reason.startsWith('DEFINITION_'))
+        this.#place.record.say('invariant', `the shop is invalid: ${answer.message}`);
+    const isDone = answers.every((answer) => answer?.kind === 'definitions');
+    if (isDone) this.#place.record.count('the definitions of the shop changed');
+    return isDone;
   }
 
   async #write(): Promise<void> {
@@ -176,7 +191,7 @@ export class Shop {
     const tag = random.pick([...jobTags, 'order', 'order', 'digest']);
     // One customer has most orders.
     const key = tag === 'order' && random.chance(1, 2) ? 0 : random.below(keysCount);
-    // A long delay would stop an ordered group.
+    // A long delay would stop an ordered key.
     const delayMs = random.pick([0, 0, 0, 200, tag === 'task' ? 50 : longDelayMs]);
     const tuple = { ...this.#newTuple(tag, key), delayMs: delayMs || undefined };
     if (delayMs === 0) this.#books.undelayed.add(fieldsOf(tuple).unique);

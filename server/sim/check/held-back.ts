@@ -1,0 +1,74 @@
+/**
+ * A ready job can wait for an older one of its key, or for a limit (semantics 7.8 to 7.10). No event says when
+ * its turn comes, so the checkers of waits and of empty answers derive when it was surely free.
+ */
+import { orderedKeyOf, receiptTimesOf } from './groups.ts';
+import { type History, handOverOf, type Operation } from './history.ts';
+import { limitedKeyOf, limitOf } from './take-limits.ts';
+import type { Interval, Line } from './timeline.ts';
+import { hasCalm } from './waiters.ts';
+
+const nsPerMs = 1_000_000;
+/** After so many ms without a fault, a receipt has been applied, or a leader has noticed that a rate has room. */
+const settledMs = 1_000;
+
+const receipts = new WeakMap<History, ReadonlyMap<string, number>>();
+const keys = new WeakMap<Line, ReadonlyMap<string, readonly Interval[]>>();
+
+/** Whether order and limits apply to a call. */
+export function isTake({ operation }: Operation): boolean {
+  return /^(take|claim)/.test(operation);
+}
+
+/** The key of a tuple whose tag has an order or a limit. Otherwise undefined. */
+export function heldKeyOf(
+  history: History,
+  job: Pick<Interval, 'space' | 'tuple'>,
+): string | undefined {
+  return orderedKeyOf(history.spaces.get(job.space), job.tuple) ?? limitedKeyOf(history, job);
+}
+
+/** The intervals of all jobs with the same key. Empty if nothing can hold this one back. */
+export function peersOf(history: History, line: Line, job: Interval): readonly Interval[] {
+  const key = heldKeyOf(history, job);
+  if (key === undefined) return [];
+  if (!keys.has(line)) {
+    const all = new Map<string, Interval[]>();
+    for (const each of line.intervals) {
+      const its = heldKeyOf(history, each);
+      if (its !== undefined) all.set(its, [...(all.get(its) ?? []), each]);
+    }
+    keys.set(line, all);
+  }
+  return keys.get(line)?.get(key) ?? [];
+}
+
+/** Whether a ready job may have been held back after one of the events `first` to `last`, from a time on. */
+export function mayBeHeldBack(
+  history: History,
+  line: Line,
+  job: Interval,
+  { first, last, since }: { readonly first: number; readonly last: number; readonly since: number },
+): boolean {
+  const peers = peersOf(history, line, job).filter(({ from }) => from <= last);
+  if (peers.length === 0) return false;
+  if (!receipts.has(history)) receipts.set(history, receiptTimesOf(history));
+  const isOver = (from: number, ms: number): boolean =>
+    history.faults.every(({ time, process, forMs = 0 }) => {
+      // A fault of any client can delay a receipt.
+      return process === undefined || time > since || time + forMs * nsPerMs < from;
+    }) && hasCalm(history, { from, to: since, forNs: (ms + history.wayMs) * nsPerMs }, '');
+  const present = peers.filter((each) => {
+    if (each.state !== 'handed' || Number.isFinite(each.to)) return each.to > first;
+    const receivedAt = receipts.get(history)?.get(handOverOf(each));
+    return receivedAt === undefined || !isOver(receivedAt, settledMs);
+  });
+  const isHeld = ({ state }: Interval): boolean => state === 'handed' || state === 'claimed';
+  const limit = limitOf(history, job);
+  if (limit === undefined)
+    return present.some((each) => isHeld(each) || (each.id < job.id && each.state !== 'dead'));
+  const recent = peers.filter(
+    (each) => isHeld(each) && !isOver(line.events[each.from]?.time ?? 0, limit.perMs + settledMs),
+  );
+  return present.filter(isHeld).length >= limit.atOnce || recent.length >= limit.max;
+}
