@@ -24,8 +24,8 @@ function versionOf({ id, token }: Claim<unknown>): TupleVersionInit {
 
 test('`cancel` removes all matching tuples, whatever their state [5.17]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'mail', fields: [1], spread: 4, ordered: true }];
-  await client.admin.createSpace('mail', { rules });
+  await client.admin.createSpace('mail');
+  await client.space('mail').define('mail', { key: 1, ordered: true });
   const space = client.space('mail');
   const events = space.notify(['job', m.rest], { kinds: ['cancelled'] });
   await events.ready;
@@ -41,7 +41,7 @@ test('`cancel` removes all matching tuples, whatever their state [5.17]', async 
   t.is(await space.cancel(['job', m.string], { states: ['dead'] }), 1);
   t.is(await space.cancel(['job', m.string]), 4);
   t.is(await space.cancel(['job', m.string]), 0);
-  t.is(await space.cancel(['mail', 'ann', m.atLeast(2)]), 2, 'also queued tuples');
+  t.is(await space.cancel(['mail', 'ann', m.atLeast(2)]), 2, 'also those that wait for their turn');
   t.deepEqual(await space.readMany([m.rest], all), [['mail', 'ann', 1]]);
   t.like(await t.throwsAsync(claim.complete([['result']])), { reason: 'CLAIM_LOST' });
   t.is(await space.count(undefined, all), 1);

@@ -3,7 +3,6 @@
  * partitions.
  */
 import { t as m, metaOf } from '@tuplet/client';
-import { encodeValue } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { EventKind, Outcome, TupleState } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
@@ -20,7 +19,7 @@ import {
 } from './house.ts';
 
 const { methods } = contract.TupleSpaceService;
-const { READY, CLAIMED, DELAYED, QUEUED, DEAD } = TupleState;
+const { READY, CLAIMED, DELAYED, DEAD } = TupleState;
 const job = template('job', any);
 const bySession = {};
 
@@ -234,8 +233,8 @@ test('a tuple that fails waits longer each time, and finally is dead with its re
 
 test('work that cannot succeed is dead after one failure, and its group continues [5.8, 5.10]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'mail', fields: [1], spread: 4, ordered: true }];
-  await client.admin.createSpace('mail', { rules, maxErrors: 0 });
+  await client.admin.createSpace('mail', { maxErrors: 0 });
+  await client.space('mail').define('mail', { key: 1, ordered: true });
   const mail = client.space('mail');
   await mail.writeMany([
     ['mail', 'ann', 1],
@@ -298,24 +297,21 @@ test('a delayed tuple appears on time, even to a waiting call [7.1, 7.2, 7.3]', 
   t.is(long.reason, 'VALUE_OUT_OF_RANGE');
 });
 
-test('an ordered group hands out one tuple at a time, and skips a dead one [7.4, 7.5, 7.6]', async (t) => {
+test('an ordered key hands out one tuple at a time, and skips a dead one [7.10]', async (t) => {
   const house = await startHouse(t);
-  const { node, bare, client } = house;
+  const { node, client } = house;
   await client.admin.dropSpace('jobs');
-  const rule = { tag: encodeValue('job'), spread: 16, fields: [1], ordered: true };
-  const settings = { rules: [rule], errorsMax: 1 };
-  await bare.call(contract.AdminService.methods.createSpace, { name: 'jobs', settings });
+  await client.admin.createSpace('jobs', { maxErrors: 1 });
   const space = client.space('jobs');
+  await space.define('job', { key: 1, ordered: true });
   const worker = await Worker.start(house);
   for (const step of [1, 2, 3]) {
     for (const customer of ['a', 'b']) await space.write(['job', customer, step]);
   }
   const of = (customer: string): Uint8Array => template('job', customer, any);
-  t.is(await countOf(bare, QUEUED), 4);
   const first = present(t, await worker.claim(bySession, of('a')));
-  t.is(await worker.claim(bySession, of('a')), undefined, 'the second job of the group waits');
-  t.not(await worker.claim(bySession, of('b')), undefined, 'another group continues');
-  const target = { kind: 'template', value: of('b') } as const;
+  t.is(await worker.claim(bySession, of('a')), undefined, 'the second job of the key waits');
+  t.not(await worker.claim(bySession, of('b')), undefined, 'another key continues');
   await settle(house, first, { kind: 'fail', value: { reason: 'no' } });
   const second = present(t, await worker.claim(bySession, of('a')));
   t.true(second.tupleId > first.tupleId);
@@ -323,12 +319,6 @@ test('an ordered group hands out one tuple at a time, and skips a dead one [7.4,
   t.is(await worker.claim(bySession, of('a')), undefined, 'also during the retry delay');
   await node.advance(2_150);
   t.is((await worker.claim(bySession, of('a')))?.tupleId, second.tupleId);
-  const replace = bare.failure(methods.replace, {
-    space: jobs,
-    target,
-    tuple: tuple('job', 'b', 9),
-  });
-  t.is((await advanceUntil(node, replace)).reasonText, 'TUPLE_BUSY', 'a queued job is no match');
 });
 
 test('an increment waits for a claimed match, however many delayed ones are older [3.16]', async (t) => {
@@ -346,11 +336,7 @@ test('an increment waits for a claimed match, however many delayed ones are olde
 test('a replace cannot move a tuple to another group [7.6]', async (t) => {
   const house = await startHouse(t);
   const { bare, client } = house;
-  await client.admin.dropSpace('jobs');
-  // With two buckets, many groups share a slot, so a replace can change the group but not the slot.
-  const rule = { tag: encodeValue('job'), spread: 2, fields: [1], ordered: true };
-  const settings = { rules: [rule] };
-  await bare.call(contract.AdminService.methods.createSpace, { name: 'jobs', settings });
+  await client.space('jobs').define('job', { key: 1, ordered: true });
   await client.space('jobs').write(['job', 0, 'old']);
   const { found } = await bare.call(methods.read, {
     space: jobs,
@@ -367,8 +353,7 @@ test('a replace cannot move a tuple to another group [7.6]', async (t) => {
     };
     reasons.add((await bare.failure(methods.replace, request)).reason);
   }
-  t.true(reasons.has('GROUP_CHANGES'));
-  t.true([...reasons].every((reason) => reason === 'GROUP_CHANGES' || reason === 'ROUTE_CHANGES'));
+  t.deepEqual([...reasons], ['ROUTE_CHANGES']);
 });
 
 test('results in other partitions are written once, even after a restart [9.1, 9.2, 9.3]', async (t) => {

@@ -96,8 +96,8 @@ test('versions whose onDead has failed do not keep a write from replacing others
 
 test('a version in another ordered group waits for the one that runs [3.35, 7.4]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'index', fields: [2], spread: 1, ordered: true }];
-  await client.admin.createSpace('ordered', { rules, together: true });
+  await client.admin.createSpace('ordered', { together: true });
+  await client.space('ordered').define('index', { key: 2, ordered: true });
   const space = client.space('ordered');
   await space.writeMany([
     ['index', 'a', 'blog'],
@@ -146,9 +146,9 @@ test('of writes at the same time, one stays, and a worker gets the last one [3.3
 
 test('a write replaces queued tuples, and others take their turn [3.35, 7.4, 7.8]', async (t) => {
   const { client } = await startHouse(t);
-  const ordered = { rules: [{ tag: 'index', fields: [2], spread: 2, ordered: true }] };
-  await client.admin.createSpace('ordered', { ...ordered, together: true });
-  await client.admin.createSpace('limited', { takeLimits: [{ tag: 'index', atOnce: 1 }] });
+  for (const name of ['ordered', 'limited']) await client.admin.createSpace(name);
+  await client.space('ordered').define('index', { key: 2, ordered: true });
+  await client.space('limited').define('index', { concurrency: { total: 1 } });
   for (const space of [client.space('ordered'), client.space('limited')]) {
     const write = (name: string, version: number) =>
       space.write(['index', name, 'site', version], { replaces: ['index', name, 'site', m.int] });

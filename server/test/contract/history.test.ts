@@ -13,6 +13,7 @@ import { failureOf } from '../gateway/client.ts';
 import { startSecured } from '../gateway/secured.ts';
 import { runCommand } from '../process/command.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
+import { createOldSpace } from './old-spaces.ts';
 
 const { searchHistory } = contract.HistoryService.methods;
 const orders = ['order', f.int, f.rest] as const;
@@ -20,6 +21,15 @@ const orders = ['order', f.int, f.rest] as const;
 async function startShop(t: ExecutionContext, more: object = {}): Promise<House & { shop: Space }> {
   const house = await startHouse(t, { partitions: 4 });
   await house.client.admin.createSpace('shop', { keepDone: '30d', ...more });
+  return { ...house, shop: house.client.space('shop') };
+}
+
+/** Its orders are in all partitions. */
+async function startSpreadShop(t: ExecutionContext): Promise<House & { shop: Space }> {
+  const house = await startHouse(t, { partitions: 4 });
+  const rules = [{ tag: 'order', spread: 64, fields: [1] }];
+  await createOldSpace(house.client, 'shop', { rules });
+  await house.client.admin.setSpaceQuotas('shop', { keepDone: '30d' });
   return { ...house, shop: house.client.space('shop') };
 }
 
@@ -168,8 +178,7 @@ test('each way in which a job can end is recorded once [13.2]', async (t) => {
 });
 
 test('pages have each match of all partitions once, the newest first, from memory and files [13.5, 13.8]', async (t) => {
-  const rules = [{ tag: 'order', spread: 64, fields: [1] }];
-  const { node, shop, bare } = await startShop(t, { rules });
+  const { node, shop, bare } = await startSpreadShop(t);
   for (let from = 0; from < 1_500; from += 150) {
     await finish(shop, from, from + 150, 600);
     await node.advance(20);
@@ -212,7 +221,7 @@ test('pages have each match of all partitions once, the newest first, from memor
 });
 
 test('jobs that are larger than a page come one by one [13.8]', async (t) => {
-  const { shop } = await startShop(t, { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
+  const { shop } = await startSpreadShop(t);
   for (let at = 0; at < 6; at += 1) await finish(shop, at, at + 1, 600_000);
   t.deepEqual((await numbersIn(shop)).sort(), [0, 1, 2, 3, 4, 5]);
 });

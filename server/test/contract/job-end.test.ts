@@ -248,8 +248,8 @@ test('a job that misses its deadline while it is ready is late, whatever finds i
 });
 
 test('fair sharing keeps the place of a job that waits for a worker with onDead [5.27, 7.11]', async (t) => {
-  const { client, space } = await startHouse(t);
-  await client.admin.setSpaceQuotas('jobs', { fair: { tag: 'job', by: 1 } });
+  const { space } = await startHouse(t);
+  await space.define('job', { key: 1, fair: true });
   await space.writeMany([1, 2, 3, 4, 5].map((number) => ['job', 'ann', number]));
   const [isHeld, hold] = event();
   const giveUp = async (_: unknown, claim: Claim<unknown>): Promise<void> => {

@@ -245,7 +245,7 @@ test('a cluster that cannot report steps and stops yet says so to a mirror [10.7
 
 /** Resolves when a view of jobs has seen all earlier changes. */
 async function caughtUp(space: Space, view: View<unknown, unknown>): Promise<void> {
-  // It has the same partition as the other jobs, and its take limit lets it become ready.
+  // It has the same partition as the other jobs.
   await space.write(['job', 'marker', 0]);
   while (view.get(0) === undefined) await new Promise(setImmediate);
 }
@@ -265,14 +265,13 @@ test('a view has the progress that a worker has saved [8.2]', async (t) => {
   t.deepEqual(changes, ['page 2', 'page 3', 'marker']);
 });
 
-test('a view loses a tuple that is queued again for a more urgent one [7.9]', async (t) => {
-  const { client, space } = await startHouse(t);
-  const takeLimits = [{ tag: 'job', fields: [2], atOnce: 1 }];
-  await client.admin.setSpaceQuotas('jobs', { takeLimits });
-  for (const urgency of ['normal', 'urgent']) await space.write(['job', urgency, 1]);
+test('a view has the jobs that wait for their turn [7.8]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('job', { concurrency: { total: 1 } });
+  await space.write(['job', 'running', 1]);
   await using view = await space.view(['job', m.string, m.int], { key: ([, , id]) => id });
-  await space.claim(m.prefer(['job', 'urgent', 1], ['job', m.string, 1]));
+  await space.claim(['job', m.string, 1]);
+  await space.write(['job', 'waiting', 2]);
   await caughtUp(space, view);
-  t.deepEqual(await space.readMany(['job', m.string, 1]), [['job', 'urgent', 1]]);
-  t.deepEqual(view.getAll(1), [['job', 'urgent', 1]]);
+  t.deepEqual([view.get(1)?.[1], view.get(2)?.[1]], ['running', 'waiting']);
 });

@@ -1,3 +1,4 @@
+import { createOldSpace } from './old-spaces.ts';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
@@ -99,7 +100,7 @@ test('another template or other kinds do not change a reader [12.1, 12.8]', asyn
 
 test('processes share a name: each event comes once, in the order of its slot [12.3]', async (t) => {
   const { client, sdkClient } = await startHouse(t, { partitions: 4 });
-  await client.admin.createSpace('shop', { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
+  await createOldSpace(client, 'shop', { rules: [{ tag: 'order', spread: 64, fields: [1] }] });
   const space = client.space('shop');
   const numbered = ['order', f.int, f.int] as const;
   await space.readers.create('billing', numbered, { kinds: ['written'] });
@@ -166,9 +167,11 @@ test('events are no ordinary tuples: they cause no events, and clients cannot wr
   await t.throwsAsync(space.schedules.set('it', '* * * * *', ['tuplet/event']), {
     message: /write events/,
   });
-  const rules = [{ tag: 'tuplet/event', spread: 4, fields: [2] }];
-  await t.throwsAsync(client.admin.createSpace('other', { rules }), {
-    message: /cannot have a rule/,
+  await t.throwsAsync(space.define('tuplet/event', { key: 2 }), {
+    message: /belongs to the servers/,
+  });
+  await t.throwsAsync(client.admin.createSpace('other', { together: [['a', 'tuplet/event']] }), {
+    message: /belongs to the servers/,
   });
 });
 
@@ -208,7 +211,7 @@ test('neither large events nor those of other tags make a reader overflow [12.6]
       ['order', at, photo],
     ]),
   );
-  await space.readMany(events, { min: 3, states: ['ready', 'queued'] });
+  await space.readMany(events, { min: 3 });
   t.like(await space.readers.list(), [{ events: 3, isOverflowed: false }]);
 });
 

@@ -315,9 +315,10 @@ test('renew extends a lease from now on or forever, and cancel removes the tuple
   t.is(await space.renew(id, 1_000), undefined);
 });
 
-test('by default, a count includes delayed, queued and dead tuples, and a read does not [3.16]', async (t) => {
+test('by default, a count includes delayed and dead tuples, and a read does not [3.16]', async (t) => {
   const { client } = await startHouse(t);
-  await client.admin.createSpace('limited', { takeLimits: [{ tag: 'job', atOnce: 1 }] });
+  await client.admin.createSpace('limited');
+  await client.space('limited').define('job', { concurrency: { total: 1 } });
   const space = client.space('limited');
   const job = ['job', m.int] as const;
   await space.writeMany([1, 2, 3].map((id) => ['job', id]));
@@ -327,7 +328,14 @@ test('by default, a count includes delayed, queued and dead tuples, and a read d
   for (const state of ['claimed', 'delayed', 'dead'] as const)
     t.is(await space.count(job, { states: [state] }), 1, state);
   t.deepEqual([await space.count(job), await space.count()], [4, 4]);
-  t.deepEqual(await space.readMany(job), [['job', 2]]);
+  t.deepEqual(
+    await space.readMany(job),
+    [
+      ['job', 2],
+      ['job', 3],
+    ],
+    'a limit hides no job',
+  );
   t.is(await space.replace(['job', 4], ['job', 5]), undefined, 'a delayed tuple is not busy');
 });
 

@@ -1,4 +1,5 @@
 /** Quotas of spaces over a real node (semantics 10.10 and 10.11). */
+import { createOldSpace } from './old-spaces.ts';
 import { connect, t as m, metaOf, TupletError } from '@tuplet/client';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
@@ -227,39 +228,32 @@ test('quotas survive a restart, and invalid ones are rejected with value and lim
   t.like(await t.throwsAsync(missing), { reason: 'SPACE_NOT_FOUND' });
 });
 
-test('simultaneous changes of different quotas and tags all apply [10.10]', async (t) => {
-  const { client } = await limited(t, { maxWriteRate: 9, takeLimits: [{ tag: 'fax', atOnce: 1 }] });
-  const changes = [
-    { maxTuples: 5 },
-    { maxBytes: 1_000 },
-    { maxReaderBytes: 2 ** 16 },
-    { takeLimits: [{ tag: 'mail', atOnce: 2 }] },
-    { takeLimits: [{ tag: 'fax', atOnce: 0 }] },
-    { fair: { tag: 'report', by: 1 } },
-  ];
+test('simultaneous changes of different quotas all apply [10.10]', async (t) => {
+  const { client } = await limited(t, { maxWriteRate: 9 });
+  const changes = [{ maxTuples: 5 }, { maxBytes: 1_000 }, { maxReaderBytes: 2 ** 16 }];
   await Promise.all(changes.map((change) => client.admin.setSpaceQuotas('jobs', change)));
   t.like(await client.admin.describeSpace('jobs'), {
     maxTuples: 5,
     maxBytes: 1_000,
     maxWriteRate: 9,
     maxReaderBytes: 2 ** 16,
-    takeLimits: [{ tag: 'mail', atOnce: 2 }],
-    fair: [{ tag: 'report', by: 1 }],
   });
 });
 
 for (const level of [16, 17])
-  test(`at level ${level}, a change keeps the take limits of other tags, unless it replaces the list [10.10]`, async (t) => {
-    const mail = [{ tag: 'mail', atOnce: 1 }];
-    const fax = [{ tag: 'fax', atOnce: 1 }];
-    const { client } = await limited(t, { maxTuples: 5, takeLimits: mail });
+  test(`at level ${level}, a change keeps the other quotas, and the take limits of an older version [10.10]`, async (t) => {
+    const { client } = await startHouse(t);
     const { admin } = client;
     await admin.setLevel(level);
-    await admin.setSpaceQuotas('jobs', { takeLimits: fax });
-    t.deepEqual((await admin.describeSpace('jobs')).takeLimits, [...mail, ...fax]);
-    await admin.setSpaceQuotas('jobs', { takeLimits: fax, replaceLists: true });
-    const { maxTuples, takeLimits } = await admin.describeSpace('jobs');
-    t.deepEqual([maxTuples, takeLimits], [5, fax]);
+    const takeLimits = [{ tag: 'mail', fields: [], atOnce: 1, max: 0, perMs: 0 }];
+    await createOldSpace(client, 'old', {
+      quotas: { tuplesMax: 5, bytesMax: 0, writeRateMax: 0, takeLimits },
+    });
+    await admin.setSpaceQuotas('old', { maxBytes: 1_000 });
+    t.like(await admin.describeSpace('old'), { maxTuples: 5, maxBytes: 1_000 });
+    t.deepEqual(await client.space('old').definitions(), [
+      { tags: ['mail'], concurrency: { total: 1 }, version: 0 },
+    ]);
   });
 
 test('idle clients do not keep the budget of a space for their large results [10.13]', async (t) => {

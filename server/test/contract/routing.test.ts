@@ -1,4 +1,5 @@
 /** Semantics §6 against a real node: slots, partitions, pinning, maps. */
+import { createOldSpace } from './old-spaces.ts';
 import { float, t as m, type Space, TupletError, type Writable } from '@tuplet/client';
 import { encodeTuple, FieldOffsets, partitionOfSlot, Routing } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
@@ -18,16 +19,48 @@ function partitionOf(routing: Routing, fields: Parameters<typeof encodeTuple>[0]
   return partitionOfSlot(slot, 16);
 }
 
-test('routing rules are fixed when a space is created [6.1]', async (t) => {
+test('which tags are together is fixed when a space is created [6.1, 6.13]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'job', spread: 8, fields: [1] }];
-  await client.admin.createSpace('spread', { rules });
-  const other = [{ tag: 'job', spread: 9, fields: [1] }];
-  const error = await t.throwsAsync(client.admin.createSpace('spread', { rules: other }), {
-    instanceOf: TupletError,
+  const together = [
+    ['order', 'stock'],
+    ['mail', 'sms'],
+  ];
+  await client.admin.createSpace('shop', { together });
+  await client.admin.createSpace('shop', {
+    together: [
+      ['sms', 'mail'],
+      ['stock', 'order'],
+    ],
+    ifNotExists: true,
   });
-  t.is(error.reason, 'SPACE_EXISTS');
-  t.deepEqual((await client.admin.describeSpace('spread')).rules, rules);
+  const other = client.admin.createSpace('shop', {
+    together: [['order', 'mail']],
+    ifNotExists: true,
+  });
+  t.is((await t.throwsAsync(other, { instanceOf: TupletError })).reason, 'SPACE_EXISTS');
+  t.deepEqual((await client.admin.describeSpace('shop')).together, together);
+  const shop = client.space('shop');
+  const partitions = await Promise.all(
+    together.flat().map(async (tag) => (await shop.write([tag, 1])).partition),
+  );
+  const routing = new Routing('shop', []);
+  t.deepEqual(
+    partitions,
+    ['order', 'order', 'mail', 'mail'].map((tag) => partitionOf(routing, [tag])),
+  );
+  t.is((await shop.takeMany([m.oneOf('order', 'stock'), 1], { min: 2 })).length, 2);
+  await t.throwsAsync(
+    client.admin.createSpace('bad', {
+      together: [
+        ['a', 'b'],
+        ['b', 'c'],
+      ],
+    }),
+    { message: /"b" twice/ },
+  );
+  await t.throwsAsync(client.admin.createSpace('bad', { together: ['a', 'b'] as never }), {
+    message: /lists of tags/,
+  });
 });
 
 test('equal tags share a slot, whatever their kind and the other fields are [6.2, 6.4]', async (t) => {
@@ -48,10 +81,10 @@ test('equal tags share a slot, whatever their kind and the other fields are [6.2
   ]);
 });
 
-test('a rule spreads a tag over slots by the fields it names [6.3, 6.4]', async (t) => {
+test('an old rule spreads a tag over slots by the fields it names [6.3, 6.4]', async (t) => {
   const { client } = await startHouse(t);
   const rules = [{ tag: 'job', spread: 64, fields: [2, 1] }];
-  await client.admin.createSpace('spread', { rules });
+  await createOldSpace(client, 'spread', { rules });
   const space = client.space('spread');
   const routing = new Routing('spread', rules);
   const used = new Set<number>();
@@ -68,9 +101,9 @@ test('a rule spreads a tag over slots by the fields it names [6.3, 6.4]', async 
 test('a space created like another shares its routing [6.5]', async (t) => {
   const { client } = await startHouse(t);
   const rules = [{ tag: 'job', spread: 64, fields: [1] }];
-  await client.admin.createSpace('model', { rules });
+  await createOldSpace(client, 'model', { rules });
   await client.admin.createSpace('copy', { like: 'model' });
-  await client.admin.createSpace('apart', { rules });
+  await createOldSpace(client, 'apart', { rules });
   const write = async (name: string): Promise<number[]> => {
     const written = [];
     for (let at = 0; at < 40; at += 1) written.push(client.space(name).write(['job', at]));
@@ -120,7 +153,7 @@ async function isPinned(
 
 test('a template is pinned by actual values in all hashed fields, never by not, range or prefix [6.8, 6.9]', async (t) => {
   const { bare, client } = await startHouse(t);
-  await client.admin.createSpace('s', { rules: [{ tag: 'job', spread: 8, fields: [1] }] });
+  await createOldSpace(client, 's', { rules: [{ tag: 'job', spread: 8, fields: [1] }] });
   const inOf = (...values: (string | number)[]) => ({ kind: 'any-of', values }) as const;
   const exact = { kind: 'range', lower: { value: 1 }, upper: { value: 1 } } as const;
   const notNot = {
@@ -155,7 +188,7 @@ test('a template for two slots is not pinned, even if they share a partition [6.
 
 test('an unpinned template finds its tuple in any partition [6.10]', async (t) => {
   const { client, space } = await startHouse(t);
-  await client.admin.createSpace('s', { rules: [{ tag: 'job', spread: 64, fields: [1] }] });
+  await createOldSpace(client, 's', { rules: [{ tag: 'job', spread: 64, fields: [1] }] });
   const spread = client.space('s');
   for (let at = 0; at < 40; at += 1) {
     await space.write([`tag-${at}`, at]);
@@ -227,11 +260,11 @@ test('a call to an unknown space fails with NOT_FOUND, and space ids are never r
   t.is(ids.size, 5);
 });
 
-test('a rule with several tags puts tuples with equal fields into one slot, whatever their tag [6.13]', async (t) => {
+test('an old rule with several tags puts tuples with equal fields into one slot, whatever their tag [6.13]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tags: ['order', 'account'], spread: 64, fields: [1] }];
-  await client.admin.createSpace('shop', { rules });
-  t.deepEqual((await client.admin.describeSpace('shop')).rules, rules);
+  const rules = [{ tag: 'order', moreTags: ['account'], spread: 64, fields: [1] }];
+  await createOldSpace(client, 'shop', { rules });
+  t.deepEqual((await client.admin.describeSpace('shop')).together, [['order', 'account']]);
   const shop = client.space('shop');
   const routing = new Routing('shop', [{ tag: 'order', spread: 64, fields: [1] }]);
   const used = new Set<number>();
@@ -253,10 +286,10 @@ test('a rule with several tags puts tuples with equal fields into one slot, what
   t.is(await shop.count(['account', m.int]), 38);
 });
 
-test('an ordered rule with several tags keeps one order for all of them [6.13, 7.4]', async (t) => {
+test('an old ordered rule with several tags keeps one order for all of them [6.13, 7.4]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tags: ['pay in', 'pay out'], spread: 64, fields: [1], ordered: true }];
-  await client.admin.createSpace('bank', { rules });
+  const rules = [{ tag: 'pay in', moreTags: ['pay out'], spread: 64, fields: [1], ordered: true }];
+  await createOldSpace(client, 'bank', { rules });
   const bank = client.space('bank');
   await bank.write(['pay in', 'ann', 100]);
   await bank.write(['pay out', 'ann', 70]);
@@ -271,7 +304,7 @@ test('an ordered rule with several tags keeps one order for all of them [6.13, 7
 test('a space can keep all its tuples in one slot [6.14]', async (t) => {
   const { bare, client } = await startHouse(t);
   const rules = [{ tag: 'job', spread: 64, fields: [1], ordered: true }];
-  await client.admin.createSpace('shop', { together: true, rules });
+  await createOldSpace(client, 'shop', { together: true, rules });
   await client.admin.createSpace('copy', { like: 'shop' });
   const routing = new Routing('shop', rules, true);
   for (const name of ['shop', 'copy']) {
@@ -288,7 +321,7 @@ test('a space can keep all its tuples in one slot [6.14]', async (t) => {
   await shop.write(['job', 7, 'second']);
   t.is(await shop.takeIfExists(['job', 7, 'second']), undefined, 'the rule still orders its tag');
   for (const [settings, message] of [
-    [{ together: true, rules: [{ tag: 'job', spread: 2, fields: [1] }] }, /cannot spread them/],
+    [{ together: [['a', 'b']], like: 'shop' }, /cannot be combined/],
     [{ together: true, like: 'shop' }, /either like or together/],
   ] as const)
     t.regex((await t.throwsAsync(client.admin.createSpace('bad', settings))).message, message);
@@ -311,9 +344,9 @@ test('a take returns its tuples, even if an older SDK names another partition [4
 
 test('`increment` changes any field that cannot move a tuple to another slot or ordered group [3.11, 6.14]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tags: ['seat', 7], spread: 2, fields: [1], ordered: true }];
+  const rules = [{ tag: 'seat', moreTags: [7], spread: 2, fields: [1], ordered: true }];
   await client.admin.createSpace('plain', { together: true });
-  await client.admin.createSpace('ordered', { together: true, rules });
+  await createOldSpace(client, 'ordered', { together: true, rules });
   const plain = client.space('plain');
   await plain.write([1, 'first']);
   t.deepEqual(await plain.increment([m.int, 'first'], 0, 5), [6, 'first']);

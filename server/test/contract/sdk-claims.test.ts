@@ -640,11 +640,11 @@ test('`t.prefer` takes earlier alternatives first [7.7]', async (t) => {
   t.deepEqual(kinds, ['urgent', 'urgent', 'normal', 'normal']);
 });
 
-test('an ordered rule hands out one tuple of each group at a time [7.4]', async (t) => {
+test('an ordered tag hands out one tuple of each key at a time [7.10]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'job', spread: 16, fields: [1], ordered: true }];
-  t.deepEqual((await client.admin.createSpace('orders', { rules })).rules, rules);
+  await client.admin.createSpace('orders');
   const space = client.space('orders');
+  await space.define('job', { key: 1, ordered: true });
   for (const step of [1, 2])
     for (const who of ['ann', 'bob']) await space.write(['job', who, step]);
   const first = await space.claim(['job', 'ann', m.int]);

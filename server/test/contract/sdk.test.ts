@@ -210,14 +210,13 @@ test('§6 a call to a dropped space gets SPACE_NOT_FOUND, and a new space of tha
   t.is(await client.space('jobs').count(), 0);
 });
 
-test('§6 spaces can be created with rules, listed and described [6.1]', async (t) => {
+test('§6 spaces can be created with groups of tags, listed and described [6.1]', async (t) => {
   const { client } = await start(t);
-  const rules = [{ tag: 'job', spread: 8, fields: [1] }];
-  await client.admin.createSpace('spread', { rules });
-  const described = await client.admin.describeSpace('spread');
-  t.deepEqual(described.rules, rules);
+  const together = [['job', 'done']];
+  await client.admin.createSpace('joined', { together });
+  t.deepEqual((await client.admin.describeSpace('joined')).together, together);
   const names = (await client.admin.listSpaces()).map((each) => each.name);
-  t.true(names.includes('jobs') && names.includes('spread'));
+  t.true(names.includes('jobs') && names.includes('joined'));
   const error = await t.throwsAsync(client.admin.createSpace('jobs'), { instanceOf: TupletError });
   t.is(error.reason, 'SPACE_EXISTS');
 });

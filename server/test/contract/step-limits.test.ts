@@ -6,7 +6,7 @@ import {
   t as m,
   metaOf,
   type Space,
-  type TakeLimit,
+  type Definition,
 } from '@tuplet/client';
 import { PermitAction } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
@@ -14,7 +14,7 @@ import { BareWorker } from './bare-worker.ts';
 import { advanceUntil, startHouse } from './house.ts';
 
 const limited = { limit: 'payments' };
-const states = ['ready', 'claimed', 'queued', 'delayed', 'dead'] as const;
+const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
 
 function isWaiting({ waiting }: ClusterDescription): boolean {
   return waiting.some(({ space }) => space === 'limits');
@@ -28,10 +28,11 @@ function claimInWorker(space: Space, template: [string], options = {}): Promise<
   });
 }
 
-async function start(t: ExecutionContext, limit: TakeLimit = { atOnce: 1 }) {
+async function start(t: ExecutionContext, limit: Definition = { concurrency: { total: 1 } }) {
   const house = await startHouse(t);
   const { client, space } = house;
-  await client.admin.createSpace('limits', { takeLimits: [{ tag: 'payments', ...limit }] });
+  await client.admin.createSpace('limits');
+  await client.space('limits').define('payments', limit);
   let others = 0;
   const claimed = async (options = {}): Promise<Claim> => {
     others += 1;
@@ -58,7 +59,7 @@ async function start(t: ExecutionContext, limit: TakeLimit = { atOnce: 1 }) {
 }
 
 test('the steps of all workers share a limit, also if their space is full [5.28]', async (t) => {
-  const { client, space, sdkClient } = await start(t, { atOnce: 3 });
+  const { client, space, sdkClient } = await start(t, { concurrency: { total: 3 } });
   await space.writeMany(Array.from({ length: 12 }, (_, at) => ['job', at]));
   await client.admin.setSpaceQuotas('jobs', { maxTuples: 12 });
   let [running, most] = [0, 0];
@@ -82,7 +83,7 @@ test('the steps of all workers share a limit, also if their space is full [5.28]
 });
 
 test('a retry counts again, and a stored step does not [5.28]', async (t) => {
-  const { node, space, queued } = await start(t, { max: 2, perMs: 600_000 });
+  const { node, space, queued } = await start(t, { rate: { total: '2/600000ms' } });
   await space.write(['job']);
   const first = space.worker(['job'], async (_, claim) => {
     await t.throwsAsync(
@@ -139,9 +140,9 @@ test('a message that comes after the release does not get the permit again [5.28
 });
 
 for (const [limit, quietMs] of [
-  [{ max: 1, perMs: 2_500 }, 1_000],
-  [{ atOnce: 1 }, 1_000],
-  [{ max: 1, perMs: 3_600_000 }, 3_000_000],
+  [{ rate: { total: '1/2500ms' } }, 1_000],
+  [{ concurrency: { total: 1 } }, 1_000],
+  [{ rate: { total: '1/3600000ms' } }, 3_000_000],
 ] as const)
   test(`a restart does not forget a permit of ${JSON.stringify(limit)} [5.28]`, async (t) => {
     const first = await start(t, limit);
@@ -321,13 +322,13 @@ test('a paused timeout outlasts a lost stream, and continues after the wait [14.
 
 test('a limit that is not defined lets no step run, and no job fail [5.28]', async (t) => {
   const { client, space, claimed } = await start(t);
-  const takeLimits = [{ tags: ['mail', 'sms'], atOnce: 1 }];
-  await client.admin.createSpace('team/limits', { takeLimits, together: true });
+  await client.admin.createSpace('team/limits', { together: true });
+  await client.space('team/limits').define(['mail', 'sms'], { concurrency: { total: 1 } });
   const claim = await claimed();
   const step = (limit: string) => claim.step('charge', () => t.fail(), { limit });
   t.is(await claim.step('text', () => 1, { limit: 'team/sms' }), 1);
   await t.throwsAsync(step('shop/mail'), {
-    message: /space create shop\/limits --take-limit mail=/,
+    message: /space create shop\/limits && tuplet define mail --space shop\/limits/,
   });
   await space.write(['alone']);
   const alone = (await space.claim(['alone'])).step('charge', () => t.fail(), limited);

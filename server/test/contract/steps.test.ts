@@ -59,8 +59,8 @@ test('a worker that has lost its claim cannot save, even if the tuple is free ag
 
 test('saved progress must stay in the partition and the ordered group [5.19]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'mail', fields: [1], spread: 4, ordered: true }];
-  await client.admin.createSpace('mail', { rules });
+  await client.admin.createSpace('mail');
+  await client.space('mail').define('mail', { key: 1, ordered: true });
   const mail = client.space('mail');
   await mail.write(['mail', 'ann', 1]);
   const claim = await mail.claim(['mail', m.rest]);

@@ -191,8 +191,8 @@ test('a job that is stopped during its claim returns without a pause, but onDead
 
 test('a stopped job keeps its turn in an ordered group, but not its delay [5.26, 7.4]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'job', fields: [2], spread: 4, ordered: true }];
-  await client.admin.createSpace('ordered', { rules });
+  await client.admin.createSpace('ordered');
+  await client.space('ordered').define('job', { key: 2, ordered: true });
   const space = client.space('ordered');
   await space.write(['job', 1, 'ann']);
   await space.write(['job', 2, 'ann'], { delayMs: hourMs });

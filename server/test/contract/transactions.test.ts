@@ -1,4 +1,5 @@
 /** Changes of several tuples in one step (semantics §5). */
+import { createOldSpace } from './old-spaces.ts';
 import { once } from 'node:events';
 import { type CallOptions, type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
@@ -17,7 +18,7 @@ async function accounts(
 ): Promise<{ house: Awaited<ReturnType<typeof startHouse>>; space: Space }> {
   const house = await startHouse(t);
   const rules = [{ tag: 'account', spread: 64, fields: [1] }];
-  await house.client.admin.createSpace('bank', { rules });
+  await createOldSpace(house.client, 'bank', { rules });
   const space = house.client.space('bank');
   await space.writeMany(names.map((name) => ['account', name, 100]));
   return { house, space };

@@ -1,4 +1,5 @@
 /** The stream `Work`, without an SDK (semantics §14). */
+import { createOldSpace } from './old-spaces.ts';
 import { status } from '@grpc/grpc-js';
 import { t as m, metaOf, type Space, type TupleState, templateBytes } from '@tuplet/client';
 import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
@@ -168,10 +169,13 @@ for (const isFair of [false, true])
   test(`a spread queue ${isFair ? 'stays fair' : 'runs its oldest jobs first'} [14.7]`, async (t) => {
     const { node, client } = await startHouse(t, { partitions: 16 });
     const rules = [{ tag: 'job', fields: [1], spread: 64 }];
-    await client.admin.createSpace('spread', {
-      rules,
-      ...(isFair && { fair: { tag: 'job', by: 1 } }),
-    });
+    const quotas = {
+      tuplesMax: 0,
+      bytesMax: 0,
+      writeRateMax: 0,
+      fair: isFair ? [{ tag: 'job', by: 1 }] : [],
+    };
+    await createOldSpace(client, 'spread', { rules, quotas });
     const space = client.space('spread');
     for (let tenant = 0; tenant < 40; tenant += 1) {
       await space.writeMany(Array(50).fill(['job', tenant]));
@@ -244,8 +248,8 @@ test('a worker that names a future session only loses its stream [14.3]', async 
 
 test('a new stream keeps a job of a spread queue whose rule has several tags [14.3]', async (t) => {
   const { node, client } = await startHouse(t);
-  const rules = [{ tags: ['job', 'other'], spread: 64, fields: [1] }];
-  await client.admin.createSpace('spread', { rules });
+  const rules = [{ tag: 'job', moreTags: ['other'], spread: 64, fields: [1] }];
+  await createOldSpace(client, 'spread', { rules });
   for (const tuple of jobs(4)) {
     await client.space('spread').write(tuple);
     const old = new BareWorker(t, node.address, { space: 'spread' });

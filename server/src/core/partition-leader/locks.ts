@@ -1,4 +1,4 @@
-import { NumberMap } from '@tuplet/proto';
+import { type Fifo, NumberMap } from '@tuplet/proto';
 import { assert, present } from '../../base/assert.ts';
 import type { TupleId } from '../../base/ids.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -11,6 +11,12 @@ interface Changes {
   readonly bytes: Uint8Array | undefined;
 }
 
+/** A call that waits for a tuple, and the line that it joins when the tuple is unlocked. */
+interface Blocked {
+  readonly reconsider: () => void;
+  readonly line: Fifo<() => void>;
+}
+
 /**
  * Locks tuples, and wakes the calls that wait for one. A tuple is locked by an offer, by a
  * hand-over in flight, or by changes in flight.
@@ -19,7 +25,7 @@ export class Locks {
   /** The takes that have an offer of a tuple, or a hand-over in flight. */
   readonly #takes = new NumberMap<Waiter>();
   readonly #changes = new NumberMap<Changes>();
-  readonly #blocked = new NumberMap<(() => void)[]>();
+  readonly #blocked = new NumberMap<Blocked[]>();
   #blockedCount = 0;
   readonly #woken: Pick<LeaderContext, 'freed' | 'awake' | 'queues'>;
 
@@ -99,12 +105,12 @@ export class Locks {
 
   /**
    * Calls `reconsider` once when the tuple is unlocked or no longer ready. It may be locked again by
-   * then.
+   * then, because waiting takes come before the default `line`.
    */
-  block(tuple: TupleId, reconsider: () => void): void {
+  block(tuple: TupleId, reconsider: () => void, line: Blocked['line'] = this.#woken.awake): void {
     const all = this.#blocked.get(tuple);
-    if (all === undefined) this.#blocked.set(tuple, [reconsider]);
-    else all.push(reconsider);
+    if (all === undefined) this.#blocked.set(tuple, [{ reconsider, line }]);
+    else all.push({ reconsider, line });
     this.#blockedCount += 1;
   }
 
@@ -132,6 +138,6 @@ export class Locks {
     if (all === undefined) return;
     this.#blocked.delete(tuple);
     this.#blockedCount -= all.length;
-    for (const reconsider of all) this.#woken.awake.push(reconsider);
+    for (const { reconsider, line } of all) line.push(reconsider);
   }
 }

@@ -191,8 +191,10 @@ export class Mutations {
       this.#context.release(sent.message);
       this.begin(sent);
     };
-    if (endMs === undefined) this.#context.locks.block(tuple, resume);
-    else this.#context.busy.wait(tuple, { endMs, resume });
+    const { locks, busy } = this.#context;
+    if (endMs !== undefined) busy.wait(tuple, { endMs, resume });
+    // A change that has waited for a worker stays ahead of takes while the worker's result is applied.
+    else locks.block(tuple, resume, sent.busyEndMs === undefined ? undefined : busy.woken);
   }
 
   /**

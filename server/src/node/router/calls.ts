@@ -10,7 +10,13 @@ import { featureLevels } from '../../schema/levels.ts';
 import type { Call, CallPorts } from './call.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall, noSuchId, notPinned, writeManyCall } from './kinds/change-calls.ts';
-import { DefinitionsCall, defineCall, GetCall, placeKeys } from './kinds/definition-calls.ts';
+import {
+  byName,
+  DefinitionsCall,
+  defineCall,
+  GetCall,
+  placeKeys,
+} from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
 import { OfferedTake } from './kinds/offered-take.ts';
@@ -237,7 +243,7 @@ function listDefinitions({ maker, number, space }: Making): Call {
   return new ProcedureCall(
     maker.ports,
     number,
-    answered({ kind: 'definitions', definitions: definitionsOfRules(space.record) }),
+    answered({ kind: 'definitions', definitions: byName(definitionsOfRules(space.record)) }),
   );
 }
 

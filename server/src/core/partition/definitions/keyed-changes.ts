@@ -20,6 +20,7 @@ import { cancelJob, endOf, replaceJob, writeTuple } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { ChangeResult } from '../sessions.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
+import { haveOnlySameKey } from './definition.ts';
 import type { Defined } from './definitions.ts';
 import type { UniqueKeys } from './unique-keys.ts';
 
@@ -178,7 +179,8 @@ export function changesKey(state: PartitionState, row: Row, bytes: Uint8Array): 
   if (!definitions.hasSpace(space)) return false;
   const [before, after] = [definitions.ofRow(row), definitions.ofTuple(space, bytes)];
   if (!before?.definition.key.length && !after?.definition.key.length) return false;
-  if (before === undefined || before !== after) return true;
+  if (before === undefined || after === undefined) return true;
+  if (before !== after && !haveOnlySameKey(before.definition, after.definition)) return true;
   const { keys, hashKey, definition } = before;
   if (keys !== undefined) return !keys.versionsOf(bytes)?.includes(row);
   const old = hashKey(tuples.scanWith(row, definition.key, offsets), offsets);

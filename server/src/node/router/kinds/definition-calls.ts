@@ -43,12 +43,15 @@ export class DefinitionsCall extends RepeatableCall {
       if (definition.version >= (this.#found.get(name)?.version ?? 0))
         this.#found.set(name, definition);
     }
-    const names = this.open.size > 1 ? [] : [...this.#found.keys()].sort();
-    return {
-      kind: 'definitions',
-      definitions: names.flatMap((name) => this.#found.get(name) ?? []),
-    };
+    const all = this.open.size > 1 ? [] : [...this.#found.values()];
+    return { kind: 'definitions', definitions: byName(all) };
   }
+}
+
+/** Sorts definitions by their first tags. */
+export function byName(definitions: readonly Definition[]): Definition[] {
+  const nameOf = ({ tags: [first = null] }: Definition): string => valueText(first);
+  return definitions.toSorted((one, other) => (nameOf(one) < nameOf(other) ? -1 : 1));
 }
 
 /** Creates the call for a definition, or returns why the space cannot have it. */

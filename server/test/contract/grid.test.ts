@@ -1,0 +1,301 @@
+/** Unique keys, orders, pages and aggregates over a real node (semantics 3.39 to 3.42, and 7.3 to 7.6). */
+import { t as m, metaOf, type Space } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { advanceUntil, type House, startHouse } from './house.ts';
+
+const unique = { key: 1, unique: true };
+const users = ['user', m.rest] as const;
+
+async function start(t: ExecutionContext): Promise<House> {
+  const house = await startHouse(t);
+  await house.space.define('user', unique);
+  return house;
+}
+
+async function fill(
+  space: Space,
+  count: number,
+  tupleOf: (at: number) => never[] | (string | number | object)[],
+): Promise<void> {
+  for (let from = 0; from < count; from += 1_000)
+    await space.writeMany(
+      Array.from({ length: Math.min(1_000, count - from) }, (_, at) => tupleOf(from + at)) as never,
+    );
+}
+
+test('put replaces the tuple with its key, which keeps its id [7.4]', async (t) => {
+  const { space } = await start(t);
+  await using events = space.notify(users);
+  await events.ready;
+  const first = await space.put(['user', 1, 'ann']);
+  const second = await space.put(['user', 1, 'Ann']);
+  await space.put(['user', 2, 'bob']);
+  t.is(second.id, first.id);
+  t.deepEqual(await space.getMany('user', [3, 2, 4, 1, 2]), [
+    undefined,
+    ['user', 2, 'bob'],
+    undefined,
+    ['user', 1, 'Ann'],
+    ['user', 2, 'bob'],
+  ]);
+  t.deepEqual([await space.delete('user', 1), await space.delete('user', 1)], [true, false]);
+  t.is(await space.get('user', 1), undefined);
+  const kinds: string[] = [];
+  for await (const { kind } of events) if (kinds.push(kind) === 4) break;
+  t.deepEqual(kinds, ['written', 'replaced', 'written', 'cancelled']);
+});
+
+test('a key can have several fields, or be inside a record [7.3]', async (t) => {
+  const { space } = await startHouse(t);
+  await space.define('stock', { key: [1, '2.sku'], unique: true });
+  for (const count of [1, 2]) await space.put(['stock', 'Oslo', { sku: 7, count }]);
+  t.deepEqual(await space.get('stock', ['Oslo', 7]), ['stock', 'Oslo', { sku: 7, count: 2 }]);
+  await t.throwsAsync(space.get('stock', 'Oslo'), {
+    message: /has 2 fields, so pass a list of 2 values, got "Oslo"/,
+  });
+  for (const call of [space.put(['stock', 'Oslo', {}]), space.write(['stock', 'Oslo'])])
+    await t.throwsAsync(call, { message: /has no field 2.sku/ });
+  for (const call of [space.put(['other', 1]), space.get('other', 1), space.delete('other', 1)])
+    t.like(await t.throwsAsync(call, { message: /define\("other"/ }), { reason: 'NO_UNIQUE_KEY' });
+});
+
+test('of simultaneous compare-and-sets, one wins [7.4]', async (t) => {
+  const { space } = await start(t);
+  const race = async (ifRevision: number): Promise<number> => {
+    const puts = Array.from({ length: 20 }, (_, at) => space.put(['user', 1, at], { ifRevision }));
+    return (await Promise.allSettled(puts)).filter(({ status }) => status === 'fulfilled').length;
+  };
+  t.is(await race(0), 1);
+  const { revision = 0 } = metaOf(await space.get('user', 1)) ?? {};
+  t.is(await race(revision), 1);
+  t.like(await t.throwsAsync(space.delete('user', 1, { ifRevision: revision })), {
+    reason: 'REVISION_CHANGED',
+  });
+  t.is(await space.count(users), 1);
+});
+
+test('each put sets the lease, and an expired key is free [7.4]', async (t) => {
+  const { node, space } = await start(t);
+  for (const id of [1, 2]) await space.put(['user', id], { leaseMs: 1_000 });
+  await space.put(['user', 2]);
+  await node.advance(1_500);
+  t.deepEqual(await space.getMany('user', [1, 2]), [undefined, ['user', 2]]);
+  await space.write(['user', 1]);
+});
+
+test('a write cannot repeat a key, in any state of its tuple, unless that was just taken [7.3]', async (t) => {
+  const { space } = await start(t);
+  await space.write(['user', 1], { delayMs: 60_000 });
+  for (const call of [
+    space.write(['user', 1.0, 'x']),
+    space.writeMany([
+      ['user', 2],
+      ['user', 1],
+    ]),
+    space.writeMany([
+      ['user', 2],
+      ['user', 2],
+    ]),
+    space.writeIfAbsent(['user', 1, 'x'], ['user', 1, 'x']),
+    space.write(['user', 1, 'x'], { replaces: ['user', m.any, 'x'] }),
+  ])
+    t.like(await t.throwsAsync(call, { message: /unique key \d of tag "user"/ }), {
+      reason: 'KEY_EXISTS',
+    });
+  t.is(await space.count(users), 1);
+  await space.write(['user', 1, 0], { replaces: ['user', 1, m.rest] });
+  for (let round = 0; round < 10; round += 1) {
+    const [, , count] = await space.take(['user', 1, m.int]);
+    await space.write(['user', 1, count + 1]);
+  }
+  t.deepEqual(await space.readMany(users), [['user', 1, 10]]);
+});
+
+test('puts and transactions on one key leave one tuple, and neither starves [7.4]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 0]);
+  let isOn = true;
+  const add = () => space.transact([['user', 1, m.int]], ([[, , sum]]) => [['user', 1, sum + 1]]);
+  const adders = Array.from({ length: 6 }, async () => {
+    while (isOn) await add();
+  });
+  for (let at = 0; at < 30; at += 1) {
+    await space.put(['user', 1, 0]);
+    t.is(await space.count(users), 1);
+  }
+  isOn = false;
+  await Promise.all(adders);
+  await space.put(['user', 1, -1]);
+  t.deepEqual(await space.readMany(users), [['user', 1, -1]]);
+});
+
+test('put and delete give up if a worker keeps the tuple [7.4]', async (t) => {
+  const { node, space } = await start(t);
+  await space.put(['user', 1]);
+  await space.claim(users);
+  for (const call of [() => space.put(['user', 1, 'x']), () => space.delete('user', 1)])
+    t.like(await advanceUntil(node, t.throwsAsync(call())), { reason: 'TUPLE_BUSY' });
+  t.deepEqual(await space.get('user', 1), ['user', 1]);
+});
+
+for (const together of [false, true])
+  test(`a result replaces the tuple with its key, also a claimed one, ${together ? 'in' : 'from outside'} its partition [7.5]`, async (t) => {
+    const { client } = await startHouse(t);
+    await client.admin.createSpace('shop', { together });
+    const space = client.space('shop');
+    await space.define('user', unique);
+    const finish = async (name: string): Promise<void> => {
+      await space.write(['job']);
+      await (await space.claim(['job'])).complete([['user', 1, name]]);
+    };
+    const { id } = await space.put(['user', 1, 'old']);
+    await finish('first');
+    t.like(metaOf(await space.read(['user', 1, 'first'])), { id });
+    const claim = await space.claim(users);
+    await finish('second');
+    await finish('third');
+    t.deepEqual(await space.get('user', 1), ['user', 1, 'third']);
+    t.is(await space.takeIfExists(users), undefined, 'two clients never have the same key');
+    await claim.release();
+    t.deepEqual(await space.readMany(users, { states: ['ready', 'claimed', 'delayed'] }), [
+      ['user', 1, 'third'],
+    ]);
+  });
+
+test('a put gives a dead job a fresh start [7.4]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 'bad']);
+  await (await space.claim(users)).fail('no', { retry: false });
+  t.like(metaOf(await space.get('user', 1)), { state: 'dead' });
+  await space.put(['user', 1, 'good']);
+  t.like(metaOf(await space.take(users)), { failures: 0 });
+  t.is(await space.count(users), 0);
+});
+
+test('duplicates prevent a unique key, which then changes nothing [7.14]', async (t) => {
+  const { space } = await startHouse(t);
+  await fill(space, 10_000, (at) => ['user', at, at % 9_999]);
+  await space.define('user', unique);
+  const byMail = { key: 2, unique: true, version: 2 };
+  t.like(
+    await t.throwsAsync(space.define('user', byMail), {
+      message: /several tuples have the key 0;/,
+    }),
+    {
+      reason: 'DEFINITION_INVALID',
+    },
+  );
+  await t.throwsAsync(space.define('user', { ...byMail, key: 3 }), {
+    message: /tuple \["user", 0, 0\] lacks a field/,
+  });
+  t.true(await space.delete('user', 0));
+  await space.define('user', byMail);
+  t.deepEqual(await space.get('user', 0), ['user', 9_999, 0]);
+});
+
+test('unique keys survive a restart, also long ones of 3 MiB tuples [7.3]', async (t) => {
+  const first = await startHouse(t);
+  await first.client.admin.createSpace('large', { tupleBytesMax: 3 * 2 ** 20 });
+  const [key, data] = ['k'.repeat(500), 'x'.repeat(3 * 2 ** 20 - 1_000)];
+  await first.client.space('large').define('doc', { key: '1.id', unique: true });
+  for (const version of [1, 2])
+    await first.client.space('large').put(['doc', { id: key, data }, version]);
+  await first.client.close();
+  await first.node.close();
+  const space = (await startHouse(t, { disk: first.node.disk })).client.space('large');
+  t.like(await t.throwsAsync(space.write(['doc', { id: key }])), { reason: 'KEY_EXISTS' });
+  t.is((await space.get('doc', key))?.[2], 2);
+  await t.throwsAsync(space.getMany('doc', [key, key]), { message: /do not fit/ });
+});
+
+test('a full space accepts a put that does not make it grow [10.10]', async (t) => {
+  const { client, space } = await start(t);
+  await client.admin.setSpaceQuotas('jobs', { maxTuples: 1 });
+  await space.put(['user', 1, 'a']);
+  await space.put(['user', 1, 'b']);
+  t.like(await t.throwsAsync(space.put(['user', 2])), { reason: 'SPACE_FULL' });
+  t.true(await space.delete('user', 1));
+});
+
+for (const count of [20, 3_000])
+  test(`reads, pages and takes of ${count} tuples follow the order, and then the age [3.39, 3.40]`, async (t) => {
+    const { space } = await startHouse(t);
+    const tupleOf = (at: number) => [`tag ${at % 3}`, at, { rank: (at * 7) % 10 }];
+    await fill(space, count, tupleOf);
+    const ids = Array.from({ length: count }, (_, at) => at);
+    const expected = ids
+      .filter((at) => at % 3 === 0)
+      .sort((a, b) => ((b * 7) % 10) - ((a * 7) % 10));
+    const order = { orderBy: '2.rank', descending: true };
+    const top = await space.readMany(['tag 0', m.rest], { ...order, limit: 5 });
+    t.deepEqual(top, expected.slice(0, 5).map(tupleOf) as never);
+    for (const options of [order, {}]) {
+      const seen: [string, number, { rank: number }][] = [];
+      let cursor: string | undefined;
+      do {
+        const page = await space.readPage([m.rest], {
+          ...options,
+          limit: Math.ceil(count / 7),
+          cursor,
+        });
+        seen.push(...(page.tuples as typeof seen));
+        cursor = page.cursor;
+      } while (cursor !== undefined);
+      t.deepEqual(
+        seen.map(([, at]) => at).sort((a, b) => a - b),
+        ids,
+      );
+      const ranks = seen.map(([, , { rank }]) => rank);
+      if (options === order) t.deepEqual(ranks, ranks.toSorted().reverse());
+    }
+    for (const at of expected.slice(0, 4))
+      t.is((await space.take(['tag 0', m.int, m.any], order))[1], at);
+    await t.throwsAsync(space.readPage([m.rest], { cursor: 'nonsense' }), {
+      message: /cursor of a page/,
+    });
+  });
+
+test('sum, min and max leave out what has no value, and whole sums are exact [3.41]', async (t) => {
+  const { space } = await startHouse(t);
+  const all = [m.rest] as const;
+  t.deepEqual(
+    [await space.sum(all, 1), await space.min(all, 1), await space.max(all, 1)],
+    [0, undefined, undefined],
+  );
+  await space.writeMany([['a', null], ['a'], ['b', 2n ** 60n], ['c', -3]]);
+  await fill(space, 20_000, () => ['a', 1]);
+  t.deepEqual(
+    [await space.sum(all, 1), await space.min(all, 1), await space.max(all, 1)],
+    [2n ** 60n + 19_997n, -3, 2n ** 60n],
+  );
+  await space.writeMany([
+    ['a', 0.5],
+    ['a', 'text'],
+  ]);
+  t.deepEqual(
+    [await space.sum(['a', m.rest], 1), await space.max(['a', m.rest], 1)],
+    [20_000.5, 'text'],
+  );
+  t.is(await space.max(all, 2), undefined);
+});
+
+test('indexes build themselves for records, sets of values, ranges and prefixes [3.42]', async (t) => {
+  const { client, space } = await start(t);
+  await fill(space, 5_000, (at) => [
+    'user',
+    at,
+    (at * 7_919) % 5_003,
+    { email: `u${at}@example.org` },
+  ]);
+  for (const [template, index, matches] of [
+    [['user', m.oneOf(1, 2, 3), m.rest], '0, 1', 3],
+    [['user', m.any, m.any, m.record({ email: 'u7@example.org' })], '0, 3.email', 1],
+    [['user', m.any, m.between(100, 109), m.any], '0, sorted by 2', 10],
+    [['user', m.any, m.any, m.record({ email: m.prefix('u499') })], '0, sorted by 3.email', 11],
+  ] as const) {
+    let [search] = await client.admin.explainTake('jobs', template);
+    while (search?.index !== index) [search] = await client.admin.explainTake('jobs', template);
+    t.like(search, { matches });
+    t.true(search.examined < 50, `${index} examines ${search.examined}`);
+  }
+});
