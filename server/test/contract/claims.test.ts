@@ -277,7 +277,7 @@ test('each of several tuples can have its own delay and lease [5.6, 7.2]', async
   });
 });
 
-test('a delayed tuple appears on time, even to a waiting call [7.1, 7.2, 7.3]', async (t) => {
+test('a delayed tuple appears on time, even to a waiting call [7.1, 7.2]', async (t) => {
   const house = await startHouse(t);
   const { node, bare, space } = house;
   const write = { space: jobs, tuple: tuple('job', 1), delay: { seconds: 5 } };
@@ -333,7 +333,7 @@ test('an increment waits for a claimed match, however many delayed ones are olde
   t.like(await advanceUntil(node, busy), { reason: 'TUPLE_BUSY' });
 });
 
-test('a replace cannot move a tuple to another group [7.6]', async (t) => {
+test('a replace cannot move a tuple to another key [7.6]', async (t) => {
   const house = await startHouse(t);
   const { bare, client } = house;
   await client.space('jobs').define('job', { key: 1, ordered: true });

@@ -94,7 +94,7 @@ test('versions whose onDead has failed do not keep a write from replacing others
   t.deepEqual(await space.takeMany(page), [['index', 'a', 'new']]);
 });
 
-test('a version in another ordered group waits for the one that runs [3.35, 7.4]', async (t) => {
+test('a version in another ordered key waits for the one that runs [3.35, 7.10]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('ordered', { together: true });
   await client.space('ordered').define('index', { key: 2, ordered: true });
@@ -144,7 +144,7 @@ test('of writes at the same time, one stays, and a worker gets the last one [3.3
   t.is(await space.count(page, all), 0);
 });
 
-test('a write replaces queued tuples, and others take their turn [3.35, 7.4, 7.8]', async (t) => {
+test('a write replaces jobs that wait for their turn, and others get it [3.35, 7.8, 7.10]', async (t) => {
   const { client } = await startHouse(t);
   for (const name of ['ordered', 'limited']) await client.admin.createSpace(name);
   await client.space('ordered').define('index', { key: 2, ordered: true });

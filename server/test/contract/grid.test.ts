@@ -1,6 +1,7 @@
 /** Unique keys, orders, pages and aggregates over a real node (semantics 3.39 to 3.42, and 7.3 to 7.6). */
-import { t as m, metaOf, type Space } from '@tuplet/client';
+import { t as m, metaOf, type Right, type Space } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
+import { startSecured } from '../gateway/secured.ts';
 import { advanceUntil, type House, startHouse } from './house.ts';
 
 const unique = { key: 1, unique: true };
@@ -298,4 +299,25 @@ test('indexes build themselves for records, sets of values, ranges and prefixes 
     t.like(search, { matches });
     t.true(search.examined < 50, `${index} examines ${search.examined}`);
   }
+});
+
+test('any user can repeat a definition, but a change, a put or a delete needs more rights [7.14]', async (t) => {
+  const { admin, user, client } = await startSecured(t);
+  const spaceFor = async (...rights: Right[]): Promise<Space> =>
+    (await client(await user(rights.join('-'), rights))).space('default');
+  const [reader, writer, both] = [await spaceFor('read'), await spaceFor('write'), await spaceFor('write', 'take')];
+  const denied = { reason: 'PERMISSION_DENIED' };
+  t.like(await t.throwsAsync(writer.define('user', unique)), denied);
+  await both.define('user', unique);
+  await both.put(['user', 1]);
+  for (const space of [reader, writer]) {
+    await space.define('user', unique);
+    await space.define('user', { ...unique, version: 9 });
+    t.like(await t.throwsAsync(space.define('user', { version: 2 })), denied);
+    t.like(await t.throwsAsync(space.put(['user', 1, 'other'])), denied);
+    t.like(await t.throwsAsync(space.delete('user', 1)), denied);
+  }
+  t.like(await t.throwsAsync(writer.get('user', 1)), denied);
+  t.deepEqual(await reader.get('user', 1), ['user', 1]);
+  t.like(await admin.space('default').definitions(), [{ version: 1 }]);
 });

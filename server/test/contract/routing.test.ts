@@ -286,7 +286,7 @@ test('an old rule with several tags puts tuples with equal fields into one slot,
   t.is(await shop.count(['account', m.int]), 38);
 });
 
-test('an old ordered rule with several tags keeps one order for all of them [6.13, 7.4]', async (t) => {
+test('an old ordered rule with several tags keeps one order for all of them [6.13, 7.15]', async (t) => {
   const { client } = await startHouse(t);
   const rules = [{ tag: 'pay in', moreTags: ['pay out'], spread: 64, fields: [1], ordered: true }];
   await createOldSpace(client, 'bank', { rules });

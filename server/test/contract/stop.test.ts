@@ -189,7 +189,7 @@ test('a job that is stopped during its claim returns without a pause, but onDead
   t.deepEqual(metaOf(waiting)?.job?.reasons, ['no luck', 'no refund yet']);
 });
 
-test('a stopped job keeps its turn in an ordered group, but not its delay [5.26, 7.4]', async (t) => {
+test('a stopped job keeps its turn in an ordered key, but not its delay [5.26, 7.10]', async (t) => {
   const { client } = await startHouse(t);
   await client.admin.createSpace('ordered');
   await client.space('ordered').define('job', { key: 2, ordered: true });

@@ -202,6 +202,11 @@ function roomMetrics({ host, memory, disk }: NodeSources): readonly Metric[] {
       () => host.partitions().reduce((sum, { state }) => sum + state.tuples.spilledBytes, 0),
     ),
     value(
+      'tuplet_index_bytes',
+      'Memory of the indexes for templates, in the partitions that this node leads.',
+      () => sumOfLeaders(host, 'indexBytes'),
+    ),
+    value(
       'tuplet_memory_used_bytes',
       'Memory used by the JavaScript heap and tuples.',
       () => memory.usage().bytes,
@@ -214,17 +219,19 @@ function roomMetrics({ host, memory, disk }: NodeSources): readonly Metric[] {
   ];
 }
 
+function sumOfLeaders(host: NodeSources['host'], name: 'sessions' | 'indexBytes'): number {
+  let sum = 0;
+  for (const group of groupsHere(host))
+    if (group !== mapGroup) sum += host.leaderStats(group as PartitionId)?.[name] ?? 0;
+  return sum;
+}
+
 function clientMetrics({ host, gateway }: NodeSources): readonly Metric[] {
   return [
     value(
       'tuplet_sessions',
       'Number of open sessions, in the partitions that this node leads.',
-      () => {
-        let count = 0;
-        for (const group of groupsHere(host))
-          if (group !== mapGroup) count += host.leaderStats(group as PartitionId)?.sessions ?? 0;
-        return count;
-      },
+      () => sumOfLeaders(host, 'sessions'),
     ),
     value(
       'tuplet_client_connections',

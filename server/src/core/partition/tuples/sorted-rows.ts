@@ -101,6 +101,8 @@ export class RowCursor {
 export class SortedRows<Probe> {
   // Invariant: there is at least one leaf, and only a single one can be empty.
   readonly #leaves: Leaf[] = [new Leaf(leafEntriesMin)];
+  /** The group and the value of each leaf's last entry. Reading them in the leaves would miss the CPU's cache. */
+  readonly #ends: number[] = [0, 0];
   readonly #compare: (row: Row, probe: Probe, value: number) => number;
   /** The result of `#find`. */
   #leaf = 0;
@@ -120,14 +122,17 @@ export class SortedRows<Probe> {
   /** Does nothing if the row is already there. */
   add(group: number, value: number, probe: Probe, row: Row): void {
     if (this.#find(group, value, probe) === row) return;
-    let leaf = this.#leaves[this.#leaf] as Leaf;
+    const first = this.#leaf;
+    let leaf = this.#leaves[first] as Leaf;
     let at = this.#at;
-    if (leaf.count === leafEntriesMax) {
+    const splits = leaf.count === leafEntriesMax;
+    if (splits) {
       // Most groups grow at their end. Splitting there leaves full leaves behind.
       const isEnd = at === leaf.count || leaf.group(at) !== group;
       const cut = Math.max(isEnd ? at : 0, leafEntriesMax / 2);
       const next = leaf.moveTo(new Leaf(leafEntriesMax), cut);
-      this.#leaves.splice(this.#leaf + 1, 0, next);
+      this.#leaves.splice(first + 1, 0, next);
+      this.#ends.splice(2 * first, 0, 0, 0);
       if (at > cut || cut === leafEntriesMax) [leaf, at] = [next, at - cut];
     } else if (leaf.count === leaf.capacity) {
       leaf = leaf.moveTo(new Leaf(4 * leaf.capacity), 0);
@@ -135,6 +140,8 @@ export class SortedRows<Probe> {
     }
     leaf.insert(at, group, value, row);
     this.size += 1;
+    this.#noteEnd(first);
+    if (splits) this.#noteEnd(first + 1);
   }
 
   /** The arguments must be as in `add`. Does nothing if the row is not there. */
@@ -146,8 +153,21 @@ export class SortedRows<Probe> {
     this.size -= 1;
     if (leaves.length === 1) return;
     const previous = this.#leaf === 0 ? undefined : leaves[this.#leaf - 1];
-    if (previous && previous.count + leaf.count <= leafEntriesMax / 2) leaf.moveTo(previous, 0);
-    if (leaf.count === 0) leaves.splice(this.#leaf, 1);
+    if (previous && previous.count + leaf.count <= leafEntriesMax / 2) {
+      leaf.moveTo(previous, 0);
+      this.#noteEnd(this.#leaf - 1);
+    }
+    if (leaf.count > 0) this.#noteEnd(this.#leaf);
+    else {
+      leaves.splice(this.#leaf, 1);
+      this.#ends.splice(2 * this.#leaf, 2);
+    }
+  }
+
+  #noteEnd(position: number): void {
+    const leaf = this.#leaves[position] as Leaf;
+    this.#ends[2 * position] = leaf.group(leaf.count - 1);
+    this.#ends[2 * position + 1] = leaf.value(leaf.count - 1);
   }
 
   /** The position of the first row that does not come before the arguments. */
@@ -162,8 +182,7 @@ export class SortedRows<Probe> {
     let low = 0;
     for (let high = leaves.length - 1; low < high; ) {
       const middle = (low + high) >>> 1;
-      const leaf = leaves[middle] as Leaf;
-      if (this.#isBefore(leaf, leaf.count - 1, group, value, probe)) low = middle + 1;
+      if (this.#endsBefore(middle, group, value, probe)) low = middle + 1;
       else high = middle;
     }
     this.#leaf = low;
@@ -176,6 +195,15 @@ export class SortedRows<Probe> {
     }
     this.#at = low;
     return low < leaf.count ? leaf.row(low) : noRow;
+  }
+
+  #endsBefore(position: number, group: number, value: number, probe: Probe): boolean {
+    const endGroup = this.#ends[2 * position] as number;
+    if (endGroup !== group) return endGroup < group;
+    const endValue = this.#ends[2 * position + 1] as number;
+    if (endValue !== value) return endValue < value;
+    const leaf = this.#leaves[position] as Leaf;
+    return this.#isBefore(leaf, leaf.count - 1, group, value, probe);
   }
 
   #isBefore(leaf: Leaf, at: number, group: number, value: number, probe: Probe): boolean {
