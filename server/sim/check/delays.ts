@@ -14,7 +14,7 @@ import { mayBeQueued } from './take-limits.ts';
 import { type Interval, timelineOf } from './timeline.ts';
 import { calmSinceOf } from './timestamps.ts';
 import { uniqueOf } from './values.ts';
-import { hasCalm } from './waiters.ts';
+import { hasCalm } from './calm.ts';
 
 const nsPerMs = 1_000_000;
 /** Semantics 5.5 and 7.1. */

@@ -6,7 +6,7 @@ import { orderedKeyOf, receiptTimesOf } from './groups.ts';
 import { type History, handOverOf, type Operation } from './history.ts';
 import { limitedKeyOf, limitOf } from './take-limits.ts';
 import type { Interval, Line } from './timeline.ts';
-import { hasCalm } from './waiters.ts';
+import { hasCalm } from './calm.ts';
 
 const nsPerMs = 1_000_000;
 /** After so many ms without a fault, a receipt has been applied, or a leader has noticed that a rate has room. */

@@ -1,6 +1,7 @@
 /**
  * Waiting calls: they are served if possible, in the order of their arrival, and answered in time.
  */
+import { disturbed, hasCalm } from './calm.ts';
 import { heldKeyOf, isTake, mayBeHeldBack, peersOf } from './held-back.ts';
 import type { Checker, History, Operation, Violation } from './history.ts';
 import { claimedBy, receivedBy, waiting } from './history.ts';
@@ -16,8 +17,6 @@ const settleNs = 1_000 * nsPerMs;
 const endAnsweredMs = 50;
 /** Added to the time of a request: how long a partition needs to learn of a session. */
 const arrivedMs = 500;
-/** After a fault, delayed messages have arrived within this time. */
-const afterFaultNs = 1_000 * nsPerMs;
 
 /**
  * I8 and I9: at rest, no living client waits although a match is free, and every ended wait was
@@ -64,39 +63,8 @@ export const waiters: Checker = {
   },
 };
 
-/** Whether a fault may have delayed these processes. */
-export function disturbed(
-  history: History,
-  from: number,
-  to: number,
-  processes: readonly string[],
-): boolean {
-  return history.faults.some(
-    (fault) =>
-      fault.time <= to &&
-      fault.time + (fault.forMs ?? 0) * nsPerMs >= from - afterFaultNs &&
-      (fault.process === undefined || processes.includes(fault.process)),
-  );
-}
-
 /** The longest time for which a call may wait beside a free match without a fault. */
 const starvedMs = 1_500;
-
-/** Whether there were `forNs` without a fault between these times. */
-export function hasCalm(
-  history: History,
-  span: { readonly from: number; readonly to: number; readonly forNs: number },
-  process: string,
-): boolean {
-  let from = span.from;
-  for (const fault of history.faults) {
-    if (from + span.forNs > span.to) return false;
-    if (fault.process !== undefined && fault.process !== process) continue;
-    if (fault.time > from + span.forNs) return true;
-    from = Math.max(from, fault.time + (fault.forMs ?? 0) * nsPerMs + afterFaultNs);
-  }
-  return from + span.forNs <= span.to;
-}
 
 /** A job that is not free at once can be so this many ms later, when a receipt has come or a rate has room. */
 const laterMs = 3_000;

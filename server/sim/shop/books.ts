@@ -78,3 +78,8 @@ export function fieldsOf({ bytes }: Pick<StoredTuple, 'bytes'>): {
   const [tag, key, unique] = decodeTuple(bytes, limits);
   return { tag: String(tag), key: Number(key), unique: String(unique) };
 }
+
+/** Such an event shows the state that the tuple had. */
+export function isRemoval({ kind }: SpaceEvent): boolean {
+  return kind === 'completed' || kind === 'cancelled' || kind === 'expired';
+}

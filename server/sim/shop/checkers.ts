@@ -1,13 +1,12 @@
 /** The rules for the shop. They also count the paths that a run has reached. DESIGN.md lists them. */
 import { partitionOf, type SpaceId, type TupleId } from '../../src/base/ids.ts';
-import type { SpaceEvent } from '../../src/core/partition/events/event-log.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Row } from '../../src/core/partition/tuples/rows.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';
 import { endText, finishedJobsIn } from '../tap.ts';
-import { type Books, type Claimed, fieldsOf, type ShopEvent } from './books.ts';
+import { type Books, type Claimed, fieldsOf, isRemoval, type ShopEvent } from './books.ts';
 import {
   atOnceMax,
   failuresMax,
@@ -289,11 +288,6 @@ function checkFairness({ books, record }: ShopAtRest, { askedAt, tuple }: Claime
   if (passed === undefined) return;
   const text = `customer ${key} got order ${tuple.id}, although customer ${passed.key} had fewer`;
   record.say('fair sharing', `${text} and order ${passed.tuple.id} was ready`);
-}
-
-/** Such an event shows the state that the tuple had. */
-export function isRemoval({ kind }: SpaceEvent): boolean {
-  return kind === 'completed' || kind === 'cancelled' || kind === 'expired';
 }
 
 /** How a job ends if this claim completes it. */

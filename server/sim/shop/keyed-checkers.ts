@@ -2,8 +2,7 @@
 import type { TupleId } from '../../src/base/ids.ts';
 import type { Definition, Limit } from '../../src/schema/gen/log.ts';
 import type { RunRecord } from '../run-record.ts';
-import { Books, fieldsOf, type ShopEvent } from './books.ts';
-import { isRemoval } from './checkers.ts';
+import { Books, fieldsOf, isRemoval, type ShopEvent } from './books.ts';
 
 export const accountTag = 'account';
 
