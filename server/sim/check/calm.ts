@@ -20,16 +20,16 @@ export function disturbed(
   );
 }
 
-/** Whether there were `forNs` without a fault between these times. */
+/** Whether there were `forNs` without a fault between these times. Without `process`, those of all clients count. */
 export function hasCalm(
   history: History,
   span: { readonly from: number; readonly to: number; readonly forNs: number },
-  process: string,
+  process: string | undefined,
 ): boolean {
   let from = span.from;
   for (const fault of history.faults) {
     if (from + span.forNs > span.to) return false;
-    if (fault.process !== undefined && fault.process !== process) continue;
+    if (process !== undefined && (fault.process ?? process) !== process) continue;
     if (fault.time > from + span.forNs) return true;
     from = Math.max(from, fault.time + (fault.forMs ?? 0) * nsPerMs + afterFaultNs);
   }

@@ -53,22 +53,23 @@ export function mayBeHeldBack(
   const peers = peersOf(history, line, job).filter(({ from }) => from <= last);
   if (peers.length === 0) return false;
   if (!receipts.has(history)) receipts.set(history, receiptTimesOf(history));
-  const isOver = (from: number, ms: number): boolean =>
-    history.faults.every(({ time, process, forMs = 0 }) => {
-      // A fault of any client can delay a receipt.
-      return process === undefined || time > since || time + forMs * nsPerMs < from;
-    }) && hasCalm(history, { from, to: since, forNs: (ms + history.wayMs) * nsPerMs }, '');
+  const isOver = (from: number, ms: number, process?: string): boolean =>
+    hasCalm(history, { from, to: since, forNs: (ms + history.wayMs) * nsPerMs }, process);
+  const isHeld = ({ state }: Interval): boolean => state === 'handed' || state === 'claimed';
+  const limit = limitOf(history, job);
   const present = peers.filter((each) => {
     if (each.state !== 'handed' || Number.isFinite(each.to)) return each.to > first;
+    // In an ordered key, the next hand-over shows that the receipt has arrived.
+    const isFollowed = (next: Interval): boolean =>
+      isHeld(next) && next.from > each.from && next.from <= first;
+    if (limit === undefined && peers.some(isFollowed)) return false;
     const receivedAt = receipts.get(history)?.get(handOverOf(each));
     return receivedAt === undefined || !isOver(receivedAt, settledMs);
   });
-  const isHeld = ({ state }: Interval): boolean => state === 'handed' || state === 'claimed';
-  const limit = limitOf(history, job);
   if (limit === undefined)
     return present.some((each) => isHeld(each) || (each.id < job.id && each.state !== 'dead'));
   const recent = peers.filter(
-    (each) => isHeld(each) && !isOver(line.events[each.from]?.time ?? 0, limit.perMs + settledMs),
+    (each) => isHeld(each) && !isOver(line.events[each.from]?.time ?? 0, limit.perMs + settledMs, ''),
   );
   return present.filter(isHeld).length >= limit.atOnce || recent.length >= limit.max;
 }

@@ -112,7 +112,7 @@ test('a group with a tag of more than a kilobyte is rejected, because each call 
   });
   const rejected = { name: 'large', settings: settings(1_022) };
   const failure = await client.failure(admin.createSpace, rejected);
-  t.is(failure.reason, 'ROUTING_RULE');
-  t.is(failure.metadata.get('field'), 'settings.rules[0].tag');
+  t.is(failure.reason, 'REQUEST_INVALID');
+  t.is(failure.metadata.get('field'), 'settings.tag_groups[0]');
   await client.call(admin.createSpace, { name: 'large', settings: settings(1_021) });
 });
