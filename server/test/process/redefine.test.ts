@@ -32,7 +32,7 @@ test('a tag becomes ordered, fair and limited, and plain again, while workers ru
 
   const begun: { tenant: number; id: number; running: number; atMs: number }[] = [];
   let running = 0;
-  const worker = space.process(
+  const worker = space.worker(
     job,
     async ([, tenant, id]) => {
       running += 1;
@@ -69,7 +69,7 @@ test('a tag becomes ordered, fair and limited, and plain again, while workers ru
   const pausesMs = begun.slice(1).map(({ atMs }, at) => atMs - (begun[at]?.atMs ?? 0));
   longestMs = pausesMs.reduce((one, other) => Math.max(one, other), longestMs);
   await runJobs(total - begun.length);
-  await worker.stop();
+  await worker.close();
 
   t.is(Math.max(...limited.map((each) => each.running)), 8);
   t.true(Math.max(...plain.map((each) => each.running)) > 8);
