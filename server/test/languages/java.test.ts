@@ -146,8 +146,8 @@ test.serial(
   async (t) => {
     await built;
     await checkShop(t, {
-      clojure: java('clojure.main', join(project, 'examples', 'shop.clj')),
-      java: java('Shop'),
+      first: java('clojure.main', join(project, 'examples', 'shop.clj')),
+      second: java('Shop'),
       options: [...jvmOptions(), '-Dclojure.spec.skip-macros=true'],
     });
   },

@@ -1,6 +1,6 @@
 /**
- * Kills each part of the shop in client/java/examples, and checks its books. The parts begin in Clojure,
- * and are replaced by those in Java, which needs fewer JVMs than one run for each language.
+ * Kills each part of the shop in docs/guides/space-based.md, and checks its books. The parts can begin in one
+ * language, and be replaced by those in another, which needs fewer JVMs than one run for each language.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { connect, t as m, type Space } from '@tuplet/client';
@@ -9,10 +9,10 @@ import { freePorts } from '../cluster/free-ports.ts';
 import { ServerCluster } from '../cluster/server-cluster.ts';
 import { Example } from '../example.ts';
 
-/** The commands that start a manager, and the options of all JVMs. */
+/** The commands that start the two managers, and the options of all JVMs. */
 export interface ShopCommands {
-  readonly clojure: readonly string[];
-  readonly java: readonly string[];
+  readonly first: readonly string[];
+  readonly second: readonly string[];
   readonly options: readonly string[];
 }
 
@@ -29,12 +29,13 @@ export async function checkShop(t: ExecutionContext, commands: ShopCommands): Pr
   const [port = 0] = await freePorts(1);
   const env = {
     TUPLET_SERVER: grid.url(),
+    PORT: `${port}`,
     JAVA_TOOL_OPTIONS: [...commands.options, `-Dshop.port=${port}`].join(' '),
   };
   const shop = new Shop(t, client.space('default'), port);
 
   await shop.addBacklog();
-  const first = await shop.manage(commands.clojure, env);
+  const first = await shop.manage(commands.first, env);
   await shop.buy('lamp', 8);
   await shop.hasScaled(first);
 
@@ -42,7 +43,7 @@ export async function checkShop(t: ExecutionContext, commands: ShopCommands): Pr
   void first.end('SIGKILL');
   const { answers } = await shop.killDuring('billing');
   await shop.addBacklog();
-  const second = await shop.manage(commands.java, env);
+  const second = await shop.manage(commands.second, env);
   await answers;
   await shop.hasScaled(second);
   await (await shop.killDuring('reserving', 'received')).answers;
@@ -137,7 +138,7 @@ class Shop {
     // Tuples in other partitions change a moment after their order.
     for (const tag of ['stock', 'bill'])
       while ((await space.count([tag, m.rest], { states: ['claimed'] })) > 0) await pause(200);
-    const all = { max: 1_000 };
+    const all = { limit: 1_000 };
     const orders = await space.readMany(
       ['order', m.string, m.string, m.string, m.int, m.string],
       all,
