@@ -13,10 +13,10 @@ const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 const jobs = ['open the account', 'pay in 100', 'pay out 70', 'close the account'];
 
 await using client = await connect(TUPLET_SERVER, { name: 'accounts' });
-// Of the tuples ['job', customer, job], workers get the oldest one of each customer (field 1).
-const rules = [{ tag: 'job', fields: [1], spread: 64, ordered: true }];
-await client.admin.createSpace('accounts', { rules, ifNotExists: true });
+await client.admin.createSpace('accounts', { ifNotExists: true });
 const accounts = client.space('accounts');
+// Of the tuples ['job', customer, job], workers get the oldest one of each customer (field 1).
+await accounts.define('job', { key: 1, ordered: true });
 for (const customer of process.argv.slice(2))
   await accounts.writeMany(jobs.map((job) => ['job', customer, job]));
 

@@ -12,11 +12,10 @@ import { connect, t } from '@tuplet/client';
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
 await using client = await connect(TUPLET_SERVER, { name: 'crawler' });
-// Of the tuples ['page', host, url], workers get one at a time for each host (field 1).
-const takeLimits = [{ tag: 'page', fields: [1], atOnce: 1 }];
-const rules = [{ tag: 'page', fields: [1], spread: 64 }];
-await client.admin.createSpace('web', { takeLimits, rules, maxErrors: 3, ifNotExists: true });
+await client.admin.createSpace('web', { maxErrors: 3, ifNotExists: true });
 const web = client.space('web');
+// Of the tuples ['page', host, url], workers get one at a time for each host (field 1).
+await web.define('page', { key: 1, concurrency: { perKey: 1 } });
 for (const url of process.argv.slice(2)) await addPage(new URL(url));
 
 const worker = web.worker(

@@ -23,35 +23,33 @@ const chunkPattern = /.{1,8000}/gsu;
 
 const sessionLeaseMs = Number(SESSION_LEASE_MS);
 await using client = await connect(TUPLET_SERVER, { name: 'documents', sessionLeaseMs });
-const takeLimits = [{ tag: 'provider', max: 1, perMs: 50 }];
-await client.admin.createSpace('limits', { takeLimits, ifNotExists: true });
-// All tuples begin with [tag, tenant, name, version].
+await client.admin.createSpace('limits', { ifNotExists: true });
+await client.space('limits').define('provider', { rate: { total: '1/50ms' } });
 await client.admin.createSpace('documents', {
-  rules: [
-    { tag: 'upload', fields: [1, 2], spread: 1, ordered: true },
-    { tag: 'announce', fields: [1], spread: 1, ordered: true },
-  ],
-  fair: { tag: 'chunk', by: 1 },
   together: true,
   tupleBytesMax: 3 * 1024 * 1024,
   maxErrors: 0, // a 429 counts as an error, and must never make a job dead
   ifNotExists: true,
 });
 const space = client.space('documents');
+// All tuples begin with [tag, tenant, name, version].
+await space.define('upload', { key: [1, 2], ordered: true });
+await space.define('newest', { key: [1, 2], unique: true });
+await space.define('chunk', { key: 1, fair: true });
+await space.define('announce', { key: 1, ordered: true });
 
 const splitter = space.worker(
   ['upload', t.string, t.string, t.int, t.string],
-  async ([, tenant, name, version, text], claim) => {
+  async ([, tenant, name, version, text]) => {
     // The uploads of a document run one at a time, so no other job changes its newest version.
-    const newest = await space.read(['newest', tenant, name, t.int]);
-    if (newest !== undefined && newest[3] >= version) return [];
-    if (newest !== undefined) await claim.take(['newest', tenant, name, newest[3]]);
+    const newest = await space.get('newest', [tenant, name]);
+    if (newest !== undefined && Number(newest[3]) >= version) return [];
     // A version that is already finished is still announced, before this one.
     const work = t.oneOf('chunk', 'vector', 'join');
     await space.cancel([work, tenant, name, t.lessThan(version), t.rest]);
     const chunks = text.match(chunkPattern) ?? [];
     return [
-      ['newest', tenant, name, version],
+      ['newest', tenant, name, version], // replaces the tuple with this key
       ['join', tenant, name, version, chunks.length],
       ...chunks.map((chunk, at) => ['chunk', tenant, name, version, at, chunk]),
     ];

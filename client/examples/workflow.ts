@@ -13,9 +13,9 @@ import { type Claim, connect, Failure, t } from '@tuplet/client';
 const { TUPLET_SERVER = 'tuplet://localhost:7447' } = process.env;
 
 await using client = await connect(TUPLET_SERVER, { name: 'workflow' });
-const takeLimits = [{ tag: 'order', max: 5, perMs: 1_000 }];
-await client.admin.createSpace('checkout', { takeLimits, together: true, ifNotExists: true });
+await client.admin.createSpace('checkout', { together: true, ifNotExists: true });
 const space = client.space('checkout');
+await space.define('order', { rate: { total: '5/s' } });
 for (const item of process.argv.slice(2)) {
   if (item.startsWith('cancel:')) await space.jobs.stop(['order', item.slice(7)], 'cancelled');
   // Writes only new orders, so that you can start the program again with the same arguments.

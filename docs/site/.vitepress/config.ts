@@ -14,6 +14,9 @@ const groups: Record<string, (string | [title: string, path: string])[]> = {
   'Use it': [
     ['Overview', 'README.md'],
     'docs/start.md',
+    'docs/guides/grid.md',
+    'docs/guides/order-and-limits.md',
+    'docs/guides/schedules.md',
     ['TypeScript SDK', 'client/README.md'],
     ['SDK reference', 'api/index.md'],
     ['PostgreSQL', 'client/postgres/README.md'],

@@ -371,7 +371,7 @@ recipe('mails are sent at a limited rate', {
   check: async ({ t, space }, dead, next) => {
     await next.ended;
     // The program stops when the last mail is sent, so mails of the dead one can be left.
-    const left = await space('mails').readMany(['mail', m.string], { states });
+    const left = await space().readMany(['mail', m.string], { states });
     const sent = distinct(dead, next).map((line) => line.split(' ').at(-1));
     t.is(new Set([...sent, ...left.map(([, name]) => name)]).size, 6);
   },
