@@ -59,7 +59,8 @@ export const connectMs = 10_000;
 
 /**
  * Adds a command that connects to a server. `hasSpace` adds the option `--space`, and `hasOutput`
- * adds `--output`. `limit` explains `--timeout`. If it is empty, the command has no time limit.
+ * adds `--output`. Without `hasKeyFile`, the command can give `--key` another meaning. `limit` explains
+ * `--timeout`. If it is empty, the command has no time limit.
  */
 export function clientCommand(
   parent: Command,
@@ -69,11 +70,13 @@ export function clientCommand(
     hasSpace = false,
     hasServer = true,
     hasOutput = true,
+    hasKeyFile = true,
     limit = 'give up after this time without progress',
   }: {
     readonly hasSpace?: boolean;
     readonly hasServer?: boolean;
     readonly hasOutput?: boolean;
+    readonly hasKeyFile?: boolean;
     readonly limit?: string;
   } = {},
 ): Command {
@@ -85,6 +88,7 @@ export function clientCommand(
   server.env('TUPLET_SERVER').default(defaultServer);
   if (hasServer) command.addOption(server);
   for (const [flags, variable, text] of securityOptions) {
+    if (variable === 'TUPLET_KEY' && !hasKeyFile) continue;
     const option = new Option(flags, text).helpGroup('Security options:');
     command.addOption(variable === '' ? option : option.env(variable));
   }

@@ -4,14 +4,7 @@
  * `$float`, `$bytes` or `$timestamp`. A record with a key that begins with `$` becomes `{"$record":
  * [[key, value], …]}`.
  */
-import {
-  Float,
-  type RoutingRule,
-  type TakeLimit,
-  Timestamp,
-  type Value,
-  type Writable,
-} from '@tuplet/client';
+import { Float, Timestamp, type Value, type Writable } from '@tuplet/client';
 import type { Value as Stored } from '@tuplet/proto';
 
 /**
@@ -66,57 +59,6 @@ export function valueFromJson(json: unknown): Writable {
   return taggedFromJson(key, content);
 }
 
-/** A routing rule whose tags are JSON. */
-export type RuleJson = Omit<RoutingRule, 'tag' | 'tags'> & {
-  readonly tag?: unknown;
-  readonly tags?: readonly unknown[];
-};
-
-/** Converts the tags of a routing rule to JSON. */
-export function ruleToJson({
-  tag = null,
-  tags,
-  ...rule
-}: Omit<RoutingRule, 'tag' | 'tags'> & {
-  readonly tag?: Stored | Value;
-  readonly tags?: readonly (Stored | Value)[];
-}): RuleJson {
-  const converted =
-    tags === undefined ? { tag: valueToJson(tag) } : { tags: tags.map(valueToJson) };
-  return { ...converted, ...rule };
-}
-
-/** Reverses `ruleToJson`. Throws TypeError with a message for the operator. */
-export function ruleFromJson({ tag, tags, ...rule }: RuleJson): RoutingRule {
-  if (tags === undefined) return { tag: valueFromJson(tag), ...rule };
-  return { tags: valueFromJson(tags) as Writable[], ...rule };
-}
-
-/** A take limit or fair rule whose tags are JSON. */
-export type LimitJson<Limit = TakeLimit> = Omit<Limit, keyof Tagged> & Tagged;
-
-/** Has either `tag` or `tags`. */
-interface Tagged<Tag = unknown> {
-  readonly tag?: Tag;
-  readonly tags?: readonly Tag[];
-}
-
-/** Converts the tags of a take limit or fair rule to JSON. */
-export function limitToJson<Limit extends Tagged>(limit: Limit): LimitJson<Limit> {
-  const { tag, tags } = limit as Tagged<Value>;
-  if (tags === undefined) return { ...limit, tag: valueToJson(tag ?? null) };
-  return { ...limit, tags: tags.map(valueToJson) };
-}
-
-/** Reverses `limitToJson`. Throws TypeError with a message for the operator. */
-export function limitFromJson<Json extends Tagged>(
-  limit: Json,
-): Json & { readonly tag: Writable; readonly tags?: readonly Writable[] } {
-  const { tag, tags } = limit;
-  const read = tags === undefined ? { tag: valueFromJson(tag) } : { tags: valueFromJson(tags) };
-  return { ...limit, ...read } as ReturnType<typeof limitFromJson<Json>>;
-}
-
 function taggedFromJson(key: string, content: unknown): Writable {
   if (key === '$record') {
     if (!Array.isArray(content))
@@ -164,4 +106,11 @@ function floatOf(text: string): number {
   const value = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i.test(text) ? Number(text) : Number.NaN;
   if (Number.isFinite(value)) return value;
   throw new TypeError(`${text} is not a 64-bit float`);
+}
+
+/** Converts the setting `together` of a space to JSON. */
+export function togetherToJson(
+  together: boolean | readonly (readonly (Stored | Value)[])[],
+): boolean | unknown[][] {
+  return typeof together === 'boolean' ? together : together.map((tags) => tags.map(valueToJson));
 }

@@ -1,9 +1,11 @@
 /** All commands of `tuplet`, in the groups of its help. */
 import { addAccessCommands } from '@tuplet/tools/commands/access-commands';
 import { addApply } from '@tuplet/tools/commands/apply-command';
+import { addDefine } from '@tuplet/tools/commands/define-command';
 import { addExplain } from '@tuplet/tools/commands/explain-command';
 import { addHistory } from '@tuplet/tools/commands/history-command';
 import { addJobsCommands } from '@tuplet/tools/commands/jobs-commands';
+import { addKeyCommands } from '@tuplet/tools/commands/key-commands';
 import { addMcp } from '@tuplet/tools/commands/mcp-command';
 import { addMirror } from '@tuplet/tools/commands/mirror-command';
 import { addNotifyCommand } from '@tuplet/tools/commands/notify-command';
@@ -42,6 +44,8 @@ export function tupletProgram(): Command {
 
   program.commandsGroup('Tuples:');
   addTupleCommands(program);
+  addDefine(program);
+  addKeyCommands(program);
   addNotifyCommand(program);
   addReaderCommands(program);
   addExplain(program);

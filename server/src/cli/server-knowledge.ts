@@ -1,15 +1,34 @@
 /** What only a server knows, for commands of the package `tools`. */
-import { NotifyRequest } from '@tuplet/proto/contract';
+import { encodeValue } from '@tuplet/proto';
+import { Definition, NotifyRequest } from '@tuplet/proto/contract';
 import type { ServerChecks } from '@tuplet/tools/apply/changes';
 import type { OriginOf } from '@tuplet/tools/mirror/space-mirror';
 import { spaceNameProblem, spaceSettingsProblem } from '../core/cluster/space-checks.ts';
 import { accessProblem } from '../edge/access/users-and-roles.ts';
+import { definitionOf } from '../edge/api/definition-codec.ts';
+import { RejectedError } from '../edge/api/rejected.ts';
 import { decodeCursor } from '../node/notify/cursor.ts';
 
 /** `tuplet apply` checks the whole file before it changes anything. */
 export const serverChecks: ServerChecks = {
   space: (name, settings) =>
-    (spaceNameProblem(name, 'name') ?? spaceSettingsProblem(settings))?.message,
+    (spaceNameProblem(name, 'name') ?? spaceSettingsProblem({ ...settings, rules: [] }))?.message,
+  definition: ({ key = [], weights = {}, priority = '', ...others }) => {
+    const message = Definition.encode({
+      ...others,
+      tags: [encodeValue('tag')],
+      key: [key].flat().map(String),
+      weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
+      priority: String(priority),
+    });
+    try {
+      definitionOf(Definition.decode(message));
+      return undefined;
+    } catch (error) {
+      if (error instanceof RejectedError) return error.message;
+      throw error;
+    }
+  },
   access: (access) => accessProblem(access)?.message,
 };
 

@@ -77,8 +77,8 @@ test.serial(
     const cluster = await ServerCluster.start(3);
     t.teardown(() => cluster.dispose());
     await using client = await connect(cluster.url());
-    const rule = { tag: 'job', spread: 64, fields: [1] };
-    await client.admin.createSpace('jobs', { rules: [rule] });
+    const together = [['job', 'done']];
+    await client.admin.createSpace('jobs', { together });
     await client.admin.createSpace('gone');
     await client.admin.dropSpace('gone');
     for (let each = 0; each < 200; each += 1) await client.space('default').write(['before', each]);
@@ -113,8 +113,7 @@ test.serial(
         (await restored.admin.listSpaces()).map(({ name }) => name),
         ['default', 'jobs'],
       );
-      const { rules } = await restored.admin.describeSpace('jobs');
-      t.deepEqual(rules, [rule]);
+      t.like(await restored.admin.describeSpace('jobs'), { together });
       await restored.space('jobs').write(['job', -1, '']);
       t.deepEqual(await restored.space('jobs').take(['job', -1, '']), ['job', -1, '']);
       const { clusterId } = await restored.admin.describeNode();
@@ -139,8 +138,42 @@ test.serial(
   },
 );
 
+test.serial(
+  'a backup of a server or of its folder keeps definitions and unique keys',
+  async (t) => {
+    t.timeout(200_000);
+    const server = await ServerProcess.start();
+    t.teardown(() => server.dispose());
+    const url = `tuplet://${server.address}`;
+    await using client = await connect(url);
+    const space = client.space('default');
+    await space.define('user', { key: 1, unique: true, version: 3 });
+    await space.define('mail', { key: 1, ordered: true, rate: { total: '5/s' } });
+    await space.put(['user', 1, 'Ann']);
+    const definitions = await space.definitions();
+    const online = await backedUp(t, url);
+    await server.stop();
+    const offline = join(temporaryFolder(t), 'backup');
+    t.is((await runCommand(['backup', offline, '--data', server.folder])).code, 0);
+    for (const folder of [online, offline]) {
+      const restored = await ServerProcess.start({ firstArguments: ['--restore', folder] });
+      t.teardown(() => restored.dispose());
+      await using other = await connect(`tuplet://${restored.address}`);
+      const copy = other.space('default');
+      t.deepEqual(await copy.definitions(), definitions);
+      t.deepEqual(await copy.get('user', 1), ['user', 1, 'Ann']);
+      t.like(await t.throwsAsync(copy.write(['user', 1, 'Bob'])), { reason: 'KEY_EXISTS' });
+    }
+  },
+);
+
 const accounts = 100;
 const jobs = 3_000;
+
+/** Each account has its own tag, so that the accounts are in many partitions. */
+function tagOf(account: number): string {
+  return `account-${account}`;
+}
 
 /** Moves money between accounts, and does jobs whose results are in other partitions. */
 function transferring(client: Client): Load {
@@ -155,12 +188,12 @@ function transferring(client: Client): Load {
       const from = Math.floor(Math.random() * accounts);
       const to = (from + 1 + Math.floor(Math.random() * (accounts - 1))) % accounts;
       const templates = [
-        ['account', from, field.int],
-        ['account', to, field.int],
+        [tagOf(from), from, field.int],
+        [tagOf(to), to, field.int],
       ] as const;
       const moved = await bank.transact(templates, ([[, , less], [, , more]]) => [
-        ['account', from, less - 1],
-        ['account', to, more + 1],
+        [tagOf(from), from, less - 1],
+        [tagOf(to), to, more + 1],
       ]);
       if (moved !== undefined) transfers += 1;
     }
@@ -183,11 +216,9 @@ test.serial(
     const cluster = await ServerCluster.start(3);
     t.teardown(() => cluster.dispose());
     await using client = await connect(cluster.url());
-    await client.admin.createSpace('bank', {
-      rules: [{ tag: 'account', spread: 1_000, fields: [1] }],
-    });
+    await client.admin.createSpace('bank');
     const bank = client.space('bank');
-    for (let each = 0; each < accounts; each += 1) await bank.write(['account', each, 1_000]);
+    for (let each = 0; each < accounts; each += 1) await bank.write([tagOf(each), each, 1_000]);
     await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', each]));
     await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 1_000 + each]));
     await bank.writeMany(Array.from({ length: 1_000 }, (_, each) => ['job', 2_000 + each]));
@@ -196,7 +227,7 @@ test.serial(
     while (folders.length < 4 || load.done() <= 50) folders.push(await backedUp(t, cluster.url()));
     const exported = await contentsOf(t, cluster.url());
     await load.stop();
-    t.is((await bank.count(['account', field.int, field.int])) as number, accounts);
+    t.is((await bank.count([field.prefix('account'), field.int, field.int])) as number, accounts);
     await cluster.dispose();
 
     checkBank(t, tuplesIn(exported));
@@ -208,7 +239,7 @@ test.serial(
       // The results that were on their way arrive, and transactions that were open are undone.
       const untilMs = performance.now() + 120_000;
       const isQuiet = async (): Promise<boolean> =>
-        (await space.count(['account', field.rest])) === accounts &&
+        (await space.count([field.prefix('account'), field.rest])) === accounts &&
         (await space.count([field.rest])) === manifestOf(folder).tuples;
       while (!(await isQuiet()) && performance.now() < untilMs) await pause(100);
       checkBank(t, tuplesIn(await contentsOf(t, `tuplet://${server.address}`)));
@@ -224,14 +255,14 @@ function tuplesIn(exported: readonly string[]): readonly Entry[] {
 }
 
 function checkBank(t: ExecutionContext, tuples: readonly Entry[]): void {
-  const balances = tuples.filter(([tag]) => tag === 'account');
+  const balances = tuples.filter(([tag]) => tag.startsWith('account'));
   t.is(new Set(balances.map(([, account]) => account)).size, accounts);
   t.is(balances.length, accounts);
   t.is(
     balances.reduce((sum, [, , balance]) => sum + balance, 0),
     accounts * 1_000,
   );
-  const done = tuples.filter(([tag]) => tag !== 'account').map(([, job]) => job);
+  const done = tuples.filter(([tag]) => !tag.startsWith('account')).map(([, job]) => job);
   t.is(new Set(done).size, jobs);
   t.is(done.length, jobs);
 }

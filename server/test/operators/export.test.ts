@@ -29,8 +29,9 @@ async function succeeds(t: ExecutionContext, ...args: string[]): Promise<string>
 test('imported tuples are exported as they were, whatever the partitions', async (t) => {
   const [from, to] = await Promise.all([startServer(t), startServer(t, '--partitions', '3')]);
   await using client = await connect(from);
-  const rule = { tag: 'job', spread: 16, fields: [1] };
-  await client.admin.createSpace('jobs', { rules: [rule] });
+  const together = [['job', 'done']];
+  await client.admin.createSpace('jobs', { together });
+  await client.space('jobs').define('job', { key: 1, unique: true, version: 2 });
   await client.admin.createSpace('more', { like: 'jobs' });
   for (let each = 0; each < 700; each += 1)
     await client.space(each % 2 === 0 ? 'jobs' : 'more').write(['job', each, 'x'.repeat(each)]);
@@ -40,7 +41,7 @@ test('imported tuples are exported as they were, whatever the partitions', async
   await client.space('default').write(['kinds', ...kinds, ...nested, ...unbounded]);
   const file = join(temporaryFolder(t), 'all.ndjson');
   await succeeds(t, 'export', file, '-s', from);
-  t.is(readFileSync(file, 'utf8').split('\n').length, 3 + 701 + 1);
+  t.is(readFileSync(file, 'utf8').split('\n').length, 3 + 1 + 701 + 1);
   await succeeds(t, 'import', file, '-s', to);
   const again = `${file}-again`;
   await succeeds(t, 'export', again, '-s', to);
@@ -49,9 +50,9 @@ test('imported tuples are exported as they were, whatever the partitions', async
   );
   t.deepEqual(after, before);
   await using other = await connect(to);
-  t.deepEqual((await other.admin.describeSpace('more')).rules, [rule]);
+  t.deepEqual((await other.admin.describeSpace('more')).together, together);
   await succeeds(t, 'export', `${file}-jobs`, 'job,1..3,...', '-s', from);
-  t.is(readFileSync(`${file}-jobs`, 'utf8').split('\n').length, 3 + 3 + 1);
+  t.is(readFileSync(`${file}-jobs`, 'utf8').split('\n').length, 3 + 1 + 3 + 1);
   // An existing file is not overwritten.
   t.is((await runCommand(['export', file, '-s', from])).code, 1);
 });

@@ -5,6 +5,7 @@ import { createConnection, createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { t as m, metaOf, type TupleMeta } from '@tuplet/client';
+import { exitCodes } from '@tuplet/tools/exit';
 import test, { type ExecutionContext } from 'ava';
 import { Heard } from '../cluster/heard.ts';
 import { connect } from '../patient-client.ts';
@@ -115,11 +116,11 @@ test('write, read, count and take work one after the other', async (t) => {
   done(t, await tuplet(space, 'count'), '3');
   done(t, await tuplet(space, 'count', 'job,?int'), '2');
   done(t, await tuplet(space, 'read', 'job,?int,*,2.5,...'), 'job,42,"two words",2.5,true,null');
-  done(t, await tuplet(space, 'read', 'job,?int', '--max', '10'), 'job,43\njob,44');
+  done(t, await tuplet(space, 'read', 'job,?int', '--limit', '10'), 'job,43\njob,44');
   done(t, await tuplet(space, 'read', '--all', 'job,?int'), 'job,43\njob,44');
   t.is((await tuplet(space, 'read', '--all', 'nothing')).code, 3);
   done(t, await tuplet(space, 'take', 'job,>=44'), 'job,44');
-  done(t, await tuplet(space, 'take', 'job,...', '--max', '10'), /^job,42,.*\njob,43\n$/);
+  done(t, await tuplet(space, 'take', 'job,...', '--limit', '10'), /^job,42,.*\njob,43\n$/);
   done(t, await tuplet(space, 'count', '--handed'), '0');
 });
 
@@ -142,7 +143,7 @@ test('a command that finds nothing ends with exit code 3, at once or after its w
   for (const args of [
     ['read', 'job,...'],
     ['take', 'job,...'],
-    ['take', 'job,...', '--max', '5', '-o', 'json'],
+    ['take', 'job,...', '--limit', '5', '-o', 'json'],
     ['take', 'job,...', '--wait', '100ms'],
   ]) {
     t.deepEqual(await tuplet(space, ...args), { code: 3, out: '', said: [] });
@@ -157,7 +158,7 @@ test('a waiting take prints a tuple that is written meanwhile', async (t) => {
 });
 
 test('spaces can be created, listed, described and dropped', async (t) => {
-  const create = ['space', 'create', 'orders', '--rule', 'job/64/1', '--tuple-bytes-max', '2000'];
+  const create = ['space', 'create', 'orders', '--tuple-bytes-max', '2000'];
   done(t, await tuplet('default', ...create), /^created orders \(id \d+\)\n$/);
   const like = await tuplet(
     'default',
@@ -171,8 +172,8 @@ test('spaces can be created, listed, described and dropped', async (t) => {
   );
   t.like(JSON.parse(like.out), { name: 'orders-done', routingName: 'orders' });
   const list = await tuplet('default', 'space', 'list');
-  done(t, list, /^NAME +ID +ROUTING +RULES +QUOTAS +CREATED\n/);
-  t.regex(list.out, /^orders +\d+ +orders +1 +- +\d{4}-/m);
+  done(t, list, /^NAME +ID +ROUTING +QUOTAS +CREATED\n/);
+  t.regex(list.out, /^orders +\d+ +orders +- +\d{4}-/m);
   const listed = await tuplet('default', 'space', 'list', '-o', 'json');
   const names = listed.out
     .trim()
@@ -181,12 +182,10 @@ test('spaces can be created, listed, described and dropped', async (t) => {
   t.true(names.includes('default') && names.includes('orders'));
   const described = await tuplet('default', 'space', 'describe', 'orders');
   done(t, described, /^name +orders\n/);
-  t.regex(described.out, /^rule +job over 64 slots by field 1$/m);
   t.regex(described.out, /^largest tuple +2000 bytes$/m);
   const json = await tuplet('default', 'space', 'describe', 'orders', '-o', 'json');
   t.like(JSON.parse(json.out), {
     name: 'orders',
-    rules: [{ tag: 'job', spread: 64, fields: [1] }],
     tupleBytesMax: 2000,
   });
   done(t, await tuplet('default', 'space', 'drop', 'orders'), 'dropped orders');
@@ -194,26 +193,21 @@ test('spaces can be created, listed, described and dropped', async (t) => {
   t.deepEqual(JSON.parse(dropped.out), { dropped: 'orders-done' });
 });
 
-test('a space can have ordered rules and a failure limit', async (t) => {
-  const rules = ['--rule', 'log/64/1', '--ordered', 'job/1,2', '--max-errors', '1'];
-  done(t, await tuplet('default', 'space', 'create', 'ordered', ...rules), /^created/);
-  const described = await tuplet('default', 'space', 'describe', 'ordered');
+test('a space can have a failure limit', async (t) => {
+  done(t, await tuplet('default', 'space', 'create', 'strict', '--max-errors', '1'), /^created/);
+  const described = await tuplet('default', 'space', 'describe', 'strict');
   t.regex(described.out, /^max errors +1$/m);
-  t.regex(described.out, /^rule +log over 64 slots by field 1$/m);
-  t.regex(described.out, /^rule +job over 256 slots by field 1, 2, in order$/m);
   const json = JSON.parse(
-    (await tuplet('default', 'space', 'describe', 'ordered', '-o', 'json')).out,
+    (await tuplet('default', 'space', 'describe', 'strict', '-o', 'json')).out,
   );
   t.is(json.maxErrors, 1);
-  t.deepEqual(json.rules[1], { tag: 'job', spread: 256, fields: [1, 2], ordered: true });
 });
 
 test('a space can keep tuples with different tags together', async (t) => {
-  const rules = ['--rule', 'order,account/64/1', '--ordered', 'in,out/1'];
-  done(t, await tuplet('default', 'space', 'create', 'shop', ...rules), /^created/);
+  const groups = ['--together', 'order,account', '--together', 'in,out'];
+  done(t, await tuplet('default', 'space', 'create', 'shop', ...groups), /^created/);
   const shop = await tuplet('default', 'space', 'describe', 'shop');
-  t.regex(shop.out, /^rule +order and account over 64 slots by field 1$/m);
-  t.regex(shop.out, /^rule +in and out over 256 slots by field 1, in order$/m);
+  t.regex(shop.out, /^together +order,account\ntogether +in,out$/m);
   done(t, await tuplet('default', 'space', 'create', 'whole', '--together'), /^created/);
   const whole = await tuplet('default', 'space', 'describe', 'whole');
   t.regex(whole.out, /^together +yes/m);
@@ -224,7 +218,7 @@ test('quotas are set, changed one by one, and shown with their use', async (t) =
   done(t, await tuplet('default', 'space', 'create', 'inbox', ...quotas), /^created/);
   done(t, await tuplet('inbox', 'write', 'job,1'), /^written/);
   const list = await tuplet('default', 'space', 'list');
-  t.regex(list.out, /^inbox +\d+ +inbox +0 +4 tuples, 2.0 MB, 500 writes\/s +\d{4}-/m);
+  t.regex(list.out, /^inbox +\d+ +inbox +4 tuples, 2.0 MB, 500 writes\/s +\d{4}-/m);
   const stats = await tuplet('default', 'space', 'stats');
   t.regex(stats.out, /^SPACE .* SIZE +QUOTA +OLDEST/);
   t.regex(stats.out, /^inbox +1 .* 25% /m);
@@ -240,31 +234,69 @@ test('quotas are set, changed one by one, and shown with their use', async (t) =
     t,
     await tuplet('default', ...set),
     2,
-    /add --max-tuples, --max-bytes, --max-write-rate, --max-reader-bytes, --keep-done, --max-done-bytes, --take-limit or --fair/,
+    /add --max-tuples, --max-bytes, --max-write-rate, --max-reader-bytes, --keep-done or --max-done-bytes/,
   );
   failed(t, await tuplet('default', ...set, '--max-tuples', '-5'), 2, /'-5'.* whole number from 0/);
 });
 
-test('take limits and fair rules are set, changed one by one, and removed', async (t) => {
-  const limits = ['--take-limit', 'mail/1=2', '--take-limit', 'call=50/1s', '--fair', 'job=2'];
-  done(t, await tuplet('default', 'space', 'create', 'limited', ...limits), /^created/);
-  const set = ['space', 'set', 'limited', '--take-limit'];
-  const changed = await tuplet('default', ...set, 'call=3,5/250ms', '--max-tuples', '9');
-  done(t, changed, /^quotas +9 tuples$/m);
-  t.regex(changed.out, /^take limit +mail: 2 at once, for each value of field 1$/m);
-  t.regex(changed.out, /^take limit +call: 3 at once, 5 per 0.25 s$/m);
-  t.regex(changed.out, /^fair +job by field 2$/m);
-  const rules = ['--fair', 'job=0', '--fair', 'mail=1'];
-  const left = await tuplet('default', ...set, 'mail=0', ...rules, '-o', 'json');
-  const { takeLimits, maxTuples, fair } = JSON.parse(left.out);
-  t.deepEqual(fair, [{ tag: 'mail', by: 1 }]);
-  t.deepEqual(takeLimits, [{ tag: 'call', atOnce: 3, max: 5, perMs: 250 }]);
-  t.is(maxTuples, 9);
-  failed(t, await tuplet('default', ...set, 'mail'), 2, /looks like mail=50\/1s/);
-  const shared = ['shared', '--together', '--take-limit', 'mail,sms=2'];
-  done(t, await tuplet('default', 'space', 'create', ...shared), /^created/);
-  const split = await tuplet('default', 'space', 'set', 'shared', '--take-limit', 'sms=1');
-  failed(t, split, 2, /mail would lose the shared limit/);
+test('define changes only the options that it names, and raises the version only for a change', async (t) => {
+  const space = await spaceFor(t, 'defined');
+  const defines = async (options: string, row: string): Promise<void> => {
+    const { out, said } = await tuplet(space, 'define', 'mail', ...options.split(' '));
+    t.is(out.split('\n')[1]?.replace(/ +/g, ' '), `mail ${row}`, said.join());
+  };
+  const key = '--key 1,2.id --unique';
+  await defines(
+    `${key} --fair --weight a=3 --priority 3`,
+    `1 ${key} --fair --weight a=3 --priority 3`,
+  );
+  await defines(
+    '--rate 5/1s --weight b=2 --no-priority',
+    `2 ${key} --fair --weight a=3 --weight b=2 --rate 5/s`,
+  );
+  await defines('--no-fair --rate-per-key 1/m', `3 ${key} --rate 5/s --rate-per-key 1/m`);
+  await defines('--rate 5/1000ms', `3 ${key} --rate 5/s --rate-per-key 1/m`);
+  await defines('--rate 0 --concurrency 2', `4 ${key} --concurrency 2 --rate-per-key 1/m`);
+  await defines('--reset', '5 -');
+  done(t, await tuplet(space, 'define', '-o', 'json'), '{"tags":["mail"],"version":5}');
+});
+
+test('tags share a definition, unless that would drop one of two', async (t) => {
+  await tuplet('default', 'space', 'create', 'shared', '--together');
+  await tuplet('shared', 'define', 'mail', '--rate', '5/s');
+  await tuplet('shared', 'define', 'sms', '--key', '1', '--unique');
+  const both = ['define', 'mail', 'sms', '--concurrency', '2'];
+  failed(t, await tuplet('shared', ...both), 2, /different definitions.* add --reset/);
+  done(t, await tuplet('shared', ...both, '--reset'), /\nmail,sms +2 +--concurrency 2\n$/);
+});
+
+test('records are put, found and deleted by their keys', async (t) => {
+  const space = await spaceFor(t, 'keys');
+  await tuplet(space, 'define', 'stock', '--key', '1,2', '--unique');
+  done(t, await tuplet(space, 'put', 'stock,rome,fig,1', '--if-revision', '0'), /^written/);
+  const again = await tuplet(space, 'put', 'stock,rome,fig,2', '--if-revision', '0');
+  t.regex(again.said.join(), /REVISION_CHANGED/);
+  const put = await tuplet(space, 'put', 'stock,rome,fig,3', '--lease', '1h', '-o', 'json');
+  const { revision, leaseEnd } = JSON.parse(put.out);
+  t.truthy(leaseEnd);
+  done(t, await tuplet(space, 'get', 'stock', 'rome,fig'), 'stock,rome,fig,3');
+  const some = await tuplet(space, 'get', 'stock', 'oslo,fig', 'rome,fig');
+  t.like(some, { code: exitCodes.nothing, out: 'stock,rome,fig,3\n' });
+  const remove = ['delete', 'stock', 'rome,fig'];
+  t.regex((await tuplet(space, ...remove, '--if-revision', '0')).said.join(), /REVISION_CHANGED/);
+  done(t, await tuplet(space, ...remove, '--if-revision', String(revision)), 'deleted');
+  t.is((await tuplet(space, ...remove)).code, exitCodes.nothing);
+});
+
+test('tuples are sorted and added up by a field', async (t) => {
+  const space = await spaceFor(t, 'sorted');
+  await tuplet(space, 'write', 'p,5', 'p,9', 'p,2');
+  const top = ['--order-by', '1', '--descending', '--limit', '2'];
+  done(t, await tuplet(space, 'read', 'p,*', ...top), 'p,9\np,5');
+  done(t, await tuplet(space, 'sum', 'p,*', '1'), '16');
+  done(t, await tuplet(space, 'take', 'p,*', '--order-by', '1'), 'p,2');
+  done(t, await tuplet(space, 'min', 'p,*', '1', '-o', 'json'), '{"min":5}');
+  t.like(await tuplet(space, 'max', 'q,*', '1'), { code: exitCodes.nothing, out: '' });
 });
 
 // Alone, because it applies the settings of all spaces again, also those of other tests.
@@ -549,7 +581,7 @@ test('a taken tuple that is printed only in part is given back', async (t) => {
   done(t, await tuplet(space, 'write', 'job,"a rather long one"', 'job,2'), /^written/);
   // A size limit of 512 bytes per file simulates a full disk.
   const limited = `ulimit -f 1; exec "$0" "$@" >> '${file}'`;
-  const command = [process.execPath, tupletCommand, 'take', 'job,...', '--max', '2'];
+  const command = [process.execPath, tupletCommand, 'take', 'job,...', '--limit', '2'];
   const ended = spawnSync('sh', ['-c', limited, ...command], { env: environment(space) });
   t.is(ended.status, 1, String(ended.stderr));
   t.is(statSync(file).size, 512);
@@ -603,14 +635,13 @@ test('an invalid command line gives exit code 2', async (t) => {
   const space = await spaceFor(t, 'usage');
   failed(t, await tuplet(space, 'write', 'job,"'), 2, /^tuplet: /);
   failed(t, await tuplet(space, 'take', 'job', '--wait', 'soon'), 2, /A duration looks like/);
-  failed(t, await tuplet(space, 'take', 'job', '--max', '1001'), 2, /from 1 to 1000/);
+  failed(t, await tuplet(space, 'take', 'job', '--limit', '1001'), 2, /from 1 to 1000/);
   failed(t, await tuplet(space, 'import', tmpdir()), 2, /is a folder: name a file/);
   failed(t, await tuplet(space, 'take'), 2, /missing required argument/);
   failed(t, await tuplet(space, 'write', 'job', '--nope'), 2, /unknown option/);
   failed(t, await tuplet(space, 'count', '-o', 'xml'), 2, /Allowed choices are table, json/);
-  failed(t, await tuplet(space, 'space', 'create', 'x', '--rule', 'job'), 2, /A rule looks like/);
-  const ordered = ['space', 'create', 'x', '--ordered', 'job/64/1'];
-  failed(t, await tuplet(space, ...ordered), 2, /An ordered rule looks like job\/1 /);
+  failed(t, await tuplet(space, 'define', 'job', '--rate', '5'), 2, /A rate looks like/);
+  failed(t, await tuplet(space, 'define', '--rate', '5/s'), 2, /name the tag/);
   failed(t, await tuplet(space, 'notify', '-k', 'seen'), 2, /Expected a list of written, taken/);
   failed(t, await tuplet(space, 'serve', '--partitions', '0'), 2, /from 1 to 256/);
   const http = ['--listen', '127.0.0.1:7447', '--listen-http', '127.0.0.1:7447'];

@@ -143,7 +143,7 @@ test('invalid arguments are rejected in one line before anything is created', as
     [['serve', '--memory-bytes', '8'], /'8' is invalid\. Expected at least 100MB/],
     [['serve', '--event-bytes', '1e99'], /'1e99' is invalid\. A size looks like 512MB/],
     [
-      ['read', 'a', '--max', '1001'],
+      ['read', 'a', '--limit', '1001'],
       /'1001' is invalid\. Expected a whole number from 1 to 1000\.$/,
     ],
     [['write', 'a', '--lease', '0'], /'0' is invalid\. Expected more than 0/],

@@ -28,8 +28,7 @@ test('the diagnostics have the facts about each node, and neither tuples nor sec
   t.teardown(() => server.dispose());
   const url = `tuplet://${server.address}`;
   await using client = await connect(url, { token });
-  const rules = [{ tag: planted, spread: 2, fields: [1] }];
-  await client.admin.createSpace('jobs', { rules, maxErrors: 1 });
+  await client.admin.createSpace('jobs', { together: [[planted, 'log']], maxErrors: 1 });
   const jobs = client.space('jobs');
   await jobs.write([planted, 7, { [planted]: planted }]);
   await (await jobs.claim([planted, 7, m.any])).fail(planted);
@@ -53,7 +52,10 @@ test('the diagnostics have the facts about each node, and neither tuples nor sec
   t.regex(status, /^healthy/);
   const [calls] = JSON.parse(status.slice(status.indexOf('\n\n{'))).waiting;
   t.like(calls, { space: 'jobs', template: 'string,string..string,!string,{string: ^string}' });
-  t.like(JSON.parse(spaces.split('\n')[1] ?? ''), { name: 'jobs', rules: [{ tags: ['string'] }] });
+  t.like(JSON.parse(spaces.split('\n')[1] ?? ''), {
+    name: 'jobs',
+    together: [['string', 'string']],
+  });
   t.deepEqual(node.match(/^--- .* ---$/gm), [
     ...['--- metrics.txt ---', '--- process.json ---'],
     ...['--- configuration.yaml ---', '--- log.jsonl ---'],

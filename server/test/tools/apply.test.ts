@@ -90,21 +90,57 @@ create user ann
   t.deepEqual(Buffer.from(resizer?.tokens[0]?.hash ?? []), Buffer.from(token.hash));
 });
 
+test('a file changes the definitions that it names, and raises their versions', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.define('mail', { key: 1, ordered: true, rate: { total: '5/s' }, version: 4 });
+  await space.define('same', { key: 1, rate: { total: '5/s' } });
+  await space.define('sms', { priority: 1 });
+  await space.define('user', { key: 1, unique: true });
+  const file = `
+spaces:
+  jobs:
+    definitions:
+      mail: { key: 1, rate: { total: 9/1s } }
+      same: { key: [1], fair: false, rate: { total: 5/1000ms } }
+      sms:
+      call: { concurrency: { total: 2 } }`;
+  t.is(
+    await applied(t, client, file),
+    `change space jobs
+  definitions.mail: --key 1 --ordered --rate 5/s → --key 1 --rate 9/s
+  definitions.sms: --priority 1 → none
+  definitions.call: none → --concurrency 2
+done`,
+  );
+  t.is(await applied(t, client, file), 'nothing to change');
+  t.deepEqual(await space.definitions(), [
+    { tags: ['call'], concurrency: { total: 2 }, version: 1 },
+    { tags: ['mail'], key: 1, rate: { total: '9/s' }, version: 5 },
+    { tags: ['same'], key: 1, rate: { total: '5/s' }, version: 1 },
+    { tags: ['sms'], version: 2 },
+    { tags: ['user'], key: 1, unique: true, version: 1 },
+  ]);
+});
+
 test('the printed file creates the same spaces, roles and users in another cluster', async (t) => {
   const { client } = await startHouse(t);
   const { admin } = client;
-  const rules = [
-    { tag: 'job', spread: 64, fields: [2, 1] },
-    { tags: [new Uint8Array([1]), 'log'], spread: 8, fields: [1], ordered: true },
+  const together = [
+    ['log', 'a b'],
+    ['mail', 7],
   ];
-  const shared = [{ tags: ['mail', new Uint8Array([2])], atOnce: 1 }];
-  await admin.createSpace('shop', { together: true, takeLimits: shared });
-  const takeLimits = [{ tag: 'job', fields: [1, 2], atOnce: 2, max: 5, perMs: 250 }];
-  const sizes = { maxErrors: 0, tupleBytesMax: 2_000 };
-  const fair = [{ tag: 'job', by: 2 }];
-  await admin.createSpace('ruled', { rules, takeLimits, fair, ...sizes });
+  await admin.createSpace('shop', { together: true });
+  await admin.createSpace('ruled', { together, maxErrors: 0, tupleBytesMax: 2_000 });
+  const ruled = client.space('ruled');
+  await ruled.define(['mail', 7], { key: [1, '2.id'], fair: true, weights: { 7: 2 }, priority: 3 });
+  await ruled.define('7', {
+    key: 1,
+    unique: true,
+    concurrency: { total: 2 },
+    rate: { perKey: '5/250ms' },
+  });
   await admin.createSpace('7', { like: 'ruled', maxBytes: 5 });
-  await admin.createSpace('dropped', { rules });
+  await admin.createSpace('dropped', { together });
   await admin.createSpace('orphan', { like: 'dropped' });
   await admin.dropSpace('dropped');
   await admin.createSpace('copy', { like: 'shop' });
@@ -123,9 +159,8 @@ test('the printed file creates the same spaces, roles and users in another clust
   await applied(t, copy, file);
   t.is(await shown(copy), file);
   t.like(await copy.admin.describeSpace('7'), { routingName: 'ruled', maxBytes: 5 });
-  t.like(await copy.admin.describeSpace('ruled'), { takeLimits, fair });
-  t.like(await copy.admin.describeSpace('shop'), { takeLimits: shared });
-  t.is((await copy.admin.describeSpace('orphan')).rules.length, 2);
+  t.deepEqual(await copy.space('ruled').definitions(), await ruled.definitions());
+  t.deepEqual((await copy.admin.describeSpace('orphan')).together, together);
   t.true((await copy.admin.describeSpace('copy')).together);
 });
 
@@ -138,10 +173,10 @@ spaces:
   jobs:
     maxTuples: 5
     maxErrors: 3
-    rules: [{ tag: a, spread: 4, fields: [1] }]
+    together: [[b, a]]
   a b: {}
   copy: { like: none }
-  twice: { rules: [{ tag: a, spread: 4, fields: [1] }, { tag: a, spread: 8, fields: [1] }] }
+  keyless: { definitions: { a: { unique: true } } }
 roles:
   idle: { grants: { jobs: [] } }
 users:
@@ -154,11 +189,11 @@ users:
   t.deepEqual(problemsIn(items, changesOf(items, content), access, content, serverChecks), [
     `f:8: space a b: a name must begin with a letter or digit and contain only letters, digits, '.', '_', '-', '/', got "a b"`,
     'f:9: space copy is like none, which does not exist: create it first, or name it above',
-    'f:10: space twice: a tag occurs twice',
+    'f:10: space keyless, definition of a: unique needs a key; add for example key: 1',
     'f:12: role idle has a grant without a right for jobs',
     'f:14: user ann has the role none, which does not exist',
     'f:6: space jobs exists, and its maxErrors cannot be changed from 10 to 3',
-    'f:7: space jobs exists, and its rules cannot be changed from none to {tag: a, spread: 4, fields: [1]}',
+    'f:7: space jobs exists, and its together cannot be changed from false to [a, b]',
   ]);
   t.is(await shown(client), before);
 });
@@ -189,8 +224,8 @@ test('a mistake in a file is reported with its line and the fix', (t) => {
     ['roles:\n  a:\n    grants:\n      b:\n        - fly', '5: roles.a.grants.b.0: invalid value'],
     ['roles:\n  a: { admin: yes }', '2: roles.a.admin: expected true or false'],
     [
-      'spaces:\n  a: { rules: [{ tag: a }] }',
-      '2: spaces.a.rules.0: a rule needs tag or tags, spread and',
+      'spaces:\n  a:\n    definitions:\n      b: {}\n      c,b: {}',
+      '5: spaces.a.definitions.c,b: the tag b already has a definition',
     ],
     ['spaces:\n  a: {}\n  a: {}', '3: Map keys must be unique'],
     ['spaces:\n  a: [', '2: Flow sequence'],

@@ -1,12 +1,13 @@
 /** What the console, `tuplet top`, `explain` and `job` say about jobs that wait. */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Client, t as m, type Space, type Template } from '@tuplet/client';
+import { type Client, t as m, type Space, type Template, templateBytes } from '@tuplet/client';
 import { explained } from '@tuplet/tools/commands/explain-command';
 import { storyOf } from '@tuplet/tools/commands/job-command';
 import type { ClusterSample } from '@tuplet/tools/commands/rates';
 import { poll } from '@tuplet/tools/commands/top-command';
 import { causeOfWait, StuckFinder } from '@tuplet/tools/jobs/causes';
 import { idleWorkers, kindsOf } from '@tuplet/tools/jobs/kinds';
+import { backlogOf } from '@tuplet/tools/run/backlog';
 import test, { type ExecutionContext } from 'ava';
 import { startHouse } from '../contract/house.ts';
 
@@ -94,7 +95,12 @@ test('a job behind others learns its place, unless only other jobs are taken', a
     const tuple = (await jobs.read(['pay', 'us', at])) ?? [];
     const workers = idleWorkers((await inspect(client)).cluster);
     return (
-      await causeOfWait(client, { space: 'jobs', tuple }, workers, { claimed: 1, donePerMinute: 1 })
+      await causeOfWait(client, { space: 'jobs', tuple }, workers, {
+        ready: 1,
+        queued: 0,
+        claimed: 1,
+        donePerMinute: 1,
+      })
     ).text;
   };
   t.is(await cause(1), 'payments-1 is busy. It is next.');
@@ -132,4 +138,41 @@ test('schedules do not count as delayed jobs', async (t) => {
   const load = now.cluster.spaces.find(({ name }) => name === 'jobs');
   t.like(load, { ready: 0, claimed: 0, delayed: 1 });
   t.like(kindsOf(undefined, now), [{ tag: 'mail', delayed: 1 }]);
+});
+
+test('a job that a limit holds back is not stuck, with or without an idle worker', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.define('call', { rate: { total: '1/d' } });
+  await space.write(['call', 1]);
+  const { id } = await space.write(['call', 2]);
+  await (await space.claim(['call', 1])).complete();
+  const held = /\nA definition holds it back: call --rate 1\/d\.\n/;
+  const story = async (): Promise<string> => Object(await storyOf(client, space, id)).text;
+  t.regex(await story(), held);
+  t.deepEqual(await stuckAfter(client, 3_600_000), []);
+  await idle(t, client, space, ['call', m.int]);
+  t.regex(await story(), held);
+});
+
+test('the oldest job is not called the next one if its tag has priorities', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.define('mail', { priority: 1 });
+  const { id } = await space.write(['mail', 0]);
+  await space.writeMany([
+    ['mail', 5],
+    ['mail', 9],
+  ]);
+  await space.claim(['mail', m.int]);
+  t.regex(
+    Object(await storyOf(client, space, id)).text,
+    /busy\. A definition decides which job is next: mail --priority 1\./,
+  );
+});
+
+test('`tuplet run` starts no processes for jobs that their order holds back', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.define('mail', { key: 1, ordered: true });
+  await space.writeMany(Array.from({ length: 50 }, (_, at) => ['mail', at % 2]));
+  const template = Buffer.from(templateBytes(['mail', m.int])).toString('base64');
+  t.like(await backlogOf(client, [{ space: 'jobs', template, slots: 1 } as never]), { ready: 2 });
 });

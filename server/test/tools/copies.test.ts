@@ -1,5 +1,5 @@
 /** Compares an import and a mirror with their original, in everything that a worker can see. */
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -8,7 +8,7 @@ import { type Client, connect, float, t as m, metaOf, type Space } from '@tuplet
 import { mirrorSpace } from '@tuplet/tools/mirror/space-mirror';
 import test, { type ExecutionContext } from 'ava';
 import { exportCluster } from '../../src/cli/backup/export-file.ts';
-import { importFile } from '../../src/cli/backup/import-file.ts';
+import { type ImportOptions, importFile } from '../../src/cli/backup/import-file.ts';
 import { originOf } from '../../src/cli/server-knowledge.ts';
 import { startHouse } from '../contract/house.ts';
 import { startRealTimeNode } from '../example.ts';
@@ -16,11 +16,6 @@ import { startSecured } from '../gateway/secured.ts';
 
 const hourMs = 3_600_000;
 const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
-const settings = {
-  rules: [{ tag: 'pay', fields: [1], spread: 4, ordered: true }],
-  takeLimits: [{ tag: 'limited', atOnce: 1 }],
-  keepDone: '1d',
-};
 const trace = {
   traceparent: '00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01',
   tracestate: 'a=b',
@@ -35,7 +30,7 @@ async function newClusters(t: ExecutionContext) {
       await client.close();
       await node.close();
     });
-    await client.admin.createSpace('jobs', { ...settings, ...quotas });
+    await client.admin.createSpace('jobs', { keepDone: '1d', ...quotas });
     return client;
   };
   const [from, to] = await Promise.all([start(), start({ maxTuples: 5, maxWriteRate: 10 })]);
@@ -44,6 +39,8 @@ async function newClusters(t: ExecutionContext) {
 
 /** Writes a tuple for each thing that a worker can see. */
 async function fill(space: Space): Promise<void> {
+  await space.define('pay', { key: 1, ordered: true });
+  await space.define('limited', { concurrency: { total: 1 } });
   await space.writeMany(Array.from({ length: 60 }, (_, n) => ['pay', 'ann', n]));
   await space.write(['pay', 'ann', 60], { delayMs: hourMs });
   await space.writeMany([0, 1, 2].map((n) => ['limited', n]));
@@ -69,7 +66,6 @@ async function work(space: Space): Promise<void> {
   const head = await space.claim(['pay', 'ann', 3]);
   await head.save(['pay', 'ann', 3, 'half']);
   await head.fail('no bank', { retryInMs: hourMs });
-  // It is older, but must wait for the job that has begun.
   await space.jobs.redrive(['pay', 'ann', 2]);
 }
 
@@ -111,17 +107,100 @@ async function mirror(
   await mirroring;
 }
 
+function newFile(t: ExecutionContext): string {
+  const folder = mkdtempSync(join(tmpdir(), 'tuplet-copies-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  return join(folder, 'all.ndjson');
+}
+
+/** Returns the name of the file. */
+async function exported(t: ExecutionContext, client: Client): Promise<string> {
+  const file = newFile(t);
+  const { signal } = new AbortController();
+  await exportCluster(client, { file, space: undefined, signal, onGroup: () => undefined });
+  return file;
+}
+
+async function imported(
+  t: ExecutionContext,
+  client: Client,
+  file: string,
+  options: Partial<ImportOptions> = {},
+): Promise<void> {
+  const { signal } = new AbortController();
+  const usual = { file, space: undefined, after: 0, signal, onProgress: () => undefined };
+  t.is((await importFile(client, { ...usual, ...options })).failure, undefined);
+}
+
+test('an import has the definitions of its original, also in another space', async (t) => {
+  const { from, to } = await newClusters(t);
+  const together = [['mail', 'sms']];
+  await from.admin.createSpace('shop', { together });
+  await to.admin.createSpace('other', { together });
+  const shop = from.space('shop');
+  await shop.define('user', { key: [1, '2.id'], unique: true, version: 3 });
+  await shop.define('plain', { version: 2 });
+  await shop.define(['mail', 'sms'], {
+    ...{ key: 1, ordered: true, fair: true, weights: { acme: 3 }, priority: '2.rank' },
+    ...{ concurrency: { total: 5, perKey: 2 }, rate: { total: '9/s', perKey: '1/250ms' } },
+  });
+  await shop.put(['user', 'eu', { id: 7 }]);
+  const file = await exported(t, from);
+  await imported(t, to, file);
+  await imported(t, to, file, { space: 'other' });
+  for (const copy of [to.space('shop'), to.space('other')]) {
+    t.deepEqual(await copy.definitions(), await shop.definitions());
+    t.deepEqual(await copy.get('user', ['eu', 7]), ['user', 'eu', { id: 7 }]);
+  }
+});
+
+test('an import does not change a definition, and warns if the file has another one', async (t) => {
+  const { from, to, source, target } = await newClusters(t);
+  await source.define('user', { key: 1, version: 5 });
+  await target.define('user', { key: 1, unique: true });
+  const warnings: string[] = [];
+  await imported(t, to, await exported(t, from), { onWarning: (text) => warnings.push(text) });
+  t.deepEqual(await target.definitions(), [{ tags: ['user'], key: 1, unique: true, version: 1 }]);
+  t.regex(warnings.join(), /^space jobs keeps its definition user --key 1 --unique, but/);
+});
+
+test('the rules in an export of 0.12.0 become definitions and groups of tags', async (t) => {
+  const { to } = await newClusters(t);
+  const rules = [
+    { tag: 'job', spread: 64, fields: [2] },
+    { tags: ['in', { $bytes: '01' }], spread: 8, fields: [1], ordered: true },
+  ];
+  const takeLimits = [{ tag: 'call', max: 5, perMs: 250 }];
+  const lines = [
+    { space: 'old', rules, takeLimits, fair: [{ tag: 'mail', by: 1 }] },
+    { space: 'alike', like: 'old' },
+    { space: 'old', tuple: ['in', 'ann', 1] },
+    { space: 'old', tuple: ['in', 'ann', 2], state: 'queued' },
+    { space: 'old', tuple: ['in', 'ann', 3], state: 'queued', delayEnd: '2100-01-01T00:00:00Z' },
+  ];
+  const file = newFile(t);
+  writeFileSync(file, lines.map((line) => JSON.stringify(line)).join('\n'));
+  await imported(t, to, file);
+  const old = to.space('old');
+  const ordered = { tags: ['in', Uint8Array.of(1)], key: 1, ordered: true, version: 1 };
+  const keyed = { tags: ['job'], key: 2, version: 1 };
+  t.deepEqual(await old.definitions(), [
+    { tags: ['call'], rate: { total: '5/250ms' }, version: 1 },
+    ordered,
+    keyed,
+    { tags: ['mail'], key: 1, fair: true, version: 1 },
+  ]);
+  t.deepEqual(await to.space('alike').definitions(), [ordered, keyed]);
+  t.deepEqual((await to.admin.describeSpace('old')).together, [ordered.tags]);
+  t.is(await old.count(['in', m.rest], { states: ['ready'] }), 2);
+  t.deepEqual(await old.readMany(['in', m.rest], { states: ['delayed'] }), [['in', 'ann', 3]]);
+});
+
 test('an import is equal to its original, whatever the quotas [3.38]', async (t) => {
   const { from, to, source, target } = await newClusters(t);
   await fill(source);
   await work(source);
-  const folder = mkdtempSync(join(tmpdir(), 'tuplet-copies-'));
-  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
-  const { signal } = new AbortController();
-  const options = { file: join(folder, 'all.ndjson'), space: undefined, signal };
-  await exportCluster(from, { ...options, onGroup: () => undefined });
-  const { failure } = await importFile(to, { ...options, after: 0, onProgress: () => undefined });
-  t.is(failure, undefined);
+  await imported(t, to, await exported(t, from));
   t.deepEqual(await visible(target), await visible(source));
   t.is(await target.claim(['job', 'stopped'], { waitMs: 0 }), undefined);
   const running = await target.claim(['job', 'running']);

@@ -64,13 +64,39 @@ test('explain tells where and how a take searches', async (t) => {
   const { client, space } = await startHouse(t, { partitions: 4 });
   for (let each = 0; each < 3; each += 1) await space.write(['job', each]);
   const pinned = await client.admin.explainTake('jobs', ['job', 1]);
-  t.like(pinned, { length: 1, 0: { matches: 1, examined: 3, indexFields: [] } });
+  t.like(pinned, { length: 1, 0: { matches: 1, examined: 3, index: '' } });
   const { text } = await explained(client, space, '*,1');
   t.regex(text, /\n\nA TAKE ASKS +EXAMINED +INDEX\npartitions 1-4 +3 +none$/);
   await space.writeMany(Array.from({ length: 500 }, (_, at) => ['job', at + 10]));
   // The first search begins to build an index.
   let [search] = await client.admin.explainTake('jobs', ['job', 1]);
-  while (search?.indexFields.length === 0)
-    [search] = await client.admin.explainTake('jobs', ['job', 1]);
-  t.like(search, { matches: 1, examined: 1, indexFields: [0, 1] });
+  while (search?.index === '') [search] = await client.admin.explainTake('jobs', ['job', 1]);
+  t.like(search, { matches: 1, examined: 1, index: '0, 1' });
+});
+
+test('explain shows the index of a sorted take', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.writeMany(Array.from({ length: 500 }, (_, at) => ['player', at, { age: at % 90 }]));
+  const explain = async (): Promise<string> =>
+    (await explained(client, space, 'player,...', { orderBy: '2.age' })).text;
+  // The first search begins to build the index.
+  while ((await explain()).endsWith('none'));
+  t.regex(await explain(), / 0, sorted by 2\.age$/);
+});
+
+test('explain names the definition that holds jobs back', async (t) => {
+  const { client, space } = await startHouse(t);
+  await space.define('mail', { key: 1, ordered: true });
+  await space.define('call', { rate: { total: '1/d' } });
+  await space.define('user', { key: 1, unique: true });
+  await space.writeMany([
+    ['mail', 'ann', 1],
+    ['mail', 'ann', 2],
+    ['user', 1],
+  ]);
+  await space.claim(['mail', 'ann', 1]);
+  const found = await explained(client, space, 'mail|user,...');
+  t.deepEqual(jsonOf(found).limited, [{ tags: ['mail'], key: 1, ordered: true, version: 1 }]);
+  const { text } = await explained(client, space, 'mail,...');
+  t.regex(text, /why mail,ann,2 waits:\nA definition holds it back: mail --key 1 --ordered\./);
 });

@@ -94,6 +94,14 @@ test('KEDA gets the number of ready and claimed jobs that match its template', a
   t.deepEqual([await spec(), await count()], [metrics(5), metrics(201)]);
 });
 
+test('KEDA gets no jobs that a limit holds back', async (t) => {
+  const { space, count } = await start(t);
+  await space.define('mail', { concurrency: { total: 3 } });
+  await space.writeMany([...Array(200).fill(['mail', 'plain']), ['other']]);
+  await space.claim(['mail', 'plain']);
+  t.deepEqual(await count(), metrics(3));
+});
+
 test('a stream tells KEDA when the first job comes and the last one goes', async (t) => {
   const { space, stream } = await start(t);
   const answers = stream();

@@ -100,11 +100,11 @@ test.serial(
   },
 );
 
-test('a copy that waits for a take limit gets new content', async (t) => {
-  const options = { takeLimits: [{ tag: 'job', atOnce: 1 }] };
-  const [source, target] = await Promise.all([newSpace(t, options), newCopy(t, options)]);
+test('a copy that waits for a limit gets new content', async (t) => {
+  const [source, target] = await Promise.all([newSpace(t), newCopy(t)]);
+  await source.define('job', { concurrency: { total: 1 } });
   await mirrored(source, target, async () => {
-    const states = ['ready', 'queued'] as const;
+    const states = ['ready'] as const;
     await source.writeMany([
       ['job', 1],
       ['job', 2],
@@ -117,6 +117,77 @@ test('a copy that waits for a take limit gets new content', async (t) => {
     while ((await target.count(['job', 2], { states })) > 0) await pause(20);
   });
   t.is(await target.count(['job', 1], { states: ['dead'] }), 1);
+});
+
+test('a copy has the definitions of its original before the first tuple, and follows them', async (t) => {
+  const together = [['in', 'out']];
+  const [source, target] = await Promise.all([newSpace(t, { together }), newCopy(t, { together })]);
+  await source.define('job', { key: 1, ordered: true, version: 3 });
+  await source.define('in', { rate: { total: '5/s' }, version: 4 });
+  await target.define(['in', 'out'], { key: 1, fair: true });
+  await source.write(['job', 1]);
+  await mirrored(source, target, async () => {
+    await until(target, 1, 1);
+    t.deepEqual(await target.definitions(), [
+      ...(await source.definitions()),
+      { tags: ['out'], version: 2 },
+    ]);
+    await source.define('job', { concurrency: { total: 2 }, version: 4 });
+    while ((await target.definitions())[1]?.version !== 4) await pause(20);
+    t.deepEqual((await target.definitions())[1], (await source.definitions())[1]);
+  });
+});
+
+test('a copy loses a unique key before it gets the duplicates', async (t) => {
+  const [source, target] = await Promise.all([newSpace(t), newCopy(t)]);
+  await source.define('job', { key: 1, unique: true });
+  await source.write(['job', 1]);
+  await mirrored(source, target, async () => {
+    await until(target, 1, 1);
+    await source.define('job', { version: 2 });
+    await source.writeMany([
+      ['job', 1],
+      ['job', 2],
+    ]);
+    await until(target, 2, 1);
+    t.is(await target.count(['job', 1]), 2);
+  });
+});
+
+test('a mirror starts again for a new unique key, and sets it when the old duplicates are gone', async (t) => {
+  const [source, target] = await Promise.all([newSpace(t), newCopy(t)]);
+  const [, second] = await source.writeMany([
+    ['job', 1],
+    ['job', 1],
+  ]);
+  await mirrored(source, target, () => until(target, 1, 2));
+  await source.cancel(second ?? 0);
+  await source.define('job', { key: 1, unique: true });
+  await mirrored(source, target, async () => {
+    while ((await target.definitions()).length === 0) await pause(20);
+    t.deepEqual(await target.get('job', 1), ['job', 1]);
+    await source.define('user', { key: 1, unique: true });
+    await source.put(['user', 1]);
+    // Only the end of the mirror can end this test.
+    await new Promise(() => undefined);
+  });
+  t.is(await target.count(['user', 1]), 0);
+});
+
+test('the copy of a unique key keeps its newest tuple while a worker has the old one', async (t) => {
+  const [source, target] = await Promise.all([newSpace(t), newCopy(t)]);
+  await source.define('user', { key: 1, unique: true });
+  await source.put(['user', 1, 'old']);
+  await source.write(['job', 0]);
+  await mirrored(source, target, async () => {
+    const old = await source.claim(['user', 1, 'old']);
+    await (await source.claim(['job', 0])).complete([['user', 1, 'new']]);
+    await target.read(['user', 1, 'new'], { waitMs: 60_000 });
+    await old.save(['user', 1, 'saved']);
+    await source.write(['job', 1]);
+    await until(target, 1, 1);
+    t.deepEqual(await target.get('user', 1), ['user', 1, 'new']);
+  });
 });
 
 /** The object with a replacement for one of its methods, or for a group of them. */

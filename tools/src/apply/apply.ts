@@ -1,18 +1,35 @@
 /** Runs `tuplet apply`: prints the changes that a file needs, and makes them. */
 
+import type { Access, TagDefinition } from '@tuplet/client';
 import type { Session } from '../client-command.ts';
 import { defined } from '../defined.ts';
+import { redefine } from '../definitions.ts';
+import { parseTuple } from '../language/language.ts';
 import { say } from '../terminal.ts';
-import { limitFromJson, ruleFromJson } from '../value-json.ts';
 import { accessWith, type Change, changesOf, problemsIn, type ServerChecks } from './changes.ts';
-import type { Item } from './cluster-file.ts';
-import { contentOf, fileOf, yamlOf } from './content.ts';
+import type { Item, SpaceEntry } from './cluster-file.ts';
+import { type Content, contentOf, fileOf, yamlOf } from './content.ts';
 
 /** Prints the spaces, roles and users of the cluster as a file. */
-export async function showCluster({ client: { admin }, show }: Session): Promise<void> {
-  const { access } = await admin.describeAccess();
-  const file = fileOf(contentOf(await admin.listSpaces(), access));
-  show(file, yamlOf(file));
+export async function showCluster(session: Session): Promise<void> {
+  const { access } = await session.client.admin.describeAccess();
+  const file = fileOf(await readContent(session, access, () => true));
+  session.show(file, yamlOf(file));
+}
+
+/** Reads the definitions of only some spaces, because that asks all partitions. */
+async function readContent(
+  { client, signal, progress }: Session,
+  access: Access,
+  needsDefinitions: (space: string) => boolean,
+): Promise<Content> {
+  const spaces = await client.admin.listSpaces({ signal });
+  const definitions = new Map<string, readonly TagDefinition[]>();
+  for (const { name } of spaces.filter((each) => needsDefinitions(each.name))) {
+    definitions.set(name, await client.space(name).definitions({ signal }));
+    progress();
+  }
+  return contentOf(spaces, access, definitions);
 }
 
 /** Prints the changes that these items of files need, and makes them unless `isDry` is set. */
@@ -25,7 +42,9 @@ export async function apply(
   const { client, signal } = session;
   // First, because it makes the node catch up, so that the spaces are current too.
   const { access } = await client.admin.describeAccess({ signal });
-  const content = contentOf(await client.admin.listSpaces({ signal }), access);
+  const content = await readContent(session, access, (space) =>
+    items.some(({ name, settings }) => name === space && 'definitions' in settings),
+  );
   const changes = changesOf(items, content);
   const problems = problemsIn(items, changes, access, content, checks);
   for (const problem of problems) say(problem);
@@ -57,23 +76,32 @@ Correct the cause, and run the command again.`);
 
 /** Makes the changes, and adds them to `done`. */
 async function make(
-  { client: { admin }, signal, progress }: Session,
+  session: Session,
   changes: readonly Change[],
   done: Set<Change>,
 ): Promise<void> {
+  const {
+    client: { admin },
+    signal,
+    progress,
+  } = session;
   for (const change of changes) {
     const { item, isNew } = change;
     if (item.kind !== 'space') continue;
-    const { rules, takeLimits, fair, ...settings } = item.settings;
-    const lists = { takeLimits: takeLimits?.map(limitFromJson), fair: fair?.map(limitFromJson) };
+    const { definitions, together, ...settings } = item.settings;
     if (isNew) {
-      const all = { ...settings, ...defined({ ...lists, rules: rules?.map(ruleFromJson) }) };
-      await admin.createSpace(item.name, all, { signal });
+      const groups =
+        typeof together === 'object' ? together.map((tags) => tags.flatMap(parseTuple)) : together;
+      await admin.createSpace(
+        item.name,
+        { ...settings, ...defined({ together: groups }) },
+        { signal },
+      );
     } else {
-      const { like, together, maxErrors, tupleBytesMax, ...quotas } = settings;
-      const change = { ...quotas, ...defined(lists), replaceLists: true };
-      await admin.setSpaceQuotas(item.name, change, { signal });
+      const { like, maxErrors, tupleBytesMax, ...quotas } = settings;
+      await admin.setSpaceQuotas(item.name, quotas, { signal });
     }
+    if (definitions !== undefined) await defineAll(session, item.name, definitions);
     done.add(change);
     progress();
   }
@@ -83,6 +111,17 @@ async function make(
   const items = others.map(({ item }) => item);
   await admin.changeAccess((access) => accessWith(access, items), { signal });
   for (const change of others) done.add(change);
+}
+
+async function defineAll(
+  { client, signal }: Session,
+  name: string,
+  definitions: NonNullable<SpaceEntry['definitions']>,
+): Promise<void> {
+  const space = client.space(name);
+  const present = await space.definitions({ signal });
+  for (const [tags, definition] of Object.entries(definitions))
+    await redefine(space, present, { ...definition, tags: parseTuple(tags) }, { signal });
 }
 
 function textOf({ item, isNew, settings }: Change): string {

@@ -1,10 +1,12 @@
 /** Finds what must change so that a cluster has the spaces, roles and users in a file. */
-import type { Access, Writable } from '@tuplet/client';
-import { limits, type RoutingRule, rights as rightNumbers } from '@tuplet/proto';
+import type { Access, Definition, Writable } from '@tuplet/client';
+import { limits, rights as rightNumbers } from '@tuplet/proto';
 import type { Access as AccessMessage } from '@tuplet/proto/contract';
 import { defined } from '../defined.ts';
+import { isPlain, optionsText, tagsText } from '../definitions.ts';
 import { formatValue } from '../language/format.ts';
-import type { Item, SpaceEntry } from './cluster-file.ts';
+import { parseTuple } from '../language/language.ts';
+import type { Item, RoleEntry, SpaceEntry } from './cluster-file.ts';
 import type { Content } from './content.ts';
 
 /** A space, role or user that the file creates or changes. */
@@ -27,9 +29,9 @@ export interface ServerChecks {
       readonly like: string | undefined;
       readonly together: boolean | undefined;
       readonly tupleBytesMax: number;
-      readonly rules: readonly RoutingRule[];
     },
   ): string | undefined;
+  definition(definition: Definition): string | undefined;
   access(access: AccessMessage): string | undefined;
 }
 
@@ -39,6 +41,9 @@ export function changesOf(items: readonly Item[], content: Content): readonly Ch
     const current = content[item.kind].get(item.name);
     const before = textsOf(current ?? {});
     const after = textsOf({ ...current, ...comparable(item, content) });
+    // The tags that the file does not name keep their definitions.
+    for (const name of before.keys())
+      if (isDefinition(name) && !after.has(name)) before.delete(name);
     const settings = [...new Set([...before.keys(), ...after.keys()])]
       .map((name) => ({ name, from: before.get(name), to: after.get(name) }))
       .filter(({ from, to }) => from !== to);
@@ -53,25 +58,39 @@ function comparable({ kind, settings }: Item, { space }: Content): object {
   return { ...settings, like: space.get(settings.like)?.like ?? settings.like };
 }
 
-/** The settings as texts. Each space in the grants of a role counts as a setting. */
-function textsOf(settings: object): ReadonlyMap<string, string> {
-  const { grants = {}, ...others } = settings as Readonly<Record<string, Writable>>;
+/** The settings as texts. Each space in the grants of a role counts as a setting, and so does each tag. */
+function textsOf(settings: object): Map<string, string | undefined> {
+  const { grants = {}, definitions = {}, ...others } = settings as RoleEntry & SpaceEntry;
   const all = [
     ...Object.entries(others),
-    ...Object.entries(grants ?? {}).map(
-      ([spaces, rights]) => [`grants.${spaces}`, rights] as const,
-    ),
+    ...Object.entries(grants).map(([spaces, rights]) => [`grants.${spaces}`, rights] as const),
   ];
-  return new Map(all.map(([name, value]) => [name, settingText(value)]));
+  const texts = new Map<string, string | undefined>(
+    all.map(([name, value]) => [name, settingText(value)]),
+  );
+  for (const [names, definition] of Object.entries(definitions)) {
+    const tags = parseTuple(names);
+    const shared = tags.length > 1 ? ` (for ${tagsText(tags)})` : '';
+    const text = isPlain(definition) ? undefined : optionsText(definition) + shared;
+    for (const tag of tags) texts.set(`definitions.${formatValue(tag)}`, text);
+  }
+  return texts;
 }
 
-/** The order of rules, rights and roles does not matter. */
+function isDefinition(setting: string): boolean {
+  return setting.startsWith('definitions.');
+}
+
+/** The order of tags, rights and roles does not matter. */
 function settingText(value: Writable): string {
   if (!Array.isArray(value)) return formatValue(value);
-  return value.map(formatValue).sort().join(', ') || 'none';
+  const texts = value.map((each) =>
+    Array.isArray(each) ? `[${settingText(each)}]` : formatValue(each),
+  );
+  return texts.sort().join(', ') || 'none';
 }
 
-/** All other settings of a space are fixed when it is created. */
+/** Apart from its definitions, all other settings of a space are fixed when it is created. */
 const changeable: readonly string[] = [
   'maxTuples',
   'maxBytes',
@@ -79,8 +98,6 @@ const changeable: readonly string[] = [
   'maxReaderBytes',
   'keepDone',
   'maxDoneBytes',
-  'takeLimits',
-  'fair',
 ];
 
 /** Returns why the file cannot be applied, each with its line. */
@@ -103,7 +120,7 @@ export function problemsIn(
     .filter(({ item, isNew }) => item.kind === 'space' && !isNew)
     .flatMap(({ item, settings }) =>
       settings
-        .filter(({ name }) => !changeable.includes(name))
+        .filter(({ name }) => !changeable.includes(name) && !isDefinition(name))
         .map(
           ({ name, from, to }) =>
             `${item.place.in(name)}: space ${item.name} exists, and its ${name} cannot be changed from ${from} to ${to}`,
@@ -118,15 +135,13 @@ function spaceProblem(
   spaces: ReadonlySet<string>,
   checks: ServerChecks,
 ): string | undefined {
-  const { like, together, rules = [], tupleBytesMax = limits.tupleBytesDefault } = settings;
-  // Only equal tags matter here, so numbers stand for them.
-  const texts = rules.flatMap(({ tag, tags = [tag] }) => tags.map((each) => JSON.stringify(each)));
-  const numbered = rules.map(({ tag, tags = [tag], ...rule }) => {
-    const [first = 0, ...moreTags] = tags.map((each) => texts.indexOf(JSON.stringify(each)));
-    return { ...rule, tag: first, moreTags };
-  });
-  const problem = checks.space(name, { like, together, tupleBytesMax, rules: numbered });
+  const { like, together, tupleBytesMax = limits.tupleBytesDefault } = settings;
+  const problem = checks.space(name, { like, together: Boolean(together), tupleBytesMax });
   if (problem !== undefined) return `space ${name}: ${problem}`;
+  for (const [tags, definition] of Object.entries(settings.definitions ?? {})) {
+    const mistake = checks.definition(definition);
+    if (mistake !== undefined) return `space ${name}, definition of ${tags}: ${mistake}`;
+  }
   // The original of an existing space may have been dropped.
   if (like === undefined || spaces.has(like) || spaces.has(name)) return undefined;
   return `space ${name} is like ${like}, which does not exist: create it first, or name it above`;

@@ -1,24 +1,24 @@
 /**
  * Reads the file of `tuplet apply`: spaces, roles and users by name, with the settings of the SDK.
- * Tags are written as in an export (see `value-json.ts`).
+ * Tags are written as on the command line.
  */
 import { readFileSync } from 'node:fs';
 import { text as textOf } from 'node:stream/consumers';
-import type { FairRule, Right, SpaceQuotas, Value } from '@tuplet/client';
+import type { Definition, Limits, Right, SpaceQuotas } from '@tuplet/client';
 import { failureLimitMax, limits, rightNames } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
 import { isCollection, isNode, isPair, LineCounter, parseAllDocuments } from 'yaml';
-import { defined } from '../defined.ts';
+import { parseField, parseRate } from '../definitions.ts';
 import { formatDuration, parseCount, parseDuration, parseNames, parseSize } from '../duration.ts';
 import { UsageError } from '../exit.ts';
-import { type LimitJson, type RuleJson, valueFromJson, valueToJson } from '../value-json.ts';
+import { formatValue } from '../language/format.ts';
+import { LanguageError, parseTuple } from '../language/language.ts';
 
-export interface SpaceEntry extends Omit<SpaceQuotas, 'takeLimits' | 'fair'> {
-  readonly fair?: readonly LimitJson<FairRule>[];
-  readonly takeLimits?: readonly LimitJson[];
+export interface SpaceEntry extends SpaceQuotas {
+  /** By tag, or by several such as `mail,sms`. */
+  readonly definitions?: Readonly<Record<string, Omit<Definition, 'version'>>>;
   readonly like?: string;
-  readonly rules?: readonly RuleJson[];
-  readonly together?: boolean;
+  readonly together?: boolean | readonly (readonly string[])[];
   readonly tupleBytesMax?: number;
   readonly maxErrors?: number;
 }
@@ -113,7 +113,7 @@ function parsed<T>(parse: (text: string) => T): Reader<T> {
     try {
       return parse(String(value));
     } catch (error) {
-      if (!(error instanceof InvalidArgumentError)) throw error;
+      if (!(error instanceof InvalidArgumentError || error instanceof LanguageError)) throw error;
       return place.fail(`invalid value "${value}": ${error.message}`);
     }
   };
@@ -124,65 +124,40 @@ const string = parsed((text) => text);
 const flag: Reader<boolean> = (value, place) =>
   typeof value === 'boolean' ? value : place.fail('expected true or false');
 
-const tag: Reader<unknown> = (value, place) => {
-  try {
-    return valueToJson(valueFromJson(value) as Value);
-  } catch (error) {
-    return place.fail(error instanceof Error ? error.message : String(error));
-  }
+/** The tags in a text such as `mail,sms`, each in its usual spelling. */
+const tags = parsed((text) => parseTuple(text).map(formatValue));
+
+const together: Reader<NonNullable<SpaceEntry['together']>> = (value, place) => {
+  if (!Array.isArray(value)) return flag(value, place);
+  const groups = listOf(listOf(tags))(value, place).map((group) => group.flat());
+  return groups.length > 0 && groups;
 };
 
-const ruleSettings = settingsOf<Partial<RuleJson>>({
-  tag,
-  tags: listOf(tag),
-  spread: parsed(parseCount(limits.spreadMin, limits.slotCount)),
-  fields: listOf(parsed(parseCount(1, limits.arityMax - 1))),
-  ordered: flag,
-});
+const field = parsed(parseField);
 
-function isTagged(tag: unknown, tags: readonly unknown[] | undefined): boolean {
-  return tags === undefined ? tag !== undefined : tag === undefined && tags.length > 0;
+function limitsOf<Limit>(limit: Reader<Exclude<Limit, undefined>>): Reader<Limits<Limit>> {
+  return settingsOf<Limits<Limit>>({ total: limit, perKey: limit });
 }
 
-const rule: Reader<RuleJson> = (value, place) => {
-  const { tag, tags, spread, fields, ordered } = ruleSettings(value, place);
-  if (!isTagged(tag, tags) || spread === undefined || fields === undefined)
-    return place.fail('a rule needs tag or tags, spread and fields');
-  const tagged = tags === undefined ? { tag } : { tags };
-  return { ...tagged, spread, fields, ...(ordered ? { ordered } : {}) };
-};
-
-const limitSettings = settingsOf<Partial<LimitJson>>({
-  tag,
-  tags: listOf(tag),
-  fields: listOf(parsed(parseCount(1, limits.arityMax - 1))),
-  atOnce: parsed(parseCount(1)),
-  max: parsed(parseCount(1)),
-  perMs: parsed(parseCount(1)),
+const definition = settingsOf<Omit<Definition, 'version'>>({
+  key: (value, place) => (Array.isArray(value) ? listOf(field) : field)(value, place),
+  unique: flag,
+  ordered: flag,
+  fair: flag,
+  weights: mapOf(parsed(parseCount(1))),
+  priority: field,
+  concurrency: limitsOf(parsed(parseCount(1, 2 ** 32 - 1))),
+  rate: limitsOf(parsed(parseRate)),
 });
 
-const takeLimit: Reader<LimitJson> = (value, place) => {
-  const { tag, tags, atOnce, max, perMs, ...limit } = limitSettings(value, place);
-  if (
-    !isTagged(tag, tags) ||
-    (atOnce ?? max) === undefined ||
-    (max === undefined) !== (perMs === undefined)
-  )
-    return place.fail('a limit needs tag or tags, and also atOnce, or max with perMs, or both');
-  // The servers return a single tag as `tag`, so a list of one would always look like a change.
-  const tagged = tags === undefined || tags.length === 1 ? { tag: tags?.[0] ?? tag } : { tags };
-  return { ...tagged, ...limit, ...defined({ atOnce, max, perMs }) };
-};
-
-const fairSettings = settingsOf<{ readonly tag?: unknown; readonly by?: number }>({
-  tag,
-  by: parsed(parseCount(1, limits.arityMax - 1)),
-});
-
-const fairRule: Reader<LimitJson<FairRule>> = (value, place) => {
-  const { tag, by } = fairSettings(value, place);
-  if (tag === undefined || by === undefined) return place.fail('a fair rule needs tag and by');
-  return { tag, by };
+const definitions: Reader<NonNullable<SpaceEntry['definitions']>> = (value, place) => {
+  const known = new Set<string>();
+  for (const [names, , at] of entriesOf(value, place))
+    for (const tag of tags(names, at)) {
+      if (known.has(tag)) at.fail(`the tag ${tag} already has a definition`);
+      known.add(tag);
+    }
+  return mapOf(definition)(value, place);
 };
 
 const rights: Reader<readonly Right[]> = (value, place) => {
@@ -204,13 +179,11 @@ const fileSettings = settingsOf<{
         maxReaderBytes: parsed(parseSize(0)),
         keepDone: parsed((text) => formatDuration(parseDuration(text))),
         maxDoneBytes: parsed(parseSize(1)),
-        takeLimits: listOf(takeLimit),
-        fair: listOf(fairRule),
+        definitions,
         maxErrors: parsed(parseCount(0, failureLimitMax)),
         tupleBytesMax: parsed(parseSize(1, limits.tupleBytesMax)),
         like: string,
-        rules: listOf(rule),
-        together: flag,
+        together,
       },
       // The name until 0.11.0.
       new Map([['maxFailures', 'maxErrors']]),

@@ -1,9 +1,10 @@
 /** The spaces, roles and users of a cluster, and the file that `tuplet apply --show` prints. */
-import type { Access, Right, SpaceDescription } from '@tuplet/client';
+import type { Access, Right, SpaceDescription, TagDefinition } from '@tuplet/client';
 import { doneBytesDefault, failuresMaxDefault, limits, rightNames } from '@tuplet/proto';
 import { Document, isScalar, visit } from 'yaml';
+import { isPlain } from '../definitions.ts';
 import { formatDuration } from '../duration.ts';
-import { limitToJson, ruleToJson } from '../value-json.ts';
+import { formatTuple, formatValue } from '../language/format.ts';
 import type { RoleEntry, SpaceEntry, UserEntry } from './cluster-file.ts';
 
 /** All spaces, roles and users of a cluster, with all their settings. */
@@ -14,20 +15,29 @@ export interface Content {
 }
 
 /** Describes a cluster with the settings of a file. Spaces come in the order of their creation. */
-export function contentOf(spaces: readonly SpaceDescription[], { roles, users }: Access): Content {
+export function contentOf(
+  spaces: readonly SpaceDescription[],
+  { roles, users }: Access,
+  definitions: ReadonlyMap<string, readonly TagDefinition[]> = new Map(),
+): Content {
   const byAge = [...spaces].sort((one, other) => one.id - other.id);
   return {
     space: new Map(
-      byAge.map(({ name, routingName: like, rules, ...space }) => {
+      byAge.map(({ name, routingName: like, ...space }) => {
         const { maxTuples, maxBytes, maxWriteRate, maxErrors, tupleBytesMax, together } = space;
-        const takeLimits = space.takeLimits.map(limitToJson);
-        const fair = space.fair.map(limitToJson);
         const { maxReaderBytes } = space;
-        const quotas = { maxTuples, maxBytes, maxWriteRate, maxReaderBytes, takeLimits, fair };
+        const quotas = { maxTuples, maxBytes, maxWriteRate, maxReaderBytes };
         const { keepDone = 0, maxDoneBytes = doneBytesDefault } = space;
         const history = { keepDone: formatDuration(keepDone), maxDoneBytes };
-        const routing = { like, rules: rules.map(ruleToJson), together };
-        return [name, { ...quotas, ...history, maxErrors, tupleBytesMax, ...routing }];
+        const routing = {
+          like,
+          together:
+            typeof together === 'boolean'
+              ? together
+              : together.map((tags) => tags.map(formatValue)),
+        };
+        const defined = { definitions: definitionsEntry(definitions.get(name) ?? []) };
+        return [name, { ...quotas, ...history, maxErrors, tupleBytesMax, ...routing, ...defined }];
       }),
     ),
     role: new Map(
@@ -45,6 +55,15 @@ export function contentOf(spaces: readonly SpaceDescription[], { roles, users }:
   };
 }
 
+/** A file has no versions, because `tuplet apply` raises them. */
+function definitionsEntry(all: readonly TagDefinition[]): NonNullable<SpaceEntry['definitions']> {
+  return Object.fromEntries(
+    all
+      .filter((each) => !isPlain(each))
+      .map(({ tags, version: _, ...options }) => [formatTuple(tags), options]),
+  );
+}
+
 /** The defaults, which `fileOf` leaves out. */
 const defaults: Readonly<Record<string, unknown>> = {
   maxTuples: 0,
@@ -53,9 +72,7 @@ const defaults: Readonly<Record<string, unknown>> = {
   maxReaderBytes: 0,
   keepDone: '0',
   maxDoneBytes: doneBytesDefault,
-  takeLimits: [],
-  fair: [],
-  rules: [],
+  definitions: {},
   together: false,
   maxErrors: failuresMaxDefault,
   tupleBytesMax: limits.tupleBytesDefault,
@@ -67,9 +84,9 @@ const defaults: Readonly<Record<string, unknown>> = {
 /** Returns the file that creates this content in a new cluster. */
 export function fileOf({ space, role, user }: Content): object {
   const present = new Set<string | undefined>();
-  const spaces = [...space].map(([name, { like, rules, together, ...settings }]) => {
+  const spaces = [...space].map(([name, { like, together, ...settings }]) => {
     // Write out the routing if the original space was dropped. A newer one may have its name.
-    const routing = present.has(like) ? { like } : { rules, together };
+    const routing = present.has(like) ? { like } : { together };
     present.add(name);
     return [name, { ...settings, ...routing }] as const;
   });

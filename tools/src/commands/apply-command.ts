@@ -16,7 +16,12 @@ const help = `
 The file is YAML or JSON:
 
   spaces:
-    jobs: { maxTuples: 100000, rules: [{ tag: job, spread: 64, fields: [1] }] }
+    jobs:
+      maxTuples: 100000
+      together: [[mail, sms]]
+      definitions:
+        webhook: { key: 1, ordered: true, concurrency: { total: 50 } }
+        mail,sms: { key: 1, fair: true, weights: { acme: 3 }, rate: { perKey: 5/s } }
     done: { like: jobs }
   roles:
     worker: { grants: { jobs: [take, write], done: [write] } }
@@ -25,10 +30,12 @@ The file is YAML or JSON:
     resizer: { roles: [worker] }
 
 The settings of a space are the options of \`tuplet space create\`: maxTuples, maxBytes, maxWriteRate,
-maxReaderBytes, keepDone, maxDoneBytes, takeLimits, fair, maxErrors, tupleBytesMax, like, together
-and rules. What the file does not name stays as it is, and no space, role or user is deleted. Only quotas,
-take limits, fair rules and the history of a space can be changed. If another of its settings differs, the
-command names the line and changes nothing.
+maxReaderBytes, keepDone, maxDoneBytes, maxErrors, tupleBytesMax, like and together. What the file does not
+name stays as it is, and no space, role or user is deleted. Only the quotas, the history and the definitions
+of a space can be changed. If another of its settings differs, the command names the line and changes nothing.
+
+A definition has key, unique, ordered, fair, weights, priority, concurrency and rate: see \`tuplet define\`. It
+replaces all options of its tag, and gets the next version. \`mail: {}\` makes a tag plain.
 ${examples(
   'apply -f cluster.yaml --dry-run       # only show the changes',
   'apply -f cluster.yaml',

@@ -1,26 +1,27 @@
 /** `tuplet explain`: why a template finds no tuple. */
 import {
   type Client,
+  type OrderOptions,
   type PartitionSearch,
   type Space,
-  type TakeLimit,
   type Template,
   type TupleState,
   TupletError,
-  templateBytes,
   type Writable,
 } from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
 import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
-import { type Compared, compare, compared, patternsOf, type Subject } from '../jobs/mismatch.ts';
+import { defined } from '../defined.ts';
+import { definitionJson, definitionText } from '../definitions.ts';
+import { limitsFor } from '../jobs/held-back.ts';
+import { type Compared, compared, type Subject } from '../jobs/mismatch.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { matcherKind } from '../language/format-template.ts';
 import { parseTemplate } from '../language/language.ts';
 import { shortened, type Tuple, table, tupleJson, tupleStates } from '../output.ts';
-import { limitToJson } from '../value-json.ts';
 import { causeFor, causeText } from './job-command.ts';
-import { limitText } from './space-commands.ts';
+import { addOrderOptions } from './tuple-commands.ts';
 
 /** Ready tuples that fail on the same conditions of a template. */
 interface Miss {
@@ -34,36 +35,40 @@ interface Miss {
 const missesShown = 5;
 
 export function addExplain(program: Command): void {
-  clientCommand(
+  const command = clientCommand(
     program,
     'explain <template>',
     'show what a template matches, or which conditions keep tuples out',
     { hasSpace: true },
-  )
+  );
+  addOrderOptions(command)
     .addHelpText(
       'after',
       `
 Counts the matches by state. Only ready tuples can be taken. If one is ready, compares it with the
-workers, and says why it waits.
+workers, says why it waits, and names the definitions whose order or limits can hold it back.
 
 Then shows which partitions a take asks, and how many ready tuples they compare to find all matches. A
-take stops at the first match. INDEX names the fields by which the tuples were found. Spaces with few
-tuples need no index. This part needs the rights of an administrator.
+take stops at the first match. INDEX names the fields by which the tuples were found and sorted. Spaces
+with few tuples need no index. This part needs the rights of an administrator.
 
 If no ready tuple matches, it compares the 1,000 oldest ones that have the same first field, or any if
 there are none, and shows the conditions on which they fail, the nearest first.
 
-Fields are counted from 0, as in routing rules: the tag is field 0.
+Fields are counted from 0: the tag is field 0.
 ${examples(
   "explain 'job,?int,eu'",
+  "explain 'player,...' --order-by 2 --descending",
   `explain --space mail 'mail,"5"'    # finds out that the tuples have the number 5`,
 )}`,
     )
     .action(
-      withClient(async ({ client, space, show }, text: string) => {
-        const found = await explained(client, space, text);
-        show(found.json, found.text);
-      }),
+      withClient(
+        async ({ client, space, show }, text: string, { orderBy, descending }: OrderOptions) => {
+          const found = await explained(client, space, text, defined({ orderBy, descending }));
+          show(found.json, found.text);
+        },
+      ),
     );
 }
 
@@ -72,12 +77,13 @@ export async function explained(
   client: Client,
   space: Space,
   text: string,
+  order: OrderOptions = {},
 ): Promise<{ readonly json: object; readonly text: string }> {
   const { admin } = client;
   const template = parseTemplate(text);
   const matches = await countsOf(space, template);
-  const searches = await admin.explainTake(space.name, template).catch(notPermitted);
-  const limited = matches.queued === 0 ? [] : await limitsFor(admin, space.name, template);
+  const searches = await admin.explainTake(space.name, template, order).catch(notPermitted);
+  const limited = matches.ready === 0 ? [] : await limitsFor(space, template);
   const misses = matches.ready > 0 ? [] : nearestMisses(await compared(space, template));
   const oldest =
     matches.ready === 0
@@ -90,7 +96,7 @@ export async function explained(
       tupleStates.map((state) => [state, String(matches[state])]),
     ),
     ...(limited.length > 0
-      ? [`${matches.queued} tuples are limited: ${limited.map(limitText).join('; ')}`]
+      ? [`ready jobs can be held back by: ${limited.map(definitionText).join('; ')}`]
       : []),
     ...(oldest && cause
       ? [`why ${shortened(formatTuple(oldest as Writable[]))} waits:\n${causeText(oldest, cause)}`]
@@ -101,7 +107,7 @@ export async function explained(
   return {
     json: {
       matches,
-      limited: limited.map(limitToJson),
+      limited: limited.map(definitionJson),
       cause: cause?.text ?? null,
       searches,
       misses: misses.map(({ example, ...miss }) => ({ ...miss, example: tupleJson(example) })),
@@ -121,21 +127,6 @@ export async function countsOf(
   return Object.fromEntries(await Promise.all(counts)) as Record<TupleState, number>;
 }
 
-/** The take limits of tuples that a template can match. */
-async function limitsFor(
-  admin: Client['admin'],
-  name: string,
-  template: Template,
-): Promise<readonly TakeLimit[]> {
-  const { takeLimits } = await admin.describeSpace(name);
-  const patterns = patternsOf(templateBytes(template));
-  return takeLimits.filter(({ tag = null, tags = [tag] }) =>
-    patterns.some((pattern) =>
-      tags.some((each) => !compare([pattern], [each])?.fields.includes(0)),
-    ),
-  );
-}
-
 /** Undefined: the user is not an administrator. Throws any other error. */
 function notPermitted(error: unknown): undefined {
   if (error instanceof TupletError && error.reason === 'PERMISSION_DENIED') return undefined;
@@ -148,8 +139,8 @@ function showSearches(searches: readonly PartitionSearch[] | undefined): string 
     return 'to see the partitions that a take asks, use the token of an administrator';
   const byIndex = new Map<string, PartitionSearch[]>();
   for (const search of searches) {
-    const fields = fieldsText(search.indexFields) || 'none';
-    byIndex.set(fields, [...(byIndex.get(fields) ?? []), search]);
+    const index = search.index || 'none';
+    byIndex.set(index, [...(byIndex.get(index) ?? []), search]);
   }
   return table(
     ['A TAKE ASKS', 'EXAMINED', 'INDEX'],

@@ -154,8 +154,6 @@ export async function statusOf(client: Client, space: Space, tuple: Tuple): Prom
         ? `delayed for ${left} more`
         : `failed, next attempt in ${left}: ${reason}`;
     }
-    case 'queued':
-      return 'queued behind an older job of its ordered group, or by a take limit';
     case 'dead':
       return `dead: ${reason ?? ''}`;
     case 'handed':

@@ -53,10 +53,9 @@ export function addJobsCommands(program: Command): void {
       'after',
       `
 States:
-  ready    can be taken or claimed
+  ready    can be taken or claimed, unless an order or a limit holds it back (\`tuplet explain\`)
   claimed  a worker has claimed it
   delayed  becomes ready later: written with a delay, or waits for its next attempt
-  queued   waits for an older tuple of its ordered group, or for a take limit (\`tuplet explain\`)
   dead     has failed too often or for good; see \`tuplet redrive\` and \`tuplet cancel\`
   handed   taken, but not yet acknowledged
 
@@ -76,7 +75,7 @@ ${examples(
   "jobs 'thumbnail,...'",
   'jobs --by reason --since 12h    # numbers and ids in reasons are shown as #',
   'jobs -o json | jq .states.dead.count',
-  "read --states dead --max 10 -o json 'thumbnail,...'    # with the last five reasons",
+  "read --states dead --limit 10 -o json 'thumbnail,...'    # with the last five reasons",
 )}`,
     )
     .action(
@@ -169,7 +168,10 @@ async function observed(
   const cluster = await admin.describeCluster({ withSpaces: true }).catch(() => undefined);
   const load = cluster?.spaces.find(({ name }) => name === space);
   if (cluster === undefined || load === undefined) return undefined;
-  const states = tupleStates.map((state) => [state, { count: load[state], oldest: null }] as const);
+  const tuples = { ...load, ready: load.ready + load.queued };
+  const states = tupleStates.map(
+    (state) => [state, { count: tuples[state], oldest: null }] as const,
+  );
   const counts = states.map(([state, { count }]) => [state, String(count)]);
   const missing = notCounted(cluster, 'tuples');
   return {

@@ -40,7 +40,8 @@ export function addMirror(
       `
 Run it near the second cluster, and start it again if it ends. If you start several, one of them does the
 work. The tuple "tuplet/mirror" makes a space a copy, and contains the time up to which it is complete. To
-use the copy, remove this tuple: the mirror then ends.
+use the copy, remove this tuple: the mirror then ends. The copy also gets the definitions of the original, and
+loses its own.
 ${examples(
   'write tuplet/mirror,null --space jobs -s tuplet://rome',
   'mirror --from tuplet://paris --to tuplet://rome --space jobs',

@@ -64,7 +64,7 @@ ${examples(
     .addHelpText(
       'after',
       `
-Also deletes tuples that are delayed, queued or dead, and those that workers have claimed. The workers are
+Also deletes tuples that are delayed or dead, and those that workers have claimed. The workers are
 told to stop, and cannot write results. --failed-with and --since select only dead tuples, unless you add --states.
 ${examples(
   "cancel 'thumbnail,cat.png,...'",

@@ -41,7 +41,8 @@ return the unfinished ones to the space. This does not count as a failure of the
 
 To clean up after the workers of a process have stopped: process.once('beforeExit', () => pool.end())
 
-To scale, the command needs the right to read the jobs.
+To scale, the command needs the right to read the jobs. With the right to observe, it leaves out those that
+an order or a limit holds back.
 ${examples(
   'run units.mjs',
   'run units.mjs --watch                       # for development',

@@ -24,7 +24,8 @@ The metadata of a trigger says which:
   template: mail,...
   jobsPerReplica: '10'
 
-The scaler needs the right to read these spaces. Without --keda-tls, it answers any caller that reaches
+The scaler needs the right to read these spaces. With the right to observe, it leaves out the jobs that an
+order or a limit holds back. Without --keda-tls, it answers any caller that reaches
 its port. It only accepts templates with a tag and types, such as mail,?string,... Counts for other
 templates would reveal the content of jobs. List those that you need with --allow.
 ${examples('scaler --listen 0.0.0.0:7490 --keda-tls /etc/tuplet/keda', "scaler --listen 0.0.0.0:7490 --allow 'mail,urgent,...'")}`;

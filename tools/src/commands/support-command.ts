@@ -32,7 +32,7 @@ const nodeMsMax = 15_000;
 const help = `
 Prints the state of the cluster, the load of the spaces, the calls that wait, and some samples of \`tuplet top\`;
 and from each node its configuration, metrics, and latest log lines. The text contains names and addresses, but
-no tuples, tokens, keys or passwords. Templates and routing rules only show the kinds of their values. What is
+no tuples, tokens, keys or passwords. Templates and groups of tags only show the kinds of their values. What is
 missing, for example because a node is down, is marked.
 ${examples(
   'support > support.txt',
@@ -137,11 +137,9 @@ function addressOf(
   );
 }
 
-/** The tags of a rule are values from tuples. */
-function withoutTags(space: SpaceDescription): object {
-  const rules = space.rules.map(({ tag = null, tags = [tag], ...rule }) => ({
-    tags: tags.map(kindOfValue),
-    ...rule,
-  }));
-  return { ...space, rules, createdAt: instant(space.createdAt) };
+/** The tags that are together are values from tuples. */
+function withoutTags({ together, ...space }: SpaceDescription): object {
+  const kinds =
+    typeof together === 'boolean' ? together : together.map((tags) => tags.map(kindOfValue));
+  return { ...space, together: kinds, createdAt: instant(space.createdAt) };
 }

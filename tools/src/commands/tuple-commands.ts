@@ -1,5 +1,12 @@
-/** `tuplet write`, `read`, `take` and `count`: work with tuples on the command line. */
-import { metaOf, type Template, type TupleState, type Writable } from '@tuplet/client';
+/** `tuplet write`, `read`, `take`, `count`, `sum`, `min` and `max`: work with tuples on the command line. */
+import {
+  type Field,
+  metaOf,
+  type OrderOptions,
+  type Template,
+  type TupleState,
+  type Writable,
+} from '@tuplet/client';
 import { manyMax } from '@tuplet/proto';
 import { type Command, Option } from 'commander';
 import {
@@ -11,12 +18,15 @@ import {
   withClient,
 } from '../client-command.ts';
 import { defined } from '../defined.ts';
+import { parseField } from '../definitions.ts';
 import { parseCount, parseDuration, parseLimit, parseNames } from '../duration.ts';
 import { exitCodes, explain, UsageError } from '../exit.ts';
+import { formatValue } from '../language/format.ts';
 import { parseTemplate, parseTuple } from '../language/language.ts';
 import { kindNames } from '../language/matcher.ts';
 import { instant, showTuple, type Tuple, tupleStates } from '../output.ts';
 import { printed, say } from '../terminal.ts';
+import { valueToJson } from '../value-json.ts';
 
 /** In ms. */
 interface WriteTimes {
@@ -24,9 +34,9 @@ interface WriteTimes {
   readonly delay?: number;
 }
 
-interface FindOptions extends ClientOptions {
+interface FindOptions extends ClientOptions, OrderOptions {
   readonly wait?: number | true;
-  readonly max?: number;
+  readonly limit?: number;
   readonly all?: true;
   readonly states?: readonly TupleState[];
 }
@@ -44,10 +54,18 @@ export function addTupleCommands(program: Command): void {
   addFind(program, 'read', 'print a matching tuple, or any tuple, and keep it in the space')
     .addOption(statesOption())
     .addOption(
-      new Option('-a, --all', 'print all matching tuples, however many').conflicts(['max', 'wait']),
+      new Option('-a, --all', 'print all matching tuples, however many').conflicts([
+        'limit',
+        'wait',
+        'orderBy',
+        'descending',
+      ]),
     );
   addFind(program, 'take', 'remove a matching tuple and print it');
   addCount(program);
+  addAggregate(program, 'sum', 'add up a field of all matching tuples');
+  addAggregate(program, 'min', 'print the lowest value of a field in all matching tuples');
+  addAggregate(program, 'max', 'print the highest value of a field in all matching tuples');
 }
 
 function addWrite(program: Command): void {
@@ -93,35 +111,42 @@ function rejectSplit(texts: readonly string[], tuples: readonly Tuple[]): void {
 function addFind(program: Command, name: 'read' | 'take', description: string): Command {
   // `take` needs a template, so that it never removes just any tuple.
   const usage = name === 'read' ? 'read [template]' : 'take <template>';
-  const limit = 'give up after this time, and that of --wait';
-  return clientCommand(program, usage, description, { hasSpace: true, limit })
+  const command = clientCommand(program, usage, description, {
+    hasSpace: true,
+    limit: 'give up after this time, and that of --wait',
+  });
+  return addOrderOptions(command)
     .option(
       '-w, --wait [duration]',
       'wait for a match, up to this long or without a limit',
       parseDuration,
     )
     .option(
-      '-n, --max <count>',
+      '-n, --limit <count>',
       'return up to this many tuples, 1 to 1,000',
       parseCount(1, manyMax),
     )
     .addHelpText(
       'after',
-      examples(`${name} 'job,?int,*,>=2,^pre,a|b'`, `${name} --wait 5s 'job,...'`),
+      examples(
+        `${name} 'job,?int,*,>=2,^pre,a|b'`,
+        `${name} --wait 5s 'job,...'`,
+        `${name} 'player,...' --order-by 2 --descending --limit 10`,
+      ),
     )
     .addHelpText('after', languageHelp)
     .action((text = '...', { timeout = 0, ...options }: FindOptions) => {
-      const { max, states } = options;
+      const { limit, states, orderBy, descending } = options;
       const waitMs = options.wait === true ? Number.POSITIVE_INFINITY : (options.wait ?? 0);
       return run({ ...options, timeout: waitMs + timeout }, async (session) => {
         const { space, signal, format } = session;
         const template = parseTemplate(text);
         if (options.all) return await printAll(session, template, states);
-        const calls = { waitMs, signal, ...defined({ states }) };
+        const calls = { waitMs, signal, ...defined({ states, orderBy, descending }) };
         const found = (
-          max === undefined
+          limit === undefined
             ? [await space[name](template, calls)].filter((one) => one !== undefined)
-            : await space[`${name}Many`](template, { ...calls, limit: max })
+            : await space[`${name}Many`](template, { ...calls, limit })
         ) as readonly Tuple[];
         if (found.length === 0) return exitCodes.nothing;
         if (name === 'take') return await printTaken(found, session);
@@ -129,6 +154,13 @@ function addFind(program: Command, name: 'read' | 'take', description: string): 
         return exitCodes.ok;
       });
     });
+}
+
+export function addOrderOptions(command: Command): Command {
+  const description = 'sort by this field, such as 2 or 4.age (default: the oldest first)';
+  return command
+    .option('--order-by <field>', description, parseField)
+    .option('--descending', 'with --order-by: begin with the highest value');
 }
 
 /** Prints tuples as fast as the output accepts them. Returns the exit code. */
@@ -197,6 +229,23 @@ function addCount(program: Command): void {
         const template = text === undefined ? undefined : parseTemplate(text);
         const count = await space.count(template, defined({ states }));
         show({ count }, String(count));
+      }),
+    );
+}
+
+function addAggregate(program: Command, name: 'sum' | 'min' | 'max', description: string): void {
+  clientCommand(program, name, description, { hasSpace: true })
+    .argument('<template>')
+    .argument('<field>', 'such as 2 or 4.age; the tag is field 0', parseField)
+    .addOption(statesOption(tupleStates, 'all but handed'))
+    .addHelpText('after', examples(`${name} 'player,...' 2`, `${name} 'order,*,eu,...' 3.price`))
+    .addHelpText('after', languageHelp)
+    .action(
+      withClient(async ({ space, show }, text: string, field: Field, { states }: FindOptions) => {
+        const value = await space[name](parseTemplate(text), field, defined({ states }));
+        if (value === undefined) return exitCodes.nothing;
+        show({ [name]: valueToJson(value) }, formatValue(value));
+        return exitCodes.ok;
       }),
     );
 }

@@ -18,7 +18,7 @@ export function addWaiting(program: Command): void {
       'after',
       `
 Calls of one client with the same template share a line. If a call waits although there is a tuple for
-it, \`tuplet explain\` tells why: the tuple may wait for a take limit, or have a text instead of a number.
+it, \`tuplet explain\` tells why: the tuple may wait for an order or a limit, or have a text instead of a number.
 
 With access control, users see the calls of the spaces that they have the right to observe, and the
 templates if they also have the right to read.

@@ -6,7 +6,7 @@ import { failureGroups } from '../jobs/failures.ts';
 import { readById, readSomeWith } from '../jobs/find.ts';
 import { type AnyEvent, atMsOf, endKinds, recentEvents } from '../jobs/recent.ts';
 import { formatTuple } from '../language/format.ts';
-import { tupleStates } from '../output.ts';
+import { countedStates, tupleStates } from '../output.ts';
 import type { ConsoleCalls } from './api.ts';
 import { isTemplate } from './completions.ts';
 import type { Feed } from './feed.ts';
@@ -66,7 +66,7 @@ export function everywhereCalls(
       inEach(here, tuplesIn, async (name) => {
         const space = client.space(name);
         const template = templateIn(await searches.templateOf(name, q));
-        const options = { states: tupleStates, max: shownMax + 1 };
+        const options = { states: tupleStates, limit: shownMax + 1 };
         const byId = isId(q) ? await readById(space, Number(q)).catch(ifRejected) : undefined;
         const matches = await readSomeWith(space, template, options);
         const tuples = [...(byId ? [byId] : []), ...matches.tuples];
@@ -132,7 +132,7 @@ function bestOf(jobs: readonly ShownJob[], q: string, max: number): ShownJob[] {
 }
 
 function tuplesIn(load: RatedLoad): number {
-  return tupleStates.reduce((sum, state) => sum + load[state], 0);
+  return countedStates.reduce((sum, state) => sum + load[state], 0);
 }
 
 /** The server rejects a number that no tuple can have as its id. Any other failure leaves the answer open. */

@@ -45,7 +45,7 @@ export async function shapesOf(
     if (isAll || !isSearched) break;
   }
   const missed = counted.filter((tag) => !tags.has(tag));
-  const options = { states: tupleStates, max: 1 };
+  const options = { states: tupleStates, limit: 1 };
   learn((await Promise.all(missed.map((tag) => space.readMany([tag, t.rest], options)))).flat());
   return [...shapes.values()].slice(0, tagsMax);
 }

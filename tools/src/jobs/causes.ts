@@ -1,6 +1,16 @@
 /** Says why ready jobs wait: it compares them with the workers that wait or work. */
-import { type Client, metaOf, type Space, type Template, TupletError, t } from '@tuplet/client';
+import {
+  type Client,
+  type Definition,
+  metaOf,
+  type Space,
+  type Template,
+  TupletError,
+  t,
+  type Writable,
+} from '@tuplet/client';
 import { mostSimilar } from '@tuplet/proto';
+import { definitionsWith, definitionText, holdsBack } from '../definitions.ts';
 import { ageText } from '../duration.ts';
 import { formatValue } from '../language/format.ts';
 import { formatMatcher } from '../language/format-template.ts';
@@ -62,20 +72,28 @@ export async function causeOfWait(
   client: Pick<Client, 'admin' | 'space'>,
   job: { readonly space: string; readonly tuple: Tuple },
   workers: readonly IdleWorker[],
-  kind?: Pick<Kind, 'claimed' | 'donePerMinute'>,
+  kind?: Pick<Kind, 'ready' | 'queued' | 'claimed' | 'donePerMinute'>,
 ): Promise<Cause> {
   const { tuple } = job;
   const space = client.space(job.space);
   const alike = [tuple[0] as string, t.rest];
   const near = nearestWorker(workers, job.space, tuple);
   const isHere = near?.worker.space === job.space;
-  if (near !== undefined && isHere && near.fields.length === 0)
-    return { text: `${near.worker.name} is about to get it.`, isStuck: false };
+  const isWanted = near !== undefined && isHere && near.fields.length === 0;
+  const [definition] = definitionsWith(await space.definitions(), [tuple[0] as Writable]);
+  const areAllQueued = kind?.ready === 0 && kind.queued > 0;
+  if (definition !== undefined && holdsBack(definition) && (isWanted || areAllQueued))
+    return { text: `A definition holds it back: ${definitionText(definition)}.`, isStuck: false };
+  if (isWanted) return { text: `${near.worker.name} is about to get it.`, isStuck: false };
   // Jobs that the idle worker would take, too, are probably with a worker of the same sort.
   const claimed = (await someClaimed(space, alike, kind?.claimed)).filter(
     (each) => near === undefined || !isHere || compare(near.worker.patterns, each)?.fields.length,
   );
   if (claimed.length > 0) {
+    if (definition !== undefined && !isOldestFirst(definition)) {
+      const text = `The workers are busy. A definition decides which job is next: ${definitionText(definition)}.`;
+      return { text, isStuck: false };
+    }
     const [names, { tuples: ready, isAll }] = await Promise.all([
       clientsOf(client, claimed),
       readSome(space, alike, 'ready'),
@@ -96,6 +114,10 @@ export async function causeOfWait(
   return { text, isStuck: true, nearest };
 }
 
+function isOldestFirst(definition: Definition): boolean {
+  return !holdsBack(definition) && !definition.fair && definition.priority === undefined;
+}
+
 /** A read for more tuples than there are would compare the whole backlog. */
 async function someClaimed(
   space: Space,
@@ -104,7 +126,7 @@ async function someClaimed(
 ): Promise<readonly Tuple[]> {
   if (count === undefined) return (await readSome(space, template, 'claimed')).tuples;
   if (count === 0) return [];
-  const options = { states: ['claimed'], max: Math.ceil(count / 2) } as const;
+  const options = { states: ['claimed'], limit: Math.ceil(count / 2) } as const;
   return (await readSomeWith(space, template, options)).tuples;
 }
 

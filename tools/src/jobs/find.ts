@@ -33,9 +33,9 @@ export function readSome(
 export async function readSomeWith(
   space: Space,
   template: Template,
-  options: ReadOptions & { readonly max?: number },
+  options: ReadOptions & { readonly limit?: number },
 ): Promise<Some> {
-  for (let max = Math.min(manyMax, options.max ?? manyMax); ; max = Math.ceil(max / 10)) {
+  for (let max = Math.min(manyMax, options.limit ?? manyMax); ; max = Math.ceil(max / 10)) {
     try {
       const tuples = (await space.readMany(template, {
         ...options,

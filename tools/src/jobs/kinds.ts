@@ -2,7 +2,7 @@
 import type { ClusterDescription, SpaceLoad, TagLoad, WaitingCalls } from '@tuplet/client';
 import { type CompiledPattern, scheduleTag } from '@tuplet/proto';
 import type { ClusterSample } from '../commands/rates.ts';
-import { tupleStates } from '../output.ts';
+import { countedStates } from '../output.ts';
 import { patternsOf, tagsIn } from './mismatch.ts';
 
 /** The takes of one client that wait with the same template. */
@@ -86,7 +86,7 @@ export function kindsOf(before: ClusterSample | undefined, now: ClusterSample): 
 export function withoutSchedules(load: SpaceLoad): SpaceLoad {
   const schedules = load.tags.find(({ tag }) => tag === scheduleTag);
   if (schedules === undefined) return load;
-  const counts = tupleStates.map((state) => [state, Math.max(0, load[state] - schedules[state])]);
+  const counts = countedStates.map((state) => [state, Math.max(0, load[state] - schedules[state])]);
   return { ...load, ...Object.fromEntries(counts) };
 }
 

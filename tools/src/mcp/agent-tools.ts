@@ -150,7 +150,7 @@ function addTupleTools(host: Host): void {
     output: { tuples: z.array(z.object({ tuple: fields, failures })), more: z.boolean() },
     hints: { readOnlyHint: true },
     run: async ({ template: text, max, state, waitSeconds: seconds }, space, signal) => {
-      const options = { states: [state], max: max + 1, waitMs: seconds * 1_000, signal };
+      const options = { states: [state], limit: max + 1, waitMs: seconds * 1_000, signal };
       const found = (await space.readMany(parseTemplate(text), options)) as Tuple[];
       const shown = found.slice(0, max).map(shownTuple);
       let characters = 0;
@@ -266,7 +266,7 @@ function addCountingTools(host: Host): void {
   const counts = z.record(z.enum(tupleStates), z.number());
   add(host, 'count_tuples', {
     description:
-      'Counts matching tuples by state. ready: can be claimed. claimed: an agent or a program works on it. delayed: is ready later, for example after a failure. queued: waits for an older tuple, or for a limit. dead: has failed too often. handed: was taken just now.',
+      'Counts matching tuples by state. ready: can be claimed, when the order and the limits of its tag allow it. claimed: an agent or a program works on it. delayed: is ready later, for example after a failure. dead: has failed too often. handed: was taken just now.',
     input: { template },
     output: { counts },
     hints: { readOnlyHint: true },

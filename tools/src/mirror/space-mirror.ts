@@ -22,12 +22,13 @@ import {
 } from '@tuplet/client';
 import { damagedText, eventTag, scheduleTag } from '@tuplet/proto';
 import { UsageError } from '../exit.ts';
+import { DefinitionMirror } from './definition-mirror.ts';
 import { EarlierCopies } from './earlier-copies.ts';
 
 const tag = 'tuplet/mirror';
 const marks = [tag, t.rest] as const;
 const everything = [t.rest] as const;
-const states = ['ready', 'handed', 'claimed', 'delayed', 'queued', 'dead'] as const;
+const states = ['ready', 'handed', 'claimed', 'delayed', 'dead'] as const;
 /** The copy becomes ready by itself, and is never claimed. */
 const kinds = [
   ...(['written', 'taken', 'returned', 'replaced', 'changed', 'failed', 'dead'] as const),
@@ -97,8 +98,9 @@ interface Current {
 }
 
 /**
- * Runs until the signal aborts, or until the source no longer has the next events. Rejects if a call
- * fails, and with TUPLE_CANCELLED if the mark was removed. To continue, call it again with a new client.
+ * Runs until the signal aborts, until the source no longer has the next events, or until it gets a unique
+ * key. Rejects if a call fails, and with TUPLE_CANCELLED if the mark was removed. To continue, call it again
+ * with a new client.
  */
 export async function mirrorSpace(options: MirrorOptions): Promise<void> {
   const { source, target, signal } = options;
@@ -128,6 +130,7 @@ export async function mirrorSpace(options: MirrorOptions): Promise<void> {
 class SpaceMirror {
   readonly #options: MirrorOptions;
   readonly #claim: Claim;
+  readonly #definitions: DefinitionMirror;
   /** The copied space, or null if the server does not say it. */
   #origin: Writable = null;
   /** The copy of each tuple of the source, by its id there. */
@@ -147,11 +150,15 @@ class SpaceMirror {
   constructor(options: MirrorOptions, claim: Claim) {
     this.#options = options;
     this.#claim = claim;
+    const calls = { timeoutMs, signal: claim.signal };
+    this.#definitions = new DefinitionMirror(options.source, options.target, calls);
   }
 
   async run(): Promise<void> {
-    const { source, target, signal, onProgress } = this.#options;
+    const { source, target, signal, onProgress, onWarning } = this.#options;
     const stop = AbortSignal.any([signal, this.#claim.signal]);
+    const definitions = this.#definitions;
+    await definitions.read();
     for await (const tuple of target.readEach(everything, { states, signal: stop })) {
       if (isMirrored(tuple)) this.#earlier.add(tuple);
       const { id, job } = metaOf(tuple) as TupleMeta;
@@ -177,6 +184,7 @@ class SpaceMirror {
           waiting = [];
           [oldest] = batch;
           const heardMs = Date.now() - events.silentMs;
+          if (!(await definitions.follow())) return void (await end());
           await this.#copy(batch);
           await this.#removeCompleted(heardMs);
         } while (waiting.length > 0);
@@ -194,6 +202,7 @@ class SpaceMirror {
       onProgress({ tuples: this.#copies.size, completeMs });
       // Until then, the time of an earlier run is right.
       if (completeMs === undefined) return;
+      if (definitions.problem !== undefined) onWarning?.(definitions.problem);
       const time = Timestamp.fromMilliseconds(completeMs);
       // If this fails, the next mark follows, or the claim is lost.
       await this.#claim.save([tag, time, this.#origin]).catch(() => undefined);
@@ -202,7 +211,7 @@ class SpaceMirror {
       const at = Timestamp.fromMilliseconds(Date.now());
       if (copying !== undefined) return;
       for (const tuple of this.#taken.values()) waiting.push({ kind: 'taken', tuple, at });
-      if (waiting.length + this.#completed.size > 0) copying = copy();
+      if (waiting.length + this.#completed.size > 0 || definitions.isDue) copying = copy();
     };
     const timers = [setInterval(mark, markMs), setInterval(checkTaken, takenMs)];
     try {
@@ -255,6 +264,8 @@ class SpaceMirror {
       if (original.state === 'handed') this.#taken.set(id, tuple);
       // Each check would write it again.
       if (wasTaken && original.state === 'handed') continue;
+      // It would take the place of the newer tuple with its key.
+      if (original.job?.replaced && this.#definitions.isUnique(tuple[0] ?? null)) continue;
       const earlier = replaces === undefined ? this.#earlier.match(tuple, original) : undefined;
       replaces ??= earlier?.id;
       if (earlier?.isEqual === true) this.#copies.set(id, earlier.id);

@@ -1,5 +1,6 @@
 /** Asks the servers how many jobs wait for the workers of a unit, and for how long. */
 import { type Client, metaOf } from '@tuplet/client';
+import { runnableMax } from '../jobs/held-back.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import type { Tuple } from '../output.ts';
 import { decodeTemplate } from './decode-template.ts';
@@ -38,6 +39,10 @@ async function backlogOfWorker(
   const oldest = metaOf((await space.read(template, options)) as Tuple | undefined);
   if (oldest === undefined) return none;
   const oldestMs = Date.now() - (oldest.writtenAt?.toMilliseconds() ?? 0);
-  const ready = await space.count(template, options);
+  const counts = [
+    space.count(template, options),
+    runnableMax(client, space, template, { timeoutMs }),
+  ];
+  const ready = Math.min(...(await Promise.all(counts)));
   return { ready, processes: ready / worker.slots, oldestMs };
 }

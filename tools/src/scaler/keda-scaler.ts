@@ -8,6 +8,7 @@ import {
 } from '@grpc/grpc-js';
 import { type Client, type Template, TupletError, templateBytes } from '@tuplet/client';
 import { compileTemplate, isProblem, shortMessage } from '@tuplet/proto';
+import { runnableMax } from '../jobs/held-back.ts';
 import { formatTemplate } from '../language/format-template.ts';
 import { LanguageError, parseTemplate } from '../language/language.ts';
 import { pause } from '../pause.ts';
@@ -61,6 +62,19 @@ const timeoutMs = 5_000;
 /** Jobs in progress count, or KEDA would stop busy workers. More workers cannot help the others. */
 const counted = { states: ['ready', 'claimed'], timeoutMs } as const;
 
+async function countJobs(client: Client, { space: name, template }: Trigger): Promise<number> {
+  const space = client.space(name);
+  const [all, runnable] = await Promise.all([
+    space.count(template, counted),
+    runnableMax(client, space, template, { timeoutMs }),
+  ]);
+  if (runnable >= all) return all;
+  return Math.min(
+    all,
+    runnable + (await space.count(template, { states: ['claimed'], timeoutMs })),
+  );
+}
+
 /** Starts the server. Rejects if it cannot listen. */
 export async function startScaler(client: Client, options: ScalerOptions): Promise<Scaler> {
   const allowed = new Set(options.allowed.map(textOf));
@@ -82,8 +96,6 @@ export async function startScaler(client: Client, options: ScalerOptions): Promi
         calls -= 1;
       }
     };
-  const count = ({ space, template }: Trigger): Promise<number> =>
-    client.space(space).count(template, counted);
   // Cheaper than to count a large backlog.
   const any = async ({ space, template }: Trigger): Promise<number> =>
     (await client.space(space).read(template, counted)) === undefined ? 0 : 1;
@@ -119,7 +131,7 @@ export async function startScaler(client: Client, options: ScalerOptions): Promi
     IsActive: unary(any),
     StreamIsActive: stream,
     GetMetricSpec: unary(async ({ jobsPerReplica }) => jobsPerReplica),
-    GetMetrics: unary(count),
+    GetMetrics: unary((trigger) => countJobs(client, trigger)),
   });
   const port = await new Promise<number>((resolve, reject) =>
     server.bindAsync(options.listen, credentialsOf(options), (error, bound) => {

@@ -3,14 +3,29 @@
 import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
-import { compileTemplate, FieldOffsets, isProblem, matchTuple } from '@tuplet/proto';
+import {
+  compileTemplate,
+  FieldOffsets,
+  isProblem,
+  matchTuple,
+  partitionOfSlot,
+  Routing,
+} from '@tuplet/proto';
 import { partitionOf, type SpaceId, type TupleId } from '../../base/ids.ts';
+import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
-import type { NewTuple } from '../../schema/gen/log.ts';
+import type { Definition, NewTuple, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { BackupError } from './backup-error.ts';
-import { newLine, spaceLines, tupleLine, withJob, withResult } from './export-line.ts';
+import {
+  definitionLine,
+  newLine,
+  spaceLines,
+  tupleLine,
+  withJob,
+  withResult,
+} from './export-line.ts';
 import { createFile } from './new-file.ts';
 import { OrderedLines } from './ordered-lines.ts';
 import { type GroupRead, readCluster, readMap, undelivered } from './read-cluster.ts';
@@ -77,6 +92,8 @@ async function writeTuples(
     wanted === undefined || matchTuple(wanted, bytes, offsets.scan(bytes, from, to));
   const lines = new OrderedLines(scratch);
   const jobs = new Map<number, SnapshotJob>();
+  /** Those of the present partition. */
+  let definitions: SpaceDefinition[] = [];
   /** The lines that wait from earlier partitions. */
   let waiting = 0;
   let hasJoined = false;
@@ -112,6 +129,7 @@ async function writeTuples(
     // A partition can begin again after an error.
     begin: async (group) => {
       lines.truncate(waiting);
+      definitions = [];
       for (const id of jobs.keys()) if (partitionOf(id as TupleId) === group) jobs.delete(id);
     },
     tuple: (tuple, bytes) => {
@@ -124,8 +142,10 @@ async function writeTuples(
       jobs.set(job.tuple, job);
       hasJoined ||= job.anchor !== undefined;
     },
+    definition: (item) => definitions.push(item),
     add: () => lines.flush(),
     end: async (read, partitions) => {
+      await out.writeFile(definitionLines(spaces, definitions, read.group, partitions));
       // An outbox message of any partition can complete a joined claim. Until that is known, later
       // lines wait too, because they must not overtake it.
       if (!hasJoined) await writeLines();
@@ -153,4 +173,24 @@ async function writeTuples(
   await writeLines(completed);
   await out.writeFile(last.join(''));
   return tuples + last.length;
+}
+
+/** `found`: the definitions in a partition. If a space has none there, its old rules may not be converted yet. */
+function definitionLines(
+  spaces: readonly SpaceRecord[],
+  found: readonly SpaceDefinition[],
+  partition: number,
+  partitions: number,
+): string {
+  const lines = spaces.flatMap((space) => {
+    const { id, name, routingName, rules, settings } = space;
+    const isHere = ({ tags: [tag = null] }: Definition): boolean =>
+      new Routing(routingName, rules, settings.together)
+        .slotsOfTag(tag)
+        .some((slot) => partitionOfSlot(slot, partitions) === partition);
+    const own = found.filter((each) => each.space === id).map(({ definition }) => definition);
+    const all = own.length > 0 ? own : definitionsOfRules(space).filter(isHere);
+    return all.map((definition) => `${definitionLine(name, definition)}\n`);
+  });
+  return lines.join('');
 }

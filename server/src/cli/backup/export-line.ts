@@ -1,24 +1,38 @@
-/** One line of an export: a space with its rules, or a tuple. */
+/** One line of an export: a space, a definition or a tuple. */
 
-import { type Copy, type Original, type SpaceSettings, Timestamp } from '@tuplet/client';
-import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
 import {
-  limitFromJson,
-  limitToJson,
-  ruleFromJson,
-  ruleToJson,
-  valueFromJson,
-  valueToJson,
-} from '@tuplet/tools/value-json';
+  type Copy,
+  type Definition,
+  type Original,
+  type SpaceSettings,
+  Timestamp,
+  type Writable,
+} from '@tuplet/client';
+import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
+import { parseField } from '@tuplet/tools/definitions';
+import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
+import { rateText } from '../../core/partition/definitions/definition.ts';
+import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
-import type { NewTuple } from '../../schema/gen/log.ts';
-import type { ClusterMapState, SpaceRecord, TakeLimit } from '../../schema/gen/map.ts';
+import type { NewTuple, Definition as StoredDefinition } from '../../schema/gen/log.ts';
+import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 
+export type ExportedDefinition = Definition & { readonly tags: readonly Writable[] };
+
 export type ExportLine =
-  | { readonly kind: 'space'; readonly space: string; readonly settings: SpaceSettings }
+  | {
+      readonly kind: 'space';
+      readonly space: string;
+      /** Undefined in the line of a definition. */
+      readonly settings: SpaceSettings | undefined;
+      readonly definitions: readonly ExportedDefinition[];
+    }
   | { readonly kind: 'tuple'; readonly space: string; readonly copy: Copy };
+
+/** The rules of the spaces in a file of version 0.12.0 or older. A space that is `like` another one has its rules. */
+export type OldRules = Map<string, SpaceRecord['rules']>;
 
 /** Limits that accept every tuple that a space can contain. */
 const bounds = { tupleBytesMax: limits.storedBytesMax };
@@ -32,9 +46,9 @@ export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
     const like = (ids.get(settings.like) ?? id) < id ? settings.like : undefined;
     return lineOf({
       space: name,
-      // Write out the current rules if the original space was dropped.
+      // Write out what is together if the original space was dropped.
       ...(like === undefined
-        ? { rules: rules.map(ruleOf), together: settings.together }
+        ? { together: togetherToJson(settings.together ?? groupsOf(rules)) }
         : { like }),
       tupleBytesMax: settings.tupleBytesMax,
       maxErrors: settings.failuresMax,
@@ -44,27 +58,44 @@ export function spaceLines(spaces: ClusterMapState['spaces']): string[] {
       maxReaderBytes: settings.quotas?.readerBytesMax,
       keepDone: settings.quotas?.keepDoneMs,
       maxDoneBytes: settings.quotas?.doneBytesMax,
-      takeLimits: settings.quotas?.takeLimits?.map(limitOf),
-      fair: settings.quotas?.fair?.map(({ tag, by }) => ({ tag: valueToJson(tag), by })),
     });
   });
 }
 
-/** Numbers of 0 mean no limit, and the SDK leaves them out. */
-function limitOf({ fields, atOnce, max, perMs, ...others }: TakeLimit): object {
-  const limit = { atOnce: atOnce || undefined, max: max || undefined, perMs: perMs || undefined };
-  return limitToJson({ ...taggedOf(others), fields, ...limit });
+/** The tags that are together. False if there are none. */
+function groupsOf(rules: SpaceRecord['rules']): false | readonly (readonly Value[])[] {
+  const groups = rules.map(tagsOfRule).filter((tags) => tags.length > 1);
+  return groups.length > 0 && groups;
 }
 
-function ruleOf({ spread, fields, ordered, ...others }: SpaceRecord['rules'][number]): object {
-  return ruleToJson({ ...taggedOf(others), spread, fields, ...(ordered ? { ordered } : {}) });
+export function definitionLine(space: string, definition: StoredDefinition): string {
+  const tags = definition.tags.map(valueToJson);
+  return lineOf({ space, definition: { tags, ...optionsOf(definition) } });
 }
 
-function taggedOf(
-  stored: Pick<TakeLimit, 'tag' | 'moreTags'>,
-): { tag: Value } | { tags: readonly Value[] } {
-  const tags = tagsOfRule(stored);
-  return tags.length > 1 ? { tags } : { tag: stored.tag };
+/** The argument of `define`, with only the options that are set. */
+function optionsOf(definition: StoredDefinition): Definition {
+  const { key, weights, priority, total, perKey, version } = definition;
+  const shares = weights.map((each) => [each.key, each.weight]);
+  return (
+    withoutUnset({
+      key: key.length > 0 && key.map(({ text }) => parseField(text)),
+      unique: definition.isUnique,
+      ordered: definition.isOrdered,
+      fair: definition.isFair,
+      weights: withoutUnset(Object.fromEntries(shares)),
+      priority: priority && parseField(priority.text),
+      concurrency: withoutUnset({ total: total.atOnce, perKey: perKey.atOnce }),
+      rate: withoutUnset({ total: rateText(total), perKey: rateText(perKey) }),
+      version,
+    }) ?? {}
+  );
+}
+
+/** Undefined if no option is set. */
+function withoutUnset(options: object): object | undefined {
+  const set = Object.entries(options).filter(([, value]) => value);
+  return set.length === 0 ? undefined : Object.fromEntries(set);
 }
 
 /** The line of a tuple, without its job. `stored` is the encoded tuple. */
@@ -144,31 +175,26 @@ function lineOf(content: object): string {
 
 /**
  * Parses a line. Throws an error with a message for the operator. `createSpace` checks the settings
- * of a space.
+ * of a space. Pass the same `oldRules` for all lines of a file.
  */
-export function parseLine(text: string): ExportLine {
-  const { space, tuple, ...others } = Object(JSON.parse(text));
+export function parseLine(text: string, oldRules: OldRules = new Map()): ExportLine {
+  const { space, tuple, definition, ...others } = Object(JSON.parse(text));
   if (typeof space !== 'string') throw new TypeError('space is missing');
-  if (tuple === undefined) {
-    // Until 0.11.0, `maxErrors` was called `maxFailures`.
-    const { maxFailures, ...settings } = others;
-    const { rules, takeLimits, fair } = settings;
-    const read = {
-      ...(maxFailures !== undefined && { maxErrors: maxFailures }),
-      ...(Array.isArray(rules) && { rules: rules.map((rule) => ruleFromJson(Object(rule))) }),
-      ...(Array.isArray(takeLimits) && {
-        takeLimits: takeLimits.map((limit) => limitFromJson(Object(limit))),
-      }),
-      ...(Array.isArray(fair) && { fair: fair.map((rule) => limitFromJson(Object(rule))) }),
+  if (definition !== undefined)
+    return {
+      kind: 'space',
+      space,
+      settings: undefined,
+      definitions: [parseDefinition(definition)],
     };
-    return { kind: 'space', space, settings: { ...settings, ...read } };
-  }
+  if (tuple === undefined) return parseSpace(space, others, oldRules);
   if (!Array.isArray(tuple)) throw new TypeError('tuple must be a list');
   const { state, dead, deliveries, failures, crashes, reasons, steps, stopReason, trace } = others;
   const timeIn = (name: string): Timestamp | undefined => parseTime(name, others[name]);
   const original: Original = {
     id: others.id,
-    state: dead === true ? 'dead' : state,
+    // Up to 0.12.0, a job that waited for its turn was `queued`.
+    state: dead === true ? 'dead' : state === 'queued' ? 'delayed' : state,
     writtenAt: timeIn('writtenAt'),
     leaseEnd: timeIn('leaseEnd'),
     deliveries,
@@ -191,6 +217,42 @@ export function parseLine(text: string): ExportLine {
     trace,
   };
   return { kind: 'tuple', space, copy: { tuple: tuple.map(valueFromJson), original } };
+}
+
+function parseDefinition(json: unknown): ExportedDefinition {
+  const { tags, ...options } = Object(json);
+  if (!Array.isArray(tags)) throw new TypeError('the tags of a definition must be a list');
+  return { ...options, tags: tags.map(valueFromJson) };
+}
+
+/** Up to 0.12.0, a space had rules instead of definitions. They are converted as in an upgrade. */
+function parseSpace(space: string, json: unknown, oldRules: OldRules): ExportLine {
+  // Until 0.11.0, `maxErrors` was called `maxFailures`.
+  const { maxFailures, rules: own = [], takeLimits = [], fair = [], ...settings } = Object(json);
+  const rules = oldRules.get(settings.like) ?? own.map(parseRule);
+  oldRules.set(space, rules);
+  const quotas = { takeLimits: takeLimits.map(parseRule), fair: fair.map(parseRule) };
+  const definitions = definitionsOfRules({ rules, settings: { quotas } } as SpaceRecord).map(
+    (each) => ({ tags: each.tags.map(parseTag), ...optionsOf(each) }),
+  );
+  const groups = groupsOf(own.map(parseRule));
+  const read = {
+    ...(maxFailures !== undefined && { maxErrors: maxFailures }),
+    ...(settings.together !== undefined && { together: valueFromJson(settings.together) }),
+    ...(groups && !settings.together && { together: groups.map((tags) => tags.map(parseTag)) }),
+  };
+  return { kind: 'space', space, settings: { ...settings, ...read }, definitions };
+}
+
+/** A rule or take limit as the cluster map had it. Only equal tags matter, so their JSON texts stand for them. */
+function parseRule(json: unknown): object {
+  const { tag, tags = [tag], ...rule } = Object(json);
+  const [first, ...moreTags] = tags.map((each: unknown) => JSON.stringify(each));
+  return { fields: [], atOnce: 0, max: 0, perMs: 0, ...rule, tag: first, moreTags };
+}
+
+function parseTag(text: Value): Writable {
+  return valueFromJson(JSON.parse(String(text)));
 }
 
 function parseTime(name: string, text: unknown): Timestamp | undefined {

@@ -6,9 +6,10 @@ import { createReadStream, existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';
 import { type Client, type Copy, type Space, TupletError } from '@tuplet/client';
 import { eventTag, scheduleTag } from '@tuplet/proto';
+import { definitionsWith, definitionText, isInForce } from '@tuplet/tools/definitions';
 import { fileMode } from '../../node/system/make-folders.ts';
 import { BackupError } from './backup-error.ts';
-import { parseLine } from './export-line.ts';
+import { type ExportedDefinition, type OldRules, parseLine } from './export-line.ts';
 
 /** Maximum number of lines sent at the same time. */
 const batchLinesMax = 500;
@@ -41,6 +42,7 @@ export interface ImportOptions {
   readonly signal: AbortSignal;
   /** Called after each complete batch. */
   readonly onProgress: (done: Imported) => void;
+  readonly onWarning?: (message: string) => void;
 }
 
 /** Progress of an import. */
@@ -76,9 +78,10 @@ type Fate = 'written' | 'ended' | 'created' | Error;
  */
 export async function importFile(client: Client, options: ImportOptions): Promise<Imported> {
   let done: Imported = { line: options.after, tuples: 0, ended: 0, interrupted: false };
+  const oldRules: OldRules = new Map();
   for await (const batch of batchesOf(options)) {
     if (options.signal.aborted) return { ...done, interrupted: true };
-    const fates = await importBatch(client, batch, options);
+    const fates = await importBatch(client, batch, options, oldRules);
     const count = (fate: Fate): number => fates.filter((each) => each === fate).length;
     done = {
       ...done,
@@ -134,17 +137,20 @@ async function importBatch(
   client: Client,
   batch: readonly Line[],
   options: ImportOptions,
+  oldRules: OldRules,
 ): Promise<Fate[]> {
   const fates: Fate[] = [];
   const spaces = new Map<string, Map<number, Copy>>();
   for (const [at, { text }] of batch.entries()) {
     try {
-      const line = parseLine(text);
+      const line = parseLine(text, oldRules);
       const space = options.space ?? line.space;
       if (line.kind === 'space') {
         const settings = { ...line.settings, ifNotExists: true };
-        if (options.space === undefined)
+        if (options.space === undefined && line.settings !== undefined)
           await client.admin.createSpace(space, settings, { timeoutMs });
+        for (const each of line.definitions)
+          await importDefinition(client.space(space), each, options);
         fates[at] = 'created';
       }
       // An export has no named readers, so no reader would ever get these events.
@@ -167,6 +173,21 @@ async function importBatch(
     }
   }
   return fates;
+}
+
+/** A tag that has a definition keeps it, because programs may rely on it. */
+async function importDefinition(
+  target: Space,
+  { tags, ...definition }: ExportedDefinition,
+  { onWarning }: ImportOptions,
+): Promise<void> {
+  const present = definitionsWith(await target.definitions({ timeoutMs }), tags);
+  if (present.length === 0)
+    await target.define(tags as readonly string[], definition, { timeoutMs });
+  else if (!isInForce(present, tags, definition))
+    onWarning?.(
+      `space ${target.name} keeps its definition ${present.map(definitionText).join('; ')}, but the file has another one; to change it, use \`tuplet define\``,
+    );
 }
 
 function hasExpired({ original: { leaseEnd } }: Copy): boolean {

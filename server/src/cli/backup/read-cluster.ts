@@ -14,7 +14,7 @@ import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/tuples/tuple-reader.ts';
 import { lostRecord } from '../../node/groups/history-spiller.ts';
 import { unpackRecord } from '../../node/storage/file-store.ts';
-import type { OutboxMessage } from '../../schema/gen/log.ts';
+import type { OutboxMessage, SpaceDefinition } from '../../schema/gen/log.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
 import type { SnapshotJob, SnapshotOutboxMessage } from '../../schema/gen/snapshot.ts';
 
@@ -87,6 +87,8 @@ export interface ClusterReader {
   tuple?(tuple: LoadedTuple, bytes: Uint8Array): void;
   /** The claim, failures, steps, stop and trace of a tuple of the group. Called after all tuples. */
   job?(job: SnapshotJob): void;
+  /** A definition of the group's tags. */
+  definition?(item: SpaceDefinition): void;
   /** The group is complete. */
   end?(read: GroupRead, partitions: number): Promise<void>;
   /** Called after each message of a server. */
@@ -220,6 +222,9 @@ export async function readPartition(
       reader.tuple(tuple, whole ?? bytes);
     },
     job: (job) => reader.job?.(job),
+    definition: (item) => {
+      if (item.kind === 'definition') reader.definition?.(item);
+    },
     outboxMessage: (outboxMessage) => sent.push(outboxMessage),
     history: ({ item }, record = lostRecord) => {
       const isLost = item.kind === 'block' && !item.jobs && record.length === lostRecord.length;

@@ -41,6 +41,6 @@ export function restoredMapOf(
   if (encodeMessage(writeMapEntry, entry).length + bootstrapBytesMax <= logPayloadBytesMax)
     return restored;
   throw new BackupError(
-    `cannot restore ${spaces.length} spaces: with their routing rules they do not fit into one log entry`,
+    `cannot restore ${spaces.length} spaces: with their settings they do not fit into one log entry`,
   );
 }

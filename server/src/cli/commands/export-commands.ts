@@ -39,7 +39,7 @@ function addExport(program: Command): void {
     .addHelpText(
       'after',
       `
-The file starts with the spaces and their routing rules. Tuples follow, the oldest of each partition first. Values
+The file starts with the spaces. The definitions and tuples of each partition follow, the oldest first. Values
 that JSON lacks are objects: {"$int": …}, {"$float": …}, {"$bytes": …}, {"$timestamp": …}. Ids and revisions
 are not exported; \`tuplet backup\` keeps them. The name of the file ends in .part until the export is complete. If
 the command was killed, delete its .part file before you start another.
@@ -77,7 +77,8 @@ function addImport(program: Command): void {
     .addHelpText(
       'after',
       `
-Needs an administrator. Missing spaces are created, and expired tuples are skipped. If lines fail, the import stops.
+Needs an administrator. Missing spaces and definitions are created, and expired tuples are skipped. A tag that has a
+definition keeps it. If its key is unique, a tuple replaces the one with the same key. If lines fail, the import stops.
 It writes them to a new file beside the imported one (.failed). To keep the order of the tuples, correct the cause and
 import that file first, then continue with the printed command. Progress goes to standard error. If the process is killed, continue after the
 last line number printed there.
@@ -93,6 +94,7 @@ ${examples('import all.ndjson', 'import jobs.ndjson --into copy', 'import all.nd
           space: options.into,
           after: options.after,
           signal: session.signal,
+          onWarning: say,
           // Print this even with `-o json`. If the process is killed, the user needs the line
           // number to continue.
           onProgress: ({ line, tuples }) => {

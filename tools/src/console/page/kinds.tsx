@@ -84,7 +84,7 @@ function Row({ kind, isStuck }: { readonly kind: Kind; readonly isStuck: boolean
       <Count
         label="later"
         count={delayed - retrying + queued}
-        link={link(queued > 0 ? 'queued' : 'delayed')}
+        link={link(queued > 0 ? 'ready' : 'delayed')}
       />
       <td data-label="done/min" class={donePerMinute ? '' : 'none'}>
         {donePerMinute === null ? '–' : rate(donePerMinute)}

@@ -98,7 +98,7 @@ function Nodes({ nodes }: { readonly nodes: readonly ShownNode[] }): JSX.Element
 }
 
 /** In the order of `tuplet top`. */
-const otherStates = ['claimed', 'dead', 'delayed', 'queued'] as const;
+const otherStates = ['claimed', 'dead', 'delayed'] as const;
 
 function Spaces({
   sample: { spaces },
@@ -144,6 +144,9 @@ function Spaces({
                   {state}
                 </th>
               ))}
+              <th scope="col" title="Ready jobs that the order or a limit of their tag holds back">
+                queued
+              </th>
               <th scope="col">written/s</th>
               <th scope="col">taken/s</th>
               <th scope="col">failed/s</th>
@@ -180,6 +183,11 @@ function Spaces({
                     link={linkTo('tuples', load.name, { state })}
                   />
                 ))}
+                <Count
+                  label="queued"
+                  count={load.queued}
+                  link={linkTo('tuples', load.name, { state: 'ready' })}
+                />
                 <Rate label="written/s" perSecond={load.perSecond?.writes} />
                 <Rate label="taken/s" perSecond={load.perSecond?.takes} />
                 <Rate label="failed/s" perSecond={load.perSecond?.failures} />

@@ -10,10 +10,9 @@ import { call } from './server.ts';
 
 /** The states in the order in which a tuple can reach them, each with what it means. */
 export const states: Readonly<Record<TupleState, string>> = {
-  ready: 'can be taken',
+  ready: 'can be taken, when the order and the limits of its tag allow it',
   claimed: 'a worker has it',
   delayed: 'becomes ready later',
-  queued: 'waits for an older tuple of its ordered group, or for a take limit',
   dead: 'has failed too often or for good',
   handed: 'taken, but not yet acknowledged',
 };

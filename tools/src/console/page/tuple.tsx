@@ -90,7 +90,7 @@ export function TuplePage({
             />
           </div>
           <Facts tuple={tuple} />
-          <h2 title="Counted from 0, as in the rules of spaces">Fields</h2>
+          <h2 title="Counted from 0, as in the keys of definitions">Fields</h2>
           <ol class="fields" start={0}>
             {tuple.fields.map((field, at) => (
               <Field key={at} text={field} similar={similarTo(space, tuple.fields, at)} />

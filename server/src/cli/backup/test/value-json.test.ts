@@ -122,47 +122,48 @@ test('a line contains no character that any tool treats as a line end', (t) => {
   t.like(parseLine(line), { kind: 'tuple', space: 'one', copy: { tuple } });
 });
 
-test('a space keeps its ordered rules and its failure limit', (t) => {
-  const rules = [{ tag: 'job', spread: 8, fields: [1], ordered: true }];
+test('a space keeps its failure limit', (t) => {
   for (const maxErrors of [0, 3]) {
-    const settings = { rules, like: undefined, tupleBytesMax: 9, failuresMax: maxErrors };
-    const space = { id: 1, name: 'one', routingName: 'one', createdAtMs: 0, rules, settings };
-    const [line = ''] = spaceLines([space as never]);
-    t.like(parseLine(line), { settings: { rules, tupleBytesMax: 9, maxErrors } });
+    const settings = { rules: [], like: undefined, tupleBytesMax: 9, failuresMax: maxErrors };
+    const [line = ''] = spaceLines([{ id: 1, name: 'one', rules: [], settings } as never]);
+    t.like(parseLine(line), { settings: { tupleBytesMax: 9, maxErrors } });
   }
 });
 
 test('an export of 0.11.0 sets maxErrors with maxFailures', (t) => {
   const line = parseLine('{"space":"locks","maxFailures":0}');
-  t.deepEqual(line, { kind: 'space', space: 'locks', settings: { maxErrors: 0 } });
+  t.deepEqual(line, { kind: 'space', space: 'locks', settings: { maxErrors: 0 }, definitions: [] });
 });
 
 test('a space keeps what is together', (t) => {
   const rules = [{ tag: 'job', moreTags: [new Float(1)], spread: 8, fields: [1], ordered: true }];
   const settings = { rules, like: undefined, tupleBytesMax: 9, together: true };
   const [line = ''] = spaceLines([{ id: 1, name: 'one', rules, settings } as never]);
-  const read = [{ tags: ['job', new Float(1)], spread: 8, fields: [1], ordered: true }];
-  t.like(parseLine(line), { settings: { rules: read, together: true } });
+  t.like(parseLine(line), { settings: { together: true } });
 });
 
-test('a space created like another one is restored that way, or with its rules if the other is gone', (t) => {
-  const rules = [{ tag: 'job', spread: 8, fields: [1] }];
+test('a space created like another one is restored that way, or with its groups of tags if the other is gone', (t) => {
+  const rules = [{ tag: 'job', moreTags: [new Float(1)], spread: 1, fields: [] }];
   const common = { rules, routingName: 'one', createdAtMs: 0 } as const;
   const own = { rules, like: undefined, tupleBytesMax: 9 };
   const one = { ...common, id: 1, name: 'one', settings: own };
   const two = { ...common, id: 2, name: 'two', settings: { ...own, rules: [], like: 'one' } };
   const lines = (...spaces: readonly object[]): unknown =>
-    spaceLines(spaces as never).map(parseLine);
-  const created = { kind: 'space', settings: { rules, tupleBytesMax: 9 } };
+    spaceLines(spaces as never).map((line) => parseLine(line));
+  const created = {
+    kind: 'space',
+    settings: { together: [['job', new Float(1)]], tupleBytesMax: 9 },
+    definitions: [],
+  };
   t.deepEqual(lines(one, two), [
     { ...created, space: 'one' },
-    { kind: 'space', space: 'two', settings: { like: 'one', tupleBytesMax: 9 } },
+    { ...created, space: 'two', settings: { like: 'one', tupleBytesMax: 9 } },
   ]);
   t.deepEqual(lines(two), [{ ...created, space: 'two' }]);
-  // The space that it was created like has been replaced by one with other rules.
+  // The space that it was created like has been replaced by one without groups.
   const anew = { ...one, id: 3, rules: [], settings: { ...own, rules: [] } };
   t.deepEqual(lines(two, anew), [
     { ...created, space: 'two' },
-    { kind: 'space', space: 'one', settings: { rules: [], tupleBytesMax: 9 } },
+    { ...created, space: 'one', settings: { together: false, tupleBytesMax: 9 } },
   ]);
 });

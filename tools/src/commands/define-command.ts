@@ -1,0 +1,137 @@
+/** `tuplet define`: lists and changes the definitions of tags. */
+import type { Definition, Field, Limits, TagDefinition } from '@tuplet/client';
+import { type Command, InvalidArgumentError } from 'commander';
+import {
+  type ClientOptions,
+  clientCommand,
+  examples,
+  run,
+  type Session,
+} from '../client-command.ts';
+import { defined } from '../defined.ts';
+import {
+  definitionJson,
+  definitionsWith,
+  definitionText,
+  isPlain,
+  optionsText,
+  parseField,
+  parseRate,
+  redefine,
+} from '../definitions.ts';
+import { parseCount } from '../duration.ts';
+import { UsageError } from '../exit.ts';
+import { formatTuple } from '../language/format.ts';
+import { parseTuple } from '../language/language.ts';
+
+/** What the operator has named. 0, false and an empty text remove an option. */
+interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair'> {
+  readonly key?: readonly Field[];
+  readonly weight?: Readonly<Record<string, number>>;
+  readonly priority?: Field | false;
+  readonly concurrency?: number;
+  readonly concurrencyPerKey?: number;
+  readonly rate?: string;
+  readonly ratePerKey?: string;
+  readonly reset?: true;
+}
+
+const help = `
+Changes only the options that you name, and keeps all others. The change also applies to the tuples that are
+already there. It raises the version of the definition, so a program with the old one cannot undo it.
+
+To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
+--reset removes all options that you do not name.
+
+Several tags share one order and one limit. They must be together: see \`tuplet space create --together\`.
+Fields are counted from 0: the tag is field 0. Pass the private key of --cert in TUPLET_KEY.
+${examples(
+  'define                                 # list the definitions of the space',
+  'define user --key 1 --unique           # for put, get and delete',
+  'define webhook --key 1 --ordered --rate-per-key 5/s',
+  'define webhook --concurrency 50        # the key, the order and the rate stay',
+  'define webhook --rate-per-key 0        # no rate limit any more',
+  'define webhook --reset                 # a plain tag again',
+  'define mail --key 1.tenant --fair --weight acme=3',
+  "define payments --space limits --rate 5/s    # for steps with { limit: 'payments' }",
+)}`;
+
+export function addDefine(program: Command): void {
+  const description = 'give a tag a key, an order or limits, or list the definitions';
+  const rate = (text: string): string => (text === '0' ? '' : parseRate(text));
+  const command = clientCommand(program, 'define [tag...]', description, {
+    hasSpace: true,
+    hasKeyFile: false,
+  })
+    .option('--key <fields>', 'which tuples belong together: 1, 1,2 or 4.email', (text) =>
+      text.split(',').map(parseField),
+    )
+    .option('--unique', 'at most one tuple for each key')
+    .option('--ordered', 'the jobs of a key run one at a time, the oldest first')
+    .option('--fair', 'the next job belongs to the key with the fewest running jobs')
+    .option('--weight <key=n>', 'with --fair: the share of a key; may be repeated', addWeight)
+    .option('--priority <field>', 'jobs with a higher number in this field run first', parseField)
+    .option('--concurrency <count>', 'how many jobs can run at the same time', parseCount(0))
+    .option('--concurrency-per-key <count>', 'the same for each key', parseCount(0))
+    .option('--rate <rate>', 'how many jobs can start within any period, such as 5/s', rate)
+    .option('--rate-per-key <rate>', 'the same for each key', rate)
+    .option('--reset', 'remove all options that you do not name')
+    .addHelpText('after', help)
+    .action((texts: string[], { key, ...options }: Omit<ClientOptions, 'key'> & Changes) =>
+      run(options, (session) => define(session, texts, { ...options, ...defined({ key }) })),
+    );
+  for (const name of ['unique', 'ordered', 'fair', 'priority'])
+    command.addOption(command.createOption(`--no-${name}`).hideHelp());
+}
+
+function addWeight(text: string, before: Changes['weight']): Changes['weight'] {
+  const [, key, weight] = /^(.+)=(\d+)$/.exec(text) ?? [];
+  if (key === undefined) throw new InvalidArgumentError('A weight looks like acme=3.');
+  return { ...before, [key]: Number(weight) };
+}
+
+async function define(session: Session, texts: readonly string[], changes: Changes): Promise<void> {
+  const { space, showRows } = session;
+  const tags = texts.flatMap(parseTuple);
+  let all = await space.definitions();
+  if (tags.length > 0) {
+    const [present = {}, other] = changes.reset
+      ? []
+      : definitionsWith(all, tags).filter((each) => !isPlain(each));
+    if (other !== undefined)
+      throw new UsageError(
+        `these tags have different definitions, such as ${definitionText(other)}; to replace them with a shared one, add --reset and all its options`,
+      );
+    await redefine(space, all, { ...changed(present, changes), tags });
+    all = [...definitionsWith(await space.definitions(), tags)];
+  } else if (changes.reset || !isPlain(changed({}, changes)))
+    throw new UsageError('name the tag, as in: tuplet define mail --rate 5/s');
+  showRows(all, definitionJson, ['TAGS', 'VERSION', 'OPTIONS'], (each: TagDefinition) => [
+    formatTuple(each.tags),
+    String(each.version),
+    optionsText(each) || '-',
+  ]);
+}
+
+function changed(present: Definition, changes: Changes): Definition {
+  const { key, unique, ordered, fair, priority } = { ...present, ...changes };
+  const weights = Object.entries({ ...(fair && present.weights), ...changes.weight });
+  return defined({
+    key,
+    unique,
+    ordered,
+    fair,
+    weights: Object.fromEntries(weights.filter(([, weight]) => weight !== 1)),
+    priority: priority === false ? undefined : priority,
+    concurrency: changedLimits(present.concurrency, changes.concurrency, changes.concurrencyPerKey),
+    rate: changedLimits(present.rate, changes.rate, changes.ratePerKey),
+  });
+}
+
+function changedLimits<Limit>(
+  present: Limits<Limit> | undefined,
+  total = present?.total,
+  perKey = present?.perKey,
+): Limits<Limit> {
+  return { ...(total && { total }), ...(perKey && { perKey }) };
+}

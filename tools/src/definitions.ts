@@ -1,0 +1,121 @@
+/** Parses, prints, compares and changes the definitions of tags. */
+import type {
+  CallOptions,
+  Definition,
+  Field,
+  Space,
+  TagDefinition,
+  Writable,
+} from '@tuplet/client';
+import { msOfText, parseFieldPath } from '@tuplet/proto';
+import { InvalidArgumentError } from 'commander';
+import { formatDuration } from './duration.ts';
+import { formatTuple, formatValue } from './language/format.ts';
+import { quoted } from './language/quoted.ts';
+import { valueToJson } from './value-json.ts';
+
+/** Parses a field such as `1` or `4.email`. */
+export function parseField(text: string): Field {
+  const path = parseFieldPath(text);
+  if (path !== undefined) return path.text.includes('.') ? path.text : path.field;
+  throw new InvalidArgumentError('A field looks like 1, or 4.email inside a record.');
+}
+
+/** Parses a rate. Returns it as servers write it, so that `5/1000ms` is no change from `5/s`. */
+export function parseRate(text: string): string {
+  const [, count, period = ''] = /^([1-9]\d*)\/(.+)$/.exec(text) ?? [];
+  const ms = Math.round(msOfText(/^\d/.test(period) ? period : `1${period}`) ?? 0);
+  if (ms > 0) return `${count}/${formatDuration(ms).replace(/^1(?=\D)/, '')}`;
+  throw new InvalidArgumentError('A rate looks like 5/s, 1/250ms or 1000/d.');
+}
+
+/** The options of `tuplet define` that make a definition. Equal definitions have equal texts. Empty: a plain tag. */
+export function optionsText(definition: Definition): string {
+  const { key = [], unique, ordered, fair, weights = {}, priority, concurrency, rate } = definition;
+  const shares = Object.entries(weights).filter(([, weight]) => weight !== 1);
+  return [
+    [key].flat().length > 0 && `--key ${key}`,
+    unique && '--unique',
+    ordered && '--ordered',
+    fair && '--fair',
+    ...shares.map(([name, weight]) => `--weight ${quoted(name)}=${weight}`).sort(),
+    priority !== undefined && `--priority ${priority}`,
+    concurrency?.total && `--concurrency ${concurrency.total}`,
+    concurrency?.perKey && `--concurrency-per-key ${concurrency.perKey}`,
+    rate?.total && `--rate ${rate.total}`,
+    rate?.perKey && `--rate-per-key ${rate.perKey}`,
+  ]
+    .filter(Boolean)
+    .join(' ');
+}
+
+/** Such as `mail,sms --rate 5/s`. */
+export function definitionText(definition: TagDefinition): string {
+  return `${formatTuple(definition.tags)} ${optionsText(definition) || '(no options)'}`;
+}
+
+export function definitionJson({ tags, ...options }: TagDefinition): object {
+  return { tags: tags.map(valueToJson), ...options };
+}
+
+/** Whether a definition only remembers its version. */
+export function isPlain(definition: Definition): boolean {
+  return optionsText(definition) === '';
+}
+
+/** Whether a definition can keep ready jobs from idle workers. */
+export function holdsBack({ ordered = false, concurrency, rate }: Definition): boolean {
+  return ordered || (concurrency ?? rate) !== undefined;
+}
+
+/** The definitions that have one of these tags. */
+export function definitionsWith(
+  all: readonly TagDefinition[],
+  tags: readonly Writable[],
+): readonly TagDefinition[] {
+  const names = new Set(tags.map(formatValue));
+  return all.filter((each) => each.tags.some((tag) => names.has(formatValue(tag))));
+}
+
+/** The same text for the same tags in any order. */
+export function tagsText(tags: readonly Writable[]): string {
+  return tags.map(formatValue).sort().join();
+}
+
+/** Whether some tags have this definition, apart from its version. `present`: those that they have. */
+export function isInForce(
+  present: readonly TagDefinition[],
+  tags: readonly Writable[],
+  definition: Definition,
+): boolean {
+  if (isPlain(definition)) return present.every(isPlain);
+  const text = optionsText(definition);
+  return present.some(
+    (each) => tagsText(each.tags) === tagsText(tags) && optionsText(each) === text,
+  );
+}
+
+/**
+ * Gives some tags a definition, with the next version if it differs. Its own `version` is the minimum. `all`: the
+ * definitions of the space. Resolves with false if there was nothing to change.
+ */
+export async function redefine(
+  space: Space,
+  all: readonly TagDefinition[],
+  {
+    tags,
+    version: versionMin = 0,
+    ...definition
+  }: Definition & { readonly tags: readonly Writable[] },
+  options?: CallOptions,
+): Promise<boolean> {
+  const present = definitionsWith(all, tags);
+  const before = Math.max(0, ...present.map((each) => each.version));
+  if (isInForce(present, tags, definition) && before >= versionMin) return false;
+  await space.define(
+    tags as readonly string[],
+    { ...definition, version: Math.max(before + 1, versionMin) },
+    options,
+  );
+  return true;
+}

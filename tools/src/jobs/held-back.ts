@@ -1,0 +1,50 @@
+/** Finds the ready jobs that the order or a limit of their tag holds back. More workers cannot help them. */
+import {
+  type CallOptions,
+  type Client,
+  type Space,
+  type TagDefinition,
+  type Template,
+  TupletError,
+  templateBytes,
+} from '@tuplet/client';
+import { holdsBack } from '../definitions.ts';
+import { compare, patternsOf } from './mismatch.ts';
+
+/** The definitions that can hold back the matches of a template. */
+export async function limitsFor(
+  space: Space,
+  template: Template,
+  options?: CallOptions,
+): Promise<readonly TagDefinition[]> {
+  const all = await space.definitions(options);
+  return all.filter((each) => holdsBack(each) && each.tags.some(tagTest(template)));
+}
+
+/**
+ * At most this many ready matches can be taken now. Only statistics know that, and only for whole tags. Infinity if no
+ * definition holds jobs back, or without the right to observe.
+ */
+export async function runnableMax(
+  client: Client,
+  space: Space,
+  template: Template,
+  options: CallOptions,
+): Promise<number> {
+  if ((await limitsFor(space, template, options)).length === 0) return Number.POSITIVE_INFINITY;
+  const cluster = await client.admin
+    .describeCluster({ ...options, withSpaces: true })
+    .catch((error: unknown) => {
+      if (TupletError.from(error).reason !== 'PERMISSION_DENIED') throw error;
+    });
+  const load = cluster?.spaces.find(({ name }) => name === space.name);
+  if (load === undefined) return Number.POSITIVE_INFINITY;
+  const canMatch = tagTest(template);
+  return load.tags.reduce((left, { tag, ready }) => left - (canMatch(tag) ? 0 : ready), load.ready);
+}
+
+/** Tests whether a template can match tuples with a tag. */
+function tagTest(template: Template): (tag: unknown) => boolean {
+  const patterns = patternsOf(templateBytes(template));
+  return (tag) => patterns.some((pattern) => !compare([pattern], [tag])?.fields.includes(0));
+}
