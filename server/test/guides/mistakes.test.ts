@@ -56,6 +56,10 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
     code: `await space.replace([t.string, 1], ['job', 2]);`,
     error: /replace: .*first field of the template must be a plain value/,
   },
+  'a put without a unique key': {
+    code: `await space.put(['user', 1]);`,
+    error: /put: .*has no unique key; first call define\("user", \{ key: 1, unique: true \}\)/,
+  },
   'a Map in a tuple': {
     code: `await space.write(['job', new Map()]);`,
     compiler:
@@ -105,8 +109,8 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
   },
   'a time instead of options': {
     code: `await space.take(['job', t.int], 5_000);`,
-    compiler: /'5000' has no properties in common with type 'WaitOptions'/,
-    error: /take: options must be an object with timeoutMs, signal, waitMs, got 5000/,
+    compiler: /'5000' has no properties in common with type 'TakeOptions'/,
+    error: /take: options must be an object with timeoutMs, signal, waitMs, orderBy, descending, got 5000/,
   },
   'an option without its unit': {
     code: `await space.write(['job', 1], { lease: 5_000 });`,
