@@ -15,7 +15,8 @@ import tuplet.testing
 
 # These arguments have the same names in the SDK, in snake case and in seconds.
 OPTIONS = """sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs retry
-    concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit""".split()
+    concurrency maxCrashes deadlineMs batch batchWaitMs offlineTimeoutMs retryInMs limit
+    together ifRevision orderBy descending cursor""".split()
 
 # What each command has created, and its task.
 objects, tasks = {}, {}
@@ -70,6 +71,25 @@ async def block(c, _):
 
 async def undo(_, claim):
     claim.undo()
+
+
+def define(c, on):
+    options = json.loads(json.dumps(c.definition).replace("perKey", "per_key"))
+    return on.space.define(c.tags, **options)
+
+
+async def definitions(_, on):
+    return [
+        {"tags": one["tags"], "version": one["version"]} for one in await on.space.definitions()
+    ]
+
+
+async def revision(c, on):
+    return (await on.space.get_with_revision(c.tag, c.key))[1]
+
+
+async def read_page(c, on):
+    return (await on.space.read_page(c.template, **c.options))._asdict()
 
 
 async def history(c, on):
@@ -143,7 +163,18 @@ OPERATIONS = {
     "writeIfAbsent": lambda c, on: on.space.write_if_absent(c.tuple, c.template),
     "read": lambda c, on: on.space.read(c.template, **c.options),
     "take": lambda c, on: on.space.take(c.template, **c.options),
-    "readMany": lambda c, on: on.space.read_many(c.template),
+    "readMany": lambda c, on: on.space.read_many(c.template, **c.options),
+    "readPage": read_page,
+    "sum": lambda c, on: on.space.sum(c.template, c.field),
+    "min": lambda c, on: on.space.min(c.template, c.field),
+    "max": lambda c, on: on.space.max(c.template, c.field),
+    "define": define,
+    "definitions": definitions,
+    "put": lambda c, on: on.space.put(c.tuple, **c.options),
+    "get": lambda c, on: on.space.get(c.tag, c.key),
+    "getMany": lambda c, on: on.space.get_many(c.tag, c["keys"]),
+    "revision": revision,
+    "delete": lambda c, on: on.space.delete(c.tag, c.key, **c.options),
     "count": lambda c, on: on.space.count(c.template),
     "cancel": lambda c, on: on.space.cancel(c.template),
     "jobs.redrive": lambda c, on: on.space.jobs.redrive(c.template),

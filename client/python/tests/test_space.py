@@ -68,29 +68,66 @@ async def test_finished_jobs_are_in_the_history(client, create_space):
     assert [job.tuple[1] for job in await shop.jobs.history()] == [2, 0]
 
 
-@pytest.mark.parametrize("together", [False, True])
+@pytest.mark.parametrize("together", [False, True, [["a", "b"], ["c", "d"]]])
 async def test_if_not_exists_accepts_a_space_with_the_same_settings(
     client, create_space, caplog, together
 ):
-    rules = [{"tag": tag, "fields": [1], "spread": 4, "ordered": True} for tag in "ab"]
-    limits = [{"tag": "mail", "max": 5, "per": 60}, {"tag": "sms", "at_once": 1}]
-    quotas = {"max_tuples": 9, "keep_done": 60, "take_limits": limits}
-    settings = {"rules": rules, "together": together, "fair": [{"tag": "c", "by": 1}], **quotas}
+    settings = {"together": together, "max_tuples": 9, "keep_done": 60}
     name = create_space(if_not_exists=True, **settings)
     create = functools.partial(client.admin.create_space, name, if_not_exists=True)
     await create()
     await create(**settings)
-    await create(rules=rules[::-1], max_errors=10, max_bytes=0)
-    if together:
-        await create(rules=[{**rule, "spread": 8} for rule in rules])
+    await create(max_errors=10, max_bytes=0)
+    if isinstance(together, list):
+        await create(together=[["d", "c"], ["a", "b"]])
     assert caplog.messages == []
-    await create(max_tuples=0, take_limits=limits[:1])
-    assert "max_tuples and take_limits" in caplog.messages[0]
-    for key, value in {"rules": [], "together": not together, "max_errors": 0}.items():
+    await create(max_tuples=0, keep_done=30)
+    assert "max_tuples and keep_done" in caplog.messages[0]
+    for key, value in [("together", not together), ("together", [["a", "c"]]), ("max_errors", 0)]:
         with pytest.raises(tuplet.TupletError, match=f"SPACE_EXISTS: .* for {key}"):
             await create(**{key: value})
     with pytest.raises(tuplet.TupletError, match="SPACE_EXISTS"):
         await create(if_not_exists=False)
+
+
+async def test_definitions_have_the_options_of_define(space):
+    options = {
+        "key": [1, "2.id"],
+        "fair": True,
+        "weights": {"acme": 3},
+        "priority": 3,
+        "concurrency": {"per_key": 2},
+        "rate": {"total": "9/s"},
+        "version": 4,
+    }
+    await space.define("hook", **options)
+    await space.define("user", key=1, unique=True)
+    assert await space.definitions() == [
+        {"tags": ["hook"], **options},
+        {"tags": ["user"], "key": 1, "unique": True, "version": 1},
+    ]
+
+
+async def test_an_older_definition_logs_a_warning(space, caplog):
+    await space.define("mail", rate={"total": "20/s"}, version=2)
+    await space.define("mail", rate={"total": "20/s"}, version=2)
+    assert caplog.messages == []
+    await space.define("mail", rate={"total": "5/s"})
+    [warning] = caplog.messages
+    assert "'20/s'" in warning and "pass version 3" in warning
+
+
+async def test_arguments_that_the_server_would_misread_are_rejected(client, space):
+    with pytest.raises(ValueError, match="at least 1"):
+        await space.define("mail", concurrency={"total": 0})
+    with pytest.raises(ValueError, match="needs order_by"):
+        await space.read(("mail",), descending=True)
+    with pytest.raises(ValueError, match="queued"):
+        await space.count(states=["queued"])
+    with pytest.raises(TypeError, match="list of keys"):
+        await space.get_many("user", "ann")
+    with pytest.raises(TypeError, match="lists of tags"):
+        await client.admin.create_space("flat", together=["order", "stock"])
 
 
 async def test_an_error_says_what_to_do(client):

@@ -34,9 +34,9 @@ async def test_a_retry_skips_finished_steps(space):
 
 
 async def test_steps_share_a_limit(client, space, create_space):
-    payments = {"tag": "payments", "at_once": 1}
-    daily = {"tag": "daily", "max": 1, "per": 86_400}
-    create_space("limits", take_limits=[payments, daily])
+    limits = client.space(create_space("limits"))
+    await limits.define("payments", concurrency={"total": 1})
+    await limits.define("daily", rate={"total": "1/d"})
     running, counts, hidden = [], [], []
 
     def call(key):

@@ -19,6 +19,11 @@ def test_calls_work_without_asyncio(server, create_space):
         assert space.take(("sync", datetime), wait=0) == ("sync", now)
 
 
+def test_each_call_of_a_space_exists_without_asyncio():
+    public = {name for name in dir(tuplet.Space) if not name.startswith("_")}
+    assert public - set(dir(tuplet.sync.Space)) == set()
+
+
 def test_a_fork_loses_no_calls(server, create_space):
     name = create_space()
 

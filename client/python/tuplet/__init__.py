@@ -15,6 +15,7 @@ from ._claim import Batch, Claim
 from ._client import Client
 from ._contract import TupletError
 from ._failure import Failure
+from ._grid import Page
 from ._jobs import Attempt, FinishedJob, Schedule
 from ._notify import Event, Reader
 from ._space import Space
@@ -34,6 +35,7 @@ __all__ = [
     "Failure",
     "FinishedJob",
     "Matcher",
+    "Page",
     "Reader",
     "Schedule",
     "Space",

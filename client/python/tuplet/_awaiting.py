@@ -42,7 +42,7 @@ def _noted(method: Callable[..., Any]) -> Callable[..., Any]:
             return await method(self, *args, **options)
 
         calls.add(coroutine := begin())
-        coroutine.__qualname__ = method.__qualname__
+        coroutine.__qualname__ = f"{type(self).__name__}.{method.__name__}"
         return coroutine
 
     return call

@@ -175,7 +175,7 @@ class Claim:
         """Saves progress: replaces the content of the claimed tuple.
 
         The claim continues, and `tuple` stays as it is. If the work is retried, the handler gets the
-        new content. The first field, and those of a routing rule or take limit, must stay the same.
+        new content. The tag and the key must stay the same.
         """
         has_warned = False
         while True:

@@ -320,7 +320,8 @@ class Client:
                 return call.result()
             # An earlier attempt may have succeeded.
             definite = error.definite = error.definite and definite
-            if not (error.retryable and resend):
+            # For a busy tuple, the server has already waited.
+            if not (error.retryable and resend) or error.reason == "TUPLE_BUSY":
                 raise error
             pause = pause_after(failures, error)
             if time.monotonic() + pause >= end:

@@ -221,7 +221,7 @@ class Schedules:
     async def list(self) -> Sequence[Schedule]:
         """Returns up to 1,000 schedules."""
         template = ("tuplet/schedule", str, int, Any, str, list, Any)
-        states = ["ready", "handed", "claimed", "delayed", "queued"]
+        states = ["ready", "handed", "claimed", "delayed"]
         rows, newest = await self._space.read_many(template, states=states), {}
         # While it is changed, a schedule has several versions.
         for _, name, _, when, zone, fields, due in sorted(rows, key=lambda row: row[1:3]):

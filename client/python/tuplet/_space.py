@@ -10,14 +10,17 @@ from . import _traces
 from ._awaiting import must_await
 from ._claim import Claim
 from ._contract import TupletError, message, new_id, number, status_error
+from ._grid import Grid
 from ._jobs import Jobs, Schedules
 from ._joined import BUSY_SECONDS, transact
 from ._notify import Event, Readers, events_of
 from ._values import (
+    Field,
     Fields,
     Seconds,
     duration_of,
     limit_of,
+    order_of,
     plain_tuple,
     seconds_of,
     states_of,
@@ -32,7 +35,7 @@ if TYPE_CHECKING:
 
 
 @must_await
-class Space:
+class Space(Grid):
     """A tuple space. Use `Client.space` to create one.
 
     A tuple has 1 to 64 fields: None, bool, int (64 bits), float, str, bytes, datetime with a time
@@ -62,6 +65,8 @@ class Space:
         timeout: Seconds | None = None,
     ) -> None:
         """Writes a tuple. When this returns, the tuple is on disk on a majority of replicas.
+
+        If the tag has a unique key that another tuple has, raises KEY_EXISTS: see `put`.
 
         Args:
             lease: the tuple expires after this time. Default: never.
@@ -97,39 +102,74 @@ class Space:
             await self._call("WriteMany", check=_partial_error, **request)
 
     async def read(
-        self, template: Sequence[Any], *, wait: Seconds | None = 0, states: Iterable[str] = ()
+        self,
+        template: Sequence[Any],
+        *,
+        wait: Seconds | None = 0,
+        states: Iterable[str] = (),
+        order_by: Field | None = None,
+        descending: bool = False,
     ) -> Fields | None:
         """Returns a matching tuple without removing it, or None if there is none.
 
         Args:
             wait: how long to wait for a match. None: without a limit.
-            states: which tuples to search: `ready`, `claimed`, `delayed`, `queued`, `dead` or
-                `handed`. Default: `ready` and `claimed`.
+            states: which tuples to search: `ready`, `claimed`, `delayed`, `dead` or `handed`.
+                Default: `ready` and `claimed`.
+            order_by: the field to sort by: `2`, or `"3.team"` inside a dict. Among equal values, and
+                by default, the oldest tuple comes first.
+            descending: begins with the highest value.
         """
         request = {"template": template_of(template), "states": states_of(states)}
-        answer = await self._call("Read", wait=wait, **request)
+        answer = await self._call(
+            "Read", wait=wait, order=order_of(order_by, descending), **request
+        )
         return plain_tuple(answer.found.tuple) if answer.HasField("found") else None
 
     async def read_many(
-        self, template: Sequence[Any], *, max: int = 1_000, states: Iterable[str] = ()
+        self,
+        template: Sequence[Any],
+        *,
+        limit: int = 1_000,
+        states: Iterable[str] = (),
+        order_by: Field | None = None,
+        descending: bool = False,
     ) -> list[Fields]:
-        """Returns up to `max` matching tuples, at most 1,000. If there are fewer, no others match."""
-        request = {"template": template_of(template), "states": states_of(states), "max": max}
-        return [plain_tuple(each.tuple) for each in (await self._call("ReadMany", **request)).found]
+        """Returns up to `limit` matching tuples, at most 1,000. If there are fewer, no others match."""
+        request = {"template": template_of(template), "states": states_of(states), "max": limit}
+        answer = await self._call("ReadMany", order=order_of(order_by, descending), **request)
+        return [plain_tuple(each.tuple) for each in answer.found]
 
     @overload
-    async def take(self, template: Sequence[Any]) -> Fields: ...
+    async def take(
+        self, template: Sequence[Any], *, order_by: Field | None = None, descending: bool = False
+    ) -> Fields: ...
     @overload
-    async def take(self, template: Sequence[Any], *, wait: Seconds | None) -> Fields | None: ...
-    async def take(self, template: Sequence[Any], *, wait: Seconds | None = None) -> Fields | None:
+    async def take(
+        self,
+        template: Sequence[Any],
+        *,
+        wait: Seconds | None,
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> Fields | None: ...
+    async def take(
+        self,
+        template: Sequence[Any],
+        *,
+        wait: Seconds | None = None,
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> Fields | None:
         """Waits for a matching tuple, removes it and returns it. No other call gets the same tuple.
 
         If the call is cancelled, for example by `asyncio.timeout`, the tuple stays in the space.
 
         Args:
             wait: return None if there is no match within this time. Default: no limit.
+            order_by, descending: see `read`. They override the priorities and fairness of a tag.
         """
-        found = await self._take(template_of(template), wait)
+        found = await self._take(template_of(template), wait, order=order_of(order_by, descending))
         return plain_tuple(found.tuple) if found else None
 
     async def claim(
@@ -140,10 +180,13 @@ class Space:
         claim_timeout: Seconds | None = None,
         max_errors: int | None = None,
         max_crashes: int | None = None,
+        order_by: Field | None = None,
+        descending: bool = False,
     ) -> Claim | None:
         """Like `take`, but the tuple returns unless you complete its claim. Options: see `worker`."""
         options = _claim_options(claim_timeout, max_errors, max_crashes)
-        found = await self._take(template_of(template), wait, claim=options)
+        order = order_of(order_by, descending)
+        found = await self._take(template_of(template), wait, claim=options, order=order)
         return Claim(self, found, message("tuplet.v1.ClaimOptions")(**options)) if found else None
 
     async def transact(
@@ -275,9 +318,9 @@ class Space:
         tag = next(iter(fields), None)
         return _traces.writing(self.name, tag) if self._is_traced() else nullcontext()
 
-    async def _take(self, template: Any, wait: Seconds | None, **claim: Any) -> Any:
+    async def _take(self, template: Any, wait: Seconds | None, **options: Any) -> Any:
         """Takes or claims a StoredTuple. Returns None if there is no match in time."""
-        request = {"space": {"name": self.name}, "template": template, "max": 1, **claim}
+        request = {"space": {"name": self.name}, "template": template, "max": 1, **options}
         return next(iter(await self._client._sessions.take(wait, **request)), None)
 
     async def _settle(self, stored: Any, **request: Any) -> TupletError | None:

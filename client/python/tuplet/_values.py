@@ -20,6 +20,9 @@ Seconds = Union[float, timedelta]
 Fields = tuple[Any, ...]
 """A tuple that was read."""
 
+Field = int | str
+"""The position of a field, from 0, or a path into a dict, such as `"4.address.city"`."""
+
 
 class Timestamp(datetime):
     """A stored point in time: a datetime in UTC that also has nanoseconds."""
@@ -38,6 +41,7 @@ _SCALARS = {
     str: "string_value",
     bytes: "bytes_value",
 }
+_STATES = ("ready", "handed", "claimed", "delayed", "dead")
 _FORMALS = {
     bool: "bool",
     int: "int",
@@ -174,7 +178,20 @@ def version_of(stored: Any) -> dict[str, int]:
 
 
 def states_of(states: Iterable[str]) -> list[int]:
-    return [number("TupleState", state) for state in states]
+    """Encodes states. Servers up to 0.12.0 call some ready tuples queued."""
+    chosen = list(states)
+    if any(state not in _STATES for state in chosen):
+        raise ValueError(f"states must be among {', '.join(_STATES)}, got {states!r}")
+    if "ready" in chosen:
+        chosen.append("queued")
+    return [number("TupleState", state) for state in chosen]
+
+
+def order_of(field: Field | None, descending: bool) -> dict[str, Any] | None:
+    """Encodes the order of a read or take. None: the oldest tuple comes first."""
+    if field is None and descending:
+        raise ValueError("descending needs order_by")
+    return None if field is None else {"field": str(field), "descending": descending}
 
 
 def limit_of(count: int | None) -> int | None:

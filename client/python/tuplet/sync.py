@@ -69,6 +69,17 @@ class Space(_Blocking):
     count = blocking(tuplet.Space.count)
     cancel = blocking(tuplet.Space.cancel)
     transact = blocking(tuplet.Space.transact)
+    define = blocking(tuplet.Space.define)
+    definitions = blocking(tuplet.Space.definitions)
+    put = blocking(tuplet.Space.put)
+    get = blocking(tuplet.Space.get)
+    get_with_revision = blocking(tuplet.Space.get_with_revision)
+    get_many = blocking(tuplet.Space.get_many)
+    delete = blocking(tuplet.Space.delete)
+    read_page = blocking(tuplet.Space.read_page)
+    sum = blocking(tuplet.Space.sum)
+    min = blocking(tuplet.Space.min)
+    max = blocking(tuplet.Space.max)
 
     def claim(self, template: Sequence[Any], **options: Any) -> Claim | None:
         claim = self._block(self._inner.claim, template, **options)

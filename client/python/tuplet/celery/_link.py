@@ -26,7 +26,7 @@ T = TypeVar("T")
 RETRY_SECONDS = 2
 # Errors that an operator or a new token can fix.
 _REPAIRABLE = {"UNAUTHENTICATED", "SPACE_FULL", "MEMORY_FULL", "DISK_FULL"}
-_UNCLAIMED = "ready", "delayed", "queued", "dead"
+_UNCLAIMED = "ready", "delayed", "dead"
 _links: dict[tuple[int, str, str], Link] = {}
 
 held: ContextVar[tuple[Link, list[dict[str, Any]]] | None] = ContextVar("held", default=None)

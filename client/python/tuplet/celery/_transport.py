@@ -324,7 +324,7 @@ class Channel(virtual.Channel):
 
     def get_table(self, exchange: str) -> list[tuple[str, str, str]]:
         space, template = self._link.space, (_BINDING, exchange, str, str, str, bool)
-        bindings = self._wait(space.read_many(template, max=_READ_MAX))
+        bindings = self._wait(space.read_many(template, limit=_READ_MAX))
         if len(bindings) == _READ_MAX:
             bindings = self._wait(read_all(space, template))
         self._temporary.update(binding[4] for binding in bindings if binding[5])

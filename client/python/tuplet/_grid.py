@@ -1,0 +1,217 @@
+"""The methods of a space that define tags, use their keys, and query many tuples."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Any, NamedTuple
+
+from ._awaiting import must_await
+from ._contract import log, new_id, number
+from ._values import (
+    Field,
+    Fields,
+    Seconds,
+    duration_of,
+    order_of,
+    plain,
+    plain_tuple,
+    states_of,
+    template_of,
+    tuple_of,
+    value_of,
+)
+
+
+class Page(NamedTuple):
+    """Some matches. `cursor` continues with the next page, or is None after the last one."""
+
+    tuples: list[Fields]
+    cursor: str | None
+
+
+@must_await
+class Grid(ABC):
+    """The part of `Space` that makes it a data grid."""
+
+    name: str
+
+    async def define(
+        self,
+        tag: Any,
+        *,
+        key: Field | Sequence[Field] = (),
+        unique: bool = False,
+        ordered: bool = False,
+        fair: bool = False,
+        weights: Mapping[str | int, int] | None = None,
+        priority: Field = "",
+        concurrency: Mapping[str, int] | None = None,
+        rate: Mapping[str, str] | None = None,
+        version: int = 1,
+    ) -> None:
+        """Gives a tag a key, an order or limits. Call it at each start. All options combine.
+
+        Raises DEFINITION_INVALID if existing tuples contradict the definition.
+
+        Args:
+            tag: a tag, or a list of tags that are `together` and share one order and one limit.
+            key: the field that says which tuples belong together: `1`, `[1, 2]` or `"1.tenant"`.
+            unique: at most one tuple has each key. `put`, `get` and `delete` need this.
+            ordered: the jobs of a key run one at a time, the oldest first.
+            fair: the next job belongs to the key with the fewest running jobs.
+            weights: with `fair`, the keys that get a larger share: `{"acme": 3}`.
+            priority: the field with a job's priority. Higher numbers run first.
+            concurrency: how many jobs can run at the same time: `{"total": 50, "per_key": 2}`.
+            rate: how many jobs can start within any period: `{"total": "100/s", "per_key": "5/m"}`.
+            version: only a higher version replaces a definition. With the same version, the call
+                raises DEFINITION_DIFFERS. With a lower one, it changes nothing, and logs a warning.
+        """
+        # To the server, 0 means no limit.
+        if concurrency and 0 in concurrency.values():
+            raise ValueError(f"concurrency must be at least 1, got {concurrency}")
+        definition = dict(
+            tags=map(value_of, _listed(tag)),
+            key=map(str, _listed(key)),
+            unique=unique,
+            ordered=ordered,
+            fair=fair,
+            weights=[{"key": str(name), "weight": n} for name, n in (weights or {}).items()],
+            priority=str(priority),
+            concurrency=concurrency,
+            rate=rate,
+            version=version,
+        )
+        answer = await self._call("Define", definition=definition)
+        if answer.HasField("newer"):
+            text = "space %s keeps its newer definition %s; to replace it, pass version %d"
+            log.warning(text, self.name, _plain_definition(answer.newer), answer.newer.version + 1)
+
+    async def definitions(self) -> list[dict[str, Any]]:
+        """Returns the `tags`, the `version` and the options that are set for each definition."""
+        answer = await self._call("ListDefinitions")
+        return [_plain_definition(each) for each in answer.definitions]
+
+    async def put(
+        self, fields: Sequence[Any], *, lease: Seconds | None = None, if_revision: int | None = None
+    ) -> int:
+        """Writes a tuple in place of the one with the same key, if any. Returns its revision.
+
+        If a worker or a transaction has the old tuple for 5 s, raises TUPLE_BUSY.
+
+        Args:
+            lease: the tuple expires after this time. Default: never.
+            if_revision: raises REVISION_CHANGED unless the present tuple has this revision: see
+                `get_with_revision`. 0: unless the key has no tuple.
+        """
+        item = {"tuple": tuple_of(fields), "lease": duration_of(lease), "if_revision": if_revision}
+        with self._writing(fields) as trace:
+            answer = await self._call("Put", operation=new_id(), trace=trace, **item)
+        return int(answer.written.revision)
+
+    async def get(self, tag: Any, key: Any) -> Fields | None:
+        """Returns the tuple with a key, also if it is claimed, delayed or dead, or else None.
+
+        For a key of several fields, pass a list of their values.
+        """
+        return (await self.get_with_revision(tag, key))[0]
+
+    async def get_with_revision(self, tag: Any, key: Any) -> tuple[Fields | None, int]:
+        """Like `get`, and also returns the revision for `if_revision`, which is 0 without a tuple."""
+        found = (await self._call("Get", tag=value_of(tag), keys=[value_of(key)])).found
+        return (plain_tuple(found[0].tuple), found[0].revision) if found else (None, 0)
+
+    async def get_many(self, tag: Any, keys: Sequence[Any]) -> list[Fields | None]:
+        """Like `get`, for up to 1,000 keys at the same moment. Returns a tuple or None for each."""
+        if isinstance(keys, (str, bytes)):
+            raise TypeError(f"expected a list of keys, got {keys!r}")
+        if not keys:
+            return []
+        answer = await self._call("Get", tag=value_of(tag), keys=map(value_of, keys))
+        tuples: list[Fields | None] = [plain_tuple(each.tuple) for each in answer.found]
+        for position in answer.missing:
+            tuples.insert(position, None)
+        return tuples
+
+    async def delete(self, tag: Any, key: Any, *, if_revision: int | None = None) -> bool:
+        """Removes the tuple with a key, and returns whether there was one. Waits like `put`."""
+        request = {"tag": value_of(tag), "key": value_of(key), "if_revision": if_revision}
+        return bool((await self._call("Delete", operation=new_id(), **request)).found)
+
+    async def read_page(
+        self,
+        template: Sequence[Any],
+        *,
+        limit: int = 1_000,
+        cursor: str | None = None,
+        states: Iterable[str] = (),
+        order_by: Field | None = None,
+        descending: bool = False,
+    ) -> Page:
+        """Like `read_many`, and also returns a cursor, which never expires.
+
+        For the next page, pass it with the same template and order.
+        """
+        request = {"template": template_of(template), "states": states_of(states), "max": limit}
+        order = order_of(order_by, descending)
+        answer = await self._call("ReadMany", order=order, cursor=cursor or "", **request)
+        return Page([plain_tuple(each.tuple) for each in answer.found], answer.cursor or None)
+
+    async def sum(
+        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
+    ) -> Any:
+        """Adds up the numbers in a field of the tuples that `count` would count, on the server."""
+        return await self._aggregate("sum", template, field, states)
+
+    async def min(
+        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
+    ) -> Any:
+        """Like `sum`, for the lowest value of any type. Returns None if no match has one."""
+        return await self._aggregate("min", template, field, states)
+
+    async def max(
+        self, template: Sequence[Any], field: Field, *, states: Iterable[str] = ()
+    ) -> Any:
+        """Like `min`, for the highest value."""
+        return await self._aggregate("max", template, field, states)
+
+    async def _aggregate(
+        self, kind: str, template: Sequence[Any], field: Field, states: Iterable[str]
+    ) -> Any:
+        request = {"template": template_of(template), "states": states_of(states)}
+        request.update(kind=number("AggregateKind", kind), field=str(field))
+        answer = await self._call("Aggregate", **request)
+        return plain(answer.value) if answer.HasField("value") else None
+
+    @abstractmethod
+    def _writing(self, fields: Sequence[Any]) -> AbstractContextManager[Any]: ...
+
+    @abstractmethod
+    async def _call(self, method: str, **request: Any) -> Any: ...
+
+
+def _listed(values: Any) -> Sequence[Any]:
+    return values if isinstance(values, (list, tuple)) else [values]
+
+
+def _plain_definition(definition: Any) -> dict[str, Any]:
+    """Decodes a definition into the form in which `define` takes its options."""
+    key = [_plain_field(each) for each in definition.key]
+    options = {
+        "tags": [plain(tag) for tag in definition.tags],
+        "key": key[0] if len(key) == 1 else key,
+        "unique": definition.unique,
+        "ordered": definition.ordered,
+        "fair": definition.fair,
+        "weights": {each.key: each.weight for each in definition.weights},
+        "priority": _plain_field(definition.priority),
+        "concurrency": {field.name: n for field, n in definition.concurrency.ListFields()},
+        "rate": {field.name: text for field, text in definition.rate.ListFields()},
+    }
+    chosen = {name: value for name, value in options.items() if value}
+    return {**chosen, "version": definition.version}
+
+
+def _plain_field(text: str) -> Field:
+    return int(text) if text.isdigit() else text
