@@ -66,20 +66,21 @@ public class Shop {
   /** Runs a part, and renews its heartbeat, until it is replaced. Extra processes stop when no order waits. */
   static void run(Alive me) throws Exception {
     System.out.println(PID + " started " + me.part() + " " + me.number());
-    var alive = Template.of(Alive.class).where("part", me.part()).where("number", me.number());
+    var key = List.of(me.part(), me.number());
     var inbox = ORDERS.where("state", me.part());
     var options = WorkerOptions.defaults().maxErrors(0);
     try (var part = me.part().equals("balancer") ? balancer() : space.worker(inbox, options, UNITS.get(me.part()))) {
       do {
-        space.writeReplacing(Write.of(me).lease(ofSeconds(5)), alive);
+        space.put(Write.of(me).lease(ofSeconds(5)));
         Thread.sleep(1000);
-      } while (space.read(alive).orElse(me).equals(me) && (me.number() == 1 || space.count(inbox, State.READY, State.CLAIMED) > 0));
+      } while (space.get(Alive.class, key).orElse(me).equals(me) && (me.number() == 1 || space.count(inbox, State.READY, State.CLAIMED) > 0));
     }
     System.out.println(PID + " stopped " + me.part() + " " + me.number());
   }
 
   /** Deployment manager: keeps one process for each part, and adds one for each 20 waiting orders. */
   static void manage() throws Exception {
+    space.define(Definition.of(Alive.class).key("part", "number").unique());
     space.writeIfAbsent(new Stock("book", 1200, 1000), Template.of("stock", "book", Match.rest()));
     space.writeIfAbsent(new Stock("lamp", 4500, 5), Template.of("stock", "lamp", Match.rest()));
     String classPath = System.getProperty("java.class.path");

@@ -63,14 +63,13 @@
   "Runs a part, and renews its heartbeat, until it is replaced. Extra processes stop when no order waits."
   [[_ part number :as me]]
   (log "started" part number)
-  (let [alive [:alive part number any?]
-        unit ({"stock" reserve "billing" bill} part)
+  (let [unit ({"stock" reserve "billing" bill} part)
         options {:max-errors 0}]
     (with-open [^AutoCloseable _ (if unit (t/worker space (orders part) unit options) (balancer))]
       (loop []
-        (t/write! space me {:lease 5000 :replaces alive})
+        (t/put! space me {:lease 5000})
         (Thread/sleep 1000)
-        (when (and (= me (or (t/read space alive) me))
+        (when (and (= me (or (t/get space :alive [part number]) me))
                    (or (= number 1) (pos? (t/count space (orders part)))))
           (recur)))))
   (log "stopped" part number))
@@ -78,6 +77,7 @@
 (defn manage
   "Deployment manager: keeps one process for each part, and adds one for each 20 waiting orders."
   []
+  (t/define! space :alive {:key [1 2] :unique true})
   (t/write-if-absent! space [:stock "book" 1200 1000] [:stock "book" t/more])
   (t/write-if-absent! space [:stock "lamp" 4500 5] [:stock "lamp" t/more])
   (while true

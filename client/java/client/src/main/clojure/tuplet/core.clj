@@ -8,16 +8,16 @@
 
   Keywords are stored as strings. The tag and the keys of maps come back as keywords, and other
   keywords as strings. Times are milliseconds or Durations."
-  (:refer-clojure :exclude [await count read])
+  (:refer-clojure :exclude [await count get max min read])
   (:require [clojure.core :as core]
             [clojure.string :as string])
   (:import (clojure.lang Counted IDeref ILookup)
-           (dev.tuplet Batch$Handler Claim Claim$Step Event Event$Kind Failure Handler Match Space State Subscription$From
+           (dev.tuplet Batch$Handler Claim Claim$Step Definition Event Event$Kind Failure Handler Match Space State Subscription$From
                        Template Transaction Tuple TupletClient TupletClient$Builder View Worker WorkerOptions Write)
            (java.lang AutoCloseable Record)
            (java.nio.file Path)
            (java.time Duration Instant ZoneId)
-           (java.util Date List Map)
+           (java.util Date List Map Optional)
            (java.util.function BiConsumer Consumer Function UnaryOperator)))
 
 (set! *warn-on-reflection* true)
@@ -104,6 +104,11 @@
     (throw (IllegalArgumentException. (str "unknown option " (first unknown) "; use one of " (string/join " " known)))))
   options)
 
+(defn- sorted-template ^Template [template {:keys [order-by descending]}]
+  (cond-> (->template template)
+    order-by (.orderBy (str order-by))
+    descending (.descending)))
+
 (defn- changer ^UnaryOperator [f args]
   (reify UnaryOperator (apply [_ tuple] (->tuple (apply f (<-tuple tuple) args)))))
 
@@ -153,17 +158,19 @@
   (.writeIfAbsent space (->tuple tuple) (->template template)))
 
 (defn read
-  "Returns a match without removing it, or nil. Waits only with the option :wait."
+  "Returns a match without removing it, or nil. Waits only with the option :wait. :order-by, such as 2 or
+  \"3.team\", finds the lowest value of this field first, or with :descending the highest."
   ([space template] (read space template nil))
   ([^Space space template options]
-   (<-tuple (.orElse (.read space (->template template) (duration (:wait (checked options :wait) 0))) nil))))
+   (let [wait (:wait (checked options :wait :order-by :descending) 0)]
+     (<-tuple (.orElse (.read space (sorted-template template options) (duration wait)) nil)))))
 
 (defn read-many
-  "Returns a vector of matches. Options: :max, up to 1,000, and :states, such as [:dead]."
+  "Returns a vector of matches. Options: :limit, up to 1,000, :states, such as [:dead], :order-by and :descending."
   ([space template] (read-many space template nil))
   ([^Space space template options]
-   (let [{:keys [max states] :or {max 1000}} (checked options :max :states)]
-     (mapv <-tuple (.readMany space (->template template) (int max) (constants State states))))))
+   (let [{:keys [limit states] :or {limit 1000}} (checked options :limit :states :order-by :descending)]
+     (mapv <-tuple (.readMany space (sorted-template template options) (int limit) (constants State states))))))
 
 (defn count
   "Returns the number of matches. Option: :states, by default all but :handed."
@@ -172,12 +179,12 @@
    (.count space (->template template) (constants State (:states (checked options :states))))))
 
 (defn take!
-  "Waits for a match, removes it and returns it. With :wait, returns nil after this time."
+  "Waits for a match, removes it and returns it. With :wait, returns nil after this time. Sorts like `read`."
   ([space template] (take! space template nil))
   ([^Space space template options]
-   (<-tuple (if-some [wait (:wait (checked options :wait))]
-              (.orElse (.take space (->template template) (duration wait)) nil)
-              (.take space (->template template))))))
+   (<-tuple (if-some [wait (:wait (checked options :wait :order-by :descending))]
+              (.orElse (.take space (sorted-template template options) (duration wait)) nil)
+              (.take space (sorted-template template options))))))
 
 (defn update!
   "Replaces a match with (apply f tuple args) in one step, and returns it as it was. f runs once."
@@ -205,6 +212,74 @@
            (doseq [result (drop size results)]
              (.write transaction (->tuple result)))
            results))))))
+
+;;; Keys and queries
+
+(defn define!
+  "Gives a tag, or a vector of tags, a key, an order or limits. Call it at each start. Options: :key, such as 1,
+  [1 2] or \"1.id\", :unique, :ordered, :fair, :weights, :priority, :version, and :concurrency and :rate, which are
+  maps of :total and :per-key. See dev.tuplet.Definition."
+  [^Space space tags options]
+  (let [{:keys [key unique ordered fair weights priority concurrency rate version]}
+        (checked options :key :unique :ordered :fair :weights :priority :concurrency :rate :version)
+        listed #(if (sequential? %) % [%])
+        ^Definition weighted (reduce-kv #(.weight ^Definition %1 (str (stored %2)) %3)
+                                        (Definition/of (object-array (stored (listed tags)))) weights)]
+    (run! #(checked % :total :per-key) [concurrency rate])
+    (.define space (cond-> weighted
+                     key (.key (into-array String (map str (listed key))))
+                     unique (.unique)
+                     ordered (.ordered)
+                     fair (.fair)
+                     priority (.priority (str priority))
+                     (:total concurrency) (.concurrency (:total concurrency))
+                     (:per-key concurrency) (.concurrencyPerKey (:per-key concurrency))
+                     (:total rate) (.rate (:total rate))
+                     (:per-key rate) (.ratePerKey (:per-key rate))
+                     version (.version version)))))
+
+(defn put!
+  "Writes a tuple in place of the one with the same unique key, and returns its revision. Options: :lease, and
+  :if-revision, which the present tuple must have. 0: there must be none."
+  ([space tuple] (put! space tuple nil))
+  ([^Space space tuple options]
+   (let [write (timed tuple (dissoc (checked options :lease :if-revision) :if-revision))]
+     (if-some [revision (:if-revision options)]
+       (.put space write revision)
+       (.put space write)))))
+
+(defn get
+  "Returns the tuple with a unique key, or nil. Its metadata has the :revision. A key of several fields is a vector."
+  [^Space space tag key]
+  (let [found (.getWithRevision space ^Object (stored tag) (stored key))]
+    (some-> (.orElse (.tuple found) nil) <-tuple (with-meta {:revision (.revision found)}))))
+
+(defn get-many "Returns a tuple or nil for each of up to 1,000 keys." [^Space space tag keys]
+  (mapv #(<-tuple (.orElse ^Optional % nil)) (.getMany space ^Object (stored tag) ^List (mapv stored keys))))
+
+(defn delete!
+  "Removes the tuple with a unique key, and returns whether there was one. Option: :if-revision."
+  ([space tag key] (delete! space tag key nil))
+  ([^Space space tag key options]
+   (if-some [revision (:if-revision (checked options :if-revision))]
+     (.delete space (stored tag) (stored key) revision)
+     (.delete space (stored tag) (stored key)))))
+
+(defn read-page
+  "Like `read-many`, but returns a map of :tuples and :cursor. Pass the :cursor for the next page, unless it is nil."
+  [^Space space template options]
+  (let [{:keys [limit cursor states] :or {limit 1000}} (checked options :limit :cursor :states :order-by :descending)
+        page (.readPage space (sorted-template template options) (int limit) cursor (constants State states))]
+    {:tuples (mapv <-tuple (.tuples page)), :cursor (.cursor page)}))
+
+(defn sum "Adds up a field of all matches, on the server." [^Space space template field]
+  (.sum space (->template template) (str field) (constants State nil)))
+
+(defn min "Returns the lowest value of a field in all matches, or nil." [^Space space template field]
+  (plain (.orElse (.min space (->template template) (str field) (constants State nil)) nil)))
+
+(defn max "Returns the highest value of a field in all matches, or nil." [^Space space template field]
+  (plain (.orElse (.max space (->template template) (str field) (constants State nil)) nil)))
 
 ;;; Work
 
@@ -356,7 +431,7 @@
       Counted
       (count [_] (.size view))
       IDeref
-      (deref [this] (into {} (keep #(let [k (key-in %)] (some->> (get this k) (vector k)))) (.values view)))
+      (deref [this] (into {} (keep #(let [k (key-in %)] (some->> (core/get this k) (vector k)))) (.values view)))
       AutoCloseable
       (close [_] (.close view)))))
 

@@ -29,6 +29,32 @@
     (is (= {"a" [:stock "a" 3] "c" [:stock "c" 0]} @stock))
     (is (= [2 [:stock "a" 3] :none] [(count stock) (get stock "a") (get stock "b" :none)]))))
 
+(deftest keys-and-queries
+  (t/define! space :user {:key 1 :unique true})
+  (doseq [[id age] [[:ann 30] [:bob 50] [:cy 20] [:ann 40]]]
+    (t/put! space [:user id {:age age}]))
+  (is (= [[:user "ann" {:age 40}] nil] (t/get-many space :user [:ann :dan])))
+  (let [users [:user t/more]
+        by-age {:order-by "2.age" :descending true :limit 2}
+        page (t/read-page space users by-age)]
+    (is (= ["bob" "ann"] (map second (:tuples page)) (map second (t/read-many space users by-age))))
+    (is (= {:tuples [[:user "cy" {:age 20}]] :cursor nil} (t/read-page space users (assoc by-age :cursor (:cursor page)))))
+    (is (= [110 20 50] (map #(% space users "2.age") [t/sum t/min t/max])))
+    (is (= [:user "cy" {:age 20}] (t/read space users {:order-by "2.age"}) (t/take! space users {:order-by "2.age"}))))
+  (let [unchanged {:if-revision (:revision (meta (t/get space :user :ann)))}]
+    (t/put! space [:user :ann {}] unchanged)
+    (is (thrown-with-msg? Exception #"REVISION_CHANGED" (t/put! space [:user :ann {}] unchanged)))
+    (is (thrown-with-msg? Exception #"REVISION_CHANGED" (t/delete! space :user :ann unchanged))))
+  (is (= [true nil] [(t/delete! space :user :ann) (t/get space :user :ann)])))
+
+(deftest a-definition-has-all-its-options
+  (t/define! space [:hook] {:key [1 "2.id"] :ordered true :fair true :weights {:acme 3} :priority 3 :version 2
+                            :concurrency {:total 5 :per-key 1} :rate {:total "9/s" :per-key "2/s"}})
+  (is (= (str "tags { string_value: \"hook\" } key: \"1\" key: \"2.id\" ordered: true fair: true "
+              "weights { key: \"acme\" weight: 3 } priority: \"3\" concurrency { total: 5 per_key: 1 } "
+              "rate { total: \"9/s\" per_key: \"2/s\" } version: 2 ")
+         (.replaceAll (str (first (.definitions space))) "\\s+" " "))))
+
 (deftest workers
   (let [charges (atom 0)
         dead (promise)]

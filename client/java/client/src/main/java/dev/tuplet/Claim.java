@@ -179,7 +179,7 @@ public final class Claim<T extends Record> implements AutoCloseable {
 
   /**
    * Like {@link #step(String, Class, Step)}, but first waits until a limit allows another call.
-   * {@code payments} is the take limit of this tag in the space {@code limits}. Needs a worker.
+   * {@code payments} is the definition of this tag in the space {@code limits}. Needs a worker.
    */
   public <V> V step(String name, String limit, Class<V> type, Step<? extends V> step)
       throws Exception {
@@ -220,14 +220,14 @@ public final class Claim<T extends Record> implements AutoCloseable {
   public <U extends Record> List<U> waitFor(
       String name, Template<U> other, int count, Duration timeout) {
     if (count == 0) return List.of();
-    var wait = Wait.newBuilder().setName(name).setTemplate(other.encoded).setCount(count);
+    var wait = Wait.newBuilder().setName(name).setTemplate(other.unsorted()).setCount(count);
     if (timeout != null) wait.setTimeout(Values.duration(timeout));
     return steps.await(wait).getTuplesList().stream().map(other::decode).toList();
   }
 
   /**
    * Saves progress: a retry of the work gets this tuple instead. The claim continues, and {@link
-   * #tuple} stays as it is. The tag, and the fields of a routing rule, must stay the same.
+   * #tuple} stays as it is. The tag and the key must stay the same.
    */
   public void save(T tuple) {
     var request = ReplaceRequest.newBuilder().setClaim(version).setTuple(Values.encodeTuple(tuple));

@@ -40,7 +40,7 @@ public record Event<T extends Record>(
     FAILED,
     /** The tuple's claim has failed, and the tuple is dead. */
     DEAD,
-    /** The tuple is ready after it was delayed or queued. */
+    /** The tuple is ready after it was delayed. */
     READY,
     /** With {@link Subscription.From#ALL}: the tuple was already there, in any state. */
     PRESENT,

@@ -68,19 +68,19 @@ public final class Jobs {
   }
 
   /**
-   * Returns up to {@code max} matches that have ended with these outcomes, the newest first.
+   * Returns up to {@code limit} matches that have ended with these outcomes, the newest first.
    * Default: all outcomes. Fails with {@code NO_HISTORY} unless the space keeps finished jobs.
    */
   public <T extends Record> List<Finished<T>> history(
-      Template<T> template, int max, Outcome... outcomes) {
+      Template<T> template, int limit, Outcome... outcomes) {
     var request = SearchHistoryRequest.newBuilder().setSpace(space.ref);
     for (var outcome : outcomes) request.addOutcomes(JobOutcome.valueOf("JOB_OUTCOME_" + outcome));
     // A take enters the history with its receipt.
     space.sender.receipts.confirmed().join();
     var jobs = new ArrayList<Finished<T>>();
     var page = SearchHistoryResponse.getDefaultInstance();
-    while (jobs.size() < max) {
-      request.setTemplate(template.encoded).setMax(Math.min(1_000, max - jobs.size()));
+    while (jobs.size() < limit) {
+      request.setTemplate(template.unsorted()).setMax(Math.min(1_000, limit - jobs.size()));
       page = space.sender.unary("HistoryService/SearchHistory", request.build(), page);
       for (var job : page.getJobsList()) {
         var tuple = template.decode(job.getTuple().getTuple());

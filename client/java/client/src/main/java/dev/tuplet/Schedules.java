@@ -49,7 +49,7 @@ public final class Schedules {
   /** Returns up to 1,000 schedules, sorted by name. */
   public List<Schedule> list() {
     var template = Template.of(Row.class).where("next", Match.not(null));
-    State[] states = {State.READY, State.HANDED, State.CLAIMED, State.DELAYED, State.QUEUED};
+    State[] states = {State.READY, State.HANDED, State.CLAIMED, State.DELAYED};
     var newest = new TreeMap<String, Row>();
     for (var row : space.readMany(template, 1_000, states))
       newest.merge(row.name, row, (a, b) -> a.version > b.version ? a : b);

@@ -9,7 +9,6 @@ import dev.tuplet.v1.ClaimCancellation;
 import dev.tuplet.v1.ClaimOptions;
 import dev.tuplet.v1.CountRequest;
 import dev.tuplet.v1.OperationId;
-import dev.tuplet.v1.ReadManyRequest;
 import dev.tuplet.v1.ReadRequest;
 import dev.tuplet.v1.ReplaceRequest;
 import dev.tuplet.v1.Reply;
@@ -20,7 +19,7 @@ import dev.tuplet.v1.WriteManyRequest;
 import dev.tuplet.v1.WriteRequest;
 import java.security.SecureRandom;
 import java.time.Duration;
-import java.util.Arrays;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
@@ -40,7 +39,7 @@ import java.util.function.UnaryOperator;
  * finish first, so that you know their outcome. In a thread that is already interrupted, they fail
  * with {@code CANCELLED}.
  */
-public final class Space {
+public final class Space extends Grid {
   private static final SecureRandom RANDOM = new SecureRandom();
 
   final Sender sender;
@@ -51,13 +50,15 @@ public final class Space {
     ref = SpaceRef.newBuilder().setName(name).build();
   }
 
-  /** Returns the name of the space. */
+  @Override
   public String name() {
     return ref.getName();
   }
 
   /**
    * Writes a tuple, or a {@link Write}. When this returns, it is on disk on a majority of replicas.
+   * If the tag has a unique key that another tuple has, fails with {@code KEY_EXISTS}: see {@link
+   * #put}.
    */
   public void write(Record tuple) {
     call(writing(tuple));
@@ -100,7 +101,7 @@ public final class Space {
    * #update} for tuples that workers or transactions change.
    */
   public void writeReplacing(Record tuple, Template<?> old) {
-    call(writing(tuple).setReplaces(old.encoded));
+    call(writing(tuple).setReplaces(old.unsorted()));
   }
 
   /**
@@ -109,7 +110,7 @@ public final class Space {
    */
   public boolean replace(Template<?> old, Record tuple) {
     var request =
-        ReplaceRequest.newBuilder().setTemplate(old.encoded).setTuple(Values.encodeTuple(tuple));
+        ReplaceRequest.newBuilder().setTemplate(old.unsorted()).setTuple(Values.encodeTuple(tuple));
     return call(request).getReplace().hasWritten();
   }
 
@@ -132,18 +133,6 @@ public final class Space {
     var result = async(reading, reply -> found(template, reply));
     result.whenComplete((match, error) -> reading.cancel(false));
     return result;
-  }
-
-  /**
-   * Returns up to {@code max} matches, at most 1,000, in these states. Default: ready and claimed.
-   * Fails with {@code REQUEST_TOO_LARGE} if they exceed 3.5 MiB.
-   */
-  public <T extends Record> List<T> readMany(Template<T> template, int max, State... states) {
-    var request = ReadManyRequest.newBuilder().setTemplate(template.encoded).setMax(max);
-    request.setWait(Values.duration(Duration.ZERO)).addAllStates(encode(states));
-    return call(request).getReadMany().getFoundList().stream()
-        .map(found -> template.decode(found.getTuple()))
-        .toList();
   }
 
   /** Returns the number of matches in these states. Default: all but handed. */
@@ -348,6 +337,7 @@ public final class Space {
     return new Readers(this);
   }
 
+  @Override
   Reply call(Message.Builder request) {
     checkInterrupt();
     return Sender.join(send(request, Duration.ZERO, sender.timeout));
@@ -384,7 +374,9 @@ public final class Space {
   }
 
   private CompletableFuture<Reply> reading(Template<?> template, Duration wait) {
-    return send(ReadRequest.newBuilder().setTemplate(template.encoded), wait, sender.timeout);
+    var request = ReadRequest.newBuilder().setTemplate(template.encoded);
+    if (template.order != null) request.setOrder(template.order);
+    return send(request, wait, sender.timeout);
   }
 
   private static <T extends Record> Optional<T> found(Template<T> template, Reply reply) {
@@ -398,6 +390,10 @@ public final class Space {
   }
 
   static List<TupleState> encode(State... states) {
-    return Arrays.stream(states).map(state -> TupleState.valueOf("TUPLE_STATE_" + state)).toList();
+    var encoded = new ArrayList<TupleState>();
+    for (var state : states) encoded.add(TupleState.valueOf("TUPLE_STATE_" + state));
+    // Servers up to 0.12.0 call some ready tuples queued.
+    if (List.of(states).contains(State.READY)) encoded.add(TupleState.TUPLE_STATE_QUEUED);
+    return encoded;
   }
 }

@@ -2,7 +2,7 @@ package dev.tuplet;
 
 /** The states of a tuple, by which reads and counts can select. */
 public enum State {
-  /** Any client can take it. */
+  /** Any client can take it, when the order and the limits of its tag allow that. */
   READY,
   /** A client has taken it, and has not confirmed that yet. */
   HANDED,
@@ -10,8 +10,6 @@ public enum State {
   CLAIMED,
   /** It was written with a delay, or waits for its next attempt. */
   DELAYED,
-  /** It waits for its ordered group, or for a take limit. */
-  QUEUED,
   /** It has failed too often. Workers no longer get it. */
   DEAD
 }

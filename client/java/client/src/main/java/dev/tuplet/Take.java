@@ -34,6 +34,7 @@ final class Take<T extends Record> {
     this.space = space;
     this.template = template;
     request = TakeRequest.newBuilder().setSpace(space.ref).setTemplate(template.encoded);
+    if (template.order != null) request.setOrder(template.order);
     waitEndNanos = System.nanoTime() + Sender.limited(wait).toNanos();
   }
 
@@ -69,7 +70,8 @@ final class Take<T extends Record> {
     record Skipped(Session session, long sequence, int partition) {}
     var skipped = new ArrayList<Skipped>();
     IllegalArgumentException misfit = null;
-    // Until its receipt, a taken tuple holds back its ordered group and its take limit.
+    // Until its receipt, a taken tuple holds back the next ones of its queue. The server waits for
+    // that only within 1 s of the hand-over, which a slow JVM can miss.
     Sender.await(space.sender.receipts.confirmed());
     try {
       while (skipped.size() < SKIPPED_MAX && space.sender.retry(waitLeft(), this::attempt)) {

@@ -1,9 +1,11 @@
 package dev.tuplet;
 
+import dev.tuplet.v1.Order;
 import dev.tuplet.v1.Pattern;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Objects;
 import java.util.function.Function;
 import java.util.stream.Stream;
 
@@ -25,15 +27,22 @@ public final class Template<T extends Record> {
   private final List<List<Object>> alternatives;
   final dev.tuplet.v1.Template encoded;
 
+  /** Null: the oldest tuple comes first. */
+  final Order order;
+
   private Template(Class<T> type, List<List<Object>> alternatives) {
-    this(type, tuple -> Values.decodeTuple(tuple, type), alternatives);
+    this(type, tuple -> Values.decodeTuple(tuple, type), alternatives, null);
   }
 
   private Template(
-      Class<?> type, Function<dev.tuplet.v1.Tuple, T> decoder, List<List<Object>> alternatives) {
+      Class<?> type,
+      Function<dev.tuplet.v1.Tuple, T> decoder,
+      List<List<Object>> alternatives,
+      Order order) {
     this.type = type;
     this.decoder = decoder;
     this.alternatives = alternatives;
+    this.order = order;
     List<Pattern> patterns = alternatives.stream().map(Match::pattern).toList();
     encoded = dev.tuplet.v1.Template.newBuilder().addAllAlternatives(patterns).build();
   }
@@ -65,11 +74,7 @@ public final class Template<T extends Record> {
     if (type == Tuple.class)
       throw new IllegalArgumentException("a Tuple has no names; pass the value to Template.of");
     var accessors = Values.ACCESSORS.get(type);
-    var names = accessors.stream().map(accessor -> accessor.getName()).toList();
-    int at = names.indexOf(component);
-    if (at < 0)
-      throw new IllegalArgumentException(
-          type.getSimpleName() + " has no component " + component + "; use one of " + names);
+    int at = index(type, component);
     // A value of the wrong type would never match, nor would the double 0.1 match the float 0.1.
     if (!(value instanceof Match))
       value =
@@ -80,7 +85,7 @@ public final class Template<T extends Record> {
       changed.add(new ArrayList<>(fields));
       changed.get(changed.size() - 1).set(at + 1, value);
     }
-    return new Template<>(type, decoder, changed);
+    return new Template<>(type, decoder, changed, order);
   }
 
   /**
@@ -88,15 +93,35 @@ public final class Template<T extends Record> {
    * alternatives.
    */
   public Template<T> or(Template<T> other) {
+    var both = Stream.concat(alternatives.stream(), other.alternatives.stream());
+    return new Template<>(type, decoder, both.toList(), order);
+  }
+
+  /**
+   * Returns a copy with which reads, takes and claims find the lowest value of a field first. Among
+   * equal values, the oldest tuple comes first.
+   *
+   * @param field a component such as {@code score}, a position such as {@code 2}, or a path into a
+   *     nested record or map, such as {@code address.city}
+   */
+  public Template<T> orderBy(String field) {
+    var ascending = Order.newBuilder().setField(path(field));
+    return new Template<>(type, decoder, alternatives, ascending.build());
+  }
+
+  /** After {@link #orderBy}: returns a copy that finds the highest value first. */
+  public Template<T> descending() {
+    if (order == null) throw new IllegalArgumentException("descending needs orderBy");
     return new Template<>(
-        type, decoder, Stream.concat(alternatives.stream(), other.alternatives.stream()).toList());
+        type, decoder, alternatives, order.toBuilder().setDescending(true).build());
   }
 
   @Override
   public boolean equals(Object other) {
     return other instanceof Template<?> template
         && type == template.type
-        && encoded.equals(template.encoded);
+        && encoded.equals(template.encoded)
+        && Objects.equals(order, template.order);
   }
 
   @Override
@@ -121,6 +146,32 @@ public final class Template<T extends Record> {
   }
 
   <U extends Record> Template<U> decodedBy(Function<dev.tuplet.v1.Tuple, U> decoder) {
-    return new Template<>(type, decoder, alternatives);
+    return new Template<>(type, decoder, alternatives, order);
+  }
+
+  /** The message for a call that chooses among matches, but cannot sort them. */
+  dev.tuplet.v1.Template unsorted() {
+    if (order == null) return encoded;
+    throw new IllegalArgumentException("only reads, takes and claims can use orderBy");
+  }
+
+  String path(String field) {
+    return path(type, field);
+  }
+
+  /** Replaces the component at the start of a field's path with its position. */
+  static String path(Class<?> type, String field) {
+    var first = field.split("\\.", 2)[0];
+    if (first.matches("\\d+")) return field;
+    return (index(type, first) + 1) + field.substring(first.length());
+  }
+
+  private static int index(Class<?> type, String component) {
+    if (type == Tuple.class)
+      throw new IllegalArgumentException("a Tuple has no names; use the position of the field");
+    var names = Values.ACCESSORS.get(type).stream().map(accessor -> accessor.getName()).toList();
+    if (names.contains(component)) return names.indexOf(component);
+    throw new IllegalArgumentException(
+        type.getSimpleName() + " has no component " + component + "; use one of " + names);
   }
 }

@@ -65,6 +65,11 @@ final class Values {
     return Character.toLowerCase(name.charAt(0)) + name.substring(1);
   }
 
+  /** Encodes the tag of a record's class, or a first field. */
+  static Value encodeTag(Object tag) {
+    return encode(tag instanceof Class<?> type ? tag(type) : tag);
+  }
+
   private static Map<String, Object> components(Record record) {
     var components = new LinkedHashMap<String, Object>();
     for (var accessor : ACCESSORS.get(record.getClass()))

@@ -59,7 +59,7 @@ public final class Worker implements AutoCloseable {
     this.options = options;
     this.template = template;
     sender = space.sender;
-    var start = options.start.toBuilder().setSpace(space.name()).setTemplate(template.encoded);
+    var start = options.start.toBuilder().setSpace(space.name()).setTemplate(template.unsorted());
     var claim = start.getClaimBuilder().setCanEnd(onDead != null).build();
     Function<StoredTuple, Claim<T>> toClaim = job -> new Claim<>(space, template, job, claim, this);
     toBatches = jobs -> Batch.split(jobs.stream().map(toClaim).toList(), handler, onDead);

@@ -5,7 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import dev.tuplet.v1.SpaceSettings;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -78,15 +77,9 @@ class InterruptTest extends ServerTestBase {
   }
 
   @Test
-  void aTakeGetsTheNextTupleOfAnOrderedGroupAtOnce() throws Exception {
-    var settings = SpaceSettings.newBuilder();
-    settings
-        .addRulesBuilder()
-        .setTag(Values.encode("line"))
-        .setSpread(2)
-        .addFields(1)
-        .setOrdered(true);
-    var ordered = client.admin().createSpace("ordered", settings.build());
+  void aTakeGetsTheNextTupleOfAnOrderedKeyAtOnce() throws Exception {
+    var ordered = client.admin().createSpace("ordered");
+    ordered.define(Definition.of("line").key("1").ordered());
     var tuples = IntStream.range(0, 50).mapToObj(n -> Tuple.of("line", "a", n)).toList();
     ordered.writeMany(tuples);
     var line = Template.of("line", "a", Long.class);

@@ -6,6 +6,7 @@ import com.google.gson.JsonObject;
 import com.google.gson.ToNumberPolicy;
 import dev.tuplet.Batch;
 import dev.tuplet.Claim;
+import dev.tuplet.Definition;
 import dev.tuplet.Event;
 import dev.tuplet.Failure;
 import dev.tuplet.Handler;
@@ -66,7 +67,7 @@ public final class Driver {
     }
 
     String text(String name) {
-      return (String) get(name);
+      return has(name) ? get(name).toString() : null;
     }
 
     long number(String name) {
@@ -86,7 +87,17 @@ public final class Driver {
     }
 
     Template<Tuple> template() {
-      return toTemplate(get("template"));
+      var template = toTemplate(get("template"));
+      if (has("orderBy")) template = template.orderBy(text("orderBy"));
+      return has("descending") ? template.descending() : template;
+    }
+
+    int limit() {
+      return has("limit") ? (int) number("limit") : 1_000;
+    }
+
+    Command part(String name) {
+      return new Command(has(name) ? (Map<?, ?>) get(name) : Map.of());
     }
   }
 
@@ -157,6 +168,11 @@ public final class Driver {
         var settings = SpaceSettings.newBuilder();
         if (c.has("maxErrors")) settings.setErrorsMax((int) c.number("maxErrors"));
         if (c.has("maxTuples")) settings.getQuotasBuilder().setTuplesMax(c.number("maxTuples"));
+        if (c.has("together"))
+          for (var tags : toTuples(c.get("together"))) {
+            var group = settings.addTagGroupsBuilder();
+            for (var tag : tags.fields()) group.addTagsBuilder().setStringValue((String) tag);
+          }
         own.client.admin().createSpace(c.text("name"), settings.build());
       }
       case "dropSpace" -> own.client.admin().dropSpace(c.text("name"));
@@ -171,6 +187,7 @@ public final class Driver {
                   .space(space.name());
         space.write(new Write(c.tuple(), c.time("leaseMs"), c.time("delayMs", Duration.ZERO)));
       }
+      case "define" -> space.define(definition((List<?>) c.get("tags"), c.part("definition")));
       case "writeMany" -> space.writeMany(toTuples(c.get("tuples")));
       case "notify" ->
           space.notify(
@@ -209,7 +226,26 @@ public final class Driver {
           c.has("waitMs") ? space.read(c.template(), c.time("waitMs")) : space.read(c.template());
       case "take" ->
           c.has("waitMs") ? space.take(c.template(), c.time("waitMs")) : space.take(c.template());
-      case "readMany" -> space.readMany(c.template(), 1_000);
+      case "readMany" -> space.readMany(c.template(), c.limit());
+      case "readPage" -> {
+        var page = space.readPage(c.template(), c.limit(), c.text("cursor"));
+        yield object("tuples", page.tuples(), "cursor", page.cursor());
+      }
+      case "sum" -> space.sum(c.template(), c.text("field"));
+      case "min" -> space.min(c.template(), c.text("field"));
+      case "max" -> space.max(c.template(), c.text("field"));
+      case "definitions" -> space.definitions().stream().map(Driver::describe).toList();
+      case "put" -> {
+        var write = Write.of(c.tuple()).lease(c.time("leaseMs"));
+        yield c.has("ifRevision") ? space.put(write, c.number("ifRevision")) : space.put(write);
+      }
+      case "get" -> space.get(c.get("tag"), c.get("key"));
+      case "getMany" -> space.getMany(c.get("tag"), (List<?>) c.get("keys"));
+      case "revision" -> space.getWithRevision(c.get("tag"), c.get("key")).revision();
+      case "delete" ->
+          c.has("ifRevision")
+              ? space.delete(c.get("tag"), c.get("key"), c.number("ifRevision"))
+              : space.delete(c.get("tag"), c.get("key"));
       case "writeIfAbsent" -> space.writeIfAbsent(c.tuple(), c.template());
       case "count" -> space.count(c.template());
       case "cancel" -> space.cancel(c.template());
@@ -243,6 +279,32 @@ public final class Driver {
       }
       default -> throw new UnsupportedOperationException(c.text("op"));
     };
+  }
+
+  private static Definition definition(List<?> tags, Command c) {
+    var result = Definition.of(tags.toArray());
+    if (c.has("key")) {
+      var fields = c.get("key") instanceof List<?> list ? list : List.of(c.get("key"));
+      result = result.key(fields.stream().map(Object::toString).toArray(String[]::new));
+    }
+    if (c.has("unique")) result = result.unique();
+    if (c.has("ordered")) result = result.ordered();
+    if (c.has("fair")) result = result.fair();
+    if (c.has("priority")) result = result.priority(c.text("priority"));
+    if (c.has("version")) result = result.version((int) c.number("version"));
+    Command weights = c.part("weights"), running = c.part("concurrency"), rate = c.part("rate");
+    for (var key : weights.fields.keySet())
+      result = result.weight((String) key, (int) weights.number((String) key));
+    if (running.has("total")) result = result.concurrency((int) running.number("total"));
+    if (running.has("perKey")) result = result.concurrencyPerKey((int) running.number("perKey"));
+    if (rate.has("total")) result = result.rate(rate.text("total"));
+    if (rate.has("perKey")) result = result.ratePerKey(rate.text("perKey"));
+    return result;
+  }
+
+  private static JsonObject describe(dev.tuplet.v1.Definition definition) {
+    var tags = definition.getTagsList().stream().map(tag -> tag.getStringValue()).toList();
+    return object("tags", tags, "version", definition.getVersion());
   }
 
   private static Object transact(Command c, Space space) {

@@ -1,0 +1,109 @@
+package dev.tuplet;
+
+import java.util.Arrays;
+import java.util.List;
+import java.util.function.Consumer;
+
+/**
+ * The key, the order and the limits of a tag, for {@link Space#define}. All options combine.
+ *
+ * <pre>{@code
+ * Definition.of(User.class).key("id").unique();
+ * Definition.of("webhook").key("1").ordered().ratePerKey("5/s");
+ * }</pre>
+ *
+ * <p>Fields are named as in {@link Template#orderBy}. Definitions are immutable.
+ */
+public final class Definition {
+  private final List<Object> tags;
+  final dev.tuplet.v1.Definition encoded;
+
+  private Definition(List<Object> tags, dev.tuplet.v1.Definition encoded) {
+    this.tags = tags;
+    this.encoded = encoded;
+  }
+
+  /**
+   * Returns a definition without options. Each tag is the class of a record, or a first field.
+   * Several tags share one order and one limit, and must be together in the settings of the space.
+   */
+  public static Definition of(Object... tags) {
+    var encoded = dev.tuplet.v1.Definition.newBuilder();
+    for (var tag : tags) encoded.addTags(Values.encodeTag(tag));
+    return new Definition(Arrays.asList(tags.clone()), encoded.build());
+  }
+
+  /** Sets the up to 8 fields that say which tuples belong together. */
+  public Definition key(String... fields) {
+    return with(copy -> copy.clearKey().addAllKey(Arrays.stream(fields).map(this::path).toList()));
+  }
+
+  /** At most one tuple has each key. {@code put}, {@code get} and {@code delete} need this. */
+  public Definition unique() {
+    return with(copy -> copy.setUnique(true));
+  }
+
+  /** The jobs of a key run one at a time, the oldest first. */
+  public Definition ordered() {
+    return with(copy -> copy.setOrdered(true));
+  }
+
+  /** The next job belongs to the key with the fewest running jobs. */
+  public Definition fair() {
+    return with(copy -> copy.setFair(true));
+  }
+
+  /** With {@link #fair}: sets the share of a key, by its first field, to 1 to 1,000. Default: 1. */
+  public Definition weight(String key, int weight) {
+    return with(copy -> copy.addWeightsBuilder().setKey(key).setWeight(weight));
+  }
+
+  /** Sets the field with a job's priority. Higher numbers run first. */
+  public Definition priority(String field) {
+    return with(copy -> copy.setPriority(path(field)));
+  }
+
+  /** Sets how many jobs can run at the same time, on all workers together. */
+  public Definition concurrency(int total) {
+    return with(copy -> copy.getConcurrencyBuilder().setTotal(positive("concurrency", total)));
+  }
+
+  /** Like {@link #concurrency}, for each key. */
+  public Definition concurrencyPerKey(int count) {
+    return with(copy -> copy.getConcurrencyBuilder().setPerKey(positive("concurrency", count)));
+  }
+
+  /** Sets how many jobs can start within any period, such as {@code 5/s} or {@code 1/250ms}. */
+  public Definition rate(String total) {
+    return with(copy -> copy.getRateBuilder().setTotal(total));
+  }
+
+  /** Like {@link #rate}, for each key. */
+  public Definition ratePerKey(String rate) {
+    return with(copy -> copy.getRateBuilder().setPerKey(rate));
+  }
+
+  /** Only a higher version replaces a definition. Default: 1. */
+  public Definition version(int version) {
+    return with(copy -> copy.setVersion(positive("version", version)));
+  }
+
+  private Definition with(Consumer<dev.tuplet.v1.Definition.Builder> change) {
+    var copy = encoded.toBuilder();
+    change.accept(copy);
+    return new Definition(tags, copy.build());
+  }
+
+  private String path(String field) {
+    var types = tags.stream().map(tag -> tag instanceof Class<?> type ? type : Tuple.class);
+    var paths = types.map(type -> Template.path(type, field)).distinct().toList();
+    if (paths.size() == 1) return paths.get(0);
+    throw new IllegalArgumentException(field + " must have the same position in each of " + tags);
+  }
+
+  /** To the server, 0 means that the option is not set. */
+  private static int positive(String name, int count) {
+    if (count > 0) return count;
+    throw new IllegalArgumentException(name + " must be at least 1, got " + count);
+  }
+}

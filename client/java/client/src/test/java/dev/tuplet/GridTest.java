@@ -1,0 +1,69 @@
+package dev.tuplet;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Logger;
+import org.junit.jupiter.api.Test;
+
+/** Keys and queries with records. The conformance suite tests them with plain tuples. */
+class GridTest extends ServerTestBase {
+  record Address(String city) {}
+
+  record Player(String name, long score, Address address) {}
+
+  record Coach(long age, String name) {}
+
+  private static final Template<Player> PLAYERS = Template.of(Player.class);
+
+  @Test
+  void componentsNameTheFieldsOfKeysAndQueries() throws Exception {
+    space.define(Definition.of(Player.class).key("name").unique());
+    var ann = new Player("ann", 70, new Address("Rome"));
+    var bob = new Player("bob", 90, new Address("Bern"));
+    space.put(new Player("ann", 0, null));
+    long revision = space.put(ann);
+    space.put(bob, 0);
+    assertEquals(
+        new Stored<>(Optional.of(ann), revision), space.getWithRevision(Player.class, "ann"));
+    assertEquals(
+        List.of(Optional.empty(), Optional.of(bob)),
+        space.getMany(Player.class, List.of("cy", "bob")));
+    assertEquals(List.of(bob, ann), space.readMany(PLAYERS.orderBy("address.city"), 9));
+    var best = PLAYERS.orderBy("score").descending().where("name", Match.any()).or(PLAYERS);
+    assertEquals(Optional.of(bob), space.read(best));
+    assertEquals(160L, space.sum(PLAYERS, "score"));
+    assertTrue(space.delete(Player.class, "ann"));
+    assertEquals(Optional.empty(), space.get(Player.class, "ann"));
+  }
+
+  @Test
+  void optionsThatWouldHaveNoEffectAreRejected() {
+    var sorted = PLAYERS.orderBy("score");
+    invalid("can use orderBy", () -> space.worker(sorted, claim -> null));
+    invalid("can use orderBy", () -> space.replace(sorted, Tuple.of("player")));
+    invalid("needs orderBy", PLAYERS::descending);
+    invalid("no component points", () -> PLAYERS.orderBy("points"));
+    invalid("no names", () -> Definition.of("player").key("name"));
+    invalid("same position", () -> Definition.of(Player.class, Coach.class).key("name"));
+    invalid("at least 1", () -> Definition.of(Player.class).concurrency(0));
+    invalid("delay", () -> space.put(Write.of(Tuple.of("player")).delay(Duration.ofHours(1))));
+  }
+
+  @Test
+  void anOlderDefinitionLogsAWarning() {
+    var logged = new CopyOnWriteArrayList<String>();
+    var logger = Logger.getLogger("dev.tuplet");
+    logger.setFilter(record -> logged.add(record.getMessage()));
+    space.define(Definition.of("newsletter").rate("20/s").version(2));
+    space.define(Definition.of("newsletter").rate("5/s"));
+    logger.setFilter(null);
+    var warnings = logged.stream().filter(text -> text.contains("newsletter")).toList();
+    assertEquals(1, warnings.size());
+    assertTrue(warnings.get(0).matches(".*20/s.*pass version 3"), warnings.get(0));
+  }
+}
