@@ -84,6 +84,11 @@ export class Fixture {
     return client;
   }
 
+  /** Another space, through the suite's own client. */
+  spaceNamed(name: string): Space {
+    return this.#shared.observer.space(name);
+  }
+
   /** Starts a driver that only this case uses, so that it can be killed or blocked. */
   startDriver(): Remote {
     const driver = new DriverProcess(this.#shared.command);

@@ -6,6 +6,7 @@ import {
   type Claim,
   type Client,
   connect,
+  type Definition,
   type EventKind,
   Failure,
   metaOf,
@@ -31,6 +32,12 @@ interface Command {
   readonly tuple: Tuple;
   readonly tuples: Tuple[];
   readonly template: Tuple;
+  readonly tag: string;
+  readonly tags: string[];
+  readonly key: string;
+  readonly keys: string[];
+  readonly field: number;
+  readonly definition: Definition;
   readonly tupleId?: number;
   readonly templates: Tuple[];
   readonly results?: Tuple[];
@@ -56,9 +63,8 @@ interface Created {
 /** These arguments have the same names in the SDK. */
 const optionNames =
   `sessionLeaseMs maxErrors maxTuples delayMs leaseMs timeoutMs waitMs claimTimeoutMs
-  concurrency maxCrashes deadlineMs batchWaitMs offlineTimeoutMs retryInMs retry limit`.split(
-    /\s+/,
-  );
+  concurrency maxCrashes deadlineMs batchWaitMs offlineTimeoutMs retryInMs retry limit
+  together ifRevision orderBy descending cursor`.split(/\s+/);
 
 const objects = new Map<number | undefined, Partial<Created>>();
 /** The commands of each run. */
@@ -104,7 +110,19 @@ const operations: Record<string, (c: Command, on: Created) => unknown> = {
   read: (c, { space }) => space.read(toTemplate(c.template), options(c)),
   take: (c, { space }) =>
     space.take(toTemplate(c.template), { ...options(c), signal: abortable(c) }),
-  readMany: (c, { space }) => space.readMany(toTemplate(c.template)),
+  readMany: (c, { space }) => space.readMany(toTemplate(c.template), options(c)),
+  readPage: (c, { space }) => space.readPage(toTemplate(c.template), options(c)),
+  sum: (c, { space }) => space.sum(toTemplate(c.template), c.field),
+  min: (c, { space }) => space.min(toTemplate(c.template), c.field),
+  max: (c, { space }) => space.max(toTemplate(c.template), c.field),
+  define: (c, { space }) => space.define(c.tags, c.definition),
+  definitions: async (_, { space }) =>
+    (await space.definitions()).map(({ tags, version }) => ({ tags, version })),
+  put: async (c, { space }) => (await space.put(c.tuple, options(c))).revision,
+  get: (c, { space }) => space.get(c.tag, c.key),
+  getMany: (c, { space }) => space.getMany(c.tag, c.keys),
+  revision: async (c, { space }) => metaOf(await space.get(c.tag, c.key))?.revision ?? 0,
+  delete: (c, { space }) => space.delete(c.tag, c.key, options(c)),
   count: (c, { space }) => space.count(toTemplate(c.template)),
   cancel: (c, { space }) =>
     c.tupleId ? space.cancel(c.tupleId).then(Number) : space.cancel(toTemplate(c.template)),

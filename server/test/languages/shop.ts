@@ -137,7 +137,7 @@ class Shop {
     // Tuples in other partitions change a moment after their order.
     for (const tag of ['stock', 'bill'])
       while ((await space.count([tag, m.rest], { states: ['claimed'] })) > 0) await pause(200);
-    const all = { max: 1_000 };
+    const all = { limit: 1_000 };
     const orders = await space.readMany(
       ['order', m.string, m.string, m.string, m.int, m.string],
       all,

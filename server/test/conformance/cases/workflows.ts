@@ -44,7 +44,8 @@ export const workflowFeatures: Features = {
     },
 
     async 'a step with a limit waits for the step before it, also over a lost connection'(t, f) {
-      await f.admin.createSpace(`${f.name}/limits`, { takeLimits: [{ tag: 'bank', atOnce: 1 }] });
+      await f.admin.createSpace(`${f.name}/limits`);
+      await f.spaceNamed(`${f.name}/limits`).define('bank', { concurrency: { total: 1 } });
       const limited = { ...charge, limit: `${f.name}/bank` };
       await f.space.write(job);
       const { worker, run } = await f.startJob({ concurrency: 2 });
