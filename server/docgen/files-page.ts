@@ -15,6 +15,7 @@ folders work together. This page is generated from the comments in the files.
 export const folders: Readonly<Record<string, string>> = {
   'client/src': 'The SDK for TypeScript: the client, and the methods of a space.',
   'client/src/tuples': 'Values, templates, their types, and the tuples in answers.',
+  'client/src/grid': 'Definitions, calls with unique keys, pages and sums.',
   'client/src/calls': 'Checks, encodes and sends single calls.',
   'client/src/claims':
     'What a program can do with a claimed tuple: steps, transactions and its end.',
@@ -49,11 +50,16 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
   'server/src/core/partition-leader/search': 'Finds the tuples that match a template.',
+  'server/src/core/partition-leader/queues':
+    'Chooses the next job by order, limits, priority and fairness.',
   'server/src/core/raft': 'Consensus of one group: elections, replication and changes of members.',
   'server/src/node/storage': 'The write-ahead log and the snapshots on disk.',
   'server/src/core/partition':
     'What each replica of a partition stores, and how log entries change it.',
   'server/src/core/partition/tuples': 'Tuples in memory.',
+  'server/src/core/partition/definitions': 'Definitions of tags, unique keys and recent takes.',
+  'server/src/core/partition/legacy':
+    'The rules of versions up to 0.12.0, until they become definitions.',
   'server/src/core/partition/jobs': 'The life of a job: claims, steps, waits and ends.',
   'server/src/core/partition/job-history': 'The history of finished jobs.',
   'server/src/core/partition/events': 'Events for `notify` and named readers.',

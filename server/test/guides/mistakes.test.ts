@@ -110,7 +110,8 @@ const mistakes: { readonly [mistake: string]: Mistake } = {
   'a time instead of options': {
     code: `await space.take(['job', t.int], 5_000);`,
     compiler: /'5000' has no properties in common with type 'TakeOptions'/,
-    error: /take: options must be an object with timeoutMs, signal, waitMs, orderBy, descending, got 5000/,
+    error:
+      /take: options must be an object with timeoutMs, signal, waitMs, orderBy, descending, got 5000/,
   },
   'an option without its unit': {
     code: `await space.write(['job', 1], { lease: 5_000 });`,
