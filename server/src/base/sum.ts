@@ -1,4 +1,4 @@
-/** Adds up numbers. Whole ones stay exact, however large their sum is. */
+/** Adds up numbers so that whole ones stay exact, however large their sum is. */
 import { intOf, type Value } from '@tuplet/proto';
 
 export class Sum {
