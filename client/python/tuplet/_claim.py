@@ -117,7 +117,7 @@ class Claim:
             run: gets the key. Its result is stored as a field of a tuple would be, so a tuple comes
                 back as a list. The steps of a claim can store 256 KiB together.
             limit: the step waits until this limit allows another call, for all workers together.
-                `payments` is the take limit of this tag in the space `limits`, and `shop/payments`
+                `payments` is the definition of this tag in the space `limits`, and `shop/payments`
                 the one in `shop/limits`. Only in a worker.
         """
 

@@ -52,7 +52,7 @@ const waitForChecks: Checks<WaitForOptions> = {
 
 const unawaitedMessage = 'the claim has ended before its step: await each step in the handler';
 const movedMessage =
-  'the new content belongs to another partition, ordered group or take limit than the claimed tuple: keep the first field and those of its routing rule and take limit, or complete the claim with the new tuple as its result';
+  'the new content has another tag or key than the claimed tuple: keep both, or complete the claim with the new tuple as its result';
 
 type SettleOutcome = NonNullable<SettleItemInit['outcome']>;
 

@@ -229,8 +229,7 @@ export interface Claim<Tuple = unknown[], Result = WritableTuple> {
    * }
    * ```
    *
-   * The new content must stay in the same partition, ordered group and take limit. So do not change
-   * the first field and those of its routing rule and take limit.
+   * The new content must have the same tag and key.
    */
   save(tuple: Result, options?: CallOptions): Promise<void>;
 

@@ -25,7 +25,7 @@ const stepNameMax = 200;
 export interface StepOptions {
   /**
    * The step waits until this limit allows another call, for all workers together. `payments` is the
-   * take limit of this tag in the space `limits`, and `shop/payments` the one in `shop/limits`.
+   * definition of this tag in the space `limits`, and `shop/payments` the one in `shop/limits`.
    * Default: no limit.
    */
   readonly limit?: string;

@@ -43,7 +43,7 @@ already there. It raises the version of the definition, so a program with the ol
 To remove an option, use --no-unique, --no-ordered, --no-fair or --no-priority, a limit of 0, or a weight of 1.
 --reset removes all options that you do not name.
 
-Several tags share one order and one limit. They must be together: see \`tuplet space create --together\`.
+Several tags share one order and one limit. They must be together: see --together of \`tuplet space create NAME\`.
 Fields are counted from 0: the tag is field 0. Pass the private key of --cert in TUPLET_KEY.
 ${examples(
   'define                                 # list the definitions of the space',

@@ -21,7 +21,7 @@ import {
 import { pause } from '@tuplet/tools/pause';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
-import { levels, levelsText, oldClusterAdvice, supports } from '../../schema/levels.ts';
+import { featureLevels, levels, levelsText, oldClusterAdvice, supports } from '../../schema/levels.ts';
 import { version } from '../../version.ts';
 import { addUp } from './cluster-up.ts';
 
@@ -293,10 +293,21 @@ ${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
           throw new Error(
             `the cluster has level ${before}, which is already lower than ${to}: to raise it, run \`tuplet cluster upgrade\``,
           );
+        if (to < featureLevels.definitions && before >= featureLevels.definitions)
+          await checkNoDefinitions(session);
         await lower(session, to);
         return exitCodes.ok;
       }),
     );
+}
+
+/** Older versions could not read them, and a lower level would only turn off `put` and `get`. */
+async function checkNoDefinitions({ client, signal }: Session): Promise<void> {
+  for (const { name } of await client.admin.listSpaces({ signal }))
+    if ((await client.space(name).definitions({ signal })).length > 0)
+      throw new Error(
+        `space ${name} has definitions, which need level ${featureLevels.definitions}: to go back, drop such spaces, or restore a backup from before the upgrade`,
+      );
 }
 
 /** Lowers the level, and waits until all nodes have written their data at this level. */
