@@ -48,6 +48,7 @@ export class MapResults {
     const settings = {
       ...space.settings,
       rules: [],
+      tagGroups: [],
       together: undefined,
       quotas: space.settings.quotas && { tuplesMax, bytesMax, writeRateMax },
     };

@@ -15,7 +15,7 @@ import {
   writeClusterMapState,
   writeMapEntry,
 } from '../../../schema/gen/map.ts';
-import { levels } from '../../../schema/levels.ts';
+import { featureLevels, levelProblem, levels } from '../../../schema/levels.ts';
 import { ClusterMap } from '../cluster-map.ts';
 import { partitionIds } from '../partition-ids.ts';
 import { spaceNameProblem, spaceSettingsProblem } from '../space-checks.ts';
@@ -301,6 +301,16 @@ test('a map loaded from its snapshot equals the original and behaves the same', 
     encodeMessage(writeClusterMapState, loaded.state()),
     encodeMessage(writeClusterMapState, map.state()),
   );
+});
+
+test('the stored results of a dropped space with tag groups do not keep the level from falling', (t) => {
+  const map = bootstrapped();
+  const settings = { ...plain, tagGroups: [{ tags: ['a', 'b'] }] };
+  apply(map, { kind: 'create-space', name: 'bank', settings, requestId: 'a'.repeat(16) });
+  apply(map, { kind: 'drop-space', name: 'bank', requestId: 'b'.repeat(16) });
+  const level = featureLevels.definitions - 1;
+  t.is(apply(map, { kind: 'set-level', level, held: true }).kind, 'done');
+  t.is(levelProblem(writeClusterMapState, map.state(), level), undefined);
 });
 
 test('a node that joins writes at the lowest level until it knows that of the cluster', (t) => {
