@@ -1,4 +1,4 @@
-/** Deliberate bugs of claims, delays, order, limits and results in other partitions. See table.ts. */
+/** Deliberate bugs of claims, delays, definitions and results in other partitions. See table.ts. */
 import type { Edit, Mutant } from './table.ts';
 
 const apply = 'server/dist/src/core/partition/apply.js';
@@ -10,6 +10,7 @@ const groups = 'server/dist/src/core/partition/legacy/ordered-groups.js';
 const limits = 'server/dist/src/core/partition/legacy/take-limits.js';
 const queue = 'server/dist/src/core/partition-leader/queues/queue.js';
 const queuesOfLeader = 'server/dist/src/core/partition-leader/queues/queues.js';
+const keyed = 'server/dist/src/core/partition/definitions/keyed-changes.js';
 const snapshot = 'server/dist/src/core/partition/snapshot/snapshot.js';
 const items = 'server/dist/src/core/partition/snapshot/snapshot-items.js';
 const load = 'server/dist/src/core/partition/snapshot/snapshot-load.js';
@@ -145,7 +146,7 @@ const times: readonly Mutant[] = [
   ),
 ];
 
-const queues: readonly Mutant[] = [
+const definitions: readonly Mutant[] = [
   one(
     'the second job of an ordered key runs beside the first',
     queue,
@@ -159,16 +160,58 @@ const queues: readonly Mutant[] = [
     "false ? 'delayed' : 'absent'",
   ),
   one(
-    'waiting takes do not notice that the turn of a job has come',
-    queuesOfLeader,
-    "to !== 'reserved' && to !== 'running' && from !== 'absent'",
-    'false',
-  ),
-  one(
     'running jobs do not count towards the limit of their key',
     queue,
     'key.hash, key.reserved, key.running)',
     'key.hash, key.reserved, 0)',
+  ),
+  one(
+    'only the first tag of a shared definition has its queue',
+    queuesOfLeader,
+    '({ definition }) => definition.tags)',
+    '({ definition }) => definition.tags.slice(0, 1))',
+  ),
+  one(
+    'a take ignores that its tag is shared fairly',
+    'server/dist/src/core/partition-leader/queues/queue-index.js',
+    'definition.isFair ? byShare : byAge',
+    'byAge',
+  ),
+  one(
+    'running jobs do not count towards a total limit',
+    queue,
+    'this.reserved.size, this.#running)',
+    'this.reserved.size, 0)',
+  ),
+  one(
+    'a new leader forgets the recent takes of a rate',
+    queuesOfLeader,
+    'this.#context = context;',
+    'this.#context = context;\n        for (const { takes } of context.state.definitions.all()) takes.forget(Infinity, Infinity);',
+  ),
+  one(
+    'a new definition forgets the recent takes of a rate',
+    'server/dist/src/core/partition/definitions/definitions.js',
+    'this.#takesAfter(before, definition)',
+    'new RecentTakes()',
+  ),
+  one(
+    'a write ignores a unique key',
+    keyed,
+    'for (const row of defined.keys.versionsWith(key))',
+    'for (const row of [])',
+  ),
+  one(
+    'a result does not replace the tuple with its unique key',
+    keyed,
+    'versions ?? noRows',
+    'noRows',
+  ),
+  one(
+    'a get finds the old tuple while a result waits for it',
+    keyed,
+    'present: keys.presentOf(all)',
+    'present: all[0] ?? noRow',
   ),
 ];
 
@@ -288,7 +331,7 @@ export const claimMutants: readonly Mutant[] = [
   ...failures,
   ...steps,
   ...times,
-  ...queues,
+  ...definitions,
   // Only this world has levels at which the old rules apply.
   ...[...order, ...takeLimits].map((mutant): Mutant => ({ ...mutant, world: 'cluster' })),
   ...elsewhere,
