@@ -1,6 +1,7 @@
 /** Checks that a disconnected client can resume while the events since its last connection are still kept. */
-import type { Checker, Committed, EventJson, History, Stream, Violation } from './history.ts';
+
 import { disturbed } from './calm.ts';
+import type { Checker, Committed, EventJson, History, Stream, Violation } from './history.ts';
 
 const nsPerMs = 1_000_000;
 /** An undisturbed connection of this length, in ms, has received a cursor after all earlier events. */

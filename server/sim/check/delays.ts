@@ -1,5 +1,6 @@
 /** Delays (semantics 5.8 and 7.1): no tuple becomes ready too early or much too late. */
 import type { TupleState } from '../../src/schema/gen/results.ts';
+import { hasCalm } from './calm.ts';
 import { settlingsOf } from './claim-ends.ts';
 import {
   type Checker,
@@ -14,7 +15,6 @@ import { mayBeQueued } from './take-limits.ts';
 import { type Interval, timelineOf } from './timeline.ts';
 import { calmSinceOf } from './timestamps.ts';
 import { uniqueOf } from './values.ts';
-import { hasCalm } from './calm.ts';
 
 const nsPerMs = 1_000_000;
 /** Semantics 5.5 and 7.1. */

@@ -2,11 +2,12 @@
  * A ready job can wait for an older one of its key, or for a limit (semantics 7.8 to 7.10). No event says when
  * its turn comes, so the checkers of waits and of empty answers derive when it was surely free.
  */
+
+import { hasCalm } from './calm.ts';
 import { orderedKeyOf, receiptTimesOf } from './groups.ts';
 import { type History, handOverOf, type Operation } from './history.ts';
 import { limitedKeyOf, limitOf } from './take-limits.ts';
 import type { Interval, Line } from './timeline.ts';
-import { hasCalm } from './calm.ts';
 
 const nsPerMs = 1_000_000;
 /** After so many ms without a fault, a receipt has been applied, or a leader has noticed that a rate has room. */
@@ -69,7 +70,8 @@ export function mayBeHeldBack(
   if (limit === undefined)
     return present.some((each) => isHeld(each) || (each.id < job.id && each.state !== 'dead'));
   const recent = peers.filter(
-    (each) => isHeld(each) && !isOver(line.events[each.from]?.time ?? 0, limit.perMs + settledMs, ''),
+    (each) =>
+      isHeld(each) && !isOver(line.events[each.from]?.time ?? 0, limit.perMs + settledMs, ''),
   );
   return present.filter(isHeld).length >= limit.atOnce || recent.length >= limit.max;
 }

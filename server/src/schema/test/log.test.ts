@@ -211,7 +211,11 @@ const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind
     change: fc.oneof(
       fc.record({
         ...{ kind: fc.constant('put' as const), space, revision: expectedRevision },
-        tuple: fc.record({ slot, bytes: fc.constant(encodeTuple(['user', 1])), leaseMs: fc.constant(9) }),
+        tuple: fc.record({
+          slot,
+          bytes: fc.constant(encodeTuple(['user', 1])),
+          leaseMs: fc.constant(9),
+        }),
       }),
       fc.record({
         ...{ kind: fc.constant('delete' as const), space, revision: expectedRevision },
