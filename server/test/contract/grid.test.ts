@@ -305,7 +305,11 @@ test('any user can repeat a definition, but a change, a put or a delete needs mo
   const { admin, user, client } = await startSecured(t);
   const spaceFor = async (...rights: Right[]): Promise<Space> =>
     (await client(await user(rights.join('-'), rights))).space('default');
-  const [reader, writer, both] = [await spaceFor('read'), await spaceFor('write'), await spaceFor('write', 'take')];
+  const [reader, writer, both] = [
+    await spaceFor('read'),
+    await spaceFor('write'),
+    await spaceFor('write', 'take'),
+  ];
   const denied = { reason: 'PERMISSION_DENIED' };
   t.like(await t.throwsAsync(writer.define('user', unique)), denied);
   await both.define('user', unique);

@@ -1,7 +1,8 @@
 /** Order, limits, fairness and priorities over a real node (semantics 7.7 to 7.15). */
-import { t as m, type Space, TupletError } from '@tuplet/client';
+import { t as m, type Space, TupletError, templateBytes } from '@tuplet/client';
+import { Outcome, TupleSpaceService } from '@tuplet/proto/contract';
 import test from 'ava';
-import { startHouse } from './house.ts';
+import { BareSession, countOf, ifExists, jobs, startHouse } from './house.ts';
 import { createOldSpace } from './old-spaces.ts';
 
 /** Claims as many matching jobs as there are, and returns their contents. */
@@ -228,6 +229,23 @@ test('a take without a wait finds the next job of a key right after the last tak
   await space.writeMany(jobsOf('ann', 20));
   for (let at = 0; at < 20; at += 1)
     t.deepEqual(await space.takeIfExists(['job', m.rest]), ['job', 'ann', at]);
+});
+
+test('a take without a wait also waits for a late receipt of its own client [7.10]', async (t) => {
+  const { node, space, bare } = await startHouse(t);
+  await space.define('job', { key: 1, ordered: true });
+  await space.writeMany(jobsOf('ann', 2));
+  const session = await BareSession.open(bare);
+  const { take, acknowledge } = TupleSpaceService.methods;
+  const ask = { space: jobs, template: templateBytes(['job', m.rest]), wait: ifExists };
+  const { found } = await bare.call(take, { ...ask, operation: session.operation(1) });
+  await node.advance(2_000);
+  t.is(await space.takeIfExists(['job', m.rest]), undefined, 'other clients do not wait');
+  const second = bare.call(take, { ...ask, operation: session.operation(2) });
+  await countOf(bare);
+  const receipts = [{ sequence: 1, tupleId: found?.tupleId ?? 0 }];
+  await bare.call(acknowledge, { sessionId: session.id, lowWatermark: 1, receipts });
+  t.is((await second).outcome, Outcome.FOUND);
 });
 
 test('`orderBy` chooses among the jobs that can run [3.39, 7.10]', async (t) => {

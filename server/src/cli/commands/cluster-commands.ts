@@ -21,7 +21,13 @@ import {
 import { pause } from '@tuplet/tools/pause';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
-import { featureLevels, levels, levelsText, oldClusterAdvice, supports } from '../../schema/levels.ts';
+import {
+  featureLevels,
+  levels,
+  levelsText,
+  oldClusterAdvice,
+  supports,
+} from '../../schema/levels.ts';
 import { version } from '../../version.ts';
 import { addUp } from './cluster-up.ts';
 

@@ -34,7 +34,7 @@ import type { Command, NewTuple } from '../../schema/gen/log.ts';
 import { earlierOf } from '../partition/apply.ts';
 import { tooMuchJoined } from '../partition/jobs/settle.ts';
 import type { OperationOutcome } from '../partition/outcome.ts';
-import { noRow } from '../partition/tuples/rows.ts';
+import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { rejectionOfTake, tooManyWaiters } from './admission.ts';
 import { rowBytes, work } from './comparison-budget.ts';
 import type { LeaderContext } from './leader-context.ts';
@@ -621,11 +621,17 @@ export class Takes {
   /** Lets a take without a wait look again after a receipt. Returns false if there is none to wait for. */
   #awaitsReceipt(waiter: Waiter): boolean {
     if (!waiter.isQueued || !waiter.hadNoWait) return false;
-    const { queues, busy, nowMs } = this.#context;
-    for (const queue of queues.plan(waiter.query.space, waiter.query.template)?.queues ?? [])
+    const { queues, busy, nowMs, state } = this.#context;
+    const { query, operation, arrivalMs } = waiter;
+    let own: ReadonlySet<Row> | undefined;
+    for (const queue of queues.plan(query.space, query.template)?.queues ?? [])
       for (const [tuple, takenMs] of queue.blocked > 0 ? queue.handed : []) {
-        if (Math.floor(takenMs) > waiter.arrivalMs || takenMs + receiptMs <= nowMs) continue;
-        busy.wait(tuple, { endMs: takenMs + receiptMs, resume: () => this.#wake(waiter) });
+        if (Math.floor(takenMs) > arrivalMs) continue;
+        own ??= new Set(state.sessions.handedTo(operation.session));
+        // Another client may have died. The take's own one is alive, even if it was busy for long.
+        const endMs = (own.has(state.tuples.rowOf(tuple)) ? arrivalMs : takenMs) + receiptMs;
+        if (endMs <= nowMs) continue;
+        busy.wait(tuple, { endMs, resume: () => this.#wake(waiter) });
         return true;
       }
     return false;

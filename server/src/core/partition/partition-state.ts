@@ -276,8 +276,7 @@ export class PartitionState {
     yield* this.jobs.claimed;
     if (this.tuples.counts().handed === 0) return;
     yield* this.returns.rows();
-    for (const { operations } of this.sessions.allKnown())
-      for (const { handed } of operations.values()) yield* handed;
+    for (const { id } of this.sessions.allKnown()) yield* this.sessions.handedTo(id);
   }
 
   /** Whether a claim has not ended yet. */

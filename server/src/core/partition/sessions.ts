@@ -178,6 +178,11 @@ export class Sessions {
     return this.#home.get(session);
   }
 
+  /** The rows that were handed over to a session, and are not confirmed by a receipt. */
+  *handedTo(session: SessionId): Generator<Row> {
+    for (const { handed } of this.#known.get(session)?.operations.values() ?? []) yield* handed;
+  }
+
   allKnown(): IterableIterator<KnownSession> {
     return this.#known.values();
   }

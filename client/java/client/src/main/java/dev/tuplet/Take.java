@@ -70,9 +70,6 @@ final class Take<T extends Record> {
     record Skipped(Session session, long sequence, int partition) {}
     var skipped = new ArrayList<Skipped>();
     IllegalArgumentException misfit = null;
-    // Until its receipt, a taken tuple holds back the next ones of its queue. The server waits for
-    // that only within 1 s of the hand-over, which a slow JVM can miss.
-    Sender.await(space.sender.receipts.confirmed());
     try {
       while (skipped.size() < SKIPPED_MAX && space.sender.retry(waitLeft(), this::attempt)) {
         skipped.add(new Skipped(session, sequence, stored.getPartition()));
