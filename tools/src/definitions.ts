@@ -97,7 +97,7 @@ export function isInForce(
 
 /**
  * Gives some tags a definition, with the next version if it differs. Its own `version` is the minimum. `all`: the
- * definitions of the space. Resolves with false if there was nothing to change.
+ * definitions of the space.
  */
 export async function redefine(
   space: Space,
@@ -108,14 +108,13 @@ export async function redefine(
     ...definition
   }: Definition & { readonly tags: readonly Writable[] },
   options?: CallOptions,
-): Promise<boolean> {
+): Promise<void> {
   const present = definitionsWith(all, tags);
   const before = Math.max(0, ...present.map((each) => each.version));
-  if (isInForce(present, tags, definition) && before >= versionMin) return false;
+  if (isInForce(present, tags, definition) && before >= versionMin) return;
   await space.define(
     tags as readonly string[],
     { ...definition, version: Math.max(before + 1, versionMin) },
     options,
   );
-  return true;
 }

@@ -154,7 +154,7 @@ test.serial(
     const online = await backedUp(t, url);
     await server.stop();
     const offline = join(temporaryFolder(t), 'backup');
-    t.is((await runCommand(['backup', offline, '--data', server.folder])).code, 0);
+    t.is((await runCommand(['backup', offline, '--from-folder', server.folder])).code, 0);
     for (const folder of [online, offline]) {
       const restored = await ServerProcess.start({ firstArguments: ['--restore', folder] });
       t.teardown(() => restored.dispose());

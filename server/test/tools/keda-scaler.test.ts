@@ -169,7 +169,7 @@ test('callers cannot make the servers count more than 100 times at once', async 
   const counted = new Promise<number>((resolve) => {
     answer = resolve;
   });
-  Object.assign(client, { space: () => ({ count: () => counted }) });
+  Object.assign(client, { space: () => ({ definitions: async () => [], count: () => counted }) });
   const calls = Array.from({ length: 101 }, () => count());
   await t.throwsAsync(Promise.race(calls), { code: status.RESOURCE_EXHAUSTED });
   answer(7);

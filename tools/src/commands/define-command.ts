@@ -1,5 +1,5 @@
 /** `tuplet define`: lists and changes the definitions of tags. */
-import type { Definition, Field, Limits, TagDefinition } from '@tuplet/client';
+import type { Definition, Field, Limits, Space, Writable } from '@tuplet/client';
 import { type Command, InvalidArgumentError } from 'commander';
 import {
   type ClientOptions,
@@ -35,6 +35,11 @@ interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair'> {
   readonly ratePerKey?: string;
   readonly reset?: true;
 }
+
+const changeNames = [
+  ...['key', 'unique', 'ordered', 'fair', 'weight', 'priority', 'reset'],
+  ...['concurrency', 'concurrencyPerKey', 'rate', 'ratePerKey'],
+];
 
 const help = `
 Changes only the options that you name, and keeps all others. The change also applies to the tuples that are
@@ -93,24 +98,25 @@ function addWeight(text: string, before: Changes['weight']): Changes['weight'] {
 async function define(session: Session, texts: readonly string[], changes: Changes): Promise<void> {
   const { space, showRows } = session;
   const tags = texts.flatMap(parseTuple);
-  let all = await space.definitions();
-  if (tags.length > 0) {
-    const [present = {}, other] = changes.reset
-      ? []
-      : definitionsWith(all, tags).filter((each) => !isPlain(each));
-    if (other !== undefined)
-      throw new UsageError(
-        `these tags have different definitions, such as ${definitionText(other)}; to replace them with a shared one, add --reset and all its options`,
-      );
-    await redefine(space, all, { ...changed(present, changes), tags });
-    all = [...definitionsWith(await space.definitions(), tags)];
-  } else if (changes.reset || !isPlain(changed({}, changes)))
-    throw new UsageError('name the tag, as in: tuplet define mail --rate 5/s');
-  showRows(all, definitionJson, ['TAGS', 'VERSION', 'OPTIONS'], (each: TagDefinition) => [
+  if (changeNames.some((name) => name in changes)) await change(space, tags, changes);
+  const all = await space.definitions();
+  const shown = tags.length === 0 ? all : definitionsWith(all, tags);
+  showRows(shown, definitionJson, ['TAGS', 'VERSION', 'OPTIONS'], (each) => [
     formatTuple(each.tags),
     String(each.version),
     optionsText(each) || '-',
   ]);
+}
+
+async function change(space: Space, tags: readonly Writable[], changes: Changes): Promise<void> {
+  if (tags.length === 0) throw new UsageError('name the tag, as in: tuplet define mail --rate 5/s');
+  const all = await space.definitions();
+  const kept = changes.reset ? [] : definitionsWith(all, tags).filter((each) => !isPlain(each));
+  if (kept.length > 1)
+    throw new UsageError(
+      `these tags have different definitions (${kept.map(definitionText).join('; ')}); to replace them with a shared one, add --reset and all its options`,
+    );
+  await redefine(space, all, { ...changed(kept[0] ?? {}, changes), tags });
 }
 
 function changed(present: Definition, changes: Changes): Definition {

@@ -16,6 +16,7 @@ import { formatValue } from '../language/format.ts';
 import { formatMatcher } from '../language/format-template.ts';
 import { shortened, type Tuple } from '../output.ts';
 import { clientsOf, readSome, readSomeWith } from './find.ts';
+import { readDefinitions } from './held-back.ts';
 import type { IdleWorker, Kind } from './kinds.ts';
 import { type Compared, compare, type Mismatch, mismatchOf } from './mismatch.ts';
 
@@ -80,7 +81,7 @@ export async function causeOfWait(
   const near = nearestWorker(workers, job.space, tuple);
   const isHere = near?.worker.space === job.space;
   const isWanted = near !== undefined && isHere && near.fields.length === 0;
-  const [definition] = definitionsWith(await space.definitions(), [tuple[0] as Writable]);
+  const [definition] = definitionsWith(await readDefinitions(space), [tuple[0] as Writable]);
   const areAllQueued = kind?.ready === 0 && kind.queued > 0;
   if (definition !== undefined && holdsBack(definition) && (isWanted || areAllQueued))
     return { text: `A definition holds it back: ${definitionText(definition)}.`, isStuck: false };

@@ -1,6 +1,5 @@
 /** Finds the ready jobs that the order or a limit of their tag holds back. More workers cannot help them. */
 import {
-  type CallOptions,
   type Client,
   type Space,
   type TagDefinition,
@@ -11,13 +10,20 @@ import {
 import { holdsBack } from '../definitions.ts';
 import { compare, patternsOf } from './mismatch.ts';
 
+/** How long to wait for the servers, in ms. */
+const timeoutMs = 5_000;
+
+/** Empty if the servers are too old, or a partition has no leader. The caller can do without them. */
+export function readDefinitions(space: Space): Promise<readonly TagDefinition[]> {
+  return space.definitions({ timeoutMs }).catch((error: unknown) => {
+    if (!(error instanceof TupletError)) throw error;
+    return [];
+  });
+}
+
 /** The definitions that can hold back the matches of a template. */
-export async function limitsFor(
-  space: Space,
-  template: Template,
-  options?: CallOptions,
-): Promise<readonly TagDefinition[]> {
-  const all = await space.definitions(options);
+export async function limitsFor(space: Space, template: Template): Promise<readonly TagDefinition[]> {
+  const all = await readDefinitions(space);
   return all.filter((each) => holdsBack(each) && each.tags.some(tagTest(template)));
 }
 
@@ -29,11 +35,10 @@ export async function runnableMax(
   client: Client,
   space: Space,
   template: Template,
-  options: CallOptions,
 ): Promise<number> {
-  if ((await limitsFor(space, template, options)).length === 0) return Number.POSITIVE_INFINITY;
+  if ((await limitsFor(space, template)).length === 0) return Number.POSITIVE_INFINITY;
   const cluster = await client.admin
-    .describeCluster({ ...options, withSpaces: true })
+    .describeCluster({ timeoutMs, withSpaces: true })
     .catch((error: unknown) => {
       if (TupletError.from(error).reason !== 'PERMISSION_DENIED') throw error;
     });

@@ -46,9 +46,10 @@ export class DefinitionMirror {
   /** Call it before the first event is read. It does not change the copy. */
   async read(): Promise<void> {
     this.#known = await this.#source.definitions(this.#calls).catch((error: unknown) => {
-      // Servers up to 0.12.0 have no definitions.
-      if (TupletError.from(error).code === 'UNIMPLEMENTED') return [];
-      throw error;
+      if (TupletError.from(error).code !== 'UNIMPLEMENTED') throw error;
+      // Servers up to 0.12.0 cannot list their rules, so the copy keeps its own definitions.
+      this.#dueMs = Number.POSITIVE_INFINITY;
+      return [];
     });
   }
 

@@ -39,10 +39,7 @@ async function backlogOfWorker(
   const oldest = metaOf((await space.read(template, options)) as Tuple | undefined);
   if (oldest === undefined) return none;
   const oldestMs = Date.now() - (oldest.writtenAt?.toMilliseconds() ?? 0);
-  const counts = [
-    space.count(template, options),
-    runnableMax(client, space, template, { timeoutMs }),
-  ];
-  const ready = Math.min(...(await Promise.all(counts)));
+  const runnable = await runnableMax(client, space, template);
+  const ready = Math.min(runnable, await space.count(template, options));
   return { ready, processes: ready / worker.slots, oldestMs };
 }

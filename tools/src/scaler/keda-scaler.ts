@@ -66,7 +66,7 @@ async function countJobs(client: Client, { space: name, template }: Trigger): Pr
   const space = client.space(name);
   const [all, runnable] = await Promise.all([
     space.count(template, counted),
-    runnableMax(client, space, template, { timeoutMs }),
+    runnableMax(client, space, template),
   ]);
   if (runnable >= all) return all;
   return Math.min(
