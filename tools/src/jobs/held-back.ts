@@ -22,7 +22,10 @@ export function readDefinitions(space: Space): Promise<readonly TagDefinition[]>
 }
 
 /** The definitions that can hold back the matches of a template. */
-export async function limitsFor(space: Space, template: Template): Promise<readonly TagDefinition[]> {
+export async function limitsFor(
+  space: Space,
+  template: Template,
+): Promise<readonly TagDefinition[]> {
   const all = await readDefinitions(space);
   return all.filter((each) => holdsBack(each) && each.tags.some(tagTest(template)));
 }
