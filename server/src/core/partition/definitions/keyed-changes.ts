@@ -16,7 +16,7 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { KeyedChange, NewTuple, RequestRejection } from '../../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../../schema/gen/results.ts';
 import { finite } from '../jobs/described.ts';
-import { cancelJob, endOf, replaceJob, writeTuple } from '../jobs/job-life.ts';
+import { cancelJob, endOf, noticeDeadline, replaceJob, writeTuple } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { ChangeResult } from '../sessions.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -133,9 +133,11 @@ function overwrite(
  * Whether a tuple can keep its id. The leader must have locked it, or a take in flight could get contents that
  * its template does not match. And a new job must not inherit the failures or steps of an old one.
  */
-function canOverwrite({ tuples, jobs }: PartitionState, row: Row, tuple: NewTuple): boolean {
+function canOverwrite(state: PartitionState, row: Row, tuple: NewTuple): boolean {
+  const { tuples, jobs } = state;
   if (tuple.replaces !== tuples.idOf(row) || (tuple.delayMs ?? tuple.original) !== undefined)
     return false;
+  noticeDeadline(state, row);
   const { steps, ending, newer } = jobs.of(row);
   const isFresh = tuples.rows.failures(row) + steps.length === 0 && (ending ?? newer) === undefined;
   return isFresh && tuples.rows.isReady(row);

@@ -686,7 +686,11 @@ function lateReason({ deadlineMs }: Rules): string {
 }
 
 /** A deadline needs no timer: each change of a job that depends on it calls this first. */
-function noticeDeadline(state: PartitionState, row: Row, rules = state.jobs.of(row).rules): void {
+export function noticeDeadline(
+  state: PartitionState,
+  row: Row,
+  rules: Job['rules'] = state.jobs.of(row).rules,
+): void {
   if (deadlineOf(state, row, rules) <= state.timestampMs)
     beginEnding(state, row, 'late', lateReason(rules));
 }
