@@ -10,11 +10,19 @@ interface Moment {
 }
 
 const features: Record<string, (moment: Moment) => boolean> = {
-  order: ({ job, model }) => model.settings.turns === 'ordered' && model.state(job) === 'queued',
-  limits: ({ job, model }) => model.settings.turns !== 'ordered' && model.state(job) === 'queued',
-  fairness: ({ job, did, model }) =>
-    did === 'claim' && model.settings.isFair && model.jobs.some((one) => one.tenant !== job.tenant),
-  priorities: ({ job }) => job.isUrgent && job.claim?.prefersUrgent === true,
+  order: ({ job, model }) => model.waitsForOrder(job),
+  concurrency: ({ job, model }) => model.waitsForLimit(job, 'concurrency'),
+  rate: ({ job, model }) => model.waitsForLimit(job, 'rate'),
+  fairness: (moment) => isShared(moment) && moment.model.settings.fairness !== 'none',
+  weights: (moment) => isShared(moment) && moment.model.settings.fairness === 'weighted',
+  priorities: ({ job, did, model }) =>
+    did === 'claim' &&
+    model.settings.hasPriority &&
+    model.jobs.some((one) => model.state(one) === 'ready' && one.priority < job.priority),
+  'unique keys': ({ job, did, model }) =>
+    model.settings.isUnique && (did === 'put' || did === 'delete' || model.matches(job).length > 1),
+  'changed definitions': ({ did }) => did === 'define',
+  preferences: ({ job }) => job.isUrgent && job.claim?.prefersUrgent === true,
   delays: ({ job }) => job.isDelayed,
   batches: ({ job, model }) => job.claim !== undefined && model.claimed(job.claim).length > 1,
   steps: ({ did }) => did === 'step',
@@ -27,6 +35,11 @@ const features: Record<string, (moment: Moment) => boolean> = {
   'killed workers': ({ did }) => did === 'killWorkers',
   restarts: ({ did }) => did === 'restartServer',
 };
+
+/** Whether a job was claimed while another tenant had jobs. */
+function isShared({ job, did, model }: Moment): boolean {
+  return did === 'claim' && model.jobs.some((one) => one.tenant !== job.tenant);
+}
 
 export class PairCoverage {
   readonly #jobs = new Map<Job, Set<string>>();

@@ -2,17 +2,26 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import {
   type Client,
+  type Definition,
   metaOf,
   type Space,
-  type SpaceSettings,
   type TupleMeta,
   TupletError,
   t,
 } from '@tuplet/client';
 import { HeldWorker, type JobTuple } from './held-worker.ts';
 import { type Claim, type Job, Model } from './model.ts';
-import type { Operation, Outcome, Program, Settings, Version, WorkerSettings } from './programs.ts';
-import { takesMax, tickMs, times } from './programs.ts';
+import type {
+  Operation,
+  Options,
+  Outcome,
+  Program,
+  Scope,
+  Settings,
+  Version,
+  WorkerSettings,
+} from './programs.ts';
+import { takesMax, tickMs, times, weights } from './programs.ts';
 import { RestartingServer } from './restarting-server.ts';
 
 const states = ['ready', 'claimed', 'delayed', 'dead'] as const;
@@ -28,7 +37,8 @@ export async function run({ settings, operations }: Program, observe: Observer):
   const driver = new Driver(server, client, new Model(settings));
   const log = [JSON.stringify(settings)];
   try {
-    await client.admin.createSpace('jobs', spaceSettings(settings));
+    await client.admin.createSpace('jobs', { keepDone: '1d', together: settings.isTogether });
+    await client.space('jobs').define('job', toDefinition(settings));
     await client.space('jobs').write(['account', 0]);
     for (const [number, operation] of operations.entries()) {
       log.push(`${number} ${JSON.stringify(operation)}`);
@@ -50,17 +60,18 @@ export async function run({ settings, operations }: Program, observe: Observer):
   }
 }
 
-export function spaceSettings({ turns, isFair, isTogether }: Settings): SpaceSettings {
-  const byTenant = { tag: 'job', fields: [1] };
-  const rate = { max: takesMax, perMs: times.periodMs };
+function toDefinition(settings: Settings): Definition {
+  const limits = <Limit>(scopes: readonly Scope[], toLimit: (max: number) => Limit) =>
+    Object.fromEntries(scopes.map((scope) => [scope, toLimit(takesMax[scope])]));
   return {
-    keepDone: '1d',
-    // The model needs all jobs in one partition. Signals, results and the account can be in another.
-    together: isTogether || turns === 'ordered',
-    ...(turns === 'ordered' && { rules: [{ ...byTenant, spread: 2, ordered: true }] }),
-    ...(turns === 'atOnce' && { takeLimits: [{ ...byTenant, atOnce: takesMax }] }),
-    ...(turns === 'rate' && { takeLimits: [{ ...byTenant, ...rate }] }),
-    ...(isFair && { fair: { tag: 'job', by: 1 } }),
+    key: settings.isUnique ? [1, 2] : 1,
+    unique: settings.isUnique,
+    ordered: settings.isOrdered,
+    fair: settings.fairness !== 'none',
+    ...(settings.fairness === 'weighted' && { weights }),
+    ...(settings.hasPriority && { priority: 6 }),
+    concurrency: limits(settings.concurrency, (max) => max),
+    rate: limits(settings.rate, (max) => `${max}/${times.periodMs}ms`),
   };
 }
 
@@ -102,6 +113,11 @@ class Driver {
     switch (operation.kind) {
       case 'write':
         return this.#write(number, operation.version);
+      case 'put':
+      case 'delete':
+        return this.#changeByKey(operation.kind, number, operation.version);
+      case 'define':
+        return this.#define(number, operation.options);
       case 'signal':
         return job && this.#signal(number, pickJob(({ wait }) => wait?.count) ?? job);
       case 'claim':
@@ -135,7 +151,6 @@ class Driver {
   async compareTuples(): Promise<string> {
     const { model } = this;
     const tuples = await this.#read();
-    model.acceptTurns(model.jobs.filter((job) => this.#meta(job)?.state === 'ready'));
     const numbers = (tag: string) => tuples.filter(([its]) => its === tag).map((one) => one.at(-1));
     const actual = this.#stored.map((tuple) => {
       const { state, failures } = metaOf(tuple) ?? {};
@@ -151,7 +166,17 @@ class Driver {
     );
     deepEqual(numbers('result').sort(), model.results.toSorted());
     deepEqual(numbers('account'), [model.account.balance]);
+    if (model.settings.isUnique) await this.#compareKeys();
     return model.jobs.map((job) => `${job.number} ${model.state(job)}`).join(', ');
+  }
+
+  async #compareKeys(): Promise<void> {
+    const keys = ['ann', 'bob'].flatMap((tenant) => [1, 2].map((page) => ({ tenant, page })));
+    const found = await this.#space.getMany('job', keys.map(Object.values));
+    deepEqual(
+      found.map((tuple) => tuple?.[4]),
+      keys.map((key) => this.model.present(key)?.number),
+    );
   }
 
   async compareHistory(): Promise<void> {
@@ -179,14 +204,40 @@ class Driver {
   }
 
   async #write(number: number, version: Version): Promise<Affected> {
-    const replaced = version.replaces === 'no' ? [] : this.model.matches(version);
-    await this.#space.write(tupleOf({ ...version, number }), {
+    const versions = this.model.matches(version);
+    const replaced = version.replaces === 'no' ? [] : versions;
+    const write = this.#space.write(tupleOf({ ...version, number }), {
       ...(version.isDelayed && { delayMs: times.delayMs }),
       ...(version.replaces !== 'no' && { replaces: versionsOf(version) }),
       ...(version.replaces === 'withMaxDelay' && { maxDelayMs: times.maxDelayMs }),
     });
+    const isDuplicate = this.model.settings.isUnique && versions.length > replaced.length;
+    equal(await succeeds(write, ['KEY_EXISTS']), !isDuplicate);
+    if (isDuplicate) return versions;
     this.model.write(number, version);
     return [...replaced, ...this.model.jobs.slice(-1)];
+  }
+
+  async #changeByKey(how: 'put' | 'delete', number: number, version: Version): Promise<Affected> {
+    const { model } = this;
+    const versions = model.matches(version);
+    // The call would wait for the claim, and operations run one after the other.
+    if (!model.settings.isUnique || versions.some(({ claim }) => claim)) return undefined;
+    if (how === 'put') {
+      await this.#space.put(tupleOf({ ...version, number }));
+      model.put(number, version);
+    } else {
+      const found = await this.#space.delete('job', [version.tenant, version.page]);
+      equal(found, model.present(version) !== undefined);
+      model.cancel(versions);
+    }
+    return [...versions, ...model.matches(version)];
+  }
+
+  async #define(number: number, options: Options): Promise<Affected> {
+    this.model.define(options);
+    await this.#space.define('job', { ...toDefinition(this.model.settings), version: number + 2 });
+    return this.model.jobs;
   }
 
   async #signal(number: number, job: Job): Promise<Affected> {
@@ -219,11 +270,13 @@ class Driver {
         ending: ending?.cause,
         steps: Object.fromEntries([...steps].map(([name, step]) => [name, step.result ?? []])),
       }));
-    const expected = jobs.map((job) => ({
-      tuple: short(tupleOf(job)),
-      ending: job.ending,
-      steps: job.steps,
-    }));
+    const expected = jobs
+      .toSorted((one, other) => one.number - other.number)
+      .map((job) => ({
+        tuple: short(tupleOf(job)),
+        ending: job.ending,
+        steps: job.steps,
+      }));
     deepEqual(actual, expected);
     if (jobs.length === 0) await this.#running.pop()?.worker.finish('complete');
     return found;
@@ -265,10 +318,10 @@ class Driver {
   /** The template of the account sorts first, so the claim of the job joins that of the account. */
   async #transact(tenant: string): Promise<Affected> {
     const transaction = this.#space.transact(
-      [account, ['job', tenant, t.int, t.bool, t.int, t.string]],
-      ([[, balance], [, , page, , number, text]]) => [
+      [account, ['job', tenant, t.int, t.bool, t.int, t.string, t.int]],
+      ([[, balance], [, , page, , number, text, priority]]) => [
         ['account', balance + 1],
-        ['job', tenant, page, true, number, text],
+        ['job', tenant, page, true, number, text, priority],
       ],
       { waitMs: 0 },
     );
@@ -306,9 +359,8 @@ class Driver {
   }
 }
 
-/** Whether a take has found a job: it has claimed it, ended it, or given its turn to an urgent one. */
+/** Whether a take has found a job: it has claimed it, or ended it. */
 function wasFound(before: TupleMeta | undefined, after: TupleMeta | undefined): boolean {
-  if (before?.state === 'ready' && after?.state === 'queued') return true;
   return (
     before?.revision !== after?.revision || before?.job?.ending?.cause !== after?.job?.ending?.cause
   );
@@ -320,7 +372,7 @@ function pick<Item>(items: readonly Item[], at: number): Item | undefined {
 
 function tupleOf(job: Version & { readonly number: number }): JobTuple {
   const text = `${job.number};`.repeat(job.isLarge ? 1_000 : 1);
-  return ['job', job.tenant, job.page, job.isUrgent, job.number, text];
+  return ['job', job.tenant, job.page, job.isUrgent, job.number, text, job.priority];
 }
 
 function versionsOf({ tenant, page }: Version): ['job', string, number, typeof t.rest] {

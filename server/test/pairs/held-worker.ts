@@ -2,10 +2,10 @@
 import { type BatchSteps, type Claim, Failure, type Space, t, type Worker } from '@tuplet/client';
 import { failuresMax, type Outcome, times, type WorkerSettings } from './programs.ts';
 
-/** The fields of a job: tag, tenant, page, whether it is urgent, its number, and a text. */
-export type JobTuple = ['job', string, number, boolean, number, string];
-const anyJob = ['job', t.string, t.int, t.bool, t.int, t.string] as const;
-const urgentJob = ['job', t.string, t.int, true, t.int, t.string] as const;
+/** The fields of a job: tag, tenant, page, whether it is urgent, its number, a text, and its priority. */
+export type JobTuple = ['job', string, number, boolean, number, string, number];
+const anyJob = ['job', t.string, t.int, t.bool, t.int, t.string, t.int] as const;
+const urgentJob = ['job', t.string, t.int, true, t.int, t.string, t.int] as const;
 const urgentFirst = t.prefer(urgentJob, anyJob);
 
 export class HeldWorker {

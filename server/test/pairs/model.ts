@@ -3,12 +3,20 @@
  * the server. Where the semantics leave a choice, the caller says what the server has chosen.
  */
 import assert from 'node:assert';
-import type { Outcome, Settings, Version, Wait, WorkerSettings } from './programs.ts';
-import { failuresMax, takesMax, tickMs, times } from './programs.ts';
+import type {
+  Options,
+  Outcome,
+  Scope,
+  Settings,
+  Version,
+  Wait,
+  WorkerSettings,
+} from './programs.ts';
+import { failuresMax, takesMax, tickMs, times, weights } from './programs.ts';
 
 export interface Job extends Version {
   /** The position of its write in the program. */
-  readonly number: number;
+  number: number;
   readonly writtenMs: number;
   /** The older versions that must be gone or dead first. */
   older: Job[];
@@ -20,11 +28,7 @@ export interface Job extends Version {
   dueMs?: number | undefined;
   wait?: { readonly name: string; readonly count: number } | undefined;
   deadlineMs?: number | undefined;
-  /** When its last claim has ended. */
-  returnedMs?: number;
   ending?: 'stopped' | 'late' | 'failed';
-  /** Whether it is first in its ordered group, or has room in its take limit. */
-  hasTurn: boolean;
   isDead: boolean;
   isReplaced: boolean;
   wasTaken: boolean;
@@ -68,23 +72,51 @@ export class Model {
   readonly history: string[] = [];
   /** A counter that transactions increase, and the job that has joined it to its claim. */
   readonly account: { balance: number; job?: Job | undefined } = { balance: 0 };
-  readonly settings: Settings;
-  readonly #takes: { readonly tenant: string; readonly atMs: number }[] = [];
+  settings: Settings;
+  readonly #takes: { readonly key: string; readonly atMs: number }[] = [];
   #nowMs = 0;
 
   constructor(settings: Settings) {
     this.settings = settings;
   }
 
-  state(job: Job): 'dead' | 'claimed' | 'delayed' | 'ready' | 'queued' {
+  state(job: Job): 'dead' | 'claimed' | 'delayed' | 'ready' {
     if (job.isDead) return 'dead';
     if (job.claim !== undefined) return 'claimed';
-    if (this.settings.turns === 'ordered' && !job.hasTurn) return 'queued';
-    if (job.dueMs !== undefined || job.older.length > 0) return 'delayed';
-    return job.hasTurn ? 'ready' : 'queued';
+    return job.dueMs !== undefined || job.older.length > 0 ? 'delayed' : 'ready';
   }
 
-  matches({ tenant, page }: Version): Job[] {
+  /** Semantics 7.10: whether another job of its key runs, or must run first. */
+  waitsForOrder(job: Job): boolean {
+    const others = this.jobs.filter((one) => !one.isDead && this.#key(one) === this.#key(job));
+    const isFirst = others[0] === job && others.every(({ claim }) => claim === undefined);
+    return this.settings.isOrdered && !job.isDead && job.claim === undefined && !isFirst;
+  }
+
+  /** Semantics 7.8 and 7.9: whether a limit keeps a ready job from takes. */
+  waitsForLimit(job: Job, limit: 'concurrency' | 'rate'): boolean {
+    const keys =
+      limit === 'rate'
+        ? this.#takes
+            .filter(({ atMs }) => atMs + times.periodMs > this.#nowMs)
+            .map(({ key }) => key)
+        : this.#runningKeys();
+    const isReached = (scope: Scope): boolean =>
+      keys.filter((key) => scope === 'total' || key === this.#key(job)).length >= takesMax[scope];
+    return this.state(job) === 'ready' && this.settings[limit].some(isReached);
+  }
+
+  /** Semantics 7.14. */
+  define(options: Options): void {
+    this.settings = { ...this.settings, ...options };
+  }
+
+  /** The job that `get` finds (7.4 and 7.5). */
+  present(version: Pick<Version, 'tenant' | 'page'>): Job | undefined {
+    return this.matches(version).findLast(({ isReplaced }) => !isReplaced);
+  }
+
+  matches({ tenant, page }: Pick<Version, 'tenant' | 'page'>): Job[] {
     return this.jobs.filter((job) => job.tenant === tenant && job.page === page);
   }
 
@@ -99,13 +131,26 @@ export class Model {
       dueMs = Math.min(dueMs, writtenMs + times.maxDelayMs);
     }
     for (const old of replaced) {
-      old.isReplaced = true;
+      old.isReplaced = !old.isDead;
       if (old.claim === undefined) this.#discard(old);
     }
-    const fresh = { hasTurn: false, isDead: false, isReplaced: false, wasTaken: false };
+    const fresh = { isDead: false, isReplaced: false, wasTaken: false };
     const job = { ...version, ...fresh, ...noFailures, hadOnDead: false, number, writtenMs, dueMs };
     this.jobs.push({ ...job, older: replaced, steps: {} });
     this.#settle();
+  }
+
+  /** Semantics 7.4. A ready job that has left no traces keeps its id and its age. */
+  put(number: number, version: Version): void {
+    const [job, ...others] = this.matches(version);
+    const isFresh =
+      job !== undefined &&
+      this.state(job) === 'ready' &&
+      job.errors + job.crashes + Object.keys(job.steps).length + others.length === 0 &&
+      !job.ending &&
+      !job.isReplaced;
+    if (isFresh) Object.assign(job, version, { number, isDelayed: false });
+    else this.write(number, { ...version, isDelayed: false, replaces: 'yes' });
   }
 
   signal(number: number, job: Job): void {
@@ -222,17 +267,6 @@ export class Model {
     }
   }
 
-  /** Jobs whose claims end together return in any order. So any of them can get the last take of a period. */
-  acceptTurns(ready: readonly Job[]): void {
-    for (const job of this.settings.turns === 'rate' ? ready : []) {
-      if (job.returnedMs === undefined || this.state(job) !== 'queued') continue;
-      const rival = this.jobs
-        .filter((one) => one.tenant === job.tenant && one.returnedMs === job.returnedMs)
-        .find((one) => this.state(one) === 'ready' && !ready.includes(one));
-      if (rival !== undefined) [rival.hasTurn, job.hasTurn] = [false, true];
-    }
-  }
-
   /** Claims jobs for a worker, or one for a transaction (5.24 and 5.27). Prefers `found`, in its order. */
   #take(worker: WorkerSettings | undefined, found: readonly Job[], matches: Job[]): Claim {
     const timeoutMs = worker?.hasTimeout ? this.#nowMs + times.claimMs : Infinity;
@@ -242,18 +276,17 @@ export class Model {
     let wanted = matches.filter((job) => !isReserved(job) || found.includes(job));
     while (this.claimed(claim).length < claim.batch) {
       const allowed = this.#next(claim, wanted);
-      const [choice] = found.flatMap((one) => allowed.filter(([job]) => job === one));
+      const [choice] = found.flatMap((one) => allowed.filter((job) => job === one));
       // A batch need not be full if a job is ending, or needs a smaller one.
       const isDue = this.claimed(claim).some((job) => job.ending || job.batchMax < Infinity);
-      const [job, inPlaceOf] = choice ?? (isDue ? undefined : allowed[0]) ?? [];
+      const job = choice ?? (isDue ? undefined : allowed[0]);
       if (job === undefined) break;
-      if (inPlaceOf !== undefined) [inPlaceOf.hasTurn, job.hasTurn] = [false, true];
       const deadlineMs = claim.hasDeadline ? job.writtenMs + times.deadlineMs : Infinity;
       if (deadlineMs <= this.#nowMs) this.#end(job, 'late');
       if (job.ending === undefined || claim.hasOnDead) {
         Object.assign(job, { claim, wasTaken: true });
         if (worker) Object.assign(job, { deadlineMs, hadOnDead: worker.hasOnDead });
-        this.#takes.push({ tenant: job.tenant, atMs: this.#nowMs });
+        this.#takes.push({ key: this.#key(job), atMs: this.#nowMs });
       } else if (isReserved(job)) wanted = wanted.filter((other) => other !== job);
       else this.#fail(job, 'errors', 'never');
       this.#settle();
@@ -261,25 +294,36 @@ export class Model {
     return claim;
   }
 
-  /** The jobs that a take may find next, each with the one whose turn it gets (3.24, 7.7, 7.9, 7.11). */
-  #next(worker: WorkerSettings, wanted: Job[]): [job: Job, inPlaceOf?: Job][] {
-    const urgent = wanted.filter((job) => worker.prefersUrgent && job.isUrgent);
-    const isReady = (job: Job): boolean => this.state(job) === 'ready';
-    const ready = (urgent.some(isReady) ? urgent : wanted).filter(isReady);
-    const oldest = ready.filter((job) => job === ready.find((one) => one.tenant === job.tenant));
-    const load = ({ tenant }: Job): number => this.#count(tenant, 'claimed');
-    const fairest = oldest.filter((job) => load(job) === Math.min(...oldest.map(load)));
-    return (this.settings.isFair ? fairest : ready.slice(0, 1)).map((job) => {
-      if (urgent.includes(job) || this.settings.turns === 'ordered') return [job];
-      const queued = urgent.find(
-        (one) => one.tenant === job.tenant && this.state(one) === 'queued',
-      );
-      return queued === undefined ? [job] : [queued, job];
-    });
+  /** The jobs that a take may find next (3.24, 7.7 to 7.11). Keys with equal loads can come in any order. */
+  #next(worker: WorkerSettings, wanted: Job[]): Job[] {
+    const { hasPriority, fairness } = this.settings;
+    let jobs = wanted.filter((job) => this.#canRun(job));
+    if (worker.prefersUrgent) jobs = highest(jobs, ({ isUrgent }) => Number(isUrgent));
+    if (hasPriority) jobs = highest(jobs, ({ priority }) => priority);
+    if (fairness === 'none') return jobs.slice(0, 1);
+    const oldest = jobs.filter(
+      (job) => job === jobs.find((one) => this.#key(one) === this.#key(job)),
+    );
+    return highest(oldest, (job) => -this.#load(job));
   }
 
-  #count(tenant: string, state: string): number {
-    return this.jobs.filter((job) => job.tenant === tenant && this.state(job) === state).length;
+  #canRun(job: Job): boolean {
+    const isLimited = this.waitsForLimit(job, 'concurrency') || this.waitsForLimit(job, 'rate');
+    return this.state(job) === 'ready' && !this.waitsForOrder(job) && !isLimited;
+  }
+
+  #load(job: Job): number {
+    const weight = this.settings.fairness === 'weighted' ? (weights[job.tenant] ?? 1) : 1;
+    return Math.floor(this.#runningKeys().filter((key) => key === this.#key(job)).length / weight);
+  }
+
+  #key({ tenant, page }: Job): string {
+    return this.settings.isUnique ? `${tenant} ${page}` : tenant;
+  }
+
+  /** The key of each claimed job. */
+  #runningKeys(): string[] {
+    return this.jobs.filter(({ claim }) => claim !== undefined).map((job) => this.#key(job));
   }
 
   /** Whether the job has become ending while a handler has it (5.26). */
@@ -322,14 +366,12 @@ export class Model {
   /** Ends a claim without completing its job. */
   #return(job: Job): void {
     job.claim = undefined;
-    job.returnedMs = this.#nowMs;
-    if (this.settings.turns !== 'ordered') job.hasTurn = false;
     if (job.isReplaced) this.#discard(job);
   }
 
   /** Returns a job as if no take had counted for it. */
   #refund(job: Job): void {
-    const at = this.#takes.findLastIndex(({ tenant }) => tenant === job.tenant);
+    const at = this.#takes.findLastIndex(({ key }) => key === this.#key(job));
     this.#takes.splice(at, 1);
     this.#return(job);
   }
@@ -348,7 +390,8 @@ export class Model {
   }
 
   #die(job: Job): void {
-    Object.assign(job, { isDead: true, hasTurn: false });
+    // A version whose `onDead` has failed stays, and is no longer tied to a newer one.
+    Object.assign(job, { isDead: true, isReplaced: false });
     this.history.push(`${job.number} dead`);
   }
 
@@ -358,15 +401,12 @@ export class Model {
     this.history.push(`${job.number} ${outcome}`);
   }
 
-  /** Does all that follows from a change: ends delays and waits, and gives out turns. */
+  /** Does all that follows from a change: ends delays and waits. */
   #settle(): void {
     if (this.account.job?.claim === undefined) this.account.job = undefined;
     for (const job of this.jobs)
       job.older = job.older.filter((old) => this.jobs.includes(old) && !old.isDead);
-    // A job gives up its room in a take limit even if the matches of its wait are already there.
-    for (const job of this.jobs) job.hasTurn ||= this.#getsTurn(job);
     for (const job of this.jobs) this.#wake(job);
-    for (const job of this.jobs) job.hasTurn ||= this.#getsTurn(job);
   }
 
   #wake(job: Job): void {
@@ -379,18 +419,8 @@ export class Model {
     job.wait = undefined;
     job.dueMs = undefined;
   }
+}
 
-  /** Semantics 7.4 to 7.9. */
-  #getsTurn(job: Job): boolean {
-    const { tenant } = job;
-    const { turns } = this.settings;
-    if (job.isDead) return false;
-    if (turns === 'none') return true;
-    if (turns === 'ordered') return !this.jobs.some((one) => one.tenant === tenant && one.hasTurn);
-    const recent = this.#takes.filter(
-      (take) => take.tenant === tenant && take.atMs + times.periodMs > this.#nowMs,
-    );
-    const used = turns === 'rate' ? recent.length : this.#count(tenant, 'claimed');
-    return this.state(job) === 'queued' && used + this.#count(tenant, 'ready') < takesMax;
-  }
+function highest(jobs: readonly Job[], rank: (job: Job) => number): Job[] {
+  return jobs.filter((job) => rank(job) === Math.max(...jobs.map(rank)));
 }

@@ -2,12 +2,10 @@
  * Random programs in which the features of jobs meet. For other or more programs, set TUPLET_PAIRS_SEED and
  * TUPLET_PAIRS_PROGRAMS.
  */
-import type { SpaceSettings } from '@tuplet/client';
 import test from 'ava';
 import fc from 'fast-check';
-import { startHouse } from '../contract/house.ts';
 import { PairCoverage } from './coverage.ts';
-import { run, spaceSettings } from './driver.ts';
+import { run } from './driver.ts';
 import { programs } from './programs.ts';
 
 const seed = Number(process.env['TUPLET_PAIRS_SEED'] ?? 1);
@@ -32,15 +30,5 @@ test.serial('random programs behave like the model, and cover each pair of featu
   const pairs = coverage.pairs();
   for (const { pair, jobs } of pairs.slice(1, 4)) t.log(`rare: ${pair} in ${jobs} jobs`);
   const missing = pairs.filter(({ jobs }) => jobs === 0).map(({ pair }) => pair);
-  // The server rejects this pair: see the next test.
-  t.deepEqual(missing, ['order + limits']);
-});
-
-test.serial('a limit is rejected with order, or with other tenants [7.8, 7.11]', async (t) => {
-  const { admin } = (await startHouse(t)).client;
-  const limited = spaceSettings({ turns: 'atOnce', isFair: false, isTogether: true });
-  const ordered = spaceSettings({ turns: 'ordered', isFair: false, isTogether: true });
-  const withLimit = (more: SpaceSettings) => admin.createSpace('other', { ...limited, ...more });
-  await t.throwsAsync(withLimit(ordered), { message: /in order/ });
-  await t.throwsAsync(withLimit({ fair: { tag: 'job', by: 2 } }), { message: /fair/ });
+  t.deepEqual(missing, []);
 });

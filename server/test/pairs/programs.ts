@@ -16,18 +16,30 @@ export const times = {
 } as const;
 /** A job is exhausted after this many errors, or this many crashes. */
 export const failuresMax = 2;
-/** A take limit allows this many jobs of a tenant, at once or in a period. */
-export const takesMax = 2;
+/** The limits of a definition allow this many jobs, at once or in a period. */
+export const takesMax = { perKey: 2, total: 3 } as const;
+/** The shares of the tenants, if a definition has weights. */
+export const weights: Readonly<Record<string, number>> = { ann: 2 };
 
 export interface Program {
   readonly settings: Settings;
   readonly operations: readonly Operation[];
 }
 
-export interface Settings {
-  /** The jobs of each tenant are an ordered group, or have one of two take limits. */
-  readonly turns: 'none' | 'ordered' | 'atOnce' | 'rate';
-  readonly isFair: boolean;
+export type Scope = keyof typeof takesMax;
+
+/** The options of the definition that change while a program runs. */
+export interface Options {
+  readonly isOrdered: boolean;
+  readonly fairness: 'none' | 'equal' | 'weighted';
+  readonly hasPriority: boolean;
+  readonly concurrency: readonly Scope[];
+}
+
+export interface Settings extends Options {
+  /** The key of a job is its tenant. A unique key also has the page. */
+  readonly isUnique: boolean;
+  readonly rate: readonly Scope[];
   readonly isTogether: boolean;
 }
 
@@ -36,6 +48,7 @@ export interface Version {
   readonly tenant: string;
   readonly page: number;
   readonly isUrgent: boolean;
+  readonly priority: number;
   readonly isLarge: boolean;
   readonly isDelayed: boolean;
   readonly replaces: 'no' | 'yes' | 'withMaxDelay';
@@ -56,7 +69,8 @@ export type Outcome = 'complete' | 'retry' | 'giveUp' | Wait;
 
 /** `at` picks one of the running handlers, or one of the jobs. */
 export type Operation =
-  | { readonly kind: 'write'; readonly version: Version }
+  | { readonly kind: 'write' | 'put' | 'delete'; readonly version: Version }
+  | { readonly kind: 'define'; readonly options: Options }
   | { readonly kind: 'claim'; readonly worker: WorkerSettings }
   | { readonly kind: 'step' | 'join' | 'signal' | 'transact' | 'redrive'; readonly at: number }
   | { readonly kind: 'finish'; readonly at: number; readonly outcome: Outcome }
@@ -69,10 +83,21 @@ const rarely = oneOf(false, false, true);
 const at = fc.nat(11);
 const outcome = oneOf('complete', 'retry', 'retry', 'giveUp', 'sleep', 'waitForOne', 'waitForTwo');
 
+const limited = oneOf<Scope[]>(['perKey'], ['total'], ['perKey', 'total']);
+const unlimited = oneOf<Scope[]>([]);
+
+const options = {
+  isOrdered: rarely,
+  fairness: oneOf('none', 'equal', 'weighted'),
+  hasPriority: flag,
+  concurrency: fc.oneof(unlimited, limited, limited),
+};
+
 const version = record({
   tenant: oneOf('ann', 'bob'),
   page: oneOf(1, 2),
   isUrgent: flag,
+  priority: oneOf(-1, 0, 0, 5),
   isLarge: flag,
   isDelayed: rarely,
   replaces: oneOf('no', 'no', 'no', 'no', 'yes', 'withMaxDelay'),
@@ -88,6 +113,8 @@ const worker = record({
 
 const operation: fc.Arbitrary<Operation> = fc.oneof(
   { weight: 14, arbitrary: record({ kind: oneOf('write'), version }) },
+  { weight: 8, arbitrary: record({ kind: oneOf('put', 'put', 'put', 'put', 'delete'), version }) },
+  { weight: 1, arbitrary: record({ kind: oneOf('define'), options: record(options) }) },
   { weight: 14, arbitrary: record({ kind: oneOf('claim'), worker }) },
   { weight: 8, arbitrary: record({ kind: oneOf('step', 'step', 'join'), at }) },
   { weight: 12, arbitrary: record({ kind: oneOf('finish'), at, outcome }) },
@@ -99,8 +126,9 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
 
 export const programs: fc.Arbitrary<Program> = record({
   settings: record({
-    turns: oneOf('none', 'ordered', 'ordered', 'atOnce', 'rate'),
-    isFair: flag,
+    ...options,
+    isUnique: rarely,
+    rate: fc.oneof(unlimited, limited),
     isTogether: flag,
   }),
   operations: fc.array(operation, { maxLength: 120, size: 'max' }),
