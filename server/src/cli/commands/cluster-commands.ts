@@ -21,7 +21,13 @@ import {
 import { pause } from '@tuplet/tools/pause';
 import { say } from '@tuplet/tools/terminal';
 import type { Command } from 'commander';
-import { levels, levelsText, oldClusterAdvice, supports } from '../../schema/levels.ts';
+import {
+  featureLevels,
+  levels,
+  levelsText,
+  oldClusterAdvice,
+  supports,
+} from '../../schema/levels.ts';
 import { version } from '../../version.ts';
 import { addUp } from './cluster-up.ts';
 
@@ -293,10 +299,23 @@ ${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
           throw new Error(
             `the cluster has level ${before}, which is already lower than ${to}: to raise it, run \`tuplet cluster upgrade\``,
           );
+        if (to < featureLevels.definitions && before >= featureLevels.definitions)
+          await rejectDefinitions(session);
         await lower(session, to);
         return exitCodes.ok;
       }),
     );
+}
+
+/** No entry turns definitions into rules again, so `lower` would wait forever. */
+async function rejectDefinitions({ client, signal }: Session): Promise<void> {
+  for (const { name } of await client.admin.listSpaces({ signal })) {
+    const [first] = await client.space(name).definitions({ signal });
+    if (first !== undefined)
+      throw new Error(
+        `cannot lower the level: space "${name}" has a definition for tag "${first.tags[0]}", which needs level ${featureLevels.definitions}; drop the space, or restore a backup from before the upgrade`,
+      );
+  }
 }
 
 /** Lowers the level, and waits until all nodes have written their data at this level. */
