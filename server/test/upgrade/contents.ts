@@ -15,13 +15,15 @@ const everyKind = [
 
 /** Fills a new cluster: spaces, users, and tuples in all states. */
 export async function fill(client: Client): Promise<void> {
-  await client.admin.createSpace('orders', { rules: [{ tag: 'order', spread: 8, fields: [1] }] });
+  await client.admin.createSpace('orders');
   await client.admin.createSpace('jobs', { maxErrors: 1 });
   await client.admin.changeAccess(() => ({
     roles: [{ name: 'reader', admin: false, grants: [{ spaces: 'orders', rights: ['read'] }] }],
     users: [{ name: 'ann', roles: ['reader'], tokens: [] }],
   }));
   const orders = client.space('orders');
+  await orders.define('order', { key: 1, unique: true });
+  await orders.define('mail', { key: 1, ordered: true, fair: true, rate: { total: '5/d' } });
   await orders.write(everyKind);
   for (let number = 0; number < tupleCount; number++) await orders.write(['order', number, 'new']);
   await orders.replace(['order', 0, 'new'], ['order', 0, 'paid']);
@@ -44,7 +46,7 @@ export async function fill(client: Client): Promise<void> {
   await jobs.read(['job', 'unapproved'], { states: ['delayed'], waitMs: hourMs });
 }
 
-/** What clients see of the cluster: a line for each space, user and tuple. */
+/** What clients see of the cluster: a line for each space, user, definition and tuple. */
 export async function contentsOf(client: Client): Promise<string[]> {
   const { access } = await client.admin.describeAccess();
   const lines = [
@@ -52,9 +54,12 @@ export async function contentsOf(client: Client): Promise<string[]> {
     ...access.users.map(({ name, roles, tokens }) => text({ name, roles, tokens })),
   ];
   const states: readonly TupleState[] = ['ready', 'claimed', 'delayed', 'dead'];
-  for (const { name, id, rules, maxErrors, createdAt } of await client.admin.listSpaces()) {
+  for (const { name, id, maxErrors, createdAt } of await client.admin.listSpaces()) {
     // The saved lines have the name that this setting had until 0.11.0.
-    lines.push(text({ name, id, rules, maxFailures: maxErrors, createdAt }));
+    lines.push(text({ name, id, maxFailures: maxErrors, createdAt }));
+    // The saved lines lack those that an upgrade makes from rules.
+    for (const definition of await client.space(name).definitions())
+      if (definition.version > 0) lines.push(text({ name, definition }));
     const found = await client.space(name).readMany([t.rest], { limit: 2 * tupleCount, states });
     const tuples = found.map((tuple) => {
       const meta = metaOf(tuple);

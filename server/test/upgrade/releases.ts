@@ -79,9 +79,10 @@ export function unpackData(version: string, folder: string): void {
   }
 }
 
-/** What `contentsOf` returned for the saved data of a version. */
+/** What `contentsOf` returned for the saved data of a version, without the `rules` of spaces up to 0.12.0. */
 export function savedContents(version: string): string[] {
   return readFileSync(join(savedFolder, version, 'contents.txt'), 'utf8')
+    .replaceAll(/ rules: \[.*\],/g, '')
     .trimEnd()
     .split('\n');
 }

@@ -4,6 +4,7 @@ import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import type * as sdk from '@tuplet/client';
 import { type Claim, type Client, t as f, metaOf } from '@tuplet/client';
 import test, { type ExecutionContext } from 'ava';
 import { restart } from '../../torture/upgrade.ts';
@@ -13,6 +14,7 @@ import { tupletCommand } from '../process/command.ts';
 import { ServerProcess } from '../process/server-process.ts';
 import { recordSpans } from '../spans.ts';
 import { contentsOf } from './contents.ts';
+import { OldRules } from './old-rules.ts';
 import { buildRelease, savedContents, unpackData } from './releases.ts';
 
 // All writes have a trace.
@@ -23,6 +25,10 @@ const previous = { version: '0.8.0', level: 16 };
 
 function commandOf(version: string): string {
   return join(buildRelease(version), 'server/bin/tuplet.js');
+}
+
+function importOldSdk(): Promise<typeof sdk> {
+  return import(join(buildRelease('0.8.0'), 'client/dist/src/index.js'));
 }
 
 function newFolder(t: ExecutionContext): string {
@@ -47,14 +53,11 @@ function run(line: string, url: string, program: string = tupletCommand): Promis
   });
 }
 
-/** Leaves data of each feature. Returns an open transaction. */
+/** Leaves data of each feature except definitions, which prevent the way back. Returns an open transaction. */
 async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   const { admin } = client;
-  await admin.createSpace('limited', { takeLimits: [{ tag: 'call', atOnce: 1 }] });
-  await admin.createSpace('fair', { fair: { tag: 'call', by: 1 } });
-  const rules = [{ tags: ['order', 'item'], spread: 4, fields: [1], ordered: true }];
-  const takeLimits = [{ tags: ['call', 'fax'], atOnce: 1 }];
-  await admin.createSpace('together', { together: true, rules, takeLimits });
+  await admin.createSpace('together', { together: true });
+  await admin.createSpace('groups', { together: [['order', 'item']] });
   await admin.changeAccess((access) => ({
     ...access,
     roles: [
@@ -62,15 +65,11 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
       { name: 'viewer', admin: false, grants: [{ rights: ['observe'], spaces: '*' }] },
     ],
   }));
-  for (const name of ['limited', 'fair', 'together'])
+  for (const name of ['together', 'groups'])
     await client.space(name).writeMany([
-      ['call', 1],
-      ['fax', 2],
-      ['call', 2],
       ['order', 1],
       ['item', 1],
     ]);
-  await client.space('limited').take(['call', f.int]);
 
   await admin.createSpace('kept', { keepDone: '1d' });
   const kept = client.space('kept');
@@ -176,7 +175,51 @@ test.serial(
     t.deepEqual(await shop.take(['job', 'saved', f.any]), ['job', 'saved', { progress: 50 }]);
     t.deepEqual(await shop.take(['result', f.any]), ['result', 'done']);
     t.truthy(metaOf(await shop.read(['traced']))?.trace);
-    t.is(await client.space('limited').count(), 4);
+    t.is(await client.space('together').count(), 2);
+    t.is(await client.space('groups').count(['item', 1]), 1);
+  },
+);
+
+test.serial(
+  'the rules of 0.8.0 hold during an upgrade, and become definitions [7.15]',
+  async (t) => {
+    t.timeout(600_000);
+    const servers = await ServerCluster.start(3, {
+      script: commandOf('0.8.0'),
+      arguments: ['--partitions', '4'],
+    });
+    t.teardown(() => servers.dispose());
+    const url = servers.url();
+    const oldSdk = await importOldSdk();
+    const oldClient = await oldSdk.connect(url, {
+      connectTimeoutMs: 60_000,
+      sessionLeaseMs: 90_000,
+    });
+    t.teardown(() => oldClient.close());
+    await using client = await connect(url);
+    const shop = client.space('shop');
+    const rules = await OldRules.start(oldSdk, oldClient, shop);
+    await rules.check(t);
+    for (const at of servers.nodes.keys()) {
+      await restart({ servers, client, said: (text) => t.log(text) }, at, undefined);
+      await rules.check(t);
+    }
+    await t.throwsAsync(shop.define('user', { key: 1 }), { message: /tuplet cluster upgrade/ });
+
+    t.true((await run('tuplet cluster upgrade', url)).isDone);
+    t.deepEqual(await shop.definitions(), OldRules.definitions);
+    await rules.check(t);
+    await rules.finish(t);
+
+    const { level } = await client.admin.describeCluster();
+    const lowered = await run(`tuplet cluster downgrade --to ${previous.level}`, url);
+    t.false(lowered.isDone);
+    t.regex(lowered.text, /space "shop" has a definition for tag "call", which needs level 19/);
+    // This needs the level, so the command has changed nothing.
+    await shop.define('mail', { rate: { total: '4/h' } });
+    t.like(await client.admin.describeCluster(), { level });
+    t.truthy(await shop.take(['mail', f.rest]));
+    t.is(await shop.takeIfExists(['mail', f.rest]), undefined);
   },
 );
 
@@ -185,8 +228,7 @@ test.serial('readers, schedules and ending jobs of the SDK of 0.8.0 continue', a
   const folder = newFolder(t);
   const old = await ServerProcess.start({ folder, script: commandOf('0.8.0') });
   t.teardown(() => old.dispose());
-  const sdk = join(buildRelease('0.8.0'), 'client/dist/src/index.js');
-  const oldClient: Client = await (await import(sdk)).connect(`tuplet://${old.address}`);
+  const oldClient = await (await importOldSdk()).connect(`tuplet://${old.address}`);
   const before = oldClient.space('default');
   const billing = { name: 'billing', kinds: ['written'] } as const;
   const loop = before.notify(undefined, billing);
