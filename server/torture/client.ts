@@ -11,6 +11,7 @@ import { call, type Ended, endedBy } from './calls.ts';
 import { HandOuts } from './hand-outs.ts';
 import { fileEnvironment, Journal } from './journal.ts';
 import { type ClientSettings, type Order, report, tell } from './messages.ts';
+import { isPinned } from './spaces.ts';
 import { TortureWorker } from './worker.ts';
 
 /** Concurrent operations of one process. */
@@ -100,7 +101,10 @@ class TortureClient {
    * in its next turn.
    */
   #run(plan: Plan, random: Prng): Promise<Ended> {
-    const { operation, asked, timeoutMs } = plan;
+    const { operation, timeoutMs } = plan;
+    const { template, pinned } = plan.asked;
+    const asked =
+      template && pinned === false ? { ...plan.asked, pinned: isPinned(template) } : plan.asked;
     const controller = new AbortController();
     const forEver = asked.waitMs === null;
     const patience = forEver ? this.#abortLater(controller, random) : undefined;

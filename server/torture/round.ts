@@ -18,12 +18,12 @@ import { nowNs } from './journal.ts';
 import { LeaderWatch } from './leader-watch.ts';
 import { mergeFolder } from './merge.ts';
 import { replaceAfterMs } from './node-faults.ts';
+import { unspread } from './spaces.ts';
 import { jobsLeft, survey, undelivered } from './survey.ts';
 import { accountsInUse, openAccounts } from './transfers.ts';
 import { upgradeAndBack } from './upgrade.ts';
 import { complaint, judge } from './verdict.ts';
 
-const spaces: readonly SimSpace[] = [...simSpaces, jobSpace, bankSpace];
 /** Worker processes. */
 const workers = 4;
 /** Starts a server whose connections to other nodes can be cut. */
@@ -117,6 +117,7 @@ class Round {
   readonly #settings: RoundSettings;
   readonly #servers: ServerCluster;
   readonly #folder: string;
+  readonly #spaces: readonly SimSpace[];
   readonly #lines: Line[] = [];
   readonly #violations: Violation[] = [];
   readonly #random: Prng;
@@ -135,7 +136,11 @@ class Round {
     this.#folder = folder;
     this.#random = new Prng(settings.seed, `round ${settings.number}`);
     this.#disk = new DiskWatch(settings.folder, (line) => this.#lines.push(line));
-    const { seed, number, hasOutages } = settings;
+    const { seed, number, hasOutages, script } = settings;
+    // A cluster with a definition could not go back to a released version.
+    const jobs = script === undefined ? jobSpace : unspread(jobSpace);
+    const spaces = [...simSpaces.map(unspread), jobs, unspread(bankSpace)];
+    this.#spaces = spaces;
     const sessionLeaseMs = hasOutages ? sessionLeaseMsDefault : sessionLeaseMsUsual;
     this.#sessionLeaseMs = sessionLeaseMs;
     this.#lines.push({
@@ -159,10 +164,11 @@ class Round {
     this.#disk.start();
     const client = await connect(this.#servers.url(), { name: 'judge' });
     this.#client = client;
-    for (const { name, rule, like, failuresMax: maxErrors } of spaces) {
+    for (const { name, rule, like, failuresMax: maxErrors } of this.#spaces) {
       const limit = maxErrors === undefined ? {} : { maxErrors };
-      const rules = rule === undefined ? {} : { rules: [rule] };
-      await client.admin.createSpace(name, like === undefined ? { ...rules, ...limit } : { like });
+      await client.admin.createSpace(name, like === undefined ? limit : { like });
+      if (rule?.ordered)
+        await client.space(name).define(rule.tag, { key: rule.fields, ordered: true });
     }
     await openAccounts(client);
     if (this.#settings.nodes > 1) this.#leaders.start(client);
@@ -220,7 +226,7 @@ class Round {
       this.#say(`partition ${partition} still has results in its outbox`);
     await pause(quietMs);
     this.#lines.push({ kind: 'quiet', time: nowNs() });
-    for (const [at, { name }] of spaces.entries()) {
+    for (const [at, { name }] of this.#spaces.entries()) {
       const id = surveyId + at;
       const told = { id, process: 'judge', operation: 'survey' } as const;
       this.#lines.push({ kind: 'invoke', ...told, arguments: { space: name }, time: nowNs() });

@@ -4,7 +4,7 @@ import { bankSpace } from '../sim/workload.ts';
 import type { Prng } from '../test/prng.ts';
 
 const accountsCount = 100;
-const anyAccount = ['account', t.int, t.string, t.int, t.int] as const;
+const anyAccount = [t.string, t.int, t.string, t.int, t.int] as const;
 
 /** Writes all accounts. The sum of their balances is 0. */
 export async function openAccounts(client: Client): Promise<void> {
@@ -25,7 +25,7 @@ export async function transfer(client: Client, random: Prng, unique: () => strin
   const to = (from + random.between(1, accountsCount - 1)) % accountsCount;
   const space: Space = client.space(bankSpace.name);
   const [first, second] = [from, to].map(
-    (key) => ['account', key, t.string, t.int, t.int] as const,
+    (key) => [tagOf(key), key, t.string, t.int, t.int] as const,
   );
   if (first === undefined || second === undefined) return;
   try {
@@ -38,6 +38,11 @@ export async function transfer(client: Client, random: Prng, unique: () => strin
   }
 }
 
+/** With several tags, most transfers span two partitions. */
+function tagOf(key: number): string {
+  return `account ${key % 8}`;
+}
+
 function account(key: number, unique: string, balance: number, version: number) {
-  return ['account', key, unique, balance, version] as const;
+  return [tagOf(key), key, unique, balance, version] as const;
 }

@@ -1,7 +1,6 @@
 /** One worker process: writes jobs, and does jobs of all processes with the SDK's workers. */
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Claim, type Client, type Results, TupletError, type Worker } from '@tuplet/client';
-import { isPinned } from '../sim/workload.ts';
 import { Prng } from '../test/prng.ts';
 import { endedBy } from './calls.ts';
 import { foundJson, templateOf, tupleOf, writtenJson } from './convert.ts';
@@ -9,6 +8,7 @@ import { jobKinds, jobSpace, jobsOf, resultOf } from './jobs.ts';
 import type { Journal } from './journal.ts';
 import { type ClientSettings, report, tell } from './messages.ts';
 import { ClaimRecorder } from './recorded-claim.ts';
+import { isPinned } from './spaces.ts';
 import { transfer } from './transfers.ts';
 
 /** Concurrent jobs of each kind in one process. */
@@ -54,7 +54,7 @@ export class TortureWorker {
     for (const kind of jobKinds) {
       const template = jobsOf(kind);
       const limit = kind === 'chore' ? { timeoutMs } : {};
-      const pinned = isPinned(jobSpace, template);
+      const pinned = isPinned(template);
       const asked = { space: jobSpace.name, template, waitMs: null, pinned, ...limit };
       const claims = new ClaimRecorder(this.#journal, this.#settings.name, asked);
       const handler = async (_: unknown, claim: Claim<unknown>): Promise<Results> => {
