@@ -7,8 +7,13 @@ interface Grid {
   /** With a number, each item has about 100 bytes. */
   String FILLER = "x".repeat(84);
 
-  /** Stores an item under a new key. */
+  /** Stores an item under a key. Only the workload {@code put} repeats keys. */
   void write(long key) throws Exception;
+
+  /** Returns the item with a key, or null. Only Hazelcast has the workloads {@code put} and {@code get}. */
+  default String get(long key) {
+    throw new UnsupportedOperationException();
+  }
 
   /** Adds an item to the queue. */
   void send(long number) throws Exception;

@@ -39,6 +39,11 @@ final class HazelcastGrid implements Grid {
   }
 
   @Override
+  public String get(long key) {
+    return map.get(key);
+  }
+
+  @Override
   public void send(long number) throws InterruptedException {
     queue.put(FILLER + number);
   }

@@ -4,15 +4,18 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.Objects;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 
 /**
  * The client. Arguments: system, ports and folder. For each line of input such as {@code write 1.5},
- * it runs this workload for so many seconds, and prints a line of JSON.
+ * it runs this workload for so many seconds, and prints a line of JSON. {@code put} and {@code get} also
+ * need the number of keys.
  */
 final class Load {
   private static final int THREADS = 64;
@@ -42,8 +45,10 @@ final class Load {
     for (String line; (line = input.readLine()) != null; ) {
       String[] words = line.split(" ");
       double seconds = Double.parseDouble(words[1]);
+      long keys = words.length > 2 ? Long.parseLong(words[2]) : Long.MAX_VALUE;
       System.out.println(switch (words[0]) {
-        case "write" -> measure(THREADS, seconds, () -> write(grid));
+        case "write", "put" -> measure(THREADS, seconds, () -> write(grid, keys));
+        case "get" -> measure(THREADS, seconds, () -> get(grid, Math.min(keys, KEYS.get())));
         case "pairs" -> measure(THREADS, seconds, () -> pair(grid));
         default -> measure(1, seconds, () -> handOff(grid));
       });
@@ -51,9 +56,15 @@ final class Load {
     Runtime.getRuntime().halt(0);
   }
 
-  private static long write(Grid grid) throws Exception {
+  private static long write(Grid grid, long keys) throws Exception {
     long start = System.nanoTime();
-    grid.write(KEYS.incrementAndGet());
+    grid.write(KEYS.getAndIncrement() % keys);
+    return System.nanoTime() - start;
+  }
+
+  private static long get(Grid grid, long keys) {
+    long start = System.nanoTime();
+    Objects.requireNonNull(grid.get(ThreadLocalRandom.current().nextLong(keys)));
     return System.nanoTime() - start;
   }
 

@@ -15,13 +15,14 @@ const parts = 10;
 /** The worker that new tenants wait for, and their number. */
 const slow = { concurrency: 16, jobMs: 100, newcomers: 30 };
 
-/** Works off the same jobs with and without a fair rule. One tenant has `backlog` of them. */
+/** Works off the same jobs with and without `fair`. One tenant has `backlog` of them. */
 export async function fair(folder: string, backlog: number): Promise<unknown> {
   const server = await MeasuredServer.start(folder);
   try {
     await using client = await connect(`tuplet://${server.address}`);
     await client.admin.createSpace('plain');
-    await client.admin.createSpace('fair', { fair: { tag: 'job', by: 1 } });
+    await client.admin.createSpace('fair');
+    await client.space('fair').define('job', { key: 1, fair: true });
     const runs = [client.space('plain'), client.space('fair')].map((space) => ({
       space,
       cpuUs: 0,
@@ -49,7 +50,7 @@ export async function fair(folder: string, backlog: number): Promise<unknown> {
     const done = Math.min(part, 5 * small.tenants) + (parts - 1) * part;
     const [plainUs = 0, fairUs = 0] = runs.map(({ cpuUs }) => cpuUs / done);
     say(
-      `server CPU per job: ${fairUs.toFixed(1)} µs with the rule, ${plainUs.toFixed(1)} µs without: ${(fairUs / plainUs).toFixed(2)} times`,
+      `server CPU per job: ${fairUs.toFixed(1)} µs with fairness, ${plainUs.toFixed(1)} µs without: ${(fairUs / plainUs).toFixed(2)} times`,
     );
     return { backlog, plainUs, fairUs, newcomers };
   } finally {

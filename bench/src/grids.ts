@@ -8,6 +8,7 @@ import { delimiter, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { freePorts, Processes } from './cluster/processes.ts';
 import { startTupletNodes } from './cluster/tuplet.ts';
+import type { KeyValueStore } from './grid-keys.ts';
 import { median } from './latency.ts';
 import { processCpuUs } from './process-cpu.ts';
 import { say } from './report.ts';
@@ -165,36 +166,72 @@ async function start({ grid, nodes, data, java }: Setup): Promise<Servers> {
   return { ports, cpuUs: () => all.cpuUs(), close: () => all.close() };
 }
 
+/** One node of Hazelcast, with its Java client. */
+export async function startHazelcast(folder: string, keys: number): Promise<KeyValueStore> {
+  const setup: Setup = {
+    grid: 'hazelcast',
+    nodes: 1,
+    data: folder,
+    java: [...jvm, '-cp', build()],
+  };
+  const servers = await start(setup);
+  const load = startLoad(setup, servers);
+  return {
+    name: 'hazelcast (nothing on disk)',
+    run: (workload, seconds) => load.run(`${workload} ${seconds} ${keys}`),
+    cpuUs: () => servers.cpuUs()[0] ?? 0,
+    close: () => load.close().then(() => servers.close()),
+  };
+}
+
+/** Starts Load.java, which is killed after `timeout` ms, if any. */
+function startLoad({ grid, data, java }: Setup, servers: Servers, timeout?: number) {
+  const client = spawn('java', [...java, 'Load', grid, servers.ports.join(), data], {
+    stdio: ['pipe', 'pipe', 'inherit'],
+    timeout,
+  });
+  const exited = new Promise((resolve) => client.once('exit', resolve));
+  const lines = createInterface({ input: client.stdout })[Symbol.asyncIterator]();
+  return {
+    async run(
+      command: string,
+    ): Promise<Pick<GridsRow, 'operations' | 'perSecond' | 'p50Ms' | 'p99Ms'>> {
+      client.stdin.write(`${command}\n`);
+      let line = await lines.next();
+      // Ignite prints a banner.
+      while (line.done !== true && !line.value.startsWith('{')) line = await lines.next();
+      if (line.done === true) throw new Error(`the client of ${grid} has failed or timed out`);
+      return JSON.parse(line.value);
+    },
+    close(): Promise<unknown> {
+      client.stdin.end();
+      return exited;
+    },
+  };
+}
+
 async function measure(
-  { grid, nodes, data, java }: Setup,
+  setup: Setup,
   servers: Servers,
   { rounds, seconds, warmUp }: GridsOptions,
 ): Promise<GridsRow[]> {
-  const client = spawn('java', [...java, 'Load', grid, servers.ports.join(), data], {
-    stdio: ['pipe', 'pipe', 'inherit'],
-    timeout: Math.ceil(startMsMax + (warmUp + rounds * workloads.length * seconds) * 2_000),
-  });
-  const lines = createInterface({ input: client.stdout })[Symbol.asyncIterator]();
+  const { grid, nodes } = setup;
+  const timeoutMs = startMsMax + (warmUp + rounds * workloads.length * seconds) * 2_000;
+  const load = startLoad(setup, servers, Math.ceil(timeoutMs));
   const cpuUs = (): number => servers.cpuUs().reduce((sum, each) => sum + each);
   const rows: GridsRow[] = [];
   for (let round = 0; round <= rounds; round += 1)
     for (const workload of workloads) {
       const before = cpuUs();
-      client.stdin.write(
-        `${workload} ${round === 0 ? warmUp * warmUpShares[workload] : seconds}\n`,
+      const measured = await load.run(
+        `${workload} ${round === 0 ? warmUp * warmUpShares[workload] : seconds}`,
       );
-      let line = await lines.next();
-      // Ignite prints a banner.
-      while (line.done !== true && !line.value.startsWith('{')) line = await lines.next();
-      if (line.done === true) throw new Error(`the client of ${grid} has failed or timed out`);
-      const measured = JSON.parse(line.value);
       const serverCpuUs = Math.round((cpuUs() - before) / measured.operations);
       const row = { nodes, grid, onDisk: onDisk[grid], workload, round, ...measured, serverCpuUs };
       say(`round ${round}  ${lineOf(row)}`);
       rows.push(row);
     }
-  client.stdin.end();
-  await new Promise((resolve) => client.once('exit', resolve));
+  await load.close();
   return rows;
 }
 

@@ -226,10 +226,9 @@ export async function groupedJobs(
       for (const ordered of round % 2 === 0 ? [true, false] : [false, true]) {
         const target = ordered ? 'in groups' : 'without groups';
         const name = `round-${round + warmUpRounds}-${ordered}`;
-        await client.admin.createSpace(name, {
-          rules: [{ tag: 'job', spread: 256, fields: [1], ordered }],
-        });
+        await client.admin.createSpace(name);
         const space = client.space(name);
+        await space.define('job', { key: 1, ordered });
         await addTuples(space, count, (at) => ['job', at % groups, filler]);
         const begun = performance.now();
         const cpuUs = processCpuUs(server.pid);

@@ -20,6 +20,7 @@ import { everyday } from './everyday.ts';
 import { type FailoverKind, failover, failoverKinds } from './failover.ts';
 import { fair } from './fair.ts';
 import { firstCall } from './first-call.ts';
+import { grid } from './grid.ts';
 import { type GridName, gridNames, grids } from './grids.ts';
 import { growth } from './growth.ts';
 import { history } from './history.ts';
@@ -50,6 +51,7 @@ interface Options {
   readonly before?: string;
   readonly rate?: number;
   readonly tuples: number;
+  readonly records: number;
   readonly times: number;
   readonly waiters: number;
   readonly wakes: number;
@@ -114,6 +116,11 @@ const inspections: readonly Inspection[] = [
     name: 'transactions',
     says: 'move money between two tuples, and jobs that change a second tuple, compared with PostgreSQL and Redis',
     run: (folder, { rounds, peer }) => transactions(folder, { rounds, peer }),
+  },
+  {
+    name: 'grid',
+    says: 'questions to --records, the cost of indexes, and put and get compared with Redis and Hazelcast',
+    run: (folder, options) => grid(folder, options),
   },
   {
     name: 'grids',
@@ -229,6 +236,7 @@ Examples:
   $ npm run bench -- everyday                          # 15 minutes, or 6 with --minutes 1
   $ npm run bench -- bullmq                            # and Redis, PostgreSQL; 4 minutes
   $ npm run bench -- transactions                      # and PostgreSQL, Redis; 3 minutes
+  $ npm run bench -- grid                              # Hazelcast needs JDK 17 and Maven; 8 minutes
   $ npm run bench -- grids                             # needs JDK 17 and Maven; 25 minutes
   $ npm run bench -- waiting --jobs 20000
   $ npm run bench -- failover --nodes 3 --times 50
@@ -280,6 +288,7 @@ const program = new Command('bench')
     positive,
     1_000_000,
   )
+  .option('--records <count>', 'number of records in grid', positive, 1_000_000)
   .option('--times <count>', 'number of restarts, or of faults of each kind', positive, 5)
   .option(
     '--nodes <count>',
@@ -323,7 +332,7 @@ const program = new Command('bench')
   .addOption(
     new Option('--grids <names...>', 'systems in grids').choices(gridNames).default(gridNames),
   )
-  .option('--warm-up <seconds>', 'in grids: time for the JVMs to compile their code', positive, 60)
+  .option('--warm-up <seconds>', 'in grid and grids: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')
   .addHelpText('after', help)
   .action((names: string[], options: Options) => main(names, options));

@@ -12,7 +12,7 @@ interface Load {
   readonly name: string;
   /** Calls under way. */
   readonly calls: number;
-  /** Tuples have this many different customers, which a rule spreads over the partitions. */
+  /** Tuples have this many different customers, whose tags spread over the partitions. */
   readonly customers: number;
   /** Whether one worker claims the tuples of all customers. Otherwise each lane takes its own. */
   readonly hasWorker?: boolean;
@@ -73,9 +73,7 @@ export async function processes(folder: string, options: ProcessesOptions): Prom
         started.push(...servers);
         const client = await connect(`tuplet://${servers.map(({ address }) => address).join(',')}`);
         clients.push(client);
-        await client.admin.createSpace('jobs', {
-          rules: [{ tag: 'job', spread: 4_096, fields: [1] }],
-        });
+        await client.admin.createSpace('jobs');
         subjects.push({ processes: count, servers, space: client.space('jobs') });
       }
       for (const client of clients) await untilSpread(client);
@@ -168,13 +166,14 @@ async function run(
   let done = 0;
   const waiting: (() => void)[] = [];
   const worker = hasWorker
-    ? space.worker(['job', t.rest], () => void waiting.shift()?.(), { concurrency: calls })
+    ? space.worker([t.string, t.rest], () => void waiting.shift()?.(), { concurrency: calls })
     : undefined;
   const lane = async (_: unknown, at: number): Promise<void> => {
     for (let turn = at; performance.now() < beganMs + 1_000 * seconds; turn += 1) {
       const handled = worker && new Promise<void>((resolve) => waiting.push(resolve));
-      await space.write(['job', turn % customers, filler]);
-      await (handled ?? space.take(['job', turn % customers, t.any]));
+      const tag = `job ${turn % customers}`;
+      await space.write([tag, filler]);
+      await (handled ?? space.take([tag, t.any]));
       done += 1;
     }
   };
