@@ -47,6 +47,11 @@ export const suites = {
     about: 'clusters of real processes, whose nodes fail, join and drain',
     folders: ['server/dist/test/cluster'],
   },
+  linearizable: {
+    about:
+      'histories of put, get and transactions while nodes fail, checked by Porcupine. Needs Go',
+    folders: ['server/dist/test/linearizable'],
+  },
   operators: {
     about: 'what operators do with real processes: back up, move, secure',
     folders: ['server/dist/test/operators'],

@@ -30,7 +30,7 @@ const programs = {
 const all = new Map(Object.entries({ ...suites, ...programs }));
 const [name, ...options] = process.argv.slice(2);
 if (!all.has(name)) {
-  const rows = [...all].map(([each, { about }]) => `  ${each.padEnd(12)}${about}\n`);
+  const rows = [...all].map(([each, { about }]) => `  ${each.padEnd(14)}${about}\n`);
   const problem = name === undefined ? '' : `there is no suite "${name}"\n`;
   process.stdout.write(`${problem}Usage: npm run suite NAME [-- OPTIONS]\n\n${rows.join('')}`);
   process.exit(name === undefined ? 0 : 2);
