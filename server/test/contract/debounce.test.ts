@@ -94,10 +94,10 @@ test('versions whose onDead has failed do not keep a write from replacing others
   t.deepEqual(await space.takeMany(page), [['index', 'a', 'new']]);
 });
 
-test('a version in another ordered group waits for the one that runs [3.35, 7.4]', async (t) => {
+test('a version in another ordered key waits for the one that runs [3.35, 7.10]', async (t) => {
   const { client } = await startHouse(t);
-  const rules = [{ tag: 'index', fields: [2], spread: 1, ordered: true }];
-  await client.admin.createSpace('ordered', { rules, together: true });
+  await client.admin.createSpace('ordered', { together: true });
+  await client.space('ordered').define('index', { key: 2, ordered: true });
   const space = client.space('ordered');
   await space.writeMany([
     ['index', 'a', 'blog'],
@@ -144,11 +144,11 @@ test('of writes at the same time, one stays, and a worker gets the last one [3.3
   t.is(await space.count(page, all), 0);
 });
 
-test('a write replaces queued tuples, and others take their turn [3.35, 7.4, 7.8]', async (t) => {
+test('a write replaces jobs that wait for their turn, and others get it [3.35, 7.8, 7.10]', async (t) => {
   const { client } = await startHouse(t);
-  const ordered = { rules: [{ tag: 'index', fields: [2], spread: 2, ordered: true }] };
-  await client.admin.createSpace('ordered', { ...ordered, together: true });
-  await client.admin.createSpace('limited', { takeLimits: [{ tag: 'index', atOnce: 1 }] });
+  for (const name of ['ordered', 'limited']) await client.admin.createSpace(name);
+  await client.space('ordered').define('index', { key: 2, ordered: true });
+  await client.space('limited').define('index', { concurrency: { total: 1 } });
   for (const space of [client.space('ordered'), client.space('limited')]) {
     const write = (name: string, version: number) =>
       space.write(['index', name, 'site', version], { replaces: ['index', name, 'site', m.int] });
