@@ -53,11 +53,10 @@ function run(line: string, url: string, program: string = tupletCommand): Promis
   });
 }
 
-/** Leaves data of each feature except definitions, which prevent the way back. Returns an open transaction. */
+/** Leaves data of each feature except those of level 19, which prevent the way back. Returns an open transaction. */
 async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
   const { admin } = client;
   await admin.createSpace('together', { together: true });
-  await admin.createSpace('groups', { together: [['order', 'item']] });
   await admin.changeAccess((access) => ({
     ...access,
     roles: [
@@ -65,11 +64,10 @@ async function useFeatures(client: Client): Promise<Claim<readonly unknown[]>> {
       { name: 'viewer', admin: false, grants: [{ rights: ['observe'], spaces: '*' }] },
     ],
   }));
-  for (const name of ['together', 'groups'])
-    await client.space(name).writeMany([
-      ['order', 1],
-      ['item', 1],
-    ]);
+  await client.space('together').writeMany([
+    ['order', 1],
+    ['item', 1],
+  ]);
 
   await admin.createSpace('kept', { keepDone: '1d' });
   const kept = client.space('kept');
@@ -176,7 +174,6 @@ test.serial(
     t.deepEqual(await shop.take(['result', f.any]), ['result', 'done']);
     t.truthy(metaOf(await shop.read(['traced']))?.trace);
     t.is(await client.space('together').count(), 2);
-    t.is(await client.space('groups').count(['item', 1]), 1);
   },
 );
 
@@ -220,6 +217,8 @@ test.serial(
     t.like(await client.admin.describeCluster(), { level });
     t.truthy(await shop.take(['mail', f.rest]));
     t.is(await shop.takeIfExists(['mail', f.rest]), undefined);
+    await client.admin.dropSpace('shop');
+    t.true((await run(`tuplet cluster downgrade --to ${previous.level}`, url)).isDone);
   },
 );
 
