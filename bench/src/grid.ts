@@ -156,7 +156,9 @@ async function buildIndexes({ client, space }: Subject): Promise<readonly string
     for (const template of templates) {
       await space.count(template);
       const explained = await client.admin.explainTake(space.name, template);
-      names.push(...explained.map(({ index }) => index).filter(Boolean));
+      // Until its index is built, a template uses another one, and examines all records.
+      for (const { index, examined, matches } of explained)
+        if (examined < matches + 100) names.push(index);
     }
     if (new Set(names).size === templates.length) return names;
     await delay(500);

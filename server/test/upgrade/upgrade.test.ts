@@ -211,7 +211,7 @@ test.serial(
     const { level } = await client.admin.describeCluster();
     const lowered = await run(`tuplet cluster downgrade --to ${previous.level}`, url);
     t.false(lowered.isDone);
-    t.regex(lowered.text, /space "shop" has a definition for tag "call", which needs level 19/);
+    t.regex(lowered.text, /space shop has definitions, which need level 19/);
     // This needs the level, so the command has changed nothing.
     await shop.define('mail', { rate: { total: '4/h' } });
     t.like(await client.admin.describeCluster(), { level });
