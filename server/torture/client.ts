@@ -28,7 +28,7 @@ const mixture = {
   spaceCount: simSpaces.length,
   waitPercent: 62,
   foreverPercent: 12,
-  unpinnedPercent: 66,
+  unpinnedPercent: 75,
   pairPercent: 20,
   leasePercent: 15,
   paddingBytes: 0,
