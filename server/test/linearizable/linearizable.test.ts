@@ -8,7 +8,7 @@ import { connect } from '../patient-client.ts';
 import { Prng } from '../prng.ts';
 import type { ServerProcess } from '../process/server-process.ts';
 import { absent, buildChecker, check, type Effect, type Operation } from './history.ts';
-import { kinds, Workload } from './workload.ts';
+import { KeyCalls, kinds } from './key-calls.ts';
 
 const tags = ['ann', 'bob', 'cyd'];
 /** Each round has one fault of each kind. */
@@ -53,7 +53,7 @@ test.serial('calls by key and transactions are linearizable while nodes fail [7.
   for (const tag of tags) await client.space('default').define(tag, { key: 1, unique: true });
 
   const random = new Prng(Date.now() % 2 ** 32, 'linearizable');
-  const workload = new Workload(tags, random);
+  const workload = new KeyCalls(tags, random);
   const running = Promise.all(
     spaces.flatMap((space) => Array.from({ length: lanes }, () => workload.run(space))),
   );

@@ -25,7 +25,7 @@ export const kinds = [
 type Kind = (typeof kinds)[number];
 
 /** Each tuple is `[tag, key, value]`. */
-export class Workload {
+export class KeyCalls {
   /** By tag. */
   readonly histories: ReadonlyMap<string, Operation[]>;
   /** Number of calls by kind and outcome, such as `put ok` or `put DEADLINE`. */
