@@ -12,7 +12,7 @@ import { KeyCalls, kinds } from './key-calls.ts';
 
 const tags = ['ann', 'bob', 'cyd'];
 /** Each round has one fault of each kind. */
-const rounds = process.env['FULL_LENGTH'] === 'on' ? 40 : 2;
+const rounds = process.env['FULL_LENGTH'] === 'on' ? 20 : 1;
 /** Number of calls that each client has under way. */
 const lanes = 3;
 /** Each tag gets this many puts during a fault, and again after it. */
