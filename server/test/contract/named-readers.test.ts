@@ -1,4 +1,3 @@
-import { createOldSpace } from './old-spaces.ts';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import {
@@ -16,6 +15,7 @@ import { tupletProgram } from '../../src/cli/program.ts';
 import { repositoryRoot } from '../repository.ts';
 import { BareWorker } from './bare-worker.ts';
 import { advanceUntil, startHouse } from './house.ts';
+import { createOldSpace } from './old-spaces.ts';
 
 const { methods } = TupleSpaceService;
 const orders = ['order', f.int] as const;

@@ -1,10 +1,11 @@
 /** Quotas of spaces over a real node (semantics 10.10 and 10.11). */
-import { createOldSpace } from './old-spaces.ts';
+
 import { connect, t as m, metaOf, TupletError } from '@tuplet/client';
 import { TupleSpaceService } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { template, tuple } from '../router/bench.ts';
 import { BareSession, type House, jobs, startHouse } from './house.ts';
+import { createOldSpace } from './old-spaces.ts';
 
 const { methods } = TupleSpaceService;
 

@@ -1,5 +1,5 @@
 /** Semantics §6 against a real node: slots, partitions, pinning, maps. */
-import { createOldSpace } from './old-spaces.ts';
+
 import { float, t as m, type Space, TupletError, type Writable } from '@tuplet/client';
 import { encodeTuple, FieldOffsets, partitionOfSlot, Routing } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
@@ -8,6 +8,7 @@ import test from 'ava';
 import { startTestNode } from '../../src/testing.ts';
 import { any, template, tuple } from '../router/bench.ts';
 import { BareSession, countOf, ifExists, jobs, startHouse } from './house.ts';
+import { createOldSpace } from './old-spaces.ts';
 
 const { methods } = contract.TupleSpaceService;
 const admin = contract.AdminService.methods;

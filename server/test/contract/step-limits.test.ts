@@ -3,10 +3,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import {
   type Claim,
   type ClusterDescription,
+  type Definition,
   t as m,
   metaOf,
   type Space,
-  type Definition,
 } from '@tuplet/client';
 import { PermitAction } from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';

@@ -1,11 +1,12 @@
 /** Changes of several tuples in one step (semantics §5). */
-import { createOldSpace } from './old-spaces.ts';
+
 import { once } from 'node:events';
 import { type CallOptions, type Claim, float, t as m, metaOf, type Space } from '@tuplet/client';
 import * as contract from '@tuplet/proto/contract';
 import test, { type ExecutionContext } from 'ava';
 import { any, template, tuple } from '../router/bench.ts';
 import { advanceUntil, type House, ifExists, startHouse } from './house.ts';
+import { createOldSpace } from './old-spaces.ts';
 
 const { methods } = contract.TupleSpaceService;
 const bank = { name: 'bank' };

@@ -1,5 +1,5 @@
 /** The stream `Work`, without an SDK (semantics §14). */
-import { createOldSpace } from './old-spaces.ts';
+
 import { status } from '@grpc/grpc-js';
 import { t as m, metaOf, type Space, type TupleState, templateBytes } from '@tuplet/client';
 import { decodeTuple, encodeTuple, readStatus } from '@tuplet/proto';
@@ -7,6 +7,7 @@ import type { Assignment, ReportInit, WorkStartInit } from '@tuplet/proto/contra
 import test from 'ava';
 import { BareWorker } from './bare-worker.ts';
 import { advanceUntil, startHouse } from './house.ts';
+import { createOldSpace } from './old-spaces.ts';
 
 const job = ['job', m.rest] as const;
 const jobs = (count: number, from = 0) =>

@@ -309,11 +309,13 @@ ${examples(`cluster downgrade --to ${levels.levelMax - 1}`)}`,
 
 /** Older versions could not read them, and a lower level would only turn off `put` and `get`. */
 async function checkNoDefinitions({ client, signal }: Session): Promise<void> {
-  for (const { name } of await client.admin.listSpaces({ signal }))
-    if ((await client.space(name).definitions({ signal })).length > 0)
+  for (const { name, together } of await client.admin.listSpaces({ signal })) {
+    const isDefined = (await client.space(name).definitions({ signal })).length > 0;
+    if (isDefined || typeof together === 'object')
       throw new Error(
-        `space ${name} has definitions, which need level ${featureLevels.definitions}: to go back, drop such spaces, or restore a backup from before the upgrade`,
+        `space ${name} has ${isDefined ? 'definitions' : 'groups of tags'}, which need level ${featureLevels.definitions}: to go back, drop such spaces, or restore a backup from before the upgrade`,
       );
+  }
 }
 
 /** Lowers the level, and waits until all nodes have written their data at this level. */
