@@ -92,7 +92,9 @@ export class Keyed {
     const isFair = random.chance(1, 2);
     const definition = {
       ...plainDefinition(jobTags, definitions.length + 1),
-      ...{ key, isOrdered: random.chance(1, 3), isFair },
+      key,
+      isOrdered: random.chance(1, 3),
+      isFair,
       weights: isFair && random.chance(1, 2) ? [{ key: '0', weight: 2 }] : [],
       priority: random.chance(1, 2) ? priority : undefined,
       total: { ...this.#rates.total, atOnce: random.pick([0, 1, 2, 3]) },

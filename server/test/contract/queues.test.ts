@@ -132,7 +132,7 @@ test('a changed limit also applies to waiting and running jobs [7.14]', async (t
   t.is((await claimAll(space, 'job')).length, 8);
 });
 
-test('order, both limits, fairness and priority apply together [7.8 to 7.11]', async (t) => {
+test('order, both limits, fairness and priority apply together [7.8, 7.9, 7.10, 7.11]', async (t) => {
   const { node, space } = await startHouse(t);
   const limits = { concurrency: { total: 2 }, rate: { perKey: '2/m', total: '5/m' } };
   await space.define('job', { key: 1, ordered: true, fair: true, priority: 3, ...limits });
