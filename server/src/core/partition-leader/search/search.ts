@@ -179,8 +179,12 @@ export class Search implements RowObserver {
 
   /** Reads more tuples, for about `bytesMax`. Returns whether the search has ended. */
   resume(bytesMax: number): boolean {
-    const { space, template, order, max, after } = this.#query;
-    const candidates = this.#matcher.candidates({ space, template, order, after: this.#last });
+    const { space, template, order, max, after, states } = this.#query;
+    // Otherwise a grid would get each index twice. What changes behind the position is read again anyway.
+    const counts = this.#state.tuples.counts(space);
+    const areAllReady = states.every((state) => state === 'ready' || counts[state] === 0);
+    const matcher = areAllReady ? this.#matcherNow : this.#matcher;
+    const candidates = matcher.candidates({ space, template, order, after: this.#last });
     if (candidates === undefined) return false;
     const begin = matching.bytes;
     // However many tuples change, the search must also read others.

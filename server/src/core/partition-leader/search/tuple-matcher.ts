@@ -9,10 +9,10 @@ import { namesTupleState, type TupleState } from '../../../schema/gen/results.ts
 import type { PartitionState } from '../../partition/partition-state.ts';
 import { comparePositions } from '../../partition/tuples/order.ts';
 import { noRow, type Row } from '../../partition/tuples/rows.ts';
-import type { RowCursor } from '../../partition/tuples/sorted-rows.ts';
 import type { TupleIndex } from '../../partition/tuples/tuple-index.ts';
 import { type Conditions, conditionsOf, hashesFor, sortKeyRange, tagKeys } from './conditions.ts';
 import { Indexes, type IndexHost, indexName } from './indexes.ts';
+import { type Chain, MergedChains } from './merged-chains.ts';
 import { type Candidates, Walk } from './walk.ts';
 
 /**
@@ -36,12 +36,6 @@ export interface Wanted {
   readonly order?: Order | undefined;
   /** Leaves out the tuples up to this position. */
   readonly after?: Position | undefined;
-}
-
-/** The rows with one hash in an index. */
-interface Chain {
-  readonly cursor: RowCursor;
-  readonly hash: number;
 }
 
 export class TupleMatcher {
@@ -173,26 +167,14 @@ export class TupleMatcher {
     };
   }
 
-  /** Merges chains by age. A row can be in several. */
   #merged(chains: readonly Chain[], { fields, order }: TupleIndex): Candidates {
-    const { rows } = this.#state.tuples;
-    const oldest = (): Row => {
-      let first = noRow;
-      for (const { cursor, hash } of chains) {
-        const row = cursor.rowIn(hash);
-        if (row !== noRow && (first === noRow || rows.counter(row) < rows.counter(first)))
-          first = row;
-      }
-      if (first === noRow) return noRow;
-      for (const { cursor, hash } of chains) if (cursor.rowIn(hash) === first) cursor.advance();
-      return first;
-    };
+    const merged = new MergedChains(chains, this.#state.tuples);
     return {
       index: indexName(fields, order),
       next: () => {
-        let row = oldest();
+        let row = merged.next();
         // The index of a unique key has tuples in all states.
-        while (row !== noRow && !this.#covers(row)) row = oldest();
+        while (row !== noRow && !this.#covers(row)) row = merged.next();
         return row;
       },
     };
