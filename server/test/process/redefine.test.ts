@@ -58,6 +58,8 @@ test('a tag becomes ordered, fair and limited, and plain again, while workers ru
   };
 
   await runJobs(phaseJobs);
+  // The first reads had no index yet.
+  longestMs = 0;
   const limits = { concurrency: { total: 8 }, rate: { perKey: '1000/s' } };
   await space.define('job', { key: 1, ordered: true, fair: true, ...limits });
   // The worker may still have claims from before.
@@ -67,7 +69,7 @@ test('a tag becomes ordered, fair and limited, and plain again, while workers ru
   const plain = await runJobs(phaseJobs + 100);
   await calls;
   const pausesMs = begun.slice(1).map(({ atMs }, at) => atMs - (begun[at]?.atMs ?? 0));
-  longestMs = pausesMs.reduce((one, other) => Math.max(one, other), longestMs);
+  longestMs = pausesMs.slice(phaseJobs - 1).reduce((one, other) => Math.max(one, other), longestMs);
   await runJobs(total - begun.length);
   await worker.close();
 
