@@ -65,7 +65,7 @@ export type {
 export type { KindFrom, NotifyOptions, Subscription } from './events/notify.ts';
 export type { View, ViewOptions } from './events/view.ts';
 export type { Definition, Limits, TagDefinition } from './grid/definition.ts';
-export type { DeleteOptions, Page, PutOptions } from './grid/grid-operations.ts';
+export type { DeleteOptions, Page, PageOptions, PutOptions } from './grid/grid-operations.ts';
 export type { FileSource, SecurityOptions, TlsOptions } from './grpc/security.ts';
 export type { SpaceJobs } from './jobs/change-jobs.ts';
 export {

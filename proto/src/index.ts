@@ -35,7 +35,7 @@ export {
 export { Fifo } from './fifo.ts';
 export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
-export { keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
+export { identityOfValue, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
 export {
   doneBytesDefault,
   durationMsMax,
@@ -95,6 +95,8 @@ export {
   durationOfMs,
   msOfDuration,
   msOfText,
+  parseRate,
+  rateText,
   type SecondsAndNanos,
   timestampOfMs,
 } from './time.ts';

@@ -54,6 +54,11 @@ export function keyOf(value: Value): Uint8Array {
   return keyOfStored(stored, 0, stored.length);
 }
 
+/** A text that is the same for equal values, to keep them in a Map or a Set. */
+export function identityOfValue(value: Value): string {
+  return keyOf(value).join();
+}
+
 /** Returns the key encoding of the canonical stored value in `start` to `end`. */
 export function keyOfStored(bytes: Uint8Array, start: number, end: number): Uint8Array {
   shared.reset();

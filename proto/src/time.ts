@@ -43,3 +43,26 @@ export function msOfText(text: string): number | undefined {
   const [, count, unit = ''] = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/.exec(text) ?? [];
   return count === undefined ? undefined : Number(count) * (unitsMs[unit] ?? 0);
 }
+
+/** At most `max` times within any period of `perMs`. */
+export interface Rate {
+  readonly max: number;
+  readonly perMs: number;
+}
+
+/** Parses a text such as `5/s` or `100/10m`. Undefined for other texts. */
+export function parseRate(text: string): Rate | undefined {
+  const [, count, period = ''] = /^([1-9]\d{0,8})\/(.{1,20})$/.exec(text) ?? [];
+  const perMs = Math.round(msOfText(/^\d/.test(period) ? period : `1${period}`) ?? 0);
+  return perMs >= 1 ? { max: Number(count), perMs } : undefined;
+}
+
+/** Such as `5/s` or `1/250ms`. Empty if `max` is 0. */
+export function rateText({ max, perMs }: Rate): string {
+  if (max === 0) return '';
+  const [unit, ms] = Object.entries(unitsMs).findLast(([, each]) => perMs % each === 0) ?? [
+    'ms',
+    1,
+  ];
+  return `${max}/${perMs === ms ? '' : perMs / ms}${unit}`;
+}

@@ -7,9 +7,8 @@ import type {
   TagDefinition,
   Writable,
 } from '@tuplet/client';
-import { msOfText, parseFieldPath } from '@tuplet/proto';
+import { parseFieldPath, parseRate as rateOf, rateText } from '@tuplet/proto';
 import { InvalidArgumentError } from 'commander';
-import { formatDuration } from './duration.ts';
 import { formatTuple, formatValue } from './language/format.ts';
 import { quoted } from './language/quoted.ts';
 import { valueToJson } from './value-json.ts';
@@ -23,9 +22,8 @@ export function parseField(text: string): Field {
 
 /** Parses a rate. Returns it as servers write it, so that `5/1000ms` is no change from `5/s`. */
 export function parseRate(text: string): string {
-  const [, count, period = ''] = /^([1-9]\d*)\/(.+)$/.exec(text) ?? [];
-  const ms = Math.round(msOfText(/^\d/.test(period) ? period : `1${period}`) ?? 0);
-  if (ms > 0) return `${count}/${formatDuration(ms).replace(/^1(?=\D)/, '')}`;
+  const rate = rateOf(text);
+  if (rate !== undefined) return rateText(rate);
   throw new InvalidArgumentError('A rate looks like 5/s, 1/250ms or 1000/d.');
 }
 

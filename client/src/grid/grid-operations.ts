@@ -255,7 +255,7 @@ export class GridOperations<
 
   /**
    * Adds up a field of the tuples that `count` would count, on the server. Leaves out values that are not numbers.
-   * A sum of whole numbers is exact, and a bigint beyond ±(2^53−1).
+   * A sum of whole numbers is exact if it fits into 64 bits, and a bigint beyond ±(2^53−1).
    */
   sum<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,

@@ -218,8 +218,8 @@ export const limits = {
    */
   parkedBytesMax: 67_108_864,
   /**
-   * Maximum number of indexes per partition. Each needs about 23 bytes per tuple of its space. The
-   * least recently used one is dropped.
+   * Maximum number of indexes per partition. Each needs about 23 bytes per tuple of its space. One that
+   * was unused for 10 s gives way to a new one.
    */
   tupleIndexesMax: 16,
   /** With fewer ready tuples in a space, an index costs more than it saves. */

@@ -1,7 +1,7 @@
 /** Adds up numbers so that whole ones stay exact, however large their sum is. */
 import { intOf, type Value } from '@tuplet/proto';
 
-export class Sum {
+export class ExactSum {
   /** The whole numbers are these two together. A bigint for each one would be slow. */
   #small = 0;
   #large = 0n;

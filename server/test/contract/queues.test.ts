@@ -340,7 +340,7 @@ test('only a higher version replaces a definition [7.14]', async (t) => {
   t.deepEqual(await space.definitions(), [{ tags: ['job'], ...first, version: 1 }]);
   t.like(
     await t.throwsAsync(space.define('job', { key: 1 }), {
-      message: /rate: { total: 9\/90s.* has { key: 1 }.*pass version 2/,
+      message: /"rate":{"total":"9\/90s".* has {"key":1,"version":1}.*pass version 2/,
     }),
     {
       reason: 'DEFINITION_DIFFERS',

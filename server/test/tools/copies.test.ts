@@ -183,14 +183,12 @@ test('the rules in an export of 0.12.0 become definitions and groups of tags', a
   await imported(t, to, file);
   const old = to.space('old');
   const ordered = { tags: ['in', Uint8Array.of(1)], key: 1, ordered: true, version: 1 };
-  const keyed = { tags: ['job'], key: 2, version: 1 };
   t.deepEqual(await old.definitions(), [
     { tags: ['call'], rate: { total: '5/250ms' }, version: 1 },
     ordered,
-    keyed,
     { tags: ['mail'], key: 1, fair: true, version: 1 },
   ]);
-  t.deepEqual(await to.space('alike').definitions(), [ordered, keyed]);
+  t.deepEqual(await to.space('alike').definitions(), [ordered]);
   t.deepEqual((await to.admin.describeSpace('old')).together, [ordered.tags]);
   t.is(await old.count(['in', m.rest], { states: ['ready'] }), 2);
   t.deepEqual(await old.readMany(['in', m.rest], { states: ['delayed'] }), [['in', 'ann', 3]]);

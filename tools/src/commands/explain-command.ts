@@ -14,7 +14,7 @@ import type { Command } from 'commander';
 import { clientCommand, examples, withClient } from '../client-command.ts';
 import { defined } from '../defined.ts';
 import { definitionJson, definitionText } from '../definitions.ts';
-import { limitsFor } from '../jobs/held-back.ts';
+import { definitionsHoldingBack } from '../jobs/held-back.ts';
 import { type Compared, compared, type Subject } from '../jobs/mismatch.ts';
 import { formatTuple, formatValue } from '../language/format.ts';
 import { matcherKind } from '../language/format-template.ts';
@@ -83,7 +83,7 @@ export async function explained(
   const template = parseTemplate(text);
   const matches = await countsOf(space, template);
   const searches = await admin.explainTake(space.name, template, order).catch(notPermitted);
-  const limited = matches.ready === 0 ? [] : await limitsFor(space, template);
+  const limited = matches.ready === 0 ? [] : await definitionsHoldingBack(space, template);
   const misses = matches.ready > 0 ? [] : nearestMisses(await compared(space, template));
   const oldest =
     matches.ready === 0

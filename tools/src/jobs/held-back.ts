@@ -22,7 +22,7 @@ export function readDefinitions(space: Space): Promise<readonly TagDefinition[]>
 }
 
 /** The definitions that can hold back the matches of a template. */
-export async function limitsFor(
+export async function definitionsHoldingBack(
   space: Space,
   template: Template,
 ): Promise<readonly TagDefinition[]> {
@@ -39,7 +39,7 @@ export async function runnableMax(
   space: Space,
   template: Template,
 ): Promise<number> {
-  if ((await limitsFor(space, template)).length === 0) return Number.POSITIVE_INFINITY;
+  if ((await definitionsHoldingBack(space, template)).length === 0) return Number.POSITIVE_INFINITY;
   const cluster = await client.admin
     .describeCluster({ timeoutMs, withSpaces: true })
     .catch((error: unknown) => {

@@ -3,18 +3,11 @@
 import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
-import {
-  compileTemplate,
-  FieldOffsets,
-  isProblem,
-  matchTuple,
-  partitionOfSlot,
-  Routing,
-} from '@tuplet/proto';
+import { compileTemplate, FieldOffsets, isProblem, matchTuple } from '@tuplet/proto';
 import { partitionOf, type SpaceId, type TupleId } from '../../base/ids.ts';
-import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
+import { definitionsOfRulesIn } from '../../core/partition/legacy/convert-rules.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
-import type { Definition, NewTuple, SpaceDefinition } from '../../schema/gen/log.ts';
+import type { NewTuple, SpaceDefinition } from '../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { BackupError } from './backup-error.ts';
@@ -183,13 +176,9 @@ function definitionLines(
   partitions: number,
 ): string {
   const lines = spaces.flatMap((space) => {
-    const { id, name, routingName, rules, settings } = space;
-    const isHere = ({ tags: [tag = null] }: Definition): boolean =>
-      new Routing(routingName, rules, settings.together)
-        .slotsOfTag(tag)
-        .some((slot) => partitionOfSlot(slot, partitions) === partition);
+    const { id, name } = space;
     const own = found.filter((each) => each.space === id).map(({ definition }) => definition);
-    const all = own.length > 0 ? own : definitionsOfRules(space).filter(isHere);
+    const all = own.length > 0 ? own : definitionsOfRulesIn(space, partition, partitions);
     return all.map((definition) => `${definitionLine(name, definition)}\n`);
   });
   return lines.join('');

@@ -9,9 +9,8 @@ import {
   type Writable,
 } from '@tuplet/client';
 import { decodeTuple, decodeValue, limits, tagsOfRule, type Value } from '@tuplet/proto';
-import { parseField } from '@tuplet/tools/definitions';
 import { togetherToJson, valueFromJson, valueToJson } from '@tuplet/tools/value-json';
-import { rateText } from '../../core/partition/definitions/definition.ts';
+import { optionsOf } from '../../core/partition/definitions/definition.ts';
 import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { traceOf } from '../../edge/api/encode.ts';
@@ -71,31 +70,6 @@ function groupsOf(rules: SpaceRecord['rules']): false | readonly (readonly Value
 export function definitionLine(space: string, definition: StoredDefinition): string {
   const tags = definition.tags.map(valueToJson);
   return lineOf({ space, definition: { tags, ...optionsOf(definition) } });
-}
-
-/** The argument of `define`, with only the options that are set. */
-function optionsOf(definition: StoredDefinition): Definition {
-  const { key, weights, priority, total, perKey, version } = definition;
-  const shares = weights.map((each) => [each.key, each.weight]);
-  return (
-    withoutUnset({
-      key: key.length > 0 && key.map(({ text }) => parseField(text)),
-      unique: definition.isUnique,
-      ordered: definition.isOrdered,
-      fair: definition.isFair,
-      weights: withoutUnset(Object.fromEntries(shares)),
-      priority: priority && parseField(priority.text),
-      concurrency: withoutUnset({ total: total.atOnce, perKey: perKey.atOnce }),
-      rate: withoutUnset({ total: rateText(total), perKey: rateText(perKey) }),
-      version,
-    }) ?? {}
-  );
-}
-
-/** Undefined if no option is set. */
-function withoutUnset(options: object): object | undefined {
-  const set = Object.entries(options).filter(([, value]) => value);
-  return set.length === 0 ? undefined : Object.fromEntries(set);
 }
 
 /** The line of a tuple, without its job. `stored` is the encoded tuple. */

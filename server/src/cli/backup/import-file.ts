@@ -181,6 +181,8 @@ async function importDefinition(
   { tags, ...definition }: ExportedDefinition,
   { onWarning }: ImportOptions,
 ): Promise<void> {
+  // An old rule that only spread its tag. With version 1, it would contradict the first `define` of a program.
+  if (Object.keys(definition).join() === 'key') return;
   const present = definitionsWith(await target.definitions({ timeoutMs }), tags);
   if (present.length === 0)
     await target.define(tags as readonly string[], definition, { timeoutMs });

@@ -541,7 +541,7 @@ export class ClusterMap {
     }
     const { like } = settings;
     if (like !== undefined && !this.#byName.has(like)) {
-      const message = `cannot use the routing rules of space ${like}: it does not exist`;
+      const message = `cannot create a space like ${like}: it does not exist`;
       return { reason: 'SPACE_LIKE_NOT_FOUND', field: 'settings.like', message };
     }
     // Count dropped spaces as well, because they use memory until every partition has removed their
@@ -559,7 +559,7 @@ export class ClusterMap {
   #sizeProblem(moreBytes: number, field: string): MapProblem | undefined {
     const bytes = this.#rulesBytes + moreBytes;
     if (bytes <= spaceRulesBytesMax) return undefined;
-    const message = `the rules and take limits of all spaces would have ${bytes} bytes, limit ${spaceRulesBytesMax}`;
+    const message = `the groups of tags of all spaces would have ${bytes} bytes, limit ${spaceRulesBytesMax}`;
     return { reason: 'SPACES_EXHAUSTED', field, message, limit: spaceRulesBytesMax };
   }
 

@@ -1,5 +1,5 @@
 /** Merges a change into the quotas of a space, so that it does not undo the changes of other clients. */
-import { keyOf, tagsOfRule } from '@tuplet/proto';
+import { identityOfValue, tagsOfRule } from '@tuplet/proto';
 import type { MapProblem } from '../../schema/gen/coordination.ts';
 import type { SetQuotasCommand, SpaceQuotas, TakeLimit } from '../../schema/gen/map.ts';
 import { keysOf } from './space-checks.ts';
@@ -60,7 +60,7 @@ function splitProblem(
   const left = limits
     .filter((limit) => hasAny(limit, set) && !hasAny(limit, removed))
     .flatMap(tagsOfRule)
-    .filter((tag) => !set.has(String(keyOf(tag))));
+    .filter((tag) => !set.has(identityOfValue(tag)));
   if (left.length === 0) return undefined;
   const message = `${left.join(' and ')} would lose the shared limit; name all its tags, or remove it first by setting it to 0`;
   return { reason: 'ROUTING_RULE', field: 'quotas.take_limits', message };

@@ -9,7 +9,7 @@ import {
   encodeValue,
   failureLimitMax,
   failuresMaxDefault,
-  keyOf,
+  identityOfValue,
   limits,
   type RoutingRule,
   tagsOfRule,
@@ -107,7 +107,7 @@ export function takeLimitsProblem(
 
 /** The tags of a rule or limit, in a form that can be compared. */
 export function keysOf(tagged: Pick<TakeLimit, 'tag' | 'moreTags'>): readonly string[] {
-  return tagsOfRule(tagged).map((tag) => String(keyOf(tag)));
+  return tagsOfRule(tagged).map(identityOfValue);
 }
 
 function limitProblem(limit: TakeLimit): string | undefined {
@@ -151,7 +151,7 @@ export function fairProblem(
   const { fair: all = [], takeLimits = [] } = quotas ?? {};
   const known = new Set<string>();
   for (const [at, { tag, by }] of all.entries()) {
-    const key = String(keyOf(tag));
+    const key = identityOfValue(tag);
     const bytes = encodeValue(tag).length;
     let message: string | undefined;
     if (bytes > tagBytesMax) message = `the tag has ${bytes} bytes, limit ${tagBytesMax}`;

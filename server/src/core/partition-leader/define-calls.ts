@@ -2,7 +2,7 @@
  * Sets and lists definitions (protocol K1), and converts the rules of older versions. It handles one call at a
  * time, so each one is decided with the definitions that all earlier ones have left.
  */
-import { decodeTuple, Fifo, keyOf, partitionOfSlot, Routing, valueText } from '@tuplet/proto';
+import { decodeTuple, Fifo, identityOfValue, valueText } from '@tuplet/proto';
 import type { RouterId, SpaceId } from '../../base/ids.ts';
 import { definitionsBytesMax } from '../../base/limits.ts';
 import type { Answer, DefinitionCall } from '../../schema/gen/coordination.ts';
@@ -12,11 +12,11 @@ import { type Conflict, existingKeys } from '../partition/definitions/define.ts'
 import {
   areEqual,
   definitionBytes,
-  definitionText,
   isPlain,
+  optionsOf,
 } from '../partition/definitions/definition.ts';
 import { keyText } from '../partition/definitions/keyed-changes.ts';
-import { definitionsOfRules, hasOldRules } from '../partition/legacy/convert-rules.ts';
+import { definitionsOfRulesIn, hasOldRules } from '../partition/legacy/convert-rules.ts';
 import { isDropped, lackOfRoom, spaceDropped } from './admission.ts';
 import type { LeaderContext } from './leader-context.ts';
 
@@ -33,8 +33,8 @@ export class DefineCalls {
   readonly #waiting = new Fifo<Asked>();
   /** Whether an entry is in flight. */
   isBusy = false;
-  /** The version of the map whose rules are converted. */
-  #converted: unknown;
+  /** The epoch of the map whose rules are converted. */
+  #convertedEpoch: number | undefined;
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -73,19 +73,13 @@ export class DefineCalls {
     const { state, ports, partition } = this.#context;
     const { map } = ports;
     if (map.level < featureLevels.definitions) return;
-    if (map.epoch === this.#converted && !hasOldRules(state)) return;
-    this.#converted = map.epoch;
+    if (map.epoch === this.#convertedEpoch && !hasOldRules(state)) return;
+    this.#convertedEpoch = map.epoch;
     const definitions = map.spaces().flatMap((record): SpaceDefinition[] => {
-      const { id: space, routingName, rules, settings } = record;
-      const all =
-        state.definitions.hasSpace(space) || state.dropped.has(space)
-          ? []
-          : definitionsOfRules(record);
-      const routing = all.length > 0 && new Routing(routingName, rules, settings.together);
-      const isHere = ({ tags: [tag = null] }: Definition): boolean =>
-        !!routing &&
-        routing.slotsOfTag(tag).some((slot) => partitionOfSlot(slot, map.partitions) === partition);
-      return all.filter(isHere).map((definition) => ({ kind: 'definition', space, definition }));
+      const { id: space } = record;
+      if (state.definitions.hasSpace(space) || state.dropped.has(space)) return [];
+      const all = definitionsOfRulesIn(record, partition, map.partitions);
+      return all.map((definition) => ({ kind: 'definition', space, definition }));
     });
     if (definitions.length === 0 && !hasOldRules(state)) return;
     this.isBusy = true;
@@ -179,7 +173,8 @@ const needsRights: RequestRejection = {
 };
 
 function differs(present: Definition, wanted: Definition): RequestRejection {
-  const message = `version ${present.version} of ${tagsText(present)} is ${definitionText(present)}, but this call has ${definitionText(wanted)}; to change it, pass version ${present.version + 1}`;
+  const [its, other] = [present, wanted].map((each) => JSON.stringify(optionsOf(each)));
+  const message = `${tagsText(present)} has the definition ${its}, but this call has ${other}; to change it, pass version ${present.version + 1}`;
   return { reason: 'DEFINITION_DIFFERS', message };
 }
 
@@ -188,9 +183,9 @@ function leavesTags(
   others: readonly Definition[],
   { tags }: Definition,
 ): RequestRejection | undefined {
-  const names = new Set(tags.map((tag) => keyOf(tag).join()));
+  const names = new Set(tags.map(identityOfValue));
   const shared = others.find(
-    (each) => !isPlain(each) && each.tags.some((tag) => !names.has(keyOf(tag).join())),
+    (each) => !isPlain(each) && each.tags.some((tag) => !names.has(identityOfValue(tag))),
   );
   if (shared === undefined) return undefined;
   const message = `${tagsText(shared)} share a definition; name all of them, or first define them without options`;

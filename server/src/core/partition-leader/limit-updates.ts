@@ -1,4 +1,4 @@
-import { doneBytesDefault, keyOf, tagsOfRule } from '@tuplet/proto';
+import { doneBytesDefault, identityOfValue, tagsOfRule } from '@tuplet/proto';
 import type { SpaceId } from '../../base/ids.ts';
 import type { TakeLimit } from '../../schema/gen/map.ts';
 import { featureLevels } from '../../schema/levels.ts';
@@ -76,7 +76,7 @@ export class LimitUpdates {
 function textOf(limits: readonly TakeLimit[]): string {
   return JSON.stringify(
     limits.map(({ fields, atOnce, max, perMs, ...tags }) => [
-      tagsOfRule(tags).map((tag) => String(keyOf(tag))),
+      tagsOfRule(tags).map(identityOfValue),
       fields,
       atOnce,
       max,

@@ -11,10 +11,10 @@ interface Changes {
   readonly bytes: Uint8Array | undefined;
 }
 
-/** A call that waits for a tuple, and the line that it joins when the tuple is unlocked. */
+/** A call that waits for a tuple, and the queue that it joins when the tuple is unlocked. */
 interface Blocked {
   readonly reconsider: () => void;
-  readonly line: Fifo<() => void>;
+  readonly resumeIn: Fifo<() => void>;
 }
 
 /**
@@ -105,12 +105,16 @@ export class Locks {
 
   /**
    * Calls `reconsider` once when the tuple is unlocked or no longer ready. It may be locked again by
-   * then, because waiting takes come before the default `line`.
+   * then, because waiting takes come before the default `resumeIn`.
    */
-  block(tuple: TupleId, reconsider: () => void, line: Blocked['line'] = this.#woken.awake): void {
+  block(
+    tuple: TupleId,
+    reconsider: () => void,
+    resumeIn: Blocked['resumeIn'] = this.#woken.awake,
+  ): void {
     const all = this.#blocked.get(tuple);
-    if (all === undefined) this.#blocked.set(tuple, [{ reconsider, line }]);
-    else all.push({ reconsider, line });
+    if (all === undefined) this.#blocked.set(tuple, [{ reconsider, resumeIn }]);
+    else all.push({ reconsider, resumeIn });
     this.#blockedCount += 1;
   }
 
@@ -138,6 +142,6 @@ export class Locks {
     if (all === undefined) return;
     this.#blocked.delete(tuple);
     this.#blockedCount -= all.length;
-    for (const { reconsider, line } of all) line.push(reconsider);
+    for (const { reconsider, resumeIn } of all) resumeIn.push(reconsider);
   }
 }

@@ -228,8 +228,8 @@ export class Mutations {
   }
 
   /**
-   * Decides which tuples results replace, or the reason and the pause of a failure. Semantics 5.8: if the worker sets no pause, it doubles with
-   * each error.
+   * For a completion, decides which tuples its results replace. For a failure, decides the reason and the pause.
+   * Semantics 5.8: if the worker sets no pause, it doubles with each error.
    */
   #decided(space: SpaceId, claim: SettledClaim): SettledClaim {
     const { tuple, settlement } = claim;

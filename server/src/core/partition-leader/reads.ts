@@ -3,6 +3,7 @@ import type { CallId, RouterId, TupleId } from '../../base/ids.ts';
 import { answerTupleBytesMax } from '../../base/limits.ts';
 import type { Answer, Count, Get, Query, Read } from '../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../schema/gen/results.ts';
+import { featureLevels } from '../../schema/levels.ts';
 import { findByKey } from '../partition/definitions/keyed-changes.ts';
 import { contentBytes } from '../partition/jobs/described.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
@@ -283,9 +284,13 @@ export class Reads implements RowObserver {
   #searchFor(query: SearchQuery): Search {
     const { state, matcher, allMatcher, limits } = this.#context;
     const counts = state.tuples.counts(query.space);
-    const others = query.states.filter((state) => state !== 'ready');
+    // Only old rules queue tuples.
+    const canQueue = state.level < featureLevels.definitions || counts.queued > 0;
+    const others = query.states.filter(
+      (each) => each !== 'ready' && (canQueue || each !== 'queued'),
+    );
     const hasFewClaims =
-      others.length < query.states.length && state.jobs.claimed.size < limits.searchSliceRows / 2;
+      query.states.includes('ready') && state.jobs.claimed.size < limits.searchSliceRows / 2;
     // An index of all tuples costs more, for example if millions are delayed. So it is only used if the
     // space has tuples in other states. The search compares a few claimed ones without an index.
     const isReadyEnough = others.every(

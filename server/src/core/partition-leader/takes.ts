@@ -91,7 +91,7 @@ export class Takes {
    * Takes in state `waiting` whose matches can be in a queue, in the order of their arrival. Under undefined are
    * those with several queues.
    */
-  readonly #queued = new Map<Queue | undefined, Set<Waiter>>();
+  readonly #byQueue = new Map<Queue | undefined, Set<Waiter>>();
   /** Takes in state `paused` that wait for `laterStagesMs`. */
   readonly #held = new Set<Waiter>();
   // Invariant: sorted by time. Contains the offers of this epoch, including some that have ended.
@@ -275,7 +275,7 @@ export class Takes {
   /** W1: a job of this queue may have become able to run. The waiting takes look for it in turn. */
   open(queue: Queue): void {
     const unserved = new Set<Template>();
-    for (const waiters of [this.#queued.get(queue), this.#queued.get(undefined)])
+    for (const waiters of [this.#byQueue.get(queue), this.#byQueue.get(undefined)])
       for (const waiter of waiters ?? []) {
         if (!queue.hasNext) return;
         const { template, min, space, claim } = waiter.query;
@@ -520,7 +520,7 @@ export class Takes {
       order: query.order,
       states,
       max: manyMax,
-      filter: (row) => !this.#finder.isReserved(row, query) && !queues.holdsBack(row),
+      filter: (row) => !this.#finder.isReserved(row, query) && !queues.isHeldBack(row),
     });
     const { openings } = queues;
     waiter.search = search;
@@ -537,7 +537,7 @@ export class Takes {
         if (waiter.state === 'waiting' && rows.length >= manyMax && found.hidden !== 0)
           this.#block(waiter, found.hidden);
         // The search has not noticed the jobs whose turn has come meanwhile.
-        if (waiter.state === 'waiting' && waiter.isQueued && queues.openings > openings)
+        if (waiter.state === 'waiting' && waiter.hasQueue && queues.openings > openings)
           this.#awake.add(waiter);
       });
     });
@@ -617,7 +617,7 @@ export class Takes {
 
   /** Lets a take without a wait look again after a receipt. Returns false if there is none to wait for. */
   #awaitsReceipt(waiter: Waiter): boolean {
-    if (!waiter.isQueued || !waiter.hadNoWait) return false;
+    if (!waiter.hasQueue || !waiter.hadNoWait) return false;
     const { queues, busy, nowMs, state } = this.#context;
     const { query, operation, arrivalMs } = waiter;
     let own: ReadonlySet<Row> | undefined;
@@ -691,24 +691,24 @@ export class Takes {
   }
 
   #joinQueue(waiter: Waiter): void {
-    const plan = waiter.isQueued
+    const plan = waiter.hasQueue
       ? undefined
       : this.#context.queues.plan(waiter.query.space, waiter.query.template);
     if (plan === undefined) return;
-    waiter.isQueued = true;
+    waiter.hasQueue = true;
     waiter.queue = plan.queues.length === 1 ? plan.queues[0] : undefined;
-    this.#queued.set(
+    this.#byQueue.set(
       waiter.queue,
-      (this.#queued.get(waiter.queue) ?? new Set<Waiter>()).add(waiter),
+      (this.#byQueue.get(waiter.queue) ?? new Set<Waiter>()).add(waiter),
     );
   }
 
   #leaveQueue(waiter: Waiter): void {
-    if (!waiter.isQueued) return;
-    const waiters = this.#queued.get(waiter.queue);
+    if (!waiter.hasQueue) return;
+    const waiters = this.#byQueue.get(waiter.queue);
     waiters?.delete(waiter);
-    if (waiters?.size === 0) this.#queued.delete(waiter.queue);
-    waiter.isQueued = false;
+    if (waiters?.size === 0) this.#byQueue.delete(waiter.queue);
+    waiter.hasQueue = false;
   }
 
   #answer({ router, call }: { router: RouterId; call: CallId }, answer: Answer): void {

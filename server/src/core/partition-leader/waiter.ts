@@ -71,7 +71,7 @@ export class Waiter extends WaitingCall {
   /** Whether its wait had already ended when it arrived. */
   readonly hadNoWait: boolean;
   /** Whether it waits for jobs of queues, and their queue if there is only one. */
-  isQueued = false;
+  hasQueue = false;
   queue: Queue | undefined = undefined;
   /** W2: whether EMPTY was sent. */
   isTold = false;

@@ -6,18 +6,19 @@ import {
   eventTag,
   type FieldPath,
   fieldPathLengthMax,
-  keyOf,
+  identityOfValue,
   limits,
   manyMax,
-  msOfText,
   parseFieldPath,
+  parseRate,
+  rateText,
   scheduleTag,
   type Value,
   valueText,
 } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
 import { routingRulesMax, sortKeyBytesMax, tagBytesMax } from '../../base/limits.ts';
-import { isLimit, rateText } from '../../core/partition/definitions/definition.ts';
+import { isLimit } from '../../core/partition/definitions/definition.ts';
 import type { Order, Position } from '../../schema/gen/coordination.ts';
 import type { Definition, Limit, Weight } from '../../schema/gen/log.ts';
 import { reject } from './rejected.ts';
@@ -53,12 +54,8 @@ export function positionOf(cursor: string, order: Order | undefined): Position |
     key: new Uint8Array(Buffer.from(key, 'base64url')),
   };
   const { length } = position.key;
-  if (
-    Number.isSafeInteger(position.id) &&
-    length <= sortKeyBytesMax &&
-    length > 0 === (order !== undefined)
-  )
-    return position;
+  const fitsOrder = order === undefined ? length === 0 : length > 0 && length <= sortKeyBytesMax;
+  if (Number.isSafeInteger(position.id) && fitsOrder) return position;
   const message = `must be the cursor of a page with the same order, got ${valueText(cursor)}`;
   return reject('REQUEST_INVALID', 'cursor', message);
 }
@@ -74,8 +71,8 @@ export function tagsOf(encoded: readonly Uint8Array[], field: string): readonly 
     const tag = decodeValue(bytes.slice());
     if (tag === eventTag || tag === scheduleTag)
       fail(`the tag ${tag} belongs to the servers; use another one`);
-    if (names.has(keyOf(tag).join())) fail(`has the tag ${valueText(tag)} twice`);
-    names.add(keyOf(tag).join());
+    if (names.has(identityOfValue(tag))) fail(`has the tag ${valueText(tag)} twice`);
+    names.add(identityOfValue(tag));
     return tag;
   });
 }
@@ -138,9 +135,8 @@ function weightOf({ key, weight }: contract.Weight): Weight {
 
 function limitOf(atOnce = 0, rate = '', field: string): Limit {
   if (rate === '') return { atOnce, max: 0, perMs: 0 };
-  const [, count, period = ''] = /^([1-9]\d{0,8})\/(.{1,20})$/.exec(rate) ?? [];
-  const perMs = Math.round(msOfText(/^\d/.test(period) ? period : `1${period}`) ?? 0);
-  if (perMs >= 1 && perMs <= durationMsMax) return { atOnce, max: Number(count), perMs };
+  const parsed = parseRate(rate);
+  if (parsed !== undefined && parsed.perMs <= durationMsMax) return { atOnce, ...parsed };
   const message = `must be a number of jobs and a period in ms, s, m, h or d, such as "5/s" or "100/10m", got ${valueText(rate)}`;
   return reject('REQUEST_INVALID', field, message);
 }

@@ -9,8 +9,8 @@ import {
   ELEMENT_TAG,
   eventTag,
   FieldOffsets,
+  identityOfValue,
   isProblem,
-  keyOf,
   type Problem,
   partitionOfSlot,
   Routing,
@@ -189,7 +189,7 @@ export class RoutedSpace {
   }
 
   #ruleOf(tag: Value): SpaceRecord['rules'][number] | undefined {
-    return this.record.rules.find((rule) => keysOf(rule).includes(keyOf(tag).join()));
+    return this.record.rules.find((rule) => keysOf(rule).includes(identityOfValue(tag)));
   }
 
   partitionOf(slot: Slot): PartitionId {

@@ -155,7 +155,7 @@ test('an export has the definitions of rules that are not converted yet, before 
   await exportCluster(client, { file, space: undefined, signal, onGroup });
   t.is(
     readFileSync(file, 'utf8').split('\n')[1],
-    '{"space":"default","definition":{"tags":["tuple"],"key":[1],"ordered":true}}',
+    '{"space":"default","definition":{"tags":["tuple"],"key":1,"ordered":true}}',
   );
 });
 

@@ -27,8 +27,9 @@ const fewRowsMax = 64;
 const templatesMax = 64;
 /** A larger template gets no lasting index, in bytes. */
 const templateBytesMax = 4_096;
-/** Together, they can list each job of their queue this often, and this many further ones. */
-const listings = { perJob: 3, further: 4_096 };
+/** The template indexes of a queue can together have this many entries per job, and the spare ones. */
+const entriesPerJobMax = 3;
+const spareEntries = 4_096;
 /** The index of a template is dropped after this many ms without a take. */
 const templateUnusedMs = 60_000;
 
@@ -112,7 +113,7 @@ export class Queues implements RowObserver {
   }
 
   /** Whether a ready tuple waits for its turn. One that another take is about to get does not. */
-  holdsBack(row: Row): boolean {
+  isHeldBack(row: Row): boolean {
     return !this.admits(row) && this.#columns.status(row) !== 'reserved';
   }
 
@@ -390,5 +391,5 @@ export class Queues implements RowObserver {
 
 function isCrowded({ all, templates }: Queue): boolean {
   const listed = templates.reduce((sum, { index }) => sum + index.size, 0);
-  return listed > listings.perJob * all.size + listings.further;
+  return listed > entriesPerJobMax * all.size + spareEntries;
 }

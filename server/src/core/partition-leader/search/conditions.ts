@@ -49,8 +49,8 @@ export function conditionsOf({ matchers }: CompiledPattern): Conditions {
   let range: Range | undefined;
   let combinations = 1;
   const visit = (path: FieldPath, matcher: CompiledMatcher): void => {
-    const fixed = fixedValue(matcher);
     if (equalities.length === fieldsMax) return;
+    const fixed = fixedValue(matcher);
     if (fixed !== null) equalities.push({ path, values: fixed });
     else if (matcher.kind === 'any-of' && combinations * matcher.keys.length <= combinationsMax) {
       combinations *= matcher.keys.length;
@@ -68,7 +68,7 @@ export function conditionsOf({ matchers }: CompiledPattern): Conditions {
 function inside({ text, field, keys: outer }: FieldPath, { bytes, start, end }: Run): FieldPath {
   const key = bytes.slice(start, end);
   const name = decoder.decode(key);
-  // No text of a path has an empty key or one with a dot. The quotes keep the names of indexes apart.
+  // Quote keys that a path cannot express, so that two indexes never get the same name.
   const shown = /^[^."]+$/.test(name) ? name : JSON.stringify(name).replaceAll('.', '\\u002e');
   return { text: `${text}.${shown}`, field, keys: [...outer, key] };
 }

@@ -116,15 +116,15 @@ export class Finder {
     const isEnough = isFull || tuples.length === max || (walk.isOver && tuples.length >= min);
     if (isEnough) return { tuples, isEnough, hidden: 0, isPending: false };
     if (!walk.isOver) return undefined;
-    const isQueued = walk instanceof QueueWalk;
+    const usesQueues = walk instanceof QueueWalk;
     const hidden = this.#hidden(
       walk,
-      isQueued ? [...locked, ...walk.reserved()] : locked,
+      usesQueues ? [...locked, ...walk.reserved()] : locked,
       min - tuples.length,
     );
     return hidden === undefined
       ? undefined
-      : { tuples, isEnough, hidden, isPending: isQueued && walk.isPending };
+      : { tuples, isEnough, hidden, isPending: usesQueues && walk.isPending };
   }
 
   /**

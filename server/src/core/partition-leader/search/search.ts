@@ -10,7 +10,7 @@ import {
   StoredTag,
   type Value,
 } from '@tuplet/proto';
-import { Sum } from '../../../base/sum.ts';
+import { ExactSum } from '../../../base/sum.ts';
 import type { Position, SearchPlan } from '../../../schema/gen/coordination.ts';
 import type { TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
@@ -115,7 +115,7 @@ export class Search implements RowObserver {
 
   /** The sum of the field `summed` in the matches. Call it like `rows`. */
   sum(): Value {
-    const sum = new Sum();
+    const sum = new ExactSum();
     for (const row of this.#rows ?? []) sum.add(this.#numberIn(row));
     const found = this.#found;
     for (let row = 0; row < found.length; row += 1)

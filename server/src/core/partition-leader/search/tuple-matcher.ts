@@ -120,7 +120,7 @@ export class TupleMatcher {
     for (const pattern of alternatives) {
       conditions = conditionsOf(pattern);
       const index = this.#indexFor(space, pattern, conditions);
-      first = chains.length === 0 || index === undefined ? index : first;
+      first = index && (first ?? index);
       if (index === undefined) break;
       for (const hash of hashesFor(conditions.equalities, index.fields) ?? [])
         chains.push({ cursor: index.seek(hash, after), hash });

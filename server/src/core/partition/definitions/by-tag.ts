@@ -1,4 +1,4 @@
-/** A table whose keys are a space and a tag. A lookup needs no memory, because each write makes one. */
+/** A table whose keys are a space and a tag. A lookup allocates nothing, because every write does one. */
 import {
   equalBytes,
   type FieldOffsets,

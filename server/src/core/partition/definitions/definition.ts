@@ -2,11 +2,12 @@
 import {
   encodeValue,
   type FieldOffsets,
+  type FieldPath,
   type Hash64,
   hashInto,
   keyOf,
+  rateText,
   type Value,
-  valueText,
   Writer,
   writePathKey,
 } from '@tuplet/proto';
@@ -17,8 +18,6 @@ import { limitGroupsFrom } from '../tuples/rows.ts';
 
 /** What a definition counts besides its tags and weights, in bytes. */
 const definitionOverheadBytes = 1_024;
-
-const periodUnits = Object.entries({ d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000 });
 
 export const noLimit: Limit = { atOnce: 0, max: 0, perMs: 0 };
 
@@ -66,33 +65,32 @@ function encoded(definition: Definition): string {
   return writer.view().join();
 }
 
-/** Such as `5/s` or `1/250ms`. Empty if there is no rate. */
-export function rateText({ max, perMs }: Limit): string {
-  if (max === 0) return '';
-  const [unit, ms] = periodUnits.find(([, each]) => perMs % each === 0) ?? ['ms', 1];
-  return `${max}/${perMs === ms ? '' : perMs / ms}${unit}`;
-}
-
-/** The options as a program would write them, for messages. */
-export function definitionText(definition: Definition): string {
-  const { key, isUnique, isOrdered, isFair, weights, priority, total, perKey } = definition;
-  const scopes = (all: number | string, each: number | string): string | undefined =>
-    braced({ total: all, perKey: each }).replace(/^{ {2}}$/, '');
-  return braced({
-    key: key.length > 1 ? `[${key.map(({ text }) => text).join(', ')}]` : key[0]?.text,
-    unique: isUnique,
-    ordered: isOrdered,
-    fair: isFair,
-    weights: weights.length > 0 && valueText(weights.map((each) => `${each.key}: ${each.weight}`)),
-    priority: priority?.text,
-    concurrency: scopes(total.atOnce, perKey.atOnce),
-    rate: scopes(rateText(total), rateText(perKey)),
+/** The argument of `define`, with only the options that are set. */
+export function optionsOf(definition: Definition): object {
+  const { key, weights, priority, total, perKey, version } = definition;
+  const fields = key.map(fieldOf);
+  const options = withoutUnset({
+    key: fields.length > 1 ? fields : fields[0],
+    unique: definition.isUnique,
+    ordered: definition.isOrdered,
+    fair: definition.isFair,
+    weights: withoutUnset(Object.fromEntries(weights.map((each) => [each.key, each.weight]))),
+    priority: priority && fieldOf(priority),
+    concurrency: withoutUnset({ total: total.atOnce || '', perKey: perKey.atOnce || '' }),
+    rate: withoutUnset({ total: rateText(total), perKey: rateText(perKey) }),
+    version: version || '',
   });
+  return options ?? {};
 }
 
-function braced(options: Readonly<Record<string, unknown>>): string {
-  const set = Object.entries(options).filter(([, value]) => value);
-  return `{ ${set.map(([name, value]) => `${name}: ${value}`).join(', ')} }`;
+function fieldOf({ text, field, keys }: FieldPath): number | string {
+  return keys.length > 0 ? text : field;
+}
+
+/** Undefined if no option is set. Field 0 can be a key. */
+function withoutUnset(options: object): object | undefined {
+  const set = Object.entries(options).filter(([, value]) => value || value === 0);
+  return set.length === 0 ? undefined : Object.fromEntries(set);
 }
 
 /** What a definition counts towards the limit of its space, in bytes. */

@@ -2,7 +2,7 @@
  * The definitions of the tags in a partition (semantics 7), with what each replica must know to apply them:
  * the unique keys, and the recent takes of rate limits. The leader's queues decide about everything else.
  */
-import { FieldOffsets, keyOf, NumberMap, type Value } from '@tuplet/proto';
+import { FieldOffsets, identityOfValue, keyOf, NumberMap, type Value } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
@@ -86,14 +86,14 @@ export class Definitions implements ContentObserver {
   }
 
   /**
-   * Replaces the definitions of some tags. Only a plain one can keep other tags. If the key is unique, `keys` must
+   * Replaces the definitions of these tags. The other tags of a plain definition keep it. If the key is unique, `keys` must
    * have all tuples.
    */
   set(space: SpaceId, definition: Definition, keys?: UniqueKeys): Defined {
-    const names = new Set(definition.tags.map((tag) => keyOf(tag).join()));
+    const names = new Set(definition.tags.map(identityOfValue));
     const before = this.ofTag(space, definition.tags[0] ?? null);
     const all = this.ofSpace(space).flatMap((each) => {
-      const tags = each.definition.tags.filter((tag) => !names.has(keyOf(tag).join()));
+      const tags = each.definition.tags.filter((tag) => !names.has(identityOfValue(tag)));
       if (tags.length === each.definition.tags.length) return each;
       return tags.length === 0 ? [] : { ...each, definition: { ...each.definition, tags } };
     });
@@ -105,7 +105,7 @@ export class Definitions implements ContentObserver {
       keys,
       takes: this.#takesAfter(before, definition),
     };
-    // The versions of plain definitions must not keep others out.
+    // Forget the oldest plain definitions if the space is over its limit.
     let bytes = [...all, defined].reduce((sum, each) => sum + definitionBytes(each.definition), 0);
     const kept = all.filter((each) => {
       if (bytes <= definitionsBytesMax || !isPlain(each.definition)) return true;

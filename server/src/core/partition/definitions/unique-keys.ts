@@ -62,7 +62,7 @@ export class UniqueKeys {
     return cursor.rowIn(hash) !== noRow || !this.#writeRow(other, row);
   }
 
-  /** Whether a row has no key, or its key has several present tuples. */
+  /** `missing` if a row has no key, `duplicate` if its key has several present tuples. */
   conflict(row: Row): 'missing' | 'duplicate' | undefined {
     if (!this.#writeRow(wanted, row)) return 'missing';
     return this.#lookUp().filter((each) => this.#isPresent(each)).length > 1

@@ -3,10 +3,18 @@
  * folder apply their ordered groups and take limits, exactly as those versions do. The folder can go when the
  * lowest supported level is `featureLevels.definitions`.
  */
-import { type FieldPath, fieldPaths, keyOf, tagsOfRule, type Value } from '@tuplet/proto';
+import {
+  type FieldPath,
+  fieldPaths,
+  identityOfValue,
+  partitionOfSlot,
+  Routing,
+  tagsOfRule,
+  type Value,
+} from '@tuplet/proto';
 import type { ConvertRulesCommand, Definition } from '../../../schema/gen/log.ts';
 import type { SpaceRecord } from '../../../schema/gen/map.ts';
-import { plainDefinition } from '../definitions/definition.ts';
+import { isLimit, plainDefinition } from '../definitions/definition.ts';
 import { allKeys } from '../definitions/recent-takes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow } from '../tuples/rows.ts';
@@ -15,9 +23,9 @@ import { noRow } from '../tuples/rows.ts';
 export function definitionsOfRules({ rules, settings }: SpaceRecord): readonly Definition[] {
   const { takeLimits = [], fair = [] } = settings.quotas ?? {};
   const byTag = new Map<string, Definition>();
-  const find = (tag: Value): Definition | undefined => byTag.get(keyOf(tag).join());
+  const find = (tag: Value): Definition | undefined => byTag.get(identityOfValue(tag));
   const add = (definition: Definition): void => {
-    for (const tag of definition.tags) byTag.set(keyOf(tag).join(), definition);
+    for (const tag of definition.tags) byTag.set(identityOfValue(tag), definition);
   };
   const pathsOf = (fields: readonly number[]) => fields.map((at) => fieldPaths[at] as FieldPath);
   for (const { fields, ordered = false, ...rule } of rules) {
@@ -35,11 +43,24 @@ export function definitionsOfRules({ rules, settings }: SpaceRecord): readonly D
   }
   for (const { tag, by } of fair) {
     const known = find(tag);
-    const hasKey =
-      known !== undefined && (known.isOrdered || known.perKey.atOnce + known.perKey.max > 0);
+    const hasKey = known !== undefined && (known.isOrdered || isLimit(known.perKey));
     add({ ...(hasKey ? known : { ...plainDefinition([tag]), key: pathsOf([by]) }), isFair: true });
   }
   return [...new Set(byTag.values())];
+}
+
+/** Those of them whose tags can be in a partition. */
+export function definitionsOfRulesIn(
+  space: SpaceRecord,
+  partition: number,
+  partitions: number,
+): readonly Definition[] {
+  const { routingName, rules, settings } = space;
+  return definitionsOfRules(space).filter(({ tags: [tag = null] }) =>
+    new Routing(routingName, rules, settings.together)
+      .slotsOfTag(tag)
+      .some((slot) => partitionOfSlot(slot, partitions) === partition),
+  );
 }
 
 /** Whether a partition still applies ordered groups or take limits. */
@@ -55,10 +76,10 @@ export function convertRules(state: PartitionState, command: ConvertRulesCommand
   for (const { space, definition } of command.definitions) {
     if (state.dropped.has(space) || definitions.overlapping(space, definition).length > 0) continue;
     const { takes } = definitions.set(space, definition);
-    const [tag] = definition.tags.map((each) => keyOf(each).join());
+    const [tag] = definition.tags.map(identityOfValue);
     const position = takeLimits
       .of(space)
-      ?.takeLimits.findIndex((each) => keyOf(each.tag).join() === tag);
+      ?.takeLimits.findIndex((each) => identityOfValue(each.tag) === tag);
     for (const old of recentTakes)
       if (old.space === space && old.position === position)
         takes.set(definition.perKey.max > 0 ? old.group : allKeys, old.takes);

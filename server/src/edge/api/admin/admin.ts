@@ -227,7 +227,7 @@ const nodeMethods: AdminMethods<'describeNode' | 'explainTake'> = {
  */
 async function atLevel(command: SetQuotasCommand, ports: AdminPorts): Promise<SetQuotasCommand> {
   const { map, spaces, cluster } = ports;
-  if (command.kept === undefined || cluster.map.level >= featureLevels.keptQuotas) return command;
+  if (cluster.map.level >= featureLevels.keptQuotas) return command;
   await catchUp(spaces);
   if (cluster.map.level >= featureLevels.keptQuotas) return command;
   const quotas = mergeQuotas(map.space(command.name)?.settings.quotas, command);
@@ -245,12 +245,10 @@ function settingsOf(settings: contract.SpaceSettings | null): SpaceSettings {
   const groups = tagGroups.map(({ tags }, at) => ({
     tags: tagsOf(tags, `settings.tag_groups[${at}]`),
   }));
-  // This checks all tags together.
-  if (groups.length > 1)
-    tagsOf(
-      tagGroups.flatMap(({ tags }) => tags),
-      'settings.tag_groups',
-    );
+  if (groups.some(({ tags }) => tags.length < 2))
+    reject('REQUEST_INVALID', 'settings.tag_groups', 'a group needs at least 2 tags');
+  const allTags = tagGroups.flatMap(({ tags }) => tags);
+  if (allTags.length > 0) tagsOf(allTags, 'settings.tag_groups');
   if (groups.length > 0 && (like !== '' || settings?.together))
     reject(
       'ROUTING_RULE',

@@ -202,7 +202,7 @@ function templateBeside(
   // Copy the template, because the partition may decide later.
   const target = space.target(template.slice(), field);
   if (isFailure(target) || target.slot === slot) return target;
-  const message = `the template must start with the same value as the tuple${spreadHint(space)}`;
+  const message = 'the template must start with the same value as the tuple';
   return invalid('NOT_PINNED', field, message);
 }
 
@@ -387,13 +387,6 @@ export function notPinned(count: number, field: string): Failure {
   return invalid('NOT_PINNED', field, message);
 }
 
-function spreadHint({ record }: RoutedSpace): string {
-  const isSpread = record.rules.some(({ fields }) => fields.length > 0);
-  return isSpread
-    ? '; if an older version has spread the tag, the template must also fix its key'
-    : '';
-}
-
 export function noSuchId(field: string, tuple: TupleId): Failure {
   return invalid('REQUEST_INVALID', field, `no tuple can have the id ${tuple}`);
 }
@@ -402,7 +395,7 @@ function pinnedTarget(space: RoutedSpace, template: Uint8Array): Target | Failur
   // Copy the template, because the partition may decide later.
   const target = space.target(template.slice(), 'template');
   if (isFailure(target) || target.slot !== undefined) return target;
-  const message = `the first field of the template must be a plain value${spreadHint(space)}`;
+  const message = 'the first field of the template must be a plain value';
   return invalid('NOT_PINNED', 'template', message);
 }
 

@@ -1,5 +1,5 @@
 /** Sets and lists definitions, and reads by unique keys. */
-import { keyOf, limits, valueText } from '@tuplet/proto';
+import { identityOfValue, limits, valueText } from '@tuplet/proto';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { isLimit } from '../../../core/partition/definitions/definition.ts';
 import type {
@@ -39,7 +39,7 @@ export class DefinitionsCall extends RepeatableCall {
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind !== 'definitions') return undefined;
     for (const definition of message.definitions) {
-      const name = Buffer.from(keyOf(definition.tags[0] ?? null)).toString('latin1');
+      const name = identityOfValue(definition.tags[0] ?? null);
       if (definition.version >= (this.#found.get(name)?.version ?? 0))
         this.#found.set(name, definition);
     }

@@ -10,7 +10,7 @@ import {
 } from '@tuplet/proto';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
 import { answerTupleBytesMax } from '../../../base/limits.ts';
-import { Sum } from '../../../base/sum.ts';
+import { ExactSum } from '../../../base/sum.ts';
 import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import { comparePositions, noKey, sortKey } from '../../../core/partition/tuples/order.ts';
 import type {
@@ -196,7 +196,7 @@ export class CountCall extends SearchCall {
   readonly #request: Omit<Count, 'kind' | 'call'>;
   readonly #searches: PartitionSearch[] = [];
   #count = 0;
-  readonly #sum = new Sum();
+  readonly #sum = new ExactSum();
 
   constructor(
     ports: CallPorts,
