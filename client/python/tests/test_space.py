@@ -120,6 +120,8 @@ async def test_an_older_definition_logs_a_warning(space, caplog):
 async def test_arguments_that_the_server_would_misread_are_rejected(client, space):
     with pytest.raises(ValueError, match="at least 1"):
         await space.define("mail", concurrency={"total": 0})
+    with pytest.raises(TypeError, match="total or per_key"):
+        await space.define("mail", concurrency=5)
     with pytest.raises(ValueError, match="needs order_by"):
         await space.read(("mail",), descending=True)
     with pytest.raises(ValueError, match="queued"):

@@ -68,6 +68,9 @@ class Grid(ABC):
             version: only a higher version replaces a definition. With the same version, the call
                 raises DEFINITION_DIFFERS. With a lower one, it changes nothing, and logs a warning.
         """
+        for name, limits in {"concurrency": concurrency, "rate": rate}.items():
+            if limits and not (isinstance(limits, Mapping) and set(limits) <= {"total", "per_key"}):
+                raise TypeError(f"{name} must be a dict with total or per_key, got {limits!r}")
         # To the server, 0 means no limit.
         if concurrency and 0 in concurrency.values():
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")

@@ -25,6 +25,7 @@ import {
 } from '../calls/options.ts';
 import { prepare, toDuration, toOrder, tupleBytes } from '../calls/request-fields.ts';
 import type { SpaceCalls } from '../calls/space-calls.ts';
+import { errorFor } from '../error.ts';
 import { TupleOperations } from '../tuple-operations.ts';
 import { toWritten, tupleOf } from '../tuples/answers.ts';
 import type {
@@ -179,7 +180,7 @@ export class GridOperations<
     return this.#calls.run(methods.get, options, callChecks, () =>
       this.#calls.send(
         'get',
-        { tag: encode(tag), keys: [encode(key)] },
+        { tag: encode(tag), keys: [encodeKey(key)] },
         options,
         ({ found: [stored] }) =>
           stored && (tupleOf(stored, this.#calls.converter(undefined)) as WithTag<Tuple, Tag>),
@@ -214,7 +215,7 @@ export class GridOperations<
   /** Removes the tuple with a key. Resolves with false if there was none. Waits like `put`. */
   delete(tag: TagFor<Tuple>, key: Writable, options?: DeleteOptions): Promise<boolean> {
     return this.#calls.run(methods.delete, options, deleteChecks, () => {
-      const request = { tag: encode(tag), key: encode(key), condition: toCondition(options) };
+      const request = { tag: encode(tag), key: encodeKey(key), condition: toCondition(options) };
       return this.#calls.send('delete', request, options, ({ found }) => found);
     });
   }
@@ -309,6 +310,13 @@ const aggregateKinds = { sum: AggregateKind.SUM, min: AggregateKind.MIN, max: Ag
 
 function encode(value: unknown): Uint8Array {
   return encodeValue(toStored(value as Writable));
+}
+
+function encodeKey(key: Writable | undefined): Uint8Array {
+  if (key !== undefined) return encode(key);
+  const message =
+    "the key is missing: pass the tag and the key as two arguments, such as ('user', 42)";
+  throw errorFor('REQUEST_INVALID', message, { field: 'key' });
 }
 
 function toCondition({ ifRevision: value }: DeleteOptions = {}) {

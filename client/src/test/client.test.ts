@@ -253,7 +253,11 @@ test('an invalid option is rejected with its name, limit and value', async (t) =
   await rejected(() => jobs.take(['a'], 5_000 as never), 'options', /an object .*, got 5000$/);
   await rejected(() => jobs.takeIfExists(['a'], 5_000 as never), 'options', /got 5000$/);
   await rejected(() => jobs.claimMany(['a'], 0), 'limit', /from 1 to 1000, got 0$/);
-  await rejected(() => jobs.takeMany(['a'], { limit: 1_001 }), 'max', /from 1 to 1000, got 1001$/);
+  await rejected(
+    () => jobs.takeMany(['a'], { limit: 1_001 }),
+    'limit',
+    /from 1 to 1000, got 1001$/,
+  );
   await rejected(() => jobs.readMany(['a'], { limit: 2, min: 3 }), 'min', /from 1 to 2, got 3$/);
   const signal = new AbortController() as never;
   for (const call of [
@@ -408,10 +412,7 @@ test('every call rejects an unknown option and names the right one, and nothing 
       /unknown option tuples: use maxTuples/,
     ],
     [() => admin.createSpace('a', { maxError: 5 } as never), /did you mean maxErrors\?/],
-    [
-      () => admin.createSpace('a', { rules: [{ orderd: true }] } as never),
-      /did you mean ordered\?/,
-    ],
+    [() => client.space('a').define('a', { orderd: true } as never), /did you mean ordered\?/],
     [
       () =>
         admin.setAccess(

@@ -4,8 +4,9 @@
  */
 
 import { hasCalm } from './calm.ts';
+import { settlingsOf } from './claim-ends.ts';
 import { orderedKeyOf, receiptTimesOf } from './groups.ts';
-import { type History, handOverOf, type Operation } from './history.ts';
+import { type EventJson, type History, handOverOf, type Operation, tokenOf } from './history.ts';
 import { limitedKeyOf, limitOf } from './take-limits.ts';
 import type { Interval, Line } from './timeline.ts';
 
@@ -67,11 +68,26 @@ export function mayBeHeldBack(
     const receivedAt = receipts.get(history)?.get(handOverOf(each));
     return receivedAt === undefined || !isOver(receivedAt, settledMs);
   });
+  const mayDeliver = (each: Interval): boolean =>
+    hasResults(history, line.events[each.from]?.event) &&
+    !isOver(line.events[each.to]?.time ?? since, settledMs, '');
   if (limit === undefined)
-    return present.some((each) => isHeld(each) || (each.id < job.id && each.state !== 'dead'));
+    return (
+      present.some((each) => isHeld(each) || (each.id < job.id && each.state !== 'dead')) ||
+      peers.some(mayDeliver)
+    );
   const recent = peers.filter(
     (each) =>
       isHeld(each) && !isOver(line.events[each.from]?.time ?? 0, limit.perMs + settledMs, ''),
   );
   return present.filter(isHeld).length >= limit.atOnce || recent.length >= limit.max;
+}
+
+/** Whether a worker has completed this claim with results. An ordered key waits until they are delivered. */
+function hasResults(history: History, claim: EventJson | undefined): boolean {
+  if (claim?.state !== 'claimed') return false;
+  const calls = settlingsOf(history).get(tokenOf(claim)) ?? [];
+  return calls.some(
+    ({ operation, arguments: { tuples = [] } }) => operation === 'complete' && tuples.length > 0,
+  );
 }

@@ -178,6 +178,12 @@ const definitions: readonly Mutant[] = [
     'byAge',
   ),
   one(
+    'the next job of a key begins before the results of the last one are visible',
+    queue,
+    'this.#host.hasUndelivered(key.hash)',
+    'false',
+  ),
+  one(
     'running jobs do not count towards a total limit',
     queue,
     'this.reserved.size, this.#running)',

@@ -167,6 +167,7 @@ export class Keyed {
 
   #outcome(job: StoredTuple): SettleItem['outcome'] {
     const account = this.#newTuple(accountTag, fieldsOf(job).key);
+    this.#books.accounts.set(`${job.id} ${job.revision}`, fieldsOf(account).unique);
     return this.#random.pick<SettleItem['outcome']>([
       { kind: 'complete', results: [] },
       { kind: 'complete', results: [account] },

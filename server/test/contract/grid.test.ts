@@ -100,9 +100,7 @@ test('a write cannot repeat a key, in any state of its tuple, unless that was ju
     space.writeIfAbsent(['user', 1, 'x'], ['user', 1, 'x']),
     space.write(['user', 1, 'x'], { replaces: ['user', m.any, 'x'] }),
   ])
-    t.like(await t.throwsAsync(call, { message: /unique key \d of tag "user"/ }), {
-      reason: 'KEY_EXISTS',
-    });
+    await t.throwsAsync(call, { message: /unique key \d of tag "user"/, code: 'ALREADY_EXISTS' });
   t.is(await space.count(users), 1);
   await space.write(['user', 1, 0], { replaces: ['user', 1, m.rest] });
   for (let round = 0; round < 10; round += 1) {
@@ -324,4 +322,22 @@ test('any user can repeat a definition, but a change, a put or a delete needs mo
   t.like(await t.throwsAsync(writer.get('user', 1)), denied);
   t.deepEqual(await reader.get('user', 1), ['user', 1]);
   t.like(await admin.space('default').definitions(), [{ version: 1 }]);
+});
+
+test('a result without its unique key is dead, and says why [7.5]', async (t) => {
+  const { space } = await start(t);
+  await space.write(['job']);
+  await (await space.claim(['job'])).complete([['user']]);
+  const dead = await space.read(['user'], { states: ['dead'] });
+  t.regex(metaOf(dead)?.job?.reasons.join() ?? '', /has no field 1/);
+});
+
+test('counts and sums leave out a claimed tuple that a result has replaced [7.5]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 100]);
+  await space.write(['job']);
+  await space.claim(users);
+  await (await space.claim(['job'])).complete([['user', 1, 500]]);
+  t.deepEqual([await space.count(users), await space.sum(users, 2)], [1, 500]);
+  t.is(await space.count(users, { states: ['claimed'] }), 1);
 });

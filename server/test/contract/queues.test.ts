@@ -446,3 +446,21 @@ test('when the level rises, old rules become definitions, and their backlog and 
   });
   await space.define('job', { key: 1, ordered: true, rate: { perKey: '5/s' } });
 });
+
+for (const limit of [{ ordered: true }, { concurrency: { perKey: 1 } }])
+  test(`with ${Object.keys(limit)}, the next job of a key sees the results of the last one [7.10]`, async (t) => {
+    const { space } = await startHouse(t);
+    await space.define('account', { key: 1, unique: true });
+    await space.define('payment', { key: 1, ...limit });
+    const account = await space.put(['account', 'ann', 0]);
+    const [job] = await space.writeMany(Array.from({ length: 50 }, () => ['payment', 'ann']));
+    t.not(job?.partition, account.partition);
+    await using _ = space.worker(
+      ['payment', m.string],
+      async ([, name]) => [['account', name, Number((await space.get('account', name))?.[2]) + 1]],
+      { concurrency: 8 },
+    );
+    while ((await space.count(['payment', m.rest])) > 0);
+    t.truthy(await space.read(['account', 'ann', m.atLeast(49)]));
+    await space.read(['account', 'ann', 50], { waitMs: 60_000 });
+  });

@@ -97,12 +97,14 @@ export class Leader implements RowObserver {
     this.#context.state.tuples.observers.add(this);
     this.#home.load();
     this.#waitingJobs.load();
+    this.#outboxMessages.load();
   }
 
   /** Call it last, and then discard this leader. */
   stepDown(): void {
     this.#context.state.tuples.observers.clear();
     this.#context.state.waits.onAdded = undefined;
+    this.#context.state.outbox.onAdded = undefined;
   }
 
   /** Handles a message from a router. */

@@ -153,7 +153,7 @@ export class Mutations {
     const { busyEndMs = nowMs + busyMsMax } = sent;
     if (nowMs < busyEndMs) this.block({ ...sent, busyEndMs }, tuple, busyEndMs);
     else {
-      const message = `workers or transactions have had all matches for ${busyMsMax} ms, such as tuple ${tuple}`;
+      const message = `workers or transactions have had all matches for ${busyMsMax} ms, such as tuple ${tuple}; to change its own job, a worker returns the new tuple`;
       this.reject(sent, { reason: 'TUPLE_BUSY', message });
     }
   }

@@ -41,6 +41,16 @@ export class OutboxMessages {
       this.#delivery(partition).flushed = this.#lastTo(partition);
   }
 
+  /** Call it when the leader begins to serve. */
+  load(): void {
+    const {
+      state: { outbox },
+      queues,
+    } = this.#context;
+    outbox.onAdded = (added) => queues.countUndelivered(added, 1);
+    for (const partition of outbox.receivers()) outbox.to(partition).forEach(outbox.onAdded);
+  }
+
   /**
    * Calls `done` when all these outbox messages are written by their receivers. Returns false if
    * too many calls are already waiting. The outbox messages are delivered in any case.
@@ -126,6 +136,10 @@ export class OutboxMessages {
   delivered({ from, number }: Delivered): void {
     const delivery = this.#delivery(from);
     if (number <= delivery.written) return;
+    const { state, queues } = this.#context;
+    for (const each of state.outbox.to(from))
+      if (each.number > delivery.written && each.number <= number)
+        queues.countUndelivered(each, -1);
     delivery.written = number;
     delivery.againAtMs = 0;
     const { waiting } = delivery;

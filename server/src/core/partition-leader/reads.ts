@@ -126,7 +126,7 @@ export class Reads implements RowObserver {
 
   tally(from: RouterId, message: Count): void {
     const { call, space, template, states, failed, summed, order, explains = false } = message;
-    const { tuples, timestampMs } = this.#context.state;
+    const { tuples, jobs, definitions, timestampMs } = this.#context.state;
     if (template === undefined) {
       const counts = tuples.counts(space);
       let count = -tuples.expiredIn(space, states, timestampMs);
@@ -136,8 +136,16 @@ export class Reads implements RowObserver {
     }
     const tag = failed || explains || summed ? undefined : onlyTagOf(template);
     const known = tag && tuples.tags.count(space, tag, states, timestampMs);
+    // Semantics 7.5: a unique key counts once. Its new tuple is delayed.
+    const isReplaced = (row: Row): boolean =>
+      jobs.of(row).newer !== undefined && definitions.ofRow(row)?.keys !== undefined;
+    const old = states.includes('delayed') ? jobs.olderVersions().filter(isReplaced) : [];
     if (known !== undefined) {
-      this.#confirmed(from, call, { kind: 'counted', count: known });
+      const isCounted = (row: Row): boolean =>
+        tuples.rows.space(row) === space &&
+        states.includes(tuples.rows.state(row)) &&
+        tuples.matches(row, template);
+      this.#confirmed(from, call, { kind: 'counted', count: known - old.filter(isCounted).length });
       return;
     }
     const search = this.#searchFor({
@@ -147,6 +155,7 @@ export class Reads implements RowObserver {
       summed,
       states,
       failed,
+      ...(old.length > 0 && { filter: (row) => !isReplaced(row) }),
       max: Number.POSITIVE_INFINITY,
     });
     const say = (): void => {

@@ -14,6 +14,8 @@ const tupleBytes = 200;
  * in this order. So the receiver must only store the last number.
  */
 export class Outbox {
+  /** For the leader. */
+  onAdded: ((outboxMessage: OutboxMessage) => void) | undefined;
   readonly #outboxMessages = new NumberMap<OutboxMessage[]>();
   readonly #sent = new NumberMap<number>();
   readonly #received = new NumberMap<number>();
@@ -44,7 +46,9 @@ export class Outbox {
     const number = (this.#sent.get(partition) ?? 0) + 1;
     this.#sent.set(partition, number);
     const tuples = contents.tuples.map((tuple) => ({ ...tuple, bytes: tuple.bytes.slice() }));
-    this.load(partition, { ...contents, number, tuples });
+    const added = { ...contents, number, tuples };
+    this.load(partition, added);
+    this.onAdded?.(added);
     return { partition, number };
   }
 

@@ -148,6 +148,8 @@ export const gridFeatures: Features = {
       const tuple = ['user', 'ann', 2];
       t.is(await client.reject('write', { tuple }), 'KEY_EXISTS');
       t.is(await client.reject('writeMany', { tuples: [tuple] }), 'KEY_EXISTS');
+      const tuples = [['user', 'bob', 1], tuple];
+      t.is(await client.reject('writeMany', { tuples }), 'BATCH_HAS_DUPLICATE');
       await f.expect([['user', 'ann', 1]]);
     },
 

@@ -53,6 +53,8 @@ export interface QueueHost {
   readonly columns: JobColumns;
   /** The timestamp of an entry that is proposed now. */
   timestampMs(): number;
+  /** Whether results of a key's last job are still on their way to other partitions. */
+  hasUndelivered(hash: number): boolean;
   /** Calls `refresh` for this key at a time when its rate limit has room again. */
   refreshAt(queue: Queue, hash: number, timeMs: number): void;
 }
@@ -148,12 +150,13 @@ export class Queue {
     index.offer(key, this.#oldestOf(key));
   }
 
-  /** Call it when the rate limit of a key may have room again. */
-  refresh(hash: number): void {
+  /** Call it when a key's rate limit or undelivered results have changed. Returns whether it has jobs. */
+  refresh(hash: number): boolean {
     const key = this.#keys.get(hash);
-    if (key === undefined) return;
+    if (key === undefined) return false;
     this.#withdraw(key);
     this.#offer(key);
+    return true;
   }
 
   #add(row: Row): Key {
@@ -218,7 +221,8 @@ export class Queue {
     const oldest = this.#oldestOf(key);
     const isFree =
       key.reserved + key.running === 0 && this.#host.columns.status(oldest) === 'waiting';
-    const room = key.waiting === 0 ? 0 : this.#room(perKey, key.hash, key.reserved, key.running);
+    const isStuck = key.waiting === 0 || this.#host.hasUndelivered(key.hash);
+    const room = isStuck ? 0 : this.#room(perKey, key.hash, key.reserved, key.running);
     key.room = isOrdered ? Math.min(room, Number(isFree)) : room;
     this.#unblocked += Math.max(0, Math.min(key.room, key.waiting));
     this.all.offer(key, oldest);

@@ -54,7 +54,7 @@ export function findByKey(
 ): Versions | RequestRejection {
   const [tag = null, key = null] = decodeTuple(tagAndKey);
   const defined = state.definitions.ofTag(space, tag);
-  if (defined?.keys === undefined) return noUniqueKey(tag);
+  if (defined?.keys === undefined) return noUniqueKey(tag, defined);
   const { length } = defined.definition.key;
   const values = length === 1 ? [key] : key;
   if (!Array.isArray(values) || values.length !== length) {
@@ -74,7 +74,7 @@ export function findChanged(
   if (change.kind === 'delete') return findByKey(state, change.space, change.key);
   const { bytes } = change.tuple;
   const defined = state.definitions.ofTuple(change.space, bytes);
-  if (defined?.keys === undefined) return noUniqueKey(tagOf(bytes));
+  if (defined?.keys === undefined) return noUniqueKey(tagOf(bytes), defined);
   const all = defined.keys.versionsOf(bytes);
   return all === undefined ? lacksKey(defined, bytes) : versionsIn(defined.keys, all);
 }
@@ -162,16 +162,29 @@ export function writeBlocker(
     const key = defined.keys.keyOf(bytes);
     if (key === undefined) return lacksKey(defined, bytes);
     if (written?.has(toByteString(key)))
-      return keyExists(defined, bytes, 'occurs twice in the call');
+      return batchRejected(keyExists(defined, bytes, 'occurs twice in the call'));
     written?.add(toByteString(key));
     for (const row of defined.keys.versionsWith(key)) {
       if (replaces !== undefined && state.tuples.matches(row, replaces)) continue;
       // Its take may have returned already, and then the receipt is on its way.
       if (state.tuples.rows.state(row) === 'handed') return { busy: state.tuples.idOf(row) };
-      return keyExists(defined, bytes, 'exists; to replace its tuple, use put');
+      const where = state.tuples.rows.state(row) === 'dead' ? ' in a dead job' : '';
+      const exists = keyExists(defined, bytes, `exists${where}; to replace its tuple, use put`);
+      return tuples.length > 1 ? batchRejected(exists) : exists;
     }
   }
   return undefined;
+}
+
+/** Says which field of its unique key a tuple lacks. Undefined if there is none. */
+export function missingKey(
+  state: PartitionState,
+  space: SpaceId,
+  tuple: Uint8Array,
+): string | undefined {
+  const defined = state.definitions.ofTuple(space, tuple);
+  const isMissing = defined?.keys !== undefined && defined.keys.keyOf(tuple) === undefined;
+  return isMissing ? lacksKey(defined, tuple).message : undefined;
 }
 
 /** Whether new contents would give a tuple another key, or the tag of a definition with another one. */
@@ -205,9 +218,14 @@ function tagOf(tuple: Uint8Array): Value {
   return decodeValue(tuple.subarray(offsets.start(0), offsets.end(0)));
 }
 
-function noUniqueKey(tag: Value): RequestRejection {
+function noUniqueKey(tag: Value, defined: Defined | undefined): RequestRejection {
   const name = valueText(tag);
-  const message = `tag ${name} has no unique key; first call define(${name}, { key: 1, unique: true })`;
+  const version = defined?.definition.version ?? 0;
+  const fix =
+    version === 0
+      ? `first call define(${name}, { key: 1, unique: true })`
+      : `its definition has version ${version}, so define all its options with unique, and version ${version + 1}`;
+  const message = `tag ${name} has no unique key; ${fix}`;
   return { reason: 'NO_UNIQUE_KEY', message };
 }
 
@@ -220,4 +238,12 @@ function lacksKey({ definition }: Defined, tuple: Uint8Array): RequestRejection 
 function keyExists({ definition }: Defined, tuple: Uint8Array, what: string): RequestRejection {
   const message = `the unique key ${keyText(definition.key, tuple)} of tag ${valueText(tagOf(tuple))} ${what}`;
   return { reason: 'KEY_EXISTS', message };
+}
+
+/** Programs ignore KEY_EXISTS to skip a duplicate. With a batch, they would lose its other tuples. */
+function batchRejected({ message }: RequestRejection): RequestRejection {
+  return {
+    reason: 'BATCH_HAS_DUPLICATE',
+    message: `no tuple of the batch was written, because ${message}`,
+  };
 }

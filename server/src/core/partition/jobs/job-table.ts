@@ -122,6 +122,11 @@ export class JobTable {
     return this.#scheduled.get(`${space}/${schedule}`) ?? noRows;
   }
 
+  /** The rows that a newer version waits for. */
+  olderVersions(): Row[] {
+    return this.#older.size === 0 ? [] : [...this.#older.values()].flatMap((rows) => [...rows]);
+  }
+
   /** Whether a tuple still waits for an older version. */
   hasOlder(tuple: TupleId): boolean {
     return this.#older.has(tuple);

@@ -20,7 +20,7 @@ import type {
 } from '../../../schema/gen/log.ts';
 import type { OutboxMessagePlace, SettledResult } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
-import { upsert } from '../definitions/keyed-changes.ts';
+import { missingKey, upsert } from '../definitions/keyed-changes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { outgrown, outgrows, staysInPlace } from '../replace.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -206,13 +206,16 @@ function complete(
       return 'lost';
     for (const { tuple } of staying.here) rows.delete(state.tuples.rowOf(tuple));
   }
+  const canHold =
+    outboxMessages.length + elsewhere.size > 0 && state.level >= featureLevels.definitions;
+  const keyHash = canHold ? state.definitions.orderedKeyOf(row) : undefined;
   completeTuples(state, space, rows, tuples);
   const sent = outboxMessages.map(({ partition, tuples: results }) => {
     const completed = elsewhere.delete(partition) ? { claims } : undefined;
-    return state.outbox.add(partition, { space, tuples: results, completed });
+    return state.outbox.add(partition, { space, tuples: results, completed, keyHash });
   });
   for (const partition of elsewhere)
-    sent.push(state.outbox.add(partition, { space, tuples: [], completed: { claims } }));
+    sent.push(state.outbox.add(partition, { space, tuples: [], completed: { claims }, keyHash }));
   if (returned === undefined) return sent;
   return [...sent, ...returnJoined(state, space, { ...claimed, joined: returned })];
 }
@@ -337,7 +340,10 @@ function writeResult(state: PartitionState, space: SpaceId, tuple: NewTuple): vo
   const { schedule } = tuple;
   for (const row of schedule === undefined ? [] : jobs.scheduledBy(space, schedule))
     if (tuples.rows.state(row) !== 'dead' && tuples.rows.leaseEndMs(row) > timestampMs) return;
-  upsert(state, space, tuple);
+  const { id } = upsert(state, space, tuple);
+  // It can come from another partition, so it is too late to reject it.
+  const reason = missingKey(state, space, tuple.bytes);
+  if (reason !== undefined) failJob(state, tuples.rowOf(id), { reason, isFinal: true });
 }
 
 /**
