@@ -142,5 +142,5 @@ async def transact(space: Space, templates: Sequence[Any], change: Any, wait: fl
 
 async def _unavailable(space: Space, template: Sequence[Any]) -> TupletError:
     if await space.count(template, states=["ready", "claimed", "delayed"]):
-        return TupletError("TUPLE_BUSY", f"other claims have all tuples that match {template!r}")
+        return TupletError("TUPLE_BUSY", f"other claims or limits hold all matches of {template!r}")
     return TupletError("TUPLE_MISSING", f"no tuple matches {template!r}")

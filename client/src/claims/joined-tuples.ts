@@ -278,7 +278,7 @@ export function noneJoined(template: unknown, isBusy: boolean, waitMs: number): 
     each instanceof Matcher || each instanceof Rest ? '…' : shown(each);
   const text = Array.isArray(template) ? `[ ${template.map(field).join(', ')} ]` : 'the template';
   const message = isBusy
-    ? `other claims have had all tuples that match ${text} for ${Math.round(waitMs)} ms`
+    ? `other claims have had all tuples that match ${text} for ${Math.round(waitMs)} ms, or an order or a limit has held them back`
     : `no tuple matches ${text}; waited ${Math.round(waitMs)} ms`;
   return errorFor(isBusy ? 'TUPLE_BUSY' : 'TUPLE_MISSING', message);
 }

@@ -341,3 +341,51 @@ test('counts and sums leave out a claimed tuple that a result has replaced [7.5]
   t.deepEqual([await space.count(users), await space.sum(users, 2)], [1, 500]);
   t.is(await space.count(users, { states: ['claimed'] }), 1);
 });
+
+test('a debounced write cannot replace a tuple with another unique key [7.3]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 'a']);
+  const write = space.write(['user', 2, 'a'], { replaces: ['user', m.any, 'a'] });
+  await t.throwsAsync(write, { message: /another unique key/ });
+  t.deepEqual(await space.readMany(users), [['user', 1, 'a']]);
+});
+
+test('a job whose `onDead` has failed no longer has its key [7.3]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 'old']);
+  const worker = space.worker(users, (_, claim) => claim.fail('no', { retry: false }), {
+    onDead: (_tuple, _reason, claim) => claim.fail('no undo', { retry: false }),
+  });
+  await space.read(users, { states: ['dead'], waitMs: 60_000 });
+  await worker.close();
+  await space.write(['user', 1, 'new']);
+  await space.take(['user', 1, 'new']);
+  t.is(await space.get('user', 1), undefined);
+});
+
+test('a put in place starts the deadline again [7.4]', async (t) => {
+  const { node, space } = await start(t);
+  await space.put(['user', 1, 'old']);
+  await node.advance(5_000);
+  await space.put(['user', 1, 'new']);
+  await using _ = space.worker(users, () => [['done']], { deadlineMs: 4_000 });
+  t.truthy(await space.take(['done']));
+});
+
+test('the copy of a retried job runs when the claim of its key has ended [7.5]', async (t) => {
+  const { space } = await start(t);
+  await space.put(['user', 1, 'old']);
+  const claim = await space.claim(users);
+  await space.copies.write([{ tuple: ['user', 1, 'copy'], original: { deliveries: 1 } }]);
+  await claim.complete();
+  t.deepEqual(await space.takeIfExists(users), ['user', 1, 'copy']);
+});
+
+test('a sorted take gets an index although other templates have used up the room [3.42]', async (t) => {
+  const { space } = await startHouse(t);
+  await fill(space, 500, (at) => ['user', at, {}]);
+  for (let at = 0; at < 20; at += 1)
+    await space.read(['user', m.any, m.record({ [`field${at}`]: 1 })]);
+  // The node's clock stands still, so no index becomes old.
+  t.like(await space.take(users, { orderBy: 1, descending: true }), ['user', 499]);
+});

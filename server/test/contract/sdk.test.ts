@@ -223,54 +223,41 @@ test('§6 spaces can be created with groups of tags, listed and described [6.1]'
 
 test('§6 a space that exists with other settings is not returned as if it had the wanted ones [6.1]', async (t) => {
   const { client } = await start(t);
-  const rules = [{ tag: 'job', spread: 8, fields: [1], ordered: true }];
-  const settings = { rules, maxErrors: 3, maxTuples: 10, ifNotExists: true };
+  const settings = { together: [['job', 'done']], maxErrors: 3, maxTuples: 10, ifNotExists: true };
   const { id } = await client.admin.createSpace('orders', settings);
   // Administrators can change quotas.
   await client.admin.setSpaceQuotas('orders', { maxTuples: 20 });
   t.is((await client.admin.createSpace('orders', settings)).id, id);
   t.is((await client.admin.createSpace('orders', { ifNotExists: true })).id, id);
-  const float1 = { rules: [{ tag: float(1), spread: 8, fields: [1] }], tupleBytesMax: 0 };
+  const float1 = { together: [[float(1), 'done']], tupleBytesMax: 0 };
   for (let start = 0; start < 2; start += 1)
     await client.admin.createSpace('floats', { ...float1, ifNotExists: true });
   const messageFor = async (other: object): Promise<string> =>
     (await t.throwsAsync(client.admin.createSpace('orders', { ...settings, ...other }))).message;
   t.regex(await messageFor({ maxErrors: 4 }), /exists with maxErrors 3 instead of 4/);
-  t.regex(await messageFor({ rules: [{ ...rules[0], ordered: false }] }), /with other rules/);
-  t.regex(await messageFor({ together: true }), /exists with together false instead of true/);
-  const { tag, ...rule } = { ...rules[0] };
-  t.regex(await messageFor({ rules: [{ ...rule, tags: [tag, 'other'] }] }), /with other rules/);
-  for (const wrong of [rule, { ...rule, tag, tags: [tag] }, { ...rule, tags: [] }])
-    t.regex(
-      await messageFor({ rules: [wrong] }),
-      /must be (an object with either tag or|a list of) tags/,
-    );
+  for (const together of [true, [['job', 'other']]])
+    t.regex(await messageFor({ together }), /exists with .*together/);
+  t.regex(await messageFor({ together: [['job']] }), /a group needs at least 2 tags/);
 });
 
-test('§7 if a space exists with other limits, a warning says which, and how to change them [7.10]', async (t) => {
+test('§7 if a space exists with other quotas, a warning says which, and how to change them [10.10]', async (t) => {
   const { client } = await start(t);
   const warnings: string[] = [];
   const listen = ({ message }: Error): unknown => warnings.push(message);
   process.on('warning', listen);
   t.teardown(() => process.off('warning', listen));
-  const slow = { tag: 'mail', max: 5, perMs: 1_000 };
-  const limits = [{ tag: 'page', fields: [1], atOnce: 2 }, slow];
-  const settings = { maxTuples: 10, takeLimits: limits, ifNotExists: true };
+  const settings = { maxTuples: 10, maxWriteRate: 5, ifNotExists: true };
   const create = (other: object): Promise<unknown> =>
     client.admin.createSpace('limited', { ...settings, ...other });
-  for (const same of [{}, {}, { takeLimits: [...limits].reverse() }, { maxBytes: 0 }])
-    await create(same);
+  for (const same of [{}, {}, { maxBytes: 0 }]) await create(same);
   await client.admin.createSpace('limited', { ifNotExists: true });
   await new Promise(setImmediate);
   const ours = (): string[] => warnings.filter((text) => text.includes('space limited'));
   t.deepEqual(ours(), []);
-  await create({ maxTuples: 20, takeLimits: [{ ...slow, max: 9 }] });
+  await create({ maxTuples: 20, maxWriteRate: 9 });
   await new Promise(setImmediate);
   t.is(ours().length, 1);
-  t.regex(
-    String(ours()),
-    /exists with maxTuples 10 instead of 20 and takeLimits .* max: 5, .* max: 9/,
-  );
+  t.regex(String(ours()), /exists with maxTuples 10 instead of 20 and maxWriteRate 5 instead of 9/);
   t.regex(String(ours()), /use `tuplet space set limited` or setSpaceQuotas/);
 });
 

@@ -340,7 +340,7 @@ test('a limit that is not defined lets no step run, and no job fail [5.28]', asy
       onFailure,
     });
   });
-  t.regex(String(await reported), /limit mail: it is not defined; .*space set limits/);
+  t.regex(String(await reported), /limit mail: it is not defined; .*define mail --space limits/);
   const job = await space.read(['job'], { states: ['delayed'], waitMs: 60_000 });
   t.is(metaOf(job)?.failures, 0);
 });

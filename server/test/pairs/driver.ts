@@ -211,7 +211,10 @@ class Driver {
       ...(version.replaces !== 'no' && { replaces: versionsOf(version) }),
       ...(version.replaces === 'withMaxDelay' && { maxDelayMs: times.maxDelayMs }),
     });
-    const isDuplicate = this.model.settings.isUnique && versions.length > replaced.length;
+    const isDuplicate =
+      this.model.settings.isUnique &&
+      replaced.length === 0 &&
+      this.model.withKey(version).length > 0;
     equal(await succeeds(write, ['KEY_EXISTS']), !isDuplicate);
     if (isDuplicate) return versions;
     this.model.write(number, version);
@@ -220,7 +223,7 @@ class Driver {
 
   async #changeByKey(how: 'put' | 'delete', number: number, version: Version): Promise<Affected> {
     const { model } = this;
-    const versions = model.matches(version);
+    const versions = model.withKey(version);
     // The call would wait for the claim, and operations run one after the other.
     if (!model.settings.isUnique || versions.some(({ claim }) => claim)) return undefined;
     if (how === 'put') {

@@ -17,7 +17,7 @@ import { failuresMax, takesMax, tickMs, times, weights } from './programs.ts';
 export interface Job extends Version {
   /** The position of its write in the program. */
   number: number;
-  readonly writtenMs: number;
+  writtenMs: number;
   /** The older versions that must be gone or dead first. */
   older: Job[];
   /** The results of its steps and waits, by name. */
@@ -113,7 +113,12 @@ export class Model {
 
   /** The job that `get` finds (7.4 and 7.5). */
   present(version: Pick<Version, 'tenant' | 'page'>): Job | undefined {
-    return this.matches(version).findLast(({ isReplaced }) => !isReplaced);
+    return this.withKey(version).findLast(({ isReplaced }) => !isReplaced);
+  }
+
+  /** Semantics 7.3: a job whose `onDead` has failed no longer has its unique key. */
+  withKey(version: Pick<Version, 'tenant' | 'page'>): Job[] {
+    return this.matches(version).filter((job) => !(job.isDead && job.hadOnDead && job.ending));
   }
 
   matches({ tenant, page }: Pick<Version, 'tenant' | 'page'>): Job[] {
@@ -142,14 +147,14 @@ export class Model {
 
   /** Semantics 7.4. A ready job that has left no traces keeps its id and its age. */
   put(number: number, version: Version): void {
-    const [job, ...others] = this.matches(version);
+    const [job, ...others] = this.withKey(version);
     const isFresh =
       job !== undefined &&
       this.state(job) === 'ready' &&
       job.errors + job.crashes + Object.keys(job.steps).length + others.length === 0 &&
       !job.ending &&
       !job.isReplaced;
-    if (isFresh) Object.assign(job, version, { number, isDelayed: false });
+    if (isFresh) Object.assign(job, version, { number, isDelayed: false, writtenMs: this.#nowMs });
     else this.write(number, { ...version, isDelayed: false, replaces: 'yes' });
   }
 

@@ -64,6 +64,9 @@ const laterStagesMs = 10;
  */
 const receiptMs = 1_000;
 
+/** To look up the take for a job costs as much as letting about this many takes search. */
+const takesPerHead = 4;
+
 interface Offer {
   readonly waiter: Waiter;
   readonly offer: number;
@@ -274,6 +277,12 @@ export class Takes {
 
   /** W1: a job of this queue may have become able to run. The waiting takes look for it in turn. */
   open(queue: Queue): void {
+    // Of ordered keys, only the heads can run. If they are few, it is cheaper to look up their takes.
+    const heads = queue.definition.isOrdered && queue.all.heads(this.#line.count / takesPerHead);
+    if (heads) {
+      for (const row of heads) this.free(this.#context.state.tuples.idOf(row));
+      return;
+    }
     const unserved = new Set<Template>();
     for (const waiters of [this.#byQueue.get(queue), this.#byQueue.get(undefined)])
       for (const waiter of waiters ?? []) {

@@ -79,13 +79,15 @@ export function applyWrite(state: PartitionState, command: WriteCommand): Outcom
     return finish(state, command, { kind: 'unchanged', rejection: blocker });
   const tuples: WrittenTuple[] = [];
   for (const tuple of command.tuples) {
-    let written: WrittenTuple | undefined;
+    let written: ReturnType<typeof writeVersion>;
     if (command.debounce && tuples.length === 0)
       written = writeVersion(state, space, tuple, command.debounce);
     else if (tuple.original) written = writeCopy(state, space, tuple, tuple.original);
     else written = writeTuple(state, space, tuple);
     // Only the first tuple replaces others, so nothing has changed.
     if (written === undefined) return { kind: 'miss' };
+    if ('reason' in written)
+      return finish(state, command, { kind: 'unchanged', rejection: written });
     tuples.push(written);
   }
   const outcome = finish(state, command, { kind: 'written', tuples });

@@ -38,6 +38,16 @@ export class QueueIndex {
     return this.#heads.seek(0, Number.NEGATIVE_INFINITY, noRow).rowIn(0);
   }
 
+  /** The heads in their order. Undefined if there are more than `max`. */
+  heads(max: number): readonly Row[] | undefined {
+    const { size } = this.#heads;
+    if (size > max) return undefined;
+    const cursor = this.#heads.seek(0, Number.NEGATIVE_INFINITY, noRow);
+    const rows: Row[] = [];
+    for (; rows.length < size; cursor.advance()) rows.push(cursor.rowIn(0));
+    return rows;
+  }
+
   /** The first job of a key, or `noRow`. */
   firstOf({ number }: Key): Row {
     return this.#jobs.seek(number, Number.NEGATIVE_INFINITY, noRow).rowIn(number);

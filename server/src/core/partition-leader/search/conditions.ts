@@ -13,7 +13,7 @@ import {
   writeKey,
 } from '@tuplet/proto';
 import { sortKeyBytesMax } from '../../../base/limits.ts';
-import { hashKeys } from '../../partition/tuples/tuple-index.ts';
+import { hashKeys, type TupleIndex } from '../../partition/tuples/tuple-index.ts';
 
 /** An index has at most this many fields. Further ones rarely exclude more tuples. */
 const fieldsMax = 9;
@@ -81,15 +81,15 @@ function isBounded(matcher: CompiledMatcher): boolean {
   return matcher.kind === 'prefix';
 }
 
-/** The hashes that the matches have in an index of these fields. Undefined unless all fields are fixed. */
+/** The hashes that the matches have in an index. Undefined unless all its fields are fixed. */
 export function hashesFor(
   equalities: readonly Equality[],
-  fields: readonly FieldPath[],
+  { fields, salt }: TupleIndex,
 ): number[] | undefined {
   const hashes: number[] = [];
   const extend = (at: number): boolean => {
     const field = fields[at];
-    if (field === undefined) return hashes.push(hashKeys(keys)) > 0;
+    if (field === undefined) return hashes.push(hashKeys(keys, salt)) > 0;
     const values = equalities.find(({ path }) => path.text === field.text)?.values;
     if (values === undefined) return false;
     if ('bytes' in values) {

@@ -32,8 +32,8 @@ interface Kept {
   /** The oldest row that is not in the index yet. `noRow` if all are. */
   next: Row;
   usedMs: number;
-  /** Whether a search has used the complete index. */
-  hasServed: boolean;
+  /** Whether a call waits until it is complete. */
+  isNeeded: boolean;
 }
 
 /** Such as `0, 2` or `0, sorted by 4.age descending`. */
@@ -100,12 +100,13 @@ export class Indexes implements RowObserver {
   #use(kept: Kept | undefined): TupleIndex | undefined {
     if (kept === undefined) return undefined;
     kept.usedMs = this.#host.nowMs;
-    kept.hasServed = kept.next === noRow;
+    if (kept.next !== noRow) return undefined;
+    kept.isNeeded = false;
     // The placeholder of a damaged tuple may have been indexed. `tick` drops such indexes.
-    return kept.hasServed && this.#misses === this.#state.files.misses ? kept.index : undefined;
+    return this.#misses === this.#state.files.misses ? kept.index : undefined;
   }
 
-  /** Begins to build an index, if there is room. One that a call `needs` gets the room of any other. */
+  /** Begins to build an index, if there is room. One that a call `needs` gets the room of one that none needs. */
   request(space: SpaceId, fields: readonly FieldPath[], order?: Order, isNeeded = false): void {
     const { tuples, limits } = this.#state;
     const name = `${space}:${indexName(fields, order)}`;
@@ -117,7 +118,7 @@ export class Indexes implements RowObserver {
       index,
       next: this.oldest(space),
       usedMs: this.#host.nowMs,
-      hasServed: false,
+      isNeeded,
     };
     this.#all.set(name, kept);
     this.#builds.push(kept);
@@ -132,7 +133,7 @@ export class Indexes implements RowObserver {
     if (!isSpaceFull && all.length < this.#state.limits.tupleIndexesMax) return true;
     const idleSinceMs = this.#host.nowMs - idleMs;
     const [victim] = (isSpaceFull ? own : all)
-      .filter(([, { usedMs, hasServed }]) => usedMs <= idleSinceMs || (isNeeded && hasServed))
+      .filter(([, kept]) => kept.usedMs <= idleSinceMs || (isNeeded && !kept.isNeeded))
       .sort(([, one], [, other]) => one.usedMs - other.usedMs);
     if (victim !== undefined) this.#dropWhere((kept) => kept === victim[1]);
     return victim !== undefined;

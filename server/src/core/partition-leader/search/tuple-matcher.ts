@@ -88,9 +88,10 @@ export class TupleMatcher {
     const equalities = fixed.filter(({ values }) => 'bytes' in values);
     const fields = equalities.map(({ path }) => path);
     const index = this.indexes.get(space, fields, order);
-    const [hash = 0] = hashesFor(equalities, fields) ?? [];
-    if (index !== undefined)
+    if (index !== undefined) {
+      const [hash = 0] = hashesFor(equalities, index) ?? [];
       return this.#merged([{ cursor: index.seek(hash, after), hash }], index);
+    }
     const { tuples } = this.#state;
     const unsorted = this.#byAge({ space, template });
     const few: (Position & { readonly row: Row })[] = [];
@@ -122,7 +123,7 @@ export class TupleMatcher {
       const index = this.#indexFor(space, pattern, conditions);
       first = index && (first ?? index);
       if (index === undefined) break;
-      for (const hash of hashesFor(conditions.equalities, index.fields) ?? [])
+      for (const hash of hashesFor(conditions.equalities, index) ?? [])
         chains.push({ cursor: index.seek(hash, after), hash });
     }
     const candidates = first === undefined ? this.#all(space, after) : this.#merged(chains, first);
@@ -225,7 +226,7 @@ export class TupleMatcher {
       this.indexes.request(space, fields, order);
       return undefined;
     }
-    const [hash = 0] = hashesFor(fixed, fields) ?? [];
+    const [hash = 0] = hashesFor(fixed, index) ?? [];
     const [lowest, highest] = sortKeyRange(range);
     const [from, to] = index.order?.isDescending ? [highest, lowest] : [lowest, highest];
     const cursor = index.seek(hash, { key: from, id: 0 });

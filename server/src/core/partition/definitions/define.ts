@@ -41,7 +41,7 @@ export class Preparation implements ContentObserver {
     this.#state = state;
     this.space = space;
     this.definition = definition;
-    this.keys = new UniqueKeys(state, definition.key);
+    this.keys = new UniqueKeys(state, definition);
     this.#tags.setSpace(space, [true], () => definition.tags);
   }
 
@@ -120,14 +120,16 @@ export function applyDefine(state: PartitionState, command: DefineCommand): Outc
     for (const [row, hash] of keys.index.largeRows()) state.tuples.rows.setKeyHash(row, hash);
   }
   if (isPreparation) return { kind: 'prepared', isComplete: true };
-  state.definitions.set(space, definition, keys);
+  // An index that is taken over keeps its salt.
+  state.definitions.set(space, { ...definition, salt: keys?.index.salt || undefined }, keys);
   return { kind: 'done' };
 }
 
 function preparationFor(state: PartitionState, command: DefineCommand): Preparation {
   const begun = state.preparation;
-  if (begun?.space === command.space && areEqual(begun.definition, command.definition))
-    return begun;
+  const isSame =
+    begun?.space === command.space && begun.definition.salt === command.definition.salt;
+  if (isSame && areEqual(begun.definition, command.definition)) return begun;
   state.preparation = new Preparation(state, command);
   return state.preparation;
 }

@@ -47,7 +47,7 @@ export function isPlain(definition: Definition): boolean {
   return definition.key.length === 0 && !needsQueue(definition);
 }
 
-/** Whether two definitions are equal, apart from their versions. */
+/** Whether two definitions are equal, apart from their versions and salts. */
 export function areEqual(one: Definition, other: Definition): boolean {
   return encoded(one) === encoded(other);
 }
@@ -61,7 +61,12 @@ function encoded(definition: Definition): string {
   const writer = new Writer();
   writer.level = levels.levelMax;
   // Tags are equal if their keys are: 1 is the same tag as 1.0.
-  writeDefinition(writer, { ...definition, tags: definition.tags.map(keyOf), version: 0 });
+  writeDefinition(writer, {
+    ...definition,
+    tags: definition.tags.map(keyOf),
+    version: 0,
+    salt: undefined,
+  });
   return writer.view().join();
 }
 

@@ -219,7 +219,7 @@ export class Definitions implements ContentObserver {
       return;
     }
     const { space, definition } = item;
-    const keys = definition.isUnique ? new UniqueKeys(this.#state, definition.key) : undefined;
+    const keys = definition.isUnique ? new UniqueKeys(this.#state, definition) : undefined;
     this.#loaded = this.set(space, definition, keys);
   }
 }

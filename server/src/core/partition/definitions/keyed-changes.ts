@@ -16,7 +16,14 @@ import { toByteString } from '../../../schema/fields.ts';
 import type { KeyedChange, NewTuple, RequestRejection } from '../../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../../schema/gen/results.ts';
 import { finite } from '../jobs/described.ts';
-import { cancelJob, endOf, noticeDeadline, replaceJob, writeTuple } from '../jobs/job-life.ts';
+import {
+  cancelJob,
+  endOf,
+  isLeftToUndo,
+  noticeDeadline,
+  replaceJob,
+  writeTuple,
+} from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import type { ChangeResult } from '../sessions.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -125,6 +132,8 @@ function overwrite(
   }
   const old = tuples.kept(row);
   const leaseEndMs = endOf(state.timestampMs, tuple.leaseMs);
+  // Deadlines count from here.
+  tuples.rows.setWrittenAt(row, state.timestampMs);
   tuples.replace(row, { revision, bytes: tuple.bytes, leaseEndMs });
   state.eventLog.add('replaced', state, row, old);
   return { id: old.id, revision, leaseEndMs: finite(leaseEndMs) };
@@ -174,6 +183,27 @@ export function writeBlocker(
     }
   }
   return undefined;
+}
+
+/** Rejects a debounced write if it or one of the `older` tuples has a unique key that the other does not have. */
+export function crossesKeys(
+  state: PartitionState,
+  space: SpaceId,
+  tuple: Uint8Array,
+  older: readonly Row[],
+): RequestRejection | undefined {
+  const { definitions } = state;
+  const versions = definitions.ofTuple(space, tuple)?.keys?.versionsOf(tuple);
+  const isOther = (row: Row): boolean =>
+    versions === undefined
+      ? definitions.ofRow(row)?.keys !== undefined
+      : !versions.includes(row) &&
+        !isLeftToUndo(state, row) &&
+        !state.tuples.rows.isExpired(row, state.timestampMs);
+  if (!older.some(isOther)) return undefined;
+  const message =
+    'replaces matches a tuple with another unique key; put the tag and the key into its template';
+  return { reason: 'REQUEST_INVALID', message };
 }
 
 /** Says which field of its unique key a tuple lacks. Undefined if there is none. */

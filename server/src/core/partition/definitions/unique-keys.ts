@@ -1,4 +1,5 @@
 /** Finds the tuples that have a unique key. Each replica has this index, and derives it from its tuples. */
+
 import {
   equalBytes,
   FieldOffsets,
@@ -7,11 +8,11 @@ import {
   Writer,
   writePathKey,
 } from '@tuplet/proto';
+import type { Definition } from '../../../schema/gen/log.ts';
+import { isLeftToUndo } from '../jobs/job-life.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import { hashKeys, TupleIndex } from '../tuples/tuple-index.ts';
-
-type KeysState = Pick<PartitionState, 'tuples' | 'jobs' | 'timestampMs'>;
 
 const offsets = new FieldOffsets();
 /** The key that is looked up, and that of a row which is compared with it. */
@@ -21,16 +22,22 @@ const noRows: readonly Row[] = [];
 
 /**
  * A key has one *present* tuple. It can also have older *versions*, which a client still has or a worker must
- * undo. They leave without running again, and the present tuple is delayed until then (semantics 7.5).
+ * undo. They leave without running again, and the present tuple is delayed until then (semantics 7.5). A job
+ * whose `onDead` has failed only waits for an operator, and no longer has its key.
  */
 export class UniqueKeys {
   /** Has the tuples in all states, by tag and key. */
   readonly index: TupleIndex;
-  readonly #state: KeysState;
+  readonly #state: PartitionState;
 
-  constructor(state: KeysState, key: readonly FieldPath[]) {
+  constructor(state: PartitionState, { key, salt }: Definition) {
     this.#state = state;
-    this.index = new TupleIndex(state.tuples, [fieldPaths[0] as FieldPath, ...key]);
+    this.index = new TupleIndex(
+      state.tuples,
+      [fieldPaths[0] as FieldPath, ...key],
+      undefined,
+      salt,
+    );
   }
 
   /** All versions that have the tag and key of a tuple, the oldest first. Undefined if it has no key. */
@@ -76,11 +83,11 @@ export class UniqueKeys {
 
   #lookUp(): readonly Row[] {
     const { tuples, timestampMs } = this.#state;
-    const hash = hashKeys(wanted);
+    const hash = hashKeys(wanted, this.index.salt);
     const cursor = this.index.seek(hash);
     let versions = noRows;
     for (let row = cursor.rowIn(hash); row !== noRow; cursor.advance(), row = cursor.rowIn(hash)) {
-      if (tuples.rows.isExpired(row, timestampMs)) continue;
+      if (tuples.rows.isExpired(row, timestampMs) || isLeftToUndo(this.#state, row)) continue;
       this.#writeRow(other, row);
       if (equalBytes(wanted.bytes, 0, wanted.position, other.bytes, 0, other.position))
         versions = [...versions, row];

@@ -1,8 +1,9 @@
 /** Applies a write that replaces older versions of its job (semantics 3.35). */
 import type { SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
-import type { Debounce, NewTuple } from '../../../schema/gen/log.ts';
+import type { Debounce, NewTuple, RequestRejection } from '../../../schema/gen/log.ts';
 import type { WrittenTuple } from '../../../schema/gen/results.ts';
 import { featureLevels } from '../../../schema/levels.ts';
+import { crossesKeys } from '../definitions/keyed-changes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import { newMatches } from '../write-if-absent.ts';
@@ -14,11 +15,13 @@ export function writeVersion(
   space: SpaceId,
   tuple: NewTuple,
   debounce: Debounce,
-): WrittenTuple | undefined {
+): WrittenTuple | RequestRejection | undefined {
   const { tuples, timestampMs } = state;
   const isOldLevel = state.level < featureLevels.jobLife;
   const older = (isOldLevel ? oldestUnstarted : allVersions)(state, space, debounce);
   if (older === undefined) return undefined;
+  const rejection = crossesKeys(state, space, tuple.bytes, older);
+  if (rejection !== undefined) return rejection;
   const { delayMsMax } = debounce;
   const waiting = delayMsMax === undefined ? [] : older.filter((row) => isUnstarted(state, row));
   const firstMs = Math.min(timestampMs, ...waiting.map((row) => tuples.rows.writtenAtMs(row)));

@@ -816,6 +816,7 @@ function releaseNewer(state: PartitionState, row: Row): void {
   if (state.jobs.hasOlder(newer)) return;
   const { rows } = state.tuples;
   const next = state.tuples.rowOf(newer);
-  const isWaiting = next !== noRow && rows.state(next) === 'delayed' && rows.deliveries(next) === 0;
+  const isWaiting =
+    next !== noRow && rows.state(next) === 'delayed' && state.jobs.of(next).wait === undefined;
   if (isWaiting && rows.dueMs(next) === never) endDelay(state, next);
 }

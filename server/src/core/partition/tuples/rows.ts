@@ -433,6 +433,12 @@ export class TupleRows {
     words[at] = (words[at] as number) & ~(failuresCounted << failuresShift);
   }
 
+  setWrittenAt(row: Row, timestampMs: TimestampMs): void {
+    const { words, halves } = this.#changing(row);
+    words[wordOf(row) + writtenLow] = timestampMs;
+    halves[halfOf(row) + writtenHigh] = timestampMs / two32;
+  }
+
   setRevision(row: Row, revision: LogIndex): void {
     const { words, halves } = this.#changing(row);
     words[wordOf(row) + revisionLow] = revision;

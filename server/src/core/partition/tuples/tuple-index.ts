@@ -2,7 +2,6 @@
 import {
   FieldOffsets,
   type FieldPath,
-  hash32,
   matching,
   NumberMap,
   Writer,
@@ -25,10 +24,29 @@ interface Entry extends Position {
 const offsets = new FieldOffsets();
 const keys = new Writer(1_024);
 
-/** The hash of the key encodings in a writer, as an index has it. */
-export function hashKeys({ bytes, position }: Writer): number {
-  matching.bytes += position >> 3;
-  return hash32(bytes, 0, position) >>> 2;
+/** The largest prime below 2^30. */
+const prime = 1_073_741_789;
+
+/**
+ * The hash of the key encodings in a writer: a polynomial in `salt` (Carter and Wegman 1979). Without the salt,
+ * nobody can find keys that collide, unlike with MurmurHash3.
+ */
+export function hashKeys({ bytes, position }: Writer, salt: number): number {
+  matching.bytes += position >> 1;
+  const factor = (salt || 0x2545_f491) % prime;
+  const [high, low] = [factor >>> 15, factor & 0x7fff];
+  let hash = position;
+  for (let at = 0; at < position; at += 2) {
+    const word = (bytes[at] as number) | (at + 1 < position ? (bytes[at + 1] as number) << 8 : 0);
+    // In two steps, so that each product fits into a double.
+    hash = modulo(modulo(hash * high) * 0x8000 + hash * low + word);
+  }
+  return hash | 0;
+}
+
+/** Much faster than `%`, for which V8 calls a library. */
+function modulo(number: number): number {
+  return number - Math.floor(number / prime) * prime;
 }
 
 /** Its owner decides which rows it has, and removes each one before its contents change. */
@@ -37,6 +55,8 @@ export class TupleIndex {
   readonly fields: readonly FieldPath[];
   /** Undefined: by age. */
   readonly order: Order | undefined;
+  /** See `hashKeys`. Searches pause when they meet many collisions, so only unique keys need one. */
+  readonly salt: number;
   readonly #tuples: TupleStore;
   readonly #paths: readonly FieldPath[];
   readonly #rows = new SortedRows<Position>((row, probe, value) =>
@@ -45,7 +65,8 @@ export class TupleIndex {
   /** Large tuples can move to files, and then the index must not read them again. */
   readonly #large = new NumberMap<Entry>();
 
-  constructor(tuples: TupleStore, fields: readonly FieldPath[], order?: Order) {
+  constructor(tuples: TupleStore, fields: readonly FieldPath[], order?: Order, salt = 0) {
+    this.salt = salt;
     this.#tuples = tuples;
     this.fields = fields;
     this.order = order;
@@ -95,7 +116,7 @@ export class TupleIndex {
     keys.reset();
     for (const field of this.fields) writePathKey(keys, field, bytes, offsets);
     const key = this.order === undefined ? noKey : sortKey(this.order, bytes, offsets);
-    return { hash: hashKeys(keys), key, id: this.#tuples.idOf(row) };
+    return { hash: hashKeys(keys, this.salt), key, id: this.#tuples.idOf(row) };
   }
 
   #valueAt({ key, id }: Position): number {

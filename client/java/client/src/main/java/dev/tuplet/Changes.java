@@ -189,7 +189,7 @@ final class Changes {
 
   static TupletException unavailable(Space space, Template<?> template) {
     return space.count(template, State.READY, State.CLAIMED) > 0
-        ? new TupletException("TUPLE_BUSY", "other claims have all tuples that match " + template)
+        ? new TupletException("TUPLE_BUSY", "other claims or limits hold all matches of " + template)
         : new TupletException("TUPLE_MISSING", "no tuple matches " + template);
   }
 }
