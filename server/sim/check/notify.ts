@@ -29,7 +29,10 @@ function placeOf(event: EventJson): string {
 }
 
 /** Whether an event of a stream is correct. It may lack some fields. */
-function sameEvent(original: EventJson, seen: EventJson): boolean {
+function sameEvent(committed: EventJson, seen: EventJson): boolean {
+  // The SDK shows the queued tuples of older versions as ready.
+  const isShown = committed.state === 'queued' && seen.state === 'ready';
+  const original = isShown ? { ...committed, state: seen.state } : committed;
   return (Object.keys(seen) as (keyof EventJson)[]).every(
     (key) => JSON.stringify(original[key]) === JSON.stringify(seen[key]),
   );

@@ -166,10 +166,9 @@ export class KeyCalls {
         this.#record(first, { calledNs, ...end, saw: { 1: a, 2: b }, wrote: { 1: one, 2: two } });
         return;
       }
-      // Semantics 9.5: another partition shows its result later. But it must not lose an update.
-      const open = { calledNs, isUnknown: end.isUnknown ?? false };
-      this.#record(first, { ...open, saw: { 1: a }, wrote: { 1: one } });
-      this.#record(second, { ...open, saw: { 2: b }, wrote: { 2: two } });
+      // Semantics 9.3 and 9.5: each partition shows its result at another moment of the call.
+      this.#record(first, { calledNs, ...end, saw: { 1: a }, wrote: { 1: one } });
+      this.#record(second, { calledNs, ...end, saw: { 2: b }, wrote: { 2: two } });
     };
     try {
       await space.transact(
