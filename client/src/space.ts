@@ -109,17 +109,17 @@ export class Space<Tuple extends readonly unknown[] = AnyTuple> extends GridOper
   }
 
   /**
-   * Like `claim`, but claims up to `max` tuples of one partition with one log entry. Each claim
+   * Like `claim`, but claims up to `limit` tuples of one partition with one log entry. Each claim
    * ends separately. Resolves with an empty list if nothing matches within `waitMs`.
    */
   claimMany<const From extends TemplateFor<Tuple>>(
     template: Fitting<Tuple, From>,
-    max: number,
+    limit: number,
     options?: ClaimOptions,
   ): Promise<Claim<Found<Tuple, From>, ResultFor<Tuple>>[]> {
     return this.#calls.run(methods.claimMany, options, claimChecks, () => {
-      checkedCount('max', max ?? 0, [1, manyMax]);
-      return this.#claims.claimMany(template, max, options) as Promise<never>;
+      checkedCount('limit', limit ?? 0, [1, manyMax]);
+      return this.#claims.claimMany(template, limit, options) as Promise<never>;
     });
   }
 
