@@ -1,5 +1,5 @@
 /** Names a field of a tuple, or a value inside its records, and finds that value in stored bytes. */
-import { compareBytes } from './bytes.ts';
+import { compareBytes, type Run } from './bytes.ts';
 import { KEY_END, writeKey } from './key.ts';
 import { limits } from './limits.ts';
 import { contentStart, type FieldOffsets, lengthAt, StoredTag } from './stored.ts';
@@ -49,6 +49,17 @@ export function locate(
   if (field >= offsets.arity) return false;
   located.start = offsets.start(field);
   located.end = offsets.end(field);
+  return enterAll(keys, bytes);
+}
+
+/** Like `locate`, but begins at a stored value. */
+export function locateInside({ bytes, start, end }: Run, keys: FieldPath['keys']): boolean {
+  located.start = start;
+  located.end = end;
+  return enterAll(keys, bytes);
+}
+
+function enterAll(keys: FieldPath['keys'], bytes: Uint8Array): boolean {
   for (let at = 0; at < keys.length; at += 1)
     if (!enter(keys[at] as Uint8Array, bytes)) return false;
   return true;

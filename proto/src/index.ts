@@ -58,6 +58,7 @@ export {
   reservedTagOf,
   scheduleTag,
 } from './match.ts';
+export { countersPerPartition, initialPartitionOf, KeyedTags, Layout, partitionOfId, partitionOfRevision } from './layout.ts';
 export { NumberMap } from './number-map.ts';
 export { DecodeError, EncodeError, isProblem, type Problem, ProblemError } from './problem.ts';
 export { type Right, rightNames, rights } from './rights.ts';
@@ -65,8 +66,6 @@ export { looksSecret } from './secret.ts';
 export { mostSimilar } from './similar.ts';
 export {
   checkRouting,
-  partitionOfId,
-  partitionOfSlot,
   Routing,
   type RoutingRule,
   tagsOfRule,

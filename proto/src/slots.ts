@@ -1,5 +1,5 @@
 /**
- * Computes the slot, the ordered group and the partition of a tuple, and the slots that a template
+ * Computes the slot and the ordered group of a tuple, and the slots that a template
  * can match.
  */
 import type { Run } from './bytes.ts';
@@ -256,7 +256,7 @@ function bucketOfPattern(rule: CompiledRule, pattern: CompiledPattern): number |
 }
 
 /** Returns the keys of the tags that a matcher names, or null if it names none. */
-function tagsOf(matcher: CompiledMatcher | undefined): readonly Uint8Array[] | null {
+export function tagsOf(matcher: CompiledMatcher | undefined): readonly Uint8Array[] | null {
   if (matcher?.kind === 'any-of') return matcher.keys;
   const fixed: Run | null = fixedValue(matcher);
   return fixed === null ? null : [keyOfStored(fixed.bytes, fixed.start, fixed.end)];
@@ -294,20 +294,4 @@ function ruleProblem({ spread, fields }: RoutingRule): string | null {
   if (new Set(fields).size !== fields.length) return 'a field is listed twice';
   const isPosition = (field: number) => Number.isInteger(field) && field >= 1 && field < arityMax;
   return fields.every(isPosition) ? null : `a field is outside 1 to ${arityMax - 1}`;
-}
-
-/**
- * Returns the partition of a slot, from 1. Partitions are equal blocks of slots, in order, and never
- * change after the cluster is created.
- */
-export function partitionOfSlot(slot: number, partitionCount: number): number {
-  return 1 + Math.floor((slot * partitionCount) / limits.slotCount);
-}
-
-/** An id is the partition's number times this, plus a counter. */
-const countersPerPartition = 2 ** 44;
-
-/** Returns the partition, from 1, in the id of a tuple or session. 0: none. */
-export function partitionOfId(id: number): number {
-  return Math.floor(id / countersPerPartition);
 }

@@ -528,7 +528,7 @@ function routing() {
       const encoded = proto.encodeTuple(tuple);
       const slot = router.slotOfTuple(encoded, new proto.FieldOffsets().scan(encoded));
       const partitions = Object.fromEntries(
-        [16, 256].map((count) => [count, proto.partitionOfSlot(slot, count) - 1]),
+        [16, 256].map((count) => [count, proto.initialPartitionOf(slot, count) - 1]),
       );
       cases.push({ ...base, tuple: tupleToJson(tuple), slot, partitions });
     }

@@ -4,7 +4,7 @@ import {
   FieldOffsets,
   isProblem,
   partitionOfId,
-  partitionOfSlot,
+  initialPartitionOf,
   type Routing,
   type TupleBytes,
 } from '@tuplet/proto';
@@ -74,6 +74,6 @@ export class Placement {
   }
 
   #ofSlot(slot: number): number {
-    return partitionOfSlot(slot, this.#partitions);
+    return initialPartitionOf(slot, this.#partitions);
   }
 }

@@ -14,7 +14,7 @@ import {
   limits,
   type MatcherSpec,
   matchTuple,
-  partitionOfSlot,
+  initialPartitionOf,
   Routing,
   type RoutingRule,
   Template,
@@ -205,7 +205,7 @@ test('§6 partitions own equal blocks of slots [6.6]', (t) => {
     const counts = Array.from({ length: partitions }, () => 0);
     let last = 1;
     for (let slot = 0; slot < limits.slotCount; slot += 1) {
-      const partition = partitionOfSlot(slot, partitions);
+      const partition = initialPartitionOf(slot, partitions);
       t.true(partition >= last && partition <= partitions);
       counts[partition - 1] = (counts[partition - 1] ?? 0) + 1;
       last = partition;

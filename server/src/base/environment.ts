@@ -90,6 +90,11 @@ export interface Disk {
   readNow(name: string, offset: number, size: number): Uint8Array;
   /** Renames a file atomically, and replaces an existing one. Safe after `syncFolder`. */
   rename(from: string, to: string): Promise<void>;
+  /**
+   * Gives a file a second name, which must not exist yet. Later changes may or may not appear under both. Safe
+   * after `syncFolder`.
+   */
+  link(from: string, to: string): Promise<void>;
   remove(name: string): Promise<void>;
   /**
    * Lists the files in a folder, sorted by name. `''` is the data folder itself. A missing folder

@@ -4,7 +4,7 @@
  */
 
 import type { Brand } from '@tuplet/proto';
-import { partitionOfId } from '@tuplet/proto';
+import { countersPerPartition, partitionOfId, partitionOfRevision } from '@tuplet/proto';
 import { assert } from './assert.ts';
 import type { Random } from './environment.ts';
 
@@ -27,7 +27,7 @@ export type TimestampMs = Brand<number, 'TimestampMs'>;
 export type Slot = Brand<number, 'Slot'>;
 /** A space, from 1. Never reused. */
 export type SpaceId = Brand<number, 'SpaceId'>;
-/** A tuple: partition × 2^44 + a counter that starts at 1. */
+/** A tuple: the partition that has written it × 2^44 + a counter that starts at 1. */
 export type TupleId = Brand<number, 'TupleId'>;
 /** A session: home partition × 2^44 + a counter that starts at 1. */
 export type SessionId = Brand<number, 'SessionId'>;
@@ -38,8 +38,6 @@ export type RouterId = number;
 /** Number that a router gives to a call. Unique in this router. */
 export type CallId = number;
 
-const countersPerPartition = 2 ** 44;
-
 /** Returns the id of a new tuple or session in a partition. */
 export function idIn(partition: PartitionId, counter: number): number {
   assert(counter > 0, 'a counter must be at least 1');
@@ -47,9 +45,14 @@ export function idIn(partition: PartitionId, counter: number): number {
   return partition * countersPerPartition + counter;
 }
 
-/** Returns the partition that an id belongs to. */
+/** Returns the home of a session, or the partition that has written a tuple. */
 export function partitionOf(id: TupleId | SessionId): PartitionId {
   return partitionOfId(id) as PartitionId;
+}
+
+/** Returns the partition in which a tuple has got this revision. A split can have moved it since. */
+export function originOf(key: { readonly tuple: TupleId; readonly revision: LogIndex }): PartitionId {
+  return partitionOfRevision(key.tuple, key.revision) as PartitionId;
 }
 
 /** Returns a random id with 32 hex digits, for a cluster or as the key of a node. */

@@ -82,6 +82,8 @@ export const snapshotTailShare = 2;
 
 /** Maximum group number. 0 is the cluster map, 1 to 256 are partitions. */
 export const groupMax = 256;
+/** Splits end at this number of partitions, because the revisions of a further child would need 53 bits. */
+export const splitPartitionsMax = 255;
 
 /**
  * Size of a log segment in bytes. Large enough that a new one is rarely needed, small enough that

@@ -12,8 +12,8 @@ export interface LevelRange {
   readonly levelMax: number;
 }
 
-/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, and 0.13.0 level 19. */
-export const levels: LevelRange = { levelMin: 16, levelMax: 19 };
+/** The levels that this version supports. Version 0.8.0 has level 16, 0.9.0 level 17, 0.11.0 level 18, 0.13.0 level 19, and 0.14.0 level 20. */
+export const levels: LevelRange = { levelMin: 16, levelMax: 20 };
 /** The simulator changes `levels`, but not what the code can write. */
 const { levelMax: newest } = levels;
 
@@ -48,6 +48,8 @@ export const featureLevels = {
   setClock: 17,
   /** The budget of a space also limits the events of its named readers, and the steps of its jobs. */
   spaceBudgets: 17,
+  /** Partitions can split. */
+  splits: 20,
 } as const;
 
 /** What to do with a cluster whose level is below `levels.levelMin`. */

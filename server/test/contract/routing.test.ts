@@ -1,7 +1,7 @@
 /** Semantics §6 against a real node: slots, partitions, pinning, maps. */
 
 import { float, t as m, type Space, TupletError, type Writable } from '@tuplet/client';
-import { encodeTuple, FieldOffsets, partitionOfSlot, Routing } from '@tuplet/proto';
+import { encodeTuple, FieldOffsets, initialPartitionOf, Routing } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { TupleState } from '@tuplet/proto/contract';
 import test from 'ava';
@@ -17,7 +17,7 @@ const admin = contract.AdminService.methods;
 function partitionOf(routing: Routing, fields: Parameters<typeof encodeTuple>[0]): number {
   const bytes = encodeTuple(fields);
   const slot = routing.slotOfTuple(bytes, new FieldOffsets().scan(bytes));
-  return partitionOfSlot(slot, 16);
+  return initialPartitionOf(slot, 16);
 }
 
 test('which tags are together is fixed when a space is created [6.1, 6.13]', async (t) => {

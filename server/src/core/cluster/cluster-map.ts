@@ -1,11 +1,17 @@
 import { equalBytes, limits } from '@tuplet/proto';
-import { assert, present } from '../../base/assert.ts';
-import type { GroupId, LogIndex, NodeId, SpaceId, TimestampMs } from '../../base/ids.ts';
-import { groupMax, replicasMax, spacesMax } from '../../base/limits.ts';
+import { assert } from '../../base/assert.ts';
+import type { GroupId, LogIndex, NodeId, PartitionId, SpaceId, TimestampMs } from '../../base/ids.ts';
+import { groupMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
 import type {
+  BeginMoveCommand,
+  BeginPairCommand,
+  BeginSplitCommand,
   BootstrapCommand,
+  EndSplitCommand,
+  PendingSplit,
+  Split,
   ClusterMapState,
   CreateSpaceCommand,
   DropMapSpaceCommand,
@@ -21,14 +27,14 @@ import type {
   SpaceQuotas,
   SpaceRecord,
 } from '../../schema/gen/map.ts';
-import { levels, levelsText, supports } from '../../schema/levels.ts';
+import { featureLevels, levels, levelsText, supports } from '../../schema/levels.ts';
 import { placeInitialReplicas } from './initial-placement.ts';
 import { bootstrapLearners } from './machines.ts';
 import { MapResults } from './map-results.ts';
 import { mergeQuotas } from './merge-quotas.ts';
 import { isPresent, type NodeOutcome, Nodes, nodeProblem } from './nodes.ts';
 import { partitionIds } from './partition-ids.ts';
-import { mapGroup, Placements } from './placements.ts';
+import { isMoving, mapGroup, Placements } from './placements.ts';
 import {
   fairProblem,
   historyProblem,
@@ -53,7 +59,7 @@ const defaultSpaceName = 'default';
 type Plain = {
   -readonly [K in keyof Omit<
     ClusterMapState,
-    'spaces' | 'dropped' | 'nodes' | 'placements' | 'results'
+    'spaces' | 'dropped' | 'nodes' | 'placements' | 'results' | 'splits' | 'pendingSplit'
   >]: ClusterMapState[K];
 };
 
@@ -87,6 +93,8 @@ export class ClusterMap {
   #nodes = new Nodes();
   #placements = new Placements();
   #results = new MapResults();
+  #splits: readonly Split[] = [];
+  #pendingSplit: PendingSplit | undefined;
   /** Computed when first needed. Never changes. */
   #initialPlaces: readonly (readonly NodeId[])[] | undefined;
   #placementVersion = 0;
@@ -105,7 +113,9 @@ export class ClusterMap {
 
   /** Replaces the contents with a snapshot from the leader. References to the map stay valid. */
   restore(state: ClusterMapState): void {
-    const { spaces, dropped, nodes, placements, results, ...plain } = state;
+    const { spaces, dropped, nodes, placements, results, splits, pendingSplit, ...plain } = state;
+    this.#splits = splits ?? [];
+    this.#pendingSplit = pendingSplit;
     this.#now = { ...plain, access: plain.access };
     for (const each of [this.#byName, this.#byId, this.#dropped]) each.clear();
     this.#rulesBytes = 0;
@@ -151,9 +161,24 @@ export class ClusterMap {
     return this.#now.clusterId;
   }
 
-  /** Number of partitions. Never changes. 0 until the cluster is created. */
+  /** Number of partitions, which is also the version of the layout. 0 until the cluster is created. */
   get partitions(): number {
+    return this.#now.partitions + this.#splits.length;
+  }
+
+  /** Number of partitions when the cluster was created. */
+  get initialPartitions(): number {
     return this.#now.partitions;
+  }
+
+  /** The published splits, the oldest first. The same array until the next one. */
+  get splits(): readonly Split[] {
+    return this.#splits;
+  }
+
+  /** The split that has begun, but is not published. */
+  get pendingSplit(): PendingSplit | undefined {
+    return this.#pendingSplit;
   }
 
   /** Planned number of replicas per partition. */
@@ -207,7 +232,8 @@ export class ClusterMap {
 
   /** The node of a replica. Undefined if the map does not contain the replica. */
   nodeOf(group: GroupId, replica: number): NodeId | undefined {
-    return this.#placements.nodeOf(group, replica);
+    const pending = this.#pendingSplit;
+    return this.#placements.nodeOf(group === pending?.child ? pending.parent : group, replica);
   }
 
   /**
@@ -219,13 +245,14 @@ export class ClusterMap {
     const { initialMembers, replicaCount } = this.#now.bootstrap;
     this.#initialPlaces ??= placeInitialReplicas(
       initialMembers,
-      this.#now.partitions,
+      this.#now.partitions + (this.#now.bootstrap.restoredSplits ?? 0),
       replicaCount,
     );
-    return present(this.#initialPlaces[group - 1], 'the group must be a partition');
+    // The child of a split begins on the nodes of its parent, and without a bootstrap.
+    return this.#initialPlaces[group - 1] ?? [];
   }
 
-  /** Increases by one whenever a space is created or dropped. */
+  /** Increases by one whenever a space is created or dropped, or a partition splits. */
   get epoch(): number {
     return this.#now.epoch;
   }
@@ -282,6 +309,8 @@ export class ClusterMap {
       nodes: this.nodes(),
       placements: this.placements(),
       results: this.#results.all(),
+      splits: this.#splits,
+      pendingSplit: this.#pendingSplit,
     };
   }
 
@@ -316,9 +345,13 @@ export class ClusterMap {
     }
     switch (command.kind) {
       case 'begin-move':
-        return this.#begun(this.#placements.begin(command, (node) => this.node(node)));
       case 'begin-pair':
-        return this.#begun(this.#placements.beginPair(command, (node) => this.node(node)));
+        return this.#begun(this.#beginMove(command));
+      case 'begin-split':
+        return this.#begun(this.#beginSplit(command));
+      case 'end-split':
+        this.#endSplit(command);
+        return { kind: 'done' };
       case 'placed': {
         const isRemoved = (node: NodeId): boolean => this.node(node)?.state === 'removed';
         if (this.#placements.placed(command, isRemoved)) this.#placementVersion += 1;
@@ -354,6 +387,41 @@ export class ClusterMap {
         this.#placementVersion += 1;
         return { kind: 'done' };
     }
+  }
+
+  #beginMove(command: BeginMoveCommand | BeginPairCommand): MapProblem | undefined {
+    const { group } = command;
+    const recordOf = (node: NodeId): NodeRecord | undefined => this.node(node);
+    if (group === this.#pendingSplit?.parent) return busy(`partition ${group} is splitting`);
+    return command.kind === 'begin-move'
+      ? this.#placements.begin(command, recordOf)
+      : this.#placements.beginPair(command, recordOf);
+  }
+
+  /** Y1: reserves the next partition. */
+  #beginSplit({ parent, cut }: BeginSplitCommand): MapProblem | undefined {
+    const placement = this.placement(parent);
+    if (this.#pendingSplit !== undefined)
+      return busy(`partition ${this.#pendingSplit.parent} is splitting`);
+    if (placement === undefined || isMoving(placement) || this.level < featureLevels.splits)
+      return busy(`replicas of partition ${parent} are moving`);
+    if (this.partitions >= splitPartitionsMax) {
+      const message = `the cluster has ${this.partitions} partitions, limit ${splitPartitionsMax}`;
+      return { reason: 'CANNOT_SPLIT', field: '', message, limit: splitPartitionsMax };
+    }
+    const child = (this.partitions + 1) as PartitionId;
+    this.#pendingSplit = { attempt: this.#now.appliedIndex, parent, child, cut };
+    return undefined;
+  }
+
+  #endSplit({ attempt, split }: EndSplitCommand): void {
+    if (attempt !== this.#pendingSplit?.attempt) return;
+    this.#pendingSplit = undefined;
+    this.#placementVersion += 1;
+    if (split === undefined) return;
+    this.#splits = [...this.#splits, split];
+    this.#placements.addChild(split.parent, split.child);
+    this.#now.epoch += 1;
   }
 
   /** The stored result of a repeated request, if any. */
@@ -429,6 +497,11 @@ export class ClusterMap {
       const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
       return { kind: 'rejected', problem };
     }
+    if (level < featureLevels.splits && (this.#splits.length > 0 || this.#pendingSplit)) {
+      const message = `partitions have split, which needs level ${featureLevels.splits}; to go back, export the spaces and import them into an older cluster`;
+      const problem = { reason: 'LEVEL_UNSUPPORTED', field: 'level', message } as const;
+      return { kind: 'rejected', problem };
+    }
     const unfit = this.nodes().filter((node) => isPresent(node) && !supports(node, level));
     if (unfit.length === 0) {
       this.#now.level = level;
@@ -480,7 +553,9 @@ export class ClusterMap {
       replicaCount,
       initialMembers: initialMembers.map(({ id, zone, machine }) => ({ id, zone, machine })),
       backup: restored?.backup ?? '',
+      restoredSplits: restored?.splits?.length || undefined,
     };
+    this.#splits = restored?.splits ?? [];
     for (const initialMember of initialMembers)
       this.#nodes.put({ ...initialMember, key: '', state: 'member' });
     this.#placements.found(
@@ -488,7 +563,7 @@ export class ClusterMap {
       this.initialMembersOf(mapGroup),
       bootstrapLearners(initialMembers),
     );
-    for (const group of partitionIds(partitions))
+    for (const group of partitionIds(this.partitions))
       this.#placements.found(group, this.initialMembersOf(group));
     this.#placementVersion += 1;
     if (restored !== undefined) {
@@ -593,6 +668,10 @@ function rulesOf({ rules, tagGroups = [] }: SpaceRecord['settings']): SpaceRecor
     fields: [],
   }));
   return [...rules, ...groups];
+}
+
+function busy(why: string): MapProblem {
+  return { reason: 'MOVE_IN_PROGRESS', field: '', message: `${why}; try again` };
 }
 
 function noSpace(name: string): MapOutcome {

@@ -103,6 +103,11 @@ export class Placements {
     this.#byGroup.set(group, { group, replicas, nextReplica, placedAt: 0 as LogIndex });
   }
 
+  /** Adds the child of a split, whose replicas are on the nodes of its parent and have the same ids. */
+  addChild(parent: GroupId, child: GroupId): void {
+    this.#byGroup.set(child, { ...this.#present(parent), group: child, placedAt: 0 as LogIndex });
+  }
+
   /** Adds a new node to group 0, as a learner. */
   addLearner(node: NodeId): void {
     const placement = this.#present(mapGroup);

@@ -4,7 +4,7 @@
  * reject the same entries.
  */
 
-import {
+import { Routing,
   checkRouting,
   encodeValue,
   failureLimitMax,
@@ -267,4 +267,9 @@ function rulesProblem(rules: readonly RoutingRule[]): MapProblem | undefined {
   const problem = checkRouting(rules);
   if (problem === null) return undefined;
   return { reason: 'ROUTING_RULE', field: `settings.${problem.field}`, message: problem.message };
+}
+
+/** Compiles the rules that map the tuples of a space to slots. */
+export function routingOf({ routingName, rules, settings }: SpaceRecord): Routing {
+  return new Routing(routingName, rules, settings.together);
 }

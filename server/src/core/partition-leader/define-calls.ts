@@ -2,7 +2,7 @@
  * Sets and lists definitions (protocol K1), and converts the rules of older versions. It handles one call at a
  * time, so each one is decided with the definitions that all earlier ones have left.
  */
-import { decodeTuple, Fifo, identityOfValue, valueText } from '@tuplet/proto';
+import { decodeTuple, Fifo, identityOfValue, type Template, valueText } from '@tuplet/proto';
 import type { RouterId, SpaceId } from '../../base/ids.ts';
 import { definitionsBytesMax } from '../../base/limits.ts';
 import type { Answer, DefinitionCall } from '../../schema/gen/coordination.ts';
@@ -12,11 +12,16 @@ import { type Conflict, existingKeys } from '../partition/definitions/define.ts'
 import {
   areEqual,
   definitionBytes,
+  hasKeyOf,
   isPlain,
   optionsOf,
 } from '../partition/definitions/definition.ts';
 import { keyText } from '../partition/definitions/keyed-changes.ts';
 import { definitionsOfRulesIn, hasOldRules } from '../partition/legacy/convert-rules.ts';
+import type { Defined } from '../partition/definitions/definitions.ts';
+import type { PartitionState } from '../partition/partition-state.ts';
+import { definitionBlocker } from '../partition/splits/blockers.ts';
+import { tagKeys } from './search/conditions.ts';
 import { isDropped, lackOfRoom, spaceDropped } from './admission.ts';
 import type { LeaderContext } from './leader-context.ts';
 
@@ -35,6 +40,8 @@ export class DefineCalls {
   isBusy = false;
   /** The epoch of the map whose rules are converted. */
   #convertedEpoch: number | undefined;
+  /** The definitions that must get `isUsedWhole`. */
+  readonly #usedWhole = new Set<Defined>();
 
   constructor(context: LeaderContext) {
     this.#context = context;
@@ -53,9 +60,28 @@ export class DefineCalls {
     this.resume();
   }
 
+  /**
+   * Semantics 6.18: call it for a template whose matches must all be in one partition. If it does not fix the
+   * key, its tags will not split.
+   */
+  keepWhole(space: SpaceId, { alternatives }: Template): void {
+    const { state, ports } = this.#context;
+    if (!state.definitions.hasSpace(space) || ports.map.level < featureLevels.splits) return;
+    const hashes = new Set<number | undefined>();
+    for (const pattern of alternatives)
+      for (const tag of tagKeys(pattern) ?? []) {
+        const defined = state.definitions.ofKey(space, tag);
+        if (defined === undefined || definitionBlocker(defined.definition) !== undefined) continue;
+        hashes.add(defined.keyed.hashPattern(pattern));
+        if (hashes.size > 1 || hashes.has(undefined)) this.#usedWhole.add(defined);
+      }
+    this.resume();
+  }
+
   /** Call it often, before writes. */
   resume(): void {
     if (!this.isBusy) this.#convertRules();
+    if (!this.isBusy && this.#usedWhole.size > 0) this.#logUse();
     while (!this.isBusy && this.#waiting.size > 0) {
       const asked = this.#waiting.shift() as Asked;
       const { space, definition } = asked.message;
@@ -69,8 +95,21 @@ export class DefineCalls {
     }
   }
 
+  #logUse(): void {
+    const [defined] = this.#usedWhole;
+    if (defined === undefined) return;
+    this.#usedWhole.delete(defined);
+    const { space } = defined;
+    if (!this.#context.state.definitions.ofSpace(space).includes(defined)) return;
+    const definition = { ...defined.definition, isUsedWhole: true };
+    this.isBusy = true;
+    this.#context.propose({ kind: 'define', space, definition, isPreparation: false }, () =>
+      this.#next(),
+    );
+  }
+
   #convertRules(): void {
-    const { state, ports, partition } = this.#context;
+    const { state, ports } = this.#context;
     const { map } = ports;
     if (map.level < featureLevels.definitions) return;
     if (map.epoch === this.#convertedEpoch && !hasOldRules(state)) return;
@@ -78,7 +117,7 @@ export class DefineCalls {
     const definitions = map.spaces().flatMap((record): SpaceDefinition[] => {
       const { id: space } = record;
       if (state.definitions.hasSpace(space) || state.dropped.has(space)) return [];
-      const all = definitionsOfRulesIn(record, partition, map.partitions);
+      const all = definitionsOfRulesIn(record, state.family.root, map.initialPartitions);
       return all.map((definition) => ({ kind: 'definition', space, definition }));
     });
     if (definitions.length === 0 && !hasOldRules(state)) return;
@@ -113,6 +152,7 @@ export class DefineCalls {
       (canChange ? undefined : needsRights) ??
       (newest?.version === definition.version ? differs(newest, definition) : undefined) ??
       leavesTags(others, definition) ??
+      needsOnePartition(state, space, definition) ??
       this.#lackOfRoom(space, others, definition);
     return rejection && { kind: 'rejected', ...rejection };
   }
@@ -189,6 +229,22 @@ function leavesTags(
   );
   if (shared === undefined) return undefined;
   const message = `${tagsText(shared)} share a definition; name all of them, or first define them without options`;
+  return { reason: 'DEFINITION_INVALID', message };
+}
+
+/** Semantics 6.19: rejects a definition that a tag cannot get after it has split. */
+function needsOnePartition(
+  state: PartitionState,
+  space: SpaceId,
+  definition: Definition,
+): RequestRejection | undefined {
+  const [cut] = definition.tags.flatMap((tag) => state.family.keyCutsOf(space, tag));
+  if (cut === undefined) return undefined;
+  const isNewlyUnique = definition.isUnique && existingKeys(state, space, definition) === undefined;
+  if (hasKeyOf(definition, cut) && !isNewlyUnique && definitionBlocker(definition) === undefined)
+    return undefined;
+  const key = cut.key.map(({ text }) => text).join(', ');
+  const message = `the tuples of ${tagsText({ ...definition, tags: cut.tags })} have split over several partitions by the key ${key}, so that key must stay, and cannot become unique or get a total limit or split: false; use a new tag, or copy the space with \`tuplet export\` and \`tuplet import\``;
   return { reason: 'DEFINITION_INVALID', message };
 }
 

@@ -1,8 +1,9 @@
 import { manyMax } from '@tuplet/proto';
-import { type PartitionId, partitionOf, type SpaceId } from '../../base/ids.ts';
+import { groupBy } from '../../base/group-by.ts';
+import { originOf, type PartitionId, type SpaceId } from '../../base/ids.ts';
 import type { ClaimsEnded, ClaimsQuery, JoinedClaim } from '../../schema/gen/coordination.ts';
 import type { ClaimKey, SettledClaim } from '../../schema/gen/log.ts';
-import type { Row } from '../partition/tuples/rows.ts';
+import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { batches, endedBy } from './entry-size.ts';
 import type { LeaderContext } from './leader-context.ts';
 
@@ -73,25 +74,30 @@ export class JoinedClaims {
   }
 
   #answerTo(from: PartitionId, claims: readonly JoinedClaim[]): ClaimsEnded {
-    const { state, partition } = this.#context;
-    const number = state.outbox.to(from).at(-1)?.number ?? 0;
-    return { kind: 'claims-ended', from: partition, number, claims: this.#ended(from, claims) };
+    const { partition } = this.#context;
+    return { kind: 'claims-ended', from: partition, number: 0, claims: this.#ended(from, claims) };
   }
 
   /**
-   * Returns the claims that end. If an anchor has itself joined a claim of another partition, that partition
-   * answers the request.
+   * Returns the claims that end. If an anchor can be in a child, or has itself joined a claim of another
+   * partition, that partition answers the request.
    */
   #ended(from: PartitionId, claims: readonly JoinedClaim[]): readonly ClaimKey[] {
+    const { state, ports } = this.#context;
+    const ending = state.outbox.namedTuples();
     const ended: ClaimKey[] = [];
-    const onward: JoinedClaim[] = [];
-    for (const { claim, anchor } of claims) {
-      const last = this.#lastAnchor(claim, anchor);
-      if (last === 'none') ended.push(claim);
-      else if (last !== 'open') onward.push({ claim, anchor: last });
+    const onward: (readonly [PartitionId, JoinedClaim])[] = [];
+    // Y7: a message that is still on its way may complete the claim.
+    for (const { claim, anchor, others = [] } of claims.filter((each) => !ending.has(each.anchor.tuple))) {
+      const isGone = state.tuples.rowOf(anchor.tuple) === noRow;
+      const [next, ...rest] = isGone ? [...others, ...state.family.heirsOf(anchor)] : [];
+      const last = next === undefined ? this.#lastAnchor(claim, anchor) : 'open';
+      if (next !== undefined) onward.push([next, { claim, anchor, others: rest }]);
+      else if (last === 'none') ended.push(claim);
+      else if (last !== 'open') onward.push([originOf(last), { claim, anchor: last }]);
     }
-    for (const [partition, others] of byPartition(onward))
-      this.#context.ports.sendLeader(partition, { kind: 'claims-query', from, claims: others });
+    for (const [partition, asked] of groupBy(onward, ([to]) => to))
+      ports.sendLeader(partition, { kind: 'claims-query', from, claims: asked.map(([, each]) => each) });
     return ended;
   }
 
@@ -101,19 +107,20 @@ export class JoinedClaims {
    * newest tuple goes all the way round.
    */
   #lastAnchor(claim: ClaimKey, anchor: ClaimKey): ClaimKey | 'open' | 'none' {
-    const { state, partition } = this.#context;
+    const { state } = this.#context;
     for (let last = anchor; ; ) {
       if (!state.isClaimed(last)) return state.isWaiting(last) ? 'open' : 'none';
       const next = state.jobs.of(state.tuples.rowOf(last.tuple)).claim?.anchor;
       if (next?.tuple === claim.tuple && next.revision === claim.revision) return 'none';
       if (next === undefined || this.#stepsLeft === 0) return 'open';
       this.#stepsLeft -= 1;
-      if (partitionOf(next.tuple) !== partition) return claim.tuple < last.tuple ? 'open' : next;
+      const isHere = state.family.isOnlyHolder(next) || state.tuples.rowOf(next.tuple) !== noRow;
+      if (!isHere) return claim.tuple < last.tuple ? 'open' : next;
       last = next;
     }
   }
 
-  /** Releases the claims, unless an outbox message that may complete them is still on its way. */
+  /** Releases the claims, unless an older version names an outbox message that may still complete them. */
   ended({ from, number, claims }: ClaimsEnded): void {
     if (this.#context.state.outbox.receivedFrom(from) >= number) this.#release(claims);
   }
@@ -144,12 +151,5 @@ export class JoinedClaims {
 
 /** Sorts claims by the partition of their anchors. */
 export function byPartition(claims: readonly JoinedClaim[]): Map<PartitionId, JoinedClaim[]> {
-  const sorted = new Map<PartitionId, JoinedClaim[]>();
-  for (const each of claims) {
-    const partition = partitionOf(each.anchor.tuple);
-    const others = sorted.get(partition);
-    if (others === undefined) sorted.set(partition, [each]);
-    else others.push(each);
-  }
-  return sorted;
+  return groupBy(claims, ({ anchor }) => originOf(anchor));
 }

@@ -14,6 +14,7 @@ import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Queues } from './queues/queues.ts';
 import { Searches } from './search/searches.ts';
 import { TupleMatcher } from './search/tuple-matcher.ts';
+import { LoadSample } from './splits/load-sample.ts';
 import { Budgets } from './space-budgets.ts';
 
 /** How long a log entry that can wait is held back for another one, in ms (semantics 4.19). */
@@ -44,6 +45,7 @@ export class LeaderContext {
   readonly defines: DefineCalls = new DefineCalls(this);
   readonly limitUpdates: LimitUpdates = new LimitUpdates(this);
   readonly budgets: Budgets = new Budgets(this);
+  readonly load: LoadSample;
   /** Tuples that have become ready or unlocked. Waiting takes may get them. */
   readonly freed: TupleId[] = [];
   /** Calls that no longer need to wait. They are decided again when the pipeline has room. */
@@ -62,6 +64,7 @@ export class LeaderContext {
     this.ports = ports;
     this.limits = state.limits;
     this.locks = new Locks(this);
+    this.load = new LoadSample(state);
     this.matcher = new TupleMatcher(state, this, 'ready');
     this.allMatcher = new TupleMatcher(state, this, 'all');
     this.queues = new Queues(this);

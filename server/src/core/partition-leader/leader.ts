@@ -5,14 +5,18 @@
  */
 
 import { unreachable } from '../../base/assert.ts';
-import type { LogIndex, RouterId, Sequence, SessionId, SpaceId } from '../../base/ids.ts';
+import type { LogIndex, PartitionId, RouterId, Sequence, SessionId, SpaceId } from '../../base/ids.ts';
 import type {
   Acknowledge,
+  Answer,
   BetweenLeaders,
   DropSpace,
+  PlanSplit,
+  SplitPlanned,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
 import type { Command } from '../../schema/gen/log.ts';
+import { earlierOf } from '../partition/apply.ts';
 import { holdsBack } from '../partition/definitions/definition.ts';
 import type { Outcome } from '../partition/outcome.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
@@ -32,12 +36,17 @@ import type { LeaderOptions, Settle } from './ports.ts';
 import type { Queue } from './queues/queue.ts';
 import { Reads } from './reads.ts';
 import { Admission, SessionHome } from './sessions.ts';
+import { isQuiet } from '../partition/splits/blockers.ts';
+import { dependsOnLayout, templateForOnePartition } from './splits/layout-checks.ts';
+import { planSplit } from './splits/plan-split.ts';
 import { Sweeps } from './sweeps.ts';
 import { Takes } from './takes.ts';
 import { WaitingJobs } from './waiting-jobs.ts';
 
 /** Current numbers of a leader, for operators. */
 export interface LeaderStats {
+  /** How many tuples this leader has changed or read. */
+  readonly work: number;
   /** Number of waiting takes and reads. */
   readonly waiters: number;
   /** Number of open offers. */
@@ -112,7 +121,29 @@ export class Leader implements RowObserver {
     this.#context.limitUpdates.refresh();
     this.#context.defines.resume();
     this.#settle();
-    if (this.#admits(from, message)) this.#dispatch(from, message);
+    const { newestChild } = this.#context.state.family;
+    if (newestChild > (message.layout ?? 0) && dependsOnLayout(message))
+      this.#context.answer(from, message.call, this.#moved(message, newestChild as PartitionId));
+    else if (this.#admits(from, message)) this.#dispatch(from, message);
+  }
+
+  /** Y4. MOVED also promises that a take has got no tuple before the split. */
+  #moved(message: ToLeader, child: PartitionId): Answer {
+    const { state } = this.#context;
+    const isKnown = message.kind === 'take' && state.sessions.known(message.operation.session);
+    return (isKnown && earlierOf(state, message.operation)) || { kind: 'moved', child };
+  }
+
+  /** Says where the partition should split. */
+  planSplit(request: PlanSplit): Omit<SplitPlanned, 'kind'> {
+    return planSplit(this.#context, request);
+  }
+
+  /** Y2: call it in each turn before a split. Returns whether the partition has finished its work for others. */
+  windDown(): boolean {
+    this.#context.proposeWaiting();
+    this.#outboxMessages.isPaused = true;
+    return isQuiet(this.#context.state);
   }
 
   /** Logs a command that belongs to no call of a router, such as the removal of finished jobs. */
@@ -283,6 +314,7 @@ export class Leader implements RowObserver {
     const ready = this.#context.matcher.indexes.stats();
     const all = this.#context.allMatcher.indexes.stats();
     return {
+      work: this.#context.load.work,
       waiters: this.#takes.count + this.#reads.count,
       offers: this.#takes.offers,
       sessions: this.#home.count,
@@ -309,6 +341,7 @@ export class Leader implements RowObserver {
 
   changed(row: Row): void {
     const { tuples } = this.#context.state;
+    this.#context.load.count(row);
     if (!tuples.rows.isReady(row)) this.removed(row);
     // Only calls that already wait must learn about the tuple. Later calls find it in the state.
     else if (this.#takes.isWaiting) this.#context.freed.push(tuples.idOf(row));
@@ -349,9 +382,8 @@ export class Leader implements RowObserver {
       case 'acknowledge':
         session = message.session;
         // A log entry could not store the low watermark of an unknown session, and an older TAKE
-        // that arrives later could get a tuple that is never returned. A session with receipts is
-        // known or has ended.
-        mustBeKnown = message.receipts.length === 0;
+        // that arrives later could get a tuple that is never returned. Receipts need no such entry.
+        mustBeKnown = message.receipts.length === 0 || message.returned.length > 0;
         break;
       default:
         return true;
@@ -367,6 +399,8 @@ export class Leader implements RowObserver {
   }
 
   #dispatch(from: RouterId, message: ToLeader): void {
+    const whole = templateForOnePartition(message);
+    if (whole !== undefined) this.#context.defines.keepWhole(whole.space, whole.template);
     switch (message.kind) {
       case 'take':
         this.#takes.take(from, message);

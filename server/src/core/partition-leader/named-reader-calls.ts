@@ -2,7 +2,7 @@
  * Creates, lists and removes named readers, and turns their events into tuples (protocol R1). Workers then
  * handle those like other jobs, so nothing here knows about consumers.
  */
-import { partitionOfSlot } from '@tuplet/proto';
+import { initialPartitionOf } from '@tuplet/proto';
 import type { PartitionId, RouterId, SpaceId } from '../../base/ids.ts';
 import { readerBytesDefault } from '../../base/limits.ts';
 import type { ReaderRequest, ReaderState } from '../../schema/gen/coordination.ts';
@@ -114,7 +114,8 @@ export class ReaderCalls {
       const tuple = maker.tupleOf(event.record, this.#context.ports.map.level);
       if (tuple !== undefined) tuples.push(tuple);
     }
-    const partition = partitionOfSlot(maker.slot, ports.map.partitions) as PartitionId;
+    // Y8: if the slot has moved, all events are forwarded, so none overtakes another.
+    const partition = initialPartitionOf(maker.slot, ports.map.initialPartitions) as PartitionId;
     const written = tuples.length > 0 ? { partition, tuples } : undefined;
     const { name, id } = reader.options;
     this.#writing.add(reader);

@@ -26,6 +26,8 @@ interface Delivery {
  * receiver has written the tuples.
  */
 export class OutboxMessages {
+  /** Whether to ignore the messages of other partitions, which they will resend. */
+  isPaused = false;
   readonly #context: LeaderContext;
   readonly #takes: Takes;
   readonly #deliveries = new Map<PartitionId, Delivery>();
@@ -104,7 +106,8 @@ export class OutboxMessages {
 
   /** D1: writes outbox messages from another partition, then confirms them. */
   receive({ from, outboxMessages }: Deliver): void {
-    const { state, ports } = this.#context;
+    const { state, ports, partition } = this.#context;
+    if (this.isPaused && from !== partition) return;
     const received = state.outbox.receivedFrom(from);
     const writing = Math.max(received, this.#writing.get(from) ?? 0);
     const unwritten = outboxMessages.filter(({ number }) => number > writing);
@@ -162,9 +165,15 @@ export class OutboxMessages {
     return this.#context.state.outbox.to(partition).at(-1)?.number ?? 0;
   }
 
+  /** Y6: a message only counts as written when the parts that were forwarded are, too. */
   #confirm(to: PartitionId): void {
     const { state, partition: from, ports } = this.#context;
-    ports.sendLeader(to, { kind: 'delivered', from, number: state.outbox.receivedFrom(to) });
+    const number = state.outbox.receivedFrom(to);
+    const forwarded = state.family.children.flatMap(({ child: partition }) => {
+      const last = state.outbox.to(partition).findLast(({ isForwarded }) => isForwarded);
+      return last === undefined ? [] : { partition, number: last.number };
+    });
+    this.whenDelivered(forwarded, () => ports.sendLeader(to, { kind: 'delivered', from, number }));
   }
 
   /** Sends the next outbox messages to a partition, unless others are on their way to it. */

@@ -21,8 +21,9 @@ export type Settle = (outcome: Outcome, index: LogIndex) => void;
 export interface MapInfo {
   /** The level of the cluster (schema/levels.ts). */
   readonly level: number;
-  /** Number of partitions. Never changes. */
   readonly partitions: number;
+  /** Number of partitions when the cluster was created. */
+  readonly initialPartitions: number;
   /** The quotas of all spaces that have any. The same object until they change. */
   readonly quotas: ReadonlyMap<SpaceId, SpaceQuotas>;
   /** The clock of the map. */

@@ -330,6 +330,7 @@ export class Reads implements RowObserver {
   #described(row: Row): StoredTuple {
     const { state } = this.#context;
     const { rows } = state.tuples;
+    this.#context.load.count(row);
     // A copy from a file can be the placeholder for a damaged one.
     if (rows.size(row) < sharedBytesMin || rows.stubBytes(row) > 0) return state.described(row);
     if (this.#copiedAt !== state.appliedIndex) this.forgetCopies();

@@ -190,8 +190,9 @@ export class Admission {
   deliverEnd(session: SessionId, dropTakes: (session: SessionId) => boolean): void {
     const { state, partition, ports } = this.#context;
     const home = partitionOf(session);
+    const children = state.family.children.map(({ child }) => child);
     const confirm = (): void =>
-      this.#context.ports.sendLeader(home, { kind: 'end-applied', session, from: partition });
+      ports.sendLeader(home, { kind: 'end-applied', session, from: partition, children });
     if (state.sessions.state(session) === 'ended') {
       confirm();
       return;
@@ -318,6 +319,7 @@ const stallMs = 1_000;
 interface Ending {
   /** Partitions that served the session and have not confirmed its end. */
   readonly left: Set<PartitionId>;
+  readonly confirmed: Set<PartitionId>;
   tellAtMs: number;
 }
 
@@ -493,8 +495,10 @@ export class SessionHome {
     if (home === undefined || this.#ending.has(session)) return;
     const left = new Set(this.#served.get(session) ?? home.touched);
     this.#served.delete(session);
-    left.delete(this.#context.partition);
-    const ending: Ending = { left, tellAtMs: 0 };
+    const { partition, state } = this.#context;
+    // Y9: the children of a partition can have inherited the session.
+    if (left.delete(partition)) for (const { child } of state.family.children) left.add(child);
+    const ending: Ending = { left, confirmed: new Set([partition]), tellAtMs: 0 };
     this.#ending.set(session, ending);
     this.#tell(session, ending);
   }
@@ -512,9 +516,15 @@ export class SessionHome {
   }
 
   /** S2: a partition has applied the end of a session. */
-  endApplied({ session, from }: EndApplied): void {
+  endApplied({ session, from, children = [] }: EndApplied): void {
     const ending = this.#ending.get(session);
     if (ending === undefined || !ending.left.delete(from)) return;
+    ending.confirmed.add(from);
+    const home = this.#context.partition;
+    for (const child of children.filter((each) => !ending.confirmed.has(each) && !ending.left.has(each))) {
+      ending.left.add(child);
+      this.#context.ports.sendLeader(child, { kind: 'deliver-end', session, home });
+    }
     if (ending.left.size === 0) this.#forget(session);
   }
 

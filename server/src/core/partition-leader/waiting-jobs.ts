@@ -137,7 +137,10 @@ export class WaitingJobs implements RowObserver {
     const { state, matcher, searches, queues, limits } = this.#context;
     const { space, count } = wait;
     if (!this.#isOpen(wait) || this.#searching.has(wait)) return;
-    if (count > 1) this.#lacking.set(wait, 1);
+    if (count > 1) {
+      this.#lacking.set(wait, 1);
+      this.#context.defines.keepWhole(space, this.#compiled(wait));
+    }
     const found = (rows: readonly Row[]): void => {
       this.#searching.delete(wait);
       if (!this.#isOpen(wait)) return;

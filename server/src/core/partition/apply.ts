@@ -56,6 +56,7 @@ import type { OperationOutcome, Outcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
 import { newContents } from './replace.ts';
 import { type ChangeResult, handedBytes, resultBytes } from './sessions.ts';
+import { forward } from './splits/forward.ts';
 import { noRow, type Row, stateNumbers } from './tuples/rows.ts';
 import { newMatches } from './write-if-absent.ts';
 
@@ -268,7 +269,8 @@ export function applyReader(state: PartitionState, command: ReaderCommand): Outc
     if (reader?.options.id !== change.id) return { kind: 'done' };
     reader.hasWritten = true;
     if (partition !== state.partition) state.outbox.add(partition, { space, tuples });
-    else for (const tuple of tuples) writeTuple(state, space, tuple);
+    else
+      for (const tuple of forward(state, partition, { space, tuples })) writeTuple(state, space, tuple);
   }
   // The counter of sessions never repeats a number, not even after a restore.
   state.readers.apply(command, () => nextSession(state));

@@ -3,6 +3,7 @@ import { matching } from '@tuplet/proto';
 import { notifyMessageBytes } from '../../base/limits.ts';
 import type { EventsOutcome, Listing, TupleSlice } from '../../schema/gen/coordination.ts';
 import type { EventPlace, StoredTuple } from '../../schema/gen/results.ts';
+import { placeOf } from './events/event-codec.ts';
 import type { PartitionState } from './partition-state.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 
@@ -11,10 +12,16 @@ const rowsMax = 1_000;
 /** Maximum number of bytes that templates compare for one slice. See `matching`. */
 const comparedMax: number = notifyMessageBytes;
 
-/** Events, present tuples, or that some of the events are no longer kept. */
+/** Where a stream is in a partition. */
+export interface ReadPlace extends EventPlace {
+  /** The newest child of the partition that the stream knows (protocol Y10). 0: none. */
+  readonly knownChild: number;
+}
+
+/** Events, present tuples, a split, or that some of the events are no longer kept. */
 export type NextRead = Exclude<EventsOutcome, { readonly kind: 'cut' }>;
 
-/** The answer while a damaged file is repaired. The stream is woken afterwards. */
+/** The answer while a damaged file is repaired, or the state is divided. The stream is woken afterwards. */
 const nothingYet: NextRead = { kind: 'events', records: [] };
 
 /**
@@ -24,15 +31,20 @@ const nothingYet: NextRead = { kind: 'events', records: [] };
  */
 export function readNext(
   state: PartitionState,
-  after: EventPlace,
+  after: ReadPlace,
   listing: Listing | undefined,
   [countMax, bytesMax]: readonly [number, number],
 ): NextRead {
-  if (state.isTainted) return nothingYet;
+  if (state.isTainted || state.division !== undefined) return nothingYet;
   // Before its first tuple, a stream needs no events.
   const needsEvents = listing === undefined || (listing.follows && listing.after > 0);
   const records = needsEvents ? state.eventLog.records(after, countMax, bytesMax) : [];
   if (records === 'compacted') return { kind: records };
+  const split = state.family.children.find(({ child }) => child > after.knownChild);
+  if (split !== undefined) {
+    const earlier = records.filter((record) => placeOf(record).revision <= split.index);
+    return earlier.length > 0 ? { kind: 'events', records: earlier } : { kind: 'split', split };
+  }
   // A replica that lags would show the tuples as they were before.
   const isBehind = state.appliedIndex < after.revision;
   if (records.length > 0 || listing === undefined || isBehind) return { kind: 'events', records };

@@ -1,6 +1,6 @@
 import { NumberMap } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import type { PartitionId } from '../../base/ids.ts';
+import type { PartitionId, TupleId } from '../../base/ids.ts';
 import { groupMax } from '../../base/limits.ts';
 import type { OutboxMessage } from '../../schema/gen/log.ts';
 import type { OutboxMessagePlace } from '../../schema/gen/results.ts';
@@ -39,6 +39,16 @@ export class Outbox {
   /** The outbox messages for a partition, the oldest first. */
   to(partition: PartitionId): readonly OutboxMessage[] {
     return this.#outboxMessages.get(partition) ?? [];
+  }
+
+  /** The tuples whose claims or waits the outbox messages end. */
+  namedTuples(): ReadonlySet<TupleId> {
+    const named = new Set<TupleId>();
+    for (const { completed, wait } of this.#outboxMessages.values().flat()) {
+      for (const { tuple } of completed?.claims ?? []) named.add(tuple);
+      if (wait?.kind === 'end') named.add(wait.job.tuple);
+    }
+    return named;
   }
 
   /** Adds an outbox message and returns its number. The tuples are copied. */

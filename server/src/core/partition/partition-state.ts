@@ -15,6 +15,7 @@ import type {
   OpenSessionCommand,
   PermitsCommand,
 } from '../../schema/gen/log.ts';
+import type { Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { featureLevels, levels } from '../../schema/levels.ts';
 import {
@@ -62,6 +63,9 @@ import { allPartitions, handedBytes, Sessions } from './sessions.ts';
 import { setClock } from './set-clock.ts';
 import { SnapshotCut } from './snapshot/snapshot.ts';
 import { stateHashOf } from './snapshot/state-hash.ts';
+import type { Division } from './splits/division.ts';
+import { Family } from './splits/family.ts';
+import { applySplit } from './splits/split.ts';
 import { noRow, type Row } from './tuples/rows.ts';
 import { TupleStore, type TupleUse } from './tuples/tuple-store.ts';
 
@@ -82,6 +86,8 @@ const snapshotItemBytes = 32;
 
 interface SpaceOptions {
   readonly partition: PartitionId;
+  /** See `Family.splits`. */
+  readonly splits?: readonly Split[] | undefined;
   /** Limits that replace those in `base/limits.ts`. They must be equal on all replicas. */
   readonly limits?: Partial<StateLimits>;
   /** Reads the files of this node. Undefined if the state never has data in files. */
@@ -97,6 +103,7 @@ export class PartitionState {
   readonly partition: PartitionId;
   /** Limits of the state and its leader. */
   readonly limits: StateLimits;
+  readonly family: Family;
   readonly tuples: TupleStore;
   /** What this replica has in files. */
   readonly files: PartitionFiles;
@@ -142,12 +149,20 @@ export class PartitionState {
   /** The last assigned ids. */
   tupleCounter = 0;
   sessionCounter = 0;
+  /** The last attempt to split that the log contains. 0: none. */
+  splitAttempt = 0;
+  /** Set from the entry of a split until `divide` is complete. Nothing else must use the state meanwhile. */
+  division: Division | undefined;
+  readonly #options: SpaceOptions;
 
-  constructor({ partition, limits: changed, read }: SpaceOptions) {
+  constructor(options: SpaceOptions) {
+    const { partition, splits, limits: changed, read } = options;
+    this.#options = options;
     this.partition = partition;
+    this.family = new Family(partition, splits);
     this.limits = { ...limits, ...changed };
     this.files = new PartitionFiles(read);
-    this.tuples = new TupleStore(partition, this.files, this.limits.largeBytesMin);
+    this.tuples = new TupleStore(this.family, this.files, this.limits.largeBytesMin);
     this.sessions = new Sessions(partition, this.limits);
     this.requests = new RequestResults(this.limits);
     this.eventLog = new EventLog(this.limits);
@@ -167,9 +182,15 @@ export class PartitionState {
     };
   }
 
+  /** A partition without data that has this one as its parent. */
+  emptyChild(partition: PartitionId): PartitionState {
+    return new PartitionState({ ...this.#options, partition, splits: this.family.splits });
+  }
+
   /** Applies the entry at `index`. It must be the next one after the last applied entry. */
   apply(index: LogIndex, entry: Entry): Outcome {
     assert(index === this.appliedIndex + 1, 'entries must be applied in order, each only once');
+    assert(this.division === undefined, 'a split must be complete before the next entry');
     const { misses } = this.files;
     this.appliedIndex = index;
     const lastMs = this.timestampMs;
@@ -188,6 +209,8 @@ export class PartitionState {
       this.takeLimits.endPostponing();
       this.jobs.forgetAttempts((space) => !this.finished.spaces.has(space));
     }
+    if (entry.level < featureLevels.splits && this.level >= featureLevels.splits)
+      this.definitions.forgetUses();
     if (entry.level >= featureLevels.jobLife && this.level < featureLevels.jobLife)
       for (const row of this.jobs.rows()) this.jobs.set(row, withoutOldSteps(this.jobs.of(row)));
     this.level = entry.level;
@@ -449,6 +472,8 @@ function applyCommand(state: PartitionState, command: Command): Outcome {
       return applyDefine(state, command);
     case 'keyed':
       return applyKeyed(state, command);
+    case 'split':
+      return applySplit(state, command);
     case 'permits': // P1
       countPermits(state, command);
       return { kind: 'done' };

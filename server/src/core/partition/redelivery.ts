@@ -37,6 +37,13 @@ export class Returns {
     return this.#rows.items();
   }
 
+  /** Empties the queue, and returns its rows. */
+  takeAll(): readonly Row[] {
+    const rows = this.#rows.items();
+    this.#rows.clear();
+    return rows;
+  }
+
   /** Adds rows at the end of the queue. */
   add(rows: readonly Row[]): void {
     for (const row of rows) this.#rows.push(row);

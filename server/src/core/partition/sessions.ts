@@ -69,6 +69,8 @@ export interface KnownSession {
   readonly operations: NumberMap<OperationRecord>;
   /** Total size of all operations, in bytes. */
   bytes: number;
+  /** Y3: a split may have divided the tuples of the takes up to this one. 0: none. */
+  dividedTake: Sequence | 0;
 }
 
 /**
@@ -238,8 +240,11 @@ export class Sessions {
       return this.#ended.has(operation.session) ? 'ended' : 'unknown-session';
     const { sequence } = operation;
     const lowWatermark = Math.max(known.lowWatermark, operation.lowWatermark);
-    if (sequence < lowWatermark || known.operations.get(sequence) === closedOperation)
-      return 'closed';
+    if (sequence < lowWatermark) return 'closed';
+    const record = known.operations.get(sequence);
+    if (sequence <= known.dividedTake && record !== undefined && record.change === undefined)
+      return 'divided';
+    if (record === closedOperation) return 'closed';
     return sequence - lowWatermark < this.#operationsMax ? 'ok' : 'busy';
   }
 
@@ -337,11 +342,20 @@ export class Sessions {
     return held;
   }
 
+  /** Y3: stores that this partition may have only some tuples of a take. */
+  divideTake(session: SessionId, sequence: Sequence | 0): void {
+    const known = this.known(session);
+    if (known === undefined || sequence <= known.dividedTake) return;
+    this.beforeChange?.(known);
+    known.dividedTake = sequence;
+  }
+
   /** S1: stores that the session is open, unless it has ended. Returns whether it is open. */
   know(id: SessionId, lowWatermark: Sequence = firstSequence): boolean {
     if (this.#ended.has(id)) return false;
     const operations = new NumberMap<OperationRecord>();
-    if (!this.#known.has(id)) this.#known.set(id, { id, lowWatermark, operations, bytes: 0 });
+    if (!this.#known.has(id)) 
+ this.#known.set(id, { id, lowWatermark, operations, bytes: 0, dividedTake: 0 });
     return true;
   }
 

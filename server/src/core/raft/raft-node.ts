@@ -217,6 +217,13 @@ export class RaftNode extends RaftState {
     return true;
   }
 
+  /** Leader: starts an election that the followers do not ignore, to lead again in a later term. */
+  renewTerm(): void {
+    if (this.role !== Role.leader) return;
+    this.resign();
+    campaign(this, true);
+  }
+
   /** Starts an election now. */
   campaign(): CampaignOutcome {
     return campaign(this, false);

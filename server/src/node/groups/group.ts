@@ -131,8 +131,8 @@ interface Leadership {
    * (L1).
    */
   leadIndex: LogIndex;
-  /** Index of the last entry that sets the clock, or 0. Until it is applied, there are two clocks. */
-  setClockIndex: number;
+  /** Index of the last entry that must be applied before the leader takes further work, or 0. */
+  barrierIndex: number;
 }
 
 /**
@@ -242,6 +242,11 @@ export abstract class Group<Command, Outcome = unknown> {
     return false;
   }
 
+  /** Whether a snapshot can be written now. */
+  get canSnapshot(): boolean {
+    return !this.isTainted;
+  }
+
   /** The last entry that was applied correctly. */
   get soundIndex(): number {
     return this.appliedIndex - (this.isTainted ? 1 : 0);
@@ -311,10 +316,10 @@ export abstract class Group<Command, Outcome = unknown> {
     return this.#lastTimestamp.sinceMs;
   }
 
-  /** Whether the group accepts new work: it serves calls, and is not handing over its leadership or setting its clock. */
+  /** Whether the group accepts new work: it serves calls, and is not handing over its leadership, setting its clock or splitting. */
   get takesWork(): boolean {
     if (this.epoch === undefined || this.#handOver !== undefined) return false;
-    return this.appliedIndex >= this.#leading().setClockIndex;
+    return this.appliedIndex >= this.#leading().barrierIndex;
   }
 
   /** Term of the last applied entry. 0 if there is none. */
@@ -365,9 +370,13 @@ export abstract class Group<Command, Outcome = unknown> {
    * clock.
    */
   protected proposeClock(command: Command, byMs: number, nowMs: number): void {
-    const leadership = this.#leading();
-    leadership.setClockIndex = this.propose(command, nowMs);
-    leadership.timestamps.move(byMs);
+    this.proposeBarrier(command, nowMs);
+    this.#leading().timestamps.move(byMs);
+  }
+
+  /** Proposes a command, and takes no work until it is applied. */
+  protected proposeBarrier(command: Command, nowMs: number): void {
+    this.#leading().barrierIndex = this.propose(command, nowMs);
   }
 
   /**
@@ -636,7 +645,7 @@ export abstract class Group<Command, Outcome = unknown> {
     const wallMs = canSet && votedMs - lastTimestampMs > outageMsMax ? lastTimestampMs : votedMs;
     const timestamps = new TimestampClock({ lastTimestampMs, wallMs, nowMs });
     const leadIndex = Number.MAX_SAFE_INTEGER as LogIndex;
-    const leadership: Leadership = { term, timestamps, leadIndex, setClockIndex: 0 };
+    const leadership: Leadership = { term, timestamps, leadIndex, barrierIndex: 0 };
     this.#leadership = leadership;
     this.#ledTerm = term;
     leadership.leadIndex = this.propose(this.leadCommand, nowMs);

@@ -25,6 +25,8 @@ import { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
 import type { SnapshotSender } from './snapshots/snapshot-sender.ts';
 import { Snapshotter } from './snapshots/snapshotter.ts';
 import { Quotas } from './space-quotas.ts';
+import { Splitter } from './splitter.ts';
+import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { Spiller } from './spiller.ts';
 
 export interface HostParts {
@@ -43,6 +45,7 @@ export interface HostParts {
   readonly eraser: Eraser;
   readonly dispatcher: Dispatcher;
   readonly replicas: Replicas;
+  readonly splitter: Splitter;
   readonly room: FullNode;
   readonly quotas: Quotas;
   readonly starter: GroupStarter;
@@ -69,9 +72,11 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
   const isMemoryFull = (): boolean => options.isMemoryFull?.() === true;
   const onFatal = (error: Error): void => life.fail(error);
   const onWarning = (message: string): void => options.onWarning?.(message);
-  const eventBytesMax = (): number => {
+  // All replicas must get the same limit, so it depends on the splits that the state knows.
+  const eventBytesMax = (state?: PartitionState): number => {
     const { allEventsBytesMax = Number.POSITIVE_INFINITY } = options;
-    const fittingBytes = Math.floor(allEventsBytesMax / cluster.partitions);
+    const known = state ? (state.family.splits.at(-1)?.child ?? cluster.initialPartitions) : cluster.partitions;
+    const fittingBytes = Math.floor(allEventsBytesMax / known);
     return Math.min(stateLimits.eventBytesMax ?? limits.eventBytesMax, fittingBytes);
   };
 
@@ -113,6 +118,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
       routers.announce(partition, epoch);
       starter.partitionServes();
     },
+    divide: (group) => splitter.divide(group),
     lost: (tuple, space) => {
       const message = `tuple ${tuple} of space ${cluster.spaceById(space)?.name ?? space} is lost`;
       onEvent?.({ kind: 'loss', of: 'tuple', message });
@@ -171,6 +177,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
   const scrubber = new Scrubber(options, running);
   const clusterSnapshots = new ClusterSnapshotParts(clock, { ...running, dispatcher });
   const replicas = new Replicas(running, maker);
+  const splitter = new Splitter(options, { ...running, replicas }, recovered);
   const starter = new GroupStarter(options, { ...running, replicas }, recovered);
 
   return {
@@ -184,6 +191,7 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
     scrubber,
     clusterSnapshots,
     replicas,
+    splitter,
     starter,
     snapshotSender: maker.snapshotSender,
     eventBytesMax,

@@ -24,7 +24,7 @@ import type {
   FromLeader,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command, LeadCommand } from '../../schema/gen/log.ts';
+import type { Command, LeadCommand, SplitCommand } from '../../schema/gen/log.ts';
 import { readEntry, writeEntry } from '../../schema/gen/log.ts';
 import type { FullNode } from './full-disk-or-memory.ts';
 import {
@@ -40,6 +40,12 @@ import type { Slice } from './loop/slice.ts';
 import type { Replica } from './replica.ts';
 import { Proposed, type Quotas } from './space-quotas.ts';
 
+/**
+ * How long a leader waits for its outbox before it rejects a split, in ms. Calls wait meanwhile, so another
+ * partition without a leader must not delay them for long.
+ */
+const windDownMsMax = 500;
+
 /** Callbacks from a partition to its host. */
 export interface PartitionHooks {
   /** Sends an answer to a router. It leaves at the end of the turn. */
@@ -49,7 +55,7 @@ export interface PartitionHooks {
   readonly room: Pick<FullNode, 'fullFor' | 'mayGetRoom' | 'usedReserveBytes' | 'doneBytesMax'>;
   readonly memoryText?: LeaderPorts['memoryText'];
   /** How many bytes of events the partition keeps. Default: the limit of its state. */
-  eventBytesMax?(): number;
+  eventBytesMax?(state: PartitionState): number;
   /** The groups with a damaged file. */
   readonly damaged: { has(group: GroupId): boolean };
   readonly quotas?: Pick<
@@ -61,6 +67,8 @@ export interface PartitionHooks {
   serving(partition: PartitionId, epoch: Term): void;
   /** The partition no longer serves on this node. */
   steppedDown(partition: PartitionId, epoch: Term): void;
+  /** The entry of a split is applied, so the state must be divided. */
+  divide?(group: PartitionGroup): void;
   /** A tuple is removed, because no replica has an intact copy. */
   lost?(tuple: TupleId, space: SpaceId): void;
   /** A session has ended. Called only on the leader of its home partition. */
@@ -87,6 +95,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
   lost: readonly TupleId[] = [];
   /** Set when tuples of a dropped space were removed. The `Eraser` clears it. */
   hasDropped = false;
+  /** How many of its children this node has not stored yet. */
+  unstoredChildren = 0;
   protected readonly writeEntry: typeof writeEntry = writeEntry;
   readonly #hooks: PartitionHooks;
   readonly #pipeline: PipelineLimits;
@@ -95,6 +105,10 @@ export class PartitionGroup extends Group<Command, Outcome> {
   #leader: Leader | undefined;
   /** The entries after `from` up to `to` have only logged the clock. */
   #idle = { from: 0, to: 0 };
+  /** The split that the leader logs when it has finished its work, or rejects at `untilMs`. */
+  #nextSplit: { readonly command: SplitCommand; readonly untilMs: number } | undefined;
+  /** The term in which this replica has last proposed a split. */
+  #splitTerm = 0;
   #nowMs = 0;
 
   constructor(options: {
@@ -120,7 +134,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** A state can be loaded before the node knows the number of partitions, on which this limit depends. */
   #limitEvents(): void {
-    const eventBytesMax = this.#hooks.eventBytesMax?.();
+    const eventBytesMax = this.#hooks.eventBytesMax?.(this.#state);
     if (eventBytesMax !== undefined) Object.assign(this.#state.limits, { eventBytesMax });
   }
 
@@ -141,6 +155,16 @@ export class PartitionGroup extends Group<Command, Outcome> {
     return this.#state.isTainted || this.#hooks.damaged.has(this.id);
   }
 
+  /** Y1: until then, the log must keep the entry of a split, so that each replica can still create the child. */
+  override get canSnapshot(): boolean {
+    const isPublished = this.#state.family.newestChild <= this.#hooks.map.partitions;
+    return super.canSnapshot && isPublished && this.unstoredChildren === 0;
+  }
+
+  override get hasCommitted(): boolean {
+    return super.hasCommitted && this.#state.division === undefined;
+  }
+
   protected override acceptTaint(): void {
     this.#state.isTainted = false;
   }
@@ -157,7 +181,8 @@ export class PartitionGroup extends Group<Command, Outcome> {
 
   /** Whether `drain` has work to do. */
   get wantsDrain(): boolean {
-    if (this.waitingCount === 0 || !this.takesWork || !this.#hasRoom()) return false;
+    const count = this.#nextSplit === undefined ? this.waitingCount : this.fromLeaders.size;
+    if (count === 0 || !this.takesWork || !this.#hasRoom()) return false;
     // Other replicas may have applied more, because a majority can have an entry before the leader's
     // own disk has it. The leader must apply these entries before it searches, or it would miss
     // their tuples (I5).
@@ -233,7 +258,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       const between = this.fromLeaders.shift();
       if (between !== undefined) leader.receiveLeader(between);
       else {
-        const waiting = this.inbox.shift();
+        const waiting = this.#nextSplit === undefined ? this.inbox.shift() : undefined;
         if (waiting === undefined) return;
         const { from, message } = waiting;
         if (message === undefined) leader.routerGone(from);
@@ -250,6 +275,30 @@ export class PartitionGroup extends Group<Command, Outcome> {
     leader?.flush();
     // Unfinished searches must continue in the next turn, even if nothing else happens.
     if (leader?.hasSlices === true) this.touched = true;
+    if (leader !== undefined && this.#nextSplit !== undefined) this.#resumeSplit(leader, nowMs);
+  }
+
+  /**
+   * Y2: stops to read the calls of routers, and logs the split when the leader has finished its work. Call it
+   * until the state has this attempt. Does nothing unless the group takes work.
+   */
+  split(command: SplitCommand, nowMs: number): void {
+    this.settleRole(nowMs);
+    if (!this.takesWork) return;
+    this.#nextSplit ??= { command, untilMs: nowMs + windDownMsMax };
+    this.touched = true;
+  }
+
+  #resumeSplit(leader: Leader, nowMs: number): void {
+    const { command, untilMs } = present(this.#nextSplit, 'a split must be due');
+    const isDone = leader.windDown() && this.inFlightEntries === 0;
+    if (!isDone && nowMs < untilMs) return;
+    // No entry must follow the split, because it could be for a tuple of the child.
+    leader.stepDown();
+    this.#leader = undefined;
+    this.#nextSplit = undefined;
+    this.#splitTerm = this.replica.term;
+    this.proposeBarrier(isDone ? command : { ...command, cut: undefined }, nowMs);
   }
 
   /** Calls `done` with whether the command had its effect, unless the leadership ends before that is known. */
@@ -367,6 +416,15 @@ export class PartitionGroup extends Group<Command, Outcome> {
     const outcome = this.#state.apply(index, entry);
     if (entry.settle !== undefined) this.proposed?.applied(entry.command);
     if (!this.isDamaged) this.#leader?.applied(index, entry, outcome);
+    if (entry.command.kind === 'split') this.#splitApplied();
+  }
+
+  /** Routers resend their calls to a leader with a new term, and so learn of the child. */
+  #splitApplied(): void {
+    if (this.#splitTerm === this.replica.term && this.epoch !== undefined) this.replica.renewTerm();
+    if (this.#state.division === undefined) return;
+    this.#limitEvents();
+    this.#hooks.divide?.(this);
   }
 
   /**
@@ -412,6 +470,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
   protected override endLeading(term: Term): void {
     this.#leader?.stepDown();
     this.#leader = undefined;
+    this.#nextSplit = undefined;
     this.proposed = undefined;
     this.fromLeaders.clear();
     for (let next = this.inbox.shift(); next !== undefined; next = this.inbox.shift()) {
@@ -471,7 +530,7 @@ export class PartitionGroup extends Group<Command, Outcome> {
       map,
       propose: (command, settle) => {
         if (tuples.spilledBytes > 0) this.#readAhead(command);
-        if (this.isDamaged) return;
+        if (this.isDamaged || this.#leader === undefined) return;
         const logged = this.#log(command, settle);
         if (map.quotas.size === 0) return;
         this.proposed ??= new Proposed();

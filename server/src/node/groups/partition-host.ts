@@ -20,10 +20,12 @@ import type {
   Copy,
   CopyKey,
   Full,
+  PlanSplit,
   SpaceUse,
   ToLeader,
 } from '../../schema/gen/coordination.ts';
-import type { Command } from '../../schema/gen/log.ts';
+import type { Command, SplitCommand } from '../../schema/gen/log.ts';
+import type { Split } from '../../schema/gen/map.ts';
 import type { GroupsLoad } from './groups.ts';
 import type { HostOptions } from './host-options.ts';
 import { createHostParts, type HostParts } from './host-parts.ts';
@@ -305,6 +307,25 @@ export class PartitionHost {
     this.#parts.replicas.create(partition, replica, made);
   }
 
+  /** Whether this node will create its replica of a child itself, because its replica of the parent has not split yet. */
+  awaitsSplit({ parent, child, index }: Split): boolean {
+    const group = this.#parts.groups.partition(parent);
+    return this.#parts.splitter.isCreating(child) || (group !== undefined && group.appliedIndex < index);
+  }
+
+  /** See `Leader.planSplit`. Undefined if this node does not lead the partition. */
+  planSplit(request: PlanSplit): ReturnType<Leader['planSplit']> | undefined {
+    return this.#parts.groups.partition(request.partition)?.leader?.planSplit(request);
+  }
+
+  /** See `PartitionGroup.split`. */
+  split(partition: PartitionId, command: SplitCommand): void {
+    const { life, groups, loop } = this.#parts;
+    const group = life.isServing ? groups.partition(partition) : undefined;
+    group?.split(command, loop.nowMs);
+    loop.wake(group);
+  }
+
   /** Removes this node's replica of a partition and all its data. Its id is never used again. */
   removeReplica(partition: PartitionId): Promise<void> {
     return this.#parts.replicas.remove(partition);
@@ -527,6 +548,7 @@ export class PartitionHost {
     this.#parts.clusterSnapshots.endAll();
     await this.#parts.starter.restored;
     await this.#parts.loop.drain();
+    await this.#parts.splitter.stop();
     await this.#parts.scrubber.stop();
     await this.#parts.spiller.stop();
     await this.#parts.snapshotter.stop();

@@ -47,7 +47,9 @@ export class Replicas {
       return;
     }
     if (!this.#parts.life.runs) return;
-    this.#parts.storage.log.append([joiningWrite(partition, replica)], () => {
+    // After a crash during a split, the log can have the empty replica already.
+    const isKnown = this.#parts.storage.log.replicaOf(partition)?.replica === replica;
+    this.#parts.storage.log.append(isKnown ? [] : [joiningWrite(partition, replica)], () => {
       if (!this.#parts.life.runs) return;
       this.add({ start: joiningStart(partition, replica), past: noPast });
       made();

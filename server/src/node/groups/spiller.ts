@@ -82,6 +82,11 @@ export class Spiller {
     await this.#running;
   }
 
+  /** Resolves when the current step has ended, if it can be for this group. Later ones leave out a state that is being divided. */
+  async idle(group: PartitionGroup): Promise<void> {
+    if (group.state.tuples.largeBytes + group.state.tuples.spilledBytes > 0) await this.#running;
+  }
+
   #poke(): void {
     if (this.#running !== undefined || this.#isStopping || !this.#parts.life.isServing) return;
     const work = this.#due();
@@ -114,7 +119,7 @@ export class Spiller {
     if (isFull && groups.all.some((each) => each.unusedFileBytes + each.olderFileBytes > 0))
       return undefined;
     for (const group of groups.partitions) {
-      if (group.isDamaged) continue;
+      if (group.isDamaged || group.state.division !== undefined) continue;
       const stale = isFull ? [] : this.#parts.eraser.filesToEmpty(group);
       if (stale.length > 0) return this.#erase(group, stale);
       const sparse = this.#sparse(group, isFull);
@@ -162,6 +167,7 @@ export class Spiller {
     for (const group of this.#parts.groups.partitions) {
       const { tuples } = group.state;
       excess += tuples.largeBytes;
+      if (group.state.division !== undefined) continue;
       if (tuples.largeBytes > (largest?.state.tuples.largeBytes ?? 0)) largest = group;
     }
     if (largest === undefined || excess <= 0) return undefined;

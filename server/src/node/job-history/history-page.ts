@@ -2,6 +2,7 @@
 import { DecodeError, Reader, Writer } from '@tuplet/proto';
 import type { Clock } from '../../base/environment.ts';
 import type { NodeId, PartitionId } from '../../base/ids.ts';
+import { groupMax } from '../../base/limits.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import type {
@@ -45,7 +46,7 @@ export interface HistoryPage {
 
 export interface PageSources {
   readonly clock: Pick<Clock, 'monotonicMs'>;
-  readonly map: Pick<ClusterMap, 'partitions' | 'placement' | 'node'>;
+  readonly map: Pick<ClusterMap, 'partitions' | 'initialPartitions' | 'placement' | 'node'>;
   /** The node that leads a partition, if it is known and reachable. */
   readonly leaderOf: (partition: PartitionId) => NodeId | undefined;
   readonly invoke: PeerRpc['invoke'];
@@ -70,7 +71,7 @@ export async function historyPage(
   { query, max, cursor, removes, isCancelled }: PageRequest,
 ): Promise<HistoryPage | Failure> {
   const { clock, map } = sources;
-  const begun = cursor === '' ? start(map.partitions) : parsed(cursor, query, map.partitions);
+  const begun = cursor === '' ? start(map.partitions) : parsed(cursor, query, map.initialPartitions);
   if (begun === undefined) return invalidCursor;
   let { sinceMs, isCut } = begun;
   const endMs = clock.monotonicMs() + pageMs;
@@ -217,13 +218,13 @@ function parsed(cursor: string, { space }: HistoryQuery, partitions: number): Pr
   try {
     if (reader.uint64() !== space) return undefined;
     const [sinceMs, isCut] = [reader.uint64(), reader.uint64() > 0];
-    const all = partitionIds(partitions).map((partition) => ({
-      partition,
-      jobs: [],
-      before: reader.uint64(),
-      restMs: reader.uint64(),
-    }));
-    const isValid = reader.position === reader.end && sinceMs < 2 ** 47;
+    const all: Source[] = [];
+    // Partitions that have split off since the first page have only newer jobs.
+    while (reader.position < reader.end && all.length < groupMax) {
+      const partition = (all.length + 1) as PartitionId;
+      all.push({ partition, jobs: [], before: reader.uint64(), restMs: reader.uint64() });
+    }
+    const isValid = reader.position === reader.end && all.length >= partitions && sinceMs < 2 ** 47;
     return isValid ? { all, sinceMs, isCut } : undefined;
   } catch (error) {
     if (error instanceof DecodeError) return undefined;

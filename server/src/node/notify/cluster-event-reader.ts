@@ -6,7 +6,7 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import type { LogIndex, NodeId, PartitionId } from '../../base/ids.ts';
 import { placeOf } from '../../core/partition/events/event-codec.ts';
 import { comparePlaces } from '../../core/partition/events/event-log.ts';
-import { type NextRead, readNext } from '../../core/partition/notify-listing.ts';
+import { type NextRead, type ReadPlace, readNext } from '../../core/partition/notify-listing.ts';
 import type { EventsOutcome, Listing } from '../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import type { EventHost } from '../peer-rpc/handlers.ts';
@@ -129,7 +129,7 @@ export class ClusterEventReader implements EventReader {
   }
 
   read(
-    after: EventPlace,
+    after: ReadPlace,
     eventsMax: number,
     bytesMax: number,
     listing?: Listing,
@@ -167,7 +167,7 @@ export class ClusterEventReader implements EventReader {
   }
 
   #invoke(
-    after: EventPlace | undefined,
+    after: ReadPlace | undefined,
     hear: (outcome: EventsOutcome | undefined) => void,
     listing?: Listing,
   ): void {
@@ -189,7 +189,8 @@ export class ClusterEventReader implements EventReader {
     };
     if (node === undefined) answered(undefined);
     else {
-      const what = { partition: this.#partition, after, bytesMax: this.#pageBytes, listing };
+      const knownChild = after?.knownChild || undefined;
+      const what = { partition: this.#partition, after, bytesMax: this.#pageBytes, listing, knownChild };
       invoke(node, { kind: 'read-events', ...what }, (found) => answered(found?.outcome));
     }
   }
@@ -198,7 +199,7 @@ export class ClusterEventReader implements EventReader {
    * Requests the events after a position, and retries by itself. If it left the retries to the
    * consumer, the consumer's pauses would count as time without an answer.
    */
-  #fetch(after: EventPlace, listing: Listing | undefined): void {
+  #fetch(after: ReadPlace, listing: Listing | undefined): void {
     const heard = (outcome: EventsOutcome | undefined): void => {
       if (outcome !== undefined && outcome.kind !== 'cut') this.#page = outcome;
       else {
@@ -224,13 +225,14 @@ export class ClusterEventReader implements EventReader {
 /** What a stream has not read yet of another node's answer. Undefined: nothing. */
 function unreadOf(
   page: NextRead | undefined,
-  after: EventPlace,
+  after: ReadPlace,
   listing: Listing | undefined,
 ): NextRead | undefined {
   if (page?.kind === 'events') {
     const records = page.records.filter((record) => comparePlaces(placeOf(record), after) > 0);
     return records.length === 0 ? undefined : { kind: 'events', records };
   }
+  if (page?.kind === 'split' && page.split.child <= after.knownChild) return undefined;
   if (page?.kind !== 'tuples') return page;
   // In the meantime, the stream may have read a local replica.
   const isOld = listing === undefined || page.revision < after.revision;

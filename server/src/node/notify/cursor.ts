@@ -16,6 +16,8 @@ export interface Place {
    * tuples up to this one.
    */
   readonly listed: number;
+  /** The newest child of the partition that the stream knows. 0: none. */
+  readonly knownChild: number;
 }
 
 /** Higher than any id: the stream has no more present tuples to send. */
@@ -32,20 +34,25 @@ interface Cursor {
 const formatVersion = 1;
 /** The format until all present tuples were sent. */
 const listingVersion = 2;
+/** The format once a partition has split. */
+const splitVersion = 3;
 
 /** Encodes a cursor: a version, then numbers. Needs about 10 bytes per partition. */
 export function encodeCursor({ clusterId, space, places }: Cursor): Uint8Array {
   const isListing = [...places.values()].some(({ listed }) => listed !== allListed);
+  const hasSplit = [...places.values()].some(({ knownChild }) => knownChild > 0);
+  const version = hasSplit ? splitVersion : isListing ? listingVersion : formatVersion;
   const writer = new Writer(64 + 20 * places.size);
-  writer.uint32(isListing ? listingVersion : formatVersion);
+  writer.uint32(version);
   writer.string(clusterId);
   writer.uint32(space);
   writer.uint32(places.size);
-  for (const [partition, { revision, position, listed }] of places) {
+  for (const [partition, { revision, position, listed, knownChild }] of places) {
     writer.uint32(partition);
     writer.uint64(revision);
     writer.uint32(position);
-    if (isListing) writer.uint64(listed);
+    if (version >= listingVersion) writer.uint64(listed);
+    if (hasSplit) writer.uint32(knownChild);
   }
   return writer.finish();
 }
@@ -62,7 +69,7 @@ export function decodeCursor(bytes: Uint8Array): Cursor | undefined {
 
 function read(reader: Reader): Cursor | undefined {
   const version = reader.uint32();
-  if (version !== formatVersion && version !== listingVersion) return undefined;
+  if (version < formatVersion || version > splitVersion) return undefined;
   const clusterId = reader.string();
   const space = reader.uint32() as SpaceId;
   const places = new Map<PartitionId, Place>();
@@ -70,8 +77,9 @@ function read(reader: Reader): Cursor | undefined {
     const partition = reader.uint32() as PartitionId;
     const revision = reader.uint64() as LogIndex;
     const position = reader.uint32();
-    const listed = version === listingVersion ? reader.uint64() : allListed;
-    places.set(partition, { revision, position, listed });
+    const listed = version >= listingVersion ? reader.uint64() : allListed;
+    const knownChild = version === splitVersion ? reader.uint32() : 0;
+    places.set(partition, { revision, position, listed, knownChild });
   }
   return reader.position === reader.end ? { clusterId, space, places } : undefined;
 }

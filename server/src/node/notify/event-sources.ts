@@ -1,7 +1,7 @@
 /** How notify streams read the events of partitions, from a replica on this node or another one. */
 
 import type { PartitionId } from '../../base/ids.ts';
-import type { NextRead } from '../../core/partition/notify-listing.ts';
+import type { NextRead, ReadPlace } from '../../core/partition/notify-listing.ts';
 import type { Listing } from '../../schema/gen/coordination.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 
@@ -39,7 +39,7 @@ export interface EventReader {
    * With `listing`, returns present tuples if there are no events, with the same limits.
    */
   read(
-    after: EventPlace,
+    after: ReadPlace,
     eventsMax: number,
     bytesMax: number,
     listing?: Listing,

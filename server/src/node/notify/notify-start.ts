@@ -4,7 +4,9 @@
  */
 
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
-import { notifyMessageBytes } from '../../base/limits.ts';
+import { ancestry } from '../../core/cluster/lineage.ts';
+import type { Split } from '../../schema/gen/map.ts';
+import { notifyMessageBytes, splitPartitionsMax } from '../../base/limits.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import { type Failure, invalid, isFailure } from '../router/failure.ts';
@@ -38,7 +40,7 @@ export interface NotifyRequest {
   /**
    * Events that the client has received after the cursor. Only the latest of each partition counts.
    */
-  readonly seen: readonly { readonly partition: number; readonly place: Place }[];
+  readonly seen: readonly { readonly partition: number; readonly place: Omit<Place, 'knownChild'> }[];
 }
 
 /** What the client has received from a partition. See `NotifyRequest.cursor`. */
@@ -81,6 +83,8 @@ export function openNotify(
     clusterId: eventSources.clusterId,
     space: space.id,
     partitions,
+    partitionCount: spaces.partitions,
+    splits: space.splits,
   });
   if (isFailure(places)) {
     opened(places);
@@ -107,12 +111,19 @@ export function openNotify(
     woken.add(partition);
     wake();
   };
-  openEventSources(eventSources, { places, follows: present.follows }, wakeFor, (starts) => {
+  // All partitions share the buffer of one stream, so that a slow client does not cost a buffer for
+  // each.
+  const pageBytes = Math.floor(notifyMessageBytes / places.size);
+  const open = (partition: PartitionId): EventReader =>
+    eventSources.open(partition, () => wakeFor(partition), pageBytes);
+  const openChild = ({ child, cut }: Split): EventReader | undefined =>
+    space.mayMove(cut, template) ? open(child) : undefined;
+  openEventSources(open, { places, follows: present.follows, splits: space.splits }, (starts) => {
     if (isFailure(starts)) {
       opened(starts);
       return;
     }
-    const parts = { space: space.id, template, kinds, present, places: starts, woken };
+    const parts = { space: space.id, template, kinds, present, places: starts, woken, openChild };
     opened(new NotifyStream(eventSources, parts));
   });
 }
@@ -135,9 +146,11 @@ function placesOf(
     readonly clusterId: string;
     readonly space: SpaceId;
     readonly partitions: readonly PartitionId[];
+    readonly partitionCount: number;
+    readonly splits: readonly Split[];
   },
 ): Places | Failure {
-  const { clusterId, space, partitions } = addressed;
+  const { clusterId, space, partitions, splits } = addressed;
   const { cursor: given } = request;
   if (given === undefined || typeof given === 'string')
     return new Map(partitions.map((each) => [each, given]));
@@ -148,13 +161,22 @@ function placesOf(
   }
   const places = new Map<PartitionId, Place>();
   for (const each of partitions) {
-    const place = cursor.places.get(each);
-    if (place === undefined) {
+    // Y10: the stream finds a child when it has read the parent up to their split.
+    const line = [...ancestry(splits, each).map(({ parent }) => parent), each];
+    const known = line.findLast((partition) => cursor.places.has(partition));
+    const place = known && cursor.places.get(known);
+    const heir = known && line[line.indexOf(known) + 1];
+    if (known === undefined || place === undefined || (heir !== undefined && heir <= place.knownChild)) {
       const message = `the cursor has no position for partition ${each}: it belongs to another template`;
       return invalid('CURSOR_INVALID', 'cursor', message);
     }
-    places.set(each, place);
+    places.set(known, place);
   }
+  // The cursor can come from a node with a newer map.
+  const newestKnown = Math.max(...[...cursor.places.values()].map(({ knownChild }) => knownChild));
+  for (const [partition, place] of cursor.places)
+    if (partition > addressed.partitionCount && partition <= Math.min(newestKnown, splitPartitionsMax))
+      places.set(partition, place);
   return withSeen(request, places) ?? places;
 }
 
@@ -168,7 +190,7 @@ function withSeen(request: NotifyRequest, places: Map<PartitionId, Place>): Fail
     }
     const listed = at.listed === allListed ? allListed : place.listed;
     if (isBefore(at, place) || at.listed < listed)
-      places.set(partition as PartitionId, { ...place, listed });
+      places.set(partition as PartitionId, { ...place, listed, knownChild: at.knownChild });
   }
   return undefined;
 }
@@ -177,21 +199,11 @@ function withSeen(request: NotifyRequest, places: Map<PartitionId, Place>): Fail
  * Opens the event logs of all partitions. Fails if one of them cannot be read from its position.
  */
 function openEventSources(
-  eventSources: EventSources,
-  { places, follows }: { readonly places: Places; readonly follows: boolean },
-  wake: (partition: PartitionId) => void,
+  open: (partition: PartitionId) => EventReader,
+  { places, follows, splits }: { readonly places: Places; readonly follows: boolean; readonly splits: readonly Split[] },
   opened: (starts: readonly Start[] | Failure) => void,
 ): void {
-  // All partitions share the buffer of one stream, so that a slow client does not cost a buffer for
-  // each.
-  const pageBytes = Math.floor(notifyMessageBytes / places.size);
-  const readers = [...places].map(([partition, after]) => {
-    return {
-      partition,
-      after,
-      eventLog: eventSources.open(partition, () => wake(partition), pageBytes),
-    };
-  });
+  const readers = [...places].map(([partition, after]) => ({ partition, after, eventLog: open(partition) }));
   const starts: Start[] = [];
   let isOver = false;
   for (const { partition, after, eventLog } of readers) {
@@ -200,7 +212,9 @@ function openEventSources(
     const seen = typeof after === 'object' && needsEvents(after, follows) ? after : undefined;
     eventLog.bounds(seen, (bounds) => {
       if (isOver) return;
-      const place = startOf(partition, { after, seen }, bounds);
+      const newestChild = splits.findLast(({ parent }) => parent === partition)?.child ?? 0;
+      const knownChild = typeof after === 'object' ? after.knownChild : newestChild;
+      const place = startOf(partition, { after, seen, knownChild }, bounds);
       if (isFailure(place)) {
         isOver = true;
         for (const each of readers) each.eventLog.close();
@@ -221,15 +235,15 @@ function needsEvents({ listed }: Place, follows: boolean): boolean {
 /** `seen`: the position from which the stream needs all events. */
 function startOf(
   partition: PartitionId,
-  { after, seen }: { readonly after: After; readonly seen: Place | undefined },
+  { after, seen, knownChild }: { readonly after: After; readonly seen: Place | undefined; readonly knownChild: number },
   bounds: EventsBounds | undefined,
 ): Place | Failure {
   if (bounds === undefined) return eventsUnavailable(partition);
   const { cut, last } = bounds;
-  if (after === 'oldest') return { ...cut, listed: allListed };
+  if (after === 'oldest') return { ...cut, listed: allListed, knownChild };
   if (seen === undefined) {
     const listed = after === 'all' ? 0 : (after?.listed ?? allListed);
-    return { ...last, listed };
+    return { ...last, listed, knownChild };
   }
   if (isBefore(seen, cut)) return cursorCompacted(partition);
   // The client has seen events that this event log has lost. Fail, because the stream would skip

@@ -4,9 +4,9 @@
  * first their present tuples, as fast as its client accepts them. It stores one position per
  * partition and buffers at most one message.
  */
-import { FieldOffsets, matching, matchTuple, type Template } from '@tuplet/proto';
+import { countersPerPartition, FieldOffsets, matching, matchTuple, type Template } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
-import type { PartitionId, SpaceId } from '../../base/ids.ts';
+import type { LogIndex, PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../base/limits.ts';
 import {
   decodeEvent,
@@ -18,6 +18,7 @@ import {
 import type { LoggedEventKind, SpaceEvent } from '../../core/partition/events/event-log.ts';
 import { contentBytes } from '../../core/partition/jobs/described.ts';
 import type { Listing, TupleSlice } from '../../schema/gen/coordination.ts';
+import type { Split } from '../../schema/gen/map.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import type { Failure } from '../router/failure.ts';
 import { allListed, encodeCursor, type Place } from './cursor.ts';
@@ -109,7 +110,8 @@ export class NotifyStream {
   readonly #template: Template | undefined;
   readonly #kinds: ReadonlySet<NotifyKind>;
   readonly #present: Wanted;
-  readonly #readings: readonly Reading[];
+  readonly #readings: Reading[];
+  readonly #openChild: (split: Split) => EventReader | undefined;
   readonly #woken: Set<PartitionId>;
   readonly #offsets: FieldOffsets = new FieldOffsets();
   /**
@@ -144,6 +146,8 @@ export class NotifyStream {
        * from it.
        */
       readonly woken: Set<PartitionId>;
+      /** Opens the event log of a child. Undefined if none of its tuples can match. */
+      readonly openChild: (split: Split) => EventReader | undefined;
     },
   ) {
     this.#eventSources = eventSources;
@@ -153,12 +157,8 @@ export class NotifyStream {
     this.#present = options.present;
     this.#isListing = options.places.some(({ place }) => place.listed !== allListed);
     this.#woken = options.woken;
-    this.#readings = options.places.map((each) => ({
-      ...each,
-      held: undefined,
-      heldIsLast: false,
-      atBoundary: true,
-    }));
+    this.#openChild = options.openChild;
+    this.#readings = options.places.map(newReading);
   }
 
   get space(): SpaceId {
@@ -240,12 +240,16 @@ export class NotifyStream {
       if (read.kind === 'compacted') return read.kind;
       if (read.kind === 'events' && read.records.length === 0) return bytes;
       this.#woken.add(reading.partition);
+      if (read.kind === 'split') {
+        this.#addChild(reading, read.split);
+        return bytes;
+      }
       if (read.kind === 'tuples') {
         for (const tuple of read.tuples) {
           if (!hasRoom() || this.#cursorComesBefore(reading, 1, events.length)) return bytes;
           bytes += this.#list(reading, read, tuple, events);
         }
-        reading.place = placeIn(read, read.last ?? allListed);
+        reading.place = placeIn(reading, read, read.last ?? allListed);
         // If it has compared many tuples, other work comes first.
         if (read.last !== undefined && hasRoom()) this.#checks = notifyChecksMax;
         continue;
@@ -268,6 +272,20 @@ export class NotifyStream {
     return bytes;
   }
 
+  /** Y10: the stream has read a partition up to a split. */
+  #addChild(parent: Reading, split: Split): void {
+    const { child: partition } = split;
+    parent.place = { ...parent.place, knownChild: partition };
+    // Otherwise a client could resume with later events of the parent, but without the child.
+    this.#cursorWanted = true;
+    const eventLog = this.#openChild(split);
+    if (eventLog === undefined) return;
+    const revision = (partition * countersPerPartition) as LogIndex;
+    const place = { revision, position: 0, listed: parent.place.listed, knownChild: 0 };
+    this.#readings.push(newReading({ partition, eventLog, place }));
+    this.#woken.add(partition);
+  }
+
   /** Which present tuples come next. Undefined: all were sent. */
   #listingOf({ place }: Reading): Listing | undefined {
     if (place.listed === allListed) return undefined;
@@ -282,7 +300,7 @@ export class NotifyStream {
   /** Adds a present tuple to the message. Returns its size in bytes. */
   #list(reading: Reading, slice: TupleSlice, tuple: StoredTuple, events: NotifyEvent[]): number {
     const { partition } = reading;
-    reading.place = placeIn(slice, tuple.id);
+    reading.place = placeIn(reading, slice, tuple.id);
     const kind = 'present' as const;
     const { place } = reading;
     const { writtenAtMs: timestampMs } = tuple;
@@ -308,9 +326,9 @@ export class NotifyStream {
     const { partition } = reading;
     let bytes = 0;
     this.#checks += label.space === this.#space ? 1 : otherSpaceChecks;
-    const { listed } = reading.place;
+    const { listed, knownChild } = reading.place;
     const { revision, position } = label.place;
-    reading.place = { revision, position, listed };
+    reading.place = { revision, position, listed, knownChild };
     this.#readSinceCursor += record.length;
     // The client gets a newer tuple later, as it is then.
     const event = label.id > listed ? undefined : this.#wanted(label, record);
@@ -381,13 +399,17 @@ export class NotifyStream {
   }
 }
 
+function newReading(start: Pick<Reading, 'partition' | 'place' | 'eventLog'>): Reading {
+  return { ...start, held: undefined, heldIsLast: false, atBoundary: true };
+}
+
 function isListed({ place }: Reading): boolean {
   return place.listed === allListed;
 }
 
 /** After a slice, the client knows these tuples as they were after the last entry before it. */
-function placeIn({ revision }: TupleSlice, listed: number): Place {
-  return { revision, position: positionMax, listed };
+function placeIn({ place }: Reading, { revision }: TupleSlice, listed: number): Place {
+  return { revision, position: positionMax, listed, knownChild: place.knownChild };
 }
 
 /** Whether the partition is between two revisions and no event is held. */

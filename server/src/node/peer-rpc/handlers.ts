@@ -36,6 +36,7 @@ export type AnsweringHost = EventHost &
     | 'clusterSnapshots'
     | 'stateOf'
     | 'copiesOf'
+    | 'planSplit'
   >;
 
 /** What a status contains apart from the groups and the node's health. */
@@ -79,6 +80,10 @@ export function answersOf(options: AnswersOptions): AnswerTable {
       host.logCommand(partition, { kind: 'accept-loss' }, (isDone) =>
         answer(isDone ? { kind: 'accept-loss' } : undefined),
       ),
+    'plan-split': (request, answer) => {
+      const plan = host.planSplit(request);
+      answer(plan && { kind: 'plan-split', ...plan });
+    },
     'read-index': ({ group }, answer) =>
       // If this node cannot confirm that it leads, the answer waits until it can, or until it is
       // deposed.
@@ -101,8 +106,8 @@ export function answersOf(options: AnswersOptions): AnswerTable {
     },
     'find-finished': (request, answer) => scans.answer(request, answer),
     'begin-snapshot': ({ snapshot }, answer) => {
-      const partitions = host.clusterSnapshots.begin(snapshot);
-      answer(partitions === undefined ? undefined : { kind: 'begin-snapshot', partitions });
+      const begun = host.clusterSnapshots.begin(snapshot);
+      answer(begun && { kind: 'begin-snapshot', ...begun });
     },
     'keep-snapshot': ({ snapshot, isOver }, answer) => {
       const { clusterSnapshots } = host;
@@ -118,7 +123,7 @@ export function answersOf(options: AnswersOptions): AnswerTable {
 function answerEvents(
   host: EventHost,
   clock: Clock,
-  { partition, after, bytesMax, listing }: ReadEvents,
+  { partition, after, bytesMax, listing, knownChild = 0 }: ReadEvents,
   answer: AnswerTo<'read-events'>,
 ): void {
   if (after === undefined) {
@@ -132,7 +137,7 @@ function answerEvents(
       answer(undefined);
       return true;
     }
-    const found = readNext(host.stateOfPartition(partition), after, listing, [
+    const found = readNext(host.stateOfPartition(partition), { ...after, knownChild }, listing, [
       notifyEventsMax,
       bytes,
     ]);

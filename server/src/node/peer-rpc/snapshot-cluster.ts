@@ -52,6 +52,9 @@ export async function* snapshotCluster(
     const takers = answers.filter(([, begun]) => begun !== undefined).map(([node]) => node);
     for (const [node, begun] of answers)
       for (const partition of begun?.partitions ?? []) leaders.set(partition, node);
+    // All partitions must have the same layout, or tuples would be missing or there twice.
+    const newestChild = Math.max(0, ...answers.map(([, begun]) => begun?.newestChild ?? 0));
+    if (newestChild !== (map.splits.at(-1)?.child ?? 0)) return moved;
     const nodes: NodeId[] = [];
     for (const partition of partitionIds(map.partitions)) {
       const node = leaders.get(partition);
@@ -76,7 +79,7 @@ export async function* snapshotCluster(
 
 const moved: Failure = {
   reason: 'NO_LEADER',
-  message: 'a partition got another leader when the snapshot began',
+  message: 'a partition got another leader, or has split, when the snapshot began',
   retryMs: 100,
 };
 

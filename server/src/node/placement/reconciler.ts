@@ -29,6 +29,8 @@ export type ReconciledHost = Pick<
   | 'isConfigurationSettled'
   | 'createReplica'
   | 'removeReplica'
+  | 'awaitsSplit'
+  | 'hasPartitions'
 >;
 
 interface ReconcilerOptions {
@@ -139,8 +141,12 @@ export class Reconciler {
 
   #make({ group, replicas }: GroupPlacement): void {
     const { self, host, onMade } = this.#options;
-    const place = replicas.find(({ node, role }) => node === self && role === 'joining');
+    const place = replicas.find(({ node }) => node === self);
+    // Y1: a replica that has got a snapshot of the parent after a split needs one of the child, too.
+    const split = this.#cluster.splits.find(({ child }) => child === group);
+    const hasMissedSplit = split !== undefined && place?.role === 'voter' && !host.awaitsSplit(split);
     if (place === undefined || group === mapGroup) return;
+    if (place.role !== 'joining' && (!hasMissedSplit || !host.hasPartitions)) return;
     this.#busy.add(group);
     host.createReplica(group as PartitionId, place.replica, () => {
       this.#busy.delete(group);

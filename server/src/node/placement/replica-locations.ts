@@ -7,11 +7,11 @@ import { mapGroup } from '../../core/cluster/placements.ts';
  * removal.
  */
 export class Places {
-  readonly #map: Pick<ClusterMap, 'placements' | 'placementVersion'>;
+  readonly #map: Pick<ClusterMap, 'placements' | 'placementVersion' | 'pendingSplit'>;
   readonly #nodes = new Map<GroupId, Map<number, NodeId>>();
   #version = -1;
 
-  constructor(map: Pick<ClusterMap, 'placements' | 'placementVersion'>) {
+  constructor(map: Pick<ClusterMap, 'placements' | 'placementVersion' | 'pendingSplit'>) {
     this.#map = map;
   }
 
@@ -20,7 +20,8 @@ export class Places {
     // In group 0, replicas have the numbers of their nodes.
     if (group === mapGroup) return replica as NodeId;
     if (this.#version !== this.#map.placementVersion) this.#poll();
-    return this.#nodes.get(group)?.get(replica);
+    const pending = this.#map.pendingSplit;
+    return this.#nodes.get(group === pending?.child ? pending.parent : group)?.get(replica);
   }
 
   #poll(): void {

@@ -17,6 +17,8 @@ export interface CallPorts {
   epochOf(partition: PartitionId): Term | undefined;
   /** Ends call `number` with its answer. Call this once. */
   answer(number: CallId, answer: Answer): void;
+  /** Calls `run` when this node's map has a partition. That can be now. */
+  afterSplit(child: PartitionId, run: () => void): void;
   /** Monotonic clock in ms. The router reads it once per event. */
   nowMs(): number;
 }
@@ -32,6 +34,11 @@ export interface Call {
   start(): void;
   /** Handles a message from a leader. */
   receive?(message: FromLeader): void;
+  /**
+   * Y4: a partition has split. Returns true if the call deals with that. Otherwise the router abandons it, and
+   * makes a new one from the request.
+   */
+  moved?(partition: PartitionId, child: PartitionId): boolean;
   /** A partition has a new leader. Resends requests that are still open there. */
   newEpoch?(partition: PartitionId, epoch: Term): void;
   /**

@@ -2,6 +2,7 @@
 
 import { encodeTemplate } from '@tuplet/proto';
 import { type CallId, type PartitionId, partitionOf, type SessionId } from '../../base/ids.ts';
+import { descendants, holdersOfTuple, rootOf } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { failuresMaxOf } from '../../core/cluster/space-checks.ts';
 import { definitionsOfRules } from '../../core/partition/legacy/convert-rules.ts';
@@ -9,13 +10,13 @@ import { stateNumbers } from '../../core/partition/tuples/rows.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import type { Call, CallPorts } from './call.ts';
 import { type Failure, invalid, isFailure, stopped } from './failure.ts';
-import { changeCall, noSuchId, notPinned, writeManyCall } from './kinds/change-calls.ts';
+import { changeCall, notPinned } from './kinds/change-plans.ts';
 import {
   byName,
   DefinitionsCall,
   defineCall,
   GetCall,
-  placeKeys,
+  canonicalKeys,
 } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
@@ -24,7 +25,7 @@ import { AskPermit } from './kinds/permit.ts';
 import { answered, ProcedureCall } from './kinds/procedure.ts';
 import { ReaderCall } from './kinds/reader-call.ts';
 import { CountCall, ReadCall } from './kinds/reading.ts';
-import { AcknowledgeCall, HomeCall } from './kinds/session-calls.ts';
+import { AcknowledgeCall, type Acknowledged, HomeCall } from './kinds/session-calls.ts';
 import { type OwnTakePorts, SessionlessTake } from './kinds/sessionless-take.ts';
 import { SweepCall } from './kinds/sweep.ts';
 import { WatchClaimCall } from './kinds/watch-claim.ts';
@@ -39,7 +40,7 @@ import type {
   Request,
   TakeRequest,
 } from './request.ts';
-import type { RoutedSpace, SpaceDirectory, Target } from './routing.ts';
+import { noSuchId, type RoutedSpace, type SpaceDirectory, type Target } from './routing.ts';
 
 /** Everything that is needed to create a call. */
 export interface CallMaker {
@@ -60,7 +61,7 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
   // The partition that stores the session must exist.
   const identity = 'operation' in request ? request.operation : undefined;
   if (identity?.kind === 'session' && !hasHome(maker, identity.session))
-    return stopped('unknown-session');
+    return noHome(identity.session);
   // Request ids are unique per space.
   const operation = identity?.kind === 'request' ? { ...identity, space: space.id } : identity;
   const making = { maker, number, space };
@@ -72,9 +73,8 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
     case 'count':
       return count(making, request);
     case 'get': {
-      const placed = placeKeys(space, request);
-      if (isFailure(placed)) return placed;
-      return new GetCall(ports, number, placed.partition, { space: space.id, keys: placed.keys });
+      const keys = canonicalKeys(space, request);
+      return isFailure(keys) ? keys : new GetCall(ports, number, space, keys);
     }
     case 'define':
       return defineCall(ports, number, space, request);
@@ -84,9 +84,10 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return changeJobs(making, request);
     case 'watch-claim': {
       const { tuple, revision, waitMs } = request;
-      if (!space.canHave(tuple)) return noSuchId('claim.tuple_id', tuple);
+      const holders = space.holdersOfClaim(request, 'claim.tuple_id');
+      if (isFailure(holders)) return holders;
       const claim = { space: space.id, tuple, revision, waits: waitMs > 0 };
-      return new WatchClaimCall(ports, number, claim);
+      return new WatchClaimCall(ports, number, holders, claim);
     }
     case 'permit':
       return permit(making, request);
@@ -100,15 +101,12 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
       return new ProcedureCall(ports, number, listReaders(space));
     case 'remove-reader':
       return new ProcedureCall(ports, number, removeReader(space, request.name));
-    case 'reader':
-      return new ReaderCall(ports, number, request.partition, {
-        space: space.id,
-        request: request.request,
-      });
-    case 'write-many':
-      return writeManyCall(ports, number, { request, space, operation });
+    case 'reader': {
+      const partitions = space.everywhere().slice(0, request.partitions === 'first' ? 1 : undefined);
+      return new ReaderCall(ports, number, partitions, { space: space.id, request: request.request });
+    }
     default:
-      return changeCall(ports, number, { request, space, operation });
+      return changeCall(maker, number, { request, space, operation });
   }
 }
 
@@ -119,7 +117,7 @@ function sessionCall(
 ): Call | Failure {
   if (request.kind === 'open-session')
     return new HomeCall(maker.ports, number, nextHome(maker, number), request);
-  if (!hasHome(maker, request.session)) return stopped('unknown-session');
+  if (!hasHome(maker, request.session)) return noHome(request.session);
   return request.kind === 'acknowledge'
     ? acknowledge(maker, number, request)
     : new HomeCall(maker.ports, number, partitionOf(request.session), request);
@@ -141,6 +139,10 @@ function hasHome({ spaces }: CallMaker, session: SessionId): boolean {
   return spaces.hasPartition(partitionOf(session));
 }
 
+function noHome(session: SessionId): Failure {
+  return { ...stopped('unknown-session'), unknownPartition: partitionOf(session) };
+}
+
 interface Making {
   readonly maker: CallMaker;
   readonly number: CallId;
@@ -151,8 +153,8 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
   const target = blockingTarget(space, request);
   if (isFailure(target)) return target;
   const { max, min, states, failed = false, id: tuple } = request;
-  if (tuple !== undefined && !space.canHave(tuple)) return noSuchId('tuple_id', tuple);
-  const partitions = tuple === undefined ? target.partitions : [partitionOf(tuple)];
+  const partitions = tuple === undefined ? target.partitions : space.holdersOfTuple(tuple, 'tuple_id');
+  if (isFailure(partitions)) return partitions;
   const { order, after, returns } = request;
   const only = {
     ...(failed && { failed }),
@@ -173,8 +175,8 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
   }
   const target = blockingTarget(space, request);
   if (isFailure(target)) return target;
-  const first = request.claim?.anchor?.tuple;
-  if (first !== undefined && !space.canHave(first)) return noSuchId('claim.joins.tuple_id', first);
+  const joins = request.claim?.anchor && space.holdersOfClaim(request.claim.anchor, 'claim.joins.tuple_id');
+  if (joins !== undefined && isFailure(joins)) return joins;
   if (operation === undefined) {
     const { timeoutMs, anchor } = request.claim ?? { timeoutMs: 0 };
     if (timeoutMs === undefined && anchor === undefined) {
@@ -261,7 +263,8 @@ function changeJobs({ maker, number, space }: Making, request: ChangeJobsRequest
 /** The partition of a limit is that of the tuple `[tag]`. */
 function permit({ maker, number, space }: Making, request: PermitRequest): Call | Failure {
   const { claim, action, tag } = request;
-  if (!space.canHave(claim.tuple)) return noSuchId('claim.tuple_id', claim.tuple);
+  const holders = space.holdersOfClaim(claim, 'claim.tuple_id');
+  if (isFailure(holders)) return holders;
   const template = encodeTemplate([{ matchers: [{ kind: 'actual', value: tag }] }]);
   const target = space.target(template, 'tag', true);
   if (isFailure(target)) return target;
@@ -277,35 +280,37 @@ function blockingTarget(space: RoutedSpace, request: ReadRequest | TakeRequest):
 }
 
 function acknowledge(
-  maker: CallMaker,
+  { spaces, ports }: CallMaker,
   number: CallId,
   request: AcknowledgeRequest,
 ): Call | Failure {
-  if (request.partition !== undefined)
-    return new AcknowledgeCall(maker.ports, number, [request.partition], request);
-  const { spaces } = maker;
-  const partitions = new Set<PartitionId>();
-  for (const [position, { tuple }] of request.receipts.entries()) {
-    const partition = partitionOf(tuple);
-    if (!spaces.hasPartition(partition)) return noSuchId(`receipts[${position}].tuple_id`, tuple);
-    partitions.add(partition);
+  const { splits } = spaces;
+  const parts = new Map<PartitionId, Acknowledged>();
+  const partOf = (partition: PartitionId): Acknowledged => {
+    const part = parts.get(partition) ?? { receipts: [], returned: [] };
+    parts.set(partition, part);
+    return part;
+  };
+  // Y3: a split can have divided the tuples of a take among all descendants of an initial partition.
+  const family = (partition: PartitionId | 0): readonly PartitionId[] =>
+    partition === 0 ? partitionIds(spaces.partitions) : descendants(splits, rootOf(splits, partition));
+  for (const [position, receipt] of request.receipts.entries()) {
+    if (!spaces.hasPartition(partitionOf(receipt.tuple)))
+      return noSuchId(`receipts[${position}].tuple_id`, receipt.tuple);
+    for (const holder of holdersOfTuple(splits, receipt.tuple)) partOf(holder).receipts.push(receipt);
   }
   // An older SDK can name the wrong partition.
-  const returned =
-    request.returned.length > 0 && spaces.joinsTags
-      ? request.returned.map(({ sequence }) => ({ sequence, partition: 0 as const }))
-      : request.returned;
-  // Tuples below the low watermark, and those of a take from any partition, can be in all
-  // partitions.
-  let isForAll = request.receipts.length + returned.length === 0;
-  for (const [position, { partition }] of returned.entries()) {
-    if (partition === 0) isForAll = true;
-    else if (spaces.hasPartition(partition)) partitions.add(partition);
-    else {
+  const isUnsure = request.returned.length > 0 && spaces.joinsTags;
+  for (const [position, take] of request.returned.entries()) {
+    const partition = isUnsure ? 0 : take.partition;
+    if (partition !== 0 && !spaces.hasPartition(partition)) {
       const field = `returned[${position}].partition`;
-      return invalid('REQUEST_INVALID', field, `there is no partition ${partition}`);
+      const failure = invalid('REQUEST_INVALID', field, `there is no partition ${partition}`);
+      return { ...failure, unknownPartition: partition };
     }
+    for (const holder of family(partition)) partOf(holder).returned.push(take);
   }
-  const asked = isForAll ? partitionIds(spaces.partitions) : partitions;
-  return new AcknowledgeCall(maker.ports, number, asked, { ...request, returned });
+  // The tuples below the low watermark can be in all partitions.
+  if (parts.size === 0) family(request.partition ?? 0).forEach(partOf);
+  return new AcknowledgeCall(ports, number, parts, request);
 }

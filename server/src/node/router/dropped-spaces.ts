@@ -15,6 +15,7 @@ const partitionsPerSpace = 1_024;
 interface DroppingMap {
   readonly cluster: {
     readonly partitions: number;
+    readonly initialPartitions: number;
     /** Dropped spaces whose tuples may not all be removed yet. */
     dropped(): readonly SpaceId[];
   };
@@ -39,6 +40,8 @@ export class DroppedSpaces {
   readonly #cancels: readonly Cancel[];
   /** Dropped spaces, with the partitions that have not confirmed the removal. */
   readonly #drops = new Map<SpaceId, Set<PartitionId>>();
+  /** The number of partitions when `#drops` were begun. */
+  #layout = 0;
   #timer: Cancel | undefined;
 
   constructor(options: {
@@ -74,6 +77,9 @@ export class DroppedSpaces {
   /** If this node leads group 0, starts to remove the spaces that the map lists as dropped. */
   #poll(): void {
     const dropped = this.#map.epoch() === undefined ? [] : this.#map.cluster.dropped();
+    // A child can have inherited tuples of the space.
+    if (this.#layout !== this.#map.cluster.partitions) this.#drops.clear();
+    this.#layout = this.#map.cluster.partitions;
     for (const space of this.#drops.keys()) if (!dropped.includes(space)) this.#drops.delete(space);
     for (const space of dropped) {
       if (this.#drops.has(space)) continue;
@@ -94,9 +100,10 @@ export class DroppedSpaces {
   #ask(space: SpaceId): void {
     const waiting = this.#drops.get(space);
     if (waiting === undefined) return;
+    const layout = this.#layout > this.#map.cluster.initialPartitions ? this.#layout : undefined;
     for (const partition of waiting) {
       const call = space * partitionsPerSpace + partition;
-      this.#partitions.send(partition, this.#id, { kind: 'drop-space', call, space });
+      this.#partitions.send(partition, this.#id, { kind: 'drop-space', call, space, layout });
     }
     if (waiting.size === 0) this.#map.change({ kind: 'forget-space', space }, () => undefined);
   }

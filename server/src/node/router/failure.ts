@@ -26,6 +26,8 @@ export interface Failure {
   readonly retryMs?: number;
   /** The partition that failed. */
   readonly partition?: PartitionId;
+  /** The partition that the request names, if this node's map lacks it. A newer map may have it. */
+  readonly unknownPartition?: PartitionId;
 }
 
 /** Why a leader rejected a message. `message` names the limit. */
@@ -111,7 +113,7 @@ export function rejectedBy({ partition, reason, message }: LeaderRejection): Fai
 }
 
 /** The session rejected the operation (protocol E1). */
-export function stopped(why: Rejection): Failure {
+export function stopped(why: Rejection, partition?: PartitionId): Failure {
   switch (why) {
     case 'closed':
       return {
@@ -122,6 +124,12 @@ export function stopped(why: Rejection): Failure {
       return {
         reason: 'SESSION_BUSY',
         message: `the sequence number is ${stateLimits.sessionOperationsMax} or more above the lowest one that the session has open`,
+      };
+    case 'divided':
+      return {
+        reason: 'OUTCOME_UNKNOWN',
+        message: 'the partition has split since this take got its tuples; return it, and take again',
+        ...(partition && { partition }),
       };
     case 'ended':
     case 'unknown-session':

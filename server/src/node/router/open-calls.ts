@@ -11,11 +11,16 @@ const waitingGroupsMax = 100;
 /** An open call with the data that the router stores for it. */
 export interface OpenCall {
   readonly number: CallId;
-  /** Replaced by another object if this node's map did not contain the space at first. */
+  /** The number in its messages. A call that begins again after a split gets a new one, and ignores late answers. */
+  wireNumber: CallId;
+  /** Replaced by another object if this node's map did not contain the space at first, and after a split. */
   call: Call;
+  /** The number of partitions when `call` was made. */
+  layout: number;
+  /** Lacks the template if the call waits with a compiled one. */
+  readonly request: Request;
   readonly listener: AnswerListener;
   readonly tag: number;
-  readonly kind: Request['kind'];
   readonly beganMs: number;
   /** Size of the tuples and templates in the request, in bytes. */
   readonly bytes: number;
@@ -61,6 +66,8 @@ export const noWait = 0;
  */
 export class OpenCalls {
   readonly #calls: NumberMap<OpenCall> = new NumberMap();
+  /** The calls whose `wireNumber` has changed, by that number. */
+  readonly #renumbered = new Map<CallId, OpenCall>();
   /** Size of the requests of all open calls, in bytes. */
   bytes = 0;
   #first: OpenCall | undefined;
@@ -71,11 +78,18 @@ export class OpenCalls {
   }
 
   has(number: CallId): boolean {
-    return this.#calls.has(number);
+    return this.get(number) !== undefined;
   }
 
+  /** Finds a call by either of its numbers. */
   get(number: CallId): OpenCall | undefined {
-    return this.#calls.get(number);
+    return this.#calls.get(number) ?? this.#renumbered.get(number);
+  }
+
+  renumber(open: OpenCall, wireNumber: CallId): void {
+    this.#renumbered.delete(open.wireNumber);
+    this.#renumbered.set(wireNumber, open);
+    open.wireNumber = wireNumber;
   }
 
   /** Adds the newest call. */
@@ -91,6 +105,7 @@ export class OpenCalls {
   delete(open: OpenCall): void {
     const { number, previous, next } = open;
     if (!this.#calls.delete(number)) return;
+    if (open.wireNumber !== number) this.#renumbered.delete(open.wireNumber);
     this.#count(open, -1);
     if (previous === undefined) this.#first = next;
     else previous.next = next;
@@ -103,6 +118,7 @@ export class OpenCalls {
 
   clear(): void {
     this.#calls.clear();
+    this.#renumbered.clear();
     this.bytes = 0;
     this.#first = undefined;
     this.#last = undefined;
@@ -130,7 +146,7 @@ export class OpenCalls {
       const { space, template } = call.query;
       const { client = '', isInternal } = listener;
       if (isInternal) continue;
-      const kind = open.kind === 'read' ? 'read' : 'take';
+      const kind = open.request.kind === 'read' ? 'read' : 'take';
       const key = `${client} ${kind} ${space}`;
       const ofClient = groups.get(key) ?? new Map<Template, WaitingGroup>();
       groups.set(key, ofClient);

@@ -20,7 +20,7 @@ import type {
   Position,
   ReaderOperation,
   ReaderState,
-  ReadersAnswer,
+  ReaderState,
   SearchPlan,
 } from '../../schema/gen/coordination.ts';
 import type {
@@ -275,12 +275,11 @@ interface RemoveNamedRequest {
   readonly space: SpaceRef;
   readonly name: string;
 }
-/** Asks one partition about named readers. */
+/** Asks partitions about named readers. */
 interface ReaderRequest {
   readonly kind: 'reader';
   readonly space: SpaceRef;
-  /** Must exist. */
-  readonly partition: PartitionId;
+  readonly partitions: 'first' | 'all';
   readonly request: ReaderOperation;
 }
 /** Ends or extends claims. */
@@ -329,7 +328,7 @@ export interface AcknowledgeRequest {
   readonly receipts: readonly Receipt[];
   /** Takes whose tuples the client did not get. */
   readonly returned: readonly ReturnedTake[];
-  /** Without receipts and returned takes: raises the low watermark only here. Absent: everywhere. */
+  /** Without receipts and returned takes: raises the low watermark only here, and in the descendants. Absent: everywhere. */
   readonly partition?: PartitionId;
   /** Whether leaders can log this together with the next change. */
   readonly canWait?: boolean;
@@ -493,7 +492,7 @@ export type Answer =
   /** watch-claim: the claim has not ended. */
   | { readonly kind: 'claimed' }
   /** reader. */
-  | ReadersAnswer
+  | { readonly kind: 'readers'; readonly byPartition: readonly (readonly ReaderState[])[] }
   | { readonly kind: 'reader-created' }
   | { readonly kind: 'readers-listed'; readonly readers: readonly ReaderSummary[] }
   | { readonly kind: 'permit'; readonly isGranted: boolean; readonly isHeld: boolean }

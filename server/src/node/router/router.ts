@@ -11,7 +11,7 @@ import {
   type SpaceId,
   type Term,
 } from '../../base/ids.ts';
-import { holdMsMax, holdPollMs, openBytesMax, workerBytesMax } from '../../base/limits.ts';
+import { holdMsMax, holdPollMs, openBytesMax, splitPartitionsMax, workerBytesMax } from '../../base/limits.ts';
 import { messageBytes } from '../../core/partition-leader/message-bytes.ts';
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Call } from './call.ts';
@@ -325,10 +325,12 @@ export class Router {
     const waitEndMs = ends ? now + waitMs : waits ? undefined : noWait;
     this.#calls.add({
       number,
+      wireNumber: number,
       call: made,
+      layout: this.#partitions.map.partitions,
+      request: waits ? withoutTemplate(request) : request,
       listener,
       tag,
-      kind: request.kind,
       beganMs: now,
       bytes,
       account: owner?.account,
@@ -347,20 +349,47 @@ export class Router {
   }
 
   /**
-   * Creates the call for a request. If this node does not know the space, the call first reads the
-   * cluster's current map.
+   * Creates the call for a request. If this node does not know the space, or a partition that an id names, the
+   * call first reads the cluster's current map.
    */
   #make(number: CallId, request: Request): Call | Failure {
     const made = makeCall(this.#maker, number, request);
-    if (!isFailure(made) || !('space' in request)) return made;
-    const { space } = request;
+    if (!isFailure(made)) return made;
     const { spaces } = this.#maker;
-    if (!isFailure(spaces.resolve(space)) || !spaces.mayLag(space)) return made;
+    const isUnknown = 'space' in request && isFailure(spaces.resolve(request.space));
+    const { unknownPartition = 0 } = made;
+    const mayLag = isUnknown
+      ? spaces.mayLag(request.space)
+      : unknownPartition > 0 && unknownPartition <= splitPartitionsMax;
+    if (!mayLag) return made;
     return this.#later(number, request, noMapLeader, (run) =>
-      spaces.settle(space, (failure) =>
-        run((now) => failure ?? makeCall(this.#maker, number, now)),
+      spaces.checkMap((isSeen) =>
+        run((now) => (isSeen ? makeCall(this.#maker, number, now) : noMapLeader)),
       ),
     );
+  }
+
+  /** Y4: a call begins again when this node's map has the child of a partition that it has asked. */
+  #reroute(open: OpenCall, partition: PartitionId, child: PartitionId): void {
+    const { spaces } = this.#maker;
+    const { request: kept, call: old } = open;
+    const template = old.query?.template;
+    const request = { ...kept };
+    if (template !== undefined && 'template' in request)
+      request.template = template.bytes.subarray(template.start, template.end);
+    old.abandon?.();
+    const number = this.#newNumber();
+    this.#calls.renumber(open, number);
+    const make = (now: Request): Call | Failure => {
+      if (!('space' in now)) return makeCall(this.#maker, number, now);
+      const id = old.query?.space ?? ('id' in now.space ? now.space.id : undefined);
+      return makeCall(this.#maker, number, id === undefined ? now : { ...now, space: spaces.refTo(id) });
+    };
+    open.call = this.#later(number, request, noLeader(partition), (run) =>
+      spaces.afterSplit(child, () => run(make)),
+    );
+    if (open.waitEndMs === undefined && this.#deadlines.has(open.number)) open.call.endWait?.();
+    open.call.start();
   }
 
   /** Builds the call once it is known that the session belongs to its owner. */
@@ -391,6 +420,7 @@ export class Router {
       if (isFailure(real)) this.#answer(number, rejection(request, real));
       else {
         open.call = real;
+        open.layout = this.#partitions.map.partitions;
         real.start();
         if (lookup.isWaitEnded && this.#calls.has(number)) real.endWait?.();
       }
@@ -520,6 +550,7 @@ export class Router {
         epochOf: (partition) => this.#partitions.epochOf(partition),
         nowMs: () => this.#nowMs,
         answer: this.#answer.bind(this),
+        afterSplit: (child, run) => spaces.afterSplit(child, run),
         begin: (call, request, answer) => {
           const client = this.#calls.get(call)?.listener.client;
           const known = client === undefined ? answer : Object.assign(answer, { client });
@@ -531,6 +562,10 @@ export class Router {
   }
 
   #send(to: PartitionId, message: ToLeader): void {
+    const { splits, partitions } = this.#partitions.map;
+    // A change knows the layout of each of its parts.
+    if (splits.length > 0 && message.kind !== 'mutate')
+      Object.assign(message, { layout: this.#calls.get(message.call)?.layout ?? partitions });
     this.#partitions.send(to, this.id, message);
     this.#sentBytes += messageBytes(message);
     if (this.#pressed === undefined && !this.#partitions.ready(to)) this.#pressed = to;
@@ -544,12 +579,12 @@ export class Router {
     const tookMs = this.#nowMs - open.beganMs;
     const { query } = open.call;
     if (
-      (open.kind === 'read' || open.kind === 'get') &&
+      (open.request.kind === 'read' || open.request.kind === 'get') &&
       answer.kind === 'found' &&
       query !== undefined
     )
       this.#reads.set(query.space, (this.#reads.get(query.space) ?? 0) + answer.tuples.length);
-    if (open.waitEndMs === noWait) this.#onEnded?.(open.kind, tookMs);
+    if (open.waitEndMs === noWait) this.#onEnded?.(open.request.kind, tookMs);
     // The call may have got a tuple just before it ended: return that. Replace only the answer
     // "cancelled", because the client did not cancel.
     if (ending === undefined || answer.kind !== 'cancelled') listener(answer, tag, tookMs);
@@ -559,7 +594,7 @@ export class Router {
   /** Ends the calls that wait in a dropped space, because nothing can match there any more. */
   #mapChanged(): void {
     const { epoch } = this.#partitions.map;
-    // Skip changes of nodes and replicas. Only spaces matter here.
+    // Skip changes of nodes and replicas. Only spaces and splits matter here.
     if (epoch === this.#mapEpoch) return;
     this.#mapEpoch = epoch;
     const { spaces } = this.#maker;
@@ -585,8 +620,11 @@ export class Router {
     this.#poll();
     for (const message of messages) {
       const open = this.#calls.get(message.call);
-      if (open !== undefined) open.call.receive?.(message);
-      else if (message.kind === 'offer') this.#withdraw(message);
+      if (open?.wireNumber !== message.call) {
+        if (message.kind === 'offer') this.#withdraw(message);
+      } else if (message.kind !== 'moved') open.call.receive?.(message);
+      else if (open.call.moved?.(message.partition, message.child) !== true)
+        this.#reroute(open, message.partition, message.child);
     }
     this.#schedule();
   }
@@ -719,6 +757,14 @@ function priorityOf({ kind }: Request): Priority {
   if (kind === 'settle') return 'high';
   return heavyKinds.has(kind) ? 'low' : 'normal';
 }
+
+/** The template of a waiting read or take would keep the memory of its whole request. The call has a shared copy. */
+function withoutTemplate(request: Request): Request {
+  const isCompiled = request.kind === 'read' || request.kind === 'take';
+  return isCompiled ? { ...request, template: noBytes } : request;
+}
+
+const noBytes = new Uint8Array(0);
 
 /** Receipts for an unknown session have no effect, and are no error. */
 function rejection(request: Request, failure: Failure): Answer {

@@ -5,6 +5,7 @@
 
 import {
   canonicalTuple,
+  decodeTuple,
   durationMsMax,
   ELEMENT_TAG,
   eventTag,
@@ -12,8 +13,8 @@ import {
   identityOfValue,
   isProblem,
   type Problem,
-  partitionOfSlot,
-  Routing,
+  Layout,
+  type Routing,
   reservedTagOf,
   scheduleTag,
   type Template,
@@ -22,17 +23,19 @@ import {
 } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
 import {
+  originOf,
   type PartitionId,
   partitionOf,
   type Slot,
   type SpaceId,
   type TupleId,
 } from '../../base/ids.ts';
+import { holdersOfClaim, holdersOfTuple } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
-import { joinsTags, keysOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
+import { joinsTags, keysOf, routingOf, spaceNameProblem } from '../../core/cluster/space-checks.ts';
 import { templates } from '../../schema/fields.ts';
-import type { NewTuple } from '../../schema/gen/log.ts';
-import type { SpaceRecord } from '../../schema/gen/map.ts';
+import type { ClaimKey, NewTuple } from '../../schema/gen/log.ts';
+import type { Cut, SpaceRecord, Split } from '../../schema/gen/map.ts';
 import { scheduleProblem } from '../schedules/schedule.ts';
 import { type Failure, invalid, isFailure, noMapLeader, noSpace } from './failure.ts';
 import type { RequestedTuple, SpaceRef } from './request.ts';
@@ -40,6 +43,9 @@ import type { RequestedTuple, SpaceRef } from './request.ts';
 /** The part of the cluster map that the router reads. */
 export interface MapView {
   readonly partitions: number;
+  readonly initialPartitions: number;
+  /** The same array until a partition splits. */
+  readonly splits: readonly Split[];
   /** The level of the cluster. */
   readonly level: number;
   /** Increases with every change of the spaces. */
@@ -67,24 +73,31 @@ export interface PlacedTuple {
   readonly tuple: NewTuple;
 }
 
-/** A space with its compiled routing rules. */
+/** A space in one layout of the partitions, with its compiled routing rules. */
 export class RoutedSpace {
   readonly id: SpaceId;
   readonly record: SpaceRecord;
+  readonly splits: readonly Split[];
   readonly #routing: Routing;
-  readonly #partitionCount: number;
+  readonly #layout: Layout;
   /** All partitions. One shared array, because every waiting call keeps a reference. */
   readonly #partitions: readonly PartitionId[];
   readonly #offsets: FieldOffsets = new FieldOffsets();
-  /** Those of templates with several slots. Finding them costs more than the rest of a take. */
+  /** Those of templates with several partitions. Finding them costs more than the rest of a take. */
   readonly #spreadTargets = new WeakMap<Template, Target>();
 
-  constructor(record: SpaceRecord, partitionCount: number) {
+  constructor(record: SpaceRecord, map: Pick<MapView, 'partitions' | 'initialPartitions' | 'splits'>) {
     this.id = record.id;
     this.record = record;
-    this.#partitionCount = partitionCount;
-    this.#partitions = partitionIds(partitionCount);
-    this.#routing = new Routing(record.routingName, record.rules, record.settings.together);
+    this.splits = map.splits;
+    this.#partitions = partitionIds(map.partitions);
+    this.#routing = routingOf(record);
+    this.#layout = new Layout({ id: record.id, routing: this.#routing }, map.initialPartitions, map.splits);
+  }
+
+  /** What messages say about this layout (protocol Y4). Undefined for the initial one. */
+  get layout(): number | undefined {
+    return this.splits.length === 0 ? undefined : this.#partitions.length;
   }
 
   /**
@@ -115,8 +128,8 @@ export class RoutedSpace {
     }
     const slot = this.#routing.slotOfTuple(bytes, offsets) as Slot;
     const group = this.#routing.groupOfTuple(this.id, bytes, offsets);
-    const partition = this.partitionOf(slot);
-    const isHere = tuple.replaces !== undefined && partitionOf(tuple.replaces) === partition;
+    const partition = this.#layout.partitionOfTuple(slot, bytes, offsets) as PartitionId;
+    const isHere = tuple.replaces && holdersOfTuple(this.splits, tuple.replaces).includes(partition);
     const replaces = isHere ? tuple.replaces : undefined;
     return {
       partition,
@@ -134,17 +147,9 @@ export class RoutedSpace {
     if (isProblem(compiled)) return rejectedArgument(compiled, field);
     const known = this.#spreadTargets.get(compiled);
     if (known !== undefined) return known;
-    const where = this.#routing.slotsOfTemplate(compiled);
-    if (where.kind === 'pinned') {
-      const slot = where.slot as Slot;
-      return { template: compiled, slot, partitions: [this.partitionOf(slot)] };
-    }
-    const partitions =
-      where.kind === 'all' || where.slots.length === 0
-        ? this.#partitions
-        : this.#partitionsOf(where.slots);
-    const target = { template: compiled, slot: undefined, partitions };
-    if (lasts && where.kind === 'slots') this.#spreadTargets.set(compiled, target);
+    const { slot, partitions = this.#partitions } = this.#layout.placeOfTemplate(compiled);
+    const target = { template: compiled, slot, partitions } as Target;
+    if (lasts && slot === undefined) this.#spreadTargets.set(compiled, target);
     return target;
   }
 
@@ -153,6 +158,13 @@ export class RoutedSpace {
     const where = template && this.#routing.slotsOfTemplate(template);
     if (where === undefined || where.kind === 'all') return undefined;
     return (where.kind === 'pinned' ? [where.slot] : where.slots) as readonly Slot[];
+  }
+
+  /** Whether a cut can move matches of a template, or without one, tuples of this space. */
+  mayMove({ slot, keys }: Cut, template: Template | undefined): boolean {
+    const slots = this.slotsOf(template);
+    if (keys === undefined) return slots?.some((each) => each >= slot) ?? true;
+    return keys.space === this.id && (slots?.includes(slot) ?? true);
   }
 
   /** The canonical tuple of two encoded values, or why one of them is invalid. */
@@ -166,13 +178,15 @@ export class RoutedSpace {
     return isProblem(tuple) ? rejectedArgument({ ...tuple, field: '' }, 'tag or key') : tuple;
   }
 
-  /** The partition of a canonical tuple. */
-  partitionOfTuple(tuple: Uint8Array): PartitionId {
-    return this.partitionOf(this.#routing.slotOfTuple(tuple, this.#offsets.scan(tuple)) as Slot);
+  /** The partition of the canonical tuple `[tag, key]`. */
+  partitionOfKey(tagAndKey: Uint8Array): PartitionId {
+    const [tag = null, key = null] = decodeTuple(tagAndKey);
+    return this.#layout.partitionOfKey(tag, key) as PartitionId;
   }
 
-  slotsOfTag(tag: Value): readonly Slot[] {
-    return this.#routing.slotsOfTag(tag) as readonly Slot[];
+  /** See `Layout.partitionsOfTag`. */
+  partitionsOfTag(tag: Value): readonly PartitionId[] {
+    return this.#layout.partitionsOfTag(tag) as readonly PartitionId[];
   }
 
   /** Whether two tags are sure to stay in the same slot. */
@@ -192,13 +206,22 @@ export class RoutedSpace {
     return this.record.rules.find((rule) => keysOf(rule).includes(identityOfValue(tag)));
   }
 
-  partitionOf(slot: Slot): PartitionId {
-    return partitionOfSlot(slot, this.#partitionCount) as PartitionId;
+  /** Y5: the partitions that can have a tuple, or why there are none. `field` names the id in the error. */
+  holdersOfTuple(tuple: TupleId, field: string): readonly PartitionId[] | Failure {
+    if (!this.#has(partitionOf(tuple))) return noSuchId(field, tuple);
+    return holdersOfTuple(this.splits, tuple);
   }
 
-  /** Whether the partition that a tuple id names exists. */
-  canHave(tuple: TupleId): boolean {
-    return partitionOf(tuple) >= 1 && partitionOf(tuple) <= this.#partitionCount;
+  /** The same for a claim. Usually there is only one. */
+  holdersOfClaim(claim: ClaimKey, field: string): readonly PartitionId[] | Failure {
+    if (!this.#has(partitionOf(claim.tuple))) return noSuchId(field, claim.tuple);
+    if (this.#has(originOf(claim))) return holdersOfClaim(this.splits, claim);
+    const message = `no claim of tuple ${claim.tuple} can have the revision ${claim.revision}`;
+    return { ...invalid('REQUEST_INVALID', field, message), unknownPartition: originOf(claim) };
+  }
+
+  #has(partition: PartitionId): boolean {
+    return partition >= 1 && partition <= this.#partitions.length;
   }
 
   /**
@@ -211,12 +234,6 @@ export class RoutedSpace {
   /** All partitions. */
   everywhere(): readonly PartitionId[] {
     return this.#partitions;
-  }
-
-  #partitionsOf(slots: readonly number[]): readonly PartitionId[] {
-    const partitions = new Set<PartitionId>();
-    for (const slot of slots) partitions.add(this.partitionOf(slot as Slot));
-    return [...partitions].sort((a, b) => a - b);
   }
 }
 
@@ -235,6 +252,10 @@ export class SpaceDirectory {
 
   get partitions(): number {
     return this.#map.partitions;
+  }
+
+  get splits(): readonly Split[] {
+    return this.#map.splits;
   }
 
   get level(): number {
@@ -259,7 +280,8 @@ export class SpaceDirectory {
     if (record !== undefined) {
       const routed = this.#routed.get(record.id);
       // The map has a new record when the quotas or the history have changed.
-      return routed?.record === record ? routed : this.#prepare(record);
+      const isCurrent = routed?.record === record && routed.splits === this.#map.splits;
+      return isCurrent ? routed : this.#prepare(record);
     }
     if (!isNamed) return invalid('SPACE_NOT_FOUND', 'space.id', `no space has the id ${ref.id}`);
     return ref.name === ''
@@ -286,6 +308,23 @@ export class SpaceDirectory {
     else this.checkMap((isSeen) => run(isSeen ? undefined : noMapLeader));
   }
 
+  /** A reference that is valid in this node's present map, unless the space was dropped. */
+  refTo(id: number): SpaceRef {
+    return { id, mapEpoch: this.#map.epoch };
+  }
+
+  /** Calls `run` when this node's map has a partition. That can be now. */
+  afterSplit(child: PartitionId, run: () => void): void {
+    if (this.hasPartition(child)) run();
+    else {
+      const cancel = this.onChange(() => {
+        if (!this.hasPartition(child)) return;
+        cancel();
+        run();
+      });
+    }
+  }
+
   /** Returns an error if the space was dropped, or undefined. A dropped space never returns. */
   dropped(id: SpaceId): Failure | undefined {
     if (this.#map.spaceById(id) !== undefined) return undefined;
@@ -309,7 +348,7 @@ export class SpaceDirectory {
     // Dropped spaces stay in the cache. That is safe because ids are never reused, but the size
     // needs a limit.
     if (this.#routed.size > routedSpacesMax) this.#routed.clear();
-    const routed = new RoutedSpace(record, this.#map.partitions);
+    const routed = new RoutedSpace(record, this.#map);
     this.#routed.set(record.id, routed);
     return routed;
   }
@@ -351,4 +390,9 @@ function staleMap(asked: number, present: number): Failure {
 export function rejectedArgument(problem: Problem, field: string): Failure {
   const at = problem.field === '' ? field : `${field}.${problem.field}`;
   return invalid(problem.reason, at, problem.message, problem.limit);
+}
+
+export function noSuchId(field: string, tuple: TupleId): Failure {
+  const failure = invalid('REQUEST_INVALID', field, `no tuple can have the id ${tuple}`);
+  return { ...failure, unknownPartition: partitionOf(tuple) };
 }

@@ -5,7 +5,7 @@
  * `CRC 4 · lane 4 · bytes of the contents 4 · encoding 1 (0 plain, 1 Brotli) · data`
  */
 import { malformed, word } from '@tuplet/proto';
-import { assert } from '../../base/assert.ts';
+import { assert, present } from '../../base/assert.ts';
 import { type Cancel, type Disk, DiskError } from '../../base/environment.ts';
 import { addressOf, type FileAddress, placeAt } from '../../base/file-address.ts';
 import type { GroupId } from '../../base/ids.ts';
@@ -276,6 +276,27 @@ export class FileStore {
     this.#hasFolder = true;
     this.all.set(created.number, created);
     return created;
+  }
+
+  /**
+   * Gives another group a file with the same records, and returns its number, which it first adds to `held`.
+   * Rejects with DiskError.
+   */
+  async link(number: number, group: GroupId, held: Set<number>): Promise<number> {
+    const original = present(this.all.get(number), 'a file with tuples must be known');
+    this.#lastNumber += 1;
+    const linked = { number: this.#lastNumber, group, bytes: original.bytes };
+    held.add(linked.number);
+    try {
+      await this.#disk.link(fileName(original), fileName(linked));
+      await this.#disk.syncFolder(filesFolder);
+      this.all.set(linked.number, linked);
+    } catch (error) {
+      if (!(error instanceof DiskError && error.kind === 'missing')) throw error;
+      // The group will repair its records.
+      this.expect(group, new Map([[linked.number, linked.bytes]]));
+    }
+    return linked.number;
   }
 
   /** Adds bytes to a file, and makes them durable. Rejects with DiskError. */

@@ -1,7 +1,7 @@
 /** Claims jobs for the free slots of a worker, and collects them into batches. */
 import { errorRow, manyMax } from '@tuplet/proto';
 import type { Cancel } from '../../base/environment.ts';
-import { type PartitionId, partitionOf } from '../../base/ids.ts';
+import { originOf, type PartitionId } from '../../base/ids.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import type { StoredTuple } from '../../schema/gen/results.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
@@ -50,6 +50,8 @@ export class Fetcher {
   /** The open takes, except late ones. */
   readonly #takes = new Set<Take>();
   #target: ReturnType<WorkerContext['target']>;
+  /** The number of partitions when `#target` was found. */
+  #layout = 0;
   #isBackingOff = false;
   readonly #batch: WaitingBatch;
   /** How many jobs this batch can have. Until it has one, the size of the last batch is a good guess. */
@@ -98,6 +100,8 @@ export class Fetcher {
   #take(free: number): void {
     const { options, ports, nowMs } = this.#context;
     const { space, template, claim } = options;
+    if (this.#layout !== ports.spaces.partitions) this.forgetRules();
+    this.#layout = ports.spaces.partitions;
     this.#target ??= this.#context.target();
     const count = this.#target?.partitions.length ?? ports.spaces.partitions;
     const takesTurns = this.#target?.isFair || this.#target?.template.ranked !== undefined;
@@ -147,11 +151,12 @@ export class Fetcher {
       take.operation,
       tuples.map(({ id }) => id),
     );
-    const { id, writtenAtMs } = tuples.at(-1) as StoredTuple;
+    const { id, revision, writtenAtMs } = tuples.at(-1) as StoredTuple;
+    const partition = originOf({ tuple: id, revision });
     const isEmptied = tuples.length < take.max;
-    this.#backlogs.served(partitionOf(id), writtenAtMs, isEmptied);
+    this.#backlogs.served(partition, writtenAtMs, isEmptied);
     if (declined !== undefined) {
-      const backlogs = isEmptied ? declined : [...declined, partitionOf(id)];
+      const backlogs = isEmptied ? declined : [...declined, partition];
       this.#backlogs.refreshed(backlogs, this.#context.nowMs);
     }
     const jobs = tuples.map((stored): ClaimedJob => {

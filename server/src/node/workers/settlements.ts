@@ -1,7 +1,7 @@
 /** Sends what a worker reports about its jobs to their partitions, and replies (protocol X5). */
 import { errorRow, manyMax } from '@tuplet/proto';
 import { groupBy } from '../../base/group-by.ts';
-import { partitionOf } from '../../base/ids.ts';
+import { originOf } from '../../base/ids.ts';
 import { batchShrinking } from '../../core/partition/jobs/job-life.ts';
 import type { ClaimKey } from '../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
@@ -107,7 +107,7 @@ export class Settlements {
   /** Sends the new reports. Those of a partition share a request, which costs little more than a single one. */
   flush(): void {
     if (this.#unsent.length === 0) return;
-    const byPartition = groupBy(this.#unsent, ({ report }) => partitionOf(report.item.tuple));
+    const byPartition = groupBy(this.#unsent, ({ report }) => originOf(report.item));
     this.#unsent = [];
     for (const settlements of byPartition.values()) this.#send(settlements);
   }

@@ -124,11 +124,10 @@ function checkReaders(
     warned.add(reader);
     ports.send({ kind: 'warning', text: overflowText(space.name, reader) });
   };
-  for (const partition of target.partitions)
-    ports.call({ kind: 'reader', space, partition, request: { kind: 'list' } }, (answer) => {
-      for (const reader of answer.kind === 'readers' ? answer.readers : [])
-        if (reader.overflowed) warn(reader.options.name);
-    });
+  ports.call({ kind: 'reader', space, partitions: 'all', request: { kind: 'list' } }, (answer) => {
+    for (const reader of answer.kind === 'readers' ? answer.byPartition.flat() : [])
+      if (reader.overflowed) warn(reader.options.name);
+  });
 }
 
 function matches(template: Template, { bytes }: StoredTuple): boolean {

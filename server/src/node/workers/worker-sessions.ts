@@ -13,6 +13,7 @@ import {
   type TupleId,
 } from '../../base/ids.ts';
 import { limits } from '../../base/limits.ts';
+import { rootOf } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import type { SessionOperation } from '../../schema/gen/log.ts';
 import { type Failure, isFailure } from '../router/failure.ts';
@@ -112,7 +113,7 @@ export class WorkerSessions {
   /** X2: the worker has confirmed that it has these jobs. */
   confirm(claims: readonly TakenClaim[]): void {
     for (const [id, ofSession] of groupBy(claims, ({ session }) => session))
-      for (const its of groupBy(ofSession, ({ tuple }) => partitionOf(tuple)).values())
+      for (const its of groupBy(ofSession, ({ tuple }) => this.#rootOf(partitionOf(tuple))).values())
         this.#sendReceipts(this.#get(id), its);
   }
 
@@ -120,12 +121,14 @@ export class WorkerSessions {
   inherit(lastSession: SessionId | undefined, running: readonly TakenClaim[]): void {
     const bySession = groupBy(running, ({ session }) => session);
     if (lastSession !== undefined && !bySession.has(lastSession)) bySession.set(lastSession, []);
-    const partitions =
-      this.#context.target()?.partitions ?? partitionIds(this.#context.ports.spaces.partitions);
+    const { partitions: count } = this.#context.ports.spaces;
+    const holders = this.#context.target()?.partitions ?? partitionIds(count);
+    // After a split, a partition must not close the takes before its relatives have their receipts.
+    const partitions = [...new Set(holders.map((partition) => this.#rootOf(partition)))];
     // Older sessions too, because the last stream may have ended before it had closed their takes.
     const inherited = Array.from(bySession, ([id, claims]) => ({
       session: this.#add(id, claims.length + partitions.length),
-      claims: groupBy(claims, ({ tuple }) => partitionOf(tuple)),
+      claims: groupBy(claims, ({ tuple }) => this.#rootOf(partitionOf(tuple))),
     }));
     for (const partition of partitions) this.#closeTakes(partition, [...inherited]);
     this.renew();
@@ -174,6 +177,10 @@ export class WorkerSessions {
       if (isConfirmed) this.#acknowledge(session, { lowWatermark: lastSequence, partition }, next);
       else next();
     });
+  }
+
+  #rootOf(partition: PartitionId): PartitionId {
+    return rootOf(this.#context.ports.spaces.splits, partition);
   }
 
   #open(): void {

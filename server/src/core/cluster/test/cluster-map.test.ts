@@ -1,4 +1,4 @@
-import { Float, isErrorReason, limits, partitionOfSlot, type RoutingRule } from '@tuplet/proto';
+import { Float, isErrorReason, limits, initialPartitionOf, type RoutingRule } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, NodeId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { groupMax, limits as serverLimits, spacesMax } from '../../../base/limits.ts';
@@ -455,7 +455,7 @@ test('each slot has one partition, and partitions differ by at most one slot', (
   for (const partitions of [1, 2, 3, 16, 100, 255, groupMax]) {
     const counts = new Map<number, number>();
     for (let slot = 0; slot < limits.slotCount; slot += 1) {
-      const partition = partitionOfSlot(slot, partitions);
+      const partition = initialPartitionOf(slot, partitions);
       counts.set(partition, (counts.get(partition) ?? 0) + 1);
     }
     t.deepEqual([...counts.keys()], [...partitionIds(partitions)]);

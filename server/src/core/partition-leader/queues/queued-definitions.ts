@@ -1,5 +1,5 @@
 /** The definitions that need a queue: those in the log, the one for the events of named readers, and old fair rules. */
-import { eventTag, type FieldPath, parseFieldPath, partitionOfSlot } from '@tuplet/proto';
+import { eventTag, type FieldPath, KeyedTags, parseFieldPath, initialPartitionOf } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import { featureLevels } from '../../../schema/levels.ts';
@@ -67,7 +67,7 @@ export class QueuedDefinitions {
   }
 
   #current(space: SpaceId): readonly Defined[] {
-    const { state, ports, partition } = this.#context;
+    const { state, ports } = this.#context;
     const logged = state.definitions.ofSpace(space);
     const record = ports.map.spaceById(space);
     const isUpgraded = state.level >= featureLevels.definitions || logged.length > 0;
@@ -78,7 +78,7 @@ export class QueuedDefinitions {
     // A node with an outdated map does not know the slot, and then keeps the queue in each partition.
     const hasEvents =
       record === undefined ||
-      partitionOfSlot(eventSlot(record), ports.map.partitions) === partition;
+      initialPartitionOf(eventSlot(record), ports.map.initialPartitions) === state.family.root;
     if (isUpgraded && hasEvents && state.readers.spaces.has(space)) implied.push(eventDefinition);
     const known = this.of(space);
     return [
@@ -89,6 +89,7 @@ export class QueuedDefinitions {
             space,
             definition,
             hashKey: keyHasher(space, definition),
+            keyed: new KeyedTags(definition),
             keys: undefined,
             takes: new RecentTakes(),
           },

@@ -11,7 +11,7 @@ import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import type { ContentObserver } from '../tuples/tuple-store.ts';
 import { ByTag } from './by-tag.ts';
-import { areEqual, plainDefinition } from './definition.ts';
+import { areEqual, hasKeyOf } from './definition.ts';
 import { UniqueKeys } from './unique-keys.ts';
 
 /** A tuple counts as this many bytes more than it has, so that a slice has at most 4,096 of them. */
@@ -94,10 +94,7 @@ export function existingKeys(
   definition: Definition,
 ): UniqueKeys | undefined {
   const before = definitions.ofTag(space, definition.tags[0] ?? null);
-  const keyOnly = ({ tags, key }: Definition): Definition => ({ ...plainDefinition(tags), key });
-  return before && areEqual(keyOnly(before.definition), keyOnly(definition))
-    ? before.keys
-    : undefined;
+  return before && hasKeyOf(before.definition, definition) ? before.keys : undefined;
 }
 
 /** K1 `DEFINE`. The leader has compared the versions, and logs one definition at a time. */

@@ -47,9 +47,17 @@ export function isPlain(definition: Definition): boolean {
   return definition.key.length === 0 && !needsQueue(definition);
 }
 
-/** Whether two definitions are equal, apart from their versions and salts. */
+/** Whether two definitions are equal, apart from their versions and what the server has added. */
 export function areEqual(one: Definition, other: Definition): boolean {
   return encoded(one) === encoded(other);
+}
+
+/** Whether a definition has exactly these tags and this key. */
+export function hasKeyOf(definition: Definition, other: Pick<Definition, 'tags' | 'key'>): boolean {
+  const [its, wanted] = [definition, other].map(({ tags, key }) =>
+    encoded({ ...plainDefinition(tags), key }),
+  );
+  return its === wanted;
 }
 
 /** Whether two definitions have the same key and no other option, so that a tuple can change between them. */
@@ -66,6 +74,7 @@ function encoded(definition: Definition): string {
     tags: definition.tags.map(keyOf),
     version: 0,
     salt: undefined,
+    isUsedWhole: undefined,
   });
   return writer.view().join();
 }
@@ -85,7 +94,7 @@ export function optionsOf(definition: Definition): object {
     rate: withoutUnset({ total: rateText(total), perKey: rateText(perKey) }),
     version: version || '',
   });
-  return options ?? {};
+  return { ...options, ...(definition.forbidsSplit && { split: false }) };
 }
 
 function fieldOf({ text, field, keys }: FieldPath): number | string {

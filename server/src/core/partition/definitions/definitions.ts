@@ -2,7 +2,7 @@
  * The definitions of the tags in a partition (semantics 7), with what each replica must know to apply them:
  * the unique keys, and the recent takes of rate limits. The leader's queues decide about everything else.
  */
-import { FieldOffsets, identityOfValue, keyOf, NumberMap, type Value } from '@tuplet/proto';
+import { FieldOffsets, identityOfValue, KeyedTags, keyOf, NumberMap, type Value } from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';
@@ -21,6 +21,8 @@ export interface Defined {
   readonly space: SpaceId;
   readonly definition: Definition;
   readonly hashKey: ReturnType<typeof keyHasher>;
+  /** Hashes the keys for splits. */
+  readonly keyed: KeyedTags;
   /** Undefined unless the key is unique. */
   readonly keys: UniqueKeys | undefined;
   readonly takes: RecentTakes;
@@ -102,6 +104,7 @@ export class Definitions implements ContentObserver {
       space,
       definition,
       hashKey,
+      keyed: new KeyedTags(definition),
       keys,
       takes: this.#takesAfter(before, definition),
     };
@@ -121,6 +124,12 @@ export class Definitions implements ContentObserver {
     const takes = perKey.max > 0 && before !== undefined ? before.takes : new RecentTakes();
     takes.set(allKeys, total.max > 0 && before !== undefined ? before.takes.get(allKeys) : []);
     return takes;
+  }
+
+  /** Call it when the level is lowered, because older versions do not know `isUsedWhole`. */
+  forgetUses(): void {
+    for (const { space, definition, keys } of this.all())
+      if (definition.isUsedWhole) this.set(space, { ...definition, isUsedWhole: undefined }, keys);
   }
 
   drop(space: SpaceId): void {
@@ -205,8 +214,8 @@ export class Definitions implements ContentObserver {
 
   // Snapshots.
 
-  items(): DefinitionItem[] {
-    return this.all().flatMap(({ space, definition, takes }): DefinitionItem[] => [
+  items(definitions: readonly Defined[] = this.all()): DefinitionItem[] {
+    return definitions.flatMap(({ space, definition, takes }): DefinitionItem[] => [
       { kind: 'definition', space, definition },
       ...takes.windows(this.#state.timestampMs),
     ]);

@@ -46,7 +46,12 @@ const kindAt = 1;
 const kindMask = 31;
 const stateShift = 5;
 const slotAt = 2;
+/** The position is in the lower 20 bits. The others have bits 48 to 51 of the three revisions. */
 const positionAt = 4;
+const positionMask = 2 ** 20 - 1;
+const revisionShift = 20;
+const tupleRevisionShift = 24;
+const oldRevisionShift = 28;
 const revisionAt = 8;
 const timestampAt = 12;
 const revisionHighAt = 16;
@@ -179,7 +184,11 @@ export function putEvent(
   const size = fields?.length ?? content.size;
   const happened = loggedEventKinds[kind] | (stateNumbers[content.state] << stateShift);
   view.setUint32(at, 1 | (happened << 8) | (content.slot << 16), true);
-  view.setUint32(at + positionAt, head.position, true);
+  const tops =
+    (topOf(head.revision) << revisionShift) |
+    (topOf(content.revision) << tupleRevisionShift) |
+    (topOf(more?.revision ?? 0) << oldRevisionShift);
+  view.setUint32(at + positionAt, head.position | tops, true);
   putWide(view, at + revisionAt, at + revisionHighAt, head.revision);
   putWide(view, at + timestampAt, at + timestampHighAt, head.timestampMs);
   view.setUint32(at + spaceAt, content.space, true);
@@ -207,8 +216,8 @@ export function putEvent(
 
 /** Reads the position and timestamp of the event at offset `at`. */
 export function readHead(view: DataView, at: number, head: EventHead): void {
-  head.revision = wide(view, at + revisionAt, at + revisionHighAt);
-  head.position = view.getUint32(at + positionAt, true);
+  head.revision = wide(view, at + revisionAt, at + revisionHighAt) + top(view, at, revisionShift);
+  head.position = view.getUint32(at + positionAt, true) & positionMask;
   head.timestampMs = wide(view, at + timestampAt, at + timestampHighAt);
 }
 
@@ -301,7 +310,7 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
     throw malformed('the length of an event does not match its content');
   const leaseEndMs = wide(view, leaseEndAt, leaseEndHighAt);
   const failures = view.getUint32(deliveriesAt, true) >>> failuresShift;
-  const more = wide(view, oldRevisionAt, oldRevisionHighAt);
+  const more = wide(view, oldRevisionAt, oldRevisionHighAt) + top(view, 0, oldRevisionShift);
   const dueMs = kind === 'written' ? more : 0;
   return {
     place: { revision: head.revision as LogIndex, position: head.position },
@@ -312,7 +321,7 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
     slot: view.getUint16(slotAt, true) as Slot,
     tuple: {
       id: idIn(view),
-      revision: wide(view, tupleRevisionAt, tupleRevisionHighAt) as LogIndex,
+      revision: (wide(view, tupleRevisionAt, tupleRevisionHighAt) + top(view, 0, tupleRevisionShift)) as LogIndex,
       bytes: record.slice(eventHeadBytes, oldAt),
       deliveries: view.getUint32(deliveriesAt, true) & deliveriesMask,
       writtenAtMs: wide(view, writtenAt, writtenHighAt) as TimestampMs,
@@ -335,6 +344,16 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
 }
 
 const two32 = 2 ** 32;
+const two48 = 2 ** 48;
+
+/** Bits 48 to 51 of a revision. Only partitions that a split has created need them. */
+function topOf(revision: number): number {
+  return revision < two48 ? 0 : (revision / two48) | 0;
+}
+
+function top(view: DataView, at: number, shift: number): number {
+  return ((view.getUint32(at + positionAt, true) >>> shift) & 15) * two48;
+}
 
 /** Writes a number in two parts. `setUint32` ignores all but the lower 32 bits of its argument. */
 function putWide(view: DataView, lowAt: number, highAt: number, value: number): void {

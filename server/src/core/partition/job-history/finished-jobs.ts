@@ -74,6 +74,11 @@ export class FinishedJobs {
     }
   }
 
+  /** Begins the history of a child. It lacks nothing, because the parent keeps the earlier jobs. */
+  inherit(options: KeepDoneCommand): void {
+    this.#spaces.set(options.space, new SpaceHistory(options, 0, this.#state));
+  }
+
   /** Removes the history of a space. Its jobs keep their attempts, because there can be millions. */
   drop(space: SpaceId): void {
     const history = this.#spaces.get(space);

@@ -15,8 +15,8 @@ import { assert } from '../../../base/assert.ts';
 import {
   idIn,
   type LogIndex,
+  originOf,
   type PartitionId,
-  partitionOf,
   type SessionId,
   type Slot,
   type SpaceId,
@@ -311,7 +311,7 @@ export function claimJob(
   const job = jobs.of(row);
   // A client can guess the token of a later claim. Two that join each other would never end.
   const isLater =
-    joins && partitionOf(joins.tuple) === state.partition && joins.revision >= state.appliedIndex;
+    joins && originOf(joins) === state.partition && joins.revision >= state.appliedIndex;
   const anchor = isLater ? { ...joins, revision: noClaimsRevision } : joins;
   const { canEnd, deadlineMs } = job.rules;
   const isDetached = detached || anchor !== undefined;
@@ -583,7 +583,7 @@ export function beginWait(state: PartitionState, row: Row, wait: Wait): void {
     releaseJob(state, row);
     return;
   }
-  const { name, template, count, partitions } = wait;
+  const { name, template, count } = wait;
   if (template === '') keepStep(state, row, { kind: 'step', name, result: undefined });
   rows.setReturns(row, rows.deliveries(row) + 1, 0);
   rows.setRevision(row, state.appliedIndex);
@@ -594,15 +594,9 @@ export function beginWait(state: PartitionState, row: Row, wait: Wait): void {
   const key = { tuple: state.tuples.idOf(row), revision: state.appliedIndex };
   const space = rows.space(row);
   const bytesMax = Math.max(0, roomBytes(rows.size(row), job.steps));
-  for (const partition of partitions)
-    sendWaitMessage(state, partition, space, {
-      kind: 'request',
-      job: key,
-      space,
-      template,
-      count,
-      bytesMax,
-    });
+  const request = { kind: 'request', job: key, space, template, count, bytesMax } as const;
+  for (const partition of wait.partitions)
+    sendWaitMessage(state, partition, space, request, wait.layout);
 }
 
 /** A3: a waiting job takes the matches that a partition has sent. None: it has no room for them. */
@@ -643,12 +637,12 @@ export function endWait(state: PartitionState, row: Row, from?: PartitionId): vo
   if (wait === undefined) return;
   const { rows } = state.tuples;
   const job = { tuple: state.tuples.idOf(row), revision: rows.revision(row) };
-  for (const partition of wait.partitions)
-    sendWaitMessage(state, partition, rows.space(row), {
-      kind: 'end',
-      job,
-      hasTaken: partition === from,
-    });
+  // Y8: the matches can come from a child that has inherited the wait.
+  const takenFrom = from !== undefined && wait.partitions.includes(from) ? undefined : from;
+  for (const partition of wait.partitions) {
+    const end = { kind: 'end', job, hasTaken: partition === from, takenFrom } as const;
+    sendWaitMessage(state, partition, rows.space(row), end, wait.layout);
+  }
   change(state, row, { wait: undefined });
 }
 
@@ -658,8 +652,9 @@ export function sendWaitMessage(
   partition: PartitionId,
   space: SpaceId,
   wait: WaitMessage,
+  layout?: number,
 ): void {
-  if (!dropped.has(space)) outbox.add(partition, { space, tuples: [], wait });
+  if (!dropped.has(space)) outbox.add(partition, { space, tuples: [], wait, layout });
 }
 
 // Early ends.

@@ -4,7 +4,7 @@
  */
 
 import { unreachable } from '../../../base/assert.ts';
-import { type PartitionId, partitionOf, type SpaceId, type TupleId } from '../../../base/ids.ts';
+import { originOf, type PartitionId, type SpaceId, type TupleId } from '../../../base/ids.ts';
 import type {
   ClaimKey,
   ClaimOptions,
@@ -23,6 +23,7 @@ import { featureLevels } from '../../../schema/levels.ts';
 import { missingKey, upsert } from '../definitions/keyed-changes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { outgrown, outgrows, staysInPlace } from '../replace.ts';
+import { forward } from '../splits/forward.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
 import {
   beginWait,
@@ -192,7 +193,7 @@ function complete(
   state: PartitionState,
   row: Row,
   claimed: SettledClaim,
-  { tuples, outboxMessages }: CompleteClaim,
+  { tuples, outboxMessages, layout }: CompleteClaim,
 ): readonly OutboxMessagePlace[] | 'lost' {
   const space = state.tuples.rows.space(row);
   const { claims, here, elsewhere } = endingTogether(state, claimed);
@@ -206,16 +207,19 @@ function complete(
       return 'lost';
     for (const { tuple } of staying.here) rows.delete(state.tuples.rowOf(tuple));
   }
-  const canHold =
-    outboxMessages.length + elsewhere.size > 0 && state.level >= featureLevels.definitions;
+  // Y6: after a split, the router has named each partition that may have a joined claim.
+  const named = outboxMessages.map(({ partition }) => partition);
+  const ending = layout === undefined || elsewhere.size === 0 ? elsewhere : new Set(named);
+  const results = outboxMessages.filter((each) => each.tuples.length > 0);
+  const canHold = results.length + ending.size > 0 && state.level >= featureLevels.definitions;
   const keyHash = canHold ? state.definitions.orderedKeyOf(row) : undefined;
   completeTuples(state, space, rows, tuples);
-  const sent = outboxMessages.map(({ partition, tuples: results }) => {
-    const completed = elsewhere.delete(partition) ? { claims } : undefined;
-    return state.outbox.add(partition, { space, tuples: results, completed, keyHash });
+  const sent = results.map(({ partition, tuples: its }) => {
+    const completed = ending.delete(partition) ? { claims } : undefined;
+    return state.outbox.add(partition, { space, tuples: its, completed, keyHash, layout });
   });
-  for (const partition of elsewhere)
-    sent.push(state.outbox.add(partition, { space, tuples: [], completed: { claims }, keyHash }));
+  const completion = { space, tuples: [], completed: { claims }, keyHash, layout };
+  for (const partition of ending) sent.push(state.outbox.add(partition, completion));
   if (returned === undefined) return sent;
   return [...sent, ...returnJoined(state, space, { ...claimed, joined: returned })];
 }
@@ -239,16 +243,17 @@ function returnJoined(
  * them, so that it can check which claim its own ones have joined.
  */
 function endingTogether(
-  { partition: self }: PartitionState,
+  { family, tuples }: PartitionState,
   { tuple, revision, joined: { claims: joined } = noneJoined }: SettledClaim,
 ): {
   readonly claims: readonly ClaimKey[];
   readonly here: readonly ClaimKey[];
   readonly elsewhere: Set<PartitionId>;
 } {
-  const elsewhere = new Set(joined.map((each) => partitionOf(each.tuple)));
-  elsewhere.delete(self);
-  const here = joined.filter((each) => partitionOf(each.tuple) === self);
+  const isHere = (each: ClaimKey): boolean =>
+    family.isOnlyHolder(each) || tuples.rowOf(each.tuple) !== noRow;
+  const elsewhere = new Set(joined.filter((each) => !isHere(each)).map(originOf));
+  const here = joined.filter(isHere);
   return { claims: [{ tuple, revision }, ...joined], here, elsewhere };
 }
 
@@ -351,10 +356,12 @@ function writeResult(state: PartitionState, space: SpaceId, tuple: NewTuple): vo
  * that are already written, because the sender repeats them until it gets a confirmation.
  */
 export function deliver(state: PartitionState, { from, outboxMessages }: DeliverCommand): void {
-  for (const { number, space, tuples, completed, returned, wait } of outboxMessages) {
+  for (const message of outboxMessages) {
+    const { number, space, completed, returned, wait } = message;
     if (number <= state.outbox.receivedFrom(from)) continue;
     state.outbox.receive(from, number);
     if (state.dropped.has(space)) continue;
+    const tuples = forward(state, from, message);
     completeTuples(state, space, endingRows(state, space, completed?.claims ?? []), tuples);
     if (returned !== undefined) releaseJoined(state, space, returned.claims);
     if (wait !== undefined) receiveWaitMessage(state, from, space, wait);

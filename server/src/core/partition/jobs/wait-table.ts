@@ -71,8 +71,10 @@ export class WaitTable {
   }
 
   add(wait: WaitRequest): void {
-    // After a restore, the end of the job's last wait can be missing.
     const last = this.#waits.get(wait.job.tuple);
+    // Y8: a forwarded request can come after the next one.
+    if (last !== undefined && last.job.revision > wait.job.revision) return;
+    // After a restore, the end of the job's last wait can be missing.
     if (last !== undefined) this.delete(last.job);
     this.#waits.set(wait.job.tuple, wait);
     const { shapes } = this.#count(wait, 1);

@@ -4,7 +4,7 @@
  * match is taken exactly once, or returns unchanged to its place.
  */
 import { unreachable } from '../../../base/assert.ts';
-import { type PartitionId, partitionOf, type SpaceId } from '../../../base/ids.ts';
+import { originOf, type PartitionId, type SpaceId } from '../../../base/ids.ts';
 import type { MatchCommand, WaitEnd, WaitMessage } from '../../../schema/gen/log.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { noRow, type Row } from '../tuples/rows.ts';
@@ -40,7 +40,7 @@ export function receiveWaitMessage(
       const tuples = message.tuples.map((tuple) => tuple.slice());
       // The entry that ends the wait can be late. A job whose lease is over would lose the matches.
       if (state.tuples.rows.deadlineMs(row) <= state.timestampMs) handleTimeout(state, row);
-      else wakeJob(state, row, from, tuples);
+      else wakeJob(state, row, message.from ?? from, tuples);
       return;
     }
     case 'end':
@@ -72,7 +72,7 @@ export function sendMatches(state: PartitionState, { job, tuples: ids }: MatchCo
   const options = { timeoutMs: undefined, failuresMax: 0, detached: true, anchor: job };
   for (const row of sent) claimJob(state, row, { session: 0, sequence: 0 }, options);
   const copies = sent.map((row) => tuples.kept(row).bytes);
-  sendWaitMessage(state, partitionOf(job.tuple), wait.space, {
+  sendWaitMessage(state, originOf(job), wait.space, {
     kind: 'matches',
     job,
     tuples: copies,
@@ -81,14 +81,16 @@ export function sendMatches(state: PartitionState, { job, tuples: ids }: MatchCo
 }
 
 /** A3: forgets a wait, and removes or returns the matches that it has here. */
-function endMatches(state: PartitionState, space: SpaceId, { job, hasTaken }: WaitEnd): void {
+function endMatches(state: PartitionState, space: SpaceId, end: WaitEnd): void {
   const { rows } = state.tuples;
+  const { job, takenFrom = end.hasTaken ? state.partition : undefined } = end;
   state.waits.delete(job);
   // A client can let a claim of another space join any tuple.
   const matches = [...state.jobs.joinedTo(job)].filter((row) => rows.space(row) === space);
   for (const row of matches.sort((a, b) => rows.counter(a) - rows.counter(b))) {
     forgetTake(state, row);
-    if (hasTaken) completeJob(state, row);
+    const claimedIn = originOf({ tuple: state.tuples.idOf(row), revision: rows.revision(row) });
+    if (claimedIn === takenFrom) completeJob(state, row);
     else releaseJob(state, row);
   }
 }

@@ -7,7 +7,7 @@ import {
   type FieldPath,
   fieldPaths,
   identityOfValue,
-  partitionOfSlot,
+  initialPartitionOf,
   Routing,
   tagsOfRule,
   type Value,
@@ -49,7 +49,7 @@ export function definitionsOfRules({ rules, settings }: SpaceRecord): readonly D
   return [...new Set(byTag.values())];
 }
 
-/** Those of them whose tags can be in a partition. */
+/** Those of them whose tags can be in an initial partition, or in its descendants. */
 export function definitionsOfRulesIn(
   space: SpaceRecord,
   partition: number,
@@ -59,7 +59,7 @@ export function definitionsOfRulesIn(
   return definitionsOfRules(space).filter(({ tags: [tag = null] }) =>
     new Routing(routingName, rules, settings.together)
       .slotsOfTag(tag)
-      .some((slot) => partitionOfSlot(slot, partitions) === partition),
+      .some((slot) => initialPartitionOf(slot, partitions) === partition),
   );
 }
 

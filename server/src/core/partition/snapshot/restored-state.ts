@@ -6,7 +6,7 @@
  * the old cluster. Named readers keep their events, and spaces their history. Jobs that wait for tuples
  * begin their waits again, because the snapshots of other partitions can be older or newer.
  */
-import { malformed } from '@tuplet/proto';
+import { countersPerPartition, malformed } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import type { SpaceId } from '../../../base/ids.ts';
 import { restoredIdsSkipped, type StateLimits } from '../../../base/limits.ts';
@@ -18,8 +18,6 @@ import type { PartitionState } from '../partition-state.ts';
 import { noRow } from '../tuples/rows.ts';
 import { TupleReader } from '../tuples/tuple-reader.ts';
 import type { LoadedTuple } from './tuple-load.ts';
-
-const countersPerPartition = 2 ** 44;
 
 /**
  * Add the chunks of a snapshot in order; they can have any size. Every replica creates the same
@@ -87,6 +85,8 @@ export class RestoredState {
     state.dropped.load([]);
     // The backup exists only because an operator has accepted the loss.
     state.lostTuples = 0;
+    // The log of the new cluster's map begins again.
+    state.splitAttempt = 0;
     const { lastPlace } = state.eventLog;
     state.eventLog.loadPlaces(lastPlace, lastPlace);
     // The old cluster may have assigned more ids after the snapshot, and clients may know them.

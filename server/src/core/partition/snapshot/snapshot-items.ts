@@ -3,7 +3,7 @@
  */
 import { copyBytes, type Writer } from '@tuplet/proto';
 import { addressBytes } from '../../../base/file-address.ts';
-import type { Sequence, SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
+import type { SessionId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import {
   decodeMessage,
   lengthTag,
@@ -15,6 +15,7 @@ import { type WaitRequest, writeWaitRequest } from '../../../schema/gen/log.ts';
 import {
   type DefinitionItem,
   type HistoryItem,
+  type KnownSession,
   type OperationRecord,
   type ReaderItem,
   readRequestResult,
@@ -35,6 +36,7 @@ import {
   writeSnapshotJob,
   writeSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
+import { featureLevels } from '../../../schema/levels.ts';
 import { featureLevels, levels, needLevel } from '../../../schema/levels.ts';
 import type { ByteRun } from '../events/byte-log.ts';
 import { savedJob } from '../jobs/job.ts';
@@ -135,6 +137,9 @@ export function writeHeader(
     ...(state.level < level && { entryLevel: state.level }),
     ledSinceMs: state.requests.ledSinceMs || undefined,
     lostTuples: state.lostTuples || undefined,
+    splits: state.family.splits,
+    // Only level 20 has attempts, and none is pending when the level is lowered.
+    splitAttempt: (level >= featureLevels.splits && state.splitAttempt) || undefined,
   });
 }
 
@@ -213,17 +218,10 @@ export function writeTuple(
 
 export function writeKnown(
   writer: Writer,
-  {
-    id,
-    lowWatermark,
-    closed,
-  }: {
-    readonly id: SessionId;
-    readonly lowWatermark: Sequence;
-    readonly closed: readonly Sequence[];
-  },
+  { id, lowWatermark, closed, dividedTake }: Omit<KnownSession, 'session'> & { readonly id: SessionId },
 ): void {
-  writeItem(writer, ItemField.known, writeKnownSession, { session: id, lowWatermark, closed });
+  const known = { session: id, lowWatermark, closed, dividedTake };
+  writeItem(writer, ItemField.known, writeKnownSession, known);
 }
 
 export function writeOperation(writer: Writer, operation: OperationRecord): void {

@@ -173,9 +173,10 @@ export class SnapshotLoader {
   }
 
   #loadKnown(reader: Reader, state: PartitionState): void {
-    const { session, lowWatermark, closed } = readKnownSession(reader);
+    const { session, lowWatermark, closed, dividedTake = 0 } = readKnownSession(reader);
     if (state.sessions.state(session) !== 'unknown') throw malformed('a session appears twice');
     state.sessions.know(session, lowWatermark);
+    state.sessions.divideTake(session, dividedTake);
     this.#known = required(state.sessions.known(session));
     for (const sequence of closed) this.#known.operations.set(sequence, closedOperation);
     this.#counts.known += 1;
@@ -227,7 +228,9 @@ export function readHeader(
   read?: ReadRecord,
 ): { readonly state: PartitionState; readonly tuples: number } {
   const header = readSnapshotHeader(reader);
-  const state = new PartitionState({ partition: header.partition, limits, read });
+  const { partition, splits } = header;
+  const state = new PartitionState({ partition, splits, limits, read });
+  state.splitAttempt = header.splitAttempt ?? 0;
   state.level = header.entryLevel ?? header.level;
   state.snapshotLevel = header.level;
   state.appliedIndex = header.appliedIndex;

@@ -7,7 +7,7 @@
 
 import { type NumberMap, Writer } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import { idIn, type Sequence, type SessionId, type TupleId } from '../../../base/ids.ts';
+import type { Sequence, SessionId, TupleId } from '../../../base/ids.ts';
 import type { WaitRequest } from '../../../schema/gen/log.ts';
 import type {
   DefinitionItem,
@@ -54,6 +54,7 @@ const chunkBytes = 256 * 1_024;
 interface SavedSession {
   readonly id: SessionId;
   readonly lowWatermark: Sequence;
+  readonly dividedTake: Sequence | undefined;
   readonly closed: readonly Sequence[];
   readonly operations: readonly SavedOperation[];
 }
@@ -94,6 +95,7 @@ export class SnapshotCut {
 
   /** Throws LevelTooLow if the state needs a higher level. */
   constructor(state: PartitionState, level: number = state.level) {
+    assert(state.division === undefined, 'a split must be complete before a snapshot');
     this.#state = state;
     this.#jobsByRow = state.jobs.cut();
     this.#outboxMessages = [...outboxMessageItems(state)];
@@ -243,13 +245,13 @@ export class SnapshotCut {
   }
 
   *#writePage(page: PageColumns, firstRow: number): Generator<void, number> {
-    const { partition, tuples } = this.#state;
+    const { family, tuples } = this.#state;
     const writer = this.#writer;
     const content = this.#content;
     let count = 0;
     for (let cell = 0; cell < pageRows; cell += 1) {
       if (!readCell(page, cell, content)) continue;
-      const id = idIn(partition, content.counter) as TupleId;
+      const id = family.idOf(content.counter);
       writeTuple(writer, id, content, tuples.slabs);
       const job = this.#jobsByRow.get(firstRow + cell);
       if (job !== undefined) this.#jobs.push({ id, job });
@@ -263,7 +265,7 @@ export class SnapshotCut {
 /** A session as it is now. */
 export function saveKnown(
   { tuples }: PartitionState,
-  { id, lowWatermark, operations }: KnownSession,
+  { id, lowWatermark, operations, dividedTake }: KnownSession,
 ): SavedSession {
   const closed: Sequence[] = [];
   const saved: SavedOperation[] = [];
@@ -272,7 +274,7 @@ export function saveKnown(
     if (handed.length === 0 && change === undefined) closed.push(sequence);
     else saved.push({ sequence, change, atMs, handed: handed.map((row) => tuples.idOf(row)) });
   }
-  return { id, lowWatermark, closed, operations: saved };
+  return { id, lowWatermark, dividedTake: dividedTake || undefined, closed, operations: saved };
 }
 
 /** Throws LevelTooLow before any tuples are written, because that can be gigabytes of work. */

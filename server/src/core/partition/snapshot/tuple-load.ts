@@ -2,7 +2,7 @@
  * Reads the tuples of a snapshot without creating an object for each, because there can be a
  * million.
  */
-import { limits, malformed, type Reader } from '@tuplet/proto';
+import { countersPerPartition, limits, malformed, type Reader } from '@tuplet/proto';
 import { addressBytes, type FileAddress } from '../../../base/file-address.ts';
 import type { LogIndex, Slot, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import {
@@ -89,8 +89,6 @@ export function readAddress(reader: Reader): FileAddress {
   return new Uint8Array(reader.bytes.subarray(start, reader.end));
 }
 
-const countersPerPartition = 2 ** 44;
-
 /**
  * Reads a tuple of a partition up to the end of the reader. Set its `address` or `record` first. Throws
  * DecodeError.
@@ -98,10 +96,10 @@ const countersPerPartition = 2 ** 44;
 export function readTuple(
   reader: Reader,
   tuple: LoadedTuple,
-  { partition, tupleCounter }: Pick<PartitionState, 'partition' | 'tupleCounter'>,
+  { family, tupleCounter }: Pick<PartitionState, 'family' | 'tupleCounter'>,
 ): void {
   readTupleFields(reader, tuple);
-  if (tuple.id !== partition * countersPerPartition + tuple.counter)
+  if (tuple.counter === 0 || tuple.id !== family.idOf(tuple.counter))
     throw malformed('a tuple belongs to another partition');
   if (tuple.counter > tupleCounter)
     throw malformed('the id of a tuple is above the highest id in the header');

@@ -70,8 +70,10 @@ const pageShift = 10;
 export const pageRows: number = 1 << pageShift;
 const pageMask = pageRows - 1;
 const two32 = 2 ** 32;
-/** Counters, revisions and timestamps use 48 bits. */
+/** Counters and timestamps use 48 bits. */
 const wideMax = 2 ** 48;
+/** Revisions use 4 more, because they name their partition (protocol Y5). */
+const revisionMax = 2 ** 52;
 
 // The 32-bit columns of a row are next to each other, and so are its 16-bit columns. Most readers
 // need several of them, and separate columns would each cost a cache line.
@@ -90,7 +92,10 @@ const wordColumns = 7;
 const counterHigh = 0;
 const revisionHigh = 1;
 const writtenHigh = 2;
+/** Bits 48 to 51 of the revision × 2^12 + slot. */
 const slotColumn = 3;
+const slotBits = 12;
+const slotMask = 2 ** slotBits - 1;
 const halfColumns = 4;
 
 /** The states by their stored number, for columns, snapshots and events. */
@@ -214,8 +219,7 @@ export class TupleRows {
   }
 
   revision(row: Row): LogIndex {
-    const { words, halves } = this.#page(row);
-    return wide(words[wordOf(row) + revisionLow], halves[halfOf(row) + revisionHigh]) as LogIndex;
+    return readRevision(this.#page(row), wordOf(row), halfOf(row));
   }
 
   writtenAtMs(row: Row): TimestampMs {
@@ -228,7 +232,7 @@ export class TupleRows {
   }
 
   slot(row: Row): Slot {
-    return this.#page(row).halves[halfOf(row) + slotColumn] as Slot;
+    return ((this.#page(row).halves[halfOf(row) + slotColumn] as number) & slotMask) as Slot;
   }
 
   /** The state of a tuple. Not allowed for a free row. */
@@ -364,13 +368,12 @@ export class TupleRows {
   add(content: TupleColumns, place: Place, size: number): Row {
     const { counter, revision, writtenAtMs, leaseEndMs } = content;
     assert(counter < wideMax, 'a counter must fit into its column');
-    assert(revision < wideMax, 'a revision must fit into its column');
     assert(writtenAtMs < wideMax, 'a timestamp must fit into its column');
     const row = this.#takeFree();
-    const { words, halves } = this.#changing(row);
+    const page = this.#changing(row);
+    const { words, halves } = page;
     const word = wordOf(row);
     words[word + counterLow] = counter;
-    words[word + revisionLow] = revision;
     words[word + writtenLow] = writtenAtMs;
     words[word + spaceColumn] = content.space;
     words[word + stateColumn] =
@@ -381,9 +384,9 @@ export class TupleRows {
     words[word + sizeColumn] = size;
     const half = halfOf(row);
     halves[half + counterHigh] = counter / two32;
-    halves[half + revisionHigh] = revision / two32;
     halves[half + writtenHigh] = writtenAtMs / two32;
     halves[half + slotColumn] = content.slot;
+    writeRevision(page, row, revision);
     if (leaseEndMs < Number.POSITIVE_INFINITY) this.setLeaseEnd(row, leaseEndMs);
     if (content.dueMs < Number.POSITIVE_INFINITY) this.setDue(row, content.dueMs);
     if (content.group > 0) this.#setGroup(row, content.group);
@@ -440,17 +443,14 @@ export class TupleRows {
   }
 
   setRevision(row: Row, revision: LogIndex): void {
-    const { words, halves } = this.#changing(row);
-    words[wordOf(row) + revisionLow] = revision;
-    halves[halfOf(row) + revisionHigh] = revision / two32;
+    writeRevision(this.#changing(row), row, revision);
   }
 
   setForm(row: Row, revision: LogIndex, place: Place, size: number): void {
-    assert(revision < wideMax, 'a revision must fit into its column');
-    const { words, halves } = this.#changing(row);
+    const page = this.#changing(row);
+    const { words } = page;
     const word = wordOf(row);
-    words[word + revisionLow] = revision;
-    halves[halfOf(row) + revisionHigh] = revision / two32;
+    writeRevision(page, row, revision);
     words[word + placeColumn] = place;
     words[word + sizeColumn] = size;
   }
@@ -658,10 +658,10 @@ export function readCell(page: PageColumns, cell: number, content: RowContent): 
   const state = tupleStates[stateCell & stateMask];
   if (state === undefined) return false;
   content.counter = wide(words[word + counterLow], halves[half + counterHigh]);
-  content.revision = wide(words[word + revisionLow], halves[half + revisionHigh]) as LogIndex;
+  content.revision = readRevision(page, word, half);
   content.writtenAtMs = wide(words[word + writtenLow], halves[half + writtenHigh]) as TimestampMs;
   content.space = words[word + spaceColumn] as SpaceId;
-  content.slot = halves[half + slotColumn] as Slot;
+  content.slot = ((halves[half + slotColumn] as number) & slotMask) as Slot;
   content.state = state;
   content.deliveries = stateCell >>> deliveriesShift;
   content.failures = (stateCell >>> failuresShift) & failuresCounted;
@@ -699,4 +699,20 @@ function linkOf(row: Row): number {
 
 function wide(low: number | undefined, high: number | undefined): number {
   return (high as number) * two32 + (low as number);
+}
+
+function readRevision({ words, halves }: PageColumns, word: number, half: number): LogIndex {
+  const top = (halves[half + slotColumn] as number) >>> slotBits;
+  const high = (top << 16) | (halves[half + revisionHigh] as number);
+  return wide(words[word + revisionLow], high) as LogIndex;
+}
+
+function writeRevision({ words, halves }: PageColumns, row: Row, revision: LogIndex): void {
+  assert(revision < revisionMax, 'a revision must fit into its columns');
+  const half = halfOf(row);
+  const high = (revision / two32) | 0;
+  const slot = (halves[half + slotColumn] as number) & slotMask;
+  words[wordOf(row) + revisionLow] = revision;
+  halves[half + revisionHigh] = high;
+  halves[half + slotColumn] = ((high >>> 16) << slotBits) | slot;
 }

@@ -4,6 +4,7 @@
  */
 
 import {
+  countersPerPartition,
   FieldOffsets,
   type FieldPath,
   fieldPaths,
@@ -18,10 +19,7 @@ import {
 import { assert, present } from '../../../base/assert.ts';
 import { addressBytes, type FileAddress, placeAt } from '../../../base/file-address.ts';
 import {
-  idIn,
   type LogIndex,
-  type PartitionId,
-  partitionOf,
   type SpaceId,
   type TimestampMs,
   type TupleId,
@@ -30,6 +28,7 @@ import { limits } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';
 import { PartitionFiles } from '../file-references.ts';
+import type { Family } from '../splits/family.ts';
 import { AgeList } from './age-list.ts';
 import { Deadlines } from './deadlines.ts';
 import { noKey, sortKey } from './order.ts';
@@ -103,7 +102,6 @@ export interface TupleUse {
 }
 
 const nothing: TupleUse = { tuples: 0, bytes: 0 };
-const countersPerPartition = 2 ** 44;
 const offsets = new FieldOffsets();
 const positions = new FieldOffsets();
 const onlyTag = fieldPaths.slice(0, 1);
@@ -154,7 +152,7 @@ export class TupleStore {
   #lastCopy: { readonly row: Row; readonly bytes: Uint8Array } | undefined;
   readonly #heldCopies = new Map<Row, Uint8Array>();
   #heldCopiesBytes = 0;
-  readonly #partition: PartitionId;
+  readonly #family: Family;
   readonly #index = new RowIndex(this.rows);
   // Invariant: contains a space if and only if it has tuples.
   readonly #spaces = new NumberMap<SpaceTuples>();
@@ -167,18 +165,18 @@ export class TupleStore {
   #victims = new Set<number>();
 
   constructor(
-    partition: PartitionId,
+    family: Family,
     files: PartitionFiles = new PartitionFiles(),
     largeBytesMin: number = limits.largeBytesMin,
   ) {
-    this.#partition = partition;
+    this.#family = family;
     this.#files = files;
     this.#largeBytesMin = largeBytesMin;
   }
 
   rowOf(id: TupleId): Row {
-    if (partitionOf(id) !== this.#partition) return noRow;
-    return this.#index.find(id % countersPerPartition);
+    const counter = id % countersPerPartition;
+    return counter > 0 && this.#family.idOf(counter) === id ? this.#index.find(counter) : noRow;
   }
 
   /** The row of the tuple whose id has this counter, or `noRow`. */
@@ -187,7 +185,7 @@ export class TupleStore {
   }
 
   idOf(row: Row): TupleId {
-    return idIn(this.#partition, this.rows.counter(row)) as TupleId;
+    return this.#family.idOf(this.rows.counter(row));
   }
 
   /**
@@ -330,7 +328,7 @@ export class TupleStore {
     this.rows.read(row, content);
     const { counter, revision, deliveries, writtenAtMs, leaseEndMs, state, failures } = content;
     return {
-      id: idIn(this.#partition, counter) as TupleId,
+      id: this.#family.idOf(counter),
       revision,
       bytes,
       deliveries,
@@ -366,9 +364,9 @@ export class TupleStore {
     return this.list(this.rows.space(row))?.nextReady(row) ?? noRow;
   }
 
-  /** The oldest row of a space with a newer tuple than this one, which may be gone. Or `noRow`. */
+  /** The oldest row of a space with a higher id than this one, which can be gone or elsewhere. Or `noRow`. */
   after(space: SpaceId, tuple: number): Row {
-    return this.list(space)?.after(tuple % countersPerPartition) ?? noRow;
+    return this.list(space)?.after(this.#family.counterUpTo(tuple)) ?? noRow;
   }
 
   /** Spaces with tuples in this partition. */

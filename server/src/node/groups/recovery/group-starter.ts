@@ -169,7 +169,8 @@ export class GroupStarter {
     const { partitions, backup } = this.#parts.groups.map.map;
     const { replicas, buried } = this.#recovered;
     const bootstrapped: PartitionId[] = [];
-    for (const partition of partitionIds(partitions)) {
+    // This node's map may not have the child of a split yet.
+    for (const partition of partitionIds(Math.max(partitions, ...replicas.keys()))) {
       const start = replicas.get(partition);
       if (start !== undefined && !this.#isUnrestored(start))
         this.#parts.replicas.add({ start, past: this.#recovered.pastOf(partition) });
@@ -242,9 +243,11 @@ export class GroupStarter {
   }
 
   /**
-   * Whether a crash interrupted the restore: the replica exists, but does not contain the backup.
+   * Whether a crash interrupted a restore or a split: the replica exists, but does not contain its first state.
    */
   #isUnrestored(start: ReplicaStart): boolean {
+    const isChild = this.#initialMembersOf(start.group).length === 0;
+    if (isChild) return isUnrestored(start) && start.log.hardState.term === 0;
     const isFirst = start.id === this.#bootstrap.replica && this.#bootstraps(start.group);
     return this.#parts.groups.map.map.backup !== '' && isFirst && isUnrestored(start);
   }

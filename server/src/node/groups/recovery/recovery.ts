@@ -26,6 +26,8 @@ import { decodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { type Entry, noBytes, type Snapshot } from '../../../core/raft/message.ts';
 import { type Entry as CommandEntry, readEntry } from '../../../schema/gen/log.ts';
 import { type MapEntry, readClusterMapState, readMapEntry } from '../../../schema/gen/map.ts';
+import { divide } from '../../../core/partition/splits/division.ts';
+import { isSplitEntry } from '../../../core/partition/splits/split.ts';
 import type { RecoveredGroup } from '../../storage/entry.ts';
 import { type FileStore, fileName } from '../../storage/file-store.ts';
 import { withSnapshot } from '../../storage/find-snapshots.ts';
@@ -169,9 +171,21 @@ export async function loadLastCopy(
   let dataLevel = levelOf(state, group);
   for (const entry of entries)
     if (isNothing(entry)) apply(entry.index, undefined);
-    else dataLevel = Math.max(dataLevel, apply(entry.index, entry.payload));
+    else {
+      dataLevel = Math.max(dataLevel, apply(entry.index, entry.payload));
+      if (group !== mapGroup) addChild(state, state.stateOfPartition(group as PartitionId));
+    }
   state.pasts.set(group, { ...noPast, dataLevel });
   return state;
+}
+
+/** Completes a split at once, if the last entry has begun one. The child shares the files of its parent. */
+function addChild({ states }: RecoveredState, parent: PartitionState): void {
+  if (parent.division === undefined) return;
+  const steps = divide(parent, parent.division, new Map());
+  let step = steps.next();
+  while (!step.done) step = steps.next();
+  states.set(step.value.partition, step.value);
 }
 
 function inFile<T>(file: string, run: () => T): T {
@@ -267,6 +281,8 @@ async function replay(options: {
     if (entry.index > hardState.commit && !isAlone(configuration, replica)) break;
     if (state.states.get(id as PartitionId)?.isTainted) break;
     try {
+      // Only the running host can create the child.
+      if (id !== mapGroup && !isNothing(entry) && isSplitEntry(entry.payload)) break;
       if (entry.kind === 1) configuration = configurationAfter(configuration, entry);
       if (isNothing(entry)) apply(entry.index, undefined);
       else dataLevel = Math.max(dataLevel, apply(entry.index, entry.payload));
@@ -350,15 +366,16 @@ function isNothing({ kind, payload }: Entry): boolean {
 
 /**
  * Throws if a partition on disk is missing in the map, which means that the map was lost. There is
- * one exception: the entry that creates the cluster may not be committed here yet. The leader will
- * send it.
+ * one exception: the entry that creates the cluster, or publishes a split, may not be committed here yet.
+ * The leader will send it.
  */
 function checkComplete({ map, replicas, states }: RecoveredState): void {
   const start = replicas.get(mapGroup);
   const isShared = start !== undefined && !isAlone(start.configuration, start.id);
   if (!map.bootstrapped && isShared) return;
   for (const partition of states.keys()) {
-    if (partition <= map.partitions) continue;
+    const isPending = partition === map.pendingSplit?.child || (isShared && map.bootstrapped);
+    if (partition <= map.partitions || isPending) continue;
     const message = map.bootstrapped
       ? `the data folder has partition ${partition}, but the cluster map has only ${map.partitions}`
       : `the data folder has partition ${partition}, but no cluster map`;

@@ -1,6 +1,6 @@
 /**
- * Creates a partition from a backup. Every initial member starts with the same snapshot instead of
- * the first log entries. The log continues at the backup's last index.
+ * Creates a partition from a backup, or from the state of a split. Every initial member starts with the same
+ * snapshot instead of the first log entries. The log continues at the last index of that state.
  */
 
 import type { Clock } from '../../../base/environment.ts';
@@ -25,7 +25,7 @@ import { StartError } from './start-error.ts';
 /** The backup for a new cluster. Its files were already checked. */
 export interface Restore {
   readonly map: RestoredMap;
-  /** Number of partitions in the backup. The new cluster has the same number. */
+  /** The initial number of partitions of the backup's cluster. The new cluster has the same layout. */
   readonly partitions: number;
   /**
    * Reads the snapshot of a partition, in chunks of any size. If it fails, discard what was read.
@@ -100,20 +100,36 @@ export async function restorePartition(
 
 async function restoreWith(
   records: FileWriter,
-  { partition, replica, initialMembers }: Beginning,
+  beginning: Beginning,
   around: Surroundings,
 ): Promise<RestoredPartition | undefined> {
   const { storage, restore } = around;
-  // The replica must be on disk before it can have a snapshot.
-  if (storage.log.replicaOf(partition) === undefined)
-    await storage.log.save(joiningWrite(partition, replica));
+  const { partition } = beginning;
+  await storeReplica(storage, beginning);
   const spaces = new Set(restore.map.spaces.map(({ id }) => id));
   const restoring = new RestoredState(spaces, around.limits, (at) => storage.files.read(at));
   for await (const chunk of withAddresses(restore.chunksOf(partition), records, storage)) {
     if (around.isEnding()) return undefined;
     restoring.add(chunk);
   }
-  const state = restoring.finish();
+  return await storeFirstState(restoring.finish(), beginning, around);
+}
+
+/** The replica must be on disk before it can have a snapshot. */
+async function storeReplica(storage: Storage, { partition, replica }: Beginning): Promise<void> {
+  if (storage.log.replicaOf(partition) === undefined)
+    await storage.log.save(joiningWrite(partition, replica));
+}
+
+/** Like `restorePartition`, for a state that is already in memory. */
+export async function storeFirstState(
+  state: PartitionState,
+  beginning: Beginning,
+  around: SnapshotSurroundings,
+): Promise<RestoredPartition | undefined> {
+  const { partition, replica, initialMembers } = beginning;
+  const { storage } = around;
+  await storeReplica(storage, beginning);
   const configuration = configurationOf(initialMembers);
   const index = state.appliedIndex;
   const mark: SnapshotMark = { group: partition, index, term: bootstrapTerm };
@@ -164,6 +180,8 @@ interface Surroundings {
   readonly isEnding: () => boolean;
 }
 
+type SnapshotSurroundings = Pick<Surroundings, 'storage' | 'clock' | 'isEnding'>;
+
 /**
  * Writes the state to a file in slices. Resolves with its size in bytes, or with undefined if it
  * was stopped.
@@ -176,7 +194,7 @@ async function writeSnapshot(
     around: { storage, clock, isEnding },
   }: {
     readonly origin: SnapshotOrigin;
-    readonly around: Surroundings;
+    readonly around: SnapshotSurroundings;
   },
 ): Promise<number | undefined> {
   const writer = await storage.snapshots.begin(mark, origin);
@@ -192,8 +210,9 @@ async function writeSnapshot(
       await writer.add(chunk);
       await new Promise<void>((resolve) => clock.soon(resolve));
     }
-    // With a hash, the next start would read all files.
-    return (await writer.finish(state.files.used.size > 0 ? 0n : state.stateHash())).bytes;
+    // With a hash, the next start would read all files. A split has no time for one.
+    const isHashed = state.files.used.size === 0 && state.family.splits.length === 0;
+    return (await writer.finish(isHashed ? state.stateHash() : 0n)).bytes;
   } finally {
     cut.abort();
   }

@@ -25,8 +25,8 @@ export function checkOptions({ partitions: wanted, restore }: HostOptions): void
 export function checkData(options: HostOptions, recovered: RecoveredState): void {
   const { map, replicas } = recovered;
   const wanted = options.partitions;
-  if (map.bootstrapped && wanted !== undefined && wanted !== map.partitions) {
-    const message = `the cluster has ${map.partitions} partitions, which cannot be changed to ${wanted}`;
+  if (map.bootstrapped && wanted !== undefined && wanted !== map.initialPartitions) {
+    const message = `the cluster has ${map.initialPartitions} partitions, which cannot be changed to ${wanted}`;
     throw new StartError('PARTITIONS_FIXED', message);
   }
   checkAlone(options, recovered);
@@ -44,8 +44,8 @@ function checkAlone({ peers }: HostOptions, { map, replicas }: RecoveredState): 
   for (const start of replicas.values()) {
     const { group, id, configuration } = start;
     if (isAlone(configuration, id)) continue;
-    // Skip this group: the restore will define its members.
-    if (group !== mapGroup && map.backup !== '' && isUnrestored(start)) continue;
+    // Skip this group: the restore or the split will define its members.
+    if (group !== mapGroup && (map.backup !== '' || group > map.initialPartitions) && isUnrestored(start)) continue;
     const processes = map
       .nodes()
       .filter(({ state }) => state !== 'removed')

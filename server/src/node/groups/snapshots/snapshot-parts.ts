@@ -1,5 +1,6 @@
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { PartitionId, Term } from '../../../base/ids.ts';
+import type { SnapshotBegun } from '../../../schema/gen/coordination.ts';
 import type { OpenSnapshot } from '../../storage/open-snapshot.ts';
 import type { Storage } from '../../storage/storage.ts';
 import type { Groups } from '../groups.ts';
@@ -58,26 +59,28 @@ export class ClusterSnapshotParts {
    * Begins snapshots of the partitions that this node leads, and returns them. From now on, their
    * leaders send nothing until `keep`. Returns undefined while an earlier snapshot is being written.
    */
-  begin(snapshot: number): readonly PartitionId[] | undefined {
+  begin(snapshot: number): Omit<SnapshotBegun, 'kind'> | undefined {
     const { life, groups, snapshotter, dispatcher } = this.#parts;
     const isBusy =
       this.#taken.get(this.#newest)?.isHolding === true ||
       groups.partitions.some(({ id }) => snapshotter.hasBegun(id));
     if (isBusy || !life.isServing || this.#taken.has(snapshot)) return undefined;
     const parts = new Map();
+    let newestChild = 0;
     for (const group of groups.partitions) {
       const { partition, epoch } = group;
-      if (epoch === undefined) continue;
+      if (epoch === undefined || !group.canSnapshot) continue;
       const file = snapshotter.begin(group);
       // Avoid an unhandled rejection. Callers that read this part still get the error.
       file.catch(() => undefined);
       parts.set(partition, { epoch, file });
+      newestChild = Math.max(newestChild, group.state.family.newestChild);
     }
     this.#newest = snapshot;
     dispatcher.hold();
     const cancelLate = this.#clock.after(heldMsMax, () => this.end(snapshot));
     this.#taken.set(snapshot, { parts, isHolding: true, cancelLate });
-    return [...parts.keys()];
+    return { partitions: [...parts.keys()], newestChild: newestChild || undefined };
   }
 
   /**

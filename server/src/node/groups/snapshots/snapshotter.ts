@@ -206,7 +206,7 @@ export class Snapshotter {
   async next(group: AnyGroup): Promise<OpenSnapshot | undefined> {
     while (this.hasBegun(group.id))
       await new Promise<void>((resolve) => this.#clock.after(tickMs, resolve));
-    const canBegin = !(this.#stopping || group.isRemoved || group.isTainted);
+    const canBegin = !(this.#stopping || group.isRemoved || !group.canSnapshot);
     return canBegin ? await this.begin(group) : undefined;
   }
 
@@ -329,8 +329,8 @@ export class Snapshotter {
    * Whether the group can write a snapshot now. It cannot while it installs one from its leader, or
    * needs one.
    */
-  #isReady({ id, replica, isTainted }: AnyGroup): boolean {
-    return replica.installation === undefined && !isTainted && !this.#tooLarge.has(id);
+  #isReady({ id, replica, canSnapshot }: AnyGroup): boolean {
+    return replica.installation === undefined && canSnapshot && !this.#tooLarge.has(id);
   }
 
   /**
@@ -510,8 +510,8 @@ export class Snapshotter {
       group.olderFileBytes = 0;
     } catch (error) {
       if (!(error instanceof SnapshotDamaged)) throw error;
-      // Meanwhile, an entry may have tainted the state.
-      if (!group.isTainted) await this.#replace(group, error);
+      // Meanwhile, an entry may have tainted the state, or begun a split.
+      if (group.canSnapshot) await this.#replace(group, error);
     }
   }
 

@@ -9,8 +9,12 @@ import type {
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
+import { groupBy } from '../../../base/group-by.ts';
+import { answerTupleBytesMax } from '../../../base/limits.ts';
+import { contentBytes } from '../../../core/partition/jobs/described.ts';
+import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
-import { type Failure, invalid, isFailure } from '../failure.ts';
+import { answerTooLarge, type Failure, invalid, isFailure } from '../failure.ts';
 import type { Answer, DefineRequest, GetRequest } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
 import { SearchCall } from './reading.ts';
@@ -19,7 +23,9 @@ import { RepeatableCall } from './repeatable-call.ts';
 /** Sends a definition to the partitions of its tags, or without one lists those of some partitions. */
 export class DefinitionsCall extends RepeatableCall {
   readonly #asked: Omit<DefinitionCall, 'kind' | 'call'>;
-  /** By their first tags. A tag that an older version has spread has its definition in several partitions. */
+  /** The partitions that get a definition when the first one has accepted it. */
+  #later: readonly PartitionId[];
+  /** By their first tags. Several partitions can have a definition. */
   readonly #found = new Map<string, Definition>();
 
   constructor(
@@ -28,8 +34,21 @@ export class DefinitionsCall extends RepeatableCall {
     partitions: readonly PartitionId[],
     asked: Omit<DefinitionCall, 'kind' | 'call'>,
   ) {
-    super(ports, number, partitions);
+    const firstCount = asked.definition === undefined ? partitions.length : 1;
+    super(ports, number, partitions.slice(0, firstCount));
     this.#asked = asked;
+    this.#later = partitions.slice(firstCount);
+  }
+
+  /** One partition decides, so two programs cannot each win in some partitions. */
+  protected override end(answer: Answer): void {
+    if (isFailure(answer) || this.#found.size > 0 || this.#later.length === 0) {
+      super.end(answer);
+      return;
+    }
+    for (const partition of this.#later) this.open.set(partition, undefined);
+    this.#later = [];
+    this.start();
   }
 
   protected override messageTo(_: PartitionId, call: CallId): ToLeader {
@@ -62,7 +81,6 @@ export function defineCall(
   { definition, canChange }: DefineRequest,
 ): Call | Failure {
   const [first = null, ...others] = definition.tags;
-  const slots = space.slotsOfTag(first);
   const apart = others.find((tag) => !space.areTogether(first, tag));
   if (apart !== undefined) {
     const tags = definition.tags.map(valueText).join(', ');
@@ -79,15 +97,15 @@ export function defineCall(
     const message = `an older version has spread tag ${valueText(first)} over several partitions by field ${spread.join(', ')}, so its key must have these fields, and it can have neither a unique key nor a total limit; to lift that, copy the space with \`tuplet export\` and \`tuplet import\``;
     return invalid('DEFINITION_INVALID', 'definition', message);
   }
-  const partitions = [...new Set(slots.map((slot) => space.partitionOf(slot)))];
+  const partitions = space.partitionsOfTag(first);
   return new DefinitionsCall(ports, number, partitions, { space: space.id, definition, canChange });
 }
 
-/** The partition of a tag, and the tuples `[tag, key]` that name some of its keys. */
-export function placeKeys(
+/** The tuples `[tag, key]` that name some keys of a tag. */
+export function canonicalKeys(
   space: RoutedSpace,
   { tag, keys }: Pick<GetRequest, 'tag' | 'keys'>,
-): { readonly partition: PartitionId; readonly keys: readonly Uint8Array[] } | Failure {
+): readonly Uint8Array[] | Failure {
   const placed: Uint8Array[] = [];
   let bytes = 0;
   for (const key of keys) {
@@ -100,29 +118,42 @@ export function placeKeys(
     }
     placed.push(tuple);
   }
-  return { partition: space.partitionOfTuple(placed[0] as Uint8Array), keys: placed };
+  return placed;
 }
 
 /** Reads the tuples with some unique keys. */
 export class GetCall extends SearchCall {
   readonly query: Pick<Get, 'space' | 'keys'>;
+  /** The positions of each partition's keys. */
+  readonly #positions: ReadonlyMap<PartitionId, readonly number[]>;
+  /** By position. */
+  readonly #found: (StoredTuple | undefined)[];
 
-  constructor(
-    ports: CallPorts,
-    number: CallId,
-    partition: PartitionId,
-    query: Pick<Get, 'space' | 'keys'>,
-  ) {
-    super(ports, number, [partition]);
-    this.query = query;
+  constructor(ports: CallPorts, number: CallId, space: RoutedSpace, keys: readonly Uint8Array[]) {
+    const positions = groupBy(keys.keys(), (at) => space.partitionOfKey(keys[at] as Uint8Array));
+    super(ports, number, positions.keys());
+    this.query = { space: space.id, keys };
+    this.#positions = positions;
+    this.#found = keys.map(() => undefined);
   }
 
-  protected override messageTo(_: PartitionId, call: CallId): ToLeader {
-    return { kind: 'get', call, space: this.query.space, keys: this.query.keys };
+  protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
+    const { space, keys } = this.query;
+    const its = this.#positions.get(partition)?.map((at) => keys[at] as Uint8Array) ?? [];
+    return { kind: 'get', call, space, keys: its };
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind !== 'found') return undefined;
-    return { kind: 'found', tuples: message.tuples, delivery: undefined, missing: message.missing };
+    if (this.#positions.size === 1)
+      return { kind: 'found', tuples: message.tuples, delivery: undefined, missing: message.missing };
+    const absent = new Set(message.missing);
+    const present = this.#positions.get(message.partition)?.filter((_, at) => !absent.has(at)) ?? [];
+    for (const [at, position] of present.entries()) this.#found[position] = message.tuples[at];
+    const tuples = this.#found.filter((tuple) => tuple !== undefined);
+    if (tuples.reduce((sum, tuple) => sum + contentBytes(tuple), 0) > answerTupleBytesMax)
+      return answerTooLarge(this.query.keys.length);
+    const missing = this.#found.flatMap((tuple, position) => (tuple === undefined ? position : []));
+    return { kind: 'found', tuples, delivery: undefined, missing };
   }
 }

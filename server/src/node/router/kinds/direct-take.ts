@@ -61,7 +61,7 @@ export class DirectTake implements Call {
   receive(message: FromLeader): void {
     switch (message.kind) {
       case 'stop':
-        this.#ports.answer(this.#number, stopped(message.why));
+        this.#ports.answer(this.#number, stopped(message.why, message.partition));
         return;
       case 'result':
         this.#ports.answer(this.#number, takenAnswer(message.result));

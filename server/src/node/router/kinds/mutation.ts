@@ -13,6 +13,14 @@ import {
   stopped,
 } from '../failure.ts';
 
+/** What a change asks of one partition. */
+export interface Part {
+  readonly partition: PartitionId;
+  readonly change: Change;
+  /** See `RoutedSpace.layout`. */
+  readonly layout: number | undefined;
+}
+
 /**
  * A change in one partition, sent to its leader. It does not wait.
  *
@@ -21,38 +29,38 @@ import {
  * the change.
  */
 export class MutationCall implements Call {
-  readonly #partition: PartitionId;
+  readonly part: Part;
+  /** Whether an earlier leader may have applied the change. */
+  isInDoubt: boolean;
   readonly #ports: CallPorts;
   readonly #call: CallId;
   readonly #operation: Operation | undefined;
-  readonly #change: Change;
   readonly #settled: (outcome: Result | Failure) => void;
   /** The epoch of the leader that may apply the change. Undefined if none can. */
   #sentTo: Term | undefined;
-  /** Whether an earlier leader may have applied the change. */
-  #inDoubt = false;
+  #hasMoved = false;
 
   constructor(
     ports: CallPorts,
     call: CallId,
     options: {
-      readonly partition: PartitionId;
+      readonly part: Part;
       readonly operation: Operation | undefined;
-      readonly change: Change;
+      readonly isInDoubt?: boolean;
       /** Receives the outcome, once. */
       readonly settled: (outcome: Result | Failure) => void;
     },
   ) {
     this.#ports = ports;
     this.#call = call;
-    this.#partition = options.partition;
+    this.part = options.part;
+    this.isInDoubt = options.isInDoubt ?? false;
     this.#operation = options.operation;
-    this.#change = options.change;
     this.#settled = options.settled;
   }
 
   start(): void {
-    const epoch = this.#ports.epochOf(this.#partition);
+    const epoch = this.#ports.epochOf(this.part.partition);
     if (epoch !== undefined) this.#send(epoch);
   }
 
@@ -69,7 +77,7 @@ export class MutationCall implements Call {
         if (message.epoch !== this.#sentTo) return;
         // Even if this message had no effect, an earlier one may have had.
         this.#settled(
-          this.#inDoubt || message.inDoubt === true ? inDoubt(message) : rejectedBy(message),
+          this.isInDoubt || message.inDoubt === true ? inDoubt(message) : rejectedBy(message),
         );
         return;
       case 'not-leader':
@@ -81,10 +89,10 @@ export class MutationCall implements Call {
   }
 
   newEpoch(partition: PartitionId, epoch: Term): void {
-    if (partition !== this.#partition) return;
+    if (partition !== this.part.partition || this.#hasMoved) return;
     if (this.#sentTo !== undefined && epoch <= this.#sentTo) return;
-    if (this.#sentTo !== undefined) this.#inDoubt = true;
-    if (this.#inDoubt && this.#operation === undefined) {
+    if (this.#sentTo !== undefined) this.isInDoubt = true;
+    if (this.isInDoubt && this.#operation === undefined) {
       this.#fail();
       return;
     }
@@ -92,10 +100,18 @@ export class MutationCall implements Call {
   }
 
   linkBroken(partition: PartitionId): void {
-    if (partition !== this.#partition || this.#sentTo === undefined) return;
+    if (partition !== this.part.partition || this.#sentTo === undefined) return;
     this.#sentTo = undefined;
-    this.#inDoubt = true;
+    this.isInDoubt = true;
     if (this.#operation === undefined) this.#fail();
+  }
+
+  /** No leader will apply this part any more. Returns false if that was already known. */
+  stop(): boolean {
+    const isNews = !this.#hasMoved;
+    this.#hasMoved = true;
+    this.#sentTo = undefined;
+    return isNews;
   }
 
   giveUp(): void {
@@ -105,28 +121,29 @@ export class MutationCall implements Call {
   #rejectedBy(epoch: Term, definite: boolean): void {
     if (this.#sentTo === undefined || epoch < this.#sentTo) return;
     this.#sentTo = undefined;
-    if (!definite) this.#inDoubt = true;
-    if (this.#inDoubt && this.#operation === undefined) {
+    if (!definite) this.isInDoubt = true;
+    if (this.isInDoubt && this.#operation === undefined) {
       this.#fail();
       return;
     }
-    const present = this.#ports.epochOf(this.#partition);
+    const present = this.#ports.epochOf(this.part.partition);
     if (present !== undefined && present > epoch) this.#send(present);
   }
 
   #send(epoch: Term): void {
     this.#sentTo = epoch;
-    this.#ports.send(this.#partition, {
+    this.#ports.send(this.part.partition, {
       kind: 'mutate',
       call: this.#call,
       operation: this.#operation,
       epoch,
-      change: this.#change,
+      change: this.part.change,
+      layout: this.part.layout,
     });
   }
 
   #fail(): void {
-    const unsure = this.#inDoubt || this.#sentTo !== undefined;
-    this.#settled(unsure ? outcomeUnknown(this.#partition) : noLeader(this.#partition));
+    const unsure = this.isInDoubt || this.#sentTo !== undefined;
+    this.#settled(unsure ? outcomeUnknown(this.part.partition) : noLeader(this.part.partition));
   }
 }

@@ -71,7 +71,7 @@ export class OfferedTake implements Call {
         return;
       }
       case 'stop':
-        this.#finish(stopped(message.why));
+        this.#finish(stopped(message.why, message.partition));
         return;
       case 'offer':
         this.#offer(at, message);
@@ -89,6 +89,13 @@ export class OfferedTake implements Call {
         return;
       default: // NOT-LEADER: the next leader gets the take.
     }
+  }
+
+  /** C3: an acceptance must end first. If it misses, the take is sent to that partition again. */
+  moved(partition: PartitionId): boolean {
+    if (this.#acceptance === undefined) return false;
+    this.#mark(this.#partitions.indexOf(partition), declined);
+    return true;
   }
 
   /** C1, C3: the partition has a new leader, or its link is restored. */

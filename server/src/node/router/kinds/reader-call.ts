@@ -1,17 +1,18 @@
 import type { CallId, PartitionId } from '../../../base/ids.ts';
-import type { FromLeader, ReaderRequest, ToLeader } from '../../../schema/gen/coordination.ts';
+import type { FromLeader, ReaderRequest, ReaderState, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { CallPorts } from '../call.ts';
 import type { Answer } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
 type Query = Pick<ReaderRequest, 'space' | 'request'>;
 
-/** Asks one partition about named readers. */
+/** Asks some partitions about named readers. */
 export class ReaderCall extends RepeatableCall {
   readonly #query: Query;
+  readonly #byPartition: (readonly ReaderState[])[] = [];
 
-  constructor(ports: CallPorts, number: CallId, partition: PartitionId, query: Query) {
-    super(ports, number, [partition]);
+  constructor(ports: CallPorts, number: CallId, partitions: readonly PartitionId[], query: Query) {
+    super(ports, number, partitions);
     this.#query = query;
   }
 
@@ -20,6 +21,8 @@ export class ReaderCall extends RepeatableCall {
   }
 
   protected override gather(message: FromLeader): Answer | undefined {
-    return message.kind === 'readers' ? message : undefined;
+    if (message.kind !== 'readers') return undefined;
+    this.#byPartition.push(message.readers);
+    return { kind: 'readers', byPartition: this.#byPartition };
   }
 }

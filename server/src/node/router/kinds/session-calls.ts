@@ -1,5 +1,5 @@
 /** Sends receipts, and opens, renews and closes sessions at their home partition. */
-import { type CallId, type PartitionId, partitionOf } from '../../../base/ids.ts';
+import type { CallId, PartitionId } from '../../../base/ids.ts';
 import type { FromLeader, ToLeader } from '../../../schema/gen/coordination.ts';
 import type { CallPorts } from '../call.ts';
 import type {
@@ -13,47 +13,45 @@ import type {
 } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';
 
-/** K2: sends receipts of a session. Each receipt goes to the partition of its tuple. */
+/** What one partition gets of an acknowledgement. */
+export interface Acknowledged {
+  readonly receipts: Receipt[];
+  readonly returned: ReturnedTake[];
+}
+
+/** K2: sends receipts and returned takes of a session. Each is confirmed when all its partitions have it. */
 export class AcknowledgeCall extends RepeatableCall {
   readonly #request: AcknowledgeRequest;
-  readonly #confirmed = { receipts: [] as Receipt[], returned: [] as ReturnedTake[] };
+  readonly #parts: ReadonlyMap<PartitionId, Acknowledged>;
 
   constructor(
     ports: CallPorts,
     number: CallId,
-    partitions: Iterable<PartitionId>,
+    parts: ReadonlyMap<PartitionId, Acknowledged>,
     request: AcknowledgeRequest,
   ) {
-    super(ports, number, partitions);
+    super(ports, number, parts.keys());
+    this.#parts = parts;
     this.#request = request;
   }
 
   protected override messageTo(partition: PartitionId, call: CallId): ToLeader {
     const { session, lowWatermark, canWait = false } = this.#request;
-    const receipts = this.#receiptsOf(partition);
-    const returned = this.#request.returned
-      .filter((each) => each.partition === partition || each.partition === 0)
-      .map(({ sequence }) => sequence);
+    const { receipts = [], returned: takes = [] } = this.#parts.get(partition) ?? {};
+    const returned = takes.map(({ sequence }) => sequence);
     return { kind: 'acknowledge', call, session, lowWatermark, receipts, returned, canWait };
   }
 
-  #receiptsOf(partition: PartitionId): readonly Receipt[] {
-    return this.#request.receipts.filter(({ tuple }) => partitionOf(tuple) === partition);
-  }
-
   protected override gather(message: FromLeader): Answer | undefined {
-    if (message.kind !== 'done') return undefined;
-    const { partition } = message;
-    this.#confirmed.receipts.push(...this.#receiptsOf(partition));
-    const isLast = this.open.size === 1;
-    for (const each of this.#request.returned)
-      if (each.partition === partition || (each.partition === 0 && isLast))
-        this.#confirmed.returned.push(each);
-    return { kind: 'received', ...this.#confirmed };
+    const { receipts, returned } = this.#request;
+    return message.kind === 'done' ? { kind: 'received', receipts, returned } : undefined;
   }
 
   override giveUp(): void {
-    const { receipts, returned } = this.#confirmed;
+    const open = [...this.open.keys()].flatMap((partition) => this.#parts.get(partition) ?? []);
+    const unconfirmed = new Set(open.flatMap(({ receipts, returned }) => [...receipts, ...returned]));
+    const receipts = this.#request.receipts.filter((each) => !unconfirmed.has(each));
+    const returned = this.#request.returned.filter((each) => !unconfirmed.has(each));
     if (receipts.length + returned.length > 0) this.end({ kind: 'received', receipts, returned });
     else super.giveUp();
   }

@@ -1,4 +1,4 @@
-import { type CallId, type PartitionId, partitionOf } from '../../../base/ids.ts';
+import type { CallId, PartitionId } from '../../../base/ids.ts';
 import type { FromLeader, ToLeader, WatchClaim } from '../../../schema/gen/coordination.ts';
 import type { CallPorts } from '../call.ts';
 import type { Answer } from '../request.ts';
@@ -11,9 +11,10 @@ export class WatchClaimCall extends RepeatableCall {
   constructor(
     ports: CallPorts,
     number: CallId,
+    holders: readonly PartitionId[],
     claim: Pick<WatchClaim, 'space' | 'tuple' | 'revision' | 'waits'>,
   ) {
-    super(ports, number, [partitionOf(claim.tuple)]);
+    super(ports, number, holders);
     this.query = claim;
   }
 
@@ -21,8 +22,16 @@ export class WatchClaimCall extends RepeatableCall {
     return { kind: 'watch-claim', call, ...this.query, cancelled: false };
   }
 
+  /** Y5: a claim has only ended if no partition has it. */
+  override receive(message: FromLeader): void {
+    const isElsewhere = message.kind === 'rejected' && message.reason === 'CLAIM_LOST';
+    if (isElsewhere && this.open.size > 1) this.open.delete(message.partition);
+    else super.receive(message);
+  }
+
   protected override gather(message: FromLeader): Answer | undefined {
-    return message.kind === 'done' ? { kind: 'claimed' } : undefined;
+    if (message.kind === 'done') this.end({ kind: 'claimed' });
+    return undefined;
   }
 
   endWait(): void {
@@ -37,6 +46,6 @@ export class WatchClaimCall extends RepeatableCall {
 
   abandon(): void {
     const message = { call: this.number, ...this.query, cancelled: true };
-    this.ports.send(partitionOf(this.query.tuple), { kind: 'watch-claim', ...message });
+    for (const partition of this.open.keys()) this.ports.send(partition, { kind: 'watch-claim', ...message });
   }
 }

@@ -5,7 +5,6 @@
  */
 import { encodeTemplate, equalBytes, eventTag, type MatcherSpec } from '@tuplet/proto';
 import { assert } from '../../../base/assert.ts';
-import type { PartitionId } from '../../../base/ids.ts';
 import { readersMax } from '../../../base/limits.ts';
 import { untakenStates } from '../../../core/partition/tuples/rows.ts';
 import type { ReaderOperation, ReaderState } from '../../../schema/gen/coordination.ts';
@@ -15,7 +14,8 @@ import { ask, type Procedure } from '../kinds/procedure.ts';
 import type { CreateReaderRequest, ReaderSummary } from '../request.ts';
 import type { RoutedSpace } from '../routing.ts';
 
-const firstPartition = 1 as PartitionId;
+type Partitions = 'first' | 'all';
+
 const any: MatcherSpec = { kind: 'any' };
 const noBytes = new Uint8Array(0);
 
@@ -25,26 +25,23 @@ export function* createReader(space: RoutedSpace, request: CreateReaderRequest):
   const target = template && space.target(template, 'template');
   if (target !== undefined && isFailure(target)) return target;
   const slots = space.slotsOf(target?.template);
-  const creation =
-    (options: ReaderOptions) =>
-    (partition: PartitionId): ReaderOperation => {
-      const here = slots?.filter((slot) => space.partitionOf(slot) === partition);
-      return { kind: 'create', options, slots: here && { slots: here } };
-    };
+  const create = (partitions: Partitions, options: ReaderOptions): ReturnType<typeof askEach> =>
+    askEach(space, partitions, { kind: 'create', options, slots: slots && { slots } });
   const wanted = { name, id: 0, owner: undefined, template, kinds };
-  const [first] = yield* askEach(space, [firstPartition], creation(wanted));
+  const [first] = (yield* create('first', wanted)).flat();
   if (first === undefined) return tooManyReaders(space);
   const difference = differenceOf(first.options, wanted);
   if (difference !== undefined) {
     const message = `reader ${name} exists with ${difference}: use a new name, or remove the reader and its events with ${removal(space.record.name, name)}`;
     return { reason: 'READER_DIFFERS', message };
   }
-  const created = yield* askEach(space, others(space), creation(first.options));
-  if (created.length < others(space).length) return tooManyReaders(space);
+  const created = yield* create('all', first.options);
+  if (created.some((readers) => readers.length === 0)) return tooManyReaders(space);
   const { id } = first.options;
   // This also shows whether the reader was removed while the other partitions created it.
-  const states = (yield* listAll(space)).filter(({ options }) => options.name === name);
-  if (states.filter(({ options }) => options.id === id).length < space.everywhere().length) {
+  const listed = yield* askEach(space, 'all', { kind: 'list' });
+  const states = listed.flat().filter(({ options }) => options.name === name);
+  if (states.filter(({ options }) => options.id === id).length < listed.length) {
     const message = `reader ${name} was removed; start it again to get the events from then on`;
     return { reason: 'READER_NOT_FOUND', message };
   }
@@ -78,8 +75,8 @@ export function* removeReader(space: RoutedSpace, name: string): Procedure {
   // This comes first, so that the reader is still listed if it fails.
   yield* removeEvents(space, name, id || undefined);
   if (id === 0) return { kind: 'removed', found: false };
-  yield* askEach(space, [firstPartition], () => ({ kind: 'delete', name, id }));
-  yield* askEach(space, others(space), () => ({ kind: 'delete', name, id }));
+  yield* askEach(space, 'first', { kind: 'delete', name, id });
+  yield* askEach(space, 'all', { kind: 'delete', name, id });
   yield* removeEvents(space, name, id);
   return { kind: 'removed', found: true };
 }
@@ -94,25 +91,19 @@ function* removeEvents(space: RoutedSpace, name: string, id: number | undefined)
   yield* ask({ kind: 'change-jobs', ...events, change, waitMs: Number.POSITIVE_INFINITY });
 }
 
-/** Returns the readers in all answers. */
+/** Returns the readers in the answer of each partition. */
 function* askEach(
   { record }: RoutedSpace,
-  partitions: readonly PartitionId[],
-  requestTo: (partition: PartitionId) => ReaderOperation,
-): Procedure<readonly ReaderState[]> {
+  partitions: Partitions,
+  request: ReaderOperation,
+): Procedure<readonly (readonly ReaderState[])[]> {
   // By name, because the version of the map can change between two calls.
-  const space = { name: record.name };
-  const answers = yield partitions.map((partition) => ({
-    kind: 'reader',
-    space,
-    partition,
-    request: requestTo(partition),
-  }));
-  return answers.flatMap((answer) => (answer.kind === 'readers' ? answer.readers : []));
+  const answer = yield* ask({ kind: 'reader', space: { name: record.name }, partitions, request });
+  return answer.kind === 'readers' ? answer.byPartition : [];
 }
 
-function listAll(space: RoutedSpace): Procedure<readonly ReaderState[]> {
-  return askEach(space, space.everywhere(), () => ({ kind: 'list' }));
+function* listAll(space: RoutedSpace): Procedure<readonly ReaderState[]> {
+  return (yield* askEach(space, 'all', { kind: 'list' })).flat();
 }
 
 /** Selects the tuples of the readers with this name, up to an id. */
@@ -130,10 +121,6 @@ function differenceOf(known: ReaderOptions, wanted: ReaderOptions): string | und
   const [one = noBytes, other = noBytes] = [known.template, wanted.template];
   if (!equalBytes(one, 0, one.length, other, 0, other.length)) return 'another template';
   return known.kinds === wanted.kinds ? undefined : 'other kinds of events';
-}
-
-function others(space: RoutedSpace): readonly PartitionId[] {
-  return space.everywhere().filter((partition) => partition !== firstPartition);
 }
 
 function tooManyReaders({ record: { name } }: RoutedSpace): Failure {

@@ -21,11 +21,10 @@ import type { Change } from '../../../schema/gen/coordination.ts';
 import type {
   NewTuple,
   Operation,
-  Original,
   SettledClaim,
   Settlement,
 } from '../../../schema/gen/log.ts';
-import type { Result } from '../../../schema/gen/results.ts';
+import type { Result, SettledResult } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
 import type {
@@ -43,10 +42,12 @@ import type {
   WriteManyRequest,
   WriteRequest,
 } from '../request.ts';
-import { type PlacedTuple, type RoutedSpace, rejectedArgument, type Target } from '../routing.ts';
-import { placeKeys } from './definition-calls.ts';
-import { MutationCall } from './mutation.ts';
-import { SplitWriteCall } from './split-write.ts';
+import { type PlacedTuple, type RoutedSpace, rejectedArgument, type SpaceDirectory, type Target } from '../routing.ts';
+import { canonicalKeys } from './definition-calls.ts';
+import { ChangeCall, type PartOutcome, type Plan, type Planner } from './change-call.ts';
+import type { Part } from './mutation.ts';
+import { answerWriteMany, planWriteMany } from './write-many.ts';
+import { rootOf } from '../../../core/cluster/lineage.ts';
 
 const { messageBytesMax } = limits;
 /** More results need the level `jobLife`. */
@@ -57,6 +58,7 @@ const completedAlone = {
   bytes: 0,
 } as const;
 const offsets = new FieldOffsets();
+const keyAdvice = '; if the tag has split, the template must also have a plain value for its key';
 
 type ChangeRequest =
   | WriteRequest
@@ -69,76 +71,46 @@ type ChangeRequest =
   | RenewRequest
   | SettleRequest;
 
-/** A valid change and its partition. */
-interface Plan {
-  readonly partition: PartitionId;
-  readonly change: Change;
-}
-
 /** What a call changes, and the operation that makes it repeatable. */
-interface Asked<Request> {
-  readonly request: Request;
+interface Asked {
+  readonly request: ChangeRequest | WriteManyRequest;
   readonly space: RoutedSpace;
   readonly operation: Operation | undefined;
 }
 
-/** Creates the call for a change in one partition, or returns why the request is invalid. */
+/** Creates the call for a change, or returns why the request is invalid. */
 export function changeCall(
-  ports: CallPorts,
+  { ports, spaces }: { readonly ports: CallPorts; readonly spaces: SpaceDirectory },
   number: CallId,
-  { request, space, operation }: Asked<ChangeRequest>,
+  { request, space, operation }: Asked,
 ): Call | Failure {
-  const plan = planOf(request, space);
-  if (isFailure(plan)) return plan;
-  const { kind } = request;
-  const oneOutcome =
-    kind === 'settle' && !request.many ? request.items[0]?.outcome.kind : undefined;
-  return new MutationCall(ports, number, {
-    partition: plan.partition,
-    change: plan.change,
-    operation,
-    settled: (outcome) => {
-      const answer: Answer = isFailure(outcome) ? outcome : answerOf(kind, outcome, plan.partition);
-      ports.answer(number, oneOutcome === undefined ? answer : answerForOne(answer, oneOutcome));
-    },
-  });
+  const call = <Its extends Part>(
+    planIn: (routed: RoutedSpace) => Plan<Its> | Failure,
+    answer: Planner<Its>['answer'],
+  ): Call | Failure => {
+    const first = planIn(space);
+    if (isFailure(first)) return first;
+    const plan = (): Plan<Its> | Failure => {
+      const present = spaces.resolve(spaces.refTo(space.id));
+      return isFailure(present) ? present : planIn(present);
+    };
+    return new ChangeCall(ports, number, operation, first.parts, { plan, answer });
+  };
+  if (request.kind === 'write-many')
+    return call((routed) => planWriteMany(request, routed), answerWriteMany);
+  return call(
+    (routed) => planOf(request, routed),
+    (outcomes) => answerOfAll(request, outcomes),
+  );
 }
 
-/**
- * Creates the call that writes several tuples. If one tuple is invalid, the whole request is
- * rejected.
- */
-export function writeManyCall(
-  ports: CallPorts,
-  number: CallId,
-  { request, space, operation }: Asked<WriteManyRequest>,
-): Call | Failure {
-  const tuples: PlacedTuple[] = [];
-  let bytes = 0;
-  for (const [position, requested] of request.tuples.entries()) {
-    const placed = space.place(requested, `items[${position}].tuple`);
-    if (isFailure(placed)) return placed;
-    tuples.push(placed);
-    bytes +=
-      placed.tuple.bytes.length + (requested.original ? originalBytes(requested.original) : 0);
-  }
-  // The canonical form can be larger than the request, because it contains empty keys that the
-  // request omits.
-  if (bytes > messageBytesMax) {
-    const message = `the encoded tuples have ${bytes} bytes, limit ${messageBytesMax}`;
-    return invalid('REQUEST_TOO_LARGE', 'items', message, messageBytesMax);
-  }
-  return new SplitWriteCall(ports, number, { operation, space: space.id, tuples });
-}
-
-/** Size of the reasons and steps of a copy, in bytes. */
-function originalBytes({ reasons, steps }: Original): number {
-  let bytes = Buffer.byteLength(reasons.join(''));
-  for (const { name, result, tuples = [] } of steps) {
-    bytes += Buffer.byteLength(name) + (result?.length ?? 0);
-    for (const tuple of tuples) bytes += tuple.length;
-  }
-  return bytes;
+/** The plan for a change that is the same in each of its partitions. */
+function planFor(
+  { layout, splits }: RoutedSpace,
+  partitions: readonly PartitionId[],
+  change: Change,
+): Plan {
+  return { parts: partitions.map((partition) => ({ partition, change, layout })), splits };
 }
 
 function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
@@ -151,19 +123,15 @@ function planOf(request: ChangeRequest, space: RoutedSpace): Plan | Failure {
       const placed = space.place(request.tuple, 'tuple');
       if (isFailure(placed)) return placed;
       const { partition, tuple } = placed;
-      return {
-        partition,
-        change: { kind: 'put', space: space.id, tuple, revision: request.revision },
-      };
+      const { revision } = request;
+      return planFor(space, [partition], { kind: 'put', space: space.id, tuple, revision });
     }
     case 'delete': {
-      const placed = placeKeys(space, request);
+      const placed = canonicalKeys(space, request);
       if (isFailure(placed)) return placed;
-      const key = present(placed.keys[0], 'a delete must have a key');
-      return {
-        partition: placed.partition,
-        change: { kind: 'delete', space: space.id, key, revision: request.revision },
-      };
+      const key = present(placed[0], 'a delete must have a key');
+      const change = { kind: 'delete', space: space.id, key, revision: request.revision } as const;
+      return planFor(space, [space.partitionOfKey(key)], change);
     }
     case 'replace':
       return replace(request, space);
@@ -181,40 +149,44 @@ function write(request: WriteRequest, space: RoutedSpace): Plan | Failure {
   if (isFailure(placed)) return placed;
   const { partition, tuple } = placed;
   const change = { kind: 'write', space: space.id, tuples: [tuple] } as const;
-  if (request.replaces === undefined) return { partition, change };
-  const replaces = templateBeside(tuple, request.replaces, space, 'replaces');
+  if (request.replaces === undefined) return planFor(space, [partition], change);
+  const replaces = templateBeside(placed, request.replaces, space, 'replaces');
   if (isFailure(replaces)) return replaces;
   const { template } = replaces;
   if (matchTuple(template, tuple.bytes, offsets.scan(tuple.bytes)))
-    return { partition, change: { ...change, replaces: template, delayMsMax: request.delayMsMax } };
+    return planFor(space, [partition], { ...change, replaces: template, delayMsMax: request.delayMsMax });
   const message =
     'the template must match the new tuple, so that the next write can replace it; use a wildcard for each field that changes';
   return invalid('REQUEST_INVALID', 'replaces', message);
 }
 
-/** Compiles a template that must be pinned to the slot of a new tuple. */
+/** Compiles a template that must be pinned to the place of a new tuple. */
 function templateBeside(
-  { slot }: NewTuple,
+  placed: PlacedTuple,
   template: Uint8Array,
   space: RoutedSpace,
   field: string,
 ): Target | Failure {
   // Copy the template, because the partition may decide later.
   const target = space.target(template.slice(), field);
-  if (isFailure(target) || target.slot === slot) return target;
-  const message = 'the template must start with the same value as the tuple';
+  if (isFailure(target) || isBeside(target, placed)) return target;
+  const message = `the template must start with the same value as the tuple${keyAdvice}`;
   return invalid('NOT_PINNED', field, message);
+}
+
+function isBeside({ slot, partitions }: Target, { tuple, partition }: PlacedTuple): boolean {
+  return slot === tuple.slot && partitions[0] === partition;
 }
 
 function writeIfAbsent(request: WriteIfAbsentRequest, space: RoutedSpace): Plan | Failure {
   const placed = space.place(request.tuple, 'tuple');
   if (isFailure(placed)) return placed;
   const { partition, tuple } = placed;
-  const absent = templateBeside(tuple, request.absent, space, 'absent');
+  const absent = templateBeside(placed, request.absent, space, 'absent');
   if (isFailure(absent)) return absent;
   const { template } = absent;
   const change: Change = { kind: 'write-if-absent', space: space.id, tuple, absent: template };
-  return { partition, change };
+  return planFor(space, [partition], change);
 }
 
 /** The new tuple must have the same slot as the old one. */
@@ -222,10 +194,12 @@ function replace({ bytes, target, leaseMs }: ReplaceRequest, space: RoutedSpace)
   const placed = space.place({ bytes, leaseMs: undefined }, 'tuple');
   if (isFailure(placed)) return placed;
   const { partition, tuple } = placed;
-  const old = replaceTarget(target, space);
+  const old = target instanceof Uint8Array ? pinnedTarget(space, target) : target;
   if (isFailure(old)) return old;
+  const holders = 'template' in old ? noPartitions : space.holdersOfTuple(old.tuple, `${old.kind}.tuple_id`);
+  if (isFailure(holders)) return holders;
   // If the tuple is named by its id, the leader checks the slot.
-  const isSame = 'template' in old ? old.slot === tuple.slot : partitionOf(old.tuple) === partition;
+  const isSame = 'template' in old ? isBeside(old, placed) : holders.includes(partition);
   if (!isSame) {
     const message =
       'the new tuple has another tag or key than the old one; take the old tuple and write the new one';
@@ -240,16 +214,7 @@ function replace({ bytes, target, leaseMs }: ReplaceRequest, space: RoutedSpace)
     leaseMs,
     group: tuple.group,
   };
-  return { partition, change };
-}
-
-function replaceTarget(
-  target: ReplaceRequest['target'],
-  space: RoutedSpace,
-): Target | Failure | Exclude<ReplaceRequest['target'], Uint8Array> {
-  if (target instanceof Uint8Array) return pinnedTarget(space, target);
-  const { kind, tuple } = target;
-  return space.canHave(tuple) ? target : noSuchId(`${kind}.tuple_id`, tuple);
+  return planFor(space, [partition], change);
 }
 
 function increment(request: IncrementRequest, space: RoutedSpace): Plan | Failure {
@@ -268,44 +233,60 @@ function increment(request: IncrementRequest, space: RoutedSpace): Plan | Failur
   const { template } = target;
   const by = delta.slice();
   const change: Change = { kind: 'increment', space: space.id, template, field, delta: by };
-  return { partition, change };
+  return planFor(space, [partition], change);
 }
 
 function cancelOrRenew(request: CancelRequest | RenewRequest, space: RoutedSpace): Plan | Failure {
   const { kind, tuple } = request;
-  if (!space.canHave(tuple)) return noSuchId('tuple_id', tuple);
-  const partition = partitionOf(tuple);
-  if (kind === 'cancel') {
-    const { reason, stop } = request;
-    const why = { ...(reason !== undefined && { reason }), ...(stop !== undefined && { stop }) };
-    const copy = request.isCopy && { isCopy: true };
-    return { partition, change: { kind, space: space.id, tuple, ...why, ...copy } };
-  }
-  const { leaseMs } = request;
-  return { partition, change: { kind, space: space.id, tuple, leaseMs } };
+  const holders = space.holdersOfTuple(tuple, 'tuple_id');
+  if (isFailure(holders)) return holders;
+  if (kind === 'renew')
+    return planFor(space, holders, { kind, space: space.id, tuple, leaseMs: request.leaseMs });
+  const { reason, stop } = request;
+  const why = { ...(reason !== undefined && { reason }), ...(stop !== undefined && { stop }) };
+  const copy = request.isCopy && { isCopy: true };
+  return planFor(space, holders, { kind, space: space.id, tuple, ...why, ...copy });
 }
 
-/**
- * All claims must be in one partition, which applies the request. It sends results for other
- * partitions to them afterwards.
- */
-function settle({ items, many }: SettleRequest, space: RoutedSpace): Plan | Failure {
-  const partition = partitionOf(items[0]?.tuple ?? (0 as TupleId));
+/** Y5: each partition that can have one of the claims gets the whole request. Usually there is one. */
+function settle(request: SettleRequest, space: RoutedSpace): Plan | Failure {
+  const { items, many } = request;
+  const { layout, splits } = space;
+  const partitions = new Set<PartitionId>();
+  const root = rootOf(splits, partitionOf(items[0]?.tuple ?? (0 as TupleId)));
+  for (const [position, item] of items.entries()) {
+    const field = many ? `items[${position}].claim.tuple_id` : 'claim.tuple_id';
+    const holders = space.holdersOfClaim(item, field);
+    if (isFailure(holders)) return holders;
+    if (rootOf(splits, partitionOf(item.tuple)) !== root) {
+      const message = `all claims must be in the same partition, got ${root} and ${partitionOf(item.tuple)}`;
+      return invalid('REQUEST_INVALID', field, message);
+    }
+    for (const holder of holders) partitions.add(holder);
+  }
+  const parts: Part[] = [];
+  for (const partition of partitions) {
+    const change = settleIn(request, space, partition);
+    if (isFailure(change)) return change;
+    parts.push({ partition, change, layout });
+  }
+  return { parts, splits };
+}
+
+/** The partition applies the request, and then sends the results for other partitions to them. */
+function settleIn(
+  { items, many }: SettleRequest,
+  space: RoutedSpace,
+  partition: PartitionId,
+): Change | Failure {
   const claims: SettledClaim[] = [];
   let bytes = 0;
   for (const [position, item] of items.entries()) {
     const { tuple, revision, outcome, joined, returned } = item;
     const field = many ? `items[${position}].` : '';
-    if (!space.canHave(tuple)) return noSuchId(`${field}claim.tuple_id`, tuple);
-    for (const [list, claimed] of (joined ?? returned) ? Object.entries({ joined, returned }) : [])
-      for (const [at, other] of claimed?.claims.entries() ?? [])
-        if (!space.canHave(other.tuple))
-          return noSuchId(`${field}${list}[${at}].tuple_id`, other.tuple);
-    if (partitionOf(tuple) !== partition) {
-      const message = `all claims must be in the same partition, got ${partition} and ${partitionOf(tuple)}`;
-      return invalid('REQUEST_INVALID', `${field}claim.tuple_id`, message);
-    }
-    const checked = settlementOf(outcome, { partition, space, field });
+    const others = joinedHolders(item, space, field);
+    if (isFailure(others)) return others;
+    const checked = settlementOf(outcome, { partition, others, space, field });
     if (isFailure(checked)) return checked;
     bytes += checked.bytes;
     claims.push({ tuple, revision, settlement: checked.settlement, joined, returned });
@@ -321,16 +302,41 @@ function settle({ items, many }: SettleRequest, space: RoutedSpace): Plan | Fail
     const field = many ? 'items' : 'complete.results';
     return invalid('REQUEST_TOO_LARGE', field, message, messageBytesMax);
   }
-  const change: Change = { kind: 'settle', space: space.id, claims };
-  return { partition, change };
+  return { kind: 'settle', space: space.id, claims };
+}
+
+/** The partitions that can have a joined claim, or why one of the named claims is invalid. */
+function joinedHolders(
+  { joined, returned }: SettleItem,
+  space: RoutedSpace,
+  field: string,
+): readonly PartitionId[] | Failure {
+  if ((joined ?? returned) === undefined) return noPartitions;
+  const all: PartitionId[] = [];
+  for (const [list, claimed] of Object.entries({ joined, returned }))
+    for (const [at, claim] of claimed?.claims.entries() ?? []) {
+      const holders = space.holdersOfClaim(claim, `${field}${list}[${at}].tuple_id`);
+      if (isFailure(holders)) return holders;
+      if (claimed === joined) all.push(...holders);
+    }
+  return all;
 }
 
 /** Checks how a claim ends. `bytes` is the size of its results and reasons. */
 function settlementOf(
   outcome: SettleItem['outcome'],
-  at: { readonly partition: PartitionId; readonly space: RoutedSpace; readonly field: string },
+  at: {
+    readonly partition: PartitionId;
+    /** The partitions that can have a joined claim. */
+    readonly others: readonly PartitionId[];
+    readonly space: RoutedSpace;
+    readonly field: string;
+  },
 ): { readonly settlement: Settlement; readonly bytes: number } | Failure {
   const { partition, space, field } = at;
+  const { layout } = space;
+  // Y6: only the router knows where the joined claims are after a split.
+  const others = layout === undefined ? noPartitions : at.others;
   if (outcome.kind === 'fail')
     return { settlement: outcome, bytes: Buffer.byteLength(outcome.reason) };
   if (outcome.kind === 'step' && outcome.result !== undefined) {
@@ -340,10 +346,11 @@ function settlementOf(
   }
   if (outcome.kind === 'wait') return waitOf(outcome, space, `${field}wait.template`);
   if (outcome.kind !== 'complete') return { settlement: outcome, bytes: 0 };
-  if (outcome.results.length === 0) return completedAlone;
+  if (outcome.results.length + others.length === 0) return completedAlone;
   const hasMany = outcome.results.length > fewResultsMax || undefined;
   const tuples: NewTuple[] = [];
-  const parts = new Map([[partition, tuples]]);
+  const parts = new Map(others.map((other): [PartitionId, NewTuple[]] => [other, []]));
+  parts.set(partition, tuples);
   let bytes = 0;
   for (const [position, requested] of outcome.results.entries()) {
     const placed = space.place(requested, `${field}complete.results[${position}].tuple`);
@@ -358,7 +365,7 @@ function settlementOf(
     partition: to,
     tuples: outboxMessage,
   }));
-  return { settlement: { kind: 'complete', tuples, outboxMessages, hasMany }, bytes };
+  return { settlement: { kind: 'complete', tuples, outboxMessages, hasMany, layout }, bytes };
 }
 
 function waitOf(
@@ -377,25 +384,22 @@ function waitOf(
     template: template ? toByteString(template) : '',
     count,
     partitions: target?.partitions ?? noPartitions,
+    layout: target && space.layout,
   };
   return { settlement, bytes: settlement.template.length };
 }
 
 /** Several tuples can be counted or taken at once only in one partition. */
 export function notPinned(count: number, field: string): Failure {
-  const message = `to wait for ${count} tuples, the first field of the template must be a plain value`;
+  const message = `to wait for ${count} tuples, the first field of the template must be a plain value${keyAdvice}`;
   return invalid('NOT_PINNED', field, message);
-}
-
-export function noSuchId(field: string, tuple: TupleId): Failure {
-  return invalid('REQUEST_INVALID', field, `no tuple can have the id ${tuple}`);
 }
 
 function pinnedTarget(space: RoutedSpace, template: Uint8Array): Target | Failure {
   // Copy the template, because the partition may decide later.
   const target = space.target(template.slice(), 'template');
   if (isFailure(target) || target.slot !== undefined) return target;
-  const message = 'the first field of the template must be a plain value';
+  const message = `the first field of the template must be a plain value${keyAdvice}`;
   return invalid('NOT_PINNED', 'template', message);
 }
 
@@ -411,6 +415,34 @@ const resultsOf: Readonly<Record<ChangeRequest['kind'], readonly Result['kind'][
   renew: ['renewed'],
   settle: ['settled', 'unchanged'],
 };
+
+/** Y5: of the partitions that can have a tuple, the one that has it decides the answer. */
+function answerOfAll(request: ChangeRequest, outcomes: readonly PartOutcome[]): Answer {
+  const answers = outcomes.map(({ part, outcome }) =>
+    isFailure(outcome) ? outcome : answerOf(request.kind, outcome, part.partition),
+  );
+  const failure = answers.find(isFailure);
+  if (request.kind !== 'settle') {
+    const found = answers.find((answer) => 'found' in answer && answer.found);
+    return found ?? failure ?? present(answers[0], 'a change must have a part');
+  }
+  const { items, many } = request;
+  const settled = answers.filter((answer) => answer.kind === 'settled').reduce(bothSettled, undefined);
+  if (settled === undefined || (failure !== undefined && settled.lost.length === items.length))
+    return present(failure, 'a part must be settled or have failed');
+  if (failure !== undefined && settled.lost.length > 0) return inDoubtAfter(failure);
+  return many ? settled : answerForOne(settled, present(items[0], 'there must be a claim').outcome.kind);
+}
+
+function bothSettled(one: SettledResult | undefined, other: SettledResult): SettledResult {
+  if (one === undefined) return other;
+  const lost = one.lost.filter((position) => other.lost.includes(position));
+  return { ...one, lost, stopped: [...new Set([...(one.stopped ?? []), ...(other.stopped ?? [])])] };
+}
+
+function inDoubtAfter({ message }: Failure): Failure {
+  return { reason: 'OUTCOME_UNKNOWN', message: `only some claims were settled: ${message}` };
+}
 
 /**
  * Converts the result of a change into an answer. If the result is of another kind, the client has
@@ -439,8 +471,7 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
 }
 
 /** A request for one claim fails unless its outcome has taken effect. */
-function answerForOne(answer: Answer, outcome: SettleItem['outcome']['kind']): Answer {
-  if (answer.kind !== 'settled') return answer;
+function answerForOne(answer: SettledResult, outcome: SettleItem['outcome']['kind']): Answer {
   const isLost = answer.lost.length > 0;
   if (answer.stopped?.length && (isLost || outcome === 'begin')) return jobStopped;
   return isLost ? claimLost : answer;

@@ -1,0 +1,145 @@
+/** Decides where a partition splits: between its slots if that is good enough, or else between the keys of a tag. */
+import { decodeValue, identityOfValue, tagsOfRule, valueText } from '@tuplet/proto';
+import { groupBy } from '../../../base/group-by.ts';
+import type { Slot, SpaceId } from '../../../base/ids.ts';
+import { tupleOverheadBytes } from '../../../base/limits.ts';
+import type { PlanSplit, SpaceTag, SplitPlanned } from '../../../schema/gen/coordination.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
+import type { Cut, SpaceRecord } from '../../../schema/gen/map.ts';
+import { routingOf } from '../../cluster/space-checks.ts';
+import type { PartitionState } from '../../partition/partition-state.ts';
+import { definitionBlocker } from '../../partition/splits/blockers.ts';
+import type { Row } from '../../partition/tuples/rows.ts';
+import type { LeaderContext } from '../leader-context.ts';
+import { type Sample, sampleOf, samplesMax } from './load-sample.ts';
+
+/** A split is useless unless each side gets at least this share of what the smaller one should get. */
+const usefulShare = 1 / 3;
+/** A cut between slots changes no promise, so it wins even if its share is worse by this much. */
+const slotBonus = 0.1;
+
+type Plan = Omit<SplitPlanned, 'kind'>;
+
+/** A place for a cut, and the share of all samples that is at or after it. */
+interface Boundary {
+  readonly at: number;
+  readonly share: number;
+}
+
+export function planSplit(context: LeaderContext, { only, byLoad, percent }: PlanSplit): Plan {
+  if (only !== undefined) return halveKeys(context, only);
+  const samples = byLoad ? context.load.samples : sampleBytes(context.state);
+  const wanted = percent / 100;
+  const total = weightOf(samples);
+  const [heaviest = []] = [...groupBy(samples, tagName).values()].sort(
+    (one, other) => weightOf(other) - weightOf(one),
+  );
+  const [first] = heaviest;
+  if (first === undefined) return { cut: undefined, problem: 'the partition is empty' };
+  const definition = first.defined && currentDefinition(context.state, first);
+  const blocker = tagBlocker(context, first.space, definition);
+  const bySlot = bestBoundary(samples, ({ slot }) => slot, total, wanted);
+  const byKey = blocker ? undefined : bestBoundary(heaviest, ({ hash }) => hash, total, wanted);
+  const missOf = ({ share }: Boundary): number => Math.abs(share - wanted);
+  if (bySlot && (byKey === undefined || missOf(bySlot) <= missOf(byKey) + slotBonus))
+    return { cut: { slot: bySlot.at as Slot }, problem: '' };
+  if (byKey && definition) return { cut: keyCut(first, definition, byKey.at), problem: '' };
+  const why = blocker ?? `one of its keys has most ${byLoad ? 'work' : 'bytes'}; use a key with more values`;
+  return cannotSplit(context, first.space, first.tag && valueText(decodeValue(first.tag)), why);
+}
+
+/** Hashes are uniform, so this needs no tuples. */
+function halveKeys(context: LeaderContext, { space, tag }: SpaceTag): Plan {
+  const { state, ports } = context;
+  const record = ports.map.spaceById(space);
+  const definition = state.definitions.ofTag(space, tag)?.definition;
+  const [from, to] = state.family.hashesOf(space, tag);
+  const blocker = tagBlocker(context, space, definition);
+  if (blocker !== undefined || record === undefined || definition === undefined || to - from < 2)
+    return cannotSplit(context, space, valueText(tag), blocker ?? 'it has split too often');
+  const slot = routingOf(record).slotsOfTag(tag)[0] as Slot;
+  return { cut: keyCut({ space, slot }, definition, Math.ceil((from + to) / 2)), problem: '' };
+}
+
+function keyCut(
+  { space, slot }: Pick<Sample, 'space' | 'slot'>,
+  { tags, key }: Definition,
+  hash: number,
+): Cut {
+  return { slot, keys: { space, tags, key, hash } };
+}
+
+function cannotSplit({ ports }: LeaderContext, space: SpaceId, tag: string | undefined, why: string): Plan {
+  const name = ports.map.spaceById(space)?.name ?? space;
+  return { cut: undefined, problem: `tag ${tag ?? '…'} of space ${name} cannot split, because ${why}` };
+}
+
+/** The definition can have changed since the sample was taken. */
+function currentDefinition(state: PartitionState, { space, defined }: Sample): Definition | undefined {
+  const [tag = null] = defined?.definition.tags ?? [];
+  return state.definitions.ofTag(space, tag)?.definition;
+}
+
+function tagBlocker(
+  { ports }: LeaderContext,
+  space: SpaceId,
+  definition: Definition | undefined,
+): string | undefined {
+  const record = ports.map.spaceById(space);
+  if (record === undefined) return 'the space was dropped';
+  if (record.settings.together) return 'the space keeps all its tuples together';
+  return definitionBlocker(definition) ?? (definition && ruleBlocker(record, definition));
+}
+
+function ruleBlocker({ rules }: SpaceRecord, { tags }: Definition): string | undefined {
+  const names = new Set(tags.map(identityOfValue));
+  const rule = rules.find((each) => tagsOfRule(each).some((tag) => names.has(identityOfValue(tag))));
+  if (rule === undefined) return undefined;
+  if (rule.fields.length > 0) return 'an older version has spread it over slots, which move as a whole';
+  const other = tagsOfRule(rule).find((tag) => !names.has(identityOfValue(tag)));
+  return other === undefined
+    ? undefined
+    : `it must stay together with tag ${valueText(other)}; give them one definition with a key`;
+}
+
+/** The boundary between two samples whose share is closest to the wanted one. Undefined if none is useful. */
+function bestBoundary(
+  samples: readonly Sample[],
+  positionOf: (sample: Sample) => number,
+  total: number,
+  wanted: number,
+): Boundary | undefined {
+  const sorted = samples.toSorted((one, other) => positionOf(other) - positionOf(one));
+  const least = usefulShare * Math.min(wanted, 1 - wanted);
+  let best: Boundary | undefined;
+  let weight = 0;
+  for (const [index, sample] of sorted.entries()) {
+    weight += sample.weight;
+    const next = sorted[index + 1];
+    const share = weight / total;
+    if (next === undefined || positionOf(next) === positionOf(sample)) continue;
+    if (share < least || share > 1 - least) continue;
+    if (best === undefined || Math.abs(share - wanted) < Math.abs(best.share - wanted))
+      best = { at: Math.ceil((positionOf(sample) + positionOf(next)) / 2), share };
+  }
+  return best;
+}
+
+/** Samples tuples evenly, each with the weight of its memory. */
+function sampleBytes(state: PartitionState): readonly Sample[] {
+  const { rows, count } = state.tuples;
+  const step = Math.ceil(count / samplesMax);
+  const samples: Sample[] = [];
+  for (let row = 0 as Row; step > 0 && row < rows.rowCount; row = (row + step) as Row)
+    if (!rows.isFree(row)) samples.push(sampleOf(state, row, tupleOverheadBytes + rows.size(row)));
+  return samples;
+}
+
+/** Tags that share a definition split together. */
+function tagName({ space, slot, defined, tag }: Sample): string {
+  return `${space} ${slot} ${defined === undefined ? tag?.join() : valueText(defined.definition.tags[0] ?? null)}`;
+}
+
+function weightOf(samples: readonly Sample[]): number {
+  return samples.reduce((sum, { weight }) => sum + weight, 0);
+}

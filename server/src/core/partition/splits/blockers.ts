@@ -1,0 +1,42 @@
+/** Says why a partition cannot split now, or not in some place. */
+import type { TupleId } from '../../../base/ids.ts';
+import type { Definition } from '../../../schema/gen/log.ts';
+import type { Cut } from '../../../schema/gen/map.ts';
+import { hasKeyOf, isLimit } from '../definitions/definition.ts';
+import { hasOldRules } from '../legacy/convert-rules.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { noRow } from '../tuples/rows.ts';
+import { sideOf } from './division.ts';
+
+/** Y2: whether everything that the partition has caused has arrived in other partitions. */
+export function isQuiet({ outbox, readers }: PartitionState): boolean {
+  return outbox.count === 0 && readers.bytes === 0;
+}
+
+/** Why the tuples with a tag must stay in one partition, and the cure. Undefined if they need not. */
+export function definitionBlocker(definition: Definition | undefined): string | undefined {
+  if (definition === undefined || definition.key.length === 0)
+    return 'it has no key; define one, such as the field with the id of a job';
+  if (isLimit(definition.total))
+    return 'it has a total limit, which one partition must count; use limits for each key instead';
+  if (definition.forbidsSplit) return 'its definition has split: false';
+  if (definition.isUsedWhole)
+    return `a call has needed all its tuples in one partition; put the key into the templates of replace, increment, writeIfAbsent, replaces, min and count, and define it with version ${definition.version + 1}`;
+  return undefined;
+}
+
+/** Whether a cut is safe in the present state. The leader has checked it earlier, but much can have changed since. */
+export function canCut(state: PartitionState, cut: Cut): boolean {
+  if (!isQuiet(state) || hasOldRules(state)) return false;
+  if (cut.keys === undefined) return true;
+  const { space, tags } = cut.keys;
+  const { definition } = state.definitions.ofTag(space, tags[0] ?? null) ?? {};
+  if (definition === undefined || definitionBlocker(definition) !== undefined) return false;
+  if (!hasKeyOf(definition, cut.keys)) return false;
+  // Before the tag had this key, a write may have replaced a job with another one. It still waits for that job.
+  const moves = sideOf(state, cut);
+  return state.jobs.olderVersions().every((row) => {
+    const waiting = state.tuples.rowOf(state.jobs.of(row).newer as TupleId);
+    return waiting === noRow || moves(waiting) === moves(row);
+  });
+}

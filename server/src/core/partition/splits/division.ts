@@ -1,0 +1,153 @@
+/**
+ * Divides the state of a partition between itself and a child (protocol Y3). The result is the same on every
+ * replica. The work is done in slices, because a million tuples take seconds.
+ */
+import { countersPerPartition, FieldOffsets, fieldPaths, KeyedTags } from '@tuplet/proto';
+import { addressOf, placeAt } from '../../../base/file-address.ts';
+import type { LogIndex, Sequence, SpaceId } from '../../../base/ids.ts';
+import type { Cut, Split } from '../../../schema/gen/map.ts';
+import { recordsOf } from '../events/byte-log.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { handedBytes } from '../sessions.ts';
+import { noRow, type Row, RowContent } from '../tuples/rows.ts';
+
+/** How many tuples, or stored results, one slice handles. This takes about a millisecond. */
+const sliceItems = 256;
+
+const offsets = new FieldOffsets();
+
+/** A split whose entry is applied, but whose tuples have not moved yet. */
+export interface Division {
+  readonly split: Split;
+  /** The first replicas of the child. */
+  readonly voters: readonly number[];
+}
+
+/** Returns a function that says whether a cut moves a tuple. */
+export function sideOf({ tuples }: PartitionState, { slot, keys }: Cut): (row: Row) => boolean {
+  const { rows } = tuples;
+  if (keys === undefined) return (row) => rows.slot(row) >= slot;
+  const tags = new KeyedTags(keys);
+  const paths = [...fieldPaths.slice(0, 1), ...keys.key];
+  return (row) => {
+    if (rows.slot(row) !== slot || rows.space(row) !== keys.space) return false;
+    const bytes = tuples.scanWith(row, paths, offsets);
+    return tags.has(bytes, offsets) && tags.hashTuple(bytes, offsets) >= keys.hash;
+  };
+}
+
+/**
+ * Completes the division of a state, and returns the child. Yields after each slice. Until it returns, neither
+ * state must be used. `files` has the child's number for each file with tuples of the parent.
+ */
+export function* divide(
+  parent: PartitionState,
+  { split }: Division,
+  files: ReadonlyMap<number, number>,
+): Generator<void, PartitionState> {
+  const child = parent.emptyChild(split.child);
+  const { misses } = parent.files;
+  child.appliedIndex = (split.child * countersPerPartition) as LogIndex;
+  const start = { revision: child.appliedIndex, position: 0 };
+  child.eventLog.loadPlaces(start, start);
+  yield* copySettings(parent, child, split.cut);
+  const moving = yield* copyTuples(parent, child, split.cut, files);
+  yield* child.tuples.finishLoad();
+  const inChild = (row: Row): Row => child.tuples.rowOf(parent.tuples.idOf(row));
+  yield* divideSessions(parent, child, inChild);
+  const returning = parent.returns.takeAll();
+  parent.returns.add(returning.filter((row) => inChild(row) === noRow));
+  child.returns.add(returning.map(inChild).filter((row) => row !== noRow));
+  for (const [count, row] of moving.entries()) {
+    const job = parent.jobs.get(row);
+    if (job !== undefined) child.jobs.set(inChild(row), job);
+    parent.jobs.delete(row);
+    parent.tuples.remove(row);
+    if (count % sliceItems === 0) yield;
+  }
+  parent.division = undefined;
+  if (parent.files.misses > misses) parent.isTainted = true;
+  return child;
+}
+
+/** Copies what does not belong to single tuples. A child with the keys of one tag needs only its space. */
+function* copySettings(parent: PartitionState, child: PartitionState, { keys }: Cut): Generator<void> {
+  const isNeeded = (space: SpaceId): boolean => keys === undefined || keys.space === space;
+  child.level = parent.level;
+  child.timestampMs = parent.timestampMs;
+  child.tupleCounter = parent.tupleCounter;
+  child.dropped.load(parent.dropped.ranges());
+  const defined = keys && parent.definitions.ofTag(keys.space, keys.tags[0] ?? null);
+  for (const item of parent.definitions.items(defined && [defined])) child.definitions.load(item);
+  for (const item of parent.readers.items()) child.readers.load(item);
+  for (const [space, { options }] of parent.finished.spaces)
+    if (isNeeded(space)) child.finished.inherit(options);
+  let count = 0;
+  for (const wait of parent.waits.all()) {
+    if (isNeeded(wait.space)) child.waits.add(wait);
+    count += 1;
+    if (count % sliceItems === 0) yield;
+  }
+  child.requests.ledSinceMs = parent.requests.ledSinceMs;
+  for (const share of parent.requests.cut())
+    for (const record of recordsOf(share)) {
+      child.requests.load(record);
+      count += 1;
+      if (count % sliceItems === 0) yield;
+    }
+}
+
+/** Returns the rows of the parent that the child now has, too. */
+function* copyTuples(
+  parent: PartitionState,
+  child: PartitionState,
+  cut: Cut,
+  files: ReadonlyMap<number, number>,
+): Generator<void, readonly Row[]> {
+  const { tuples } = parent;
+  const moves = sideOf(parent, cut);
+  const content = new RowContent();
+  const moving: Row[] = [];
+  let count = 0;
+  for (const space of cut.keys === undefined ? tuples.spaces() : [cut.keys.space])
+    for (let row = tuples.oldest(space); row !== noRow; row = tuples.rows.next(row)) {
+      count += 1;
+      if (count % sliceItems === 0) yield;
+      if (!moves(row)) continue;
+      moving.push(row);
+      tuples.rows.read(row, content);
+      const stored = tuples.addressOf(row);
+      const place = stored && placeAt(stored);
+      const address = place && addressOf({ ...place, file: files.get(place.file) ?? place.file });
+      const bytes = address === undefined ? tuples.bytesOf(row) : tuples.stub(row);
+      child.tuples.load(address === undefined ? content : { ...content, address }, bytes, 0, bytes.length);
+    }
+  return moving;
+}
+
+/** Both partitions keep all results of changes. Each keeps its own tuples of an unconfirmed take. */
+function* divideSessions(
+  parent: PartitionState,
+  child: PartitionState,
+  inChild: (row: Row) => Row,
+): Generator<void> {
+  for (const [session, endedMs] of parent.sessions.allEnded()) child.sessions.mark(session, endedMs);
+  const bytesOf = (row: Row): number => handedBytes(parent.tuples.rows.size(row));
+  for (const known of parent.sessions.allKnown()) {
+    const { id: session, lowWatermark, operations } = known;
+    child.sessions.know(session, lowWatermark);
+    for (const sequence of operations.keys() as Sequence[]) {
+      const record = operations.get(sequence);
+      if (record === undefined) continue;
+      const moved = record.handed.filter((row) => inChild(row) !== noRow);
+      const bytes = moved.reduce((sum, row) => sum + bytesOf(row), 0);
+      if (record.handed.length > 0) parent.sessions.divideTake(session, sequence);
+      if (record.handed.length === 0) child.sessions.add({ session, sequence }, record);
+      else if (moved.length === 0) child.sessions.recall(session, sequence);
+      else child.sessions.add({ session, sequence }, { ...record, handed: moved.map(inChild), bytes });
+      for (const row of moved) parent.sessions.receive(session, sequence, row, bytesOf(row));
+    }
+    child.sessions.divideTake(session, known.dividedTake);
+    yield;
+  }
+}

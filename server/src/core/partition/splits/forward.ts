@@ -1,0 +1,66 @@
+/** Passes on the parts of an outbox message that belong to children of its receiver (protocol Y6). */
+import { FieldOffsets, KeyedTags } from '@tuplet/proto';
+import { unreachable } from '../../../base/assert.ts';
+import type { PartitionId, SpaceId } from '../../../base/ids.ts';
+import type {
+  JoinedClaims,
+  NewTuple,
+  OutboxMessage,
+  WaitMessage,
+} from '../../../schema/gen/log.ts';
+import type { Cut } from '../../../schema/gen/map.ts';
+import type { PartitionState } from '../partition-state.ts';
+
+const offsets = new FieldOffsets();
+
+/** Forwards what belongs to children that the sender has not known. Returns the tuples that stay. */
+export function forward(
+  state: PartitionState,
+  from: PartitionId,
+  message: Omit<OutboxMessage, 'number'>,
+): readonly NewTuple[] {
+  const { space, layout } = message;
+  let staying = message.tuples;
+  for (const { child, cut } of state.family.children) {
+    if (child <= (layout ?? 0) || (cut.keys !== undefined && cut.keys.space !== space)) continue;
+    const tuples = movedBy(cut, space, staying);
+    staying = staying.filter((tuple) => !tuples.has(tuple));
+    const ifInherited = (named: JoinedClaims | undefined): JoinedClaims | undefined =>
+      named?.claims.some((claim) => state.family.heirsOf(claim).includes(child)) ? named : undefined;
+    const [completed, returned] = [ifInherited(message.completed), ifInherited(message.returned)];
+    const wait = message.wait && forwardedWait(state, from, message.wait);
+    if (tuples.size === 0 && (completed ?? returned ?? wait) === undefined) continue;
+    const parts = { tuples: [...tuples], completed, returned, wait };
+    state.outbox.add(child, { space, ...parts, layout, isForwarded: true });
+  }
+  return staying;
+}
+
+function movedBy({ slot, keys }: Cut, space: SpaceId, all: readonly NewTuple[]): Set<NewTuple> {
+  if (keys === undefined) return new Set(all.filter((tuple) => tuple.slot >= slot));
+  const tags = new KeyedTags(keys);
+  const moves = ({ bytes }: NewTuple): boolean =>
+    tags.has(bytes, offsets.scan(bytes)) && tags.hashTuple(bytes, offsets) >= keys.hash;
+  return new Set(keys.space === space ? all.filter(moves) : []);
+}
+
+/** Y8: the child must learn which partitions the message means, because it gets it from another one. */
+function forwardedWait(
+  state: PartitionState,
+  from: PartitionId,
+  wait: WaitMessage,
+): WaitMessage | undefined {
+  switch (wait.kind) {
+    case 'request':
+      return wait;
+    case 'matches': {
+      if (state.isWaiting(wait.job)) return undefined;
+      // Copy the tuples, because the memory of the entry is reused.
+      return { ...wait, tuples: wait.tuples.map((tuple) => tuple.slice()), from: wait.from ?? from };
+    }
+    case 'end':
+      return wait.hasTaken ? { ...wait, hasTaken: false, takenFrom: state.partition } : wait;
+    default:
+      return unreachable(wait);
+  }
+}
