@@ -37,6 +37,14 @@ export { groupsText } from './groups-text.ts';
 export { type Hash64, hash32, hash64, hashInto } from './hash.ts';
 export { identityOfValue, keyOf, keyOfStored, writeFieldKey, writeKey } from './key.ts';
 export {
+  countersPerPartition,
+  initialPartitionOf,
+  KeyedTags,
+  Layout,
+  partitionOfId,
+  partitionOfRevision,
+} from './layout.ts';
+export {
   doneBytesDefault,
   durationMsMax,
   failureLimitMax,
@@ -58,7 +66,6 @@ export {
   reservedTagOf,
   scheduleTag,
 } from './match.ts';
-export { countersPerPartition, initialPartitionOf, KeyedTags, Layout, partitionOfId, partitionOfRevision } from './layout.ts';
 export { NumberMap } from './number-map.ts';
 export { DecodeError, EncodeError, isProblem, type Problem, ProblemError } from './problem.ts';
 export { type Right, rightNames, rights } from './rights.ts';

@@ -6,7 +6,12 @@ import { KEY_END, keyOf, writeFieldKey, writeKey } from './key.ts';
 import { limits } from './limits.ts';
 import { type Routing, tagsOf } from './slots.ts';
 import type { FieldOffsets } from './stored.ts';
-import { type CompiledMatcher, type CompiledPattern, fixedValue, type Template } from './template.ts';
+import {
+  type CompiledMatcher,
+  type CompiledPattern,
+  fixedValue,
+  type Template,
+} from './template.ts';
 import type { Value } from './value.ts';
 import { Writer } from './wire.ts';
 
@@ -168,7 +173,8 @@ export class Layout {
   /** The partitions in which a template can match. */
   placeOfTemplate(template: Template): TemplatePlace {
     const where = this.routing.slotsOfTemplate(template);
-    if (where.kind === 'all' || (where.kind === 'slots' && where.slots.length === 0)) return anywhere;
+    if (where.kind === 'all' || (where.kind === 'slots' && where.slots.length === 0))
+      return anywhere;
     const slots = where.kind === 'pinned' ? [where.slot] : where.slots;
     const slot = where.kind === 'pinned' ? where.slot : undefined;
     if (this.#splitTags.some((split) => slots.includes(split.slot)))

@@ -364,7 +364,7 @@ class Messages {
     const sinces = sincesOf(item).map(([key, since]) => `case ${textOf(key)}: return ${since};\n`);
     const since = `
 /** The level from which a value exists. */
-const since${name} = (name: ${name} | undefined): number => {
+export const since${name} = (name: ${name} | undefined): number => {
   switch (name) {\n${sinces.join('')}default: return 0;\n}
 };\n`;
     const [all, parameter, number] =

@@ -76,6 +76,18 @@ function testNames(test: TestFn, make: () => Promise<DiskUnderTest>): void {
     t.true(isDiskError(error, 'denied'));
   });
 
+  test('a linked file keeps its contents when the original is removed', async (t) => {
+    const { disk, until } = await make();
+    const original = await until(disk.create('a'));
+    await until(original.write(0, bytesOf('contents')));
+    await until(original.close());
+    await until(disk.link('a', 'b'));
+    t.true(isDiskError(await t.throwsAsync(until(disk.link('a', 'b'))), 'denied'));
+    await until(disk.remove('a'));
+    t.is(text(disk.readNow('b', 0, 10)), 'contents');
+    t.true(isDiskError(await t.throwsAsync(until(disk.link('a', 'c'))), 'missing'));
+  });
+
   test('names are listed by folder and sorted; a renamed file takes the place of another', async (t) => {
     const { disk, until } = await make();
     t.deepEqual(await until(disk.list('log')), []);

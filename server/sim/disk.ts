@@ -250,6 +250,17 @@ export class SimDisk implements Disk {
     });
   }
 
+  link(from: string, to: string): Promise<void> {
+    this.onCall?.('name', to);
+    return this.#call(0, () => {
+      const [folder, leaf] = this.#place(to);
+      const inode = this.#find(from);
+      if (inode === undefined) throw new DiskError('missing', `no such file: ${from}`);
+      if (folder.names.has(leaf)) throw new DiskError('denied', `the file exists: ${to}`);
+      this.#change(folder, { kind: 'set', name: leaf, inode });
+    });
+  }
+
   remove(name: string): Promise<void> {
     this.onCall?.('remove', name);
     return this.#call(0, () => {

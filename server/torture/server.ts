@@ -85,6 +85,7 @@ function breakable(disk: Disk): Disk {
     },
     readNow: (name, offset, size) => disk.readNow(name, offset, size),
     rename: (from, to) => disk.rename(from, to),
+    link: (from, to) => disk.link(from, to),
     remove: (name) => disk.remove(name),
     list: (folder) => disk.list(folder),
     makeFolder: (folder) => disk.makeFolder(folder),

@@ -2,9 +2,9 @@ import {
   compileTemplate,
   decodeValue,
   FieldOffsets,
+  initialPartitionOf,
   isProblem,
   partitionOfId,
-  initialPartitionOf,
   type Routing,
   type TupleBytes,
 } from '@tuplet/proto';

@@ -51,7 +51,10 @@ export function partitionOf(id: TupleId | SessionId): PartitionId {
 }
 
 /** Returns the partition in which a tuple has got this revision. A split can have moved it since. */
-export function originOf(key: { readonly tuple: TupleId; readonly revision: LogIndex }): PartitionId {
+export function originOf(key: {
+  readonly tuple: TupleId;
+  readonly revision: LogIndex;
+}): PartitionId {
   return partitionOfRevision(key.tuple, key.revision) as PartitionId;
 }
 

@@ -52,6 +52,7 @@ export class CoordinationGateway {
     this.id = id;
     for (const group of world.groups.values()) this.#epochs.set(group.partition, group.epoch);
     this.#ports = {
+      afterSplit: () => undefined,
       send: (to, message) => world.toLeader(id, to, message, this.#epochs.get(to)),
       epochOf: (partition) => this.#epochs.get(partition),
       answer: (number, answer) => this.#answer(number, answer),
@@ -144,9 +145,8 @@ export class CoordinationGateway {
       });
     }
     return new MutationCall(this.#ports, number, {
-      partition: partitions[0] as PartitionId,
+      part: { partition: partitions[0] as PartitionId, change, layout: undefined },
       operation,
-      change,
       settled: (outcome) =>
         this.#answer(number, isFailure(outcome) ? outcome : { kind: 'result', result: outcome }),
     });

@@ -299,6 +299,9 @@ export class SimGroup {
         exceedsQuota: () => false,
         map: {
           level: levels.levelMax,
+          get initialPartitions() {
+            return world.groups.size;
+          },
           get partitions() {
             return world.groups.size;
           },

@@ -207,6 +207,8 @@ export class RouterBench {
       map: {
         level: levels.levelMax,
         partitions: count,
+        initialPartitions: count,
+        splits: [],
         get epoch() {
           return bench.epoch;
         },

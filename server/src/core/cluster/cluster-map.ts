@@ -1,6 +1,13 @@
 import { equalBytes, limits } from '@tuplet/proto';
 import { assert } from '../../base/assert.ts';
-import type { GroupId, LogIndex, NodeId, PartitionId, SpaceId, TimestampMs } from '../../base/ids.ts';
+import type {
+  GroupId,
+  LogIndex,
+  NodeId,
+  PartitionId,
+  SpaceId,
+  TimestampMs,
+} from '../../base/ids.ts';
 import { groupMax, replicasMax, spacesMax, splitPartitionsMax } from '../../base/limits.ts';
 import { isNodeKey } from '../../schema/checks.ts';
 import type { MapOutcome, MapProblem } from '../../schema/gen/coordination.ts';
@@ -9,23 +16,23 @@ import type {
   BeginPairCommand,
   BeginSplitCommand,
   BootstrapCommand,
-  EndSplitCommand,
-  PendingSplit,
-  Split,
   ClusterMapState,
   CreateSpaceCommand,
   DropMapSpaceCommand,
   DroppedSpace,
+  EndSplitCommand,
   GroupPlacement,
   MapEntry,
   NodeDescription,
   NodeRecord,
+  PendingSplit,
   SetAccessCommand,
   SetLevelCommand,
   SetNodeCommand,
   SetQuotasCommand,
   SpaceQuotas,
   SpaceRecord,
+  Split,
 } from '../../schema/gen/map.ts';
 import { featureLevels, levels, levelsText, supports } from '../../schema/levels.ts';
 import { placeInitialReplicas } from './initial-placement.ts';

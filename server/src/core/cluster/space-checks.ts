@@ -4,13 +4,14 @@
  * reject the same entries.
  */
 
-import { Routing,
+import {
   checkRouting,
   encodeValue,
   failureLimitMax,
   failuresMaxDefault,
   identityOfValue,
   limits,
+  Routing,
   type RoutingRule,
   tagsOfRule,
 } from '@tuplet/proto';

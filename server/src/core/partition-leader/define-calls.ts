@@ -16,14 +16,14 @@ import {
   isPlain,
   optionsOf,
 } from '../partition/definitions/definition.ts';
+import type { Defined } from '../partition/definitions/definitions.ts';
 import { keyText } from '../partition/definitions/keyed-changes.ts';
 import { definitionsOfRulesIn, hasOldRules } from '../partition/legacy/convert-rules.ts';
-import type { Defined } from '../partition/definitions/definitions.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { definitionBlocker } from '../partition/splits/blockers.ts';
-import { tagKeys } from './search/conditions.ts';
 import { isDropped, lackOfRoom, spaceDropped } from './admission.ts';
 import type { LeaderContext } from './leader-context.ts';
+import { tagKeys } from './search/conditions.ts';
 
 /** How many calls can wait for the present one. Each can have 100 kB. */
 const callsMax = 256;

@@ -88,7 +88,9 @@ export class JoinedClaims {
     const ended: ClaimKey[] = [];
     const onward: (readonly [PartitionId, JoinedClaim])[] = [];
     // Y7: a message that is still on its way may complete the claim.
-    for (const { claim, anchor, others = [] } of claims.filter((each) => !ending.has(each.anchor.tuple))) {
+    for (const { claim, anchor, others = [] } of claims.filter(
+      (each) => !ending.has(each.anchor.tuple),
+    )) {
       const isGone = state.tuples.rowOf(anchor.tuple) === noRow;
       const [next, ...rest] = isGone ? [...others, ...state.family.heirsOf(anchor)] : [];
       const last = next === undefined ? this.#lastAnchor(claim, anchor) : 'open';
@@ -97,7 +99,11 @@ export class JoinedClaims {
       else if (last !== 'open') onward.push([originOf(last), { claim, anchor: last }]);
     }
     for (const [partition, asked] of groupBy(onward, ([to]) => to))
-      ports.sendLeader(partition, { kind: 'claims-query', from, claims: asked.map(([, each]) => each) });
+      ports.sendLeader(partition, {
+        kind: 'claims-query',
+        from,
+        claims: asked.map(([, each]) => each),
+      });
     return ended;
   }
 

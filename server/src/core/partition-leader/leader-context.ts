@@ -14,8 +14,8 @@ import type { LeaderOptions, LeaderPorts, Settle } from './ports.ts';
 import { Queues } from './queues/queues.ts';
 import { Searches } from './search/searches.ts';
 import { TupleMatcher } from './search/tuple-matcher.ts';
-import { LoadSample } from './splits/load-sample.ts';
 import { Budgets } from './space-budgets.ts';
+import { LoadSample } from './splits/load-sample.ts';
 
 /** How long a log entry that can wait is held back for another one, in ms (semantics 4.19). */
 const proposalWaitMs = 100;

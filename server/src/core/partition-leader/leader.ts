@@ -5,7 +5,14 @@
  */
 
 import { unreachable } from '../../base/assert.ts';
-import type { LogIndex, PartitionId, RouterId, Sequence, SessionId, SpaceId } from '../../base/ids.ts';
+import type {
+  LogIndex,
+  PartitionId,
+  RouterId,
+  Sequence,
+  SessionId,
+  SpaceId,
+} from '../../base/ids.ts';
 import type {
   Acknowledge,
   Answer,
@@ -19,6 +26,7 @@ import type { Command } from '../../schema/gen/log.ts';
 import { earlierOf } from '../partition/apply.ts';
 import { holdsBack } from '../partition/definitions/definition.ts';
 import type { Outcome } from '../partition/outcome.ts';
+import { isQuiet } from '../partition/splits/blockers.ts';
 import { noRow, type Row } from '../partition/tuples/rows.ts';
 import { type RowObserver, totalOf } from '../partition/tuples/tuple-store.ts';
 import { isDropped, spaceDropped } from './admission.ts';
@@ -36,7 +44,6 @@ import type { LeaderOptions, Settle } from './ports.ts';
 import type { Queue } from './queues/queue.ts';
 import { Reads } from './reads.ts';
 import { Admission, SessionHome } from './sessions.ts';
-import { isQuiet } from '../partition/splits/blockers.ts';
 import { dependsOnLayout, templateForOnePartition } from './splits/layout-checks.ts';
 import { planSplit } from './splits/plan-split.ts';
 import { Sweeps } from './sweeps.ts';

@@ -239,10 +239,13 @@ export class Mutations {
         ? claim
         : { ...claim, settlement: { ...settlement, tuples } };
     }
-    if (settlement.kind !== 'fail') return claim;
     const { state, budgets } = this.#context;
-    const reason = budgets.fittingReason(space, settlement.reason);
     const row = state.tuples.rowOf(tuple);
+    // Y5: another partition may have completed the claim, so those that have joined it must not return.
+    if (settlement.kind === 'release' && row === noRow && !state.family.isOnlyHolder(claim))
+      return { ...claim, settlement: { kind: 'extend', timeoutMs: 1 } };
+    if (settlement.kind !== 'fail') return claim;
+    const reason = budgets.fittingReason(space, settlement.reason);
     const errors =
       row < 0 ? 0 : state.tuples.rows.failures(row) - state.jobs.of(row).failures.crashes;
     const retryMs = settlement.retryMs ?? retryPauseMs(tuple, errors);

@@ -521,7 +521,9 @@ export class SessionHome {
     if (ending === undefined || !ending.left.delete(from)) return;
     ending.confirmed.add(from);
     const home = this.#context.partition;
-    for (const child of children.filter((each) => !ending.confirmed.has(each) && !ending.left.has(each))) {
+    for (const child of children.filter(
+      (each) => !ending.confirmed.has(each) && !ending.left.has(each),
+    )) {
       ending.left.add(child);
       this.#context.ports.sendLeader(child, { kind: 'deliver-end', session, home });
     }

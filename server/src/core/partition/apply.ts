@@ -270,7 +270,8 @@ export function applyReader(state: PartitionState, command: ReaderCommand): Outc
     reader.hasWritten = true;
     if (partition !== state.partition) state.outbox.add(partition, { space, tuples });
     else
-      for (const tuple of forward(state, partition, { space, tuples })) writeTuple(state, space, tuple);
+      for (const tuple of forward(state, partition, { space, tuples }))
+        writeTuple(state, space, tuple);
   }
   // The counter of sessions never repeats a number, not even after a restore.
   state.readers.apply(command, () => nextSession(state));

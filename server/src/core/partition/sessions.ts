@@ -354,8 +354,8 @@ export class Sessions {
   know(id: SessionId, lowWatermark: Sequence = firstSequence): boolean {
     if (this.#ended.has(id)) return false;
     const operations = new NumberMap<OperationRecord>();
-    if (!this.#known.has(id)) 
- this.#known.set(id, { id, lowWatermark, operations, bytes: 0, dividedTake: 0 });
+    if (!this.#known.has(id))
+      this.#known.set(id, { id, lowWatermark, operations, bytes: 0, dividedTake: 0 });
     return true;
   }
 

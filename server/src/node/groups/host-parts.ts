@@ -1,5 +1,6 @@
 /** Creates and connects the parts of a host, without starting them. */
 import { limits, logSegmentBytes } from '../../base/limits.ts';
+import type { PartitionState } from '../../core/partition/partition-state.ts';
 import type { Storage } from '../storage/storage.ts';
 import { Eraser } from './erase-deleted-data.ts';
 import { FullNode } from './full-disk-or-memory.ts';
@@ -25,9 +26,8 @@ import { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
 import type { SnapshotSender } from './snapshots/snapshot-sender.ts';
 import { Snapshotter } from './snapshots/snapshotter.ts';
 import { Quotas } from './space-quotas.ts';
-import { Splitter } from './splitter.ts';
-import type { PartitionState } from '../../core/partition/partition-state.ts';
 import { Spiller } from './spiller.ts';
+import { Splitter } from './splitter.ts';
 
 export interface HostParts {
   readonly storage: Storage;
@@ -75,7 +75,9 @@ export function createHostParts(options: HostOptions, data: OpenedData): HostPar
   // All replicas must get the same limit, so it depends on the splits that the state knows.
   const eventBytesMax = (state?: PartitionState): number => {
     const { allEventsBytesMax = Number.POSITIVE_INFINITY } = options;
-    const known = state ? (state.family.splits.at(-1)?.child ?? cluster.initialPartitions) : cluster.partitions;
+    const known = state
+      ? (state.family.splits.at(-1)?.child ?? cluster.initialPartitions)
+      : cluster.partitions;
     const fittingBytes = Math.floor(allEventsBytesMax / known);
     return Math.min(stateLimits.eventBytesMax ?? limits.eventBytesMax, fittingBytes);
   };

@@ -310,7 +310,9 @@ export class PartitionHost {
   /** Whether this node will create its replica of a child itself, because its replica of the parent has not split yet. */
   awaitsSplit({ parent, child, index }: Split): boolean {
     const group = this.#parts.groups.partition(parent);
-    return this.#parts.splitter.isCreating(child) || (group !== undefined && group.appliedIndex < index);
+    return (
+      this.#parts.splitter.isCreating(child) || (group !== undefined && group.appliedIndex < index)
+    );
   }
 
   /** See `Leader.planSplit`. Undefined if this node does not lead the partition. */

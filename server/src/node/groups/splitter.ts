@@ -17,7 +17,10 @@ import { storeFirstState } from './recovery/restoring.ts';
  */
 const divisionSliceMs = 4 * turnSliceMs;
 
-type SplitterParts = Pick<HostParts, 'life' | 'storage' | 'groups' | 'replicas' | 'loop' | 'spiller'>;
+type SplitterParts = Pick<
+  HostParts,
+  'life' | 'storage' | 'groups' | 'replicas' | 'loop' | 'spiller'
+>;
 
 export class Splitter {
   readonly #options: HostOptions;
@@ -88,7 +91,9 @@ export class Splitter {
     const { storage, groups } = this.#parts;
     const known = storage.log.replicaOf(child);
     if (known === undefined) return true;
-    return known.state === 'living' && known.replica === replica && groups.partition(child) === undefined;
+    return (
+      known.state === 'living' && known.replica === replica && groups.partition(child) === undefined
+    );
   }
 
   /** Resolves with undefined if the parent's state has been replaced or removed meanwhile. */
@@ -108,7 +113,11 @@ export class Splitter {
     return undefined;
   }
 
-  async #create(state: PartitionState, replica: number, initialMembers: readonly number[]): Promise<void> {
+  async #create(
+    state: PartitionState,
+    replica: number,
+    initialMembers: readonly number[],
+  ): Promise<void> {
     const { storage, life, replicas, loop } = this.#parts;
     const { partition } = state;
     const around = { storage, clock: this.#options.clock, isEnding: () => life.isEnding };

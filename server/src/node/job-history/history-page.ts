@@ -71,7 +71,8 @@ export async function historyPage(
   { query, max, cursor, removes, isCancelled }: PageRequest,
 ): Promise<HistoryPage | Failure> {
   const { clock, map } = sources;
-  const begun = cursor === '' ? start(map.partitions) : parsed(cursor, query, map.initialPartitions);
+  const begun =
+    cursor === '' ? start(map.partitions) : parsed(cursor, query, map.initialPartitions);
   if (begun === undefined) return invalidCursor;
   let { sinceMs, isCut } = begun;
   const endMs = clock.monotonicMs() + pageMs;

@@ -190,7 +190,13 @@ export class ClusterEventReader implements EventReader {
     if (node === undefined) answered(undefined);
     else {
       const knownChild = after?.knownChild || undefined;
-      const what = { partition: this.#partition, after, bytesMax: this.#pageBytes, listing, knownChild };
+      const what = {
+        partition: this.#partition,
+        after,
+        bytesMax: this.#pageBytes,
+        listing,
+        knownChild,
+      };
       invoke(node, { kind: 'read-events', ...what }, (found) => answered(found?.outcome));
     }
   }

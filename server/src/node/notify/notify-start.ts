@@ -4,9 +4,9 @@
  */
 
 import type { PartitionId, SpaceId } from '../../base/ids.ts';
+import { notifyMessageBytes, splitPartitionsMax } from '../../base/limits.ts';
 import { ancestry } from '../../core/cluster/lineage.ts';
 import type { Split } from '../../schema/gen/map.ts';
-import { notifyMessageBytes, splitPartitionsMax } from '../../base/limits.ts';
 import type { EventPlace } from '../../schema/gen/results.ts';
 import { featureLevels } from '../../schema/levels.ts';
 import { type Failure, invalid, isFailure } from '../router/failure.ts';
@@ -40,7 +40,10 @@ export interface NotifyRequest {
   /**
    * Events that the client has received after the cursor. Only the latest of each partition counts.
    */
-  readonly seen: readonly { readonly partition: number; readonly place: Omit<Place, 'knownChild'> }[];
+  readonly seen: readonly {
+    readonly partition: number;
+    readonly place: Omit<Place, 'knownChild'>;
+  }[];
 }
 
 /** What the client has received from a partition. See `NotifyRequest.cursor`. */
@@ -166,7 +169,11 @@ function placesOf(
     const known = line.findLast((partition) => cursor.places.has(partition));
     const place = known && cursor.places.get(known);
     const heir = known && line[line.indexOf(known) + 1];
-    if (known === undefined || place === undefined || (heir !== undefined && heir <= place.knownChild)) {
+    if (
+      known === undefined ||
+      place === undefined ||
+      (heir !== undefined && heir <= place.knownChild)
+    ) {
       const message = `the cursor has no position for partition ${each}: it belongs to another template`;
       return invalid('CURSOR_INVALID', 'cursor', message);
     }
@@ -175,7 +182,10 @@ function placesOf(
   // The cursor can come from a node with a newer map.
   const newestKnown = Math.max(...[...cursor.places.values()].map(({ knownChild }) => knownChild));
   for (const [partition, place] of cursor.places)
-    if (partition > addressed.partitionCount && partition <= Math.min(newestKnown, splitPartitionsMax))
+    if (
+      partition > addressed.partitionCount &&
+      partition <= Math.min(newestKnown, splitPartitionsMax)
+    )
       places.set(partition, place);
   return withSeen(request, places) ?? places;
 }
@@ -200,10 +210,18 @@ function withSeen(request: NotifyRequest, places: Map<PartitionId, Place>): Fail
  */
 function openEventSources(
   open: (partition: PartitionId) => EventReader,
-  { places, follows, splits }: { readonly places: Places; readonly follows: boolean; readonly splits: readonly Split[] },
+  {
+    places,
+    follows,
+    splits,
+  }: { readonly places: Places; readonly follows: boolean; readonly splits: readonly Split[] },
   opened: (starts: readonly Start[] | Failure) => void,
 ): void {
-  const readers = [...places].map(([partition, after]) => ({ partition, after, eventLog: open(partition) }));
+  const readers = [...places].map(([partition, after]) => ({
+    partition,
+    after,
+    eventLog: open(partition),
+  }));
   const starts: Start[] = [];
   let isOver = false;
   for (const { partition, after, eventLog } of readers) {
@@ -235,7 +253,11 @@ function needsEvents({ listed }: Place, follows: boolean): boolean {
 /** `seen`: the position from which the stream needs all events. */
 function startOf(
   partition: PartitionId,
-  { after, seen, knownChild }: { readonly after: After; readonly seen: Place | undefined; readonly knownChild: number },
+  {
+    after,
+    seen,
+    knownChild,
+  }: { readonly after: After; readonly seen: Place | undefined; readonly knownChild: number },
   bounds: EventsBounds | undefined,
 ): Place | Failure {
   if (bounds === undefined) return eventsUnavailable(partition);

@@ -4,7 +4,13 @@
  * first their present tuples, as fast as its client accepts them. It stores one position per
  * partition and buffers at most one message.
  */
-import { countersPerPartition, FieldOffsets, matching, matchTuple, type Template } from '@tuplet/proto';
+import {
+  countersPerPartition,
+  FieldOffsets,
+  matching,
+  matchTuple,
+  type Template,
+} from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
 import type { LogIndex, PartitionId, SpaceId } from '../../base/ids.ts';
 import { notifyEventsMax, notifyMessageBytes } from '../../base/limits.ts';

@@ -144,7 +144,8 @@ export class Reconciler {
     const place = replicas.find(({ node }) => node === self);
     // Y1: a replica that has got a snapshot of the parent after a split needs one of the child, too.
     const split = this.#cluster.splits.find(({ child }) => child === group);
-    const hasMissedSplit = split !== undefined && place?.role === 'voter' && !host.awaitsSplit(split);
+    const hasMissedSplit =
+      split !== undefined && place?.role === 'voter' && !host.awaitsSplit(split);
     if (place === undefined || group === mapGroup) return;
     if (place.role !== 'joining' && (!hasMissedSplit || !host.hasPartitions)) return;
     this.#busy.add(group);

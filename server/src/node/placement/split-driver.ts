@@ -46,11 +46,16 @@ export class SplitDriver {
     // A child with a leader is on the disks of a majority.
     if (host.epochOf(child) !== undefined) {
       const { splits } = host.stateOfPartition(child).family;
-      this.#report(attempt, splits.find((split) => split.child === child));
+      this.#report(
+        attempt,
+        splits.find((split) => split.child === child),
+      );
     } else if (host.epochOf(parent) !== undefined) {
       const { splitAttempt, family } = host.stateOfPartition(parent);
-      const voters = host.map.cluster.placement(parent)?.replicas.map(({ replica }) => replica) ?? [];
-      if (splitAttempt < attempt) host.split(parent, { kind: 'split', attempt, child, cut, voters });
+      const voters =
+        host.map.cluster.placement(parent)?.replicas.map(({ replica }) => replica) ?? [];
+      if (splitAttempt < attempt)
+        host.split(parent, { kind: 'split', attempt, child, cut, voters });
       else if (family.newestChild < child) this.#report(attempt, undefined);
     }
   }

@@ -13,10 +13,10 @@ import { type Failure, invalid, isFailure, stopped } from './failure.ts';
 import { changeCall, notPinned } from './kinds/change-plans.ts';
 import {
   byName,
+  canonicalKeys,
   DefinitionsCall,
   defineCall,
   GetCall,
-  canonicalKeys,
 } from './kinds/definition-calls.ts';
 import { DirectTake, type Taking } from './kinds/direct-take.ts';
 import type { NodeSessions } from './kinds/node-sessions.ts';
@@ -102,8 +102,13 @@ export function makeCall(maker: CallMaker, number: CallId, request: Request): Ca
     case 'remove-reader':
       return new ProcedureCall(ports, number, removeReader(space, request.name));
     case 'reader': {
-      const partitions = space.everywhere().slice(0, request.partitions === 'first' ? 1 : undefined);
-      return new ReaderCall(ports, number, partitions, { space: space.id, request: request.request });
+      const partitions = space
+        .everywhere()
+        .slice(0, request.partitions === 'first' ? 1 : undefined);
+      return new ReaderCall(ports, number, partitions, {
+        space: space.id,
+        request: request.request,
+      });
     }
     default:
       return changeCall(maker, number, { request, space, operation });
@@ -153,7 +158,8 @@ function read({ maker, number, space }: Making, request: ReadRequest): Call | Fa
   const target = blockingTarget(space, request);
   if (isFailure(target)) return target;
   const { max, min, states, failed = false, id: tuple } = request;
-  const partitions = tuple === undefined ? target.partitions : space.holdersOfTuple(tuple, 'tuple_id');
+  const partitions =
+    tuple === undefined ? target.partitions : space.holdersOfTuple(tuple, 'tuple_id');
   if (isFailure(partitions)) return partitions;
   const { order, after, returns } = request;
   const only = {
@@ -175,7 +181,8 @@ function take({ maker, number, space }: Making, request: TakeRequest): Call | Fa
   }
   const target = blockingTarget(space, request);
   if (isFailure(target)) return target;
-  const joins = request.claim?.anchor && space.holdersOfClaim(request.claim.anchor, 'claim.joins.tuple_id');
+  const joins =
+    request.claim?.anchor && space.holdersOfClaim(request.claim.anchor, 'claim.joins.tuple_id');
   if (joins !== undefined && isFailure(joins)) return joins;
   if (operation === undefined) {
     const { timeoutMs, anchor } = request.claim ?? { timeoutMs: 0 };
@@ -293,11 +300,14 @@ function acknowledge(
   };
   // Y3: a split can have divided the tuples of a take among all descendants of an initial partition.
   const family = (partition: PartitionId | 0): readonly PartitionId[] =>
-    partition === 0 ? partitionIds(spaces.partitions) : descendants(splits, rootOf(splits, partition));
+    partition === 0
+      ? partitionIds(spaces.partitions)
+      : descendants(splits, rootOf(splits, partition));
   for (const [position, receipt] of request.receipts.entries()) {
     if (!spaces.hasPartition(partitionOf(receipt.tuple)))
       return noSuchId(`receipts[${position}].tuple_id`, receipt.tuple);
-    for (const holder of holdersOfTuple(splits, receipt.tuple)) partOf(holder).receipts.push(receipt);
+    for (const holder of holdersOfTuple(splits, receipt.tuple))
+      partOf(holder).receipts.push(receipt);
   }
   // An older SDK can name the wrong partition.
   const isUnsure = request.returned.length > 0 && spaces.joinsTags;

@@ -128,7 +128,8 @@ export function stopped(why: Rejection, partition?: PartitionId): Failure {
     case 'divided':
       return {
         reason: 'OUTCOME_UNKNOWN',
-        message: 'the partition has split since this take got its tuples; return it, and take again',
+        message:
+          'the partition has split since this take got its tuples; return it, and take again',
         ...(partition && { partition }),
       };
     case 'ended':

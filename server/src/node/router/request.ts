@@ -20,7 +20,6 @@ import type {
   Position,
   ReaderOperation,
   ReaderState,
-  ReaderState,
   SearchPlan,
 } from '../../schema/gen/coordination.ts';
 import type {

@@ -11,7 +11,13 @@ import {
   type SpaceId,
   type Term,
 } from '../../base/ids.ts';
-import { holdMsMax, holdPollMs, openBytesMax, splitPartitionsMax, workerBytesMax } from '../../base/limits.ts';
+import {
+  holdMsMax,
+  holdPollMs,
+  openBytesMax,
+  splitPartitionsMax,
+  workerBytesMax,
+} from '../../base/limits.ts';
 import { messageBytes } from '../../core/partition-leader/message-bytes.ts';
 import type { FromLeader, ToLeader } from '../../schema/gen/coordination.ts';
 import type { Call } from './call.ts';
@@ -383,7 +389,11 @@ export class Router {
     const make = (now: Request): Call | Failure => {
       if (!('space' in now)) return makeCall(this.#maker, number, now);
       const id = old.query?.space ?? ('id' in now.space ? now.space.id : undefined);
-      return makeCall(this.#maker, number, id === undefined ? now : { ...now, space: spaces.refTo(id) });
+      return makeCall(
+        this.#maker,
+        number,
+        id === undefined ? now : { ...now, space: spaces.refTo(id) },
+      );
     };
     open.call = this.#later(number, request, noLeader(partition), (run) =>
       spaces.afterSplit(child, () => run(make)),

@@ -12,8 +12,8 @@ import {
   FieldOffsets,
   identityOfValue,
   isProblem,
-  type Problem,
   Layout,
+  type Problem,
   type Routing,
   reservedTagOf,
   scheduleTag,
@@ -86,13 +86,20 @@ export class RoutedSpace {
   /** Those of templates with several partitions. Finding them costs more than the rest of a take. */
   readonly #spreadTargets = new WeakMap<Template, Target>();
 
-  constructor(record: SpaceRecord, map: Pick<MapView, 'partitions' | 'initialPartitions' | 'splits'>) {
+  constructor(
+    record: SpaceRecord,
+    map: Pick<MapView, 'partitions' | 'initialPartitions' | 'splits'>,
+  ) {
     this.id = record.id;
     this.record = record;
     this.splits = map.splits;
     this.#partitions = partitionIds(map.partitions);
     this.#routing = routingOf(record);
-    this.#layout = new Layout({ id: record.id, routing: this.#routing }, map.initialPartitions, map.splits);
+    this.#layout = new Layout(
+      { id: record.id, routing: this.#routing },
+      map.initialPartitions,
+      map.splits,
+    );
   }
 
   /** What messages say about this layout (protocol Y4). Undefined for the initial one. */
@@ -129,7 +136,8 @@ export class RoutedSpace {
     const slot = this.#routing.slotOfTuple(bytes, offsets) as Slot;
     const group = this.#routing.groupOfTuple(this.id, bytes, offsets);
     const partition = this.#layout.partitionOfTuple(slot, bytes, offsets) as PartitionId;
-    const isHere = tuple.replaces && holdersOfTuple(this.splits, tuple.replaces).includes(partition);
+    const isHere =
+      tuple.replaces && holdersOfTuple(this.splits, tuple.replaces).includes(partition);
     const replaces = isHere ? tuple.replaces : undefined;
     return {
       partition,

@@ -36,6 +36,8 @@ function fail(error: unknown): never {
 
 // The functions of `node:fs/promises` are slower, and every log write goes through here.
 const closeFile = promisify(fs.close);
+const copyFile = promisify(fs.copyFile);
+const linkFile = promisify(fs.link);
 const makeDirectory = promisify(fs.mkdir);
 const openFile = promisify(fs.open);
 const readBytes = promisify(fs.read);
@@ -180,6 +182,17 @@ export class HostDisk implements Disk {
 
   rename(from: string, to: string): Promise<void> {
     return renameFile(this.#path(from), this.#path(to)).catch(fail);
+  }
+
+  /** Copies the file if the file system has no hard links, as on some network and Docker volumes. */
+  async link(from: string, to: string): Promise<void> {
+    try {
+      await linkFile(this.#path(from), this.#path(to));
+    } catch {
+      await copyFile(this.#path(from), this.#path(to), fs.constants.COPYFILE_EXCL).catch(fail);
+      const copy = await this.open(to);
+      await copy.sync().finally(() => copy.close());
+    }
   }
 
   remove(name: string): Promise<void> {

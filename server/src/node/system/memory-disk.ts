@@ -30,6 +30,13 @@ export class MemoryDisk implements Disk {
     this.#files.set(to, file);
   }
 
+  async link(from: string, to: string): Promise<void> {
+    const bytes = this.readNow(from, 0, Number.POSITIVE_INFINITY);
+    const copy = await this.create(to);
+    await copy.write(0, bytes);
+    await copy.sync();
+  }
+
   async remove(name: string): Promise<void> {
     this.#file(name);
     this.#files.delete(name);

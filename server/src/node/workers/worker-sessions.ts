@@ -113,7 +113,9 @@ export class WorkerSessions {
   /** X2: the worker has confirmed that it has these jobs. */
   confirm(claims: readonly TakenClaim[]): void {
     for (const [id, ofSession] of groupBy(claims, ({ session }) => session))
-      for (const its of groupBy(ofSession, ({ tuple }) => this.#rootOf(partitionOf(tuple))).values())
+      for (const its of groupBy(ofSession, ({ tuple }) =>
+        this.#rootOf(partitionOf(tuple)),
+      ).values())
         this.#sendReceipts(this.#get(id), its);
   }
 

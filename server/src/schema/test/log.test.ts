@@ -196,6 +196,10 @@ const expectedRevision = fc.option(fc.nat(), { nil: undefined });
 /** One generator for each kind. A missing kind is a compile error. */
 const commands: { readonly [K in Command['kind']]: fc.Arbitrary<Command & { kind: K }> } = {
   write,
+  split: fc.constant({
+    ...{ kind: 'split', attempt: 7 as LogIndex, child: 3 as PartitionId },
+    ...{ cut: { slot: 9 as Slot }, voters: [1, 2, 3] },
+  }),
   define: fc.record({
     ...{ kind: fc.constant('define' as const), space },
     ...{ definition, isPreparation: fc.boolean() },

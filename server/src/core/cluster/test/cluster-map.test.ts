@@ -1,4 +1,4 @@
-import { Float, isErrorReason, limits, initialPartitionOf, type RoutingRule } from '@tuplet/proto';
+import { Float, initialPartitionOf, isErrorReason, limits, type RoutingRule } from '@tuplet/proto';
 import test from 'ava';
 import type { LogIndex, NodeId, SpaceId, TimestampMs } from '../../../base/ids.ts';
 import { groupMax, limits as serverLimits, spacesMax } from '../../../base/limits.ts';

@@ -1,5 +1,11 @@
 /** The definitions that need a queue: those in the log, the one for the events of named readers, and old fair rules. */
-import { eventTag, type FieldPath, KeyedTags, parseFieldPath, initialPartitionOf } from '@tuplet/proto';
+import {
+  eventTag,
+  type FieldPath,
+  initialPartitionOf,
+  KeyedTags,
+  parseFieldPath,
+} from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
 import { featureLevels } from '../../../schema/levels.ts';

@@ -3,7 +3,7 @@
  * It asks for an index when it first needs one, and reads more tuples until that is built.
  */
 import type { CompiledPattern, Template } from '@tuplet/proto';
-import type { SpaceId, TupleId } from '../../../base/ids.ts';
+import type { SpaceId } from '../../../base/ids.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import { namesTupleState, type TupleState } from '../../../schema/gen/results.ts';
 import type { PartitionState } from '../../partition/partition-state.ts';
@@ -152,7 +152,8 @@ export class TupleMatcher {
   }
 
   #all(space: SpaceId, after: Position | undefined): Candidates {
-    let next = after === undefined ? this.indexes.oldest(space) : this.#state.tuples.after(space, after.id);
+    let next =
+      after === undefined ? this.indexes.oldest(space) : this.#state.tuples.after(space, after.id);
     if (next !== noRow && !this.#covers(next)) next = this.indexes.after(next);
     return {
       index: '',

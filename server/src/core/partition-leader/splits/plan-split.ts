@@ -44,7 +44,8 @@ export function planSplit(context: LeaderContext, { only, byLoad, percent }: Pla
   if (bySlot && (byKey === undefined || missOf(bySlot) <= missOf(byKey) + slotBonus))
     return { cut: { slot: bySlot.at as Slot }, problem: '' };
   if (byKey && definition) return { cut: keyCut(first, definition, byKey.at), problem: '' };
-  const why = blocker ?? `one of its keys has most ${byLoad ? 'work' : 'bytes'}; use a key with more values`;
+  const why =
+    blocker ?? `one of its keys has most ${byLoad ? 'work' : 'bytes'}; use a key with more values`;
   return cannotSplit(context, first.space, first.tag && valueText(decodeValue(first.tag)), why);
 }
 
@@ -69,13 +70,24 @@ function keyCut(
   return { slot, keys: { space, tags, key, hash } };
 }
 
-function cannotSplit({ ports }: LeaderContext, space: SpaceId, tag: string | undefined, why: string): Plan {
+function cannotSplit(
+  { ports }: LeaderContext,
+  space: SpaceId,
+  tag: string | undefined,
+  why: string,
+): Plan {
   const name = ports.map.spaceById(space)?.name ?? space;
-  return { cut: undefined, problem: `tag ${tag ?? '…'} of space ${name} cannot split, because ${why}` };
+  return {
+    cut: undefined,
+    problem: `tag ${tag ?? '…'} of space ${name} cannot split, because ${why}`,
+  };
 }
 
 /** The definition can have changed since the sample was taken. */
-function currentDefinition(state: PartitionState, { space, defined }: Sample): Definition | undefined {
+function currentDefinition(
+  state: PartitionState,
+  { space, defined }: Sample,
+): Definition | undefined {
   const [tag = null] = defined?.definition.tags ?? [];
   return state.definitions.ofTag(space, tag)?.definition;
 }
@@ -93,9 +105,12 @@ function tagBlocker(
 
 function ruleBlocker({ rules }: SpaceRecord, { tags }: Definition): string | undefined {
   const names = new Set(tags.map(identityOfValue));
-  const rule = rules.find((each) => tagsOfRule(each).some((tag) => names.has(identityOfValue(tag))));
+  const rule = rules.find((each) =>
+    tagsOfRule(each).some((tag) => names.has(identityOfValue(tag))),
+  );
   if (rule === undefined) return undefined;
-  if (rule.fields.length > 0) return 'an older version has spread it over slots, which move as a whole';
+  if (rule.fields.length > 0)
+    return 'an older version has spread it over slots, which move as a whole';
   const other = tagsOfRule(rule).find((tag) => !names.has(identityOfValue(tag)));
   return other === undefined
     ? undefined

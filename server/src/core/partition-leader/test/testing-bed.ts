@@ -92,6 +92,9 @@ export class TestingPartition {
     level: number;
     partitions: number;
   } = {
+    get initialPartitions(): number {
+      return this.partitions;
+    },
     level: levels.levelMax,
     partitions: 2,
     timestampMs: 1 as TimestampMs,

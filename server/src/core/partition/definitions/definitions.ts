@@ -2,7 +2,14 @@
  * The definitions of the tags in a partition (semantics 7), with what each replica must know to apply them:
  * the unique keys, and the recent takes of rate limits. The leader's queues decide about everything else.
  */
-import { FieldOffsets, identityOfValue, KeyedTags, keyOf, NumberMap, type Value } from '@tuplet/proto';
+import {
+  FieldOffsets,
+  identityOfValue,
+  KeyedTags,
+  keyOf,
+  NumberMap,
+  type Value,
+} from '@tuplet/proto';
 import type { SpaceId } from '../../../base/ids.ts';
 import { definitionsBytesMax } from '../../../base/limits.ts';
 import { required } from '../../../base/wire-fields.ts';

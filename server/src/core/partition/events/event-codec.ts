@@ -321,7 +321,8 @@ export function decodeEvent(record: Uint8Array): SpaceEvent {
     slot: view.getUint16(slotAt, true) as Slot,
     tuple: {
       id: idIn(view),
-      revision: (wide(view, tupleRevisionAt, tupleRevisionHighAt) + top(view, 0, tupleRevisionShift)) as LogIndex,
+      revision: (wide(view, tupleRevisionAt, tupleRevisionHighAt) +
+        top(view, 0, tupleRevisionShift)) as LogIndex,
       bytes: record.slice(eventHeadBytes, oldAt),
       deliveries: view.getUint32(deliveriesAt, true) & deliveriesMask,
       writtenAtMs: wide(view, writtenAt, writtenHighAt) as TimestampMs,

@@ -36,7 +36,6 @@ import {
   writeSnapshotJob,
   writeSnapshotOutboxMessage,
 } from '../../../schema/gen/snapshot.ts';
-import { featureLevels } from '../../../schema/levels.ts';
 import { featureLevels, levels, needLevel } from '../../../schema/levels.ts';
 import type { ByteRun } from '../events/byte-log.ts';
 import { savedJob } from '../jobs/job.ts';
@@ -218,7 +217,12 @@ export function writeTuple(
 
 export function writeKnown(
   writer: Writer,
-  { id, lowWatermark, closed, dividedTake }: Omit<KnownSession, 'session'> & { readonly id: SessionId },
+  {
+    id,
+    lowWatermark,
+    closed,
+    dividedTake,
+  }: Omit<KnownSession, 'session'> & { readonly id: SessionId },
 ): void {
   const known = { session: id, lowWatermark, closed, dividedTake };
   writeItem(writer, ItemField.known, writeKnownSession, known);

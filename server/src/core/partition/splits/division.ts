@@ -71,7 +71,11 @@ export function* divide(
 }
 
 /** Copies what does not belong to single tuples. A child with the keys of one tag needs only its space. */
-function* copySettings(parent: PartitionState, child: PartitionState, { keys }: Cut): Generator<void> {
+function* copySettings(
+  parent: PartitionState,
+  child: PartitionState,
+  { keys }: Cut,
+): Generator<void> {
   const isNeeded = (space: SpaceId): boolean => keys === undefined || keys.space === space;
   child.level = parent.level;
   child.timestampMs = parent.timestampMs;
@@ -120,7 +124,12 @@ function* copyTuples(
       const place = stored && placeAt(stored);
       const address = place && addressOf({ ...place, file: files.get(place.file) ?? place.file });
       const bytes = address === undefined ? tuples.bytesOf(row) : tuples.stub(row);
-      child.tuples.load(address === undefined ? content : { ...content, address }, bytes, 0, bytes.length);
+      child.tuples.load(
+        address === undefined ? content : { ...content, address },
+        bytes,
+        0,
+        bytes.length,
+      );
     }
   return moving;
 }
@@ -131,7 +140,8 @@ function* divideSessions(
   child: PartitionState,
   inChild: (row: Row) => Row,
 ): Generator<void> {
-  for (const [session, endedMs] of parent.sessions.allEnded()) child.sessions.mark(session, endedMs);
+  for (const [session, endedMs] of parent.sessions.allEnded())
+    child.sessions.mark(session, endedMs);
   const bytesOf = (row: Row): number => handedBytes(parent.tuples.rows.size(row));
   for (const known of parent.sessions.allKnown()) {
     const { id: session, lowWatermark, operations } = known;
@@ -144,7 +154,8 @@ function* divideSessions(
       if (record.handed.length > 0) parent.sessions.divideTake(session, sequence);
       if (record.handed.length === 0) child.sessions.add({ session, sequence }, record);
       else if (moved.length === 0) child.sessions.recall(session, sequence);
-      else child.sessions.add({ session, sequence }, { ...record, handed: moved.map(inChild), bytes });
+      else
+        child.sessions.add({ session, sequence }, { ...record, handed: moved.map(inChild), bytes });
       for (const row of moved) parent.sessions.receive(session, sequence, row, bytesOf(row));
     }
     child.sessions.divideTake(session, known.dividedTake);

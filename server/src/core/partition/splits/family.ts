@@ -1,5 +1,5 @@
 /** What a partition knows about its ancestors and its children. */
-import { countersPerPartition, keyOf, KeyedTags, type Value } from '@tuplet/proto';
+import { countersPerPartition, KeyedTags, keyOf, type Value } from '@tuplet/proto';
 import {
   idIn,
   originOf,

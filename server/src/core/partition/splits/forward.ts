@@ -26,7 +26,9 @@ export function forward(
     const tuples = movedBy(cut, space, staying);
     staying = staying.filter((tuple) => !tuples.has(tuple));
     const ifInherited = (named: JoinedClaims | undefined): JoinedClaims | undefined =>
-      named?.claims.some((claim) => state.family.heirsOf(claim).includes(child)) ? named : undefined;
+      named?.claims.some((claim) => state.family.heirsOf(claim).includes(child))
+        ? named
+        : undefined;
     const [completed, returned] = [ifInherited(message.completed), ifInherited(message.returned)];
     const wait = message.wait && forwardedWait(state, from, message.wait);
     if (tuples.size === 0 && (completed ?? returned ?? wait) === undefined) continue;
@@ -56,7 +58,11 @@ function forwardedWait(
     case 'matches': {
       if (state.isWaiting(wait.job)) return undefined;
       // Copy the tuples, because the memory of the entry is reused.
-      return { ...wait, tuples: wait.tuples.map((tuple) => tuple.slice()), from: wait.from ?? from };
+      return {
+        ...wait,
+        tuples: wait.tuples.map((tuple) => tuple.slice()),
+        from: wait.from ?? from,
+      };
     }
     case 'end':
       return wait.hasTaken ? { ...wait, hasTaken: false, takenFrom: state.partition } : wait;

@@ -18,12 +18,7 @@ import {
 } from '@tuplet/proto';
 import { assert, present } from '../../../base/assert.ts';
 import { addressBytes, type FileAddress, placeAt } from '../../../base/file-address.ts';
-import {
-  type LogIndex,
-  type SpaceId,
-  type TimestampMs,
-  type TupleId,
-} from '../../../base/ids.ts';
+import type { LogIndex, SpaceId, TimestampMs, TupleId } from '../../../base/ids.ts';
 import { limits } from '../../../base/limits.ts';
 import type { Order, Position } from '../../../schema/gen/coordination.ts';
 import type { StoredTuple, TupleState } from '../../../schema/gen/results.ts';

@@ -15,6 +15,8 @@ import { mapGroup } from '../../../core/cluster/placements.ts';
 import { noFiles, type ReadRecord } from '../../../core/partition/file-references.ts';
 import { PartitionState } from '../../../core/partition/partition-state.ts';
 import { SnapshotLoader } from '../../../core/partition/snapshot/snapshot-load.ts';
+import { divide } from '../../../core/partition/splits/division.ts';
+import { isSplitEntry } from '../../../core/partition/splits/split.ts';
 import { applyChange } from '../../../core/raft/change.ts';
 import { decodeChange } from '../../../core/raft/change-codec.ts';
 import {
@@ -26,8 +28,6 @@ import { decodeConfiguration } from '../../../core/raft/configuration-codec.ts';
 import { type Entry, noBytes, type Snapshot } from '../../../core/raft/message.ts';
 import { type Entry as CommandEntry, readEntry } from '../../../schema/gen/log.ts';
 import { type MapEntry, readClusterMapState, readMapEntry } from '../../../schema/gen/map.ts';
-import { divide } from '../../../core/partition/splits/division.ts';
-import { isSplitEntry } from '../../../core/partition/splits/split.ts';
 import type { RecoveredGroup } from '../../storage/entry.ts';
 import { type FileStore, fileName } from '../../storage/file-store.ts';
 import { withSnapshot } from '../../storage/find-snapshots.ts';

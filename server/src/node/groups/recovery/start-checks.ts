@@ -45,7 +45,12 @@ function checkAlone({ peers }: HostOptions, { map, replicas }: RecoveredState): 
     const { group, id, configuration } = start;
     if (isAlone(configuration, id)) continue;
     // Skip this group: the restore or the split will define its members.
-    if (group !== mapGroup && (map.backup !== '' || group > map.initialPartitions) && isUnrestored(start)) continue;
+    if (
+      group !== mapGroup &&
+      (map.backup !== '' || group > map.initialPartitions) &&
+      isUnrestored(start)
+    )
+      continue;
     const processes = map
       .nodes()
       .filter(({ state }) => state !== 'removed')

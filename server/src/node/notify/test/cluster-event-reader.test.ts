@@ -117,7 +117,7 @@ class Bench {
 
   /** The positions of the events after a place. */
   read(after: EventPlace): number[] | string {
-    const events = this.reader.read(after, 500, 1_000_000);
+    const events = this.reader.read({ ...after, knownChild: 0 }, 500, 1_000_000);
     if (events === 'unavailable' || events.kind !== 'events') return String(events);
     return events.records.map((record) => placeOf(record).revision);
   }
@@ -352,8 +352,13 @@ test('present tuples of another node come after its events, page by page and as 
   let after = 0;
   const seen: unknown[] = [];
   for (let round = 0; round < 20 && after < Number.POSITIVE_INFINITY; round += 1) {
-    const read = bench.reader.read(place, 500, 1_000_000, { ...listing, after, follows: true });
-    if (read === 'unavailable' || read.kind === 'compacted') return t.fail();
+    const read = bench.reader.read({ ...place, knownChild: 0 }, 500, 1_000_000, {
+      ...listing,
+      after,
+      follows: true,
+    });
+    if (read === 'unavailable' || read.kind === 'compacted' || read.kind === 'split')
+      return t.fail();
     if (read.kind === 'events') {
       for (const record of read.records) {
         place = placeOf(record);
@@ -380,7 +385,7 @@ test('a replica that lags behind a stream sends it no tuples', (t) => {
   bench.moves(true);
   bench.write('a');
   const listing = { space: home, template: undefined, states: ['ready'], after: 0 } as const;
-  const ahead = { revision: 2 as LogIndex, position: 0 };
+  const ahead = { revision: 2 as LogIndex, position: 0, knownChild: 0 };
   const read = () =>
     bench.reader.read(ahead, 500, 1_000_000, { ...listing, failed: false, follows: true });
   t.deepEqual(read(), { kind: 'events', records: [] });

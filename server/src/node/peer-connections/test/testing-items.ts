@@ -10,6 +10,7 @@ import {
   encodeTuple,
   encodeValue,
   type FieldPath,
+  fieldPaths,
   floatOf,
   isProblem,
   type MatcherSpec,
@@ -60,6 +61,7 @@ import type {
 import type {
   BootstrapCommand,
   CreateSpaceCommand,
+  Cut,
   DropMapSpaceCommand,
   ForgetSpaceCommand,
   LeadMapCommand,
@@ -68,6 +70,7 @@ import type {
   SpaceQuotas,
   SpaceRecord,
   SpaceSettings,
+  Split,
 } from '../../../schema/gen/map.ts';
 import type {
   EventPlace,
@@ -471,7 +474,26 @@ export const toLeaders: Makers<ToLeader> = {
 };
 
 /** Answers by kind. */
+const cut = (prng: Prng): Cut => ({
+  slot: prng.below(4_096) as Slot,
+  keys: maybe(prng, () => {
+    const { tags, key } = definition(prng);
+    return {
+      space: 1 as SpaceId,
+      tags,
+      key: [...key, ...fieldPaths.slice(1, 2)],
+      hash: 1 + prng.below(2 ** 31),
+    };
+  }),
+});
+const anyPartition = (prng: Prng): PartitionId => prng.between(1, 255) as PartitionId;
+const split = (prng: Prng): Split => ({
+  ...{ parent: anyPartition(prng), child: anyPartition(prng), cut: cut(prng) },
+  ...{ index: wide<LogIndex>(prng), counter: wide<number>(prng) },
+});
+
 export const answers: Makers<Answer> = {
+  moved: (prng) => ({ kind: 'moved', child: anyPartition(prng) }),
   definitions: (prng) => ({ kind: 'definitions', definitions: several(prng, 0, definition) }),
   offer: (prng) => ({ kind: 'offer', operation: session(prng), offer: wide(prng) }),
   result: (prng) => ({
@@ -662,6 +684,8 @@ const nodeStates = ['member', 'draining', 'gone', 'removed'] as const;
 
 /** Changes of nodes and placements by kind. */
 export const placementCommands: Makers<Exclude<MapCommand, SpaceCommand | StartCommand>> = {
+  'begin-split': (prng) => ({ kind: 'begin-split', parent: anyPartition(prng), cut: cut(prng) }),
+  'end-split': (prng) => ({ kind: 'end-split', attempt: wide(prng), split: maybe(prng, split) }),
   'begin-move': (prng) => ({
     kind: 'begin-move',
     group: prng.below(257) as GroupId,
@@ -743,6 +767,7 @@ export function fromLeaderItem(prng: Prng, answer: Answer): CoordinationItem {
 
 /** Answers to requests for events by kind. */
 export const eventsOutcomes: Makers<EventsOutcome> = {
+  split: (prng) => ({ kind: 'split', split: split(prng) }),
   cut: (prng) => ({ kind: 'cut', place: place(prng) }),
   events: (prng) => ({
     kind: 'events',
@@ -759,6 +784,15 @@ export const eventsOutcomes: Makers<EventsOutcome> = {
 
 /** Requests between nodes by kind. */
 export const requests: Makers<RpcRequest> = {
+  'plan-split': (prng) => ({
+    ...{
+      kind: 'plan-split',
+      partition: anyPartition(prng),
+      byLoad: flag(prng),
+      percent: prng.below(101),
+    },
+    only: maybe(prng, () => ({ space: 1 as SpaceId, tag: 'job' })),
+  }),
   'change-map': (prng) => ({
     kind: 'change-map',
     command: prng.pick([
@@ -824,6 +858,7 @@ export const requests: Makers<RpcRequest> = {
 
 /** Answers to these requests by kind. */
 export const rpcResponses: Makers<RpcResponse> = {
+  'plan-split': (prng) => ({ kind: 'plan-split', cut: maybe(prng, cut), problem: 'it has no key' }),
   'change-map': (prng) => ({
     kind: 'change-map',
     outcome: prng.pick(Object.values<(prng: Prng) => MapOutcome>(mapOutcomes))(prng),

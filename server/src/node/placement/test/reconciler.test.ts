@@ -39,6 +39,8 @@ class FakeHost {
   begin(self: number): Reconciler {
     this.planned.join();
     const host: ReconciledHost = {
+      awaitsSplit: () => false,
+      hasPartitions: true,
       map: {
         cluster: this.planned.map,
         onChange: (run: () => void) => {

@@ -15,16 +15,12 @@ import {
 import { present } from '../../../base/assert.ts';
 import { type CallId, type PartitionId, partitionOf, type TupleId } from '../../../base/ids.ts';
 import { logTupleOverheadBytes } from '../../../base/limits.ts';
+import { rootOf } from '../../../core/cluster/lineage.ts';
 import { numberBytesMax } from '../../../core/partition/increment.ts';
 import { toByteString } from '../../../schema/fields.ts';
 import type { Change } from '../../../schema/gen/coordination.ts';
-import type {
-  NewTuple,
-  Operation,
-  SettledClaim,
-  Settlement,
-} from '../../../schema/gen/log.ts';
-import type { Result, SettledResult } from '../../../schema/gen/results.ts';
+import type { NewTuple, Operation, SettledClaim, Settlement } from '../../../schema/gen/log.ts';
+import type { Result } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import { type Failure, identityReused, invalid, isFailure, rejectedBy } from '../failure.ts';
 import type {
@@ -42,12 +38,17 @@ import type {
   WriteManyRequest,
   WriteRequest,
 } from '../request.ts';
-import { type PlacedTuple, type RoutedSpace, rejectedArgument, type SpaceDirectory, type Target } from '../routing.ts';
-import { canonicalKeys } from './definition-calls.ts';
+import {
+  type PlacedTuple,
+  type RoutedSpace,
+  rejectedArgument,
+  type SpaceDirectory,
+  type Target,
+} from '../routing.ts';
 import { ChangeCall, type PartOutcome, type Plan, type Planner } from './change-call.ts';
+import { canonicalKeys } from './definition-calls.ts';
 import type { Part } from './mutation.ts';
 import { answerWriteMany, planWriteMany } from './write-many.ts';
-import { rootOf } from '../../../core/cluster/lineage.ts';
 
 const { messageBytesMax } = limits;
 /** More results need the level `jobLife`. */
@@ -154,7 +155,11 @@ function write(request: WriteRequest, space: RoutedSpace): Plan | Failure {
   if (isFailure(replaces)) return replaces;
   const { template } = replaces;
   if (matchTuple(template, tuple.bytes, offsets.scan(tuple.bytes)))
-    return planFor(space, [partition], { ...change, replaces: template, delayMsMax: request.delayMsMax });
+    return planFor(space, [partition], {
+      ...change,
+      replaces: template,
+      delayMsMax: request.delayMsMax,
+    });
   const message =
     'the template must match the new tuple, so that the next write can replace it; use a wildcard for each field that changes';
   return invalid('REQUEST_INVALID', 'replaces', message);
@@ -196,7 +201,8 @@ function replace({ bytes, target, leaseMs }: ReplaceRequest, space: RoutedSpace)
   const { partition, tuple } = placed;
   const old = target instanceof Uint8Array ? pinnedTarget(space, target) : target;
   if (isFailure(old)) return old;
-  const holders = 'template' in old ? noPartitions : space.holdersOfTuple(old.tuple, `${old.kind}.tuple_id`);
+  const holders =
+    'template' in old ? noPartitions : space.holdersOfTuple(old.tuple, `${old.kind}.tuple_id`);
   if (isFailure(holders)) return holders;
   // If the tuple is named by its id, the leader checks the slot.
   const isSame = 'template' in old ? isBeside(old, placed) : holders.includes(partition);
@@ -427,17 +433,27 @@ function answerOfAll(request: ChangeRequest, outcomes: readonly PartOutcome[]): 
     return found ?? failure ?? present(answers[0], 'a change must have a part');
   }
   const { items, many } = request;
-  const settled = answers.filter((answer) => answer.kind === 'settled').reduce(bothSettled, undefined);
+  const settled = answers
+    .filter((answer) => answer.kind === 'settled')
+    .reduce(bothSettled, undefined);
   if (settled === undefined || (failure !== undefined && settled.lost.length === items.length))
     return present(failure, 'a part must be settled or have failed');
   if (failure !== undefined && settled.lost.length > 0) return inDoubtAfter(failure);
-  return many ? settled : answerForOne(settled, present(items[0], 'there must be a claim').outcome.kind);
+  return many
+    ? settled
+    : answerForOne(settled, present(items[0], 'there must be a claim').outcome.kind);
 }
 
-function bothSettled(one: SettledResult | undefined, other: SettledResult): SettledResult {
+type Settled = Extract<Answer, { readonly kind: 'settled' }>;
+
+function bothSettled(one: Settled | undefined, other: Settled): Settled {
   if (one === undefined) return other;
   const lost = one.lost.filter((position) => other.lost.includes(position));
-  return { ...one, lost, stopped: [...new Set([...(one.stopped ?? []), ...(other.stopped ?? [])])] };
+  return {
+    ...one,
+    lost,
+    stopped: [...new Set([...(one.stopped ?? []), ...(other.stopped ?? [])])],
+  };
 }
 
 function inDoubtAfter({ message }: Failure): Failure {
@@ -471,7 +487,7 @@ function answerOf(kind: ChangeRequest['kind'], result: Result, partition: Partit
 }
 
 /** A request for one claim fails unless its outcome has taken effect. */
-function answerForOne(answer: SettledResult, outcome: SettleItem['outcome']['kind']): Answer {
+function answerForOne(answer: Settled, outcome: SettleItem['outcome']['kind']): Answer {
   const isLost = answer.lost.length > 0;
   if (answer.stopped?.length && (isLost || outcome === 'begin')) return jobStopped;
   return isLost ? claimLost : answer;

@@ -1,7 +1,10 @@
 /** Sets and lists definitions, and reads by unique keys. */
 import { identityOfValue, limits, valueText } from '@tuplet/proto';
+import { groupBy } from '../../../base/group-by.ts';
 import type { CallId, PartitionId } from '../../../base/ids.ts';
+import { answerTupleBytesMax } from '../../../base/limits.ts';
 import { isLimit } from '../../../core/partition/definitions/definition.ts';
+import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import type {
   DefinitionCall,
   FromLeader,
@@ -9,9 +12,6 @@ import type {
   ToLeader,
 } from '../../../schema/gen/coordination.ts';
 import type { Definition } from '../../../schema/gen/log.ts';
-import { groupBy } from '../../../base/group-by.ts';
-import { answerTupleBytesMax } from '../../../base/limits.ts';
-import { contentBytes } from '../../../core/partition/jobs/described.ts';
 import type { StoredTuple } from '../../../schema/gen/results.ts';
 import type { Call, CallPorts } from '../call.ts';
 import { answerTooLarge, type Failure, invalid, isFailure } from '../failure.ts';
@@ -146,9 +146,15 @@ export class GetCall extends SearchCall {
   protected override gather(message: FromLeader): Answer | undefined {
     if (message.kind !== 'found') return undefined;
     if (this.#positions.size === 1)
-      return { kind: 'found', tuples: message.tuples, delivery: undefined, missing: message.missing };
+      return {
+        kind: 'found',
+        tuples: message.tuples,
+        delivery: undefined,
+        missing: message.missing,
+      };
     const absent = new Set(message.missing);
-    const present = this.#positions.get(message.partition)?.filter((_, at) => !absent.has(at)) ?? [];
+    const present =
+      this.#positions.get(message.partition)?.filter((_, at) => !absent.has(at)) ?? [];
     for (const [at, position] of present.entries()) this.#found[position] = message.tuples[at];
     const tuples = this.#found.filter((tuple) => tuple !== undefined);
     if (tuples.reduce((sum, tuple) => sum + contentBytes(tuple), 0) > answerTupleBytesMax)

@@ -1,5 +1,10 @@
 import type { CallId, PartitionId } from '../../../base/ids.ts';
-import type { FromLeader, ReaderRequest, ReaderState, ToLeader } from '../../../schema/gen/coordination.ts';
+import type {
+  FromLeader,
+  ReaderRequest,
+  ReaderState,
+  ToLeader,
+} from '../../../schema/gen/coordination.ts';
 import type { CallPorts } from '../call.ts';
 import type { Answer } from '../request.ts';
 import { RepeatableCall } from './repeatable-call.ts';

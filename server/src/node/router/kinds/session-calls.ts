@@ -49,7 +49,9 @@ export class AcknowledgeCall extends RepeatableCall {
 
   override giveUp(): void {
     const open = [...this.open.keys()].flatMap((partition) => this.#parts.get(partition) ?? []);
-    const unconfirmed = new Set(open.flatMap(({ receipts, returned }) => [...receipts, ...returned]));
+    const unconfirmed = new Set(
+      open.flatMap(({ receipts, returned }) => [...receipts, ...returned]),
+    );
     const receipts = this.#request.receipts.filter((each) => !unconfirmed.has(each));
     const returned = this.#request.returned.filter((each) => !unconfirmed.has(each));
     if (receipts.length + returned.length > 0) this.end({ kind: 'received', receipts, returned });

@@ -46,6 +46,7 @@ export class WatchClaimCall extends RepeatableCall {
 
   abandon(): void {
     const message = { call: this.number, ...this.query, cancelled: true };
-    for (const partition of this.open.keys()) this.ports.send(partition, { kind: 'watch-claim', ...message });
+    for (const partition of this.open.keys())
+      this.ports.send(partition, { kind: 'watch-claim', ...message });
   }
 }

@@ -22,7 +22,10 @@ export interface WritePart extends Part {
 }
 
 /** If one tuple is invalid, the whole request is rejected. */
-export function planWriteMany(request: WriteManyRequest, space: RoutedSpace): Plan<WritePart> | Failure {
+export function planWriteMany(
+  request: WriteManyRequest,
+  space: RoutedSpace,
+): Plan<WritePart> | Failure {
   const byPartition = new Map<PartitionId, { positions: number[]; tuples: NewTuple[] }>();
   const partitions: PartitionId[] = [];
   let bytes = 0;
@@ -69,7 +72,8 @@ export function answerWriteMany(ended: readonly PartOutcome<WritePart>[]): Answe
     // A result of another kind means that the same identity was already used for another operation.
     const missing = isFailure(outcome) ? outcome : (rejected ?? identityReused);
     const written = outcome.kind === 'written' ? ownTuples(part, outcome.tuples) : [];
-    for (const [at, position] of part.positions.entries()) outcomes[position] = written[at] ?? missing;
+    for (const [at, position] of part.positions.entries())
+      outcomes[position] = written[at] ?? missing;
   }
   return { kind: 'outcomes', outcomes };
 }

@@ -182,7 +182,7 @@ test('silent partitions are asked again, and then the map, until it has forgotte
       },
     },
     map: {
-      cluster: { partitions: 256, dropped: () => remembered },
+      cluster: { partitions: 256, initialPartitions: 256, dropped: () => remembered },
       epoch: () => 1 as Term,
       onChange: () => () => undefined,
       change: () => {

@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import type { Call } from '../call.ts';
-import { noWait, OpenCalls } from '../open-calls.ts';
+import { noWait, type OpenCall, OpenCalls } from '../open-calls.ts';
 
 function open(number: number): Parameters<OpenCalls['add']>[0] {
   return {
@@ -9,7 +9,9 @@ function open(number: number): Parameters<OpenCalls['add']>[0] {
     call: {} as Call,
     listener: () => undefined,
     tag: 0,
-    kind: 'read',
+    wireNumber: number,
+    layout: 1,
+    request: { kind: 'read' } as OpenCall['request'],
     beganMs: 0,
     bytes: 0,
     account: undefined,

@@ -95,6 +95,7 @@ class Watch {
       create: async (name) => this.#file(await this.#watch(disk.create(name))),
       readNow: (name, offset, size) => disk.readNow(name, offset, size),
       rename: (from, to) => this.#watch(disk.rename(from, to)),
+      link: (from, to) => this.#watch(disk.link(from, to)),
       remove: (name) => this.#watch(disk.remove(name)),
       list: (folder) => this.#watch(disk.list(folder)),
       makeFolder: (folder) => this.#watch(disk.makeFolder(folder)),

@@ -2,6 +2,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import type { LogIndex, PartitionId, Slot, SpaceId, TimestampMs } from '../../../../base/ids.ts';
 import type { TupleState } from '../../../../schema/gen/results.ts';
+import { Family } from '../../splits/family.ts';
 import type { TupleColumns } from '../../tuples/rows.ts';
 import { TupleStore } from '../../tuples/tuple-store.ts';
 import {
@@ -30,7 +31,7 @@ interface Written {
 
 /** Encodes the event after other bytes, which must not change. */
 function encode(t: { true(value: boolean): void }, event: Written): Uint8Array {
-  const tuples = new TupleStore(partition);
+  const tuples = new TupleStore(new Family(partition));
   const row = tuples.add(event.columns, event.bytes);
   const length = eventBytes(event.kind, tuples, row, event.more);
   const bytes = new Uint8Array(before + length).fill(0xee);

@@ -7,6 +7,7 @@ import type {
   TimestampMs,
   TupleId,
 } from '../../../../base/ids.ts';
+import { Family } from '../../splits/family.ts';
 import { noRow, type Row } from '../rows.ts';
 import { TupleStore } from '../tuple-store.ts';
 
@@ -22,7 +23,7 @@ const fresh = {
 
 /** A store of `count` tuples of different sizes. Each tuple contains its counter. */
 function filled(count: number, leaseMs?: (counter: number) => number): TupleStore {
-  const tuples = new TupleStore(2 as PartitionId);
+  const tuples = new TupleStore(new Family(2 as PartitionId));
   for (let counter = 1; counter <= count; counter += 1) {
     tuples.add(
       {
@@ -85,7 +86,7 @@ test('tuples that are loaded in any order are listed by age, a few lists at a ti
     counters.add(counters.size % 2 === 0 ? Math.ceil(at / 2 ** 27) : at);
     if (counters.size === count) break;
   }
-  const tuples = new TupleStore(2 as PartitionId);
+  const tuples = new TupleStore(new Family(2 as PartitionId));
   const bytes = new Uint8Array(8);
   const columns = {
     revision: 1 as LogIndex,
@@ -201,7 +202,7 @@ test('bytes that are freed while a snapshot uses them stay unchanged', (t) => {
 });
 
 test('large tuples have their own memory, which is freed with them', (t) => {
-  const tuples = new TupleStore(2 as PartitionId);
+  const tuples = new TupleStore(new Family(2 as PartitionId));
   const bytes = new Uint8Array(3 * 1024 * 1024).fill(3);
   const columns = {
     revision: 1 as LogIndex,

@@ -38,6 +38,7 @@ function begin(partitions: readonly PartitionId[], isLed = true): Caller {
     send: (to: PartitionId, message: ToLeader) => caller.sent.push({ to, message }),
     answer: (_: number, answer: Answer) => caller.answers.push(answer),
     epochOf: () => (isLed ? epoch : undefined),
+    afterSplit: () => undefined,
     nowMs: () => nowMs,
   };
   const caller: Caller = {
