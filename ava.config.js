@@ -32,7 +32,7 @@ export const suites = {
     about: 'the simulator and the checkers themselves',
     folders: [
       'server/dist/{sim,torture}',
-      'server/dist/test/{coordination,raft-conformance,transport}',
+      'server/dist/test/{coordination,raft-conformance,split-model,transport}',
     ],
   },
   process: {
