@@ -2,6 +2,7 @@
  * One client process: the real engine with simulated interfaces, and an application that records
  * its operations and their results.
  */
+
 import {
   type CallName,
   Engine,
@@ -13,7 +14,7 @@ import {
   TupletError,
   WriteOutcomes,
 } from '@tuplet/client/engine';
-import { DecodeError, Routing } from '@tuplet/proto';
+import { DecodeError, Layout, Routing } from '@tuplet/proto';
 import { ExchangeResponse, TupleSpaceService } from '@tuplet/proto/contract';
 import { unreachable } from '../src/base/assert.ts';
 import type { Random } from '../src/base/environment.ts';
@@ -401,7 +402,9 @@ export class SimClient {
     const space = allSpaces.find((each) => each.name === name);
     if (space === undefined || this.#partitions === 0) return undefined;
     const rules = space.rule === undefined ? [] : [space.rule];
-    return new Placement(new Routing(space.like ?? name, rules), this.#partitions);
+    return new Placement(
+      new Layout({ id: 0, routing: new Routing(space.like ?? name, rules) }, this.#partitions, []),
+    );
   }
 
   /** The session lasts as long as its claims, unless it is lost. */

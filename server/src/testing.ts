@@ -56,7 +56,6 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const clock = new HandClock(clocks.get(disk)?.wallMs() ?? wallMsAtStart);
   clocks.set(disk, clock);
   const node = await startNode({
-    partitions: 16,
     ...rest,
     disk,
     clock,

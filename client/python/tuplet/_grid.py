@@ -49,6 +49,7 @@ class Grid(ABC):
         priority: Field = "",
         concurrency: Mapping[str, int] | None = None,
         rate: Mapping[str, str] | None = None,
+        split: bool = True,
         version: int = 1,
     ) -> None:
         """Gives a tag a key, an order or limits. Call it at each start. All options combine.
@@ -65,6 +66,7 @@ class Grid(ABC):
             priority: the field with a job's priority. Higher numbers run first.
             concurrency: how many jobs can run at the same time: `{"total": 50, "per_key": 2}`.
             rate: how many jobs can start within any period: `{"total": "100/s", "per_key": "5/m"}`.
+            split: False keeps the tag in one partition. By default, a busy or large tag splits.
             version: only a higher version replaces a definition. With the same version, the call
                 raises DEFINITION_DIFFERS. With a lower one, it changes nothing, and logs a warning.
         """
@@ -84,6 +86,7 @@ class Grid(ABC):
             priority=str(priority),
             concurrency=concurrency,
             rate=rate,
+            forbids_split=not split,
             version=version,
         )
         answer = await self._call("Define", definition=definition)
@@ -213,6 +216,8 @@ def _plain_definition(definition: Any) -> dict[str, Any]:
         "rate": {field.name: text for field, text in definition.rate.ListFields()},
     }
     chosen = {name: value for name, value in options.items() if value}
+    if definition.forbids_split:
+        chosen["split"] = False
     return {**chosen, "version": definition.version}
 
 

@@ -4,8 +4,7 @@
  */
 
 import { randomBytes } from 'node:crypto';
-import type { Routing } from '@tuplet/proto';
-import { msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
+import { encodeValue, type Layout, msOfDuration, type SecondsAndNanos } from '@tuplet/proto';
 import * as contract from '@tuplet/proto/contract';
 import { nameOf, numbersByName, required } from '../calls/answer-fields.ts';
 import { rejected } from '../calls/caller.ts';
@@ -28,13 +27,14 @@ import { timeLeft } from '../calls/time-left.ts';
 import { TupletError } from '../error.ts';
 import { pause } from '../grpc/pause.ts';
 import { type Template, templateBytes } from '../tuples/template.ts';
+import { toStored, type Writable } from '../tuples/value.ts';
 import { type Access, accessMessage, accessOf } from './access.ts';
 import type * as cluster from './cluster.ts';
 import {
   checkExisting,
   descriptionOf,
+  layoutOf,
   quotaChangeMessage,
-  routingOf,
   type SpaceDescription,
   type SpaceQuotas,
   type SpaceSettings,
@@ -46,8 +46,8 @@ type Calls = typeof contract.AdminService.methods;
 type Request<Name extends keyof Calls> = Parameters<Calls[Name]['request']['encode']>[0];
 type Answer<Name extends keyof Calls> = ReturnType<Calls[Name]['response']['decode']>;
 
-/** For the answers of `describeSpace`. Only the SDK needs to compute slots. */
-export const routings: WeakMap<RoutedSpaceDescription, Routing> = new WeakMap();
+/** For the answers of `describeSpace`. Only the SDK needs to compute partitions. */
+export const layouts: WeakMap<RoutedSpaceDescription, Layout> = new WeakMap();
 
 /** The unary calls that change nothing. */
 const readOnlyCalls = /^(describe|list|explain)/;
@@ -153,7 +153,7 @@ export class Admin {
   async describeSpace(name: string, options?: CallOptions): Promise<RoutedSpaceDescription> {
     const answer = await this.#call('describeSpace', () => ({ name: checkedName(name) }), options);
     const described = { ...descriptionOf(answer), partitions: answer.partitions };
-    routings.set(described, routingOf(required(answer.space, 'space')));
+    layouts.set(described, layoutOf(required(answer.space, 'space'), answer));
     return described;
   }
 
@@ -239,6 +239,21 @@ export class Admin {
    */
   async transferLeadership(group: number, node: number, options?: CallOptions): Promise<void> {
     await this.#call('transferLeadership', () => ({ group, node }), options);
+  }
+
+  /**
+   * Splits a partition in two, or the keys of a tag in the partition that has most of them. Partitions also
+   * split by themselves. Rejects with CANNOT_SPLIT, and says why.
+   */
+  async splitPartition(
+    what: { readonly partition: number } | { readonly space: string; readonly tag: Writable },
+    options?: CallOptions,
+  ): Promise<contract.SplitPartitionResponse> {
+    const request = () =>
+      'tag' in what
+        ? { space: checkedName(what.space), tag: encodeValue(toStored(what.tag)) }
+        : what;
+    return await this.#call('splitPartition', request, options);
   }
 
   /** Accepts that tuples were lost in damaged files. Until then, backups fail. */

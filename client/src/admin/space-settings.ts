@@ -1,15 +1,18 @@
 /**
  * The settings and quotas of a space. Checks them, and converts them to the messages of the server and back.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import {
   decodeValue,
   durationMsMax,
   durationOfMs,
   encodeValue,
+  Layout,
   msOfDuration,
   msOfText,
   noFailureLimit,
+  parseFieldPath,
   Routing,
   type Timestamp,
 } from '@tuplet/proto';
@@ -129,14 +132,23 @@ function keepDoneMsOf(time: string | number): number {
   return rejectOption('keepDone', time, "a time from 1 s to 100 years such as '30d', or 0");
 }
 
-/** Computes the slots of a space's tuples. */
-export function routingOf({ routingName, rules, settings }: contract.SpaceDescription): Routing {
+/** Computes the partitions of a space's tuples. */
+export function layoutOf(
+  { id, routingName, rules, settings }: contract.SpaceDescription,
+  { partitions, initialPartitions, splits }: contract.DescribeSpaceResponse,
+): Layout {
   const decoded = rules.map(({ tag, moreTags, ...rule }) => ({
     ...rule,
     tag: tag && decodeValue(tag),
     moreTags: moreTags.map((each) => decodeValue(each)),
   }));
-  return new Routing(routingName, decoded, settings?.together);
+  const routing = new Routing(routingName, decoded, settings?.together);
+  const cuts = splits.map(({ parent, child, slot, tags, key, hash }) => {
+    const paths = key.flatMap((text) => parseFieldPath(text) ?? []);
+    const keys = { space: id, tags: tags.map((tag) => decodeValue(tag)), key: paths, hash };
+    return { parent, child, cut: { slot, keys: tags.length === 0 ? undefined : keys } };
+  });
+  return new Layout({ id, routing }, initialPartitions || partitions, cuts);
 }
 
 /** Returns undefined if there are none. */

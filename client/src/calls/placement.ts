@@ -2,13 +2,13 @@ import {
   compileTemplate,
   decodeValue,
   FieldOffsets,
-  initialPartitionOf,
   isProblem,
+  type Layout,
   partitionOfId,
-  type Routing,
+  partitionOfRevision,
   type TupleBytes,
 } from '@tuplet/proto';
-import type { CallRequestInit } from '@tuplet/proto/contract';
+import type { CallRequestInit, TupleVersionInit } from '@tuplet/proto/contract';
 
 const offsets = new FieldOffsets();
 
@@ -17,13 +17,10 @@ const offsets = new FieldOffsets();
  * leader.
  */
 export class Placement {
-  readonly #routing: Routing;
-  readonly #partitions: number;
+  readonly #layout: Layout;
 
-  /** `partitions` is the number of partitions in the cluster. */
-  constructor(routing: Routing, partitions: number) {
-    this.#routing = routing;
-    this.#partitions = partitions;
+  constructor(layout: Layout) {
+    this.#layout = layout;
   }
 
   /**
@@ -36,18 +33,17 @@ export class Placement {
       case 'cancel':
         return partitionOfId(value.tupleId ?? 0);
       case 'watchClaim':
-        return partitionOfId(value.claim?.tupleId ?? 0);
+        return ofClaim(value.claim);
       case 'settleMany':
-        return partitionOfId(value.items?.[0]?.claim?.tupleId ?? 0);
+        return ofClaim(value.items?.[0]?.claim);
       case 'write':
       case 'put':
       case 'writeIfAbsent':
         return this.#ofTuple(value.tuple);
       case 'get':
+        return this.#ofKey(value.tag, value.keys?.[0]);
       case 'delete':
-        return value.tag
-          ? this.#ofSlot(this.#routing.slotsOfTag(decodeValue(value.tag))[0] ?? 0)
-          : 0;
+        return this.#ofKey(value.tag, value.key);
       case 'writeMany':
         return this.#ofTuple(value.items?.[0]?.tuple);
       case 'replace':
@@ -62,18 +58,23 @@ export class Placement {
   #ofTuple(bytes: Uint8Array | null | undefined): number {
     if (!bytes) return 0;
     const tuple = bytes as TupleBytes;
-    return this.#ofSlot(this.#routing.slotOfTuple(tuple, offsets.scan(tuple)));
+    const slot = this.#layout.routing.slotOfTuple(tuple, offsets.scan(tuple));
+    return this.#layout.partitionOfTuple(slot, tuple, offsets);
   }
 
   #ofTemplate(bytes: Uint8Array): number {
     const template = compileTemplate(bytes);
     // Send the request anyway. The server explains what is wrong.
     if (isProblem(template)) return 0;
-    const where = this.#routing.slotsOfTemplate(template);
-    return where.kind === 'pinned' ? this.#ofSlot(where.slot) : 0;
+    const { slot, partitions } = this.#layout.placeOfTemplate(template);
+    return slot === undefined ? 0 : (partitions?.[0] ?? 0);
   }
 
-  #ofSlot(slot: number): number {
-    return initialPartitionOf(slot, this.#partitions);
+  #ofKey(tag: Uint8Array | null | undefined, key: Uint8Array | null | undefined): number {
+    return tag && key ? this.#layout.partitionOfKey(decodeValue(tag), decodeValue(key)) : 0;
   }
+}
+
+function ofClaim(claim: TupleVersionInit | null | undefined): number {
+  return partitionOfRevision(claim?.tupleId ?? 0, claim?.revision ?? 0);
 }

@@ -4,7 +4,7 @@
  */
 
 import type { CallRequestInit, SpaceRefInit } from '@tuplet/proto/contract';
-import { type Admin, routings } from '../admin/admin.ts';
+import { type Admin, layouts } from '../admin/admin.ts';
 import type { SpaceReference } from '../engine/operation.ts';
 import { TupletError } from '../error.ts';
 import { Placement } from './placement.ts';
@@ -66,9 +66,9 @@ export class SpaceAddress implements SpaceReference {
 
   async #lookUp(): Promise<void> {
     const described = await this.#describe();
-    const { id, mapEpoch, partitions } = described;
-    const routing = routings.get(described);
-    this.#placement = routing && new Placement(routing, partitions);
+    const { id, mapEpoch } = described;
+    const layout = layouts.get(described);
+    this.#placement = layout && new Placement(layout);
     this.reference = { id, mapEpoch };
     this.isKnown = true;
   }

@@ -36,6 +36,11 @@ export interface Definition {
   readonly concurrency?: Limits<number>;
   /** How many jobs can start within any period, such as `'5/s'`, `'1/250ms'` or `'1000/d'`. */
   readonly rate?: Limits<string>;
+  /**
+   * False keeps the tag in one partition. By default, a busy or large tag splits between its keys, and age,
+   * priority and fairness then become approximate.
+   */
+  readonly split?: boolean;
   /** Only a higher version replaces a definition. Default: 1. */
   readonly version?: number;
 }
@@ -73,12 +78,13 @@ export const definitionChecks: Checks<Definition> = {
     checkOptions(limits, { total: checkPositive, perKey: checkPositive }, name),
   rate: (name, limits: Limits<string>) =>
     checkOptions(limits, { total: checkRate, perKey: checkRate }, name),
+  split: checkFlag,
   version: checkPositive,
 };
 
 export function toDefinitionMessage(
   tags: Writable | readonly Writable[],
-  { key = [], weights = {}, priority = '', ...others }: Definition,
+  { key = [], weights = {}, priority = '', split = true, ...others }: Definition,
 ): contract.DefinitionInit {
   return {
     ...others,
@@ -86,11 +92,13 @@ export function toDefinitionMessage(
     key: [key].flat().map(String),
     weights: Object.entries(weights).map(([name, weight]) => ({ key: name, weight })),
     priority: String(priority),
+    forbidsSplit: !split,
   };
 }
 
 export function toTagDefinition(message: contract.Definition): TagDefinition {
-  const { tags, key, weights, priority, concurrency, rate, version, ...flags } = message;
+  const { tags, key, weights, priority, concurrency, rate, forbidsSplit, version, ...flags } =
+    message;
   const fields = key.map(toField);
   const options = {
     key: fields.length > 1 ? fields : fields[0],
@@ -106,6 +114,7 @@ export function toTagDefinition(message: contract.Definition): TagDefinition {
   return {
     tags: tags.map((tag) => fromStored(decodeValue(tag))),
     ...withoutUnset(options),
+    ...(forbidsSplit && { split: false }),
     version,
   };
 }

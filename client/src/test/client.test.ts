@@ -368,6 +368,7 @@ const ofAdmin = (admin: Admin): Calls<Admin> => ({
   describeCluster: (wrong) => admin.describeCluster(wrong),
   explainTake: (wrong) => admin.explainTake('a', ['a'], wrong),
   setNodeState: (wrong) => admin.setNodeState(1, 'gone', wrong),
+  splitPartition: (wrong) => admin.splitPartition({ partition: 1 }, wrong),
   acceptLoss: (wrong) => admin.acceptLoss(wrong),
   setLevel: (wrong) => admin.setLevel(1, wrong),
   transferLeadership: (wrong) => admin.transferLeadership(1, 1, wrong),

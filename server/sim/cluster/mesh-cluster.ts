@@ -11,8 +11,10 @@ import type { Peers } from '../../src/node/groups/peers.ts';
 import type { EventSources } from '../../src/node/notify/event-sources.ts';
 import { PeerTransport } from '../../src/node/peer-transport/peer-transport.ts';
 import { Allocator } from '../../src/node/placement/allocator.ts';
+import { LoadWatch } from '../../src/node/placement/load-watch.ts';
 import { Reconciler } from '../../src/node/placement/reconciler.ts';
 import { Places } from '../../src/node/placement/replica-locations.ts';
+import { SplitDriver } from '../../src/node/placement/split-driver.ts';
 import { handOverAll } from '../../src/node/placement/transfer-leaderships.ts';
 import { DroppedSpaces } from '../../src/node/router/dropped-spaces.ts';
 import type { Partitions } from '../../src/node/router/router.ts';
@@ -371,8 +373,18 @@ export class MeshCluster extends Cluster {
         this.buried(partition, replica);
       },
     });
+    const driver = new SplitDriver({ clock, host, change });
+    const watch = new LoadWatch({
+      clock,
+      cluster: host.map.cluster,
+      leadsMap: () => host.map.epoch() !== undefined,
+      reachable: () => mesh.reachable(),
+      statusOf: (asked, answer) => mesh.statusOf(asked, answer),
+      onRound: () => undefined,
+    });
     const allocator = new Allocator({
       self,
+      watch,
       clock,
       cluster: host.map.cluster,
       epoch: () => host.map.epoch(),
@@ -395,6 +407,8 @@ export class MeshCluster extends Cluster {
     life.ends.push(
       () => reconciler.close(),
       () => allocator.close(),
+      () => driver.close(),
+      () => watch.close(),
     );
   }
 

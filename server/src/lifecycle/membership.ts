@@ -25,8 +25,11 @@ import { PeerLinks } from '../node/peer-connections/peer-links.ts';
 import type { JoinVerdict } from '../node/peer-connections/peer-server.ts';
 import { PeerTransport } from '../node/peer-transport/peer-transport.ts';
 import { Allocator } from '../node/placement/allocator.ts';
+import { AutoSplit } from '../node/placement/auto-split.ts';
+import { LoadWatch } from '../node/placement/load-watch.ts';
 import { Reconciler } from '../node/placement/reconciler.ts';
 import { Places } from '../node/placement/replica-locations.ts';
+import { SplitDriver } from '../node/placement/split-driver.ts';
 import {
   type HandOverOptions,
   handOverAll,
@@ -92,7 +95,7 @@ interface Environment {
   readonly disk: Disk;
   readonly logger: Logger;
   readonly log: NodeLog;
-  readonly monitor: Pick<Monitor, 'health' | 'load' | 'nodesWith' | 'mismatched'>;
+  readonly monitor: Pick<Monitor, 'health' | 'load' | 'nodesWith' | 'mismatched' | 'cannotSplit'>;
 }
 
 const howToContinue =
@@ -170,6 +173,7 @@ export class Membership {
     if (peers === undefined) {
       this.peerTransport.open(host, undefined);
       this.#ends = [this.#describe(host, {}), this.#raiseLevel(host)];
+      this.#beginSplits(host);
       return;
     }
     checkLog(host, start);
@@ -334,6 +338,7 @@ export class Membership {
       hasLastingRoom: (node) =>
         this.peerTransport.directory.hasLastingRoom(node) && !cutOff().has(node),
       slowDisks: () => monitor.nodesWith('SLOW_FSYNC'),
+      watch: this.#beginSplits(host),
       handOver: (move) => this.peerTransport.handOver(move),
       replaceAfterMs,
       onPlanned: (message) => logger.info(message),
@@ -362,6 +367,29 @@ export class Membership {
         this.#successors(host, (node) => !cutOff().has(node)),
       ),
     ];
+  }
+
+  /** Starts to measure the load of partitions, and to split them. */
+  #beginSplits(host: PartitionHost): LoadWatch {
+    const { clock, logger, monitor } = this.#environment;
+    const { peerTransport } = this;
+    const common = { clock, cluster: host.map.cluster, change: peerTransport.change };
+    const driver = new SplitDriver({ ...common, host });
+    const autoSplit = new AutoSplit({
+      ...common,
+      planSplit: (request) => peerTransport.planSplit(request),
+      onPlanned: (message) => logger.info(message),
+      onBlocked: (message) => monitor.cannotSplit(message),
+    });
+    const watch: LoadWatch = new LoadWatch({
+      ...common,
+      leadsMap: () => host.map.epoch() !== undefined,
+      reachable: () => peerTransport.reachable(),
+      statusOf: (node, answer) => peerTransport.statusOf(node, answer),
+      onRound: () => void autoSplit.poll(watch),
+    });
+    this.#ends = [...this.#ends, ...[driver, autoSplit, watch].map((each) => () => each.close())];
+    return watch;
   }
 
   #raiseLevel({ map }: PartitionHost): Cancel {

@@ -162,7 +162,7 @@ export interface NodeOptions {
   readonly clientTls?: ClientTlsOptions;
   /** Access control for clients. Default: every client can do everything. */
   readonly access?: AccessOptions;
-  /** Number of partitions, 1 to 256. Fixed when the cluster is created. Default: 16. */
+  /** Number of partitions of a new cluster, 1 to 256. Default: one for each initial member. */
   readonly partitions?: number;
   /** The value of `--replicas`, if it was given. The node warns if its cluster keeps another one. */
   readonly replicas?: number;
@@ -736,7 +736,7 @@ function tellStart(
  * case, because it has already joined, or has run with these options before.
  */
 function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Logger): void {
-  const { partitions, replicaCount } = map.cluster;
+  const { initialPartitions: partitions, replicaCount } = map.cluster;
   const { replicas = replicaCount, cluster: { way } = {} } = options;
   // See `describeSelf`.
   const isApplied =
@@ -749,7 +749,7 @@ function warnOfIgnored(options: NodeOptions, { map }: PartitionHost, logger: Log
     );
   if ((options.partitions ?? partitions) !== partitions)
     logger.warn(
-      `ignored --partitions ${options.partitions}: the cluster has ${partitions}, which cannot be changed; set --partitions ${partitions} or leave it out, otherwise the next start fails`,
+      `ignored --partitions ${options.partitions}: the cluster began with ${partitions}, and they split by themselves; leave it out, otherwise the next start fails`,
     );
 }
 

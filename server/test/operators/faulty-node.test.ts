@@ -99,6 +99,7 @@ const commands: {
   'cluster replace': () => [['none'], 1],
   'cluster remove': () => [['none'], 1],
   'cluster transfer': () => [['1', 'none'], 1],
+  'cluster split': () => [['1']],
   'cluster accept-loss': () => [[]],
   'cluster upgrade': () => [['--check']],
   'cluster downgrade': () => [['--to', '1'], 1],

@@ -146,6 +146,7 @@ const definition = settingsOf<Omit<Definition, 'version'>>({
   fair: flag,
   weights: mapOf(parsed(parseCount(1))),
   priority: field,
+  split: flag,
   concurrency: limitsOf(parsed(parseCount(1, 2 ** 32 - 1))),
   rate: limitsOf(parsed(parseRate)),
 });

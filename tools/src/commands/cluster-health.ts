@@ -176,24 +176,17 @@ function unreachable({ nodes, groups, replicaCount }: ClusterDescription): reado
   }));
 }
 
-const fullCauses = {
-  DISK_FULL: [
-    'the disk is full',
-    'remove other files from the disk, enlarge it, take tuples that are no longer needed (this frees space only after --event-age, 10 minutes by default)',
-  ],
-  MEMORY_FULL: [
-    'the memory is full',
-    'take tuples that are no longer needed, raise --memory-bytes',
-  ],
-} as const;
+const fullCauses = { DISK_FULL: 'the disk is full', MEMORY_FULL: 'the memory is full' } as const;
 
 function full({ nodes }: ClusterDescription): readonly Problem[] {
-  return Object.entries(fullCauses).flatMap(([reason, [cause, remedy]]) => {
+  return Object.entries(fullCauses).flatMap(([reason, cause]) => {
     const found = nodes.filter(({ writesRejected }) => writesRejected === reason);
     if (found.length === 0) return [];
     const verb = unitsOf({ nodes }, found).length === 1 ? 'rejects' : 'reject';
     const message = `${namesOf({ nodes }, found)} ${verb} writes: ${cause}`;
-    const fix = `${remedy}, or add a node: tuplet cluster add`;
+    // Only the node knows whether a larger cluster would help.
+    const alarm = found.flatMap(({ alarms }) => alarms).find(({ kind }) => kind === reason);
+    const fix = alarm?.fix ?? 'take tuples that are no longer needed';
     return [{ kind: 'WRITES_REJECTED', message, fix }];
   });
 }
@@ -270,10 +263,12 @@ function behind({ nodes, groups }: ClusterDescription): readonly Problem[] {
 
 /** Number of partitions with a replica on one of these nodes. */
 export function partitionsOn({ groups }: ClusterDescription, ...nodes: readonly number[]): number {
-  return groups.filter(
-    ({ group, replicas }) =>
-      group > 0 && replicas.some((each) => nodes.includes(each.node) && each.role !== undefined),
-  ).length;
+  return groups.filter((group) => group.group > 0 && isOn(group, nodes)).length;
+}
+
+/** Whether a group has a replica on one of these nodes. */
+export function isOn({ replicas }: ClusterGroup, nodes: readonly number[]): boolean {
+  return replicas.some(({ node, role }) => nodes.includes(node) && role !== undefined);
 }
 
 /** Number of partitions that these nodes lead. */

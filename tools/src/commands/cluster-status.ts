@@ -4,7 +4,7 @@
  */
 import type { ClusterDescription, ClusterGroup, ClusterNode, ClusterReplica } from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
-import { formatAge } from '../duration.ts';
+import { formatAge, formatSize } from '../duration.ts';
 import { exitCodes } from '../exit.ts';
 import {
   argumentOf,
@@ -64,7 +64,7 @@ export function showCluster(
   const seen = groups.filter((group) => all || isWorthALine(group, away));
   const names = new Map(nodes.map(({ node, name }) => [node, name]));
   const groupTable = table(
-    ['PARTITION', 'LEADER', 'TERM', 'COMMITTED', 'REPLICAS'],
+    ['PARTITION', 'LEADER', 'TERM', 'COMMITTED', 'SIZE', 'REPLICAS'],
     seen.map((group) => groupRow(group, names)),
   );
   const verdict = verdictOf(cluster);
@@ -146,7 +146,7 @@ export function headOf(cluster: ClusterDescription): string {
  * Lists facts that are not problems: different versions or clocks, moving replicas, empty nodes.
  */
 export function hintsOf(cluster: ClusterDescription): readonly string[] {
-  const moving = cluster.groups.filter(isMoving).map(({ group }) => group);
+  const moving = cluster.groups.filter(isMoving);
   const empty = cluster.nodes.filter(
     ({ state, node }) => (state === 'draining' || state === 'gone') && isEmpty(cluster, node),
   );
@@ -154,12 +154,39 @@ export function hintsOf(cluster: ClusterDescription): readonly string[] {
     ...versionHint(cluster),
     ...clockHint(cluster),
     ...machineHint(cluster),
-    ...(moving.length === 0 ? [] : [`moving replicas of ${groupsText(moving)}`]),
+    ...(moving.length === 0 ? [] : [movesText(moving)]),
     ...unitsOf(cluster, empty).map(
       (unit) =>
         `${titleOf(unit)} is empty and can be removed: tuplet cluster remove ${argumentOf(cluster, unit)}`,
     ),
   ];
+}
+
+function movesText(moving: readonly ClusterGroup[]): string {
+  const copies = moving.flatMap(({ replicas }) => replicas).filter(({ copyMs }) => copyMs > 0);
+  const bytesPerMs = copies.reduce((sum, { copiedBytes, copyMs }) => sum + copiedBytes / copyMs, 0);
+  const left = leftText(bytesToCopy(moving), bytesPerMs, 1);
+  return `moving replicas of ${groupsText(moving.map(({ group }) => group))}, ${left}`;
+}
+
+/** How many bytes are missing until each group has one new replica. */
+export function bytesToCopy(groups: readonly ClusterGroup[]): number {
+  return groups.reduce((sum, group) => {
+    const joining = group.replicas.find(({ role }) => role === 'joining');
+    return sum + group.bytes - (joining === undefined ? 0 : copiedOf(group, joining));
+  }, 0);
+}
+
+/** A replica has its copy when it has any entry. */
+function copiedOf({ bytes }: ClusterGroup, { match, copiedBytes }: ClusterReplica): number {
+  return match > 0 ? bytes : Math.min(bytes, copiedBytes);
+}
+
+/** Such as `120 MiB and about 40s left`, if `doneBytes` have taken `doneMs`. */
+export function leftText(bytes: number, doneBytes: number, doneMs: number): string {
+  const time =
+    doneBytes > 0 && bytes > 0 ? ` and about ${formatAge((bytes * doneMs) / doneBytes)}` : '';
+  return `${formatSize(bytes)}${time} left`;
 }
 
 /** Whether `problemsOf` reports an alarm. That of a full node lasts longer than it rejects writes. */
@@ -344,6 +371,7 @@ function groupRow(group: ClusterGroup, names: ReadonlyMap<number, string>): stri
     leader === undefined ? '-' : (names.get(leader) ?? String(leader)),
     String(term),
     String(committed),
+    group.group === 0 ? '-' : formatSize(group.bytes),
     replicas.map((replica) => replicaText(group, replica, names)).join(', '),
   ];
 }
@@ -365,9 +393,10 @@ export function replicaText(
 }
 
 function progressText(group: ClusterGroup, replica: ClusterReplica): string {
-  const { committed } = group;
+  const { committed, bytes } = group;
   const { match, role, active } = replica;
+  if (role === 'joining' && match === 0 && bytes > 0)
+    return `${Math.floor((100 * copiedOf(group, replica)) / bytes)}%`;
   if (committed === 0 || match === 0) return '';
-  if (role === 'joining') return `${Math.floor((100 * Math.min(match, committed)) / committed)}%`;
   return active && isBehind(group, replica) ? `${lagOf(group, replica)} entries behind` : '';
 }

@@ -25,7 +25,7 @@ import { formatTuple } from '../language/format.ts';
 import { parseTuple } from '../language/language.ts';
 
 /** What the operator has named. 0, false and an empty text remove an option. */
-interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair'> {
+interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair' | 'split'> {
   readonly key?: readonly Field[];
   readonly weight?: Readonly<Record<string, number>>;
   readonly priority?: Field | false;
@@ -37,7 +37,7 @@ interface Changes extends Pick<Definition, 'unique' | 'ordered' | 'fair'> {
 }
 
 const changeNames = [
-  ...['key', 'unique', 'ordered', 'fair', 'weight', 'priority', 'reset'],
+  ...['key', 'unique', 'ordered', 'fair', 'weight', 'priority', 'split', 'reset'],
   ...['concurrency', 'concurrencyPerKey', 'rate', 'ratePerKey'],
 ];
 
@@ -76,6 +76,8 @@ export function addDefine(program: Command): void {
     .option('--fair', 'the next job belongs to the key with the fewest running jobs')
     .option('--weight <key=n>', 'with --fair: the share of a key; may be repeated', addWeight)
     .option('--priority <field>', 'jobs with a higher number in this field run first', parseField)
+    .option('--split', 'a busy or large tag splits between its keys (the default)')
+    .option('--no-split', 'keep the tag in one partition')
     .option('--concurrency <count>', 'how many jobs can run at the same time', parseCount(0))
     .option('--concurrency-per-key <count>', 'the same for each key', parseCount(0))
     .option('--rate <rate>', 'how many jobs can start within any period, such as 5/s', rate)
@@ -120,7 +122,7 @@ async function change(space: Space, tags: readonly Writable[], changes: Changes)
 }
 
 function changed(present: Definition, changes: Changes): Definition {
-  const { key, unique, ordered, fair, priority } = { ...present, ...changes };
+  const { key, unique, ordered, fair, priority, split } = { ...present, ...changes };
   const weights = Object.entries({ ...(fair && present.weights), ...changes.weight });
   return defined({
     key,
@@ -129,6 +131,7 @@ function changed(present: Definition, changes: Changes): Definition {
     fair,
     weights: Object.fromEntries(weights.filter(([, weight]) => weight !== 1)),
     priority: priority === false ? undefined : priority,
+    split,
     concurrency: changedLimits(present.concurrency, changes.concurrency, changes.concurrencyPerKey),
     rate: changedLimits(present.rate, changes.rate, changes.ratePerKey),
   });

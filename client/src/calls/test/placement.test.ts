@@ -1,4 +1,4 @@
-import { Routing } from '@tuplet/proto';
+import { Layout, Routing } from '@tuplet/proto';
 import type { CallRequestInit } from '@tuplet/proto/contract';
 import test from 'ava';
 import { t as formal, PreparedTemplate } from '../../tuples/template.ts';
@@ -6,7 +6,7 @@ import { Placement } from '../placement.ts';
 import { tupleBytes } from '../request-fields.ts';
 
 const rules = [{ tag: 'job', spread: 64, fields: [1] }];
-const placement = new Placement(new Routing('jobs', rules), 16);
+const placement = new Placement(new Layout({ id: 1, routing: new Routing('jobs', rules) }, 16, []));
 const pinned = new PreparedTemplate(['job', 7, formal.any]).encode();
 const open = new PreparedTemplate(['job', formal.any, formal.any]).encode();
 const tuple = tupleBytes(['job', 7, 'x']);

@@ -3,12 +3,20 @@
 import { existsSync } from 'node:fs';
 import { type FileHandle, open, rm } from 'node:fs/promises';
 import type { Client } from '@tuplet/client';
-import { compileTemplate, FieldOffsets, isProblem, matchTuple } from '@tuplet/proto';
-import { partitionOf, type SpaceId, type TupleId } from '../../base/ids.ts';
+import {
+  compileTemplate,
+  FieldOffsets,
+  isProblem,
+  Layout,
+  matchTuple,
+  partitionOfRevision,
+} from '@tuplet/proto';
+import type { SpaceId } from '../../base/ids.ts';
+import { routingOf } from '../../core/cluster/space-checks.ts';
 import { definitionsOfRulesIn } from '../../core/partition/legacy/convert-rules.ts';
 import { fileMode } from '../../node/system/make-folders.ts';
 import type { NewTuple, SpaceDefinition } from '../../schema/gen/log.ts';
-import type { SpaceRecord } from '../../schema/gen/map.ts';
+import type { ClusterMapState, SpaceRecord } from '../../schema/gen/map.ts';
 import type { SnapshotJob } from '../../schema/gen/snapshot.ts';
 import { BackupError } from './backup-error.ts';
 import {
@@ -60,7 +68,7 @@ export async function exportCluster(client: Client, options: ExportOptions): Pro
     try {
       await using scratch = await open(unordered, 'w+', fileMode);
       await out.writeFile(`${spaceLines(spaces).join('\n')}\n`);
-      return await writeTuples(client, { ...options, spaces, out, scratch });
+      return await writeTuples(client, { ...options, map, spaces, out, scratch });
     } finally {
       await rm(unordered, { force: true });
     }
@@ -68,6 +76,7 @@ export async function exportCluster(client: Client, options: ExportOptions): Pro
 }
 
 interface Writing extends ExportOptions {
+  readonly map: ClusterMapState;
   readonly spaces: readonly SpaceRecord[];
   readonly out: FileHandle;
   readonly scratch: FileHandle;
@@ -75,7 +84,7 @@ interface Writing extends ExportOptions {
 
 async function writeTuples(
   client: Client,
-  { spaces, template, out, scratch, signal, progress, onWarning, onGroup }: Writing,
+  { map, spaces, template, out, scratch, signal, progress, onWarning, onGroup }: Writing,
 ): Promise<number> {
   const names = new Map<SpaceId, string>(spaces.map(({ id, name }) => [id, name]));
   const wanted = template && compileTemplate(template);
@@ -89,6 +98,9 @@ async function writeTuples(
   let definitions: SpaceDefinition[] = [];
   /** The lines that wait from earlier partitions. */
   let waiting = 0;
+  let waitingJobs = new Set<number>();
+  /** For each claimed tuple, the partition in which that has happened. */
+  const claimers = new Map<number, number>();
   let hasJoined = false;
   const { size: start } = await out.stat();
   let tuples = 0;
@@ -117,18 +129,20 @@ async function writeTuples(
     restart: async () => {
       await out.truncate(start);
       jobs.clear();
-      [tuples, waiting, hasJoined] = [0, 0, false];
+      [tuples, waiting, waitingJobs, hasJoined] = [0, 0, new Set(), false];
     },
     // A partition can begin again after an error.
-    begin: async (group) => {
+    begin: async () => {
       lines.truncate(waiting);
       definitions = [];
-      for (const id of jobs.keys()) if (partitionOf(id as TupleId) === group) jobs.delete(id);
+      for (const id of jobs.keys()) if (!waitingJobs.has(id)) jobs.delete(id);
     },
     tuple: (tuple, bytes) => {
       const name = names.get(tuple.space);
       const { from, to } = tuple;
       if (name === undefined || !isWanted(bytes, from, to)) return;
+      if (tuple.state === 'claimed')
+        claimers.set(tuple.id, partitionOfRevision(tuple.id, tuple.revision));
       lines.add(tuple.id, tupleLine(name, bytes.subarray(from, to), tuple));
     },
     job: (job) => {
@@ -138,11 +152,12 @@ async function writeTuples(
     definition: (item) => definitions.push(item),
     add: () => lines.flush(),
     end: async (read, partitions) => {
-      await out.writeFile(definitionLines(spaces, definitions, read.group, partitions));
+      await out.writeFile(definitionLines(map, spaces, definitions, read.group));
       // An outbox message of any partition can complete a joined claim. Until that is known, later
       // lines wait too, because they must not overtake it.
       if (!hasJoined) await writeLines();
       waiting = lines.count;
+      waitingJobs = new Set(jobs.keys());
       if (read.group > 0) onGroup(read, partitions);
     },
   });
@@ -151,10 +166,11 @@ async function writeTuples(
   for (const outboxMessage of undelivered({ groups })) {
     for (const { tuple } of outboxMessage.completed?.claims ?? []) completed.set(tuple, undefined);
     const { wait } = outboxMessage;
-    if (wait?.kind === 'end' && wait.hasTaken)
+    const takenFrom = wait?.kind === 'end' && (wait.hasTaken ? outboxMessage.to : wait.takenFrom);
+    if (wait !== undefined && takenFrom)
       for (const { tuple, anchor } of jobs.values()) {
         const isMatch = anchor?.tuple === wait.job.tuple && anchor.revision === wait.job.revision;
-        if (isMatch && partitionOf(tuple) === outboxMessage.to) completed.set(tuple, undefined);
+        if (isMatch && claimers.get(tuple) === takenFrom) completed.set(tuple, undefined);
       }
     const name = names.get(outboxMessage.space);
     for (const tuple of outboxMessage.tuples) {
@@ -170,16 +186,20 @@ async function writeTuples(
 
 /** `found`: the definitions in a partition. If a space has none there, its old rules may not be converted yet. */
 function definitionLines(
+  { partitions, splits = [] }: ClusterMapState,
   spaces: readonly SpaceRecord[],
   found: readonly SpaceDefinition[],
   partition: number,
-  partitions: number,
 ): string {
   const lines = spaces.flatMap((space) => {
     const { id, name } = space;
     const own = found.filter((each) => each.space === id).map(({ definition }) => definition);
     const all = own.length > 0 ? own : definitionsOfRulesIn(space, partition, partitions);
-    return all.map((definition) => `${definitionLine(name, definition)}\n`);
+    // After a split, other partitions have copies, which can be outdated.
+    const layout = new Layout({ id, routing: routingOf(space) }, partitions, splits);
+    return all
+      .filter(({ tags }) => layout.partitionsOfTag(tags[0] ?? null)[0] === partition)
+      .map((definition) => `${definitionLine(name, definition)}\n`);
   });
   return lines.join('');
 }

@@ -14,6 +14,7 @@ import type { Restore } from '../../node/groups/recovery/restoring.ts';
 import { type ClusterMapState, readClusterMapState } from '../../schema/gen/map.ts';
 import { BackupError } from './backup-error.ts';
 import { decodeManifest, type GroupFile, type Manifest, manifestName } from './manifest.ts';
+import { withLayout } from './read-cluster.ts';
 import { restoredMapOf } from './restored-map.ts';
 
 const readBytes = 262_144;
@@ -44,8 +45,10 @@ async function opened(folder: string): Promise<Backup> {
   });
   const manifest = decodeManifest(bytes);
   const [mapFile, ...partitions] = manifest.groups;
-  const map = await readMapFile(folder, present(mapFile, 'the manifest must list the map'));
-  if (map.clusterId !== manifest.clusterId || map.partitions !== manifest.partitions)
+  const newest = await readMapFile(folder, present(mapFile, 'the manifest must list the map'));
+  const map = withLayout(newest, manifest.partitions);
+  const count = map.partitions + (map.splits?.length ?? 0);
+  if (map.clusterId !== manifest.clusterId || count !== manifest.partitions)
     throw new BackupError(
       `${folder}: the cluster map and ${manifestName} are from different clusters`,
     );
@@ -60,7 +63,7 @@ async function opened(folder: string): Promise<Backup> {
     manifest,
     restore: {
       map: restored,
-      partitions: manifest.partitions,
+      partitions: map.partitions,
       // Verify the file again, because the folder may have been replaced by another backup since.
       chunksOf: (partition: PartitionId) =>
         checkedChunks(

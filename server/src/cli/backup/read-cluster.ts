@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, type ClusterSnapshot, TupletError } from '@tuplet/client';
 import { malformed } from '@tuplet/proto';
 import { present } from '../../base/assert.ts';
-import { partitionOf, type SpaceId } from '../../base/ids.ts';
+import type { SpaceId, TupleId } from '../../base/ids.ts';
 import { decodeMessage } from '../../base/wire-fields.ts';
 import type { LoadedTuple } from '../../core/partition/snapshot/tuple-load.ts';
 import { TupleReader } from '../../core/partition/tuples/tuple-reader.ts';
@@ -37,6 +37,8 @@ export interface GroupRead {
   /** Number of tuples. 0 for the map. */
   readonly tuples: number;
   readonly bySpace: ReadonlyMap<SpaceId, number>;
+  /** The tuples whose claims have joined another one. */
+  readonly joined: ReadonlySet<TupleId>;
   /** What the partition has sent to others, without a confirmation yet. */
   readonly outbox: readonly SnapshotOutboxMessage[];
   /** Number of the last outbox message from each partition that was written here. */
@@ -52,13 +54,12 @@ export interface ClusterRead {
 
 /**
  * What is on its way between the partitions. A restored cluster delivers it at once. `completed` contains
- * only the claims of the receiver, because the others end with the sender or with other outbox
- * messages.
+ * only the joined claims that still exist. Several messages can name the same one.
  */
 export function undelivered({
   groups,
 }: {
-  readonly groups: readonly Pick<GroupRead, 'group' | 'outbox' | 'received'>[];
+  readonly groups: readonly Pick<GroupRead, 'group' | 'outbox' | 'received' | 'joined'>[];
 }): readonly (OutboxMessage & { readonly to: number })[] {
   return groups.flatMap(({ group, outbox }) =>
     outbox
@@ -66,8 +67,8 @@ export function undelivered({
         ({ to, outboxMessage }) => outboxMessage.number > (groups[to]?.received.get(group) ?? 0),
       )
       .map(({ to, outboxMessage }) => {
-        const claims = outboxMessage.completed?.claims.filter(
-          ({ tuple }) => partitionOf(tuple) === to,
+        const claims = outboxMessage.completed?.claims.filter(({ tuple }) =>
+          groups.some(({ joined }) => joined.has(tuple)),
         );
         return { ...outboxMessage, to, completed: claims && { claims } };
       }),
@@ -128,8 +129,8 @@ async function readGroups(
   reader: ClusterReader,
   snapshot: ClusterSnapshot | undefined,
 ): Promise<ClusterRead> {
-  const { groups: described } = await client.admin.describeCluster();
-  const partitions = described.length - 1;
+  const partitions =
+    snapshot?.nodes.length ?? (await client.admin.describeCluster()).groups.length - 1;
   const groups: GroupRead[] = [];
   const route = { asksNode: true };
   for (let group = 1; group <= partitions; group += 1) {
@@ -141,7 +142,12 @@ async function readGroups(
   }
   const { read, map } = await readMap(client, reader);
   await reader.end?.(read, partitions);
-  return { map, groups: [read, ...groups] };
+  return { map: withLayout(map, partitions), groups: [read, ...groups] };
+}
+
+/** The map is read last, so it can have splits that came after the snapshot. This removes them. */
+export function withLayout(map: ClusterMapState, partitions: number): ClusterMapState {
+  return { ...map, splits: map.splits?.filter(({ child }) => child <= partitions) ?? [] };
 }
 
 /** A snapshot that the nodes keep until `free`. */
@@ -174,7 +180,7 @@ export async function readMap(
   return await readGroup(client, { group: 0 }, reader, (chunks) => readMapState(chunks, reader));
 }
 
-const nothing = { bySpace: new Map(), outbox: [], received: new Map() };
+const nothing = { bySpace: new Map(), joined: new Set<TupleId>(), outbox: [], received: new Map() };
 
 /** Reads the cluster map from its snapshot. */
 export async function readMapState(
@@ -205,6 +211,7 @@ export async function readPartition(
   const bySpace = new Map<SpaceId, number>();
   const received = new Map<number, number>();
   const sent: SnapshotOutboxMessage[] = [];
+  const joined = new Set<TupleId>();
   const parser = new TupleReader({
     begun: ({ appliedIndex, timestampMs, outbox, lostTuples }) => {
       head = { index: appliedIndex, timestampMs };
@@ -221,7 +228,10 @@ export async function readPartition(
       if (whole !== undefined) Object.assign(tuple, { from: 0, to: whole.length });
       reader.tuple(tuple, whole ?? bytes);
     },
-    job: (job) => reader.job?.(job),
+    job: (job) => {
+      if (job.anchor !== undefined) joined.add(job.tuple);
+      reader.job?.(job);
+    },
     definition: (item) => {
       if (item.kind === 'definition') reader.definition?.(item);
     },
@@ -242,7 +252,7 @@ export async function readPartition(
       `the history of partition ${group} lacks ${lost.jobs} finished jobs, because their file is damaged`,
     );
   const start = present(head, 'a snapshot must begin with a header');
-  return { group, bytes, sha256, tuples, bySpace, outbox: sent, received, ...start };
+  return { group, bytes, sha256, tuples, bySpace, joined, outbox: sent, received, ...start };
 }
 
 type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;

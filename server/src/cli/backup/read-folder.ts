@@ -1,15 +1,17 @@
 /** Reads the contents of a cluster from the data folder of one of its servers, without a server. */
 
 import { statSync } from 'node:fs';
+import { countersPerPartition } from '@tuplet/proto';
 import { type Disk, DiskError } from '../../base/environment.ts';
 import { FormatError } from '../../base/format-error.ts';
 import type { GroupId, LogIndex, PartitionId, TupleId } from '../../base/ids.ts';
 import { encodeMessage } from '../../base/wire-fields.ts';
+import { ancestry } from '../../core/cluster/lineage.ts';
 import { partitionIds } from '../../core/cluster/partition-ids.ts';
 import { mapGroup } from '../../core/cluster/placements.ts';
 import { removeTuple } from '../../core/partition/jobs/job-life.ts';
 import { PartitionState } from '../../core/partition/partition-state.ts';
-import { loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
+import { addChild, loadLastCopy, RecoveredState } from '../../node/groups/recovery/recovery.ts';
 import { spilledIn } from '../../node/groups/repair/records.ts';
 import { withRecords } from '../../node/groups/snapshots/snapshot-records.ts';
 import { FileDamaged, SnapshotDamaged } from '../../node/storage/damage.ts';
@@ -17,7 +19,7 @@ import { FileStore, unpackRecord } from '../../node/storage/file-store.ts';
 import { type KeptGroup, NothingToSurvey, survey } from '../../node/storage/survey.ts';
 import { hostChecksum } from '../../node/system/checksum.ts';
 import { HostDisk } from '../../node/system/disk.ts';
-import { writeClusterMapState } from '../../schema/gen/map.ts';
+import { type Split, writeClusterMapState } from '../../schema/gen/map.ts';
 import { folderOf, furtherProcessesIn } from '../processes/folders.ts';
 import { BackupError } from './backup-error.ts';
 import {
@@ -70,11 +72,19 @@ async function readGroups(
     if (found === undefined) return new RecoveredState();
     return await loadLastCopy(found.disk, hostChecksum, found, (at) => filesOf(group).read(at));
   };
-  const map = (await load(mapGroup)).map.state();
-  const { partitions, epoch, nextSpaceId } = map;
-  if (partitions === 0)
+  const known = (await load(mapGroup)).map.state();
+  const { epoch, nextSpaceId } = known;
+  if (known.partitions === 0)
     throw new BackupError(`${folder} has no cluster map: use the folder of another node`);
-  const missing = partitionIds(partitions).filter((partition) => !kept.has(partition));
+  const splits = [...(known.splits ?? [])];
+  let partitions = known.partitions + splits.length;
+  // The parent still has the tuples of a child, unless its snapshot is newer than the split.
+  const isInParent = (partition: PartitionId): boolean =>
+    splits.some(
+      ({ parent, child, index }) =>
+        child === partition && kept.has(parent) && (kept.get(parent)?.snapshot?.index ?? 0) < index,
+    );
+  const missing = partitionIds(partitions).filter((each) => !kept.has(each) && !isInParent(each));
   const losses = [
     ...(missing.length === 0
       ? []
@@ -84,12 +94,28 @@ async function readGroups(
   if (losses.length > 0) onLoss(losses.join('; '));
   const groups: GroupRead[] = [];
   let homeless = 0;
-  for (const partition of partitionIds(partitions)) {
+  /** The children that have come out of the logs of their parents. */
+  const divided = new Map<
+    PartitionId,
+    { readonly state: PartitionState; readonly files: FileStore }
+  >();
+  for (let partition = 1 as PartitionId; partition <= partitions; partition++) {
     const recovered = await load(partition);
-    const state = recovered.states.get(partition) ?? emptyState(partition, epoch);
+    const own = recovered.states.get(partition);
+    // The replica of a child can be empty.
+    const isOwn =
+      own !== undefined && (partition <= known.partitions || own.family.splits.length > 0);
+    const { state, files } = (isOwn ? undefined : divided.get(partition)) ?? {
+      state: isOwn ? own : emptyState(partition, splits, epoch),
+      files: filesOf(partition),
+    };
+    divided.delete(partition);
+    agreeOnSplits(recovered, state, splits);
+    partitions = known.partitions + splits.length;
+    for (const [child, its] of recovered.states)
+      if (child !== partition) divided.set(child, { state: its, files });
     // After the level was lowered, some of the data can still need the higher one.
     const level = Math.max(state.level, recovered.pastOf(partition).dataLevel);
-    const files = filesOf(partition);
     const loss = removeDamaged(state, files);
     if (loss !== undefined) onLoss(loss);
     const chunks = withRecords(chunksOf(state, level, reader.signal), files);
@@ -100,9 +126,22 @@ async function readGroups(
   }
   // The map of this node can be older than its partitions.
   if (homeless > 0) onLoss(`${homeless} tuples are in spaces that this node does not know yet`);
+  const map = { ...known, splits, pendingSplit: undefined };
   const { read } = await readMapState([encodeMessage(writeClusterMapState, map)], reader);
   await reader.end?.(read, partitions);
   return { map, groups: [read, ...groups] };
+}
+
+/** A replica and the map can each have a split that the other lacks. Adds it to both. */
+function agreeOnSplits(recovered: RecoveredState, state: PartitionState, splits: Split[]): void {
+  for (const split of state.family.children)
+    if (!splits.some(({ child }) => child === split.child)) splits.push(split);
+  for (const split of splits) {
+    if (split.parent !== state.partition || split.child <= state.family.newestChild) continue;
+    state.family.addChild(split);
+    state.division = { split, voters: [] };
+    addChild(recovered, state);
+  }
 }
 
 /** The groups of all processes of a server. A group that was moving has two copies: the newer one counts. */
@@ -201,11 +240,15 @@ function* chunksOf(
  * those that the missing one has assigned, because clients and other partitions may know them: each
  * restore raises them and the epoch by `restoredIdsSkipped`.
  */
-function emptyState(partition: PartitionId, epoch: number): PartitionState {
-  const state = new PartitionState({ partition });
+function emptyState(partition: PartitionId, all: readonly Split[], epoch: number): PartitionState {
+  const line = [partition, ...ancestry(all, partition).map(({ parent }) => parent)];
+  const splits = all.filter(
+    ({ parent, child }) => parent === partition || (line.includes(parent) && child <= partition),
+  );
+  const state = new PartitionState({ partition, splits });
   // The log of a restored partition continues at this index, so it cannot be 0.
-  state.appliedIndex = 1 as LogIndex;
-  state.tupleCounter = epoch;
+  state.appliedIndex = (line.length > 1 ? partition * countersPerPartition : 1) as LogIndex;
+  state.tupleCounter = Math.max(0, ...splits.map(({ counter }) => counter)) + epoch;
   state.sessionCounter = epoch;
   state.outbox.skipNumbers(epoch);
   return state;

@@ -17,7 +17,16 @@ const bootstrapBytesMax = nodesMax * 2_048;
  * of a new cluster must be a single entry.
  */
 export function restoredMapOf(
-  { level, clusterId, partitions, epoch: epochThen, nextSpaceId, spaces, access }: ClusterMapState,
+  {
+    level,
+    clusterId,
+    partitions,
+    epoch: epochThen,
+    nextSpaceId,
+    spaces,
+    access,
+    splits = [],
+  }: ClusterMapState,
   backup: string,
 ): RestoredMap {
   // The new cluster reuses the ids of spaces that were created after the backup. Skip ahead in the
@@ -28,6 +37,7 @@ export function restoredMapOf(
     epoch,
     nextSpaceId,
     spaces,
+    splits,
     ...(access === undefined ? {} : { access }),
   };
   const found = {

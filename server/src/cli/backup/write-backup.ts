@@ -85,15 +85,18 @@ async function writeGroups(
     const outboxMessages = undelivered({ groups });
     const spaces = map.spaces.map(({ name, id }) => {
       let tuples = groups.reduce((sum, { bySpace }) => sum + (bySpace.get(id) ?? 0), 0);
-      for (const { space, tuples: added, completed } of outboxMessages)
-        if (space === id) tuples += added.length - (completed?.claims.length ?? 0);
-      return { name, id: Number(id), tuples };
+      const own = outboxMessages.filter(({ space }) => space === id);
+      for (const { tuples: added } of own) tuples += added.length;
+      const ended = own.flatMap(
+        ({ completed }) => completed?.claims.map(({ tuple }) => tuple) ?? [],
+      );
+      return { name, id: Number(id), tuples: tuples - new Set(ended).size };
     });
     return {
       clusterId: map.clusterId,
       version,
       takenAt: new Date().toISOString(),
-      partitions: map.partitions,
+      partitions: groups.length - 1,
       groups: groups.map(groupFileOf),
       spaces: spaces.sort((one, other) => (one.name < other.name ? -1 : 1)),
       tuples: spaces.reduce((sum, { tuples }) => sum + tuples, 0),

@@ -2,13 +2,22 @@
  * `tuplet cluster`: adds, drains, replaces and removes nodes and machines, moves leaderships, and completes
  * upgrades.
  */
+
 import type { ClusterDescription, ClusterNode, NodeState } from '@tuplet/client';
 import { groupsText } from '@tuplet/proto';
 import { clientCommand, examples, type Session, withClient } from '@tuplet/tools/client-command';
-import { isEmpty, isMoving, partitionsOn, problemsOf } from '@tuplet/tools/commands/cluster-health';
+import {
+  isEmpty,
+  isMoving,
+  isOn,
+  partitionsOn,
+  problemsOf,
+} from '@tuplet/tools/commands/cluster-health';
+import { bytesToCopy, leftText } from '@tuplet/tools/commands/cluster-status';
 import { addStatus } from '@tuplet/tools/commands/status-command';
 import { parseCount } from '@tuplet/tools/duration';
-import { exitCodes } from '@tuplet/tools/exit';
+import { exitCodes, UsageError } from '@tuplet/tools/exit';
+import { parseTuple } from '@tuplet/tools/language/language';
 import {
   argumentOf,
   namesOf,
@@ -33,6 +42,8 @@ import { addUp } from './cluster-up.ts';
 
 /** Pause between two status requests while a command waits, in ms. */
 const pollMs = 500;
+/** Longer than a node waits for a split, in ms. */
+const splitMsMax = 150_000;
 /** How often `upgrade` asks again while a node has an old version. It may just have been restarted. */
 const upgradePollsMax = 10;
 
@@ -77,6 +88,7 @@ export function addClusterCommands(program: Command): void {
     done: 'is removed; if its process still runs, it exits',
   });
   addTransfer(cluster);
+  addSplit(cluster);
   addAcceptLoss(cluster);
   addUpgrade(cluster);
   addDowngrade(cluster);
@@ -197,6 +209,39 @@ function addTransfer(cluster: Command): void {
         show({ partition, leader: node }, `${name} leads ${groupsText([partition])}`);
       }),
     );
+}
+
+function addSplit(cluster: Command): void {
+  clientCommand(
+    cluster,
+    'split',
+    'split a partition in two; busy and large ones also split by themselves',
+  )
+    .argument('[partition]', 'number of the partition', parseCount(1))
+    .option('--tag <tag>', 'divide the keys of this tag instead, for example before a large import')
+    .option('--space <name>', 'the space of the tag', 'default')
+    .addHelpText('after', examples('cluster split 3', 'cluster split --tag order --space shop'))
+    .action(
+      withClient(
+        async ({ client, show }, partition: number | undefined, { tag, space }: SplitOptions) => {
+          if ((partition === undefined) === (tag === undefined))
+            throw new UsageError('name either a partition, or a tag with --tag');
+          const what =
+            tag === undefined
+              ? { partition: partition ?? 0 }
+              : { space, tag: parseTuple(tag)[0] ?? null };
+          const { parent, child } = await client.admin.splitPartition(what, {
+            timeoutMs: splitMsMax,
+          });
+          show({ parent, child }, `partition ${parent} has split into ${parent} and ${child}`);
+        },
+      ),
+    );
+}
+
+interface SplitOptions {
+  readonly tag?: string;
+  readonly space: string;
 }
 
 function addAcceptLoss(cluster: Command): void {
@@ -379,13 +424,14 @@ async function untilEmpty(session: Session, unit: Unit): Promise<number> {
   const { signal } = session;
   let said = '';
   let pollsAsMember = 0;
+  let first: { readonly bytes: number; readonly ms: number } | undefined;
   for (;;) {
     const described = await session.client.admin.describeCluster({ signal });
     session.progress();
     const current = (node: ClusterNode): ClusterNode =>
       described.nodes.find((each) => each.node === node.node) ?? node;
-    const [first, ...others] = unit.nodes;
-    const nodes = [current(first), ...others.map(current)] as const;
+    const [one, ...others] = unit.nodes;
+    const nodes = [current(one), ...others.map(current)] as const;
     const isMember = nodes.some(({ state }) => state === 'member');
     pollsAsMember = isMember ? pollsAsMember + 1 : 0;
     if (pollsAsMember === memberPolls) {
@@ -396,7 +442,13 @@ async function untilEmpty(session: Session, unit: Unit): Promise<number> {
     }
     if (!isMember && nodes.every(({ node }) => isEmpty(described, node)))
       return told(session, { ...unit, nodes }, 'is empty and can be removed');
-    const now = progressOf(described, unit);
+    const bytes = bytesToCopy(described.groups.filter((group) => isOn(group, numbersOf(unit))));
+    first ??= { bytes, ms: performance.now() };
+    const now = progressOf(
+      described,
+      unit,
+      leftText(bytes, first.bytes - bytes, performance.now() - first.ms),
+    );
     if (now !== said && session.format === 'table') session.print(now);
     // The output of `-o json` must be one document, so progress goes to standard error.
     else if (now !== said) say(now);
@@ -406,13 +458,13 @@ async function untilEmpty(session: Session, unit: Unit): Promise<number> {
   }
 }
 
-function progressOf(described: ClusterDescription, unit: Unit): string {
+function progressOf(described: ClusterDescription, unit: Unit, rest: string): string {
   const left = partitionsOn(described, ...numbersOf(unit));
   const moving = described.groups.filter(isMoving).length;
   // If no replica is moving, print the problem that prevents it.
   const blockers = moving > 0 ? [] : problemsOf(described).map(({ message }) => message);
   return [
-    `${titleOf(unit)} still has replicas of ${left} partitions, ${moving} moving`,
+    `${titleOf(unit)} still has replicas of ${left} partitions, ${moving} moving, ${rest}`,
     ...blockers,
   ].join('; ');
 }

@@ -15,7 +15,7 @@ import { memoryBytesDefault } from '../../node/system/memory-limit.ts';
 import { parseReplicas } from '../cluster-options.ts';
 import { identityIn } from '../processes/folders.ts';
 import { memoryBytesMin } from '../serve-options.ts';
-import { logLevelOption, parsePartitions } from './serve.ts';
+import { logLevelOption, partitionsOption } from './serve.ts';
 
 interface UpOptions {
   readonly nodes?: number;
@@ -57,7 +57,7 @@ export function addUp(cluster: Command): void {
       parseCount(1, 65_535 - peerPortsAbove - nodesMax),
       7447,
     )
-    .option('--partitions <count>', 'partitions of a new cluster, 1 to 256', parsePartitions)
+    .addOption(partitionsOption())
     .option('--replicas <count>', 'replicas of each partition of a new cluster', parseReplicas)
     .addOption(logLevelOption('print log messages of this level and above').default('warn'))
     .addHelpText(

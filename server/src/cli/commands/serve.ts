@@ -57,8 +57,12 @@ type ServeEnvironment = (
   dataDir: string,
 ) => Promise<Pick<NodeOptions, 'disk' | 'clock' | 'segmentBytes' | 'scrubPauseMs'>>;
 
-/** Parses the number of partitions of a new cluster. */
-export const parsePartitions: (text: string) => number = parseCount(1, 256);
+/** Hidden, because partitions split by themselves. Tests need it, and so do the command lines of old clusters. */
+export function partitionsOption(): Option {
+  return new Option('--partitions <count>', 'partitions of a new cluster')
+    .argParser(parseCount(1, 256))
+    .hideHelp();
+}
 
 function parseMemory(text: string): number {
   const bytes = parseSize(0)(text);
@@ -101,11 +105,7 @@ export function addServe(program: Command, environment?: ServeEnvironment): void
       'address of the HTTP port for operators: /livez, /readyz and /metrics, such as 127.0.0.1:7449 (default: off)',
       listenArgument,
     )
-    .option(
-      '--partitions <count>',
-      'partitions of a new cluster, 1 to 256 (default: 16, or 4 for each of the --processes)',
-      parsePartitions,
-    )
+    .addOption(partitionsOption())
     .option(
       '--restore <folder>',
       'restore a backup into a new cluster; use the same backup on all initial members',

@@ -18,8 +18,6 @@ export const processesMax = 32;
 export const processPortsDefault = 7_500;
 /** A further process accepts other nodes at its client port plus this number. */
 export const processPeerPortsAbove = 50;
-/** A new cluster has this many partitions for each process of a server, so that they spread evenly. */
-const partitionsPerProcess = 4;
 
 export interface ProcessPlan {
   readonly options: ServeOptions;
@@ -111,10 +109,7 @@ export function optionsOf(
   };
   const initialMembers =
     cluster.way.kind === 'initialMembers' ? cluster.way.initialMembers.size : 1;
-  const partitionsDefault = Math.min(
-    groupMax,
-    Math.max(16, plan.count * Math.max(partitionsPerProcess, initialMembers)),
-  );
+  const partitionsDefault = Math.min(groupMax, plan.count * Math.max(1, initialMembers));
   if (process === 1) return { options: flags, cluster, partitionsDefault };
   // Only process 1 bootstraps a cluster.
   const {

@@ -1,11 +1,16 @@
 /**
  * Plans which leadership to move next: away from draining nodes and slow disks, and so that all
- * nodes lead about the same number of groups.
+ * nodes lead about the same work.
  */
+import { groupBy } from '../../base/group-by.ts';
 import type { GroupId, NodeId } from '../../base/ids.ts';
 import type { GroupPlacement } from '../../schema/gen/map.ts';
+import { Balance, type Loads } from './balance.ts';
 import { isMoving, mapGroup } from './placements.ts';
 import type { PlannedMap } from './plan-replica-moves.ts';
+
+/** A busy node may share no partition with an idle one. The work then passes through up to two other nodes. */
+const chainMax = 3;
 
 /** A planned hand-over of a leadership. */
 export interface LeaderMove {
@@ -22,45 +27,78 @@ interface NodesNow {
   readonly rejecting?: ReadonlySet<NodeId>;
   /** Nodes with a slow disk. */
   readonly slow?: ReadonlySet<NodeId>;
+  /** While they are unknown, nothing moves for balance. */
+  readonly loads?: Loads | 'unknown';
+}
+
+/** A hand-over that is allowed, and the node that would take over. */
+interface Option extends LeaderMove {
+  readonly node: NodeId;
 }
 
 /**
  * Returns the next leadership to move: away from a draining node, from a node with a slow disk, or
- * from a node that leads at least two groups more than the node of another voter. `leaders`: the
- * known leaders.
+ * for balance. `leaders`: the known leaders.
  */
 export function nextLeaderMove(
   map: PlannedMap,
   leaders: ReadonlyMap<GroupId, NodeId>,
-  { reachable, rejecting = none, slow = none }: NodesNow,
+  { reachable, rejecting = none, slow = none, loads = new Map() }: NodesNow,
 ): LeaderMove | undefined {
-  const counts = new Map<NodeId, number>();
-  for (const { id, state } of map.nodes())
-    if (state === 'member' && reachable.has(id)) counts.set(id, 0);
-  for (const [group, node] of leaders) {
-    const count = counts.get(node);
-    if (group !== mapGroup && count !== undefined) counts.set(node, count + 1);
-  }
-  let best: { readonly move: LeaderMove; readonly gain: number } | undefined;
+  const isMember = (node: NodeId): boolean =>
+    reachable.has(node) && map.node(node)?.state === 'member';
+  const forced: Option[] = [];
+  const optional: Option[] = [];
   for (const placement of map.placements()) {
     const { group, replicas } = placement;
     const from = leaders.get(group);
-    if (group === mapGroup || from === undefined || isMoving(placement)) continue;
+    // An unreachable node cannot hand over.
+    if (group === mapGroup || from === undefined || !reachable.has(from) || isMoving(placement))
+      continue;
     const avoided = slowToAvoid(placement, reachable, slow);
-    // A draining node must not lead. Skip it if it is unreachable, because it cannot hand over.
-    const mustHandOver =
-      reachable.has(from) && (map.node(from)?.state === 'draining' || avoided.has(from));
-    const its = mustHandOver ? Number.MAX_SAFE_INTEGER : (counts.get(from) ?? 0);
+    const mustHandOver = map.node(from)?.state === 'draining' || avoided.has(from);
     for (const { node, replica, role } of replicas) {
-      const count = counts.get(node);
-      if (role !== 'voter' || count === undefined || node === from) continue;
-      if (rejecting.has(node) || avoided.has(node)) continue;
-      const gain = its - count;
-      if (gain >= 2 && gain > (best?.gain ?? 0))
-        best = { move: { group, from, to: replica }, gain };
+      const isFit =
+        role === 'voter' && isMember(node) && !rejecting.has(node) && !avoided.has(node);
+      if (isFit && node !== from)
+        (mustHandOver ? forced : optional).push({ group, from, to: replica, node });
     }
   }
-  return best?.move;
+  const led = [...leaders].filter(([group]) => group !== mapGroup);
+  const count = [...reachable].filter(isMember).length;
+  const balance = new Balance(led, count, loads === 'unknown' ? new Map() : loads, ['workPerS']);
+  const [urgent] = forced.sort(
+    (one, other) => balance.loadOf(one.node) - balance.loadOf(other.node),
+  );
+  const chosen = urgent ?? (loads === 'unknown' ? undefined : forBalance(optional, balance));
+  return chosen && { group: chosen.group, from: chosen.from, to: chosen.to };
+}
+
+/** Finds the shortest chain of hand-overs that is worth it. Its last one comes first, because it overloads no node. */
+function forBalance(options: readonly Option[], balance: Balance): Option | undefined {
+  const heavy = options.filter(({ group }) => balance.isHeavy(group));
+  const byNode = groupBy(heavy, ({ from }) => from);
+  let best: { readonly last: Option; readonly gain: number } | undefined;
+  const extend = (
+    chain: readonly Option[],
+    next: readonly Option[],
+    before: number,
+    length: number,
+  ): void => {
+    for (const option of next) {
+      const { group, from, node } = option;
+      if (chain.some((earlier) => earlier.from === node)) continue;
+      const gain = before + balance.gain(group, from, node);
+      if (chain.length + 1 < length) {
+        balance.move(group, from, node);
+        extend([...chain, option], byNode.get(node) ?? [], gain, length);
+        balance.move(group, node, from);
+      } else if (gain > (best?.gain ?? 0)) best = { last: option, gain };
+    }
+  };
+  for (let length = 1; length <= chainMax && best === undefined; length += 1)
+    extend([], length === 1 ? options : heavy, 0, length);
+  return best?.last;
 }
 
 /**

@@ -13,6 +13,7 @@ import type {
   NodeRecord,
   ReplicaPlace,
 } from '../../schema/gen/map.ts';
+import { Balance, type Loads } from './balance.ts';
 import type { ClusterMap } from './cluster-map.ts';
 import { countMachines, mayShareMachine, shareMachine } from './machines.ts';
 import { crowdsMachine, isMoving, mapGroup, stayingOf, withJoining } from './placements.ts';
@@ -49,13 +50,15 @@ export interface MoveBlockers {
 
 const noBlockers: MoveBlockers = { stuck: new Set(), unled: new Set(), failed: new Map() };
 
-/** Returns the next move that is due, if any. `reachable`: nodes that can get a replica now. */
+/** Returns the next move that is due, if any. `reachable`: nodes that can get a replica now. While `loads` are
+ * unknown, nothing moves for balance. */
 export function nextMove(
   map: PlannedMap,
   reachable: ReadonlySet<NodeId>,
   blockers: MoveBlockers = noBlockers,
+  loads: Loads | 'unknown' = new Map(),
 ): BeginMoveCommand | BeginPairCommand | undefined {
-  const plan = new Plan(map, reachable, blockers);
+  const plan = new Plan(map, reachable, blockers, loads === 'unknown' ? new Map() : loads);
   return (
     plan.retarget() ??
     plan.keep() ??
@@ -63,7 +66,7 @@ export function nextMove(
     plan.count() ??
     plan.fromNodes('draining') ??
     plan.spread() ??
-    plan.balance()
+    (loads === 'unknown' ? undefined : plan.balance())
   );
 }
 
@@ -73,20 +76,33 @@ class Plan {
   readonly #reachable: ReadonlySet<NodeId>;
   readonly #blockers: MoveBlockers;
   readonly #targets: readonly NodeRecord[];
-  /** Number of replicas of partitions that stay on each node. */
-  readonly #load = new Map<NodeId, number>();
+  /** Counts the replicas of partitions that stay. */
+  readonly #balance: Balance;
   /** Number of new replicas on each node. */
   readonly #joining = new Map<NodeId, number>();
   readonly #hasRoom: boolean;
 
-  constructor(map: PlannedMap, reachable: ReadonlySet<NodeId>, blockers: MoveBlockers) {
+  constructor(
+    map: PlannedMap,
+    reachable: ReadonlySet<NodeId>,
+    blockers: MoveBlockers,
+    loads: Loads,
+  ) {
     this.#map = map;
     this.#reachable = reachable;
     this.#blockers = blockers;
     const canProceed = (each: GroupPlacement): boolean =>
       isMoving(each) && this.#canChange(each) && this.#lostOf(each) === undefined;
     this.#hasRoom = map.placements().filter(canProceed).length < movesMax;
-    for (const placement of map.placements()) this.#countLoad(placement);
+    for (const placement of map.placements()) this.#countJoining(placement);
+    const held = map
+      .placements()
+      .filter(({ group }) => group !== mapGroup)
+      .flatMap((placement) =>
+        stayingOf(placement).map(({ node }) => [placement.group, node] as const),
+      );
+    const members = map.nodes().filter(({ state }) => state === 'member');
+    this.#balance = new Balance(held, members.length, loads, ['workPerS', 'bytes']);
     this.#targets = map.nodes().filter(({ id }) => this.#isThere(id, 'member'));
   }
 
@@ -185,38 +201,35 @@ class Plan {
     });
   }
 
-  /** Moves a replica from the fullest node to the emptiest. */
+  /** Moves the replica that makes the nodes most even. */
   balance(): BeginMoveCommand | undefined {
-    const bySize = this.#targets
-      .filter(({ id }) => !this.#blockers.failed.has(id) && this.#mayTake(id))
-      .sort((a, b) => this.#loadOf(a.id) - this.#loadOf(b.id));
-    const fullestFirst = this.#map
-      .nodes()
-      .filter(({ state }) => state === 'member')
-      .sort((a, b) => this.#loadOf(b.id) - this.#loadOf(a.id));
-    for (const from of fullestFirst) {
-      for (const to of bySize) {
-        if (this.#loadOf(from.id) - this.#loadOf(to.id) < 2) break;
-        const found = this.#between(from.id, to);
-        if (found !== undefined) return found;
-      }
+    if (!this.#hasRoom) return undefined;
+    const targets = this.#targets.filter(
+      ({ id }) => !this.#blockers.failed.has(id) && this.#mayTake(id),
+    );
+    let best: { readonly move: BeginMoveCommand; readonly gain: number } | undefined;
+    for (const placement of this.#map.placements()) {
+      if (placement.group === mapGroup || isMoving(placement) || !this.#canChange(placement))
+        continue;
+      for (const place of placement.replicas)
+        for (const to of targets) {
+          const gain = this.#balance.gain(placement.group, place.node, to.id);
+          if (gain > (best?.gain ?? 0) && this.#mayBalance(placement, place, to))
+            best = { move: move(placement, to.id, place.replica), gain };
+        }
     }
-    return undefined;
+    return best?.move;
   }
 
-  #between(from: NodeId, to: NodeRecord): BeginMoveCommand | undefined {
-    return this.#first((placement) => {
-      if (placement.group === mapGroup || isOn(placement, to.id)) return undefined;
-      const staying = stayingOf(placement);
-      const place = staying.find(({ node }) => node === from);
-      if (place === undefined || this.#crowds(placement, to.id, place)) return undefined;
-      // The only replica of a group that will soon get more stays on its machine.
-      const isOnly = staying.length === 1 && wantedVoters(this.#map, placement) > 1;
-      if (isOnly && !shareMachine(this.#map.node(from), to)) return undefined;
-      // Do not move a replica to a machine or a zone that has more replicas of its group.
-      const isCrowding = this.#sharing(placement, place, to) > this.#crowd(placement, place);
-      return isCrowding ? undefined : move(placement, to.id, place.replica);
-    });
+  #mayBalance(placement: GroupPlacement, place: ReplicaPlace, to: NodeRecord): boolean {
+    const from = this.#map.node(place.node);
+    if (from?.state !== 'member' || isOn(placement, to.id) || this.#crowds(placement, to.id, place))
+      return false;
+    // The only replica of a group that will soon get more stays on its machine.
+    const isOnly = placement.replicas.length === 1 && wantedVoters(this.#map, placement) > 1;
+    if (isOnly && !shareMachine(from, to)) return false;
+    // Do not move a replica to a machine or a zone that has more replicas of its group.
+    return this.#sharing(placement, place, to) <= this.#crowd(placement, place);
   }
 
   /** Returns the first move that a rule finds. Skips groups that are already moving. */
@@ -265,7 +278,7 @@ class Plan {
         Math.floor(sharing / machineWeight),
         this.#mayTake(node.id) ? 0 : 1,
         sharing,
-        this.#loadOf(node.id),
+        this.#balance.loadOf(node.id),
       ];
     });
     // If the best node is busy, wait for it instead of using a less reliable one.
@@ -315,7 +328,7 @@ class Plan {
       this.#reachable.has(id) ? 1 : 0,
       this.#map.node(id)?.state === 'member' ? 1 : 0,
       -this.#crowd(placement, place),
-      -this.#loadOf(id),
+      -this.#balance.loadOf(id),
     ]);
     return surplus?.place.replica;
   }
@@ -324,17 +337,10 @@ class Plan {
     return (this.#joining.get(node) ?? 0) < movesToNodeMax;
   }
 
-  #loadOf(node: NodeId): number {
-    return this.#load.get(node) ?? 0;
-  }
-
-  #countLoad(placement: GroupPlacement): void {
-    const canProceed = this.#canChange(placement);
-    for (const { node, role } of stayingOf(placement)) {
-      if (role === 'joining' && canProceed)
-        this.#joining.set(node, 1 + (this.#joining.get(node) ?? 0));
-      if (placement.group !== mapGroup) this.#load.set(node, 1 + this.#loadOf(node));
-    }
+  #countJoining(placement: GroupPlacement): void {
+    if (!this.#canChange(placement)) return;
+    for (const { node, role } of placement.replicas)
+      if (role === 'joining') this.#joining.set(node, 1 + (this.#joining.get(node) ?? 0));
   }
 }
 

@@ -52,8 +52,6 @@ import { WaitingJobs } from './waiting-jobs.ts';
 
 /** Current numbers of a leader, for operators. */
 export interface LeaderStats {
-  /** How many tuples this leader has changed or read. */
-  readonly work: number;
   /** Number of waiting takes and reads. */
   readonly waiters: number;
   /** Number of open offers. */
@@ -139,6 +137,11 @@ export class Leader implements RowObserver {
     const { state } = this.#context;
     const isKnown = message.kind === 'take' && state.sessions.known(message.operation.session);
     return (isKnown && earlierOf(state, message.operation)) || { kind: 'moved', child };
+  }
+
+  /** How many tuples this leader has changed or read. */
+  get work(): number {
+    return this.#context.load.work;
   }
 
   /** Says where the partition should split. */
@@ -321,7 +324,6 @@ export class Leader implements RowObserver {
     const ready = this.#context.matcher.indexes.stats();
     const all = this.#context.allMatcher.indexes.stats();
     return {
-      work: this.#context.load.work,
       waiters: this.#takes.count + this.#reads.count,
       offers: this.#takes.offers,
       sessions: this.#home.count,

@@ -336,13 +336,18 @@ export class PartitionState {
     return this.#tupleBytes + this.eventLog.bytes + this.#otherBytes;
   }
 
+  /** Size of the tuples in memory and in files, in bytes. A split can divide it. */
+  get dataBytes(): number {
+    return this.#tupleBytes + this.tuples.spilledBytes;
+  }
+
   /**
    * Like `stateBytes`, but after all tuples were taken. Their events would then fill the event log
    * and named readers up to their limits.
    */
   get drainedBytes(): number {
     const { eventLog, limits } = this;
-    const tupleBytes = this.#tupleBytes + this.tuples.spilledBytes;
+    const tupleBytes = this.dataBytes;
     const events = Math.min(limits.eventBytesMax, eventLog.bytes + tupleBytes);
     return events + Math.min(this.readers.roomBytes, tupleBytes) + this.#otherBytes;
   }

@@ -89,6 +89,7 @@ export const rules: Readonly<Record<MethodName, Rule>> = {
   setNodeState: 'admin',
   transferLeadership: 'admin',
   setLevel: 'admin',
+  splitPartition: 'admin',
   acceptLoss: 'admin',
   describeAccess: 'admin',
   setAccess: 'admin',

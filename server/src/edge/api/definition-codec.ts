@@ -92,6 +92,7 @@ export function definitionOf(message: contract.Definition | null): Definition {
       message.priority === '' ? undefined : fieldPathOf(message.priority, 'definition.priority'),
     total: limitOf(concurrency?.total, rate?.total, 'definition.rate.total'),
     perKey: limitOf(concurrency?.perKey, rate?.perKey, 'definition.rate.per_key'),
+    forbidsSplit: message.forbidsSplit || undefined,
     version: message.version || 1,
     salt: crypto.getRandomValues(new Uint32Array(1))[0],
   };
@@ -155,6 +156,7 @@ export function definitionMessage(definition: Definition): contract.DefinitionIn
     priority: priority?.text,
     concurrency: { total: total.atOnce, perKey: perKey.atOnce },
     rate: { total: rateText(total), perKey: rateText(perKey) },
+    forbidsSplit: definition.forbidsSplit,
     version,
   };
 }

@@ -37,6 +37,7 @@ export type AlarmKind =
   | 'MEMORY_FULL'
   | 'DISK_NEARLY_FULL'
   | 'MEMORY_NEARLY_FULL'
+  | 'CANNOT_SPLIT'
   | 'CPU_STARVED'
   | 'SLOW_FSYNC'
   | 'CLOCK_JUMP'
@@ -85,6 +86,8 @@ export interface NodeCondition {
   readonly clockMismatch: string | undefined;
   /** Names of the running nodes that this node cannot reach. */
   readonly cutLinks: readonly string[];
+  /** How many further nodes would take data and work from this one. 0: none can, because a tag cannot split. */
+  readonly helpfulNodes: number;
   readonly certificates: readonly CertificateNotice[];
 }
 
@@ -93,6 +96,8 @@ interface AlarmRow {
   readonly poll: (node: NodeCondition) => string | undefined;
   /** What the operator can do. */
   readonly fix: string;
+  /** Whether a larger cluster is another fix. Default: no. */
+  readonly needsNodes?: true;
   /**
    * Whether the node reports that it is not ready, so that clients use other nodes. Such an alarm
    * ends at once, so that they return. Default: no.
@@ -149,11 +154,13 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
   // space.
   DISK_FULL: {
     poll: ({ full }) => (full === 'disk' ? 'the disk is full: writes are rejected' : undefined),
-    fix: 'remove other files from the disk, enlarge it, or take tuples that are no longer needed',
+    fix: 'remove other files from the disk, enlarge it, or take tuples that are no longer needed (this frees space only after --event-age, 10 minutes by default)',
+    needsNodes: true,
   },
   MEMORY_FULL: {
     poll: ({ full }) => (full === 'memory' ? 'the memory is full: writes are rejected' : undefined),
-    fix: 'take tuples that are no longer needed, raise --memory-bytes, or add a node',
+    fix: 'take tuples that are no longer needed, or raise --memory-bytes',
+    needsNodes: true,
   },
   DISK_NEARLY_FULL: {
     poll: ({ disk }) => {
@@ -169,8 +176,14 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
       memoryShare < memoryAlarmShare
         ? undefined
         : `the memory is nearly full: ${Math.round(100 * memoryShare)} % of the limit is used`,
-    fix: 'start more workers if tuples pile up, raise --memory-bytes, or add a node',
+    fix: 'start more workers if tuples pile up, or raise --memory-bytes',
+    needsNodes: true,
     hiddenBy: 'MEMORY_FULL',
+  },
+  // The leader of the cluster map raises it.
+  CANNOT_SPLIT: {
+    poll: () => undefined,
+    fix: 'change the definition with tuplet define, or the program; until then, more nodes do not help',
   },
   // The message is the same on all nodes, so that the status of the cluster shows it once.
   CPU_STARVED: {
@@ -178,7 +191,8 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
       usualLoopMs < starvedLoopMs
         ? undefined
         : `not enough CPU: the event loop is usually more than ${starvedLoopMs} ms late`,
-    fix: 'find out what uses the CPU, for instance with top; raise the CPU limit of the container, or add a node',
+    fix: 'find out what uses the CPU, for instance with top, or raise the CPU limit of the container',
+    needsNodes: true,
   },
   SLOW_FSYNC: {
     poll: ({ syncMs, loopMs }) =>
@@ -242,6 +256,7 @@ interface ActiveAlarm {
 export class Alarms {
   readonly #active = new Map<AlarmKind, ActiveAlarm>();
   readonly #onChange: (kind: AlarmKind, alarm: Alarm | undefined) => void;
+  #helpfulNodes = 0;
 
   /** `onChange` is called when an alarm starts, and with undefined when it ends. */
   constructor(onChange: (kind: AlarmKind, alarm: Alarm | undefined) => void) {
@@ -253,6 +268,7 @@ export class Alarms {
    * `alarmQuietMs`.
    */
   poll(node: NodeCondition, nowMs: number): void {
+    this.#helpfulNodes = node.helpfulNodes;
     const had = new Set(alarmKinds.filter((kind) => this.has(kind)));
     for (const kind of alarmKinds) {
       const { poll, stopsService } = rows[kind];
@@ -293,7 +309,10 @@ export class Alarms {
     const active = this.#active.get(kind);
     if (active === undefined || !this.has(kind)) return undefined;
     const { message, stopsService } = active;
-    return { kind, message, fix: rows[kind].fix, stopsService };
+    const { fix, needsNodes } = rows[kind];
+    const count = needsNodes ? this.#helpfulNodes : 0;
+    const growth = `; or add ${count === 1 ? 'a node' : `${count} nodes`}: tuplet cluster add`;
+    return { kind, message, fix: count === 0 ? fix : fix + growth, stopsService };
   }
 }
 

@@ -7,6 +7,8 @@ import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import { type GroupId, type NodeId, partitionOf, type SpaceId } from '../../base/ids.ts';
 import { peerPollMs } from '../../base/limits.ts';
+import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import { countMachines } from '../../core/cluster/machines.ts';
 import type { HostEvent } from '../../node/groups/host-event.ts';
 import type { PartitionHost } from '../../node/groups/partition-host.ts';
 import type { StatusDetails } from '../../node/peer-rpc/handlers.ts';
@@ -158,6 +160,11 @@ export class Monitor {
     this.#mismatches.add(why);
   }
 
+  /** Records that a tag is too busy or too large for its partition. */
+  cannotSplit(message: string): void {
+    this.#options.alarms.raise('CANNOT_SPLIT', message, this.#options.clock.monotonicMs());
+  }
+
   /** Records an event of a replica. */
   noticed(event: HostEvent): void {
     const nowMs = this.#options.clock.monotonicMs();
@@ -189,6 +196,7 @@ export class Monitor {
     const { availableBytes = 0, sizeBytes = 0 } = this.#disk.space ?? {};
     return {
       uptimeMs: Math.floor(clock.monotonicMs() - this.#beganMs),
+      busyMs: Math.floor(performance.eventLoopUtilization().active),
       memoryUsedBytes: memory.usage().bytes,
       memoryLimitBytes: memory.bytesMax,
       diskAvailableBytes: availableBytes,
@@ -332,6 +340,7 @@ export class Monitor {
       memoryShare: isKnown ? Math.min(...this.#memoryShares) : 0,
       ...this.#delays.poll(lateMs, this.syncs),
       cutLinks,
+      helpfulNodes: this.nodesWith('CANNOT_SPLIT').size > 0 ? 0 : nodesToSpread(host.map.cluster),
       certificates: [...this.#certificates.values()].flat(),
     };
   }
@@ -361,6 +370,12 @@ export class Monitor {
         return notFound;
     }
   }
+}
+
+/** Until there are more machines than replicas, each one has all data. */
+function nodesToSpread(cluster: ClusterMap): number {
+  const machines = countMachines(cluster.nodes().filter(({ state }) => state === 'member'));
+  return Math.max(1, cluster.replicaCount + 1 - machines);
 }
 
 function spaceSources({ host, router }: ServingNode): SpaceSources {

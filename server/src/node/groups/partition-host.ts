@@ -20,6 +20,7 @@ import type {
   Copy,
   CopyKey,
   Full,
+  GroupStatus,
   PlanSplit,
   SpaceUse,
   ToLeader,
@@ -38,6 +39,7 @@ import type { Replica } from './replica.ts';
 import type { RouterPort } from './routers.ts';
 import type { ClusterSnapshotParts } from './snapshots/snapshot-parts.ts';
 import { wholeChunks } from './snapshots/snapshot-records.ts';
+import type { SnapshotSender } from './snapshots/snapshot-sender.ts';
 
 /**
  * Disk space that is reserved for the first snapshot of a partition, in bytes. Twice as much as the
@@ -66,11 +68,13 @@ export class PartitionHost {
   readonly map: MapPort;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;
+  readonly #clock: HostOptions['clock'];
   readonly #onEvent: HostOptions['onEvent'];
 
   private constructor(options: HostOptions, data: OpenedData, unlock: Cancel) {
     this.#parts = createHostParts(options, data);
     this.map = this.#parts.map;
+    this.#clock = options.clock;
     this.#onEvent = options.onEvent;
     this.#unlock = unlock;
   }
@@ -313,6 +317,19 @@ export class PartitionHost {
     return (
       this.#parts.splitter.isCreating(child) || (group !== undefined && group.appliedIndex < index)
     );
+  }
+
+  /** The size and the work of a partition. Undefined unless this node serves it. */
+  loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'work' | 'workMs'> | undefined {
+    const led = this.#parts.groups.partition(group as PartitionId);
+    if (led?.leader === undefined) return undefined;
+    const workMs = Math.floor(this.#clock.monotonicMs() - led.servedSinceMs);
+    return { bytes: led.state.dataBytes, work: led.leader.work, workMs };
+  }
+
+  /** See `SnapshotSender.progressOf`. */
+  copyProgress(group: GroupId, replica: number): ReturnType<SnapshotSender['progressOf']> {
+    return this.#parts.snapshotSender?.progressOf(group, replica);
   }
 
   /** See `Leader.planSplit`. Undefined if this node does not lead the partition. */

@@ -107,6 +107,8 @@ export async function historyPage(
     );
     for (const found of answers) {
       if (isFailure(found)) return found;
+      // Y4: the first page must know all partitions, because a child can have jobs that have already ended.
+      if (cursor === '' && (found.newestChild ?? 0) > begun.all.length) return hasSplit;
       sinceMs = Math.max(sinceMs, found.sinceMs);
       isCut ||= found.isCut;
       removed += found.removed ?? 0;
@@ -180,6 +182,12 @@ function damaged(damage: string): Failure {
   const message = `cannot read a part of the history in ${damage}; to see the others, search before or after that time`;
   return { reason: 'HISTORY_DAMAGED', message };
 }
+
+const hasSplit: Failure = {
+  reason: 'NO_LEADER',
+  message: 'a partition is splitting',
+  retryMs: 100,
+};
 
 const invalidCursor: Failure = {
   reason: 'CURSOR_INVALID',

@@ -37,6 +37,8 @@ export type AnsweringHost = EventHost &
     | 'stateOf'
     | 'copiesOf'
     | 'planSplit'
+    | 'loadOf'
+    | 'copyProgress'
   >;
 
 /** What a status contains apart from the groups and the node's health. */

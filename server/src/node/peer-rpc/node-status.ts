@@ -8,11 +8,16 @@ import type { PartitionHost } from '../groups/partition-host.ts';
 /** What a node tells only if it is asked: for example the load of the spaces, and waiting calls. */
 export type NodeLoad = Pick<NodeStatus, 'spaces' | 'waiting' | 'sessions'>;
 
+type StatusHost = Pick<
+  PartitionHost,
+  'map' | 'replicaOf' | 'dataLevel' | 'loadOf' | 'copyProgress'
+>;
+
 export const noLoad: NodeLoad = { spaces: [], waiting: [], sessions: [] };
 
 /** The status of this node, for operators. */
 export function nodeStatus(
-  host: Pick<PartitionHost, 'map' | 'replicaOf' | 'dataLevel'>,
+  host: StatusHost,
   clock: Clock,
   health: NodeHealth = unknownHealth,
   load: NodeLoad = noLoad,
@@ -33,7 +38,7 @@ const unknownHealth: NodeHealth = {
 };
 
 /** The groups that this node leads, sorted by group. */
-function ledStatus(host: Pick<PartitionHost, 'map' | 'replicaOf'>): GroupStatus[] {
+function ledStatus(host: StatusHost): GroupStatus[] {
   const led: GroupStatus[] = [];
   for (const { group } of host.map.cluster.placements()) {
     const replica = host.replicaOf(group);
@@ -45,9 +50,16 @@ function ledStatus(host: Pick<PartitionHost, 'map' | 'replicaOf'>): GroupStatus[
         match: member.match as LogIndex,
         // Right after a check of the quorum, `active` is false until the next heartbeat is answered.
         isActive: member.active || member.wasActive || member.id === id,
+        ...host.copyProgress(group, member.id),
       }))
       .sort((one, other) => one.replica - other.replica);
-    led.push({ group, term: term as Term, committed: committed as LogIndex, replicas });
+    led.push({
+      group,
+      term: term as Term,
+      committed: committed as LogIndex,
+      replicas,
+      ...host.loadOf(group),
+    });
   }
   return led;
 }

@@ -6,6 +6,7 @@ import { hasLostQuorum } from '../../core/cluster/nodes.ts';
 import { mapGroup, votersOf } from '../../core/cluster/placements.ts';
 import type { LeaderMove } from '../../core/cluster/plan-leaders.ts';
 import type { Message } from '../../core/raft/message.ts';
+import type { PlanSplit, SplitPlanned } from '../../schema/gen/coordination.ts';
 import {
   type Announcement,
   type BetweenLeaders,
@@ -272,6 +273,13 @@ export class PeerTransport implements Peers {
     const answer = await new Promise((resolve) => rpc.invoke(leader, request, resolve));
     if (answer !== undefined) return undefined;
     return invalid('NO_LEADER', '', `partition ${partition} has no leader: try again`);
+  }
+
+  /** Asks the leader of a partition where it should split. Resolves with undefined if none answers. */
+  planSplit(plan: Omit<PlanSplit, 'kind'>): Promise<SplitPlanned | undefined> {
+    const leader = this.directory.leaderOf(plan.partition)?.node ?? this.#options.self;
+    const request = { kind: 'plan-split', ...plan } as const;
+    return new Promise((resolve) => this.#open.rpc.invoke<'plan-split'>(leader, request, resolve));
   }
 
   /** Takes a snapshot of all partitions at one instant. */

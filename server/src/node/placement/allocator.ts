@@ -9,6 +9,7 @@ import { nextMove } from '../../core/cluster/plan-replica-moves.ts';
 import type { MapCommand, NodeRecord } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import { Blockers } from './blocked-moves.ts';
+import type { LoadWatch } from './load-watch.ts';
 
 /** How often the map leader re-plans replica placement, in ms. */
 const allocatorPollMs = 200;
@@ -48,6 +49,7 @@ interface AllocatorOptions {
   readonly hasLastingRoom: (node: NodeId) => boolean;
   /** The nodes whose disks are slow. */
   readonly slowDisks: () => ReadonlySet<NodeId>;
+  readonly watch: Pick<LoadWatch, 'loads' | 'version'>;
   /** Asks the node that leads a group to hand it over. */
   readonly handOver: (move: LeaderMove) => void;
   readonly change: MapPort['change'];
@@ -116,11 +118,11 @@ export class Allocator {
   }
 
   /**
-   * Returns the next move. Skips the planning if the last plan was empty and neither the map nor
-   * the nodes have changed.
+   * Returns the next move. Skips the planning if the last plan was empty and neither the map, nor
+   * the nodes, nor their loads have changed.
    */
   #nextMove(nowMs: number, reachable: ReadonlySet<NodeId>): MapCommand | undefined {
-    const { cluster, leaders } = this.#options;
+    const { cluster, leaders, watch } = this.#options;
     const blockers = this.#blockers.poll(cluster.placements(), leaders(), nowMs);
     const { stuck, unled } = blockers;
     const failed = new Map(blockers.failed);
@@ -129,9 +131,9 @@ export class Allocator {
       if (!failed.has(node)) failed.set(node, new Set());
     const failures = [...failed].map(([node, groups]) => `${node}:${[...groups].join(':')}`);
     const sets = [reachable, stuck, unled, failures].map((each) => [...each].sort().join());
-    const seen = `${cluster.placementVersion} ${sets.join(' ')}`;
+    const seen = `${cluster.placementVersion} ${watch.version} ${sets.join(' ')}`;
     if (this.#nothingDue === seen) return undefined;
-    const next = nextMove(cluster, reachable, { stuck, unled, failed });
+    const next = nextMove(cluster, reachable, { stuck, unled, failed }, watch.loads);
     if (next === undefined) this.#nothingDue = seen;
     return next;
   }
@@ -202,13 +204,14 @@ export class Allocator {
   }
 
   #balance(nowMs: number, reachable: ReadonlySet<NodeId>): void {
-    const { cluster, leaders, handOver, slowDisks } = this.#options;
+    const { cluster, leaders, handOver, slowDisks, watch } = this.#options;
     this.#noteRejection(nowMs);
     const rejecting = [...this.#rejectsUntilMs].filter(([, untilMs]) => untilMs > nowMs);
     const move = nextLeaderMove(cluster, leaders(), {
       reachable,
       rejecting: new Set([...rejecting.map(([node]) => node), ...this.#withoutRoom(reachable)]),
       slow: slowDisks(),
+      loads: watch.loads,
     });
     this.#balanceAtMs = nowMs + balanceLeadersMs;
     this.#handedOver = move;

@@ -5,6 +5,8 @@ import { problemsOf, stopBlocker } from '../cluster-health.ts';
 import { clusterJson, notCounted, showCluster } from '../cluster-status.ts';
 import { sampleJson, showSample } from '../top-command.ts';
 
+const noCopy = { copiedBytes: 0, copyMs: 0 };
+
 type Change = { -readonly [K in keyof ClusterDescription]: ClusterDescription[K] };
 
 /** Three nodes with a replica each of 16 partitions. */
@@ -39,9 +41,9 @@ function cluster(
     waiting: [],
     sessions: [],
     groups: Array.from({ length: 17 }, (_, group) => ({
-      ...{ group, leader: 1, term: 2, committed: 5_000 },
+      ...{ group, leader: 1, term: 2, committed: 5_000, bytes: 4e6 },
       replicas: [1, 2, 3].map((node) => ({
-        ...{ replica: node, node, role: 'voter', match: 5_000, active: true },
+        ...{ replica: node, node, role: 'voter', match: 5_000, active: true, ...noCopy },
         ...replicas[node],
       })),
     })),
@@ -152,9 +154,16 @@ test('a cluster is healthy only when a replaced node no longer counts in any par
   if (map === undefined || first === undefined || second === undefined) return t.fail();
   const joined = (role: ReplicaRole): readonly ClusterReplica[] => [
     ...first.replicas.filter(({ node }) => node !== 2),
-    { replica: 4, node: 4, role, match: 5_000, active: true },
+    { replica: 4, node: 4, role, match: 5_000, active: true, ...noCopy },
   ];
-  const leaving = { replica: 2, node: 2, role: 'leaving', match: 0, active: false } as const;
+  const leaving = {
+    replica: 2,
+    node: 2,
+    role: 'leaving',
+    match: 0,
+    active: false,
+    ...noCopy,
+  } as const;
   described.groups = [
     { ...map, replicas: joined('voter') },
     { ...first, replicas: joined('voter') },
@@ -202,7 +211,14 @@ test('a lagging or full replica does not count towards the majority that lets a 
 
 test('while a replica moves, a node can stop only if old and new replicas keep a majority', (t) => {
   const described = cluster({}, { 3: { role: 'leaving' } });
-  const joins = { replica: 4, node: 4, role: 'joining', match: 0, active: true } as const;
+  const joins = {
+    replica: 4,
+    node: 4,
+    role: 'joining',
+    match: 0,
+    active: true,
+    ...noCopy,
+  } as const;
   described.groups = described.groups.map((group) => ({
     ...group,
     replicas: [...group.replicas, joins],

@@ -15,7 +15,7 @@ function sample(
   leader?: number,
   stuck: readonly StuckWork[] = [],
 ): readonly string[] {
-  const group = { group: 1, leader, term: 1, committed: 1, replicas: [] };
+  const group = { group: 1, leader, term: 1, bytes: 0, committed: 1, replicas: [] };
   const cluster: ClusterDescription = {
     ...{
       clusterId: 'a',

@@ -319,7 +319,7 @@ test('reading stops at an error that a retry cannot fix', async (t) => {
   t.is(readings(), 1);
 });
 
-test('a tuple that an outbox message will complete is counted once, however many outbox messages name it', (t) => {
+test('an outbox message completes only the joined claims that still exist', (t) => {
   const claims = [1, 2, 3].map((partition) => ({
     tuple: (partition * 2 ** 44 + 1) as TupleId,
     revision: 7 as LogIndex,
@@ -328,9 +328,9 @@ test('a tuple that an outbox message will complete is counted once, however many
   const outbox = [2, 3].map((to) => ({ to: to as PartitionId, outboxMessage }));
   const received = new Map();
   const groups = [0, 1, 2, 3].map((group) => ({
-    ...{ group, received },
+    ...{ group, received, joined: new Set(claims.slice(1, group).map(({ tuple }) => tuple)) },
     outbox: group === 1 ? outbox : [],
   }));
   const left = undelivered({ groups }).map(({ completed }) => completed?.claims);
-  t.deepEqual(left, [claims.slice(1, 2), claims.slice(2)]);
+  t.deepEqual(left, [claims.slice(1), claims.slice(1)]);
 });

@@ -23,6 +23,7 @@ import type {
   SpaceQuotas,
   SpaceRecord,
   SpaceSettings,
+  Split,
 } from '../../../schema/gen/map.ts';
 import { featureLevels } from '../../../schema/levels.ts';
 import type { AccessMap } from '../../access/access-control.ts';
@@ -56,13 +57,15 @@ export interface AdminPorts {
   readonly map: Pick<AccessMap, 'access' | 'accessRevision'> & {
     readonly clusterId: string;
     readonly partitions: number;
+    readonly initialPartitions: number;
+    readonly splits: readonly Split[];
     readonly epoch: number;
     space(name: string): SpaceRecord | undefined;
     spaces(): readonly SpaceRecord[];
   };
   /** Changes the cluster map. */
   readonly change: MapPort['change'];
-  readonly spaces: Pick<SpaceDirectory, 'settle' | 'checkMap'>;
+  readonly spaces: Pick<SpaceDirectory, 'settle' | 'checkMap' | 'resolve'>;
   readonly call: Router['call'];
   readonly cluster: ClusterPorts;
   /** Logs a change by a client to spaces, nodes or leaders, such as `set node-2 to draining`. */
@@ -184,8 +187,21 @@ const spaceMethods: AdminMethods<
     const record = map.space(name);
     if (failure !== undefined || record === undefined)
       throw new RejectedError(failure ?? noSpace(name, 'name'));
-    const { epoch, partitions } = map;
-    return { space: descriptionOf(record), mapEpoch: epoch, partitions };
+    const { epoch, partitions, initialPartitions } = map;
+    const splits = map.splits
+      .filter(({ cut }) => (cut.keys?.space ?? record.id) === record.id)
+      .map(({ parent, child, cut: { slot, keys } }) => {
+        const tags = keys?.tags.map((tag) => encodeValue(tag));
+        return {
+          parent,
+          child,
+          slot,
+          tags,
+          key: keys?.key.map(({ text }) => text),
+          hash: keys?.hash,
+        };
+      });
+    return { space: descriptionOf(record), mapEpoch: epoch, partitions, initialPartitions, splits };
   },
 };
 

@@ -31,6 +31,7 @@ import { summedTags } from '../../monitoring/space-metrics.ts';
 import { RejectedError } from '../rejected.ts';
 import type { AdminMethods } from './admin.ts';
 import { catchUp, changeMap, problemFailure } from './map-failure.ts';
+import { splitByHand } from './split-by-hand.ts';
 
 /** How long a status request waits for the answers of the nodes, in ms. */
 const statusWaitMs = 1_000;
@@ -52,7 +53,7 @@ export interface ClusterPorts {
   readonly map: ClusterMap;
   readonly peerTransport: Pick<
     PeerTransport,
-    'acceptLoss' | 'change' | 'directory' | 'handOver' | 'reachable'
+    'acceptLoss' | 'change' | 'directory' | 'handOver' | 'planSplit' | 'reachable'
   >;
   /** Whether this node accepts connections from other nodes. */
   readonly hearsOthers: boolean;
@@ -63,7 +64,12 @@ export interface ClusterPorts {
 }
 
 export const clusterMethods: AdminMethods<
-  'describeCluster' | 'setNodeState' | 'transferLeadership' | 'setLevel' | 'acceptLoss'
+  | 'describeCluster'
+  | 'setNodeState'
+  | 'transferLeadership'
+  | 'setLevel'
+  | 'splitPartition'
+  | 'acceptLoss'
 > = {
   describeCluster: async ({ sessions, ...details }, { cluster }, { caller }) => {
     if (sessions.length > manyMax) {
@@ -104,6 +110,11 @@ export const clusterMethods: AdminMethods<
     }
     return { level };
   },
+  splitPartition: async (request, { cluster, spaces }, { changed }) => {
+    const { parent, child } = await splitByHand(request, cluster, spaces);
+    changed(`split partition ${child} off partition ${parent}`);
+    return { parent, child };
+  },
   acceptLoss: async (_, { cluster: { map, peerTransport } }, { changed }) => {
     for (const partition of partitionIds(map.partitions)) {
       const failure = await peerTransport.acceptLoss(partition);
@@ -121,6 +132,10 @@ function visibleTo(
 ): contract.DescribeClusterResponseInit {
   return {
     ...cluster,
+    nodes: cluster.nodes?.map((node) => ({
+      ...node,
+      alarms: node.alarms?.map((each) => alarmFor(caller, each)),
+    })),
     spaces: spaces
       .filter(({ name = '' }) => caller.has('observe', name))
       // A tag is a field of tuples.
@@ -131,6 +146,15 @@ function visibleTo(
       .map(({ template, ...calls }) =>
         caller.has('read', calls.space ?? '') ? { ...calls, template } : calls,
       ),
+  };
+}
+
+/** The message of one alarm names a tag, which is a field of tuples. */
+function alarmFor(caller: Caller, alarm: contract.NodeAlarmInit): contract.NodeAlarmInit {
+  if (alarm.kind !== 'CANNOT_SPLIT' || caller.permissions.isAdmin) return alarm;
+  return {
+    ...alarm,
+    message: 'a busy or large tag cannot split; only administrators see its name',
   };
 }
 
@@ -341,9 +365,14 @@ function groupOf(
     .flatMap(({ node, groups }) => groups.map((status) => ({ ...status, leader: node })))
     .filter((status) => status.group === group && status.term > 0)
     .sort((one, other) => other.term - one.term)[0];
-  const progress = (replica: number): Pick<contract.ClusterReplicaInit, 'match' | 'active'> => {
+  const progress = (replica: number): contract.ClusterReplicaInit => {
     const its = led?.replicas.find((each) => each.replica === replica);
-    return { match: its?.match ?? 0, active: its?.isActive ?? false };
+    return {
+      match: its?.match,
+      active: its?.isActive,
+      copiedBytes: its?.copiedBytes,
+      copyMs: its?.copyMs,
+    };
   };
   // Some replicas are still members of their group but no longer in the map.
   const unlisted = (led?.replicas ?? []).flatMap(({ replica }) => {
@@ -356,6 +385,7 @@ function groupOf(
     leader: led?.leader ?? 0,
     term: led?.term ?? 0,
     committed: led?.committed ?? 0,
+    bytes: led?.bytes,
     replicas: [...replicas, ...unlisted].map(({ replica, node, role }) => ({
       replica,
       node,

@@ -5,6 +5,7 @@ import { Delays } from '../delays.ts';
 import { freeSpaceOf } from '../disk-space.ts';
 
 const healthy: NodeCondition = {
+  helpfulNodes: 1,
   leaderless: [],
   oldCopies: [],
   contradicted: [],
@@ -29,7 +30,7 @@ function certificate(hasExpired: boolean, stopsClients: boolean): Partial<NodeCo
   return { certificates: [{ message, hasExpired, stopsClients }] };
 }
 
-const causes: Readonly<Record<AlarmKind, Partial<NodeCondition>>> = {
+const causes: Readonly<Record<Exclude<AlarmKind, 'CANNOT_SPLIT'>, Partial<NodeCondition>>> = {
   QUORUM_LOST: { leaderless: [1 as GroupId, 2 as GroupId] },
   OLD_COPY: { oldCopies: ['node-3'] },
   DATA_CONFLICT: { contradicted: [1 as GroupId] },
@@ -67,6 +68,17 @@ test('each condition raises its own alarm once, until it is over', (t) => {
     alarms.poll(healthy, nowMs);
     t.regex(heard.splice(0).join('; '), new RegExp(`^${kind} [^;]+; ${kind} over$`));
   }
+});
+
+test('an alarm advises to add nodes only if that helps, and says how many', (t) => {
+  const fixWith = (helpfulNodes: number): string => {
+    const alarms = new Alarms(() => undefined);
+    alarms.poll({ ...healthy, full: 'memory', helpfulNodes }, 0);
+    return alarms.all()[0]?.fix ?? '';
+  };
+  t.notRegex(fixWith(0), /add/);
+  t.regex(fixWith(1), /; or add a node: tuplet cluster add$/);
+  t.regex(fixWith(3), /; or add 3 nodes/);
 });
 
 test('an event raises an alarm until a minute after the time that it names', (t) => {

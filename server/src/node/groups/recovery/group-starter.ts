@@ -22,9 +22,6 @@ import {
 import type { RecoveredState } from './recovery.ts';
 import { isUnrestored, type Restore, restorePartition, restoreProblem } from './restoring.ts';
 
-/** Default number of partitions of a new cluster (semantics 6.6). */
-const partitionCountDefault = 16;
-
 /**
  * Returns the initial state of group 0. It comes from disk or from a new cluster. It is empty if
  * other nodes created the cluster.
@@ -153,9 +150,9 @@ export class GroupStarter {
   }
 
   #foundCluster(): void {
-    const { random, restore, partitionsDefault = partitionCountDefault } = this.#options;
-    const { partitions = restore?.partitions ?? partitionsDefault } = this.#options;
     const { initialMembers, replicaCount } = this.#bootstrap;
+    const { random, restore, partitionsDefault = initialMembers.length } = this.#options;
+    const { partitions = restore?.partitions ?? partitionsDefault } = this.#options;
     const clusterId = randomId(random);
     const command = {
       ...({ kind: 'bootstrap', clusterId, partitions, replicaCount, initialMembers } as const),

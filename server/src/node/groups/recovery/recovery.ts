@@ -180,7 +180,7 @@ export async function loadLastCopy(
 }
 
 /** Completes a split at once, if the last entry has begun one. The child shares the files of its parent. */
-function addChild({ states }: RecoveredState, parent: PartitionState): void {
+export function addChild({ states }: RecoveredState, parent: PartitionState): void {
   if (parent.division === undefined) return;
   const steps = divide(parent, parent.division, new Map());
   let step = steps.next();

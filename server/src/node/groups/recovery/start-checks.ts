@@ -16,7 +16,7 @@ export function checkOptions({ partitions: wanted, restore }: HostOptions): void
   }
   const backed = restore?.partitions;
   if (backed !== undefined && wanted !== backed) {
-    const message = `the backup has ${backed} partitions, which cannot be changed to ${wanted}`;
+    const message = `the cluster of the backup began with ${backed} partitions, not ${wanted}`;
     throw new StartError('PARTITIONS_FIXED', message);
   }
 }
@@ -26,7 +26,7 @@ export function checkData(options: HostOptions, recovered: RecoveredState): void
   const { map, replicas } = recovered;
   const wanted = options.partitions;
   if (map.bootstrapped && wanted !== undefined && wanted !== map.initialPartitions) {
-    const message = `the cluster has ${map.initialPartitions} partitions, which cannot be changed to ${wanted}`;
+    const message = `the cluster began with ${map.initialPartitions} partitions, not ${wanted}`;
     throw new StartError('PARTITIONS_FIXED', message);
   }
   checkAlone(options, recovered);

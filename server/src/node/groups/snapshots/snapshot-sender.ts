@@ -1,6 +1,7 @@
 import type { Cancel, Clock } from '../../../base/environment.ts';
 import type { GroupId } from '../../../base/ids.ts';
 import { Message, MessageKind } from '../../../core/raft/message.ts';
+import type { ReplicaStatus } from '../../../schema/gen/coordination.ts';
 import type { FileStore } from '../../storage/file-store.ts';
 import type { SnapshotStore } from '../../storage/snapshots.ts';
 import type { AnyGroup } from '../groups.ts';
@@ -42,6 +43,8 @@ export class SnapshotSender {
   readonly #tried = new Map<string, number>();
   /** For each running transfer to a tainted follower: the entry that it could not apply. */
   readonly #repairing = new Map<string, number>();
+  /** How far the running transfers have come. */
+  readonly #progress = new Map<string, { bytes: number; readonly beganMs: number }>();
 
   constructor(options: {
     clock: Clock;
@@ -58,6 +61,20 @@ export class SnapshotSender {
     this.#peers = options.peers;
     this.#isServing = options.isServing;
     this.#onEvent = options.onEvent;
+  }
+
+  /** How far the transfer to a follower has come. Undefined if none is running. */
+  progressOf(
+    group: GroupId,
+    to: number,
+  ): Pick<ReplicaStatus, 'copiedBytes' | 'copyMs'> | undefined {
+    const sent = this.#progress.get(`${group}/${to}`);
+    return (
+      sent && {
+        copiedBytes: sent.bytes,
+        copyMs: Math.floor(this.#clock.monotonicMs() - sent.beganMs),
+      }
+    );
   }
 
   /** Stops all timers, which would keep the process running. */
@@ -93,21 +110,24 @@ export class SnapshotSender {
       if (this.#sending.get(key) !== forget) return;
       this.#sending.delete(key);
       this.#repairing.delete(key);
+      this.#progress.delete(key);
     };
     const lost = (): void => {
       forget();
       if (this.#isServing()) group.replica.reportSnapshot(message.to, false);
     };
     this.#sending.set(key, forget);
-    let bytes = 0;
+    const progress = { bytes: 0, beganMs: this.#clock.monotonicMs() };
+    this.#progress.set(key, progress);
     const known = group.appliedThere.get(message.to) ?? 0;
     const applied = this.#tried.get(key) === known ? 0 : known;
     this.#tried.set(key, applied);
     const chunks = this.#chunksOf(group.id, message, applied, (size) => {
-      bytes += size;
+      progress.bytes += size;
     });
     // The file is damaged or was deleted. The host will write a new snapshot.
     const end = await this.#peers.sendSnapshot(group.id, message, chunks).catch(() => 'lost');
+    const { bytes } = progress;
     const sent = { kind: 'snapshot-sent', group: group.id, to: message.to } as const;
     this.#onEvent?.({ ...sent, bytes, isLost: end === 'lost' });
     // A newer transfer to the same follower has replaced this one.

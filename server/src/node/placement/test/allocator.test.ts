@@ -34,6 +34,7 @@ class Bench {
     this.allocator = new Allocator({
       self: 1 as NodeId,
       clock: this.clock,
+      watch: { loads: new Map(), version: 0 },
       cluster: this.planned.map,
       epoch: () => this.epoch as Term | undefined,
       linked: () => this.planned.alive,

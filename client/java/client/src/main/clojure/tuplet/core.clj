@@ -217,11 +217,11 @@
 
 (defn define!
   "Gives a tag, or a vector of tags, a key, an order or limits. Call it at each start. Options: :key, such as 1,
-  [1 2] or \"1.id\", :unique, :ordered, :fair, :weights, :priority, :version, and :concurrency and :rate, which are
+  [1 2] or \"1.id\", :unique, :ordered, :fair, :weights, :priority, :split, :version, and :concurrency and :rate, which are
   maps of :total and :per-key. See dev.tuplet.Definition."
   [^Space space tags options]
-  (let [{:keys [key unique ordered fair weights priority concurrency rate version]}
-        (checked options :key :unique :ordered :fair :weights :priority :concurrency :rate :version)
+  (let [{:keys [key unique ordered fair weights priority concurrency rate split version]}
+        (checked options :key :unique :ordered :fair :weights :priority :concurrency :rate :split :version)
         listed #(if (sequential? %) % [%])
         ^Definition weighted (reduce-kv #(.weight ^Definition %1 (str (stored %2)) %3)
                                         (Definition/of (object-array (stored (listed tags)))) weights)]
@@ -231,6 +231,7 @@
                      unique (.unique)
                      ordered (.ordered)
                      fair (.fair)
+                     (false? split) (.noSplit)
                      priority (.priority (str priority))
                      (:total concurrency) (.concurrency (:total concurrency))
                      (:per-key concurrency) (.concurrencyPerKey (:per-key concurrency))

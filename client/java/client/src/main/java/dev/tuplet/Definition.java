@@ -53,6 +53,11 @@ public final class Definition {
     return with(copy -> copy.setFair(true));
   }
 
+  /** Keeps the tag in one partition. By default, a busy or large tag splits between its keys. */
+  public Definition noSplit() {
+    return with(copy -> copy.setForbidsSplit(true));
+  }
+
   /** With {@link #fair}: sets the share of a key, by its first field, to 1 to 1,000. Default: 1. */
   public Definition weight(String key, int weight) {
     return with(copy -> copy.addWeightsBuilder().setKey(key).setWeight(weight));

@@ -1,0 +1,99 @@
+/** Decides which partitions should split. Their leaders then decide where. */
+import type { NodeId, PartitionId } from '../../base/ids.ts';
+import type { PlanSplit } from '../../schema/gen/coordination.ts';
+import type { PartitionLoad } from './balance.ts';
+import { countMachines } from './machines.ts';
+import { isMoving } from './placements.ts';
+import type { PlannedMap } from './plan-replica-moves.ts';
+
+/** A node is busy if it has worked for this share of the last seconds, and overloaded at the second one. */
+const busyShares = { busy: 0.7, overloaded: 0.9 };
+/** A partition with less work is not what keeps a node busy. */
+const workPerSMin = 200;
+/** A partition is too coarse to balance if it has this many times the share of one node. */
+const coarseness = 1.25;
+/** A larger partition splits, because calls wait during a split, and a move copies all of it. */
+const bytesMax = 256 * 1_024 * 1_024;
+/** A smaller partition does not split for balance. */
+const balancedBytesMin = 32 * 1_024 * 1_024;
+/** A partition can have this share of a node's memory. For a moment, a split needs half as much again. */
+const memoryShare = 1 / 16;
+/** Partitions are at least this share of all data, so that their numbers last. */
+const dataShare = 1 / 64;
+/** A partition that cannot split is reported if one of its nodes uses this share of its memory. */
+const tightShare = 0.7;
+
+/** What a node has reported in the last seconds. */
+export interface NodeUse {
+  /** The share of the time in which it has worked, from 0 to 1. */
+  readonly busyShare: number;
+  readonly memoryUsedBytes: number;
+  readonly memoryLimitBytes: number;
+}
+
+export interface LastingLoad extends PartitionLoad {
+  /** Whether the work was measured for long enough to exclude a short peak. */
+  readonly isLasting: boolean;
+}
+
+export interface SplitWish extends Omit<PlanSplit, 'kind'> {
+  /** False if the split would only help a larger cluster. */
+  readonly isUseful: boolean;
+  /** Whether an operator must learn if the partition cannot split. */
+  readonly isUrgent: boolean;
+}
+
+/** The partitions that are too busy or too large. */
+export function splitWishes(
+  map: PlannedMap,
+  loads: ReadonlyMap<PartitionId, LastingLoad>,
+  nodes: ReadonlyMap<NodeId, NodeUse>,
+): readonly SplitWish[] {
+  const members = map.nodes().filter(({ id, state }) => state === 'member' && nodes.has(id));
+  const total = { workPerS: 0, bytes: 0 };
+  for (const { workPerS, bytes } of loads.values()) {
+    total.workPerS += workPerS;
+    total.bytes += bytes;
+  }
+  const canSpread = members.length > Math.min(map.replicaCount, countMachines(members));
+  const evenBytes = canSpread
+    ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
+    : bytesMax;
+  const wishes: SplitWish[] = [];
+  for (const [partition, { workPerS, bytes, isLasting }] of loads) {
+    const placement = map.placement(partition);
+    if (placement === undefined || isMoving(placement)) continue;
+    const uses = placement.replicas.flatMap(({ node }) => nodes.get(node) ?? []);
+    const busyShare = Math.max(...uses.map((use) => use.busyShare));
+    const share = workPerS / total.workPerS;
+    const isBusy = isLasting && workPerS >= workPerSMin && busyShare >= busyShares.busy;
+    if (isBusy && share * (members.length + 1) > coarseness) {
+      const shares = share * members.length;
+      const [isUseful, isUrgent] = [shares > coarseness, busyShare >= busyShares.overloaded];
+      wishes.push({
+        partition,
+        only: undefined,
+        byLoad: true,
+        percent: movingPercent(shares),
+        isUseful,
+        isUrgent,
+      });
+    }
+    const memoryBytes =
+      memoryShare * Math.min(...uses.map((use) => use.memoryLimitBytes || Infinity));
+    if (bytes > Math.max(dataShare * total.bytes, Math.min(bytesMax, memoryBytes, evenBytes))) {
+      const isUrgent = uses.some((use) => use.memoryUsedBytes >= tightShare * use.memoryLimitBytes);
+      const isUseful = uses.every((use) => use.memoryUsedBytes < use.memoryLimitBytes);
+      wishes.push({ partition, only: undefined, byLoad: false, percent: 50, isUseful, isUrgent });
+    }
+  }
+  return wishes;
+}
+
+/** How much must move so that the parent keeps a whole number of nodes' shares. */
+function movingPercent(shares: number): number {
+  const whole = Math.round(shares);
+  const moving =
+    whole >= 2 && shares > 1.75 ? Math.floor(whole / 2) / whole : Math.max(0.2, 1 - 1 / shares);
+  return Math.round(100 * moving);
+}

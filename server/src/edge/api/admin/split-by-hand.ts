@@ -1,0 +1,93 @@
+/** Splits a partition because an operator wants it. */
+
+import { decodeValue, KeyedTags, keyOf, type Value } from '@tuplet/proto';
+import type * as contract from '@tuplet/proto/contract';
+import type { PartitionId } from '../../../base/ids.ts';
+import { invalid, isFailure, noLeader } from '../../../node/router/failure.ts';
+import type { RoutedSpace } from '../../../node/router/routing.ts';
+import type { PlanSplit } from '../../../schema/gen/coordination.ts';
+import type { Split } from '../../../schema/gen/map.ts';
+import { featureLevels, oldClusterAdvice } from '../../../schema/levels.ts';
+import { RejectedError, reject } from '../rejected.ts';
+import type { AdminPorts } from './admin.ts';
+import type { ClusterPorts } from './cluster-admin.ts';
+import { catchUp, changeMap } from './map-failure.ts';
+
+/** How long the call waits for the new partition, in ms. A million tuples take a few seconds. */
+const splitMsMax = 120_000;
+const pollMs = 20;
+
+/** Resolves when the split is published. Rejects with RejectedError. */
+export async function splitByHand(
+  request: contract.SplitPartitionRequest,
+  { clock, map, peerTransport }: ClusterPorts,
+  spaces: AdminPorts['spaces'],
+): Promise<Split> {
+  await catchUp(spaces);
+  if (map.level < featureLevels.splits)
+    reject('NEEDS_UPGRADE', '', `splits need level ${featureLevels.splits}; ${oldClusterAdvice}`);
+  const { partition: parent, only } = chosen(request, spaces, map.partitions);
+  const planned = await peerTransport.planSplit({
+    partition: parent,
+    only,
+    byLoad: false,
+    percent: 50,
+  });
+  if (planned === undefined) throw new RejectedError(noLeader(parent));
+  const { cut = reject('CANNOT_SPLIT', '', planned.problem) } = planned;
+  const known = map.splits.length;
+  await changeMap(peerTransport, { kind: 'begin-split', parent, cut }, 'done');
+  await catchUp(spaces);
+  const untilMs = clock.monotonicMs() + splitMsMax;
+  while (map.pendingSplit?.parent === parent && map.splits.length === known) {
+    if (clock.monotonicMs() >= untilMs)
+      reject(
+        'OUTCOME_UNKNOWN',
+        '',
+        `partition ${parent} is still splitting after ${splitMsMax} ms`,
+      );
+    await new Promise<void>((resolve) => clock.after(pollMs, resolve));
+  }
+  const message = `partition ${parent} has not split, because its definitions have changed, or other partitions have not confirmed its results; try again`;
+  return (
+    map.splits.slice(known).find((split) => split.parent === parent) ??
+    reject('MOVE_IN_PROGRESS', '', message)
+  );
+}
+
+function chosen(
+  { partition, space: name, tag: encoded }: contract.SplitPartitionRequest,
+  spaces: AdminPorts['spaces'],
+  count: number,
+): Pick<PlanSplit, 'partition' | 'only'> {
+  if (encoded === null) {
+    if (partition >= 1 && partition <= count)
+      return { partition: partition as PartitionId, only: undefined };
+    reject('REQUEST_INVALID', 'partition', `must be 1 to ${count}, got ${partition}`);
+  }
+  if (partition !== 0)
+    throw new RejectedError(
+      invalid('REQUEST_INVALID', 'partition', 'set either a partition or a tag'),
+    );
+  const space = spaces.resolve({ name });
+  if (isFailure(space)) throw new RejectedError(space);
+  const tag = decodeValue(encoded.slice());
+  return { partition: withMostKeys(space, tag), only: { space: space.id, tag } };
+}
+
+/** The partition with the widest range of the tag's hashes. */
+function withMostKeys(space: RoutedSpace, tag: Value): PartitionId {
+  let widest = { partition: space.partitionsOfTag(tag)[0] as PartitionId, width: 0 };
+  const starts = space.splits.flatMap(({ child, cut: { keys } }) =>
+    keys?.space === space.id && new KeyedTags(keys).hasTag(keyOf(tag))
+      ? { partition: child, hash: keys.hash }
+      : [],
+  );
+  starts.push({ partition: widest.partition, hash: 0 });
+  starts.sort((one, other) => one.hash - other.hash);
+  for (const [at, { partition, hash }] of starts.entries()) {
+    const width = (starts[at + 1]?.hash ?? 2 ** 32) - hash;
+    if (width > widest.width) widest = { partition, width };
+  }
+  return widest.partition;
+}

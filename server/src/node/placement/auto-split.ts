@@ -1,0 +1,70 @@
+/** Splits partitions that stay busy or grow large. Runs on the leader of the cluster map. */
+import type { Clock } from '../../base/environment.ts';
+import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
+import { type SplitWish, splitWishes } from '../../core/cluster/plan-splits.ts';
+import { featureLevels } from '../../schema/levels.ts';
+import type { MapPort } from '../groups/map-port.ts';
+import type { PeerTransport } from '../peer-transport/peer-transport.ts';
+import type { LoadWatch } from './load-watch.ts';
+
+/** Pause before the same partition is asked again for the same reason, in ms. Each attempt can delay its calls. */
+const againMs = 8_000;
+
+interface AutoSplitOptions {
+  readonly clock: Clock;
+  readonly cluster: ClusterMap;
+  readonly planSplit: PeerTransport['planSplit'];
+  readonly change: MapPort['change'];
+  /** Receives a log line for each split that begins. */
+  readonly onPlanned: (message: string) => void;
+  /** Called again and again while a partition urgently needs a split, but cannot have one. */
+  readonly onBlocked: (message: string) => void;
+}
+
+export class AutoSplit {
+  readonly #options: AutoSplitOptions;
+  readonly #againAtMs = new Map<string, number>();
+  #state: 'idle' | 'planning' | 'closed' = 'idle';
+
+  constructor(options: AutoSplitOptions) {
+    this.#options = options;
+  }
+
+  close(): void {
+    this.#state = 'closed';
+  }
+
+  /** Begins at most one split. */
+  async poll({ loads, nodes }: Pick<LoadWatch, 'loads' | 'nodes'>): Promise<void> {
+    const { clock, cluster } = this.#options;
+    if (this.#state !== 'idle' || loads === 'unknown') return;
+    if (cluster.level < featureLevels.splits || cluster.pendingSplit !== undefined) return;
+    this.#state = 'planning';
+    for (const wish of splitWishes(cluster, loads, nodes)) {
+      const key = `${wish.partition} ${wish.byLoad} ${wish.isUseful}`;
+      if (
+        clock.monotonicMs() < (this.#againAtMs.get(key) ?? 0) ||
+        !(wish.isUseful || wish.isUrgent)
+      )
+        continue;
+      this.#againAtMs.set(key, clock.monotonicMs() + againMs);
+      if ((await this.#try(wish)) || this.#state !== 'planning') break;
+    }
+    if (this.#state === 'planning') this.#state = 'idle';
+  }
+
+  /** Resolves with whether it has asked the map for the split. */
+  async #try({ isUseful, isUrgent, ...request }: SplitWish): Promise<boolean> {
+    const { planSplit, change, onPlanned, onBlocked } = this.#options;
+    const planned = await planSplit(request);
+    if (planned === undefined || this.#state === 'closed') return false;
+    const { cut, problem } = planned;
+    const cause = `partition ${request.partition} is too ${request.byLoad ? 'busy' : 'large'}`;
+    if (cut === undefined && isUrgent) onBlocked(`${cause}, and ${problem}`);
+    if (cut === undefined || !isUseful) return false;
+    change({ kind: 'begin-split', parent: request.partition, cut }, ({ kind }) => {
+      if (kind !== 'rejected') onPlanned(`${cause}: splitting it`);
+    });
+    return true;
+  }
+}
