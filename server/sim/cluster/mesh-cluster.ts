@@ -373,7 +373,7 @@ export class MeshCluster extends Cluster {
         this.buried(partition, replica);
       },
     });
-    const driver = new SplitDriver({ clock, host, change });
+    const driver = new SplitDriver({ clock, host, change, directory: mesh.directory });
     const watch = new LoadWatch({
       clock,
       cluster: host.map.cluster,

@@ -374,7 +374,7 @@ export class Membership {
     const { clock, logger, monitor } = this.#environment;
     const { peerTransport } = this;
     const common = { clock, cluster: host.map.cluster, change: peerTransport.change };
-    const driver = new SplitDriver({ ...common, host });
+    const driver = new SplitDriver({ ...common, host, directory: peerTransport.directory });
     const autoSplit = new AutoSplit({
       ...common,
       planSplit: (request) => peerTransport.planSplit(request),

@@ -259,7 +259,7 @@ export class ClusterMap {
     return this.#initialPlaces[group - 1] ?? [];
   }
 
-  /** Increases by one whenever a space is created or dropped, or a partition splits. */
+  /** Increases by one whenever a space is created or dropped, or a split ends. */
   get epoch(): number {
     return this.#now.epoch;
   }
@@ -425,10 +425,10 @@ export class ClusterMap {
     if (attempt !== this.#pendingSplit?.attempt) return;
     this.#pendingSplit = undefined;
     this.#placementVersion += 1;
+    this.#now.epoch += 1;
     if (split === undefined) return;
     this.#splits = [...this.#splits, split];
     this.#placements.addChild(split.parent, split.child);
-    this.#now.epoch += 1;
   }
 
   /** The stored result of a repeated request, if any. */

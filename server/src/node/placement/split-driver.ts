@@ -1,44 +1,52 @@
 /** Carries out the pending split of the cluster map, as far as this node leads its partitions (protocol Y1). */
+
 import type { Cancel, Clock } from '../../base/environment.ts';
-import { tickMs } from '../../base/limits.ts';
+import type { ClusterView } from '../../core/cluster/cluster-view.ts';
 import type { PendingSplit, Split } from '../../schema/gen/map.ts';
 import type { MapPort } from '../groups/map-port.ts';
 import type { PartitionHost } from '../groups/partition-host.ts';
 
+/** How often a step is repeated, in ms. */
+const retryMs = 100;
+
 interface SplitDriverOptions {
   readonly clock: Clock;
   readonly host: Pick<PartitionHost, 'map' | 'epochOf' | 'stateOfPartition' | 'split'>;
+  /** Tells when leaders have changed. */
+  readonly directory: Pick<ClusterView, 'onChange'>;
   /** Changes the map on the node that leads it. */
   readonly change: MapPort['change'];
 }
 
 export class SplitDriver {
   readonly #options: SplitDriverOptions;
-  readonly #cancelChange: Cancel;
-  #cancelPoll: Cancel | undefined;
-  #isReporting = false;
+  readonly #cancels: readonly Cancel[];
+  #cancelRetry: Cancel = () => undefined;
+  #state: 'idle' | 'reporting' | 'closed' = 'idle';
 
   constructor(options: SplitDriverOptions) {
     this.#options = options;
-    this.#cancelChange = options.host.map.onChange(() => this.#pollIn(0));
-    this.#pollIn(0);
+    const { clock, host, directory } = options;
+    // Calls wait during a split, so each step follows the last one at once.
+    const soon = (): void => {
+      if (host.map.cluster.pendingSplit !== undefined) clock.soon(() => this.#poll());
+    };
+    this.#cancels = [host.map.onChange(soon), directory.onChange(soon)];
+    soon();
   }
 
   close(): void {
-    this.#cancelChange();
-    this.#cancelPoll?.();
+    this.#state = 'closed';
+    for (const cancel of [...this.#cancels, this.#cancelRetry]) cancel();
   }
 
-  /** Calls wait during a split, so it looks often. */
-  #pollIn(delayMs: number): void {
+  #poll(): void {
     const { clock, host } = this.#options;
-    if (this.#cancelPoll !== undefined || host.map.cluster.pendingSplit === undefined) return;
-    this.#cancelPoll = clock.after(delayMs, () => {
-      this.#cancelPoll = undefined;
-      const { pendingSplit } = host.map.cluster;
-      if (pendingSplit !== undefined && !this.#isReporting) this.#step(pendingSplit);
-      this.#pollIn(tickMs);
-    });
+    const { pendingSplit } = host.map.cluster;
+    this.#cancelRetry();
+    if (pendingSplit === undefined || this.#state === 'closed') return;
+    this.#cancelRetry = clock.after(retryMs, () => this.#poll());
+    if (this.#state === 'idle') this.#step(pendingSplit);
   }
 
   #step({ attempt, parent, child, cut }: PendingSplit): void {
@@ -61,9 +69,9 @@ export class SplitDriver {
   }
 
   #report(attempt: PendingSplit['attempt'], split: Split | undefined): void {
-    this.#isReporting = true;
+    this.#state = 'reporting';
     this.#options.change({ kind: 'end-split', attempt, split }, () => {
-      this.#isReporting = false;
+      if (this.#state === 'reporting') this.#state = 'idle';
     });
   }
 }

@@ -65,7 +65,7 @@ export interface AdminPorts {
   };
   /** Changes the cluster map. */
   readonly change: MapPort['change'];
-  readonly spaces: Pick<SpaceDirectory, 'settle' | 'checkMap' | 'resolve'>;
+  readonly spaces: Pick<SpaceDirectory, 'settle' | 'checkMap' | 'resolve' | 'onChange'>;
   readonly call: Router['call'];
   readonly cluster: ClusterPorts;
   /** Logs a change by a client to spaces, nodes or leaders, such as `set node-2 to draining`. */

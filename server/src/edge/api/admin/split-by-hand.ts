@@ -2,6 +2,7 @@
 
 import { decodeValue, KeyedTags, keyOf, type Value } from '@tuplet/proto';
 import type * as contract from '@tuplet/proto/contract';
+import type { Cancel } from '../../../base/environment.ts';
 import type { PartitionId } from '../../../base/ids.ts';
 import { invalid, isFailure, noLeader } from '../../../node/router/failure.ts';
 import type { RoutedSpace } from '../../../node/router/routing.ts';
@@ -15,7 +16,6 @@ import { catchUp, changeMap } from './map-failure.ts';
 
 /** How long the call waits for the new partition, in ms. A million tuples take a few seconds. */
 const splitMsMax = 120_000;
-const pollMs = 20;
 
 /** Resolves when the split is published. Rejects with RejectedError. */
 export async function splitByHand(
@@ -38,16 +38,19 @@ export async function splitByHand(
   const known = map.splits.length;
   await changeMap(peerTransport, { kind: 'begin-split', parent, cut }, 'done');
   await catchUp(spaces);
-  const untilMs = clock.monotonicMs() + splitMsMax;
-  while (map.pendingSplit?.parent === parent && map.splits.length === known) {
-    if (clock.monotonicMs() >= untilMs)
-      reject(
-        'OUTCOME_UNKNOWN',
-        '',
-        `partition ${parent} is still splitting after ${splitMsMax} ms`,
+  const isOver = (): boolean => map.pendingSplit?.parent !== parent || map.splits.length > known;
+  if (!isOver()) {
+    const ends: Cancel[] = [];
+    await new Promise<void>((resolve) => {
+      ends.push(
+        clock.after(splitMsMax, resolve),
+        spaces.onChange(() => isOver() && resolve()),
       );
-    await new Promise<void>((resolve) => clock.after(pollMs, resolve));
+    });
+    for (const end of ends) end();
   }
+  if (!isOver())
+    reject('OUTCOME_UNKNOWN', '', `partition ${parent} is still splitting after ${splitMsMax} ms`);
   const message = `partition ${parent} has not split, because its definitions have changed, or other partitions have not confirmed its results; try again`;
   return (
     map.splits.slice(known).find((split) => split.parent === parent) ??

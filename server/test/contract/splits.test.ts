@@ -1,0 +1,232 @@
+/** What programs see while partitions split, over a real node (semantics 6.17 to 6.21). */
+
+import { connect, t as m, type Space } from '@tuplet/client';
+import test, { type ExecutionContext } from 'ava';
+import { MemoryDisk } from '../../src/node/system/memory-disk.ts';
+import type { TestNodeOptions } from '../../src/testing.ts';
+import { startRealTimeNode } from '../example.ts';
+import { type House, startHouse } from './house.ts';
+
+const users = ['user', m.int, m.rest] as const;
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
+const byKey = (one: readonly unknown[], other: readonly unknown[]): number =>
+  Number(one[1]) - Number(other[1]);
+
+interface Splitting extends House {
+  /** Divides the keys of a tag so many times. */
+  split(tag: string, times?: number): Promise<void>;
+}
+
+async function start(t: ExecutionContext, options: TestNodeOptions = {}): Promise<Splitting> {
+  const house = await startHouse(t, { partitions: 1, ...options });
+  const split = async (tag: string, times = 1): Promise<void> => {
+    for (const _ of numbers(times)) await house.client.admin.splitPartition({ space: 'jobs', tag });
+  };
+  return { ...house, split };
+}
+
+async function fillUsers(space: Space, count: number, payload = ''): Promise<void> {
+  await space.define('user', { key: 1, unique: true });
+  await space.writeMany(numbers(count).map((id) => ['user', id, payload]));
+}
+
+async function tuplesOfPartitions({ client }: House): Promise<number[]> {
+  return (await client.admin.describeNode()).partitions.map(({ ready }) => ready);
+}
+
+test('a split divides the keys of a tag, and each tuple keeps its id [6.17]', async (t) => {
+  const house = await start(t);
+  const { space } = house;
+  await fillUsers(space, 399);
+  const last = await space.put(['user', 399, '']);
+  await house.split('user', 3);
+  for (const count of await tuplesOfPartitions(house))
+    t.true(count > 60 && count < 140, `${count}`);
+  t.is(await space.count(users), 400);
+  t.is((await space.put(['user', 399, 'changed'])).id, last.id);
+  t.deepEqual(
+    await space.getMany('user', numbers(399)),
+    numbers(399).map((id) => ['user', id, '']),
+  );
+  t.deepEqual(
+    await space.readMany(users, { orderBy: 1, limit: 3 }),
+    numbers(3).map((id) => ['user', id, '']),
+  );
+  await t.throwsAsync(space.write(['user', 7, 'again']), { message: /key/ });
+  t.true(await space.cancel(last.id));
+  t.is(await space.get('user', 399), undefined);
+});
+
+test('a partition without keys splits between its tags [6.17]', async (t) => {
+  const house = await start(t);
+  await house.space.writeMany(numbers(200).map((at) => [`tag ${at % 20}`, at]));
+  t.deepEqual(await house.client.admin.splitPartition({ partition: 1 }), { parent: 1, child: 2 });
+  t.deepEqual(await tuplesOfPartitions(house), [100, 100]);
+  for (const at of numbers(20))
+    t.deepEqual(await house.space.take([`tag ${at}`, m.int]), [`tag ${at}`, at]);
+});
+
+test('the jobs of each key run once and in order while their tag splits [6.17]', async (t) => {
+  // Partitions resend results after a pause, so the clock must run.
+  const node = await startRealTimeNode();
+  t.teardown(() => node.close());
+  await using client = await connect(node.url);
+  const space = client.space('default');
+  await space.define('job', { key: 1, ordered: true });
+  const runs = new Map<number, number[]>();
+  await using _worker = space.worker(
+    ['job', m.int, m.int],
+    ([, key, turn]) => {
+      runs.set(key, [...(runs.get(key) ?? []), turn]);
+      return [['done', key]];
+    },
+    { concurrency: 8 },
+  );
+  let turns = 0;
+  for (const _ of numbers(5)) {
+    const splitting = client.admin.splitPartition({ space: 'default', tag: 'job' });
+    for (const last = turns + 4; turns < last; turns += 1)
+      await space.writeMany(numbers(20).map((key) => ['job', key, turns]));
+    await splitting;
+  }
+  for (const _ of numbers(turns)) await space.takeMany(['done', m.int], { min: 20, max: 20 });
+  t.deepEqual(
+    [...runs.values()],
+    numbers(20).map(() => numbers(turns)),
+  );
+});
+
+test('claims, transactions, waiting takes and waiting jobs continue in the new partitions [6.17]', async (t) => {
+  const { space, split } = await start(t);
+  await fillUsers(space, 8);
+  await space.define('mail', { key: 1 });
+  await space.writeMany(numbers(8).map((id) => ['order', id]));
+  await using _worker = space.worker(
+    ['order', m.int],
+    async ([, id], claim) => [
+      ['answered', (await claim.waitFor('answer', ['mail', id, 'for a job']))[1]],
+    ],
+    { concurrency: 8 },
+  );
+  const takes = numbers(8).map((id) => space.take(['mail', id, 'for a take']));
+  const claims = await space.claimMany(users, 8);
+  await split('user', 2);
+  await split('mail', 2);
+  for (const claim of claims) await claim.complete([['user', claim.tuple[1], 'completed']]);
+  t.is(await space.count(['user', m.int, 'completed']), 8);
+  await space.writeMany(
+    numbers(8).flatMap((id) => [
+      ['mail', id, 'for a job'],
+      ['mail', id, 'for a take'],
+    ]),
+  );
+  t.deepEqual(
+    await Promise.all(takes),
+    numbers(8).map((id) => ['mail', id, 'for a take']),
+  );
+  const answered = await space.takeMany(['answered', m.int], { min: 8 });
+  t.deepEqual(
+    answered.toSorted(byKey),
+    numbers(8).map((id) => ['answered', id]),
+  );
+});
+
+test('a stream gets each event of a key in order, also if it resumes from before the split [6.17]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('user', { key: 1, unique: true });
+  await using live = space.notify(users);
+  await live.ready;
+  const from = live.position ?? t.fail();
+  for (const turn of numbers(4)) {
+    for (const id of numbers(10)) await space.put(['user', id, turn]);
+    await split('user');
+  }
+  await using resumed = space.notify(users, { from });
+  for (const events of [live, resumed]) {
+    const turns = numbers(10).map((): unknown[] => []);
+    for (const _ of numbers(40)) {
+      const { tuple } = (await events.next()).value ?? t.fail();
+      turns[tuple[1]]?.push(tuple[2]);
+    }
+    t.deepEqual(
+      turns,
+      numbers(10).map(() => numbers(4)),
+    );
+  }
+});
+
+test('the new partitions and their large tuples survive a restart [6.17]', async (t) => {
+  const disk = new MemoryDisk();
+  const payload = 'large '.repeat(20_000);
+  const before = await start(t, { disk });
+  await before.client.admin.createSpace('jobs');
+  await fillUsers(before.space, 20, payload);
+  await before.split('user', 2);
+  await before.space.put(['user', 3, 'after the split']);
+  await before.client.close();
+  await before.node.close();
+  const { space } = await start(t, { disk });
+  const found = await space.getMany('user', numbers(20));
+  t.deepEqual(
+    found,
+    numbers(20).map((id) => ['user', id, id === 3 ? 'after the split' : payload]),
+  );
+});
+
+test('a tag that cannot split is named with the cure [6.18]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('limited', { key: 1, concurrency: { total: 5 } });
+  await space.define('whole', { key: 1, split: false });
+  await space.define('counted', { key: 1 });
+  await space.write(['counted', 1, 0]);
+  await space.increment(['counted', m.int, m.int], 2);
+  const cures = {
+    plain: /no key; define one/,
+    limited: /total limit/,
+    whole: /split: false/,
+    counted: /put the key into/,
+  };
+  for (const [tag, cure] of Object.entries(cures)) {
+    const error = await t.throwsAsync(split(tag), { message: cure });
+    t.like(error, { reason: 'CANNOT_SPLIT' });
+    t.regex(error.message, new RegExp(`tag .${tag}. of space jobs`));
+  }
+  t.like(
+    (await space.definitions()).find(({ tags }) => tags[0] === 'whole'),
+    { split: false },
+  );
+});
+
+test('a tag that has split keeps its key, and can change all else in each partition [6.19]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('job', { key: 1 });
+  await split('job', 2);
+  for (const changed of [
+    { key: 2 },
+    { key: 1, unique: true },
+    { key: 1, rate: { total: '5/s' } },
+    { key: 1, split: false },
+  ])
+    t.like(await t.throwsAsync(space.define('job', { ...changed, version: 2 })), {
+      reason: 'DEFINITION_INVALID',
+    });
+  await space.define('job', { key: 1, ordered: true, version: 2 });
+  t.deepEqual(await space.definitions(), [{ tags: ['job'], key: 1, ordered: true, version: 2 }]);
+  await space.writeMany(numbers(40).map((at) => ['job', at % 20, at]));
+  const claimed = [];
+  for (const _ of numbers(3))
+    claimed.push(...(await space.claimMany(['job', m.rest], 40, { waitMs: 0 })));
+  t.is(claimed.length, 20);
+});
+
+test('after a split, calls that need all matches in one partition need the key [6.18]', async (t) => {
+  const { space, split } = await start(t);
+  await space.define('count', { key: 1 });
+  await space.write(['count', 'a', 0]);
+  await split('count');
+  t.like(await t.throwsAsync(space.increment(['count', m.string, m.int], 2)), {
+    reason: 'NOT_PINNED',
+  });
+  await space.increment(['count', 'a', m.int], 2);
+  t.deepEqual(await space.read(['count', m.rest]), ['count', 'a', 1]);
+});
