@@ -56,6 +56,7 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const clock = new HandClock(clocks.get(disk)?.wallMs() ?? wallMsAtStart);
   clocks.set(disk, clock);
   const node = await startNode({
+    partitions: 16,
     ...rest,
     disk,
     clock,

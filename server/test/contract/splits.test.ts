@@ -89,7 +89,7 @@ test('the jobs of each key run once and in order while their tag splits [6.17]',
       await space.writeMany(numbers(20).map((key) => ['job', key, turns]));
     await splitting;
   }
-  for (const _ of numbers(turns)) await space.takeMany(['done', m.int], { min: 20, max: 20 });
+  for (const _ of numbers(turns)) await space.takeMany(['done', m.int], { min: 20, limit: 20 });
   t.deepEqual(
     [...runs.values()],
     numbers(20).map(() => numbers(turns)),
