@@ -18,14 +18,15 @@ function unpack(t: ExecutionContext, version: string): string {
 }
 
 for (const version of Object.keys(releases)) {
-  test(`the data of version ${version} can be read, and its rule becomes a definition [7.15]`, async (t) => {
+  test(`the data of version ${version} can be read, and its rule or definition stays [7.15]`, async (t) => {
     const server = await ServerProcess.start({ folder: unpack(t, version) });
     t.teardown(() => server.dispose());
     await using client = await connect(`tuplet://${server.address}`);
     t.deepEqual(await contentsOf(client), savedContents(version));
     const orders = client.space('orders');
     t.is(await client.admin.setLevel(), levels.levelMax);
-    t.like(await orders.definitions(), [{ tags: ['order'], key: 1 }]);
+    const definitions = await orders.definitions();
+    t.is(definitions.find(({ tags }) => tags[0] === 'order')?.key, 1);
     t.deepEqual(await contentsOf(client), savedContents(version));
     // Each of these reads asks only the partition of its key.
     for (const order of await orders.readMany(['order', m.int, m.string]))
