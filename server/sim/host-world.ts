@@ -72,7 +72,9 @@ export class TestRouter implements RouterPort {
   /** Sends a change without an operation. */
   mutate(to: PartitionId, change: Change): CallId {
     const epoch = present(this.epochs.get(to), 'a leader of the partition is known');
-    return this.send(to, { kind: 'mutate', operation: undefined, epoch, change });
+    const { splits } = this.#host.map.cluster;
+    const layout = splits.at(-1)?.child;
+    return this.send(to, { kind: 'mutate', operation: undefined, epoch, change, layout });
   }
 
   /** Writes one tuple. */

@@ -97,6 +97,8 @@ export class RunRecord {
         );
       }
       tap.compare(seen);
+      const { splits } = seen.map;
+      if (splits.length > 0) this.recorder.layout(splits, tap.homesIn(seen.map));
       for (const { name } of allSpaces) this.#survey(seen, name);
     }
     if (tap.isBlind) this.count('the observer received no events');

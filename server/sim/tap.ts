@@ -4,10 +4,13 @@
  * entry is durable, and replay is deterministic.
  */
 
+import { countersPerPartition, FieldOffsets, Layout } from '@tuplet/proto';
+import { routingOf } from '../src/core/cluster/space-checks.ts';
 import { present } from '../src/base/assert.ts';
 import type { PartitionId, SessionId, SpaceId } from '../src/base/ids.ts';
 import { limits } from '../src/base/limits.ts';
 import type { ClusterMap } from '../src/core/cluster/cluster-map.ts';
+import { descendants } from '../src/core/cluster/lineage.ts';
 import { comparePlaces, type SpaceEvent } from '../src/core/partition/events/event-log.ts';
 import { matchesIn } from '../src/core/partition/job-history/block-search.ts';
 import type { SpaceHistory } from '../src/core/partition/job-history/space-history.ts';
@@ -64,6 +67,7 @@ interface Known {
   readonly events: Map<string, { readonly atMs: number; readonly text: string }>;
   /**
    * By tuple: its form when the events last left it ready; undefined if some events were missed.
+   * Splits move tuples, so an initial partition has this and `queued` for its descendants, too.
    */
   ready: Map<number, string> | undefined;
   /** The tuples that become ready without an event when old rules turn into definitions. */
@@ -101,6 +105,8 @@ export class Tap {
   readonly #followed = new Map<string, (partition: PartitionId, event: SpaceEvent) => void>();
   readonly #known: Map<PartitionId, Known> = new Map();
   readonly #names: Map<SpaceId, string> = new Map();
+  /** By tuple: its last event in the history. */
+  readonly #lastEvents = new Map<number, SpaceEvent>();
   readonly #listener: TapListener;
   readonly #eventBytesMax: number;
 
@@ -161,9 +167,15 @@ export class Tap {
    */
   compare(seen: Seen): void {
     for (const partition of seen.partitions) {
-      this.#compare(seen, partition);
+      if (partition <= seen.map.initialPartitions) this.#compare(seen, partition);
       if (!this.isBlind) this.#compareFinished(seen.stateOfPartition(partition));
     }
+  }
+
+  /** By the id of each tuple in the history: the partition that has its place in this map. */
+  homesIn(map: ClusterMap): Record<number, number> {
+    const events = [...this.#lastEvents.values()];
+    return Object.fromEntries(events.map((event) => [event.tuple.id, homeOf(map, event)]));
   }
 
   /** A history must have each end that the events show, once and in order (semantics 13.2). */
@@ -188,13 +200,16 @@ export class Tap {
   #compare(seen: Seen, partition: PartitionId): void {
     const { ready, queued } = this.#knownOf(partition);
     if (ready === undefined) return;
-    const state = seen.stateOfPartition(partition);
+    const states = descendants(seen.map.splits, partition).map(seen.stateOfPartition);
+    const names = [...this.#streams.keys(), ...this.#followed.keys()];
+    const ids = names.flatMap((name) => seen.map.space(name)?.id ?? []);
     let count = 0;
-    for (const name of [...this.#streams.keys(), ...this.#followed.keys()]) {
-      const id = seen.map.space(name)?.id;
-      if (id === undefined) continue;
+    for (const [id, state] of ids.flatMap((id) => states.map((state) => [id, state] as const))) {
       for (let row = state.tuples.oldestReady(id); row >= 0; row = state.tuples.nextReady(row)) {
         const stored = state.tuples.stored(row);
+        const slot = state.tuples.rows.slot(row);
+        if (homeOf(seen.map, { space: id, slot, tuple: stored }) !== state.partition)
+          this.#say(`tuple ${stored.id} does not belong into partition ${state.partition}`);
         if (queued.has(stored.id) && state.definitions.hasSpace(id)) continue;
         count += 1;
         const left = ready.get(stored.id);
@@ -270,7 +285,7 @@ export class Tap {
       if (!atStart && this.#eventBytesMax >= limits.eventBytesMax) {
         this.#say(`partition ${partition} removed events before they could be observed`);
       }
-      this.#lost(known, eventLog.cutPlace);
+      this.#lost(host.stateOfPartition(partition));
       return;
     }
     for (const event of events) this.#enter(host, partition, event);
@@ -293,7 +308,9 @@ export class Tap {
     const events = readEvents(eventLog, last, readMax, readBytesMax);
     if (events === 'compacted') {
       // A snapshot from the leader has skipped events, or they were removed.
-      if (comparePlaces(known.last, eventLog.cutPlace) < 0) this.#lost(known, eventLog.cutPlace);
+      const isNewChild = eventLog.cutPlace.revision === partition * countersPerPartition;
+      if (comparePlaces(known.last, eventLog.cutPlace) < 0 && !isNewChild)
+        this.#lost(host.stateOfPartition(partition));
       return this.#readReplica(host, partition, { last: eventLog.cutPlace, atStart });
     }
     for (const event of events) {
@@ -310,21 +327,22 @@ export class Tap {
   }
 
   /** Events were removed before the tap had read them. */
-  #lost(known: Known, cutPlace: EventPlace): void {
+  #lost({ partition, family, eventLog }: PartitionState): void {
     this.isBlind = true;
     this.#listener.eventsMissed();
-    known.last = cutPlace;
-    known.ready = undefined;
+    this.#knownOf(partition).last = eventLog.cutPlace;
+    this.#knownOf(family.root).ready = undefined;
   }
 
   /** Records an event that no replica has shown before. */
   #enter(host: PartitionHost, partition: PartitionId, event: SpaceEvent): void {
     const known = this.#knownOf(partition);
+    const { ready, queued } = this.#knownOf(host.stateOfPartition(partition).family.root);
     known.last = event.place;
     if (isHidden(event)) {
       const { id } = event.tuple;
       if (host.stateOfPartition(partition).tuples.rowOf(id) < 0 && event.space === 0)
-        known.ready?.delete(id);
+        ready?.delete(id);
       return;
     }
     if (event.kind === 'dead' || removes.has(event.kind)) known.ends.push(event);
@@ -333,14 +351,15 @@ export class Tap {
     const text = this.#textOf(host, partition, event);
     known.events.set(keyOf(event.place), { atMs: event.timestampMs, text });
     const { id, state } = event.tuple;
-    if (state === 'ready' && !removes.has(event.kind)) known.ready?.set(id, formOf(event.tuple));
-    else known.ready?.delete(id);
+    if (state === 'ready' && !removes.has(event.kind)) ready?.set(id, formOf(event.tuple));
+    else ready?.delete(id);
     const isLimited = this.hasOldVersions && json.tuple[0] === jobSpace.takeLimit?.tag;
-    if (state === 'queued' || (state === 'delayed' && isLimited)) known.queued.add(id);
-    else known.queued.delete(id);
+    if (state === 'queued' || (state === 'delayed' && isLimited)) queued.add(id);
+    else queued.delete(id);
     this.#followed.get(space)?.(partition, event);
     const stream = this.#streams.get(space);
     if (stream === undefined) return;
+    this.#lastEvents.set(id, event);
     this.#recorder.event(stream, 'observer', json);
     // The partition knew the session at the hand-over. After a jump of the clock it may already
     // have forgotten its end.
@@ -362,6 +381,16 @@ export class Tap {
   #say(message: string): void {
     this.violations.push({ checker: 'replay', message, operations: [] });
   }
+}
+
+/** The partition that has the place of a tuple in this map. The tuple may have ended in an ancestor. */
+export function homeOf(
+  map: ClusterMap,
+  { space, slot, tuple: { bytes } }: Pick<SpaceEvent, 'space' | 'slot' | 'tuple'>,
+): number {
+  const routing = routingOf(present(map.spaceById(space), 'the space of a tuple exists'));
+  const layout = new Layout({ id: space, routing }, map.initialPartitions, map.splits);
+  return layout.partitionOfTuple(slot, bytes, new FieldOffsets().scan(bytes));
 }
 
 /** Identifies the end of a job, with the kind of its event. */

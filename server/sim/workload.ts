@@ -79,6 +79,14 @@ export function spaceSettingsOf(
   return { rules, like, tupleBytesMax: 65_536, failuresMax, quotas };
 }
 
+/** In a run with keys, tags that a rule of an older version would spread only stay together, so that they can split. */
+export function settingsIn(run: { readonly hasKeys?: boolean }, settings: SpaceSettings): SpaceSettings {
+  const tagGroups = settings.rules.flatMap(({ tag, moreTags = [] }) =>
+    moreTags.length === 0 ? [] : { tags: [tag, ...moreTags] },
+  );
+  return run.hasKeys ? { ...settings, rules: [], tagGroups } : settings;
+}
+
 const tags = ['job', 'lock', 'res'] as const;
 const keysCount = 4;
 

@@ -51,9 +51,11 @@ export const cursors: Checker = {
       if (hasJumped) continue;
       const from = caughtUpAt(history, stream);
       if (from === undefined) continue;
-      const missed = [...committed.values()].map((events) =>
-        bytesBetween(events, from, operation.completed),
-      );
+      const all = [...committed.values()].flat();
+      const missed = [...new Set(all.map(({ event }) => event.partition))].map((partition) => {
+        const events = all.filter(({ event }) => event.partition === partition);
+        return bytesBetween(events, from, operation.completed);
+      });
       const most = Math.max(...missed);
       if (most > eventBytesMax / 2) continue;
       const message = `a cursor was rejected after ${most} of ${eventBytesMax} bytes of events`;

@@ -6,7 +6,7 @@
 import type { TupleState } from '../../src/schema/gen/results.ts';
 import { heldKeyOf, isTake, mayBeHeldBack } from './held-back.ts';
 import type { Checker, EventKindJson, History, Operation, Violation } from './history.ts';
-import { handOverOf, receivedBy, waiting } from './history.ts';
+import { handOverOf, homeOf, receivedBy, waiting } from './history.ts';
 import { type Interval, instantsOf, type Line, mayHaveState, timelineOf } from './timeline.ts';
 import { matches, type TemplateJson, uniqueOf } from './values.ts';
 
@@ -165,7 +165,7 @@ function reappeared(history: History, violations: Violation[]): void {
     for (const operation of history.operations) {
       if (!waiting.has(operation.operation)) continue;
       for (const found of operation.result.found ?? []) {
-        if (found.partition !== line.partition) continue;
+        if (homeOf(history, found) !== line.partition) continue;
         for (const [interval, since] of hidden) {
           if (interval.id !== found.id || interval.tupleRevision !== found.revision) continue;
           if (interval.deliveries !== found.deliveries || operation.invoked <= since) continue;
@@ -218,7 +218,7 @@ function wroteIfAbsent(
 ): void {
   const { tuple, absent, space } = operation.arguments;
   const { written } = operation.result;
-  const line = timelineOf(history).lines.get(written?.partition ?? 0);
+  const line = timelineOf(history).lines.get(written ? homeOf(history, written) : 0);
   const unique = uniqueOf(tuple ?? []);
   const own = line?.intervals.find((each) => uniqueOf(each.tuple) === unique);
   if (line === undefined || own === undefined || absent === undefined) return;

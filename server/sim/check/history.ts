@@ -147,6 +147,11 @@ export interface SpaceJson {
   readonly takeLimit?: TakeLimitJson | undefined;
 }
 
+export interface SplitJson {
+  readonly parent: number;
+  readonly child: number;
+}
+
 /** One line. */
 export type Line =
   | {
@@ -212,6 +217,12 @@ export type Line =
       readonly time: number;
       readonly process?: string;
       readonly forMs?: number;
+    }
+  | {
+      readonly kind: 'layout';
+      readonly time: number;
+      readonly splits: readonly SplitJson[];
+      readonly homes: Readonly<Record<number, number>>;
     }
   | { readonly kind: 'quiet'; readonly time: number };
 
@@ -295,9 +306,12 @@ export interface History {
   readonly given: ReadonlyMap<string, Given>;
   /** Undefined if the history stops before the system was at rest. */
   readonly quietAt: number | undefined;
+  readonly splits: readonly SplitJson[];
+  /** By tuple: the partition that has its place after all splits. Empty without splits. */
+  readonly homes: Readonly<Record<number, number>>;
   /**
    * By partition: the events that the observers saw, in order of revision. Undefined without an
-   * observer.
+   * observer. A child begins with the events that its keys have had in its ancestors, as if it had always existed.
    */
   readonly committed: ReadonlyMap<number, readonly Committed[]> | undefined;
 }
@@ -348,6 +362,8 @@ interface Building {
   readonly killed: Set<string>;
   readonly given: Map<string, Given>;
   quietAt: number | undefined;
+  splits: History['splits'];
+  homes: History['homes'];
 }
 
 /** Parses a history. Throws if the lines contradict the format. */
@@ -367,10 +383,12 @@ export function historyOf(lines: Iterable<Line>): History {
     killed: new Set(),
     given: new Map(),
     quietAt: undefined,
+    splits: [],
+    homes: {},
   };
   for (const line of lines) add(building, line);
   const streams = [...building.streams.values()];
-  return { ...building, streams, committed: committedOf(streams) };
+  return { ...building, streams, committed: committedOf(building, streams) };
 }
 
 function add(building: Building, line: Line): void {
@@ -408,6 +426,10 @@ function add(building: Building, line: Line): void {
       return;
     case 'fault':
       building.faults.push(line);
+      return;
+    case 'layout':
+      building.splits = line.splits;
+      building.homes = line.homes;
       return;
     case 'quiet':
       building.quietAt = line.time;
@@ -475,14 +497,29 @@ export function comparePlaces(
   return left.revision - right.revision || left.position - right.position;
 }
 
-function committedOf(streams: readonly Stream[]): History['committed'] {
+/** The partition under which `committed` has the events of a tuple. */
+export function homeOf(
+  { homes }: Pick<History, 'homes'>,
+  { id, partition }: Pick<FoundJson, 'id' | 'partition'>,
+): number {
+  return homes[id] ?? partition;
+}
+
+/** A partition, followed by its parent and further ancestors. */
+export function lineOf(history: History, partition: number): readonly number[] {
+  const split = history.splits.find(({ child }) => child === partition);
+  return [partition, ...(split === undefined ? [] : lineOf(history, split.parent))];
+}
+
+function committedOf(history: Pick<History, 'homes'>, streams: readonly Stream[]): History['committed'] {
   const observers = streams.filter((stream) => stream.operation.arguments.observer === true);
   if (observers.length === 0) return undefined;
   const byPartition = new Map<number, SeenEvent[]>();
   for (const observer of observers) {
     for (const seen of observer.events) {
-      const list = byPartition.get(seen.event.partition);
-      if (list === undefined) byPartition.set(seen.event.partition, [seen]);
+      const home = homeOf(history, seen.event);
+      const list = byPartition.get(home);
+      if (list === undefined) byPartition.set(home, [seen]);
       else list.push(seen);
     }
   }
@@ -540,7 +577,7 @@ export function withoutSpace(history: History, name: string): History {
   const isOther = ({ arguments: { space } }: Operation): boolean => space !== name;
   const streams = history.streams.filter(({ operation }) => isOther(operation));
   const operations = history.operations.filter(isOther);
-  return { ...history, operations, streams, committed: committedOf(streams) };
+  return { ...history, operations, streams, committed: committedOf(history, streams) };
 }
 
 /** Whether the clock of a partition was set. Its timers then move without an event (semantics 4.33). */

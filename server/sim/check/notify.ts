@@ -8,6 +8,7 @@ import {
   comparePlaces,
   type EventJson,
   type History,
+  homeOf,
   type Stream,
   type Violation,
 } from './history.ts';
@@ -50,10 +51,26 @@ class StreamCheck {
 
   run(): readonly Violation[] {
     const seen = this.#seenByPartition();
-    for (const [partition, committed] of this.#history.committed ?? []) {
+    const all = [...(this.#history.committed?.values() ?? [])].flat();
+    all.sort((one, other) => comparePlaces(one.event, other.event));
+    for (const partition of new Set(all.map(({ event }) => event.partition))) {
+      const committed = all.filter(({ event }) => event.partition === partition);
       this.#partition(committed, seen.get(partition) ?? []);
     }
+    this.#checkOrder();
     return this.violations;
+  }
+
+  /** The events of a key keep their order when it moves to a child, whose revisions are higher. */
+  #checkOrder(): void {
+    const last = new Map<number, EventJson>();
+    for (const { event } of this.#stream.events) {
+      const home = homeOf(this.#history, event);
+      const before = last.get(home);
+      if (before !== undefined && before.partition > event.partition)
+        this.#say(`${placeOf(event)} was sent after ${placeOf(before)}`);
+      last.set(home, event);
+    }
   }
 
   #seenByPartition(): Map<number, EventJson[]> {

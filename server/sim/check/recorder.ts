@@ -6,6 +6,7 @@ import type {
   Line,
   OutcomeJson,
   ResultJson,
+  SplitJson,
   Stop,
 } from './history.ts';
 
@@ -89,6 +90,12 @@ export class Recorder {
 
   fault(fault: string, what: { readonly process?: string; readonly forMs?: number } = {}): void {
     this.#write({ kind: 'fault', fault, time: this.#nowNs(), ...what });
+  }
+
+  /** Call it at the end of a run with splits. */
+  layout(splits: readonly SplitJson[], homes: Readonly<Record<number, number>>): void {
+    const own = splits.map(({ parent, child }) => ({ parent, child }));
+    this.#write({ kind: 'layout', time: this.#nowNs(), splits: own, homes });
   }
 
   quiet(): void {

@@ -10,6 +10,7 @@ import {
   type EventKindJson,
   type History,
   hasSetClock,
+  homeOf,
   type Operation,
   receivedBy,
   tokenOf,
@@ -364,7 +365,8 @@ class Bounds {
     if (name !== 'read' && name !== 'read-many' && name !== 'read-each') return;
     const spans = new Map<number, { from: number; to: number }>();
     for (const found of operation.result.found ?? []) {
-      const line = this.#timeline.lines.get(found.partition);
+      const home = homeOf(this.#history, found);
+      const line = this.#timeline.lines.get(home);
       const intervals = line?.intervals.filter(
         (each) =>
           each.id === found.id &&
@@ -386,10 +388,10 @@ class Bounds {
       }
       // A list is read over time.
       if (name === 'read-each') continue;
-      const span = spans.get(found.partition) ?? { from: -1, to: Number.POSITIVE_INFINITY };
+      const span = spans.get(home) ?? { from: -1, to: Number.POSITIVE_INFINITY };
       span.from = Math.max(span.from, interval.from);
       span.to = Math.min(span.to, visibleUntil(line, interval));
-      spans.set(found.partition, span);
+      spans.set(home, span);
     }
     for (const [partition, span] of spans) {
       const line = this.#timeline.lines.get(partition);

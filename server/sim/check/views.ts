@@ -8,6 +8,8 @@ import {
   comparePlaces,
   type EventJson,
   type History,
+  homeOf,
+  lineOf,
   type Stop,
   type Stream,
   type Violation,
@@ -56,15 +58,22 @@ class ViewCheck {
     for (const stop of this.#stream.stops) {
       for (const { event } of this.#stream.events.slice(at, stop.events)) this.#see(event);
       at = stop.events;
-      for (const place of stop.places) this.#compare(place);
+      for (const partition of new Set([...this.#committed.keys(), ...this.#view.keys()])) {
+        // Before the stream has reached a split, the keys of the child are still in an ancestor.
+        const [place] = lineOf(this.#history, partition).flatMap((each) =>
+          stop.places.filter((its) => its.partition === each),
+        );
+        if (place !== undefined) this.#compare({ ...place, partition });
+      }
       if (this.violations.length > 0) break;
     }
     return this.violations;
   }
 
   #see(event: EventJson): void {
-    const tuples = this.#view.get(event.partition) ?? new Map();
-    this.#view.set(event.partition, tuples);
+    const home = homeOf(this.#history, event);
+    const tuples = this.#view.get(home) ?? new Map();
+    this.#view.set(home, tuples);
     if (event.kind === 'WRITTEN' && tuples.has(event.id)) this.#say(`${event.id} came twice`);
     apply(tuples, this.#stream, event);
   }

@@ -1,6 +1,7 @@
 /** Snapshots of the whole cluster during the run, each restored and checked. */
 import type { LogIndex, PartitionId, SpaceId } from '../../src/base/ids.ts';
 import { restoredIdsSkipped } from '../../src/base/limits.ts';
+import { partitionIds } from '../../src/core/cluster/partition-ids.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import { RestoredState } from '../../src/core/partition/snapshot/restored-state.ts';
 import { TupleReader } from '../../src/core/partition/tuples/tuple-reader.ts';
@@ -29,21 +30,18 @@ export class Backups {
   readonly random: Prng;
   readonly #cluster: MeshCluster;
   readonly #record: RunRecord;
-  readonly #partitions: readonly PartitionId[];
   readonly #nowNs: () => number;
 
   constructor(place: {
     readonly random: Prng;
     readonly cluster: MeshCluster;
     readonly record: RunRecord;
-    readonly partitions: readonly PartitionId[];
     /** The clock of the history. */
     readonly nowNs: () => number;
   }) {
     this.random = place.random;
     this.#cluster = place.cluster;
     this.#record = place.record;
-    this.#partitions = place.partitions;
     this.#nowNs = place.nowNs;
   }
 
@@ -74,7 +72,7 @@ export class Backups {
     snapshot: ClusterSnapshot,
   ): Promise<ReadonlyMap<PartitionId, PartitionState> | undefined> {
     const restored = new Map<PartitionId, PartitionState>();
-    for (const partition of this.#partitions) {
+    for (const partition of partitionIds(snapshot.nodes.length)) {
       const state = await this.#restored(snapshot, partition);
       if (state === undefined) return undefined;
       restored.set(partition, state);
@@ -162,11 +160,11 @@ function checkOutboxMessages(
  */
 function deliverAll(spaces: ReadonlyMap<PartitionId, PartitionState>): number {
   let count = 0;
-  for (const [from, { outbox }] of spaces) {
-    for (const to of outbox.receivers()) {
-      const state = spaces.get(to);
+  // A child comes after its parent, so it also gets what that one forwards.
+  for (const [to, state] of spaces) {
+    for (const [from, { outbox }] of spaces) {
       const outboxMessages = outbox.to(to);
-      if (state === undefined) continue;
+      if (outboxMessages.length === 0) continue;
       const { level, timestampMs, appliedIndex } = state;
       const command = { kind: 'deliver', from, outboxMessages } as const;
       state.apply((appliedIndex + 1) as LogIndex, { level, timestampMs, command });

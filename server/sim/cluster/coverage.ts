@@ -1,6 +1,7 @@
 /** The coverage that the runs of the cluster world must reach. */
 import type { Coverage } from '../coverage.ts';
 import { clusterCoverage } from '../partition/coverage.ts';
+import { splitPaths } from './splits.ts';
 
 /**
  * Paths that are impossible here: a connection repeats nothing, and late messages are from the
@@ -66,7 +67,7 @@ const paths: readonly string[] = [
 export const meshCoverage: Coverage = {
   ...clusterCoverage,
   faults: [...clusterCoverage.faults, ...faults].filter((name) => !notOverLinks.includes(name)),
-  paths: [...clusterCoverage.paths, ...byOperators, ...paths].filter(
+  paths: [...clusterCoverage.paths, ...byOperators, ...paths, ...splitPaths].filter(
     (name) => !notOverLinks.includes(name) && !notByOperators.includes(name),
   ),
 };

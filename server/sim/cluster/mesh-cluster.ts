@@ -18,7 +18,7 @@ import { SplitDriver } from '../../src/node/placement/split-driver.ts';
 import { handOverAll } from '../../src/node/placement/transfer-leaderships.ts';
 import { DroppedSpaces } from '../../src/node/router/dropped-spaces.ts';
 import type { Partitions } from '../../src/node/router/router.ts';
-import type { GroupPlacement } from '../../src/schema/gen/map.ts';
+import type { GroupPlacement, MapCommand } from '../../src/schema/gen/map.ts';
 import { Cluster, type ClusterParts } from '../partition/cluster.ts';
 import type { ClusterNode } from '../partition/cluster-node.ts';
 import { SimLinks } from './sim-links.ts';
@@ -353,7 +353,7 @@ export class MeshCluster extends Cluster {
     });
     const change: typeof mesh.change = (command, answer) => {
       mesh.change(command, (outcome) => {
-        if (outcome.kind !== 'rejected') this.#countPlaced(command.kind);
+        if (outcome.kind !== 'rejected') this.#countPlaced(command);
         answer(outcome);
       });
     };
@@ -366,6 +366,9 @@ export class MeshCluster extends Cluster {
       onMade: (partition, replica) => {
         record.note(`made ${partition}/${replica} at ${node.id}`);
         record.count('a replica was added');
+        const places = host.map.cluster.placement(partition)?.replicas;
+        if (places?.find((place) => place.replica === replica)?.role === 'voter')
+          record.count('a replica has missed a split');
       },
       onBuried: (partition, replica) => {
         record.note(`buried ${partition}/${replica} at ${node.id}`);
@@ -412,8 +415,10 @@ export class MeshCluster extends Cluster {
     );
   }
 
-  #countPlaced(kind: string): void {
+  #countPlaced(command: MapCommand): void {
     const { record } = this.#parts;
+    const { kind } = command;
+    if (kind === 'end-split' && !command.split) record.count('a partition has rejected a split');
     if (kind === 'begin-move' || kind === 'begin-pair') record.count('a move began');
     if (kind === 'placed') record.count('a move was reported');
   }

@@ -62,6 +62,8 @@ export class Operators implements Changes {
     readonly initialMembers: number;
     readonly machines: readonly string[];
     readonly replicaCount: number;
+    /** Whether all nodes support the newest level, and keep it. */
+    readonly isNewest: boolean;
     /** Whether the cluster waits longer for a lost node than a run lasts. */
     readonly isPatient: boolean;
     /** Starts a node that has joined. */
@@ -81,7 +83,7 @@ export class Operators implements Changes {
       record: options.record,
       random: options.random.fork('versions'),
       all: options.cluster.nodes,
-      isNewest: options.machines.length > 0,
+      isNewest: options.isNewest,
       nodes: () => options.cluster.nodes.filter((node) => !this.isOver(node)),
       change: (command, done) => this.#place(command, done),
       boot: options.boot,

@@ -28,6 +28,8 @@ export interface ClusterNodeOptions {
   /** Whether a node with an empty disk bootstraps a cluster or joins one. */
   readonly ifEmpty: 'bootstrap' | 'join';
   readonly partitions: number;
+  /** How many partitions splits can add. Default: none. */
+  readonly splitsMax?: number;
   /** The backup that the node restores. */
   readonly restore?: Restore;
   readonly raft: Partial<RaftOptions>;
@@ -155,7 +157,8 @@ export class ClusterNode {
   partitionsHere(): PartitionId[] {
     const host = this.#host;
     const ids: PartitionId[] = [];
-    for (let id = 1; id <= this.#options.partitions; id += 1) {
+    // A replica can be newer than the node's map.
+    for (let id = 1; id <= this.#options.partitions + (this.#options.splitsMax ?? 0); id += 1) {
       if (host?.replicaOf(id as PartitionId) !== undefined) ids.push(id as PartitionId);
     }
     return ids;

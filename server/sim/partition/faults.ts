@@ -26,6 +26,16 @@ export function inflict(world: ClusterWorld): void {
   }
 }
 
+/** Causes a fault of one node, or of its disk or links. */
+export function strikeNode(world: ClusterWorld, node: ClusterNode): void {
+  const { random, machines } = world;
+  const choice = random.below(10);
+  if (choice < 3) crashOne(world, node);
+  else if (choice < 5) machines.crashBeforeSync(node, random.between(5, 4_000));
+  else if (choice < 6) machines.stop(node, random.between(5, 2_000));
+  else random.pick([isolate, isolate, pause, fullDisk, hangDisk])(world, node);
+}
+
 function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
   switch (kind) {
     case 'crash':
@@ -44,7 +54,7 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
       stopMachine(world);
       return;
     case 'pause-node':
-      pause(world);
+      pause(world, world.cluster.pickAlive());
       return;
     case 'split':
       split(world);
@@ -57,7 +67,7 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
       cutOneWay(world, 2 * world.settings.base.leaseMs);
       return;
     case 'isolate leader':
-      isolate(world);
+      isolate(world, leaderOfSome(world)?.node);
       return;
     case 'isolate leader with its clients':
       isolateWithClients(world);
@@ -78,7 +88,7 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
       slowDisk(world);
       return;
     case 'hang-disk':
-      hangDisk(world);
+      hangDisk(world, anyOrLeader(world));
       return;
     case 'damage-file':
       damageFile(world);
@@ -87,7 +97,7 @@ function strike(world: ClusterWorld, kind: ClusterFaultKind): void {
       world.changeSpaces();
       return;
     case 'full-disk':
-      fullDisk(world);
+      fullDisk(world, world.cluster.pickAlive());
       return;
     case 'disk-error':
       failDisk(world);
@@ -187,7 +197,7 @@ function crashOne(world: ClusterWorld, node: ClusterNode | undefined): void {
 
 function crashBeforeSync(world: ClusterWorld): void {
   const { random } = world;
-  const node = random.chance(1, 2) ? world.cluster.pickAlive() : leaderOfSome(world)?.node;
+  const node = anyOrLeader(world);
   if (node !== undefined) world.machines.crashBeforeSync(node, random.between(5, 4_000));
 }
 
@@ -198,7 +208,7 @@ function killGateway({ cluster, machines, random }: ClusterWorld): void {
 
 function stopOne(world: ClusterWorld): void {
   const { random } = world;
-  const node = random.chance(1, 2) ? world.cluster.pickAlive() : leaderOfSome(world)?.node;
+  const node = anyOrLeader(world);
   if (node !== undefined) world.machines.stop(node, random.between(5, 2_000));
 }
 
@@ -218,9 +228,8 @@ function stopMachine({ random, record, settings, cluster, machines }: ClusterWor
 }
 
 /** Up to five election timeouts. */
-function pause(world: ClusterWorld): void {
+function pause(world: ClusterWorld, node: ClusterNode | undefined): void {
   const { random, record } = world;
-  const node = world.cluster.pickAlive();
   if (node === undefined) return;
   const forMs = random.between(20, random.pick([400, 2_000, 5 * electionMs]));
   world.machines.pause(node, forMs);
@@ -253,15 +262,14 @@ function cutOneWay(world: ClusterWorld, forMs: number): void {
   record.fault('link cut one way', forMs + 6_000);
 }
 
-function isolate(world: ClusterWorld): void {
+function isolate(world: ClusterWorld, node: ClusterNode | undefined): void {
   const { random, record, cluster, wires } = world;
-  const leader = leaderOfSome(world);
-  if (leader === undefined) return;
+  if (node === undefined) return;
   const forMs = random.between(500, 5 * electionMs);
   for (const other of cluster.nodes) {
-    if (other === leader.node) continue;
-    wires.cut(leader.node.id, other.id, forMs);
-    if (random.chance(2, 3)) wires.cut(other.id, leader.node.id, forMs);
+    if (other === node) continue;
+    wires.cut(node.id, other.id, forMs);
+    if (random.chance(2, 3)) wires.cut(other.id, node.id, forMs);
   }
   record.fault('leader isolated', forMs + 6_000);
 }
@@ -352,9 +360,8 @@ function slowDisk(world: ClusterWorld): void {
 }
 
 /** Both shorter and longer than the time after which a leader transfers its leadership. */
-function hangDisk(world: ClusterWorld): void {
+function hangDisk(world: ClusterWorld, node: ClusterNode | undefined): void {
   const { random, record } = world;
-  const node = random.chance(1, 2) ? world.cluster.pickAlive() : leaderOfSome(world)?.node;
   if (node === undefined) return;
   const forMs = random.between(200, 40 * raftTickMs);
   node.disk.hang();
@@ -362,9 +369,8 @@ function hangDisk(world: ClusterWorld): void {
   world.after(forMs, () => node.disk.answer());
 }
 
-function fullDisk(world: ClusterWorld): void {
+function fullDisk(world: ClusterWorld, node: ClusterNode | undefined): void {
   const { random, record } = world;
-  const node = world.cluster.pickAlive();
   if (node === undefined || Number.isFinite(node.disk.capacityBytes)) return;
   const forMs = random.between(200, 4_000);
   node.disk.capacityBytes = node.disk.usedBytes() + random.below(4_096);
@@ -374,11 +380,15 @@ function fullDisk(world: ClusterWorld): void {
   });
 }
 
+function anyOrLeader(world: ClusterWorld): ClusterNode | undefined {
+  return world.random.chance(1, 2) ? world.cluster.pickAlive() : leaderOfSome(world)?.node;
+}
+
 function leaderOfSome(
   world: ClusterWorld,
 ): { readonly node: ClusterNode; readonly partition: PartitionId } | undefined {
-  const { random, settings, cluster } = world;
-  const partition = random.between(1, settings.partitions) as PartitionId;
+  const { random, partitions, cluster } = world;
+  const partition = random.between(1, partitions.length) as PartitionId;
   const node = cluster.leaderOf(partition);
   return node === undefined ? undefined : { node, partition };
 }

@@ -139,7 +139,7 @@ export class Machines {
 
   /** Creates a machine without starting it. */
   add(id: number): void {
-    const { base, partitions, raft } = this.#settings;
+    const { base, partitions, splitsMax, raft } = this.#settings;
     const random = new Prng(base.seed, `node/${id}`);
     const node: ClusterNode = new ClusterNode({
       id,
@@ -154,6 +154,7 @@ export class Machines {
       ifEmpty:
         this.#meshes !== undefined && id > this.#settings.initialMembers ? 'join' : 'bootstrap',
       partitions,
+      splitsMax,
       raft,
       snapshotTailBytes: base.snapshotTailBytes,
       spilling: spillingOf(base.seed),

@@ -74,6 +74,11 @@ export interface ClusterSettings {
   readonly backupEveryMs: number;
   /** Whether the clients of `../shop` run, too. */
   readonly hasShop: boolean;
+  /** The most splits of a run, and the average time between two attempts. */
+  readonly splitsMax: number;
+  readonly splitEveryMs: number;
+  /** Whether tags have definitions with keys instead of the rules of older versions, so that they can split. */
+  readonly hasKeys: boolean;
   readonly faultEveryMs: number;
   readonly faults: Readonly<Record<ClusterFaultKind, number>>;
 }
@@ -83,7 +88,7 @@ export interface ClusterSettings {
  * leaders fail. `reads`: reads of many tuples wait while partitions have no leader. `transfers`: so
  * do transfers between accounts of several partitions. `backups`: one snapshot of the cluster after the
  * other, over slow links. `machines`: as `moves`, with several nodes on a machine. `shop`: hardly any other
- * clients, while leaders fail and replicas move.
+ * clients, while leaders fail and replicas move. `splits`: partitions split all the time.
  */
 export const clusterProfiles = [
   'moves',
@@ -92,6 +97,7 @@ export const clusterProfiles = [
   'backups',
   'machines',
   'shop',
+  'splits',
 ] as const;
 /** The name of a profile. */
 export type ClusterProfile = (typeof clusterProfiles)[number];
@@ -101,6 +107,10 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
   const { base } = settings;
   const none = Object.fromEntries(clusterFaultKinds.map((kind) => [kind, 0]));
   const faults = { ...(none as ClusterSettings['faults']), 'crash-leader': 6, 'isolate leader': 4 };
+  if (profile === 'splits') {
+    const calmer = { ...base, clients: 2, lanes: 3, thinkMsMax: 200, workMs: 15_000 };
+    return { ...settings, base: { ...calmer, operations: 2_000 }, faultEveryMs: 1_500 };
+  }
   if (profile === 'machines') return onMachines(focused(settings, 'moves'));
   if (profile === 'moves') {
     // Few crashes, because a removed replica is deleted only after a time without them.
@@ -171,6 +181,13 @@ function onMachines(settings: ClusterSettings): ClusterSettings {
   };
 }
 
+/** Lets partitions split. That needs the newest level, as the shop does. */
+function withSplits(settings: ClusterSettings, splitsMax: number): ClusterSettings {
+  const random = new Prng(settings.base.seed, 'has-splits');
+  const splitEveryMs = random.pick([150, 400]);
+  return { ...settings, splitsMax, splitEveryMs, hasKeys: random.chance(3, 4), hasShop: true };
+}
+
 /** Draws the settings of a seed. */
 export function clusterSettingsOf(seed: number, profile?: ClusterProfile): ClusterSettings {
   const settings = mixedSettingsOf(seed);
@@ -222,6 +239,9 @@ function mixedSettingsOf(seed: number): ClusterSettings {
     },
     backupEveryMs: 0,
     hasShop: hasShop(seed),
+    splitsMax: 0,
+    splitEveryMs: 0,
+    hasKeys: false,
     faultEveryMs: random.pick([300, 700, 1_500]),
     faults: {
       crash: often(2, 6),
@@ -266,7 +286,7 @@ export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterS
   const initialMembers = random.pick([1, 2, 3, 3, 3, 3, 4, 5]);
   const mixed: ClusterSettings = {
     ...settings,
-    // The shop needs the newest level, which only clusters with named machines keep.
+    // The shop needs the newest level, which only clusters with named machines or splits keep.
     hasShop: false,
     initialMembers,
     nodes: initialMembers + random.pick([1, 2, 3]),
@@ -287,6 +307,8 @@ export function meshSettingsOf(seed: number, profile?: ClusterProfile): ClusterS
     },
   };
   if (profile === 'shop') return onMachines(focused(mixed, profile));
+  if (profile === 'splits') return withSplits(focused(mixed, profile), 20);
   if (profile !== undefined) return focused(mixed, profile);
-  return random.chance(1, 4) ? onMachines(mixed) : mixed;
+  if (!random.chance(1, 4)) return mixed;
+  return random.chance(1, 2) ? withSplits(onMachines(mixed), 6) : onMachines(mixed);
 }

@@ -9,6 +9,7 @@ import { judgePlacement } from '../cluster/judge-placement.ts';
 import { MeshCluster } from '../cluster/mesh-cluster.ts';
 import { Operators } from '../cluster/operators.ts';
 import { SideSpaces } from '../cluster/side-spaces.ts';
+import { Splits } from '../cluster/splits.ts';
 import { Crowd } from '../crowd.ts';
 import { SimNetwork } from '../network.ts';
 import { drainOutboxes } from '../outboxes.ts';
@@ -18,7 +19,7 @@ import { Shop } from '../shop/shop.ts';
 import { noSpilling, spillingOf } from '../spilling.ts';
 import { Tap } from '../tap.ts';
 import { PathWatch } from '../watch.ts';
-import { allSpaces, spaceSettingsOf } from '../workload.ts';
+import { allSpaces, bankSpace, settingsIn, spaceSettingsOf } from '../workload.ts';
 import type { Changes } from './changes.ts';
 import { Cluster } from './cluster.ts';
 import type { ClusterNode } from './cluster-node.ts';
@@ -54,6 +55,7 @@ interface Meshed {
   readonly operators: Operators;
   readonly spaces: SideSpaces;
   readonly backups: Backups;
+  readonly splits: Splits;
 }
 
 /** Options of a run. */
@@ -79,7 +81,6 @@ export class ClusterWorld {
   readonly #scheduler: Scheduler;
   readonly #tap: Tap;
   readonly #watch: PathWatch;
-  readonly #partitions: readonly PartitionId[];
   readonly #gateways: Gateways;
   readonly #taps: ReplicaTaps;
   readonly #servers = new Map<PartitionId, { readonly node: ClusterNode; readonly life: number }>();
@@ -91,7 +92,6 @@ export class ClusterWorld {
     this.#scheduler = new Scheduler(seed);
     this.random = new Prng(seed, 'cluster-world');
     this.record = new RunRecord(listeners, () => this.#scheduler.nowUs * 1000);
-    this.#partitions = partitionIds(settings.partitions);
     this.network = new SimNetwork(
       this.#scheduler,
       new Prng(seed, 'network'),
@@ -123,6 +123,8 @@ export class ClusterWorld {
     const meshes = fabric === 'mesh' ? new MeshCluster({ ...settings, ...parts }) : undefined;
     this.cluster = meshes ?? new Cluster(parts);
     this.cluster.onEpoch = (partition, epoch) => {
+      // The tap must see the first event of a child in time.
+      if (partition > settings.partitions) for (const node of cluster.nodes) this.#taps.poll(node);
       if (this.#servesStill(partition)) record.count('a leadership ended without a crash');
       record.note(`epoch ${partition} ${epoch}`);
       record.count('a leadership began');
@@ -183,7 +185,7 @@ export class ClusterWorld {
 
   /** Nodes with meshes, and their operators. */
   #operated(cluster: MeshCluster, seed: number): Meshed {
-    const { initialMembers, machines, replicaCount, replaceAfterMs } = this.settings;
+    const { initialMembers, machines, replicaCount, replaceAfterMs, splitsMax } = this.settings;
     const { record } = this;
     for (const node of this.#initialMembers) {
       cluster.tell(
@@ -202,6 +204,7 @@ export class ClusterWorld {
         initialMembers,
         machines,
         replicaCount,
+        isNewest: machines.length > 0 || splitsMax > 0,
         isPatient: replaceAfterMs > settleMs / 2,
         boot,
       }),
@@ -209,10 +212,10 @@ export class ClusterWorld {
       backups: new Backups({
         cluster,
         record,
-        partitions: this.#partitions,
         random: new Prng(seed, 'backups'),
         nowNs: () => this.#scheduler.nowUs * 1000,
       }),
+      splits: new Splits(this, cluster, () => this.#gateways.all),
     };
   }
 
@@ -225,6 +228,7 @@ export class ClusterWorld {
       gateways: () => this.#gateways.all,
       leaderOf: (group) => this.cluster.leaderOf(group as GroupId)?.host,
       seen: () => this.#seen(),
+      hasKeys: this.settings.hasKeys,
     });
   }
 
@@ -235,7 +239,7 @@ export class ClusterWorld {
       scheduler: this.#scheduler,
       random,
       initialMembers: this.settings.initialMembers,
-      partitions: this.#partitions,
+      partitions: this.partitions,
     });
   }
 
@@ -255,6 +259,17 @@ export class ClusterWorld {
 
   get #isMeshed(): boolean {
     return this.cluster instanceof MeshCluster;
+  }
+
+  /** The partitions in the newest map of a running node. */
+  get partitions(): readonly PartitionId[] {
+    const counts = this.cluster.nodes.map(({ host }) => host?.map.cluster.partitions ?? 0);
+    return partitionIds(Math.max(this.settings.partitions, ...counts));
+  }
+
+  /** False from the quiet phase on. */
+  get isWorking(): boolean {
+    return this.#working;
   }
 
   get nowMs(): number {
@@ -313,6 +328,7 @@ export class ClusterWorld {
     this.#scheduleFault();
     this.#buryNowAndThen();
     this.#backUpNowAndThen();
+    if (this.settings.splitsMax > 0) this.#meshed?.splits.run();
     const untilUs = this.#scheduler.nowUs + base.workMs * 1000;
     const asked = (): number =>
       this.record.recorder.operations - this.#onlookers.operations - this.crowd.othersAsked;
@@ -329,7 +345,7 @@ export class ClusterWorld {
     this.#makeSpaces();
     const ready = (): boolean =>
       this.#initialMembers.every((node) => node.knowsSpaces) &&
-      this.#partitions.every((partition) => this.cluster.epochs.has(partition));
+      this.partitions.every((partition) => this.cluster.epochs.has(partition));
     const outcome = await this.#scheduler.run(endUs, () => ready() || this.record.hasFailed);
     const map = this.cluster.nodes[0]?.host?.map.cluster;
     if (outcome !== 'done' || map === undefined || this.record.hasFailed) return false;
@@ -347,7 +363,8 @@ export class ClusterWorld {
       if (host.map.cluster.space(name) !== undefined) continue;
       const { doneBlockBytes } =
         this.#meshed === undefined ? spillingOf(this.settings.base.seed) : noSpilling;
-      const settings = spaceSettingsOf(space, doneBlockBytes !== undefined);
+      const spread = spaceSettingsOf(space, doneBlockBytes !== undefined);
+      const settings = space === bankSpace ? settingsIn(this.settings, spread) : spread;
       host.map.change({ kind: 'create-space', name, settings }, () => undefined);
       break;
     }
@@ -356,6 +373,7 @@ export class ClusterWorld {
   }
 
   #afterEvent(): void {
+    this.#meshed?.splits.poll();
     if (this.#scheduler.eventsRun % verifyEvery !== 0) return;
     for (const node of this.cluster.nodes) this.#taps.poll(node);
     this.cluster.verify();
@@ -435,10 +453,11 @@ export class ClusterWorld {
       !this.membership.hasShrunk;
     const latestMs = isBound ? this.machines.latestWallMs() : undefined;
     const isLost = (node: ClusterNode): boolean => this.#meshed?.operators.isLost(node) === true;
-    judgeAtRest({ cluster, record, partitions: this.#partitions, latestMs, isLost });
+    judgeAtRest({ cluster, record, partitions: this.partitions, latestMs, isLost });
     if (this.#meshed === undefined) return;
     judgePlacement(this.#meshed.cluster, record, isLost);
     this.#meshed.spaces.judge();
+    this.#meshed.splits.judge();
   }
 
   /** Fills disks without any other fault; then all replicas catch up once more. */
@@ -446,14 +465,14 @@ export class ClusterWorld {
     const { cluster, record } = this;
     const random = new Prng(this.settings.base.seed, 'room');
     const scheduler = this.#scheduler;
-    await new RoomTrial({ cluster, record, scheduler, random, partitions: this.#partitions }).run();
+    await new RoomTrial({ cluster, record, scheduler, random, partitions: this.partitions }).run();
     await scheduler.run(scheduler.nowUs + settleMs * 1000, () => record.hasFailed);
   }
 
   #seen(): Seen | undefined {
     const map = this.cluster.leaderOf(0 as GroupId)?.host?.map.cluster;
     const spaces = new Map<PartitionId, PartitionState>();
-    for (const partition of this.#partitions) {
+    for (const partition of this.partitions) {
       const host = this.cluster.leaderOf(partition)?.host;
       if (host?.epochOf(partition) === undefined) return undefined;
       spaces.set(partition, host.stateOfPartition(partition));
@@ -461,7 +480,7 @@ export class ClusterWorld {
     if (map === undefined) return undefined;
     const stateOfPartition = (partition: PartitionId): PartitionState =>
       spaces.get(partition) as PartitionState;
-    return { map, partitions: this.#partitions, stateOfPartition };
+    return { map, partitions: this.partitions, stateOfPartition };
   }
 
   /** Time that an undisturbed call may take: some late messages and some syncs on three nodes. */

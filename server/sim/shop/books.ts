@@ -7,6 +7,7 @@ import type { StoredTuple } from '../../src/schema/gen/results.ts';
 
 /** A committed event. */
 export interface ShopEvent extends SpaceEvent {
+  readonly partition: PartitionId;
   readonly tag: string;
   readonly key: number;
   /** When the observer saw it, on the clock of `Books.now`. */
@@ -28,7 +29,8 @@ export interface Claimed {
 }
 
 export class Books {
-  readonly events: Map<PartitionId, ShopEvent[]> = new Map();
+  /** Of all partitions, as the observer saw them. So those of one key are in order, even if it moves. */
+  readonly events: ShopEvent[] = [];
   /** By the unique text of the tuple, whatever the outcome was. */
   readonly writes: Map<string, Written> = new Map();
   /** The unique texts of the jobs that were written without a delay. */
@@ -49,9 +51,7 @@ export class Books {
   }
 
   committed(partition: PartitionId, event: SpaceEvent): void {
-    const events = this.events.get(partition) ?? [];
-    this.events.set(partition, events);
-    events.push({ ...event, ...fieldsOf(event.tuple), seenAt: this.now() });
+    this.events.push({ ...event, partition, ...fieldsOf(event.tuple), seenAt: this.now() });
   }
 
   /** Undefined if the tuple is no copy. */

@@ -1,11 +1,12 @@
 /** The rules for the shop. They also count the paths that a run has reached. DESIGN.md lists them. */
-import { partitionOf, type SpaceId, type TupleId } from '../../src/base/ids.ts';
+import type { SpaceId, TupleId } from '../../src/base/ids.ts';
+import type { ClusterMap } from '../../src/core/cluster/cluster-map.ts';
 import type { PartitionState } from '../../src/core/partition/partition-state.ts';
 import type { Row } from '../../src/core/partition/tuples/rows.ts';
 import type { Original } from '../../src/schema/gen/log.ts';
 import type { StoredTuple } from '../../src/schema/gen/results.ts';
 import type { RunRecord } from '../run-record.ts';
-import { endText, finishedJobsIn } from '../tap.ts';
+import { endText, finishedJobsIn, homeOf } from '../tap.ts';
 import { type Books, type Claimed, fieldsOf, isRemoval, type ShopEvent } from './books.ts';
 import {
   atOnceMax,
@@ -22,6 +23,7 @@ export interface ShopAtRest {
   readonly books: Books;
   readonly options: ShopOptions;
   readonly record: Pick<RunRecord, 'say' | 'count'>;
+  readonly map: ClusterMap;
   readonly states: readonly PartitionState[];
   readonly space: SpaceId;
   /** False if events were removed before the observer read them. */
@@ -40,7 +42,7 @@ export function checkShop(shop: ShopAtRest): void {
   for (const state of shop.states) {
     checkWaiting(shop, state);
     checkOutcomes(shop, state);
-    const events = shop.books.events.get(state.partition) ?? [];
+    const events = shop.books.events.filter((event) => homeOf(shop.map, event) === state.partition);
     checkCompletions(shop, events);
     if (!shop.hasAllEvents) continue;
     checkDebouncing(shop, state, events);
@@ -265,11 +267,14 @@ function checkLimits({ record, options }: ShopAtRest, events: readonly ShopEvent
  * Semantics 7.11. The leader has chosen at some time between the call and its entry. No customer may have had
  * a ready order and fewer claims during all of that time.
  */
-function checkFairness({ books, record }: ShopAtRest, { askedAt, tuple }: Claimed): void {
+function checkFairness({ books, record, map }: ShopAtRest, { askedAt, tuple }: Claimed): void {
   const { tag, key } = fieldsOf(tuple);
   if (tag !== 'order') return;
-  const orders = (books.events.get(partitionOf(tuple.id)) ?? []).filter(
-    (event) => event.tag === tag && event.place.revision < tuple.revision,
+  const own = books.events.find((event) => event.tuple.id === tuple.id);
+  // After a split, only the customers of one partition share fairly.
+  const home = own && homeOf(map, own);
+  const orders = books.events.filter(
+    (event) => event.tag === tag && event.place.revision < tuple.revision && homeOf(map, event) === home,
   );
   const during = orders.filter(({ seenAt }) => seenAt > askedAt);
   const atCall = new Map(

@@ -40,7 +40,7 @@ export class KeyedBooks extends Books {
 }
 
 export function checkKeyed(books: KeyedBooks, record: Verdicts, setsClocks: boolean): void {
-  const events = [...books.events.values()].flat();
+  const { events } = books;
   const jobs = events.filter(({ tag }) => tag !== accountTag);
   checkClaims(books, record, jobs);
   if (!setsClocks) checkRates(books, record, jobs);

@@ -41,7 +41,8 @@ export class Keyed {
     const random = new Prng(place.seed, 'keyed');
     this.#random = random;
     this.#rates = {
-      total: random.pick([noLimit, { atOnce: 0, max: 12, perMs: 3_000 }]),
+      // A total limit keeps the tags from splitting.
+      total: place.hasKeys ? noLimit : random.pick([noLimit, { atOnce: 0, max: 12, perMs: 3_000 }]),
       perKey: random.pick([noLimit, { atOnce: 0, max: 3, perMs: 2_000 }]),
     };
     place.tap.follow(space.name, (partition, event) => this.#books.committed(partition, event));
@@ -90,6 +91,7 @@ export class Keyed {
     const random = this.#random;
     const { definitions } = this.#books;
     const isFair = random.chance(1, 2);
+    const totals = this.#place.hasKeys ? [0, 0, 0, 2] : [0, 1, 2, 3];
     const definition = {
       ...plainDefinition(jobTags, definitions.length + 1),
       key,
@@ -97,7 +99,7 @@ export class Keyed {
       isFair,
       weights: isFair && random.chance(1, 2) ? [{ key: '0', weight: 2 }] : [],
       priority: random.chance(1, 2) ? priority : undefined,
-      total: { ...this.#rates.total, atOnce: random.pick([0, 1, 2, 3]) },
+      total: { ...this.#rates.total, atOnce: random.pick(totals) },
       perKey: { ...this.#rates.perKey, atOnce: random.pick([0, 1, 2]) },
     };
     const asked = { definition, askedAt: this.#books.now(), setAt: Number.POSITIVE_INFINITY };

@@ -89,7 +89,7 @@ export class Readers {
     if (known === undefined) record.count('a named reader was removed');
     const got = this.#written.get(`${reader.name} ${partition}`) ?? [];
     if (got.length > 0) record.count('a named reader got events');
-    const events = this.#books.events.get(partition) ?? [];
+    const events = this.#books.events.filter((event) => event.partition === partition);
     const wanted = events.filter(({ kind }) => reader.kinds.includes(kind));
     const early = wanted.filter(({ seenAt }) => seenAt < reader.createdAt).map(textOf);
     const from = early.includes(got[0] ?? '') ? early.indexOf(got[0] ?? '') : early.length;

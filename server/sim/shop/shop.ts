@@ -14,6 +14,7 @@ import type { SimGateway } from '../gateway.ts';
 import type { RunRecord, Seen } from '../run-record.ts';
 import type { Scheduler } from '../scheduler.ts';
 import { endText, type Tap } from '../tap.ts';
+import { settingsIn } from '../workload.ts';
 import { Books, fieldsOf } from './books.ts';
 import { checkShop } from './checkers.ts';
 import { Keyed } from './keyed.ts';
@@ -52,6 +53,8 @@ export interface ShopPlace {
   readonly leaderOf: (group: number) => PartitionHost | undefined;
   /** Undefined while a partition has no leader. */
   readonly seen: () => Seen | undefined;
+  /** Whether tags can split by key. Default: some are spread by the rules of an older version. */
+  readonly hasKeys?: boolean;
 }
 
 export class Shop {
@@ -121,7 +124,8 @@ export class Shop {
     if (seen === undefined || id === undefined) return;
     const states = seen.partitions.map((partition) => seen.stateOfPartition(partition));
     const [books, options] = [this.#books, this.#options];
-    const shop = { books, options, record, states, space: id, hasAllEvents: !tap.isBlind };
+    const { map } = seen;
+    const shop = { books, options, record, map, states, space: id, hasAllEvents: !tap.isBlind };
     checkShop(shop);
     this.#permits.check(shop);
     this.#readers.check(shop);
@@ -162,7 +166,7 @@ export class Shop {
       this.#place.tap.learn(map.cluster);
       return true;
     }
-    const settings = shopSettingsOf(this.#options);
+    const settings = settingsIn(this.#place, shopSettingsOf(this.#options));
     map.change({ kind: 'create-space', name: shopName, settings }, (outcome) => {
       if (outcome.kind === 'rejected' && outcome.problem.reason === 'REQUEST_INVALID')
         this.#place.record.say('invariant', `the shop is invalid: ${outcome.problem.message}`);

@@ -2,6 +2,7 @@
 import { decodeTuple, encodeTuple } from '@tuplet/proto';
 import { Prng } from '../../test/prng.ts';
 import { workerName } from '../gateway.ts';
+import { settingsIn } from '../workload.ts';
 import type { ShopPlace } from './shop.ts';
 import { SimWorker } from './worker.ts';
 import { WorkerBooks, workSpace } from './worker-books.ts';
@@ -46,7 +47,8 @@ export class Workers {
       return true;
     }
     const rules = [{ tag: 'spread', spread: 64, fields: [1] }];
-    const settings = { rules, like: undefined, tupleBytesMax: 65_536, failuresMax: 100 };
+    const sizes = { tupleBytesMax: 65_536, failuresMax: 100 };
+    const settings = settingsIn(this.#place, { rules, like: undefined, ...sizes });
     map?.change({ kind: 'create-space', name: workSpace.name, settings }, () => undefined);
     return false;
   }
