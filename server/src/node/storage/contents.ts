@@ -39,6 +39,11 @@ export class LogContents {
   /** For each group, the index up to which its log is no longer needed. */
   readonly #floors = new Map<GroupId, LogIndex>();
 
+  find(group: GroupId): GroupState | undefined {
+    return this.#groups[group];
+  }
+
+  /** Adds the group if it is unknown. The next head then lists it, so a record of it must come first. */
   of(group: GroupId): GroupState {
     const known = this.#groups[group];
     if (known !== undefined) return known;

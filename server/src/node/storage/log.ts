@@ -285,7 +285,7 @@ export class WriteAheadLog {
 
   /** The newest replica record of a group. Undefined if there is none. */
   replicaOf(group: GroupId): ReplicaRecord | undefined {
-    return this.#contents.of(group).replica;
+    return this.#contents.find(group)?.replica;
   }
 
   /** The newest snapshot mark of a group. Its index is 0 if there is none. */
