@@ -85,7 +85,10 @@ export function openNotify(
   const places = placesOf(request, {
     clusterId: eventSources.clusterId,
     space: space.id,
-    partitions,
+    // A cursor has only the children that the stream would open at their splits.
+    partitions: partitions.filter((partition) =>
+      ancestry(space.splits, partition).every(({ cut }) => space.mayMove(cut, template)),
+    ),
     partitionCount: spaces.partitions,
     splits: space.splits,
   });
