@@ -1,9 +1,9 @@
 /** An operator who splits partitions, and the faults that are aimed at the steps of a split. */
 import { fieldPaths } from '@tuplet/proto';
 import type { GroupId, PartitionId } from '../../src/base/ids.ts';
-import { RoutedSpace } from '../../src/node/router/routing.ts';
 import { plainDefinition } from '../../src/core/partition/definitions/definition.ts';
 import type { PartitionHost } from '../../src/node/groups/partition-host.ts';
+import { RoutedSpace } from '../../src/node/router/routing.ts';
 import type { PlanSplit } from '../../src/schema/gen/coordination.ts';
 import type { Cut } from '../../src/schema/gen/map.ts';
 import { Prng } from '../../test/prng.ts';
@@ -36,15 +36,18 @@ export const splitPaths: readonly string[] = [
 ];
 
 /** The steps of a split. Each function says whether a node has reached its step. */
-const steps: readonly ((host: PartitionHost, parent: PartitionId, child: PartitionId) => boolean)[] =
-  [
-    (host) => host.map.cluster.pendingSplit !== undefined,
-    (host, parent, child) =>
-      host.hasReplica(parent) && host.stateOfPartition(parent).family.newestChild === child,
-    (host, _, child) => host.hasReplica(child),
-    (host, _, child) => host.replicaOf(child)?.leads === true,
-    (host, _, child) => host.map.cluster.partitions === child,
-  ];
+const steps: readonly ((
+  host: PartitionHost,
+  parent: PartitionId,
+  child: PartitionId,
+) => boolean)[] = [
+  (host) => host.map.cluster.pendingSplit !== undefined,
+  (host, parent, child) =>
+    host.hasReplica(parent) && host.stateOfPartition(parent).family.newestChild === child,
+  (host, _, child) => host.hasReplica(child),
+  (host, _, child) => host.replicaOf(child)?.leads === true,
+  (host, _, child) => host.map.cluster.partitions === child,
+];
 
 export class Splits {
   readonly #world: ClusterWorld;
@@ -127,12 +130,13 @@ export class Splits {
     const map = node?.host?.map.cluster;
     if (node === undefined || map?.bootstrapped !== true) return;
     if (map.splits.length >= settings.splitsMax) return;
+    if (map.pendingSplit !== undefined && random.chance(7, 8)) return;
     const parent = random.between(1, map.partitions) as PartitionId;
     const host = this.#cluster.leaderOf(parent)?.host;
     const cut = host?.epochOf(parent) === undefined ? undefined : this.#cutOf(host, parent);
     if (cut === undefined) return;
     const child = (map.partitions + 1) as PartitionId;
-    if (map.pendingSplit === undefined && random.chance(1, 2))
+    if (map.pendingSplit === undefined && random.chance(1, 3))
       this.#aim = { step: random.pick(steps), parent, child };
     this.#cluster.meshOf(node)?.change({ kind: 'begin-split', parent, cut }, ({ kind }) => {
       record.note(`split ${parent} at ${cut.slot} ${cut.keys?.hash} ${kind}`);
@@ -149,12 +153,20 @@ export class Splits {
         ?.cut;
     const { cluster } = host.map;
     // A partition also has the definitions of tags that have moved away.
-    const cuts = definitions.all().flatMap(({ space, definition: { tags: [tag = null] } }) => {
-      const record = cluster.spaceById(space);
-      const isHere = record && new RoutedSpace(record, cluster).partitionsOfTag(tag).includes(partition);
-      return (isHere && plan({ space, tag })) || [];
-    });
-    const cut = cuts.length > 0 && random.chance(2, 3) ? random.pick(cuts) : plan(undefined);
+    const cuts = definitions.all().flatMap(
+      ({
+        space,
+        definition: {
+          tags: [tag = null],
+        },
+      }) => {
+        const record = cluster.spaceById(space);
+        const isHere =
+          record && new RoutedSpace(record, cluster).partitionsOfTag(tag).includes(partition);
+        return (isHere && plan({ space, tag })) || [];
+      },
+    );
+    const cut = cuts.length > 0 && random.chance(1, 2) ? random.pick(cuts) : plan(undefined);
     if (cut?.keys === undefined || random.chance(2, 3)) return cut;
     const [from, to] = family.hashesOf(cut.keys.space, cut.keys.tags[0] ?? null);
     const hash = from + 1 + Math.floor(((to - from - 1) * percent) / 100);

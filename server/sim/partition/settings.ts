@@ -109,7 +109,9 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
   const faults = { ...(none as ClusterSettings['faults']), 'crash-leader': 6, 'isolate leader': 4 };
   if (profile === 'splits') {
     const calmer = { ...base, clients: 2, lanes: 3, thinkMsMax: 200, workMs: 15_000 };
-    return { ...settings, base: { ...calmer, operations: 2_000 }, faultEveryMs: 1_500 };
+    // A split waits for a single replica, so other sizes would leave little time for the next ones.
+    const size = base.seed % 4 === 0 ? {} : { nodes: 4, initialMembers: 3, replicaCount: 3 };
+    return { ...settings, ...size, base: { ...calmer, operations: 2_000 }, faultEveryMs: 2_000 };
   }
   if (profile === 'machines') return onMachines(focused(settings, 'moves'));
   if (profile === 'moves') {
@@ -184,7 +186,7 @@ function onMachines(settings: ClusterSettings): ClusterSettings {
 /** Lets partitions split. That needs the newest level, as the shop does. */
 function withSplits(settings: ClusterSettings, splitsMax: number): ClusterSettings {
   const random = new Prng(settings.base.seed, 'has-splits');
-  const splitEveryMs = random.pick([150, 400]);
+  const splitEveryMs = random.pick([50, 200]);
   return { ...settings, splitsMax, splitEveryMs, hasKeys: random.chance(3, 4), hasShop: true };
 }
 

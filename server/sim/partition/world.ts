@@ -438,7 +438,8 @@ export class ClusterWorld {
     // The run may have stopped early, when open calls had no time to end.
     if (this.record.hasFailed) return;
     await this.#shop.settle();
-    if (this.random.chance(1, 2)) await this.#tryRoom();
+    // With many partitions, the trial takes longer than the run.
+    if (this.random.chance(1, this.partitions.length > 8 ? 8 : 2)) await this.#tryRoom();
     await drainOutboxes(this.#scheduler, () => this.#seen());
     if (this.record.hasFailed) return;
     this.record.recorder.quiet();
