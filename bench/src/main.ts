@@ -22,7 +22,6 @@ import { fair } from './fair.ts';
 import { firstCall } from './first-call.ts';
 import { grid } from './grid.ts';
 import { type GridName, gridNames, grids } from './grids.ts';
-import { growth } from './growth.ts';
 import { history } from './history.ts';
 import { groupedJobs, jobs } from './jobs.ts';
 import { list } from './list.ts';
@@ -31,6 +30,8 @@ import { processes } from './processes.ts';
 import { calibrated, jsonRows, machine } from './report.ts';
 import { restart } from './restart.ts';
 import { cases } from './rounds.ts';
+import { scale } from './scale.ts';
+import { type ScaleLoad, scaleLoads } from './scale-loads.ts';
 import { start } from './start.ts';
 import type { Protocol } from './target.ts';
 import { transactions } from './transactions/comparison.ts';
@@ -65,6 +66,7 @@ interface Options {
   readonly kills: number;
   readonly stores: KilledStore[];
   readonly grids: GridName[];
+  readonly loads: ScaleLoad[];
   readonly warmUp: number;
   readonly json?: string;
 }
@@ -149,9 +151,9 @@ const inspections: readonly Inspection[] = [
       failover(folder, { nodes, times, kinds: faults }),
   },
   {
-    name: 'growth',
-    says: 'two nodes join a cluster of three and leave again, at 30% load or --rate',
-    run: (folder, { rate }) => growth(folder, rate),
+    name: 'scale',
+    says: 'one queue, or put and get, while nodes with limited CPU are added: from 3 to 6 to 9, and back',
+    run: (folder, options) => scale(folder, options),
   },
   {
     name: 'jobs',

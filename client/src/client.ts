@@ -268,8 +268,12 @@ class GrpcTuplet implements Client, SpaceHost, WorkerHost {
     return this.#connection;
   }
 
-  openWork(events: CallEvents): WorkChannel {
-    return this.#direct().openWork(events);
+  openWork(events: CallEvents, address?: string): WorkChannel {
+    return this.#direct().openWork(events, address);
+  }
+
+  chooseNode(seed: number): string | undefined {
+    return this.#engine.chooseNode(seed);
   }
 
   /**

@@ -50,6 +50,8 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition-leader':
     'What only the leader of a partition decides: which waiting call gets a tuple, and what is logged.',
   'server/src/core/partition-leader/search': 'Finds the tuples that match a template.',
+  'server/src/core/partition-leader/splits':
+    'Measures the work of a partition, and decides where it splits.',
   'server/src/core/partition-leader/queues':
     'Chooses the next job by order, limits, priority and fairness.',
   'server/src/core/raft': 'Consensus of one group: elections, replication and changes of members.',
@@ -63,6 +65,8 @@ export const folders: Readonly<Record<string, string>> = {
   'server/src/core/partition/jobs': 'The life of a job: claims, steps, waits and ends.',
   'server/src/core/partition/job-history': 'The history of finished jobs.',
   'server/src/core/partition/events': 'Events for `notify` and named readers.',
+  'server/src/core/partition/splits':
+    'Divides the state of a partition, and forwards to its children.',
   'server/src/core/partition/snapshot': "Encodes and loads a partition's state.",
   'server/src/node/groups/snapshots': 'When snapshots are written, sent and installed.',
   'server/src/node/groups/repair': 'Finds damaged files, and repairs them from other replicas.',

@@ -159,6 +159,12 @@ export class Engine {
     this.#learns = true;
   }
 
+  /** See `Links.choose`. */
+  chooseNode(seed: number): string | undefined {
+    this.#wake();
+    return this.#links.choose(seed, this.#environment.clock.nowMs());
+  }
+
   #rejection({ requestBytes }: Operation): TupletError | undefined {
     const { count, bytes } = this.#queued;
     const bytesMax = limits.messageBytesMax - envelopeBytesMax;

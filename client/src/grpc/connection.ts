@@ -38,6 +38,8 @@ const streamsMax = 10_000;
 
 /** The stream of a worker. */
 export interface WorkChannel {
+  /** The address of its server. */
+  readonly address: string;
   send(bytes: Uint8Array): void;
   /** Cancels the stream. `closed` is not called. `isSilent`: the next stream should use another server. */
   close(isSilent: boolean): void;
@@ -206,22 +208,25 @@ export class Connection {
     return call;
   }
 
-  /** Opens the stream of a worker. */
-  openWork({ message, closed }: CallEvents): WorkChannel {
+  /** Opens the stream of a worker, to the current server or to the one at an address. */
+  openWork({ message, closed }: CallEvents, address?: string): WorkChannel {
     if (this.#state !== 'open') throw clientClosed(true);
     const home = this.#home;
-    const call = this.#stream(workPath, {
+    const isHome = address === undefined || address === home.address;
+    const events: CallEvents = {
       message,
       closed: (error) => {
-        if (error?.retryable || error?.reason === 'NEEDS_UPGRADE') this.#moveOn(home);
+        if (isHome && (error?.retryable || error?.reason === 'NEEDS_UPGRADE')) this.#moveOn(home);
         closed(error);
       },
-    });
+    };
+    const call = this.#stream(workPath, events, isHome ? undefined : address);
     return {
+      address: address ?? home.address,
       send: (bytes) => call.send(bytes),
       close: (isSilent) => {
         call.close();
-        if (isSilent) this.#moveOn(home, true);
+        if (isSilent && isHome) this.#moveOn(home, true);
       },
     };
   }

@@ -28,6 +28,8 @@ const silenceMsMax = 5_000;
 const patienceMax = 8;
 /** After this many pings, a stream counts as healthy. */
 const healthyPings = 4;
+/** A worker moves to its own node when it has got this many jobs at another one. Busy workers so use all nodes. */
+const movingJobs = 1_000;
 /** Time to read the messages that have arrived while the event loop was blocked, in ms. */
 const catchUpMs = 250;
 /** Reports share a message of up to this many bytes. A larger one could have more fields than a node decodes. */
@@ -40,7 +42,9 @@ const endUnknown = 'the claim has ended, probably by this call, whose first answ
 export interface StreamHost {
   readonly leaseMs: number;
   readonly random: EngineRandom;
-  openWork(events: CallEvents): WorkChannel;
+  openWork(events: CallEvents, address?: string): WorkChannel;
+  /** The address of the node that a number stands for. Undefined until it is known to answer. */
+  chooseNode(seed: number): string | undefined;
 }
 
 /** The worker of a stream. */
@@ -95,6 +99,12 @@ export class ResumingStream {
   #heardMs = 0;
   /** The first jobs of a batch that continues in the next message. */
   #batch: Assignment[] = [];
+  /** Chooses its own node. */
+  readonly #seed: number;
+  /** Number of jobs that this channel has brought. */
+  #jobs = 0;
+  /** Set while it waits for the last replies before it moves to this address. */
+  #nextAddress: string | undefined;
   #failures = 0;
   #patience = 1;
   /** Notices a silent node, or begins the next attempt. */
@@ -104,15 +114,19 @@ export class ResumingStream {
   constructor(host: StreamHost, owner: StreamOwner) {
     this.#host = host;
     this.#owner = owner;
+    this.#seed = host.random.uint32();
   }
 
-  open(): void {
+  open(address?: string): void {
     if (typeof this.#state !== 'string') return;
     try {
-      this.#channel = this.#host.openWork({
-        message: (bytes) => this.#receive(bytes),
-        closed: (error) => this.#closed(error),
-      });
+      this.#channel = this.#host.openWork(
+        {
+          message: (bytes) => this.#receive(bytes),
+          closed: (error) => this.#closed(error),
+        },
+        address,
+      );
     } catch (error) {
       this.#end(TupletError.from(error));
       return;
@@ -162,6 +176,7 @@ export class ResumingStream {
   /** Sends the open reports, and gives up all other jobs. */
   close(): void {
     if (typeof this.#state !== 'string') return;
+    this.#nextAddress = undefined;
     this.#flush();
     this.#state = 'quitting';
     clearTimeout(this.#timer);
@@ -186,6 +201,7 @@ export class ResumingStream {
   }
 
   #flush(): void {
+    if (this.#nextAddress !== undefined) return;
     const unsent = this.#unsent;
     this.#unsent = [];
     if (this.#ping === 0 || this.#state === 'quitting' || this.#leaveIfStale()) return;
@@ -215,6 +231,26 @@ export class ResumingStream {
     for (const reply of replies) this.#replied(reply);
     for (const warning of warnings) this.#owner.warn(warning);
     if (ping > 0) this.#pinged(ping);
+    this.#jobs += jobs.length;
+    this.#move(ping > 0);
+  }
+
+  /** Moves as soon as no reply can be lost. If that takes until the next ping, it tries again later. */
+  #move(isPinged: boolean): void {
+    if (this.#nextAddress !== undefined && (isPinged || this.#state !== 'working')) {
+      this.#nextAddress = undefined;
+      this.#jobs = 0;
+      this.#flush();
+    } else if (isPinged && this.#jobs >= movingJobs && this.#state === 'working') {
+      const address = this.#host.chooseNode(this.#seed);
+      if (address !== this.#channel?.address) this.#nextAddress = address;
+    }
+    const address = this.#nextAddress;
+    if (address === undefined || this.#reports.values().some(({ sendings }) => sendings > 0))
+      return;
+    this.#channel?.close(false);
+    this.#disconnect();
+    this.open(address);
   }
 
   #pinged(ping: number): void {
@@ -303,6 +339,8 @@ export class ResumingStream {
     this.#channel = undefined;
     this.#ping = 0;
     this.#batch = [];
+    this.#jobs = 0;
+    this.#nextAddress = undefined;
   }
 
   #end(error?: TupletError): void {

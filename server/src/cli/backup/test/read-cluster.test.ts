@@ -76,12 +76,11 @@ function stateOf({ state }: Driver): Uint8Array {
 }
 
 /** A snapshot that the nodes keep until the client stops. */
-async function* snapshotCluster({
-  signal,
-}: {
-  readonly signal: AbortSignal;
-}): AsyncGenerator<ClusterSnapshot> {
-  yield { snapshot: 7, nodes: [1, 1] };
+async function* snapshotCluster(
+  { signal }: { readonly signal: AbortSignal },
+  partitions = 1,
+): AsyncGenerator<ClusterSnapshot> {
+  yield { snapshot: 7, nodes: Array.from({ length: partitions }, () => 1) };
   await once(signal, 'abort');
 }
 
@@ -120,7 +119,12 @@ function clientOf(
     nodes: [],
     groups: [...states.keys()].map((each) => ({ ...group, group: each })),
   };
-  const admin = { describeCluster: async () => described, readGroup, snapshotCluster };
+  const admin = {
+    describeCluster: async () => described,
+    readGroup,
+    snapshotCluster: (options: { readonly signal: AbortSignal }) =>
+      snapshotCluster(options, partitions.length),
+  };
   return { client: { admin } as unknown as Client, readings: () => readings };
 }
 

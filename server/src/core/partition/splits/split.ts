@@ -1,5 +1,5 @@
 /** Applies the entry of a split (protocol Y1). */
-import { Reader } from '@tuplet/proto';
+import { DecodeError, Reader } from '@tuplet/proto';
 import { lengthTag } from '../../../base/wire-fields.ts';
 import type { SplitCommand } from '../../../schema/gen/log.ts';
 import type { Outcome } from '../outcome.ts';
@@ -26,7 +26,13 @@ const splitTag = lengthTag(35);
 /** Whether an encoded entry is a split. Much faster than decoding it. */
 export function isSplitEntry(payload: Uint8Array): boolean {
   const reader = new Reader(payload);
-  let tag = reader.tag();
-  for (; tag < lengthTag(3); tag = reader.tag()) reader.uint64();
-  return tag === splitTag;
+  try {
+    let tag = reader.tag();
+    for (; tag < lengthTag(3); tag = reader.tag()) reader.uint64();
+    return tag === splitTag;
+  } catch (error) {
+    // The decoder will say what is wrong.
+    if (error instanceof DecodeError) return false;
+    throw error;
+  }
 }

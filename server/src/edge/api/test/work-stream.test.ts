@@ -35,7 +35,10 @@ function resume(sessions: readonly number[], slices?: object) {
     calls.push(listener);
   };
   const ports = {
-    router: { call, spaces: { partitions: 1, resolve: () => ({ reason: 'SPACE_NOT_FOUND' }) } },
+    router: {
+      call,
+      spaces: { partitions: 1, splits: [], resolve: () => ({ reason: 'SPACE_NOT_FOUND' }) },
+    },
     clock: {
       monotonicMs: () => 0,
       after: () => ignore,

@@ -45,10 +45,10 @@ function largeChange(): Uint8Array {
   });
 }
 
-test('an empty data folder becomes a cluster of 16 partitions with the space "default" [6.6]', async (t) => {
+test('an empty data folder becomes a cluster of one partition with the space "default" [6.6]', async (t) => {
   const world = new HostWorld();
   const host = await world.start();
-  t.is(host.map.cluster.partitions, 16);
+  t.is(host.map.cluster.partitions, 1);
   t.regex(host.map.cluster.clusterId, /^[0-9a-f]{32}$/);
   t.is(host.map.cluster.space('default')?.id, defaultSpace);
   await world.close(host);
@@ -60,7 +60,7 @@ test('a bootstrapped cluster keeps its number of partitions, and rejects another
   const { clusterId } = first.map.cluster;
   await world.close(first);
   const error = await t.throwsAsync(world.start({ partitions: 4 }), { name: 'StartError' });
-  t.is(error?.message, 'the cluster has 3 partitions, which cannot be changed to 4');
+  t.is(error?.message, 'the cluster began with 3 partitions, not 4');
   for (const more of [{}, { partitions: 3 }]) {
     const again = await world.start(more);
     t.is(again.map.cluster.partitions, 3);
@@ -744,7 +744,7 @@ test('calls are answered while all partitions search for the most expensive temp
   // This clock only measures work: a million compared bytes take 1 ms.
   const start = matching.bytes;
   const monotonicMs = (): number => world.nowMs + (matching.bytes - start) / 1e6;
-  const host = await world.start({ clock: { ...world.clock, monotonicMs } });
+  const host = await world.start({ partitions: 16, clock: { ...world.clock, monotonicMs } });
   const router = world.router(host);
   const partitions = Array.from({ length: 16 }, (_, at) => (at + 1) as PartitionId);
   const list = Array.from({ length: 10 }, () => Array.from({ length: 1_000 }, () => 'x'));

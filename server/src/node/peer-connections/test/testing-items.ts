@@ -567,6 +567,7 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   }),
   'end-applied': (prng) => ({
     kind: 'end-applied',
+    children: several(prng, 0, anyPartition),
     session: wide<SessionId>(prng),
     from: partition(prng),
   }),
@@ -585,7 +586,11 @@ export const betweenLeaders: Makers<BetweenLeaders> = {
   'claims-query': (prng) => ({
     kind: 'claims-query',
     from: partition(prng),
-    claims: several(prng, 1, (inner) => ({ claim: claimKey(inner), anchor: claimKey(inner) })),
+    claims: several(prng, 1, (inner) => ({
+      claim: claimKey(inner),
+      anchor: claimKey(inner),
+      others: several(inner, 0, anyPartition),
+    })),
   }),
   'claims-ended': (prng) => ({
     kind: 'claims-ended',

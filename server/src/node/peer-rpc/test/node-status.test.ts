@@ -11,6 +11,8 @@ test('a replica that answers always counts as active, even right after a quorum 
   const status = () => ({ id: 1, term: 1, committed: 1, members: tracker.members });
   const host = {
     map: { cluster: { placements: () => [{ group: 1 }] } },
+    loadOf: () => undefined,
+    copyProgress: () => undefined,
     replicaOf: () => ({ leads: true, status }),
   } as unknown as Parameters<typeof nodeStatus>[0];
   const activity = () =>

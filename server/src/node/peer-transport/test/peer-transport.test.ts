@@ -57,7 +57,14 @@ function write(call: number): ToLeader {
     replaces: undefined,
     delayMsMax: undefined,
   } as const;
-  return { kind: 'mutate', call, operation: undefined, epoch: 3 as Term, change };
+  return {
+    kind: 'mutate',
+    call,
+    operation: undefined,
+    epoch: 3 as Term,
+    change,
+    layout: undefined,
+  };
 }
 
 test('a router reaches a leader on another node, and gets its answer', (t) => {

@@ -1,4 +1,4 @@
-/** Writes several tuples. Each partition writes all of its tuples or none, and each tuple has its own outcome. */
+/** Divides a write of many tuples among their partitions. Each partition writes all of its tuples or none, and each tuple has its own outcome. */
 import { limits } from '@tuplet/proto';
 import type { PartitionId } from '../../../base/ids.ts';
 import { holdersOfClaim } from '../../../core/cluster/lineage.ts';

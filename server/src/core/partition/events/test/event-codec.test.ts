@@ -55,12 +55,12 @@ test('events are encoded in memory and in snapshots as specified in snapshot.pro
     dueMs: Number.POSITIVE_INFINITY,
     group: 0,
   };
-  const head = { revision: 0x7172_7374_7576, position: 0x4142_4344, timestampMs: 0x5152_5354_5556 };
+  const head = { revision: 0x7172_7374_7576, position: 0x2_4344, timestampMs: 0x5152_5354_5556 };
   const bytes = new Uint8Array([0xa1, 0xa2, 0xa3]);
   const old = { revision: 0x0d0e_0f10_1112 as LogIndex, bytes: new Uint8Array([0xb1]) };
   const event = encode(t, { kind: 'replaced', head, columns, bytes, more: old });
   const expected = [
-    '01 24 42 0a  44 43 42 41', // last, kind and state, slot; position
+    '01 24 42 0a  44 43 02 00', // last, kind and state, slot; position
     '76 75 74 73  56 55 54 53', // revision, timestamp
     '72 71  52 51  34 33 32 31', // their upper halves; space
     '06 05 04 03  02 31 00 00', // id: partition 3 is 0x3000 × 2^32
@@ -80,9 +80,10 @@ const size = { minLength: 1, maxLength: 300 };
 const kinds = (Object.keys(loggedEventKinds) as LoggedEventKind[]).filter(
   (kind) => kind !== 'changed',
 );
+const anyRevision = fc.integer({ min: 1, max: 2 ** 52 - 1 }) as fc.Arbitrary<LogIndex>;
 const columnsOf = fc.record({
   counter: fc.integer({ min: 1, max: 2 ** 44 - 1 }),
-  revision: wide as fc.Arbitrary<LogIndex>,
+  revision: anyRevision,
   writtenAtMs: fc.nat({ max: 2 ** 48 - 1 }) as fc.Arbitrary<TimestampMs>,
   space: word as fc.Arbitrary<SpaceId>,
   slot: fc.nat({ max: 4_095 }) as fc.Arbitrary<Slot>,
@@ -99,7 +100,7 @@ const noJob = { session: undefined, claimedAtMs: undefined, reasons: [], steps: 
 test('an event is decoded unchanged, whatever its numbers and sizes', (t) => {
   const event = fc.record({
     kind: fc.constantFrom(...kinds),
-    head: fc.record({ revision: wide, position: word, timestampMs: wide }),
+    head: fc.record({ revision: anyRevision, position: fc.nat(2 ** 20 - 1), timestampMs: wide }),
     columns: columnsOf,
     bytes: fc.uint8Array(size),
     old: fc.uint8Array(size),

@@ -31,7 +31,7 @@ test('changes after the start of a snapshot are not in it, and are answered when
   const host = await world.start({ partitions: 2, snapshotTailBytes: 4_000, hashesCuts: true });
   const router = world.router(host);
   await world.answer(router, router.write(p1, ['before']));
-  t.deepEqual(host.clusterSnapshots.begin(7), [1, 2]);
+  t.deepEqual(host.clusterSnapshots.begin(7)?.partitions, [1, 2]);
   t.is(host.clusterSnapshots.begin(8), undefined);
   const call = router.write(p1, ['after']);
   await world.time.run(100);
@@ -64,7 +64,7 @@ test('a node stops waiting for the others after half a second, and frees a snaps
   await world.time.run(600);
   t.deepEqual(router.kinds(call), ['result']);
   t.false(await kept(host, 7));
-  t.deepEqual(host.clusterSnapshots.begin(8), [1, 2]);
+  t.deepEqual(host.clusterSnapshots.begin(8)?.partitions, [1, 2]);
   t.true(await world.time.until(kept(host, 8)));
   await world.time.run(25_000);
   t.true(await kept(host, 8));

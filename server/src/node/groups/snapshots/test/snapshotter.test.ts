@@ -286,7 +286,17 @@ class FullDisk {
     });
     const bytes = { stateBytes, snapshotBytes, drainedBytes: 0, tailBytes: 0, olderTailBytes: 0 };
     const files = { unusedFileBytes: 0, olderFileBytes: 0 };
-    const all = { id, appliedIndex, replica, cut, stateLevel, dataLevel, ...bytes, ...files };
+    const all = {
+      id,
+      appliedIndex,
+      replica,
+      cut,
+      stateLevel,
+      dataLevel,
+      canSnapshot: true,
+      ...bytes,
+      ...files,
+    };
     return all as unknown as AnyGroup;
   }
 

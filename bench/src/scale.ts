@@ -1,0 +1,172 @@
+/** Adds nodes with limited CPU to a busy cluster, from 3 to 6 to 9, and removes them again. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { GrowingCluster } from './growing-cluster.ts';
+import { say, verdict } from './report.ts';
+import { Load, type ScaleLoad } from './scale-loads.ts';
+
+/** The share of a core that each node gets. Nine nodes and the program fit on two cores. */
+const coreShare = 0.12;
+/** A node with so little CPU answers late. */
+const serveOptions = ['--heartbeat', '500ms'];
+const sampleMs = 5_000;
+/** Each size is measured for this long, in ms. */
+const measuredMs = 20_000;
+/** How much faster than three nodes each size must be. */
+const aims = new Map([
+  [6, 1.7],
+  [9, 2.5],
+]);
+
+export interface ScaleOptions {
+  readonly loads: readonly ScaleLoad[];
+  /** Seconds from a change of the size to its measurement. New nodes must also compile their code. */
+  readonly warmUp: number;
+}
+
+/** What has happened in some time. */
+interface Sample {
+  readonly second: number;
+  readonly nodes: number;
+  readonly partitions: number;
+  readonly perSecond: number;
+  readonly longestMs: number;
+  /** The CPU of the busiest node for each job or call, and that of all nodes. */
+  readonly busiestUs: number;
+  readonly allUs: number;
+}
+
+export async function scale(folder: string, { loads, warmUp }: ScaleOptions): Promise<unknown> {
+  const results: Record<string, unknown> = {};
+  for (const kind of loads) {
+    const cluster = await GrowingCluster.start(folder, serveOptions);
+    try {
+      results[kind] = await new Run(
+        cluster,
+        await Load.start(cluster.url, kind),
+        1_000 * warmUp,
+      ).run(kind);
+    } finally {
+      await cluster.close();
+    }
+  }
+  return results;
+}
+
+class Run {
+  readonly #cluster: GrowingCluster;
+  readonly #load: Load;
+  readonly #warmUpMs: number;
+  readonly #beganMs = performance.now();
+  readonly #curve: Sample[] = [];
+
+  constructor(cluster: GrowingCluster, load: Load, warmUpMs: number) {
+    this.#cluster = cluster;
+    this.#load = load;
+    this.#warmUpMs = warmUpMs;
+  }
+
+  async run(kind: ScaleLoad): Promise<unknown> {
+    const cluster = this.#cluster;
+    // Otherwise three nodes would still be compiling, and look slower than they are.
+    await delay(this.#warmUpMs / 3);
+    const isLimited = cluster.limit(coreShare);
+    say(
+      `${kind}: ${isLimited ? `each node has ${100 * coreShare}% of a core` : 'cannot limit the CPU, so the busiest node counts'}`,
+    );
+    await this.#watch(delay(this.#warmUpMs / 4));
+    const sizes = [await this.#measure()];
+    for (const size of aims.keys()) {
+      const grow = async (): Promise<void> => {
+        while (cluster.cpuUs().length < size) {
+          await cluster.join();
+          cluster.limit(coreShare);
+        }
+        await delay(this.#warmUpMs);
+      };
+      await this.#watch(grow());
+      sizes.push(await this.#measure());
+    }
+    await this.#watch(cluster.shrink());
+    const longestMs = Math.max(...this.#curve.map((sample) => sample.longestMs));
+    const usual = await this.#measure();
+    this.#load.addLanes(9);
+    await this.#watch(delay(2 * sampleMs));
+    const overloaded = await this.#measure();
+    const account = await this.#load.stop();
+    const [three = usual] = sizes;
+    for (const size of sizes.slice(1)) {
+      const factor = isLimited
+        ? size.perSecond / three.perSecond
+        : three.busiestUs / size.busiestUs;
+      const aim = aims.get(size.nodes) ?? 0;
+      say(
+        `${size.nodes} nodes: ${factor.toFixed(2)} times three nodes (at least ${aim}): ${verdict(factor >= aim)}`,
+      );
+    }
+    const kept = overloaded.perSecond / usual.perSecond;
+    say(`the longest call took ${longestMs} ms (at most 1000): ${verdict(longestMs <= 1_000)}`);
+    say(
+      `ten times the open calls: ${kept.toFixed(2)} of the throughput (at least 0.8): ${verdict(kept >= 0.8)}`,
+    );
+    say(`${account.lost} lost, ${account.repeated} repeated: ${verdict(account.lost === 0)}`);
+    return { isLimited, sizes, usual, overloaded, ...account, curve: this.#curve };
+  }
+
+  /** Prints samples until something has happened. */
+  async #watch(happening: Promise<void>): Promise<void> {
+    let isOver = false;
+    const end = happening.finally(() => {
+      isOver = true;
+    });
+    await Promise.all([
+      end,
+      (async () => {
+        while (!isOver) await this.#sample();
+      })(),
+    ]);
+  }
+
+  async #measure(): Promise<Sample> {
+    const samples: Sample[] = [];
+    while (samples.length < measuredMs / sampleMs) samples.push(await this.#sample());
+    const mean = (of: (sample: Sample) => number): number =>
+      Math.round(samples.reduce((sum, sample) => sum + of(sample), 0) / samples.length);
+    return {
+      ...(samples.at(-1) as Sample),
+      perSecond: mean(({ perSecond }) => perSecond),
+      busiestUs: mean(({ busiestUs }) => busiestUs),
+      allUs: mean(({ allUs }) => allUs),
+    };
+  }
+
+  async #sample(): Promise<Sample> {
+    const load = this.#load;
+    const before = { done: load.done, ms: performance.now(), cpuUs: this.#cluster.cpuUs() };
+    const [{ groups }] = await Promise.all([this.#cluster.describe(), delay(sampleMs)]);
+    const done = Math.max(1, load.done - before.done);
+    const used = this.#cluster.cpuUs().map((us, at) => (us - (before.cpuUs[at] ?? us)) / done);
+    const sample = {
+      second: Math.round((performance.now() - this.#beganMs) / 1_000),
+      nodes: used.length,
+      partitions: groups.length - 1,
+      perSecond: Math.round((1_000 * done) / (performance.now() - before.ms)),
+      longestMs: Math.round(load.longestMs),
+      busiestUs: Math.round(Math.max(...used)),
+      allUs: Math.round(used.reduce((sum, us) => sum + us)),
+    };
+    load.longestMs = 0;
+    this.#curve.push(sample);
+    const { second, nodes, partitions, perSecond, longestMs, busiestUs, allUs } = sample;
+    say(
+      `${second} s: ${nodes} nodes, ${partitions} partitions, ${perSecond}/s, longest call ${longestMs} ms, CPU ${busiestUs} µs on the busiest node and ${allUs} on all`,
+    );
+    if (process.env['DBG'])
+      say(
+        `   ${used.map((us) => Math.round((us * perSecond) / 1e4)).join(' ')} | ${groups
+          .slice(1)
+          .map((g) => `${g.leader}(${g.replicas.map((r) => r.node).join('')})`)
+          .join(' ')}`,
+      );
+    return sample;
+  }
+}
