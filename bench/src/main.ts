@@ -334,7 +334,10 @@ const program = new Command('bench')
   .addOption(
     new Option('--grids <names...>', 'systems in grids').choices(gridNames).default(gridNames),
   )
-  .option('--warm-up <seconds>', 'in grid and grids: time to compile the code', positive, 60)
+  .addOption(
+    new Option('--loads <names...>', 'programs in scale').choices(scaleLoads).default(scaleLoads),
+  )
+  .option('--warm-up <seconds>', 'in grid, grids and scale: time to compile the code', positive, 60)
   .option('--json <file>', 'also write all results to this file')
   .addHelpText('after', help)
   .action((names: string[], options: Options) => main(names, options));

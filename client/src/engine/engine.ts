@@ -162,7 +162,7 @@ export class Engine {
   /** See `Links.choose`. */
   chooseNode(seed: number): string | undefined {
     this.#wake();
-    return this.#links.choose(seed, this.#environment.clock.nowMs());
+    return this.#links.choose(seed, this.#clock.nowMs());
   }
 
   #rejection({ requestBytes }: Operation): TupletError | undefined {

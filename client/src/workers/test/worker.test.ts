@@ -47,8 +47,9 @@ class FakeNode {
       heartbeatThread: { start: async () => {}, claimed: () => {} } as never,
       openWork: (events) => {
         this.events = events;
-        return { send, close: () => {} };
+        return { address: 'node', send, close: () => {} };
       },
+      chooseNode: () => undefined,
     };
     const template = new PreparedTemplate([m.rest]);
     const space = { traces: { isOn: false } } as never;
