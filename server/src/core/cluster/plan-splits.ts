@@ -11,7 +11,7 @@ const busyShares = { busy: 0.7, overloaded: 0.9 };
 /** A partition with less work is not what keeps a node busy. */
 const workPerSMin = 200;
 /** A partition is too coarse to balance if it has this many times the share of one node. */
-const coarseness = 1.25;
+const coarseness = 1.3;
 /** A larger partition splits, because calls wait during a split, and a move copies all of it. */
 const bytesMax = 256 * 1_024 * 1_024;
 /** A smaller partition does not split for balance. */
@@ -31,11 +31,6 @@ export interface NodeUse {
   readonly memoryLimitBytes: number;
 }
 
-export interface LastingLoad extends PartitionLoad {
-  /** Whether the work was measured for long enough to exclude a short peak. */
-  readonly isLasting: boolean;
-}
-
 export interface SplitWish extends Omit<PlanSplit, 'kind'> {
   /** False if the split would only help a larger cluster. */
   readonly isUseful: boolean;
@@ -46,7 +41,7 @@ export interface SplitWish extends Omit<PlanSplit, 'kind'> {
 /** The partitions that are too busy or too large. */
 export function splitWishes(
   map: PlannedMap,
-  loads: ReadonlyMap<PartitionId, LastingLoad>,
+  loads: ReadonlyMap<PartitionId, PartitionLoad>,
   nodes: ReadonlyMap<NodeId, NodeUse>,
 ): readonly SplitWish[] {
   const members = map.nodes().filter(({ id, state }) => state === 'member' && nodes.has(id));
@@ -60,13 +55,13 @@ export function splitWishes(
     ? Math.max(balancedBytesMin, (coarseness * total.bytes) / members.length)
     : bytesMax;
   const wishes: SplitWish[] = [];
-  for (const [partition, { workPerS, bytes, isLasting }] of loads) {
+  for (const [partition, { workPerS, bytes }] of loads) {
     const placement = map.placement(partition);
     if (placement === undefined || isMoving(placement)) continue;
     const uses = placement.replicas.flatMap(({ node }) => nodes.get(node) ?? []);
     const busyShare = Math.max(...uses.map((use) => use.busyShare));
     const share = workPerS / total.workPerS;
-    const isBusy = isLasting && workPerS >= workPerSMin && busyShare >= busyShares.busy;
+    const isBusy = workPerS >= workPerSMin && busyShare >= busyShares.busy;
     if (isBusy && share * (members.length + 1) > coarseness) {
       const shares = share * members.length;
       const [isUseful, isUrgent] = [shares > coarseness, busyShare >= busyShares.overloaded];

@@ -97,8 +97,6 @@ export class PartitionGroup extends Group<Command, Outcome> {
   hasDropped = false;
   /** How many of its children this node has not stored yet. */
   unstoredChildren = 0;
-  /** When the present leader was created, in monotonic ms. */
-  servedSinceMs = 0;
   protected readonly writeEntry: typeof writeEntry = writeEntry;
   readonly #hooks: PartitionHooks;
   readonly #pipeline: PipelineLimits;
@@ -461,7 +459,6 @@ export class PartitionGroup extends Group<Command, Outcome> {
     const { partition } = this;
     const epoch = this.replica.term;
     this.#leader = new Leader({ partition, epoch, state: this.#state, ports: this.#ports() });
-    this.servedSinceMs = this.#nowMs;
     this.#leader.serve();
     this.#hooks.serving(partition, epoch);
   }

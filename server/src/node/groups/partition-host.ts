@@ -68,13 +68,11 @@ export class PartitionHost {
   readonly map: MapPort;
   readonly #unlock: Cancel;
   readonly #parts: HostParts;
-  readonly #clock: HostOptions['clock'];
   readonly #onEvent: HostOptions['onEvent'];
 
   private constructor(options: HostOptions, data: OpenedData, unlock: Cancel) {
     this.#parts = createHostParts(options, data);
     this.map = this.#parts.map;
-    this.#clock = options.clock;
     this.#onEvent = options.onEvent;
     this.#unlock = unlock;
   }
@@ -320,11 +318,9 @@ export class PartitionHost {
   }
 
   /** The size and the work of a partition. Undefined unless this node serves it. */
-  loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'work' | 'workMs'> | undefined {
+  loadOf(group: GroupId): Pick<GroupStatus, 'bytes' | 'work'> | undefined {
     const led = this.#parts.groups.partition(group as PartitionId);
-    if (led?.leader === undefined) return undefined;
-    const workMs = Math.floor(this.#clock.monotonicMs() - led.servedSinceMs);
-    return { bytes: led.state.dataBytes, work: led.leader.work, workMs };
+    return led?.leader && { bytes: led.state.dataBytes, work: led.leader.work };
   }
 
   /** See `SnapshotSender.progressOf`. */

@@ -35,7 +35,8 @@ export class AutoSplit {
   }
 
   /** Begins at most one split. */
-  async poll({ loads, nodes }: Pick<LoadWatch, 'loads' | 'nodes'>): Promise<void> {
+  async poll(watch: LoadWatch): Promise<void> {
+    const { loads, nodes } = watch;
     const { clock, cluster } = this.#options;
     if (this.#state !== 'idle' || loads === 'unknown') return;
     if (cluster.level < featureLevels.splits || cluster.pendingSplit !== undefined) return;
@@ -48,6 +49,7 @@ export class AutoSplit {
       )
         continue;
       this.#againAtMs.set(key, clock.monotonicMs() + againMs);
+      watch.expect(wish.partition, wish.percent / 100);
       if ((await this.#try(wish)) || this.#state !== 'planning') break;
     }
     if (this.#state === 'planning') this.#state = 'idle';

@@ -2,15 +2,14 @@
 import type { Cancel, Clock } from '../../base/environment.ts';
 import { every } from '../../base/every.ts';
 import type { NodeId, PartitionId } from '../../base/ids.ts';
+import type { PartitionLoad } from '../../core/cluster/balance.ts';
 import type { ClusterMap } from '../../core/cluster/cluster-map.ts';
-import type { LastingLoad, NodeUse } from '../../core/cluster/plan-splits.ts';
-import type { GroupStatus, NodeHealth, NodeStatus } from '../../schema/gen/coordination.ts';
+import type { NodeUse } from '../../core/cluster/plan-splits.ts';
+import type { NodeStatus } from '../../schema/gen/coordination.ts';
 
 const pollMs = 2_000;
-/** A measurement loses half its weight in this time, in ms. */
-const halfLifeMs = 4_000;
-/** A load that was measured for this long is not a short peak, in ms. */
-const lastingMs = 6_000;
+/** Each round keeps this share of all earlier measurements, so they lose half their weight in 10 s. */
+const kept = 0.87;
 
 interface LoadWatchOptions {
   readonly clock: Clock;
@@ -23,28 +22,18 @@ interface LoadWatchOptions {
   readonly onRound: () => void;
 }
 
-/** The average speed of a counter, in which recent times count most. */
+/** The average speed of a counter. It begins at 0, so only a lasting load becomes high. */
 class Rate {
-  /** For how long it was measured, in ms. */
-  measuredMs = 0;
-  #last = { run: 0, count: 0, ms: 0 };
-  #count = 0;
-  #ms = 0;
+  perMs = 0;
+  #last: { readonly run: number; readonly count: number } | undefined;
 
-  /** The counter has this value `ms` after its start. It starts again in each `run`. */
-  add(run: number, count: number, ms: number): void {
-    const isSame = run === this.#last.run && ms >= this.#last.ms;
-    const last = isSame ? this.#last : { count: 0, ms: 0 };
-    const kept = 0.5 ** ((ms - last.ms) / halfLifeMs);
-    this.#count = kept * this.#count + count - last.count;
-    this.#ms = kept * this.#ms + ms - last.ms;
-    // The first value can be an average of days.
-    this.measuredMs += Math.min(pollMs, ms - last.ms);
-    this.#last = { run, count, ms };
-  }
-
-  get perMs(): number {
-    return this.#count / Math.max(1, this.#ms);
+  /** The counter starts again in each `run`. */
+  add(run: number, count: number): void {
+    const last = this.#last;
+    this.#last = { run, count };
+    if (last === undefined) return;
+    const added = run === last.run && count >= last.count ? count - last.count : count;
+    this.perMs += ((1 - kept) * added) / pollMs;
   }
 }
 
@@ -52,11 +41,13 @@ export class LoadWatch {
   /** Increases when `loads` may have changed. */
   version = 0;
   readonly #options: LoadWatchOptions;
-  readonly #partitions = new Map<PartitionId, { readonly bytes: number; readonly work: Rate }>();
-  readonly #nodes = new Map<NodeId, { readonly health: NodeHealth; readonly busy: Rate }>();
+  readonly #partitions = new Map<PartitionId, { bytes: number; readonly work: Rate }>();
+  readonly #nodes = new Map<NodeId, { status: NodeStatus; readonly busy: Rate }>();
   readonly #cancel: Cancel;
-  /** How many splits the measurements take into account. */
-  #splitCount = 0;
+  /** The share that the next split of each partition should move. */
+  readonly #expected = new Map<PartitionId, number>();
+  /** How many rounds have begun since this node leads. */
+  #rounds = 0;
 
   constructor(options: LoadWatchOptions) {
     this.#options = options;
@@ -67,60 +58,72 @@ export class LoadWatch {
     this.#cancel();
   }
 
-  /** Unknown until each partition has been measured. */
-  get loads(): ReadonlyMap<PartitionId, LastingLoad> | 'unknown' {
-    this.#forgetParents();
-    if (this.#partitions.size < this.#options.cluster.partitions) return 'unknown';
-    const loads = new Map<PartitionId, LastingLoad>();
-    for (const [partition, { bytes, work }] of this.#partitions)
-      loads.set(partition, {
-        bytes,
-        workPerS: 1_000 * work.perMs,
-        isLasting: work.measuredMs >= lastingMs,
-      });
-    return loads;
+  /** Unknown until the second round has had time for its answers. */
+  get loads(): ReadonlyMap<PartitionId, PartitionLoad> | 'unknown' {
+    if (this.#rounds < 3) return 'unknown';
+    this.#divideParents();
+    return new Map(
+      Array.from(this.#partitions, ([partition, { bytes, work }]) => [
+        partition,
+        { bytes, workPerS: 1_000 * work.perMs },
+      ]),
+    );
   }
 
   get nodes(): ReadonlyMap<NodeId, NodeUse> {
     return new Map(
-      Array.from(this.#nodes, ([node, { health, busy }]) => [
+      Array.from(this.#nodes, ([node, { status, busy }]) => [
         node,
-        { ...health, busyShare: busy.perMs },
+        { ...status.health, busyShare: busy.perMs },
       ]),
     );
+  }
+
+  /** Call it before a split, with the share of the load that will move. */
+  expect(parent: PartitionId, share: number): void {
+    this.#expected.set(parent, share);
   }
 
   #poll(): void {
     const { leadsMap, reachable, statusOf, onRound } = this.#options;
     const asked = leadsMap() ? reachable() : new Set<NodeId>();
     for (const node of this.#nodes.keys()) if (!asked.has(node)) this.#nodes.delete(node);
+    this.#rounds = asked.size === 0 ? 0 : this.#rounds + 1;
     if (asked.size === 0) this.#partitions.clear();
     else onRound();
+    for (const { work } of this.#partitions.values()) work.perMs *= kept;
+    for (const { busy } of this.#nodes.values()) busy.perMs *= kept;
     for (const node of asked) statusOf(node, (status) => status && this.#add(node, status));
   }
 
-  #add(node: NodeId, { health, groups }: NodeStatus): void {
+  /** Older versions report no load. */
+  #add(node: NodeId, status: NodeStatus): void {
     this.version += 1;
     const busy = this.#nodes.get(node)?.busy ?? new Rate();
-    busy.add(0, health.busyMs ?? 0, health.uptimeMs);
-    this.#nodes.set(node, { health, busy });
-    this.#forgetParents();
-    for (const status of groups) if (status.group > 0) this.#addPartition(status);
+    busy.add(0, status.health.busyMs ?? 0);
+    this.#nodes.set(node, { status, busy });
+    this.#divideParents();
+    for (const { group, term, bytes, work: count = 0 } of status.groups) {
+      if (bytes === undefined || group > this.#options.cluster.partitions) continue;
+      const work = this.#partitions.get(group as PartitionId)?.work ?? new Rate();
+      work.add(term, count);
+      this.#partitions.set(group as PartitionId, { bytes, work });
+    }
   }
 
-  /** A version without these fields reports no load. */
-  #addPartition({ group, term, bytes = 0, work: count = 0, workMs = pollMs }: GroupStatus): void {
-    const partition = group as PartitionId;
-    if (partition > this.#options.cluster.partitions || workMs < pollMs / 4) return;
-    const work = this.#partitions.get(partition)?.work ?? new Rate();
-    work.add(term, count, workMs);
-    this.#partitions.set(partition, { bytes, work });
-  }
-
-  /** What was measured before a split says nothing about the parent. */
-  #forgetParents(): void {
-    const { splits } = this.#options.cluster;
-    for (const { parent } of splits.slice(this.#splitCount)) this.#partitions.delete(parent);
-    this.#splitCount = splits.length;
+  /** A child inherits a part of the measurements. Otherwise all partitions would not have the same past. */
+  #divideParents(): void {
+    for (const { parent, child } of this.#options.cluster.splits) {
+      const load = this.#partitions.get(parent);
+      if (load === undefined || this.#partitions.has(child) || this.#rounds < 3) continue;
+      const share = this.#expected.get(parent) ?? 0.5;
+      this.#expected.delete(parent);
+      const work = new Rate();
+      work.add(0, 0);
+      work.perMs = share * load.work.perMs;
+      this.#partitions.set(child, { bytes: share * load.bytes, work });
+      load.work.perMs *= 1 - share;
+      load.bytes *= 1 - share;
+    }
   }
 }
