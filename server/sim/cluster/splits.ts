@@ -12,6 +12,9 @@ import { strikeNode } from '../partition/faults.ts';
 import type { ClusterWorld } from '../partition/world.ts';
 import type { MeshCluster } from './mesh-cluster.ts';
 
+/** How long the work continues after the last split, in ms. */
+const afterLastMs = 1_500;
+
 /** The tags that get their second field as their key, unless an older version has spread them. */
 const keyedTags = [
   { name: 'plain', tags: ['job'] },
@@ -50,6 +53,8 @@ const steps: readonly ((
 ];
 
 export class Splits {
+  /** Set a while after the last split. */
+  isDone = false;
   readonly #world: ClusterWorld;
   readonly #cluster: MeshCluster;
   readonly #gateways: () => readonly SimGateway[];
@@ -129,9 +134,18 @@ export class Splits {
     const node = this.#cluster.pickAlive();
     const map = node?.host?.map.cluster;
     if (node === undefined || map?.bootstrapped !== true) return;
-    if (map.splits.length >= settings.splitsMax) return;
+    if (map.splits.length >= settings.splitsMax) {
+      this.#world.after(afterLastMs, () => {
+        this.isDone = true;
+      });
+      return;
+    }
     if (map.pendingSplit !== undefined && random.chance(7, 8)) return;
-    const parent = random.between(1, map.partitions) as PartitionId;
+    // Children by key have only one tag, so the initial partitions have more to divide.
+    const parent = random.between(
+      1,
+      random.pick([map.initialPartitions, map.partitions]),
+    ) as PartitionId;
     const host = this.#cluster.leaderOf(parent)?.host;
     const cut = host?.epochOf(parent) === undefined ? undefined : this.#cutOf(host, parent);
     if (cut === undefined) return;

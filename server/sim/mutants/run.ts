@@ -15,6 +15,7 @@ import { partitionMutants } from './partition-table.ts';
 import { raftMutants } from './raft-table.ts';
 import { killsIn, rowStart, tableOf } from './report.ts';
 import { shopMutants } from './shop-table.ts';
+import { splitMutants } from './split-table.ts';
 import { type Mutant, mutants } from './table.ts';
 import { workflowMutants } from './workflow-table.ts';
 
@@ -232,6 +233,7 @@ async function main(): Promise<number> {
     ...raftMutants,
     ...partitionMutants,
     ...clusterMutants,
+    ...splitMutants,
   ];
   const waiting = all
     .filter(

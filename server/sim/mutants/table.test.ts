@@ -6,6 +6,7 @@ import { clusterMutants } from './cluster-table.ts';
 import { partitionMutants } from './partition-table.ts';
 import { raftMutants } from './raft-table.ts';
 import { shopMutants } from './shop-table.ts';
+import { splitMutants } from './split-table.ts';
 import { mutants } from './table.ts';
 import { workflowMutants } from './workflow-table.ts';
 
@@ -21,6 +22,7 @@ test('the code that each mutant replaces occurs exactly once in the build', (t) 
     ...raftMutants,
     ...partitionMutants,
     ...clusterMutants,
+    ...splitMutants,
   ]) {
     for (const { file, find } of edits) {
       const count = readFileSync(`${root}${file}`, 'utf8').split(find).length - 1;

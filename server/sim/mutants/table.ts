@@ -305,8 +305,8 @@ const changes: readonly Mutant[] = [
   one(
     'a closed operation takes effect',
     sessions,
-    "if (sequence < lowWatermark || known.operations.get(sequence) === closedOperation)\n            return 'closed';",
-    '',
+    'const lowWatermark = Math.max(known.lowWatermark, operation.lowWatermark);',
+    "const lowWatermark = Math.max(known.lowWatermark, operation.lowWatermark);\n        if (sequence - lowWatermark < this.#operationsMax) return 'ok';",
   ),
   one(
     'an increment is lost',
@@ -403,7 +403,7 @@ const notification: readonly Mutant[] = [
   one(
     'a resumed stream repeats events',
     notifyStart,
-    'if (isBefore(at, place) || at.listed < listed)\n            places.set(partition, { ...place, listed });',
+    'if (isBefore(at, place) || at.listed < listed)\n            places.set(partition, { ...place, listed, knownChild: at.knownChild });',
     '',
   ),
   one(
@@ -428,8 +428,8 @@ const notification: readonly Mutant[] = [
   one(
     'a resumed stream skips the events since its cursor',
     notifyStart,
-    'places.set(each, place);',
-    'places.set(each, undefined);',
+    'places.set(known, place);',
+    'places.set(known, undefined);',
   ),
   one(
     'snapshots omit the recent events',

@@ -6,8 +6,18 @@ const waits = `${partition}/jobs/waits.js`;
 const sweeps = `${leader}/sweeps.js`;
 
 export const workflowMutants: readonly Mutant[] = [
-  one('a wait returns the matches that it has taken', waits, 'if (hasTaken)', 'if (false)'),
-  one('a wait that has ended removes its matches', waits, 'if (hasTaken)', 'if (true)'),
+  one(
+    'a wait returns the matches that it has taken',
+    waits,
+    'if (claimedIn === takenFrom)',
+    'if (false)',
+  ),
+  one(
+    'a wait that has ended removes its matches',
+    waits,
+    'if (claimedIn === takenFrom)',
+    'if (true)',
+  ),
   one(
     'a new wait does not search the tuples',
     `${leader}/waiting-jobs.js`,

@@ -108,10 +108,13 @@ function focused(settings: ClusterSettings, profile: ClusterProfile): ClusterSet
   const none = Object.fromEntries(clusterFaultKinds.map((kind) => [kind, 0]));
   const faults = { ...(none as ClusterSettings['faults']), 'crash-leader': 6, 'isolate leader': 4 };
   if (profile === 'splits') {
-    const calmer = { ...base, clients: 2, lanes: 3, thinkMsMax: 200, workMs: 15_000 };
-    // A split waits for a single replica, so other sizes would leave little time for the next ones.
-    const size = base.seed % 4 === 0 ? {} : { nodes: 4, initialMembers: 3, replicaCount: 3 };
-    return { ...settings, ...size, base: { ...calmer, operations: 2_000 }, faultEveryMs: 2_000 };
+    const calmer = { ...base, clients: 2, lanes: 3, thinkMsMax: 150, workMs: 10_000 };
+    const usual = { ...settings, base: calmer, faultEveryMs: 2_000 };
+    if (base.seed % 8 === 0) return usual;
+    // With a single replica or slow links, a run has time for only a few splits.
+    const size = { nodes: 4, initialMembers: 3, replicaCount: 3 };
+    const wires = { ...settings.wires, delayUsMax: 2_000, lateUsMax: 60_000, lostOneIn: 0 };
+    return { ...usual, ...size, wires };
   }
   if (profile === 'machines') return onMachines(focused(settings, 'moves'));
   if (profile === 'moves') {
@@ -183,10 +186,12 @@ function onMachines(settings: ClusterSettings): ClusterSettings {
   };
 }
 
+const noSplits = { splitsMax: 0, splitEveryMs: 0, hasKeys: false };
+
 /** Lets partitions split. That needs the newest level, as the shop does. */
 function withSplits(settings: ClusterSettings, splitsMax: number): ClusterSettings {
   const random = new Prng(settings.base.seed, 'has-splits');
-  const splitEveryMs = random.pick([50, 200]);
+  const splitEveryMs = random.pick([30, 100]);
   return { ...settings, splitsMax, splitEveryMs, hasKeys: random.chance(3, 4), hasShop: true };
 }
 
@@ -241,9 +246,7 @@ function mixedSettingsOf(seed: number): ClusterSettings {
     },
     backupEveryMs: 0,
     hasShop: hasShop(seed),
-    splitsMax: 0,
-    splitEveryMs: 0,
-    hasKeys: false,
+    ...noSplits,
     faultEveryMs: random.pick([300, 700, 1_500]),
     faults: {
       crash: often(2, 6),

@@ -328,11 +328,13 @@ export class ClusterWorld {
     this.#scheduleFault();
     this.#buryNowAndThen();
     this.#backUpNowAndThen();
-    if (this.settings.splitsMax > 0) this.#meshed?.splits.run();
+    // Before that, the partitions have hardly any tuples.
+    if (this.settings.splitsMax > 0) this.after(800, () => this.#meshed?.splits.run());
     const untilUs = this.#scheduler.nowUs + base.workMs * 1000;
     const asked = (): number =>
       this.record.recorder.operations - this.#onlookers.operations - this.crowd.othersAsked;
-    const enough = (): boolean => asked() >= base.operations || this.record.hasFailed;
+    const enough = (): boolean =>
+      asked() >= base.operations || this.#meshed?.splits.isDone === true || this.record.hasFailed;
     await this.#scheduler.run(untilUs, enough);
     await this.#settle();
     if (!this.record.hasFailed) this.#shop.judge();
