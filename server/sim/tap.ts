@@ -5,12 +5,12 @@
  */
 
 import { countersPerPartition, FieldOffsets, Layout } from '@tuplet/proto';
-import { routingOf } from '../src/core/cluster/space-checks.ts';
 import { present } from '../src/base/assert.ts';
 import type { PartitionId, SessionId, SpaceId } from '../src/base/ids.ts';
 import { limits } from '../src/base/limits.ts';
 import type { ClusterMap } from '../src/core/cluster/cluster-map.ts';
 import { descendants } from '../src/core/cluster/lineage.ts';
+import { routingOf } from '../src/core/cluster/space-checks.ts';
 import { comparePlaces, type SpaceEvent } from '../src/core/partition/events/event-log.ts';
 import { matchesIn } from '../src/core/partition/job-history/block-search.ts';
 import type { SpaceHistory } from '../src/core/partition/job-history/space-history.ts';

@@ -80,7 +80,10 @@ export function spaceSettingsOf(
 }
 
 /** In a run with keys, tags that a rule of an older version would spread only stay together, so that they can split. */
-export function settingsIn(run: { readonly hasKeys?: boolean }, settings: SpaceSettings): SpaceSettings {
+export function settingsIn(
+  run: { readonly hasKeys?: boolean },
+  settings: SpaceSettings,
+): SpaceSettings {
   const tagGroups = settings.rules.flatMap(({ tag, moreTags = [] }) =>
     moreTags.length === 0 ? [] : { tags: [tag, ...moreTags] },
   );

@@ -2,6 +2,7 @@
  * `npm run torture -- --rounds N`: kills real servers again and again under real clients, and
  * checks the clients' history. See DESIGN.md.
  */
+
 import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,6 +12,7 @@ import { runDamages } from './damage.ts';
 import { buildNextVersion } from './next-version.ts';
 import { failuresOf, failureText, RoundTotals, roundLine } from './report.ts';
 import { runRound, serverScript } from './round.ts';
+import { runSplits } from './splits.ts';
 
 const examples = `
 Each round starts a new server, client processes that call all operations, worker processes, an
@@ -29,6 +31,7 @@ Examples:
   $ npm run torture -- --rounds 5 --nodes 3     # nodes are also paused, isolated, lost and drained
   $ npm run torture -- --outages --seconds 120  # no living client may get a tuple twice
   $ npm run torture -- --damage 200             # three nodes repair their files by themselves
+  $ npm run torture -- --splits 20              # partitions split while nodes are killed
   $ npm run torture -- --upgrade --nodes 3 --clients 3 --from 0.8.0`;
 
 interface Options {
@@ -43,6 +46,7 @@ interface Options {
   readonly upgrade?: boolean;
   readonly from?: string;
   readonly damage?: number;
+  readonly splits?: number;
 }
 
 function atLeast(least: number): (text: string) => number {
@@ -53,11 +57,8 @@ function atLeast(least: number): (text: string) => number {
   };
 }
 
-async function tortureFiles(count: number, { seed, keep }: Options, base: string): Promise<void> {
-  const problems = await runDamages(count, seed, base);
-  process.stdout.write(
-    `${problems.slice(0, 20).join('\n') || 'nothing is lost, and all folders are whole'}\n`,
-  );
+function tell(problems: readonly string[], success: string, { keep }: Options, base: string): void {
+  process.stdout.write(`${problems.slice(0, 20).join('\n') || success}\n`);
   if (problems.length === 0 && keep !== true) rmSync(base, { recursive: true, force: true });
   else process.stdout.write(`kept: ${base}\n`);
   process.exitCode = problems.length === 0 ? 0 : 1;
@@ -65,7 +66,19 @@ async function tortureFiles(count: number, { seed, keep }: Options, base: string
 
 async function torture(options: Options): Promise<void> {
   const base = mkdtempSync(join(tmpdir(), 'tuplet-torture-'));
-  if (options.damage !== undefined) return await tortureFiles(options.damage, options, base);
+  if (options.damage !== undefined) {
+    const problems = await runDamages(options.damage, options.seed, base);
+    return tell(problems, 'nothing is lost, and all folders are whole', options, base);
+  }
+  if (options.splits !== undefined) {
+    const problems = await runSplits(options.splits, options.seed, base);
+    return tell(
+      problems,
+      'nothing is lost, doubled or out of order, and all backups are whole',
+      options,
+      base,
+    );
+  }
   const { rounds, seconds, clients, nodes, seed, outages: hasOutages = false } = options;
   const script = options.from && join(buildRelease(options.from), 'server/dist/torture/server.js');
   const next = options.upgrade === true ? nextVersion(options, base) : undefined;
@@ -121,6 +134,11 @@ await new Command('torture')
   .option(
     '--damage <count>',
     'instead of rounds: flip bits in files, cut and delete them',
+    atLeast(1),
+  )
+  .option(
+    '--splits <count>',
+    'instead of rounds: split partitions, kill nodes and make backups',
     atLeast(1),
   )
   .option(

@@ -90,6 +90,7 @@ export async function runRound(settings: RoundSettings): Promise<RoundReport> {
   const logPath = join(settings.folder, 'server.log');
   const servers = await ServerCluster.start(settings.nodes, {
     folder: join(settings.folder, 'data'),
+    bootstrapArguments: ['--partitions', '16'],
     arguments: [
       '--event-bytes',
       String(eventBytes),

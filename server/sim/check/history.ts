@@ -511,7 +511,10 @@ export function lineOf(history: History, partition: number): readonly number[] {
   return [partition, ...(split === undefined ? [] : lineOf(history, split.parent))];
 }
 
-function committedOf(history: Pick<History, 'homes'>, streams: readonly Stream[]): History['committed'] {
+function committedOf(
+  history: Pick<History, 'homes'>,
+  streams: readonly Stream[],
+): History['committed'] {
   const observers = streams.filter((stream) => stream.operation.arguments.observer === true);
   if (observers.length === 0) return undefined;
   const byPartition = new Map<number, SeenEvent[]>();

@@ -274,7 +274,8 @@ function checkFairness({ books, record, map }: ShopAtRest, { askedAt, tuple }: C
   // After a split, only the customers of one partition share fairly.
   const home = own && homeOf(map, own);
   const orders = books.events.filter(
-    (event) => event.tag === tag && event.place.revision < tuple.revision && homeOf(map, event) === home,
+    (event) =>
+      event.tag === tag && event.place.revision < tuple.revision && homeOf(map, event) === home,
   );
   const during = orders.filter(({ seenAt }) => seenAt > askedAt);
   const atCall = new Map(

@@ -302,3 +302,50 @@ test.serial('data from before 0.8.0 is rejected unchanged, with advice that work
   await using client = await connect(`tuplet://${server.address}`);
   t.deepEqual(await contentsOf(client), savedContents('0.7.0'));
 });
+
+test.serial(
+  `a cluster of version ${previous.version} upgrades under load, and then splits [6.17]`,
+  async (t) => {
+    t.timeout(600_000);
+    const servers = await ServerCluster.start(3, {
+      script: commandOf(previous.version),
+      arguments: ['--partitions', '2'],
+    });
+    t.teardown(() => servers.dispose());
+    await using client = await connect(servers.url());
+    const space = client.space('default');
+    const patiently = { timeoutMs: 120_000 };
+    const backlog = 100;
+    await space.writeMany(Array.from({ length: backlog }, (_, id) => ['job', id]));
+    let [written, isWorking] = [backlog, true];
+    const work = async (): Promise<void> => {
+      while (isWorking) {
+        await space.write(['job', written++], patiently);
+        const claim = await space.claim(['job', f.int], patiently);
+        await claim.complete([['done', claim.tuple[1]]], patiently);
+        await pause(20);
+      }
+    };
+    const working = Promise.all([work(), work()]);
+    for (const at of servers.nodes.keys())
+      await restart({ servers, client, said: (text) => t.log(text) }, at, undefined);
+    t.like(await run('tuplet cluster split 1', servers.url()), { isDone: false });
+    t.like(await run('tuplet cluster upgrade', servers.url()), { isDone: true });
+    for (const tag of ['job', 'done']) {
+      await space.define(tag, { key: 1 });
+      t.regex(
+        (await run(`tuplet cluster split --tag ${tag}`, servers.url())).text,
+        /has split into/,
+      );
+    }
+    isWorking = false;
+    await working;
+    const ids = [];
+    for await (const [, id] of space.readEach([f.string, f.int])) ids.push(id);
+    t.deepEqual(
+      ids.sort((one, other) => one - other),
+      Array.from({ length: written }, (_, id) => id),
+    );
+    t.is((await client.admin.describeCluster()).groups.length, 5);
+  },
+);

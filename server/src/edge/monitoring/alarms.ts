@@ -22,6 +22,8 @@ const slowSyncMs = 100;
  * Without enough CPU, a sync waits for it up to three times: to begin, to end and to be noticed.
  */
 const slowSyncFactor = 4;
+/** If the event loop works for more than this share of the time, syncs mostly wait for it. */
+const saturatedShare = 0.85;
 /** A node lacks CPU if its event loop is usually this late, in ms. */
 const starvedLoopMs = 50;
 
@@ -80,6 +82,8 @@ export interface NodeCondition {
   readonly loopMs: number;
   /** How late the event loop usually was in the last seconds, in ms. */
   readonly usualLoopMs: number;
+  /** The highest share of a second in which it has worked, during the last seconds. */
+  readonly busyShare: number;
   /** How far the system clock was changed recently, in ms. 0 if it was not. */
   readonly clockStepMs: number;
   /** How the clocks of partitions differ from the system clock. Undefined if they agree. */
@@ -195,8 +199,8 @@ const rows: Readonly<Record<AlarmKind, AlarmRow>> = {
     needsNodes: true,
   },
   SLOW_FSYNC: {
-    poll: ({ syncMs, loopMs }) =>
-      syncMs < Math.max(slowSyncMs, slowSyncFactor * loopMs)
+    poll: ({ syncMs, loopMs, busyShare }) =>
+      syncMs < Math.max(slowSyncMs, slowSyncFactor * loopMs) || busyShare > saturatedShare
         ? undefined
         : `the disk is slow: a sync takes ${Math.round(syncMs)} ms on average`,
     fix: 'move other programs away from the disk, or replace it: start with tuplet cluster add',

@@ -15,11 +15,13 @@ interface Syncs {
 }
 
 type Average = Pick<NodeCondition, 'syncMs' | 'loopMs'>;
-type Measured = Average & Pick<NodeCondition, 'usualLoopMs'>;
+type Measured = Average & Pick<NodeCondition, 'usualLoopMs' | 'busyShare'>;
 
 export class Delays {
   /** How late the event loop was in the last checks, in ms. */
   #loopsMs: readonly number[] = new Array(loopPolls).fill(0);
+  /** How busy it was between them. */
+  #busyShares: readonly number[] = new Array(loopPolls).fill(0);
   /** The syncs up to the last average. */
   #averaged: Syncs = { count: 0, sum: 0 };
   /** The longest delay of the event loop since then, in ms. */
@@ -27,8 +29,9 @@ export class Delays {
   /** The last averages. Each keeps the delay of its own time, because an idle node adds none. */
   #averages: readonly Average[] = new Array(averagesMin).fill({ syncMs: 0, loopMs: 0 });
 
-  /** Call this at each check of the alarms, with how late the check is, in ms. */
-  poll(lateMs: number, { count, sum }: Syncs): Measured {
+  /** Call this at each check of the alarms, with how late the check is, in ms, and how busy the node was. */
+  poll(lateMs: number, { count, sum }: Syncs, busyShare = 0): Measured {
+    this.#busyShares = [...this.#busyShares.slice(1), busyShare];
     this.#loopsMs = [...this.#loopsMs.slice(1), lateMs];
     this.#loopMsMax = Math.max(this.#loopMsMax, lateMs);
     // The median, so that a single pause does not count.
@@ -45,6 +48,7 @@ export class Delays {
       syncMs: Math.min(...this.#averages.map(({ syncMs }) => syncMs)),
       loopMs: Math.max(...this.#averages.map(({ loopMs }) => loopMs)),
       usualLoopMs,
+      busyShare: Math.max(...this.#busyShares),
     };
   }
 }

@@ -107,6 +107,8 @@ export class Monitor {
   /** Used shares of the memory limit in the last checks. */
   #memoryShares: readonly number[] = [];
   readonly #delays = new Delays();
+  /** How long the event loop had worked and waited at the last check. */
+  #loopUse = performance.eventLoopUtilization();
   /** Certificates that have expired or expire soon, by the port that uses them. */
   readonly #certificates = new Map<string, readonly CertificateNotice[]>();
   /** Groups whose data differs on another node, since the alarms were last checked. */
@@ -322,6 +324,8 @@ export class Monitor {
     const { share } = this.#options.memory.usage();
     this.#memoryShares = [...this.#memoryShares, share].slice(-memoryAlarmPolls);
     const isKnown = this.#memoryShares.length === memoryAlarmPolls;
+    const { utilization } = performance.eventLoopUtilization(this.#loopUse);
+    this.#loopUse = performance.eventLoopUtilization();
     const states = host.partitions().map(({ state }) => state);
     return {
       leaderless: watch.leaderless,
@@ -338,7 +342,7 @@ export class Monitor {
       full: host.full,
       disk: this.#disk.space,
       memoryShare: isKnown ? Math.min(...this.#memoryShares) : 0,
-      ...this.#delays.poll(lateMs, this.syncs),
+      ...this.#delays.poll(lateMs, this.syncs, utilization),
       cutLinks,
       helpfulNodes: this.nodesWith('CANNOT_SPLIT').size > 0 ? 0 : nodesToSpread(host.map.cluster),
       certificates: [...this.#certificates.values()].flat(),

@@ -19,6 +19,7 @@ import {
 import { levels } from '../../../schema/levels.ts';
 import { emptyConfiguration } from '../../raft/configuration.ts';
 import { ProgressState } from '../../raft/progress.ts';
+import type { Loads } from '../balance.ts';
 import { ClusterMap } from '../cluster-map.ts';
 import { type LeaderStatus, nextChange } from '../membership-change.ts';
 import { nextMove } from '../plan-replica-moves.ts';
@@ -47,6 +48,7 @@ export class PlannedCluster {
   readonly alive: Set<NodeId> = new Set();
   /** Nodes on which new replicas never catch up. */
   readonly lagging: Set<NodeId> = new Set();
+  loads: Loads = new Map();
   moves = 0;
   readonly #configurations = new Map<GroupId, Configuration>();
 
@@ -110,7 +112,7 @@ export class PlannedCluster {
    */
   step(): boolean {
     if (this.carryOn()) return true;
-    const next = nextMove(this.map, this.alive);
+    const next = nextMove(this.map, this.alive, undefined, this.loads);
     if (next === undefined) return false;
     const outcome = this.apply(next);
     if (outcome.kind === 'rejected') throw new Error(outcome.problem.message);

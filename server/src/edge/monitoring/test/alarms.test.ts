@@ -6,6 +6,7 @@ import { freeSpaceOf } from '../disk-space.ts';
 
 const healthy: NodeCondition = {
   helpfulNodes: 1,
+  busyShare: 0,
   leaderless: [],
   oldCopies: [],
   contradicted: [],
@@ -68,6 +69,12 @@ test('each condition raises its own alarm once, until it is over', (t) => {
     alarms.poll(healthy, nowMs);
     t.regex(heard.splice(0).join('; '), new RegExp(`^${kind} [^;]+; ${kind} over$`));
   }
+});
+
+test('slow syncs on a saturated node are not blamed on its disk, which would cost it its leaderships', (t) => {
+  const alarms = new Alarms(() => undefined);
+  alarms.poll({ ...healthy, syncMs: 150, busyShare: 0.99 }, 0);
+  t.false(alarms.has('SLOW_FSYNC'));
 });
 
 test('an alarm advises to add nodes only if that helps, and says how many', (t) => {

@@ -1,0 +1,144 @@
+import test from 'ava';
+import { Prng } from '../../../../test/prng.ts';
+import type { GroupId, NodeId, PartitionId } from '../../../base/ids.ts';
+import type { PartitionLoad } from '../balance.ts';
+import { nextLeaderMove } from '../plan-leaders.ts';
+import { nextMove } from '../plan-replica-moves.ts';
+import { type NodeUse, splitWishes } from '../plan-splits.ts';
+import { PlannedCluster } from './testing-placement.ts';
+
+const mib = 1_024 * 1_024;
+
+/** The first load is that of partition 1. */
+function loadsOf(...loads: Partial<PartitionLoad>[]): Map<PartitionId, PartitionLoad> {
+  return new Map(
+    loads.map((load, at) => [(at + 1) as PartitionId, { bytes: 0, workPerS: 0, ...load }]),
+  );
+}
+
+function times<Item>(count: number, item: Item): Item[] {
+  return Array.from({ length: count }, () => item);
+}
+
+/** A cluster that has begun with three nodes, and is balanced for these loads. */
+function grown(nodes: number, loads: ReadonlyMap<PartitionId, PartitionLoad>) {
+  const cluster = new PlannedCluster(['', '', ''], loads.size, 3);
+  const { map, alive } = cluster;
+  while (alive.size < nodes) cluster.join();
+  cluster.loads = loads;
+  cluster.settle();
+  const leaders = new Map<GroupId, NodeId>(
+    map.placements().map(({ group, replicas }) => [group, replicas[0]?.node as NodeId]),
+  );
+  for (let moves = 0; moves < 100; moves += 1) {
+    const next = nextLeaderMove(map, leaders, { reachable: alive, loads });
+    if (next !== undefined) leaders.set(next.group, map.nodeOf(next.group, next.to) as NodeId);
+  }
+  const sums = (
+    field: keyof PartitionLoad,
+    has: (partition: PartitionId, node: NodeId) => boolean,
+  ): number[] =>
+    [...alive].map((node) =>
+      [...loads].reduce(
+        (sum, [partition, load]) => sum + (has(partition, node) ? load[field] : 0),
+        0,
+      ),
+    );
+  return {
+    cluster,
+    leaders,
+    held: (field: keyof PartitionLoad) =>
+      sums(
+        field,
+        (partition, node) =>
+          map.placement(partition)?.replicas.some((each) => each.node === node) === true,
+      ),
+    led: () => sums('workPerS', (partition, node) => leaders.get(partition) === node),
+  };
+}
+
+test('busy partitions and large ones each spread over all nodes, however many others there are [6.21]', (t) => {
+  const { held, led } = grown(
+    6,
+    loadsOf(...times(6, { workPerS: 1_000 }), ...times(4, { bytes: 100 * mib }), ...times(16, {})),
+  );
+  t.deepEqual(held('workPerS'), times(6, 3_000));
+  t.deepEqual(held('bytes'), times(6, 200 * mib));
+  t.deepEqual(led(), times(6, 1_000));
+});
+
+test('each of nine nodes leads one of nine busy partitions, although some share none [6.21]', (t) => {
+  t.deepEqual(grown(9, loadsOf(...times(9, { workPerS: 1_000 }))).led(), times(9, 1_000));
+});
+
+test('nothing moves while the measurements of a balanced cluster vary by 8% [6.21]', (t) => {
+  const works = [...times(6, 1_000), ...times(6, 500)];
+  const { cluster, leaders } = grown(9, loadsOf(...works.map((workPerS) => ({ workPerS }))));
+  const random = new Prng(1, 'noise');
+  for (let round = 0; round < 200; round += 1) {
+    const loads = loadsOf(
+      ...works.map((work) => ({ workPerS: (work * random.between(92, 108)) / 100 })),
+    );
+    t.is(nextMove(cluster.map, cluster.alive, undefined, loads), undefined);
+    t.is(nextLeaderMove(cluster.map, leaders, { reachable: cluster.alive, loads }), undefined);
+  }
+});
+
+test('nothing moves for balance until the loads are known', (t) => {
+  const cluster = new PlannedCluster(['', '', ''], 8, 3);
+  cluster.join();
+  t.is(nextMove(cluster.map, cluster.alive, undefined, 'unknown'), undefined);
+  t.like(nextMove(cluster.map, cluster.alive), { add: 4 });
+});
+
+/** What a cluster of this size wants for these loads: partition, percent, and what else is true. */
+function wishes(
+  nodes: number,
+  use: Partial<NodeUse>,
+  ...loads: Partial<PartitionLoad>[]
+): string[] {
+  const { map, alive } = new PlannedCluster(times(nodes, ''), loads.length, 3);
+  const usual = { busyShare: 0, memoryUsedBytes: 0, memoryLimitBytes: 16_000 * mib };
+  const uses = new Map([...alive].map((node) => [node, { ...usual, ...use }]));
+  return splitWishes(map, loadsOf(...loads), uses).map(
+    ({ partition, percent, byLoad, isUseful, isUrgent }) =>
+      [
+        partition,
+        `${percent}%`,
+        byLoad ? 'busy' : 'large',
+        isUseful && 'useful',
+        isUrgent && 'urgent',
+      ]
+        .filter(Boolean)
+        .join(' '),
+  );
+}
+
+test('a busy partition splits until each node can lead an equal part, and no further [6.20]', (t) => {
+  const busy = { busyShare: 0.8 };
+  t.deepEqual(wishes(3, busy, { workPerS: 3_000 }), ['1 33% busy useful']);
+  t.deepEqual(wishes(3, busy, { workPerS: 2_000 }, { workPerS: 1_000 }), [
+    '1 50% busy useful',
+    '2 20% busy',
+  ]);
+  t.deepEqual(wishes(3, { busyShare: 0.5 }, { workPerS: 3_000 }), []);
+  t.deepEqual(wishes(3, busy, { workPerS: 100 }), []);
+  t.deepEqual(wishes(9, busy, ...times(9, { workPerS: 1_000 })), []);
+  t.is(wishes(9, busy, ...times(6, { workPerS: 1_000 }))[0], '1 33% busy useful');
+});
+
+test('a single overloaded node does not split, but finds out whether more nodes would help [6.20]', (t) => {
+  t.deepEqual(wishes(1, { busyShare: 0.95 }, { workPerS: 3_000 }), ['1 20% busy urgent']);
+});
+
+test('a large partition splits, sooner with little memory or with nodes that could share it [6.20]', (t) => {
+  t.deepEqual(wishes(1, {}, { bytes: 300 * mib }), ['1 50% large useful']);
+  t.deepEqual(wishes(3, {}, { bytes: 100 * mib }), []);
+  t.deepEqual(wishes(5, {}, { bytes: 100 * mib }), ['1 50% large useful']);
+  const small = { memoryLimitBytes: 1_000 * mib };
+  t.deepEqual(wishes(3, small, { bytes: 100 * mib }), ['1 50% large useful']);
+  t.deepEqual(wishes(3, { ...small, memoryUsedBytes: 1_001 * mib }, { bytes: 100 * mib }), [
+    '1 50% large urgent',
+  ]);
+  t.deepEqual(wishes(3, {}, ...times(100, { bytes: 300 * mib })), []);
+});
