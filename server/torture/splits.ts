@@ -37,7 +37,7 @@ class Load {
     await events.ready;
     const hear = async (): Promise<void> => {
       for await (const { tuple } of events)
-        this.#see(this.#heard, tuple[1], tuple[2], [1], 'event');
+        this.#see(this.#heard, Number(tuple[1]), Number(tuple[2]), [1], 'event');
     };
     hear().catch((error) => this.#isStopping || this.problems.push(String(error)));
     space.worker(

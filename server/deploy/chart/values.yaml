@@ -6,8 +6,6 @@ cluster:
   # These cannot be changed after the installation.
   # Number of pods that bootstrap the cluster.
   initialMembers: 3
-  # Partitions. Choose at least four for each pod, or for each process of a pod, that you may ever have.
-  partitions: 16
   # Replicas of each partition. With three, any one pod can fail.
   replicationFactor: 3
 

@@ -167,13 +167,10 @@ test('a new cluster needs a pod for each initial member, and a running one does 
   await t.notThrowsAsync(renderUpgrade(render(five), { ...five, replicas: 3 }));
 });
 
-test('an upgrade cannot change the initial members or the number of partitions', async (t) => {
+test('an upgrade cannot change the initial members', async (t) => {
   const installed = render();
   await t.throwsAsync(renderUpgrade(installed, { replicas: 5, 'cluster.initialMembers': 5 }), {
     message: /cluster.initialMembers cannot be changed after the installation: set it to 3, got 5/,
-  });
-  await t.throwsAsync(renderUpgrade(installed, { 'cluster.partitions': 32 }), {
-    message: /cluster.partitions cannot be changed after the installation: set it to 16, got 32/,
   });
 });
 

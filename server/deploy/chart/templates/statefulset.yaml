@@ -5,7 +5,6 @@
 {{- $adminSecret := include "tuplet.adminSecret" . -}}
 {{- $replicas := int .Values.replicas -}}
 {{- $members := int (.Values.cluster.founders | default .Values.cluster.initialMembers) -}}
-{{- $partitions := int .Values.cluster.partitions -}}
 
 {{- /* A running cluster can have fewer pods than initial members. Argo CD renders each upgrade as an
 installation, but it cannot use the chart's own certificates. */ -}}
@@ -18,9 +17,6 @@ installation, but it cannot use the chart's own certificates. */ -}}
 {{- $count := splitList "," . | len -}}
 {{- if and (regexMatch "^--(initial-members|founders)=" .) (ne $count $members) -}}
 {{- fail (printf "cluster.initialMembers cannot be changed after the installation: set it to %d, got %d" $count $members) -}}
-{{- end -}}
-{{- if and (hasPrefix "--partitions=" .) (ne . (printf "--partitions=%d" $partitions)) -}}
-{{- fail (printf "cluster.partitions cannot be changed after the installation: set it to %s, got %d" (trimPrefix "--partitions=" .) $partitions) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -77,7 +73,6 @@ spec:
             - --data=/data/node
             # The old name of --initial-members, so that the image of the last version starts too.
             - --founders={{ include "tuplet.initialMembers" . }}
-            - --partitions={{ .Values.cluster.partitions }}
             - --replicas={{ .Values.cluster.replicationFactor }}
             - --processes={{ .Values.processes }}
             - --heartbeat={{ .Values.heartbeat }}

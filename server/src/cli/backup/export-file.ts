@@ -165,13 +165,7 @@ async function writeTuples(
   const last: string[] = [];
   for (const outboxMessage of undelivered({ groups })) {
     for (const { tuple } of outboxMessage.completed?.claims ?? []) completed.set(tuple, undefined);
-    const { wait } = outboxMessage;
-    const takenFrom = wait?.kind === 'end' && (wait.hasTaken ? outboxMessage.to : wait.takenFrom);
-    if (wait !== undefined && takenFrom)
-      for (const { tuple, anchor } of jobs.values()) {
-        const isMatch = anchor?.tuple === wait.job.tuple && anchor.revision === wait.job.revision;
-        if (isMatch && claimers.get(tuple) === takenFrom) completed.set(tuple, undefined);
-      }
+    for (const tuple of takenMatches(outboxMessage, jobs, claimers)) completed.set(tuple, undefined);
     const name = names.get(outboxMessage.space);
     for (const tuple of outboxMessage.tuples) {
       const { replaces = 0 } = tuple;
@@ -182,6 +176,19 @@ async function writeTuples(
   await writeLines(completed);
   await out.writeFile(last.join(''));
   return tuples + last.length;
+}
+
+/** The matches that a job has taken, if the message ends its wait (protocol Y8). */
+function takenMatches(
+  { wait, to }: ReturnType<typeof undelivered>[number],
+  jobs: ReadonlyMap<number, SnapshotJob>,
+  claimers: ReadonlyMap<number, number>,
+): readonly number[] {
+  if (wait?.kind !== 'end') return [];
+  const takenFrom = wait.hasTaken ? to : wait.takenFrom;
+  const isTaken = ({ tuple, anchor }: SnapshotJob): boolean =>
+    anchor?.tuple === wait.job.tuple && anchor.revision === wait.job.revision && claimers.get(tuple) === takenFrom;
+  return [...jobs.values()].filter(isTaken).map(({ tuple }) => tuple);
 }
 
 /** `found`: the definitions in a partition. If a space has none there, its old rules may not be converted yet. */
